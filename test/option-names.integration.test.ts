@@ -229,7 +229,7 @@ test("the error for another spelling has the right name", async () => {
   for (const [line, meant] of [
     ["timer add t --retry 5", "--max-attempts"],
     ["timer add t --timezone=UTC", "--tz"],
-    ["enqueue t --wait --timeout 1m", "--wait-timeout"],
+    ["timer trigger t --wait --timeout 1m", "--wait-timeout"],
     ["runtime shutdown --timeout 1m", "--drain"],
     ["token create t --role admin --grace 1h", "--keep-old"],
     ["events --until 5", "--to"],

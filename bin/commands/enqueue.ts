@@ -2,16 +2,16 @@
 
 import type { RuntimeClient } from "../../src/api/operations.ts";
 import { readJob } from "../../src/core/options/job-options.ts";
-import { readJobTimer } from "../../src/engine/jobs.ts";
-import { systemClock, systemRandom } from "../../src/system/system.ts";
+import { parseScheduleOptions } from "../../src/core/options/options.ts";
+import { systemRandom } from "../../src/system/system.ts";
 import { answer } from "../answer.ts";
 import type { CommandContext, Options } from "../context.ts";
 import type { ExitCodeValue } from "../exit-codes.ts";
+import { type FlagValues, flagOf, optionsFromFlags } from "../option-flags.ts";
 import { readPayloadOption } from "../payload-json.ts";
 import { printable } from "../text/printable.ts";
 import { endText, exitCodeOfEnd, readWaitMs, type WaitOptions, waitForEnd } from "./changes.ts";
 import { change, type Live, sayNoRuntime, withLive } from "./live.ts";
-import { makeRecurrences } from "./recurrences.ts";
 import { findDelay } from "./task-list.ts";
 
 /** Makes a job, and with `--wait` waits for its end. Rejects with errors in its options. */
@@ -19,16 +19,17 @@ export async function enqueue(
   context: CommandContext,
   task: string,
   text: string | undefined,
-  { id, tag: tags, ...wait }: WaitOptions & Options<"id"> & { readonly tag?: readonly string[] },
+  flags: FlagValues & WaitOptions & Options<"id">,
 ): Promise<ExitCodeValue> {
-  const timeoutMs = readWaitMs(wait);
+  const timeoutMs = readWaitMs(flags);
   const payload = readPayloadOption(text, "the payload");
+  const options = optionsFromFlags(flags);
   // Checked here first, so that errors are the same with and without a runtime.
-  const job = readJob(task, payload, { id, tags }, systemRandom());
-  const recurrences = makeRecurrences();
-  const { id: timerId } = readJobTimer(job.id, job.options, recurrences, systemClock().nowMs());
+  const job = readJob(task, payload, { ...options, id: flags.id }, systemRandom());
+  const named = (option: string): string => (option === "payload" ? option : flagOf(option));
+  const { id: timerId } = parseScheduleOptions(job.id, { ...job.options, after: 0 }, () => undefined, named);
   const make = async (client: Pick<RuntimeClient, "call">) => {
-    const [made] = await client.call("job.enqueue", { jobs: [{ task, payload, id: timerId, ...(tags && { tags }) }] });
+    const [made] = await client.call("job.enqueue", { jobs: [{ ...options, task, payload, id: timerId }] });
     return { action: made?.action };
   };
   const makeLive = async (live: Live) => {

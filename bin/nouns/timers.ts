@@ -1,7 +1,7 @@
 /** The commands about timers, runs and tasks. */
 
 import { selectionActions, timerChanges } from "../../src/api/operations.ts";
-import { cronOnlyNames, policies } from "../../src/core/options/option-table.ts";
+import { cronOnlyNames, jobPolicies, policies } from "../../src/core/options/option-table.ts";
 import { scheduleChoices } from "../../src/core/options/options.ts";
 import { targetOptionNames } from "../../src/core/options/target-options.ts";
 import { runStates, timerStates } from "../../src/core/views.ts";
@@ -185,15 +185,20 @@ function addRuns(program: KronCommand): void {
     .description("show which process has each task, and how many of its jobs wait, run or are dead")
     .example("kron task list", "All tasks, also those that no process has")
     .does(() => import("../commands/task-list.ts"), "taskList");
-  withWait(program.command("enqueue <task> [payload]"), "job")
+  addEnqueue(program);
+}
+
+function addEnqueue(program: KronCommand): void {
+  const enqueue = withWait(program.command("enqueue <task> [payload]"), "job")
     .description("execute a task once, now, with a payload in JSON")
     .option("--id <id>", "the id of the job; an existing job is not made again (default: a new id)")
-    .repeated("--tag <tag>", "a word by which the job is found, such as customer:4711; may be given again")
     .note("The job waits until a process has the task.")
     .example(`kron enqueue remind '{"to":"ada"}'`, "Once, now")
     .example(`kron enqueue charge '{"order":42}' --id charge:42`, "The same command again makes no second job")
     .example("kron enqueue report --wait --wait-timeout 10m", "Print the outcome and the result")
     .does(() => import("../commands/enqueue.ts"), "enqueue");
+  const names = jobPolicies.map(({ name }) => name).filter((name) => name !== "payload");
+  addOptionFlags(enqueue.optionsGroup("Job options:"), names);
 }
 
 function addPauses(program: KronCommand): void {

@@ -119,6 +119,14 @@ test("enqueue makes a job once, and with --wait prints its end", () => {
   assert.match(refused.stderr, /Expected the payload to be JSON, got "{to:1}".*\nhint: Quote it for the shell: '/);
 });
 
+test("enqueue accepts job options, and leaves the rest to the task", () => {
+  const flags = ["--id", "tuned", "--timeout", "1m", "--max-attempts", "5", "--tag", "a"];
+  const elsewhere = ["--data-dir", scratchDirectory()];
+  assert.is(kron(["enqueue", "double", "4", ...flags, ...elsewhere]).exitCode, 0);
+  const { options } = JSON.parse(kron(["timer", "status", "tuned", "--json", ...elsewhere]).stdout).timer;
+  assert.equal([options.timeout, options.retry.maxAttempts, options.tags, options.grace], ["1m", 5, ["a"], undefined]);
+});
+
 test("task list shows the processes of each task, and enqueue warns if there is none", async () => {
   const made = kron(["enqueue", "duoble", "4", ...at]);
   assert.is(made.exitCode, 0);

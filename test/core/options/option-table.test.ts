@@ -29,7 +29,8 @@ test("each inherited option has its own bit, which only an alias shares", () => 
 });
 
 test("optional fields keep their positions, and the list is omitted if they're all unset", () => {
-  const optionalFields = (fields: Parameters<typeof definitionOf>[0]) => (encodeDefinition(definitionOf(fields)) as unknown[])[16];
+  const optionalFields = (fields: Parameters<typeof definitionOf>[0]) =>
+    (encodeDefinition(definitionOf(fields)) as unknown[])[16];
   assert.is(optionalFields({}), undefined);
   assert.equal(optionalFields({ heartbeat: "https://a" }), [null, "https://a", null, null]);
   assert.equal(optionalFields({ expectMs: 5, onDead: "bury", notification: "json" }), [5, null, "bury", 1]);
