@@ -18,6 +18,7 @@ const programEntries = [
   "src/runtime/heartbeat-thread.js",
   "src/snapshot/lmdb-thread.js",
   "src/snapshot/lmdb-probe-process.js",
+  "src/snapshot/lmdb-verify-process.js",
 ];
 /** These have to stay CommonJS, so they're copied rather than bundled. */
 const commonJsFiles = [
@@ -71,7 +72,7 @@ for (const name of publicEntries) {
 for (const path of commonJsFiles) copyFileSync(path, `lib/${basename(path)}`);
 
 // File tracers, such as the one behind Next.js's standalone output, only copy what they can find statically. Kron starts its threads and
-// processes by path and resolves pg at run time, so we list them in a file that the main entry refers to but never loads. `require.resolve`
+// processes by path and resolves lmdb and pg at run time, so we list them in a file that the main entry refers to but never loads. `require.resolve`
 // is the one form that both Turbopack and @vercel/nft follow into a file's own dependencies.
 const tracedFiles = [...programEntries, ...commonJsFiles].map((path) => `./${basename(path)}`);
 // lmdb computes the name of its native binary. Only the package for the build machine's platform is installed, so only that one is copied.
@@ -80,7 +81,7 @@ const lmdbBinaries = Object.keys(optionalDependencies).flatMap((name) => {
   const variants = name.includes("linux") ? ["napi.glibc", "napi.musl"] : ["napi"];
   return [name, ...variants.map((variant) => `${name}/node.${variant}.node`)];
 });
-const traceHints = [...tracedFiles, ...lmdbBinaries, "pg"].map(
+const traceHints = [...tracedFiles, ...lmdbBinaries, "lmdb", "pg"].map(
   (name) => `try { require.resolve("${name}"); } catch {}\n`,
 );
 writeFileSync(

@@ -245,7 +245,7 @@ export interface SnapshotStore {
    * time.
    */
   write(fill: (batch: SnapshotBatch) => Promise<void>): Promise<void>;
-  /** Copies the latest write to a single file, without blocking the event loop. The file is complete or does not exist. */
+  /** Copies the latest write to a single file, without blocking the event loop. The copy is verified, and is either complete or absent. */
   copyTo(path: string): Promise<void>;
   close(): Promise<void>;
 }

@@ -27,7 +27,7 @@ const packageHomes: Readonly<Record<string, readonly string[]>> = {
   commander: ["bin/"],
   "cron-parser": ["src/core/time/load-cron-parser.cts"],
   fastify: ["src/server/http/"],
-  lmdb: ["src/snapshot/lmdb-thread.ts"],
+  lmdb: ["src/snapshot/lmdb-database.ts"],
   msgpackr: ["src/journal/codec.ts"],
   piscina: ["src/runners/module-pool.ts"],
 };

@@ -60,7 +60,7 @@ interface Source extends Pick<WrittenBackup, "snapshotCause" | "isInPart" | "ski
   readonly digest: string;
 }
 
-/** The most tries: a writer may reuse pages or drop segments that were not read yet. */
+/** The most tries: a writer may keep changing the snapshot, or drop segments that were not read yet. */
 const triesMax = 10;
 /** Tries with the newest snapshot; each consists of several. */
 const triesOfNewest = 1;

@@ -73,7 +73,7 @@ export async function readDirectory(
 }
 
 /**
- * Reads `directory` by its older snapshot, if a writer is too fast for the newest. LMDB reuses pages of the newest; the older one is only
+ * Reads `directory` by its older snapshot, if a writer is too fast for the newest. LMDB updates the newest in place; the older one is only
  * replaced as a whole, and the journal holds what follows. With `isLongest`, or without an older one, it begins with entry 1, if the journal
  * still has that. Undefined if a writer has dropped what is needed, or if it is damaged. Rejects as `readDirectory` does.
  */

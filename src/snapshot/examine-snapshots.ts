@@ -11,7 +11,7 @@ import { connects, isUnusable, type JournalBeside, loadState } from "./choose-sn
 import { everything } from "./keys.ts";
 import { readMeta } from "./load.ts";
 import type { SnapshotMeta } from "./meta.ts";
-import { openForReading, type ReadingContext, readSettled } from "./read-snapshot.ts";
+import { openForReading, type ReadingContext } from "./read-snapshot.ts";
 import { olderSnapshotPath, snapshotPath, storeKinds } from "./snapshot-files.ts";
 
 /** A snapshot file with its facts. */
@@ -37,8 +37,7 @@ export async function examineSnapshots(context: ReadingContext, journal: Journal
     for (const kind of storeKinds) {
       const path = (generation === "newest" ? snapshotPath : olderSnapshotPath)(context.directory, kind);
       if (!context.disk.exists(path)) continue;
-      const examine = (): Promise<ExaminedSnapshot> => examineFile(context, journal, path, kind, generation);
-      found.push(await readSettled(context, examine, ({ error }) => error));
+      found.push(await examineFile(context, journal, path, kind, generation));
     }
   }
   return found;

@@ -16,10 +16,7 @@ import type { State } from "../core/state/state.ts";
 import type { CancelWait, CheckpointTriggers, Clock, Logger, Progress, SnapshotStore } from "../ports.ts";
 import { lazily } from "../system/own-file.ts";
 import { waitMsMax } from "../system/system.ts";
-import { TimeSlice } from "../system/time-slice.ts";
 import type { CheckpointedHistory } from "./checkpoint.ts";
-import { everything } from "./keys.ts";
-import { visitInSlices } from "./open-store.ts";
 import type { ReportSnapshot } from "./problems.ts";
 
 const checkpointCode = lazily(() => import("./checkpoint.ts"));
@@ -294,8 +291,6 @@ export class CheckpointKeeper {
     const isWanted = isCompacting || needsOlder || journal.isCopyDue?.() === true;
     // Otherwise a copy should free at least as much space as it takes.
     if (!isWanted && journal.sealedBytes < Math.max(triggers.bytes, store.bytes)) return;
-    // After segments were dropped, the copy is the only source, so it is checked first.
-    await visitInSlices(store, everything, new TimeSlice(clock));
     progress?.begin("copying the snapshot", "bytes");
     await store.copyTo(this.#context.olderPath(store.kind));
     logger?.debug({ snapshotIndex: meta.appliedIndex }, "The snapshot was copied, so older entries can be removed");

@@ -119,16 +119,6 @@ function readNumber(key: Uint8Array, at: number, bytes: number): number {
 /** The longest key, in bytes. */
 export const keyBytesMax = 64;
 
-/** Negative, zero or positive if `one` comes before, equals or comes after `other`. */
-export function compareKeys(one: Uint8Array, other: Uint8Array): number {
-  const common = Math.min(one.length, other.length);
-  for (let at = 0; at < common; at += 1) {
-    const difference = (one[at] as number) - (other[at] as number);
-    if (difference !== 0) return difference;
-  }
-  return one.length - other.length;
-}
-
 /** Throws `KRON_SNAPSHOT_FAILED` for a key that stores do not accept. */
 export function requireKey(key: Uint8Array): void {
   if (key.length > 0 && key.length <= keyBytesMax) return;
@@ -142,8 +132,7 @@ export function requireKey(key: Uint8Array): void {
 //     │ key CRC │ value CRC │ value      │
 //     └─────────┴───────────┴──────── … ─┘
 //
-// Both are CRC-32 of zlib, little-endian. The key has its own checksum, so that the first bytes of a value are enough to find a damaged
-// key, or a value under the wrong key.
+// Both are CRC-32 of zlib, little-endian. The key has its own checksum, which catches a damaged key, or a value under the wrong key.
 
 /** Bytes in front of each value. */
 export const sealBytes = 8;
@@ -157,14 +146,9 @@ export function sealValue(into: Uint8Array, at: number, key: Uint8Array, value: 
   putU32(into, at + 4, crc32(into, start, start + value.length));
 }
 
-/** Whether `sealed`, or just its first bytes, belongs to `key`. */
-export function isSealOf(key: Uint8Array, sealed: Uint8Array): boolean {
-  return sealed.length >= sealBytes && getU32(sealed, 0) === crc32OfShort(key);
-}
-
 /** The value in `sealed`, not copied; undefined if it or its key is damaged. */
 export function openSealed(key: Uint8Array, sealed: Uint8Array): Uint8Array | undefined {
-  if (!isSealOf(key, sealed)) return undefined;
+  if (sealed.length < sealBytes || getU32(sealed, 0) !== crc32OfShort(key)) return undefined;
   return getU32(sealed, 4) === crc32(sealed, sealBytes, sealed.length) ? sealed.subarray(sealBytes) : undefined;
 }
 

@@ -3,13 +3,16 @@
 import { viewOf } from "../core/bytes.ts";
 import { requireKey, sealBytes, sealValue } from "./keys.ts";
 
-/** The page size of our files. It is the same on all machines. */
-export const lmdbPageBytes = 4096;
+/** Changes to commit to the file at `path`. */
+export interface LmdbWrite {
+  readonly path: string;
+  /** A verified file whose entries are copied in first. That takes several transactions, so `path` must be a temporary name. */
+  readonly source?: string | undefined;
+  readonly chunks: readonly BatchChunk[];
+}
 
 /** A job for the thread. */
-export interface LmdbJob {
-  readonly path: string;
-  readonly chunks: readonly BatchChunk[];
+export interface LmdbJob extends LmdbWrite {
   /** The state of the thread, as one of the numbers below. */
   readonly gate: Int32Array<SharedArrayBuffer>;
 }

@@ -1,5 +1,5 @@
 /**
- * The thread in which LMDB writes one transaction and then ends. This is the only file that imports lmdb.
+ * The thread in which LMDB writes one transaction and then ends.
  *
  * A thread, because loading lmdb takes 40 ms and a transaction of 100 MB half a second; because the synchronous transaction of lmdb leaves
  * no promises without handlers when a commit fails; and because the file is unmapped when the thread ends, which frees the memory.
@@ -8,30 +8,20 @@
  * for ever, and the process with it. See lmdb-write.ts for how the exit of the process waits for it.
  */
 
-import { closeSync, openSync } from "node:fs";
 import { parentPort, workerData } from "node:worker_threads";
 import { messageOf } from "../core/errors.ts";
-import { changesOf, gateBusy, gateOpen, gateOver, type LmdbJob, type LmdbResult, lmdbPageBytes } from "./lmdb-job.ts";
+import { type Database, type Lmdb, loadLmdb, openDatabase } from "./lmdb-database.ts";
+import { changesOf, gateBusy, gateOpen, gateOver, type LmdbJob, type LmdbResult } from "./lmdb-job.ts";
 
-const handlesMin = 8;
-const openOptions = {
-  // A single file, with keys and values as they are. A commit is synced when it returns.
-  noSubdir: true,
-  encoding: "binary",
-  keyEncoding: "binary",
-  overlappingSync: false,
-  maxDbs: 1,
-  pageSize: lmdbPageBytes,
-  // Missing from lmdb's types.
-  permissionsMode: 0o600,
-} as const;
+/** LMDB holds a transaction in memory, so a large file is copied in several. */
+const copyBatchBytes = 16 * 1024 * 1024;
 
-const { path, chunks, gate } = workerData as LmdbJob;
+const { path, source, chunks, gate } = workerData as LmdbJob;
 let result: LmdbResult | undefined;
 // From here on the process must not exit: ending a thread that loads lmdb would abort it.
 if (Atomics.compareExchange(gate, 0, gateOpen, gateBusy) === gateOpen) {
   try {
-    const lmdb = await load();
+    const lmdb = loadLmdb(import.meta.url);
     if (typeof lmdb === "string") result = { kind: "unavailable", reason: lmdb };
     // If the process is ending, no write may begin.
     else if (Atomics.load(gate, 0) === gateBusy) result = writeAll(lmdb);
@@ -42,19 +32,11 @@ if (Atomics.compareExchange(gate, 0, gateOpen, gateBusy) === gateOpen) {
 }
 if (result !== undefined) parentPort?.postMessage(result);
 
-async function load(): Promise<typeof import("lmdb") | string> {
+function writeAll(lmdb: Lmdb): LmdbResult {
   try {
-    return await import("lmdb");
-  } catch (error) {
-    return messageOf(error);
-  }
-}
-
-function writeAll(lmdb: typeof import("lmdb")): LmdbResult {
-  try {
-    requireHandles();
-    const db = lmdb.open<Uint8Array, Uint8Array>({ ...openOptions, path });
+    const db = openDatabase(lmdb, path, { readOnly: false });
     try {
+      if (source !== undefined) copyEntries(lmdb, source, db);
       db.transactionSync(() => {
         for (const chunk of chunks) {
           for (const { key, sealed } of changesOf(chunk)) {
@@ -64,7 +46,6 @@ function writeAll(lmdb: typeof import("lmdb")): LmdbResult {
         }
       });
     } finally {
-      // There were no asynchronous writes to wait for.
       void db.close();
     }
     return { kind: "done" };
@@ -76,12 +57,22 @@ function writeAll(lmdb: typeof import("lmdb")): LmdbResult {
   }
 }
 
-/** Throws unless some files can be opened: LMDB ends the process if it cannot open its own. */
-function requireHandles(): void {
-  const handles: number[] = [];
+function copyEntries(lmdb: Lmdb, from: string, to: Database): void {
+  const db = openDatabase(lmdb, from, { readOnly: true });
   try {
-    for (let left = handlesMin; left > 0; left -= 1) handles.push(openSync(path, "r+"));
+    const entries = db.getRange()[Symbol.iterator]();
+    let entry = entries.next();
+    while (!entry.done) {
+      if (Atomics.load(gate, 0) !== gateBusy) throw new Error("The process is exiting");
+      to.transactionSync(() => {
+        for (let bytes = 0; !entry.done && bytes < copyBatchBytes; entry = entries.next()) {
+          const { key, value } = entry.value;
+          to.putSync(key, value);
+          bytes += value.length;
+        }
+      });
+    }
   } finally {
-    for (const handle of handles) closeSync(handle);
+    void db.close();
   }
 }

@@ -6,8 +6,7 @@ import { messageOf } from "../core/errors.ts";
 import { createFile, quietly, removeIfThere } from "../journal/files.ts";
 import type { Disk } from "../ports.ts";
 import { leaveDeletedFolder, ownFile } from "../system/own-file.ts";
-import { checkLmdbFile } from "./lmdb-file.ts";
-import { packEmptyFile } from "./lmdb-format.ts";
+import { emptyLmdbFile } from "./lmdb-header.ts";
 import {
   appendPut,
   type BatchChunk,
@@ -17,7 +16,7 @@ import {
   gateShut,
   type LmdbJob,
   type LmdbResult,
-  lmdbPageBytes,
+  type LmdbWrite,
 } from "./lmdb-job.ts";
 import { isDiskTrouble, lmdbFailure, writeError } from "./problems.ts";
 import { lmdbLockPath, nextPath, snapshotPath } from "./snapshot-files.ts";
@@ -29,30 +28,45 @@ const exitWaitMsMax = 30_000;
 const lockBytes = 16_384;
 
 /**
- * Writes `chunks` to the LMDB file at `path` in one transaction, and transfers their memory. The file must be checked
- * or empty. Throws only errors of `disk` from before any change.
- *
- * No other process opens the file with LMDB, so the lock file is created again each time. It is written completely:
- * LMDB maps it, and a missing byte on a full disk would end the process.
+ * Commits the changes in one transaction, and transfers their memory to the thread. The file must be empty, or have been written only by
+ * this process. Rejects with `KRON_DISK_FULL` or `KRON_SNAPSHOT_FAILED`.
  */
-export function writeLmdb(disk: Disk, path: string, chunks: readonly BatchChunk[]): Promise<LmdbResult> {
-  return withLockFile(disk, path, () => runLmdb(path, chunks));
+export async function writeLmdb(disk: Disk, write: LmdbWrite): Promise<void> {
+  const { path, source } = write;
+  const run = (): Promise<LmdbResult> => withLockFile(disk, path, () => runLmdb(write));
+  const result = await (source === undefined ? run() : withLockFile(disk, source, run));
+  if (result.kind !== "done") throw lmdbFailure(path, result);
 }
 
-/** Does `work` while the lock file of the LMDB file at `path` exists. */
-async function withLockFile<T>(disk: Disk, path: string, work: () => Promise<T>): Promise<T> {
-  const lock = lmdbLockPath(path);
+/** Runs `work` while the LMDB file at `path` has a lock file. */
+export async function withLockFile<T>(disk: Disk, path: string, work: () => Promise<T>): Promise<T> {
+  const removeLockFile = createLockFile(disk, path);
   try {
-    writeFile(disk, lock, new Uint8Array(lockBytes));
     return await work();
   } finally {
-    quietly(() => removeIfThere(disk, lock));
+    removeLockFile();
   }
+}
+
+/**
+ * Creates a fresh lock file, since we never share one, and returns a function that removes it. Every byte is written up front: LMDB maps
+ * the file, and would crash on a full disk. Throws a `writeError`.
+ */
+export function createLockFile(disk: Disk, path: string): () => void {
+  const lock = lmdbLockPath(path);
+  const remove = (): void => quietly(() => removeIfThere(disk, lock));
+  try {
+    writeFile(disk, lock, new Uint8Array(lockBytes));
+  } catch (error) {
+    remove();
+    throw writeError(lock, error);
+  }
+  return remove;
 }
 
 /** Creates an empty LMDB file, as LMDB itself would. If LMDB fails to create one, it ends the process. */
 export function makeEmptyFile(disk: Disk, path: string): void {
-  writeFile(disk, path, packEmptyFile(lmdbPageBytes));
+  writeFile(disk, path, emptyLmdbFile());
 }
 
 function writeFile(disk: Disk, path: string, bytes: Uint8Array): void {
@@ -61,9 +75,9 @@ function writeFile(disk: Disk, path: string, bytes: Uint8Array): void {
 }
 
 /** As `writeLmdb`, if the lock file already exists. Never rejects. */
-export async function runLmdb(path: string, chunks: readonly BatchChunk[]): Promise<LmdbResult> {
+async function runLmdb(write: LmdbWrite): Promise<LmdbResult> {
   const gate = new Int32Array(new SharedArrayBuffer(4));
-  const job: LmdbJob = { path, chunks, gate };
+  const job: LmdbJob = { ...write, gate };
   const onExit = (): void => {
     if (Atomics.compareExchange(gate, 0, gateOpen, gateShut) !== gateBusy) return;
     Atomics.compareExchange(gate, 0, gateBusy, gateEnding);
@@ -77,8 +91,9 @@ export async function runLmdb(path: string, chunks: readonly BatchChunk[]): Prom
   }
 }
 
-/** The result where a bundler has left out the files of LMDB. */
-const bundled: LmdbResult = { kind: "unavailable", reason: "this application was bundled with Kron" };
+/** Why LMDB is unavailable when the entry points of our threads and processes are missing. */
+export const bundledReason = "this application was bundled with Kron";
+const bundled: LmdbResult = { kind: "unavailable", reason: bundledReason };
 
 async function resultOf(job: LmdbJob): Promise<LmdbResult> {
   const entry = ownFile("./lmdb-thread.js", () => import.meta.url);
@@ -104,15 +119,14 @@ async function resultOf(job: LmdbJob): Promise<LmdbResult> {
   });
 }
 
-// Finds out whether LMDB works here, by writing a small file with it and reading that back. The platform's name is not
-// enough.
+// Finds out whether LMDB works here, by writing a small file with it. The platform's name is not enough.
 
 /** Maximum time of a probe. On the slowest machines a process takes a few seconds to start. */
 const probeMsMax = 60_000;
 
 /**
  * Why LMDB does not work in `directory`; undefined if it does. Its binary must load, the file system must let it map a
- * file, and this code must be able to read the result. On 32-bit machines it cannot.
+ * file, and it must accept our header. 32-bit builds don't, because they use another layout.
  *
  * If LMDB cannot map a file, it ends the process with a segmentation fault. So the first trial in a directory has a
  * process of its own.
@@ -126,7 +140,7 @@ export async function probeLmdb(directory: string, disk: Disk): Promise<string |
     makeEmptyFile(disk, path);
     const result = await withLockFile(disk, path, () => (disk.exists(target) ? runProbe(path) : spawnProbe(path)));
     if (result.kind === "unavailable") return result.reason;
-    if (result.kind === "done") return whyUnreadable(disk, path);
+    if (result.kind === "done") return undefined;
     if (isDiskTrouble(result)) throw lmdbFailure(path, result);
     return result.message;
   } catch (error) {
@@ -140,31 +154,41 @@ export async function probeLmdb(directory: string, disk: Disk): Promise<string |
 export function runProbe(path: string): Promise<LmdbResult> {
   const chunks: BatchChunk[] = [];
   appendPut(chunks, Uint8Array.of(1), Uint8Array.of(1));
-  return runLmdb(path, chunks);
+  return runLmdb({ path, chunks });
 }
 
 /** Runs the probe in a process of its own. If that crashes, LMDB does not work. */
 async function spawnProbe(path: string): Promise<LmdbResult> {
   const script = ownFile("./lmdb-probe-process.js", () => import.meta.url);
   if (script === undefined) return bundled;
-  leaveDeletedFolder();
-  return new Promise((resolve) => {
-    execFile(process.execPath, [script, path], { timeout: probeMsMax, encoding: "utf8" }, (error, stdout) => {
-      const said = error === null ? stdout.trim().split("\n").at(-1) : undefined;
-      if (said?.startsWith("{")) resolve(JSON.parse(said) as LmdbResult);
-      else {
-        const end = error?.signal ?? error?.code ?? "no result";
-        resolve({ kind: "unavailable", reason: `a trial of it ended with ${end}` });
-      }
-    });
-  });
+  const { report, exit } = await runChild<LmdbResult>(script, path, probeMsMax);
+  return report !== undefined && exit === 0
+    ? report
+    : { kind: "unavailable", reason: `a trial of it ended with ${exit || "no result"}` };
 }
 
-function whyUnreadable(disk: Disk, path: string): string | undefined {
+interface ChildResult<Report> {
+  /** The last report that the child printed, as a line of JSON. */
+  readonly report: Report | undefined;
+  /** A signal name, an exit code, or the error that kept it from starting. */
+  readonly exit: string | number;
+}
+
+/** Runs one of our scripts on the file at `path`. Never rejects. */
+export async function runChild<Report>(script: string, path: string, timeoutMs: number): Promise<ChildResult<Report>> {
   try {
-    checkLmdbFile(disk, path);
-    return undefined;
+    leaveDeletedFolder();
+    return await new Promise((resolve) => {
+      execFile(process.execPath, [script, path], { timeout: timeoutMs, killSignal: "SIGKILL" }, (error, stdout) => {
+        // Code that NODE_OPTIONS preloads may print too.
+        const line = stdout.match(/^\{"kind":.*\}$/gm)?.at(-1);
+        resolve({
+          report: line && JSON.parse(line),
+          exit: error === null ? 0 : (error.signal ?? error.code ?? "an error"),
+        });
+      });
+    });
   } catch (error) {
-    return messageOf(error);
+    return { report: undefined, exit: messageOf(error) };
   }
 }

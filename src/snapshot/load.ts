@@ -33,7 +33,6 @@ export function loadSnapshot(store: SnapshotStore, meta: SnapshotMeta, state: St
     run: (run) => runs.push(run),
   });
   let page = 0;
-  // One walk, in which an LMDB store also checks its whole file.
   store.visit(definitionsAndPages, (key, value) => {
     if (isDefinitionKey(key)) {
       state.definitions.restore(numberOfKey(key), decodeDefinition(unpackValue(value, 0, value.length)));

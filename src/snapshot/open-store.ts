@@ -220,21 +220,11 @@ async function copyAll(
     batch.remove(key);
     return true;
   });
-  await visitInSlices(from, all, slice, (key, value) => batch.put(key, value));
-}
-
-/** Calls `take` with each pair of `range`, a slice at a time. Rejects as `visit` throws. */
-export async function visitInSlices(
-  store: SnapshotStore,
-  range: SnapshotRange,
-  slice: TimeSlice,
-  take: (key: Uint8Array, value: Uint8Array) => void = () => undefined,
-): Promise<void> {
-  let next: Uint8Array | undefined = range.from;
+  let next: Uint8Array | undefined = all.from;
   while (next !== undefined) {
     let last: Uint8Array | undefined;
-    store.visit({ from: next, to: range.to }, (key, value) => {
-      take(key, value);
+    from.visit({ from: next, to: end }, (key, value) => {
+      batch.put(key, value);
       if (!slice.spend(key.length + value.length)) return true;
       last = Uint8Array.from([...key, 0]);
       return false;

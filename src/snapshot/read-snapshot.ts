@@ -3,23 +3,14 @@
  * may be active. It chooses the generation as a start would.
  */
 
-import { isKronError } from "../core/errors.ts";
 import type { State, StateLimits } from "../core/state/state.ts";
 import type { Base } from "../journal/base.ts";
 import type { Clock, Disk, SnapshotStore } from "../ports.ts";
-import {
-  chooseGeneration,
-  connects,
-  type Generation,
-  isUnusable,
-  type JournalBeside,
-  loadState,
-} from "./choose-snapshot.ts";
-import { LmdbFile } from "./lmdb-file.ts";
+import { chooseGeneration, connects, type Generation, type JournalBeside, loadState } from "./choose-snapshot.ts";
 import { readMeta } from "./load.ts";
 import type { SnapshotMeta } from "./meta.ts";
 import { openKind, openNewest } from "./open-store.ts";
-import { olderSnapshotPath, snapshotPath } from "./snapshot-files.ts";
+import { olderSnapshotPath } from "./snapshot-files.ts";
 
 /** How to read a snapshot. */
 export interface ReadingContext {
@@ -47,9 +38,6 @@ export interface ReadSnapshot {
   readonly cause: unknown;
 }
 
-/** Maximum number of attempts if a writer changes the file meanwhile. */
-const triesMax = 20;
-
 /**
  * Reads the snapshot that a start would choose. Rejects with `KRON_SNAPSHOT_CORRUPT` if neither a generation
  * nor the journal alone can be used, `KRON_DATA_VERSION`, `KRON_SNAPSHOT_FOREIGN`, and `KRON_SNAPSHOT_FAILED`.
@@ -67,7 +55,7 @@ export async function readSnapshot(context: ReadingContext, journal: JournalBesi
     {
       directory: context.directory,
       disk: context.disk,
-      newest: async () => generationOf(await readSettled(context, () => readNewest())),
+      newest: async () => generationOf(await readNewest()),
       older: async (kind) => {
         const older = await readOlder(context, kind, journal);
         return older && generationOf(older);
@@ -128,48 +116,6 @@ async function load(
     return { state, file: undefined, cause: undefined };
   } catch (error) {
     await store?.close();
-    throw error;
-  }
-}
-
-/**
- * Repeats `read` if it fails while a writer changes the LMDB file. `errorIn` returns the error in a result, if `read`
- * does not throw it.
- */
-export async function readSettled<T>(
-  context: Pick<ReadingContext, "directory" | "disk">,
-  read: () => Promise<T>,
-  errorIn: (result: T) => unknown = () => undefined,
-): Promise<T> {
-  for (let tries = triesMax; ; tries -= 1) {
-    const before = transactionOf(context);
-    const mayHaveChanged = (error: unknown): boolean =>
-      tries > 1 && isChangeOrDamage(error) && transactionOf(context) !== before;
-    try {
-      const result = await read();
-      if (!mayHaveChanged(errorIn(result))) return result;
-    } catch (error) {
-      if (!mayHaveChanged(error)) throw error;
-    }
-  }
-}
-
-function isChangeOrDamage(error: unknown): boolean {
-  return isKronError(error, "KRON_SNAPSHOT_FAILED") || isUnusable(error);
-}
-
-/** The transaction of the LMDB file, to notice changes; undefined if there is none, or it cannot be read. */
-function transactionOf({ directory, disk }: Pick<ReadingContext, "directory" | "disk">): number | undefined {
-  const path = snapshotPath(directory, "lmdb");
-  if (!disk.exists(path)) return undefined;
-  try {
-    const file = new LmdbFile(disk, path);
-    const { txn } = file.meta;
-    file.close();
-    return txn;
-  } catch (error) {
-    // The fault is reported when the file is read.
-    if (isKronError(error)) return undefined;
     throw error;
   }
 }

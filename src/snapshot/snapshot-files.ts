@@ -1,7 +1,7 @@
 /**
  * What both kinds of store share: the names of their files, how these are read, and the order of writes.
  *
- *     kron.snapshot             LMDB, one file (with kron.snapshot-lock while it is written)
+ *     kron.snapshot             LMDB, one file (with kron.snapshot-lock while it is being opened or written)
  *     kron.snapshot.pages       the plain file, if LMDB does not work
  *     <name>.1                  the older generation
  *     <name>.next               a new file that is being written; never read
@@ -77,7 +77,7 @@ export function discard(disk: Disk, file: FileHandle | undefined, path: string):
 // Reads snapshot files. A file has many small values, and a read of its own for each would take most of the time.
 
 const windowBytes = 2 ** 15;
-/** In an LMDB file, large values begin on new pages, so there are gaps of up to a page between them. */
+/** A read that skips less than this still counts as sequential. */
 const gapBytesMax = 2 ** 12;
 
 /** Reads parts of a file. Consecutive parts are read many at a time, others one by one. All use the same buffer, to avoid garbage. */

@@ -50,7 +50,7 @@ const startOf = (report: Record<string, unknown>): unknown => {
 async function rewrite(directory: string, change: (store: SnapshotStore, meta: SnapshotMeta) => Change): Promise<void> {
   const path = join(directory, snapshotName(directory));
   const options = { disk: nodeDisk, clock: systemClock() };
-  const store = path.endsWith("pages") ? await openFileStore(path, options) : openLmdbStore(path, options);
+  const store = path.endsWith("pages") ? await openFileStore(path, options) : await openLmdbStore(path, options);
   const meta = readMeta(store);
   assert.ok(meta !== undefined);
   const { put = [], remove = [] } = change(store, meta);
@@ -161,7 +161,7 @@ test("leftovers, renamed files, and a second kind of snapshot are notes", async 
   const byCode = noteCodes(examined(copy, [])).sort();
   assert.equal(byCode, ["leftover", "leftover", "set-aside"]);
   const both = copyOf(lmdb);
-  const older = openLmdbStore(join(both, "kron.snapshot.1"), { disk: nodeDisk, readOnly: true });
+  const older = await openLmdbStore(join(both, "kron.snapshot.1"), { disk: nodeDisk, readOnly: true });
   const plain = await openFileStore(join(both, "kron.snapshot.pages"), { disk: nodeDisk, clock: systemClock() });
   await plain.write(async (batch) => {
     older.visit(everything, (key, value) => {

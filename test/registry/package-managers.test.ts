@@ -45,7 +45,7 @@ test("without optional packages timers run, and what needs LMDB says that it is 
   const env = { ...process.env, SNAPSHOT: "lmdb" };
   const { status, stderr } = spawnSync(process.execPath, ["app.mjs"], { cwd: folder, env, encoding: "utf8" });
   assert.is(status, 1);
-  assert.match(stderr, /Cannot find package .lmdb.[\s\S]*Use `snapshot: "auto"`/);
+  assert.match(stderr, /Cannot find module .lmdb.[\s\S]*Use `snapshot: "auto"`/);
 });
 
 function project(name: string): string {

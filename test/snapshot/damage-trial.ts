@@ -6,7 +6,7 @@ import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { isKronError } from "../../src/core/errors.ts";
 import { nodeDisk } from "../../src/journal/node-disk.ts";
-import { checkLmdbFile } from "../../src/snapshot/lmdb-file.ts";
+import { verifyLmdb } from "../../src/snapshot/lmdb-verify.ts";
 import { bytesAt, type Content, damage, dice, makeFile } from "./damage.ts";
 import { temporaryDirectory } from "./rigs.ts";
 
@@ -32,7 +32,7 @@ export async function tryDamage(seed: number, tries: number, acceptedMax: number
       const name = `${index}.snapshot`;
       const damaged = damage(bytes, roll);
       writeFileSync(join(directory, "tried"), damaged);
-      if (isAccepted(join(directory, "tried"))) {
+      if (await isAccepted(join(directory, "tried"))) {
         writeFileSync(join(directory, name), damaged);
         job[name] = entriesOf(content);
       } else refused += 1;
@@ -44,9 +44,9 @@ export async function tryDamage(seed: number, tries: number, acceptedMax: number
   }
 }
 
-function isAccepted(path: string): boolean {
+async function isAccepted(path: string): Promise<boolean> {
   try {
-    checkLmdbFile(nodeDisk, path);
+    await verifyLmdb(nodeDisk, path);
     return true;
   } catch (error) {
     if (isKronError(error, "KRON_SNAPSHOT_CORRUPT")) return false;

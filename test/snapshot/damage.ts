@@ -31,7 +31,7 @@ export type Content = Map<string, number>;
 export async function makeFile(path: string, seed: number, rounds: number): Promise<Content> {
   const roll = dice(seed);
   const content: Content = new Map();
-  const store = openLmdbStore(path, { disk: nodeDisk });
+  const store = await openLmdbStore(path, { disk: nodeDisk });
   for (let round = 1; round <= rounds; round += 1) {
     await store.write(async (batch) => {
       for (let left = 1 + roll(round === 1 ? 400 : 60); left > 0; left -= 1) {

@@ -1,5 +1,5 @@
 /**
- * A damaged LMDB file is refused, or reads back right, or is reported value by value; it never ends the process.
+ * A damaged LMDB file is either rejected or reads back correctly. It never crashes the process that uses it.
  * lmdb-damage.campaign.test.ts tries more of them.
  */
 

@@ -34,9 +34,9 @@ function runChild(path: string, ending: string, afterMs: number, isEnough: (prin
 }
 
 /** The round the store is in; throws when it is between two. */
-function roundOf(path: string): number {
+async function roundOf(path: string): Promise<number> {
   if (!nodeDisk.exists(path)) return 0;
-  const store = openLmdbStore(path, { disk: nodeDisk });
+  const store = await openLmdbStore(path, { disk: nodeDisk });
   const rounds = new Set<string>();
   let count = 0;
   store.visit({ from: Buffer.from("k"), to: Buffer.from("l") }, (_key, value) => {
@@ -44,7 +44,7 @@ function roundOf(path: string): number {
     count += 1;
     return true;
   });
-  void store.close();
+  await store.close();
   if (count === 0) return 0;
   equal(count, 300);
   equal(rounds.size, 1, "a state between two writes");
@@ -56,12 +56,12 @@ test("kill -9 leaves the last acknowledged write, or the one after it, never les
   const path = join(directory, "kron.snapshot");
   const roll = dice(Number(process.env.KRON_SEED ?? 5));
   for (let time = 0; time < 8; time += 1) {
-    const before = roundOf(path);
+    const before = await roundOf(path);
     const enough = 1 + roll(3);
     const { signal, rounds } = await runChild(path, "kill", roll(90), (text) => text.split("\n").length > enough);
     equal(signal, "SIGKILL");
     const acknowledged = rounds.at(-1) ?? before;
-    const found = roundOf(path);
+    const found = await roundOf(path);
     ok(found === acknowledged || found === acknowledged + 1, `found ${found}, acknowledged ${acknowledged}`);
   }
   dispose();
@@ -72,11 +72,11 @@ test("process.exit() and uncaught errors end the process at once, during any wri
   const path = join(directory, "kron.snapshot");
   for (const afterMs of [1, 30, 60, 80, 95, 105, 120, 140, 170, 200]) {
     const ending = afterMs % 3 === 0 ? "throw" : "exit";
-    const before = roundOf(path);
+    const before = await roundOf(path);
     const { code, rounds } = await runChild(path, ending, afterMs, () => false);
     equal(code, ending === "exit" ? 7 : 1);
     const acknowledged = rounds.at(-1) ?? before;
-    const found = roundOf(path);
+    const found = await roundOf(path);
     ok(found === acknowledged || found === acknowledged + 1, `found ${found}, acknowledged ${acknowledged}`);
   }
   dispose();

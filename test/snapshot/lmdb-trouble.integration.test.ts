@@ -1,9 +1,9 @@
 /** LMDB stores on disks that are full or fail, damaged values, and readers beside a writer. */
 
-import { deepEqual, equal, ok, rejects, throws } from "node:assert/strict";
+import { deepEqual, equal, ok, rejects } from "node:assert/strict";
 import { spawnSync } from "node:child_process";
 import { mkdirSync, readdirSync, readFileSync, statfsSync, statSync, writeFileSync } from "node:fs";
-import { constants, tmpdir } from "node:os";
+import { constants } from "node:os";
 import { dirname, join } from "node:path";
 import { isKronError } from "../../src/core/errors.ts";
 import { nodeDisk } from "../../src/journal/node-disk.ts";
@@ -12,19 +12,19 @@ import { openLmdbStore } from "../../src/snapshot/lmdb-store.ts";
 import { isDiskTrouble, lmdbFailure } from "../../src/snapshot/problems.ts";
 import { suite } from "../support/suite.ts";
 import { lmdbRig, temporaryDirectory } from "./rigs.ts";
-import { bytesOf, pairsOf, put } from "./store-contract.ts";
+import { pairsOf, put } from "./store-contract.ts";
 
 const test = suite("lmdb trouble");
 const hasCode = (code: string) => (error: unknown) => isKronError(error) && error.code === code;
 
-function open(path: string, disk: Disk = nodeDisk): SnapshotStore {
+function open(path: string, disk: Disk = nodeDisk): Promise<SnapshotStore> {
   return openLmdbStore(path, { disk });
 }
 
 test("only the owner can read the files, and no others remain", async () => {
   const { directory, dispose } = temporaryDirectory();
   const path = join(directory, "kron.snapshot");
-  const store = open(path);
+  const store = await open(path);
   await put(store, { a: "1" });
   await put(store, { b: "2" });
   await store.copyTo(`${path}.1`);
@@ -35,49 +35,47 @@ test("only the owner can read the files, and no others remain", async () => {
   dispose();
 });
 
-test("one damaged value is reported as such, the others read as before", async () => {
+test("a damaged key or value is detected on opening, and before a copy is kept", async () => {
   const rig = lmdbRig();
   const store = await rig.open();
-  await put(store, { a: "1", big: "value ".repeat(2000), small: "needle", z: "2" });
-  await store.close();
-  for (const [needle, key, other] of [
-    ["needle", "small", "big"],
-    ["value value", "big", "small"],
-  ] as const) {
-    const bytes = rig.readFile();
-    const at = bytes.lastIndexOf(needle) + 3;
-    const damaged = Buffer.from(bytes);
+  await put(store, { big: "value ".repeat(2000), small: "needle", special: "x".repeat(5000) });
+  const intact = rig.readFile();
+  for (const text of ["needle", "value value", "special"]) {
+    const damaged = Buffer.from(intact);
+    const at = damaged.lastIndexOf(text) + 3;
     damaged[at] = (damaged[at] ?? 0) ^ 1;
     rig.writeFile(damaged);
-    const again = await rig.open();
-    throws(() => again.get(bytesOf(key)), hasCode("KRON_SNAPSHOT_CORRUPT"));
-    throws(() => pairsOf(again), hasCode("KRON_SNAPSHOT_CORRUPT"));
-    ok(again.get(bytesOf(other)));
-    deepEqual(pairsOf(again, "a", "b"), [["a", "1"]]);
-    await put(again, { [key]: "new" });
-    equal(Buffer.from(again.get(bytesOf(key)) ?? []).toString(), "new");
-    await again.close();
-    rig.writeFile(bytes);
+    await rejects(rig.open(), hasCode("KRON_SNAPSHOT_CORRUPT"));
+    await rejects(store.copyTo(rig.path("copy")), hasCode("KRON_SNAPSHOT_CORRUPT"));
+    deepEqual([readdirSync(rig.path("")), rig.readFile()], [["kron.snapshot"], damaged]);
   }
+  await store.close();
   rig.dispose();
 });
 
-test("a damaged key is found by the first walk, and before anything is written or copied", async () => {
+test("a verifier's failure counts as damage only if it crashed after opening the file", async () => {
   const rig = lmdbRig();
   const store = await rig.open();
-  await put(store, { ordinary: "1", special: "x".repeat(5000) });
+  await put(store, { a: "1" });
   await store.close();
-  const bytes = rig.readFile();
-  const at = bytes.lastIndexOf("special");
-  bytes[at + 3] = (bytes[at + 3] ?? 0) ^ 4;
-  rig.writeFile(bytes);
-  const isCorrupt = hasCode("KRON_SNAPSHOT_CORRUPT");
-  const again = await rig.open();
-  throws(() => pairsOf(again, "a", "b"), isCorrupt);
-  await rejects(put(again, { other: "2" }), isCorrupt);
-  await rejects(again.copyTo(join(tmpdir(), "never-made")), isCorrupt);
-  await again.close();
-  deepEqual(rig.readFile(), bytes);
+  const opened = `echo '{"kind":"opened"}'`;
+  const { execPath } = process;
+  process.execPath = rig.path("node");
+  try {
+    await rejects(rig.open(), hasCode("KRON_SNAPSHOT_FAILED"), "it can't be started");
+    for (const [script, code] of [
+      ["exit 0", "KRON_SNAPSHOT_FAILED"],
+      ["exit 1", "KRON_SNAPSHOT_FAILED"],
+      ["kill -SEGV $$", "KRON_SNAPSHOT_FAILED"],
+      [`${opened}; kill -KILL $$`, "KRON_SNAPSHOT_FAILED"],
+      [`${opened}; kill -SEGV $$`, "KRON_SNAPSHOT_CORRUPT"],
+    ] as const) {
+      writeFileSync(process.execPath, `#!/bin/sh\nulimit -c 0\n${script}\n`, { mode: 0o700 });
+      await rejects(rig.open(), hasCode(code), script);
+    }
+  } finally {
+    process.execPath = execPath;
+  }
   rig.dispose();
 });
 
@@ -104,33 +102,47 @@ test("files that are none of ours are refused: empty, short, garbage, another ve
   rig.dispose();
 });
 
-test("a reader without the lock sees one state, learns when it was replaced, and writes nothing", async () => {
+test("a reader without the lock keeps seeing the state it opened, and writes nothing to the directory", async () => {
   const { directory, dispose } = temporaryDirectory();
   const path = join(directory, "kron.snapshot");
-  const writer = open(path);
+  const writer = await open(path);
   await put(writer, { a: "1".repeat(5000), b: "2" });
-  const reader = openLmdbStore(path, { disk: nodeDisk, readOnly: true });
-  const before = readdirSync(directory);
-  equal(pairsOf(reader).length, 2);
-  await put(writer, { a: "changed".repeat(1000), c: "3" });
-  equal(reader.get(bytesOf("a"))?.length, 5000);
-  equal(reader.get(bytesOf("c")), undefined);
-  const reasons = new Set<unknown>();
+  const original = pairsOf(writer);
+  const { mtimeMs } = statSync(directory);
+  const reader = await openLmdbStore(path, { disk: nodeDisk, readOnly: true });
+  equal(statSync(directory).mtimeMs, mtimeMs);
   for (let round = 0; round < 4; round += 1) {
-    await put(writer, { a: `${round}`.repeat(6000), b: `${round}` });
-    try {
-      equal(pairsOf(reader).length, 2);
-    } catch (error) {
-      reasons.add(isKronError(error) && error.code);
-    }
+    await put(writer, { a: `${round}`.repeat(6000), c: `${round}` });
+    deepEqual(pairsOf(reader), original);
   }
-  deepEqual([...reasons], ["KRON_SNAPSHOT_FAILED"]);
   await rejects(put(reader, { a: "no" }), hasCode("KRON_SNAPSHOT_FAILED"));
   await rejects(reader.copyTo(`${path}.1`), hasCode("KRON_SNAPSHOT_FAILED"));
-  deepEqual(readdirSync(directory), before);
+  deepEqual(readdirSync(directory), ["kron.snapshot"]);
   await reader.close();
   await writer.close();
   dispose();
+});
+
+test("a reader copies the file again if a commit overlapped its copy", async () => {
+  const rig = lmdbRig();
+  const writer = await rig.open();
+  await put(writer, { a: "1" });
+  const first = rig.readFile();
+  await put(writer, { a: "2" });
+  const second = rig.readFile();
+  await writer.close();
+  // What a copy may see during commits: an old header, and pages that have been reused since.
+  rig.writeFile(first.fill(7, 8192));
+  let opens = 0;
+  const openRead = (path: string): number => {
+    opens += 1;
+    if (opens === 2) rig.writeFile(second);
+    return nodeDisk.openRead(path);
+  };
+  const reader = await openLmdbStore(rig.path("kron.snapshot"), { disk: { ...nodeDisk, openRead }, readOnly: true });
+  deepEqual(pairsOf(reader), [["a", "2"]]);
+  await reader.close();
+  rig.dispose();
 });
 
 test("a write that LMDB refuses rejects, changes nothing, and the next one works", async () => {
@@ -138,7 +150,7 @@ test("a write that LMDB refuses rejects, changes nothing, and the next one works
   const path = join(directory, "kron.snapshot");
   let isLockHidden = false;
   const disk: Disk = { ...nodeDisk, exists: (at) => !(isLockHidden && at.endsWith("-lock")) && nodeDisk.exists(at) };
-  const store = open(path, disk);
+  const store = await open(path, disk);
   // A folder where LMDB wants its lock file.
   const obstacles = [`${path}.next-lock`, `${path}-lock`];
   for (const obstacle of obstacles) {
@@ -160,7 +172,7 @@ test("a write that LMDB refuses rejects, changes nothing, and the next one works
 test("failed copies leave no files", async () => {
   const { directory, dispose } = temporaryDirectory();
   const path = join(directory, "kron.snapshot");
-  const store = open(path);
+  const store = await open(path);
   await put(store, { a: "1" });
   await rejects(store.copyTo(join(directory, "missing", "copy")), hasCode("KRON_SNAPSHOT_FAILED"));
   mkdirSync(join(directory, "taken"));
@@ -183,8 +195,8 @@ test("unreadable places of a disk count as damage, other errors do not", async (
     const fail = (): never => {
       throw Object.assign(new Error(code), { code });
     };
-    throws(() => open(path, { ...nodeDisk, openRead: fail }), hasCode(expected));
-    throws(() => open(path, { ...nodeDisk, read: fail }), hasCode(expected));
+    await rejects(open(path, { ...nodeDisk, openRead: fail }), hasCode(expected));
+    await rejects(open(path, { ...nodeDisk, read: fail }), hasCode(expected));
   }
   rig.dispose();
 });
@@ -210,7 +222,7 @@ async function onFullDisk(): Promise<void> {
   const path = join(full.directory, "kron.snapshot");
   const tooMuch = (store: SnapshotStore): Promise<void> =>
     put(store, Object.fromEntries(Array.from({ length: 2000 }, (_, index) => [`k${index}`, "x".repeat(3000)])));
-  const store = open(path);
+  const store = await open(path);
   await rejects(tooMuch(store), hasCode("KRON_DISK_FULL"));
   deepEqual(readdirSync(full.directory), []);
   await put(store, { a: "1", b: "y".repeat(100_000) });
@@ -224,11 +236,13 @@ async function onFullDisk(): Promise<void> {
   writeFileSync(join(full.directory, "filler"), Buffer.alloc(statfsSync(full.directory).bavail * 4096));
   await rejects(put(store, { d: "z".repeat(50_000) }), hasCode("KRON_DISK_FULL"));
   await rejects(store.copyTo(`${path}.1`), hasCode("KRON_DISK_FULL"));
-  deepEqual(pairsOf(store, "c", "e"), [["c", "3"]]);
+  const reopened = await open(path);
+  deepEqual(pairsOf(reopened, "c", "e"), [["c", "3"]]);
+  await reopened.close();
   spawnSync("rm", [join(full.directory, "filler")]);
   await put(store, { d: "4" });
   await store.close();
-  const again = open(path);
+  const again = await open(path);
   equal(pairsOf(again).length, 4);
   await again.close();
   equal(readFileSync(`${path}.1`).subarray(24, 28).toString("hex"), "dec0efbe");

@@ -135,7 +135,7 @@ test("of two kinds the newer content counts, and the other one goes with the nex
     ["1", "2", "file"],
   ] as const) {
     await inDirectory(async (directory) => {
-      const lmdb = openLmdbStore(join(directory, "kron.snapshot"), { disk: nodeDisk });
+      const lmdb = await openLmdbStore(join(directory, "kron.snapshot"), { disk: nodeDisk });
       await put(lmdb, { age: lmdbAge, lmdb: "1", stale: "1" });
       await lmdb.close();
       const file = await openFileStore(join(directory, "kron.snapshot.pages"), { disk: nodeDisk, clock });
@@ -162,7 +162,7 @@ test("a damaged file is refused by its name, and opening works after it was move
     await put(file, { a: "1" });
     await file.close();
     for (const bad of [path, pages]) {
-      if (bad === pages) await put(openLmdbStore(path, { disk: nodeDisk }), { b: "2" });
+      if (bad === pages) await put(await openLmdbStore(path, { disk: nodeDisk }), { b: "2" });
       writeFileSync(bad, "garbage");
       const error: unknown = await open(directory).catch((thrown: unknown) => thrown);
       ok(isKronError(error, "KRON_SNAPSHOT_CORRUPT"));
@@ -204,7 +204,7 @@ test("a probe that fails because of a full disk decides nothing", () =>
     await store.close();
   }));
 
-test("where a trial of LMDB ends badly, or its package is missing, the plain file is taken", () =>
+test("where a trial of LMDB ends badly, the plain file is taken", () =>
   inDirectory(async (directory) => {
     const { execPath } = process;
     try {
@@ -215,10 +215,10 @@ test("where a trial of LMDB ends badly, or its package is missing, the plain fil
     } finally {
       process.execPath = execPath;
     }
-    // The same code where no packages are to be found, in a directory that comes with an LMDB file.
-    const store = await open(directory);
-    await put(store, { a: "1" });
-    await store.close();
+  }));
+
+test("without the lmdb package, a new directory gets a plain file, and an LMDB file is rejected but left alone", () =>
+  inDirectory(async (directory) => {
     const elsewhere = join(directory, "elsewhere");
     cpSync(fileURLToPath(new URL("../../src", import.meta.url)), join(elsewhere, "src"), { recursive: true });
     writeFileSync(join(elsewhere, "package.json"), '{"type":"module"}');
@@ -226,17 +226,25 @@ test("where a trial of LMDB ends badly, or its package is missing, the plain fil
       import { nodeDisk } from "./src/journal/node-disk.js";
       import { openStore } from "./src/snapshot/open-store.js";
       ${clockOnly}
-      const options = { disk: nodeDisk, clock: systemClock(), wish: "auto", age: () => 1 };
-      let reason;
-      const store = await openStore(process.argv[2], { ...options, onPlainFile: (told) => { reason = told; } });
-      await store.write(async (batch) => batch.put(Buffer.from("b"), Buffer.from("2")));
-      process.stdout.write(JSON.stringify([store.kind, reason, String(store.get(Buffer.from("a")))]));
-      await store.close();`;
+      const options = { disk: nodeDisk, clock: systemClock(), wish: "auto", age: () => 1, plainBytesMax: 0 };
+      try {
+        const store = await openStore(process.argv[2], options);
+        await store.write(async (batch) => batch.put(Buffer.from("b"), Buffer.from("2")));
+        process.stdout.write(store.kind);
+        await store.close();
+      } catch (error) {
+        process.stdout.write(error.code);
+      }`;
     writeFileSync(join(elsewhere, "main.js"), script);
-    const { stdout, stderr } = spawnSync(execPath, [join(elsewhere, "main.js"), directory], { encoding: "utf8" });
-    const [kind, reason, a] = JSON.parse(stdout || JSON.stringify([stderr])) as string[];
-    deepEqual([kind, a], ["file", "49"]);
-    ok(/lmdb/.test(reason ?? ""), reason);
+    const run = (): string =>
+      spawnSync(process.execPath, [join(elsewhere, "main.js"), directory], { encoding: "utf8" }).stdout;
+    equal(run(), "file");
+    const store = await open(directory);
+    await put(store, { a: "1" });
+    await store.close();
+    const before = readFileSync(join(directory, "kron.snapshot"));
+    equal(run(), "KRON_SNAPSHOT_FAILED");
+    deepEqual(readFileSync(join(directory, "kron.snapshot")), before);
   }));
 
 test("close() while everything is carried over ends it", () =>

@@ -21,8 +21,8 @@ export function lmdbRig(): StoreRig {
   const { directory, dispose } = temporaryDirectory();
   const path = join(directory, "kron.snapshot");
   return {
-    open: async () => openLmdbStore(path, { disk: nodeDisk }),
-    openAt: async (at) => openLmdbStore(at, { disk: nodeDisk }),
+    open: () => openLmdbStore(path, { disk: nodeDisk }),
+    openAt: (at) => openLmdbStore(at, { disk: nodeDisk }),
     path: (name) => join(directory, name),
     readFile: () => readFileSync(path),
     writeFile: (bytes) => writeFileSync(path, bytes),

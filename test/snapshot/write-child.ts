@@ -10,7 +10,7 @@ import { nodeDisk } from "../../src/journal/node-disk.ts";
 import { openLmdbStore } from "../../src/snapshot/lmdb-store.ts";
 
 const [path = "", ending = "", afterMs = "0"] = process.argv.slice(2);
-const store = openLmdbStore(path, { disk: nodeDisk });
+const store = await openLmdbStore(path, { disk: nodeDisk });
 let round = Number(
   Buffer.from(store.get(Buffer.from("k0")) ?? "0")
     .toString()
