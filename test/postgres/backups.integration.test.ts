@@ -168,7 +168,8 @@ test("no statement of an owner reads more pages after many changes in the time o
     epoch = (await table.take(epoch))?.epoch ?? 0;
     return pages;
   };
-  const [early, late] = [await pagesAfter(400), await pagesAfter(1_200)];
+  // The primary key's B-tree gains its second level at about 400 rows, so measure after that.
+  const [early, late] = [await pagesAfter(500), await pagesAfter(1_300)];
   ok(early > 0 && late <= early + 5, `${early} pages, then ${late}`);
   await snapshot.close();
   await database.close();
