@@ -3,7 +3,6 @@
 import { describe } from "./describe.ts";
 import { tenantOf, tenantSeparator } from "./ids.ts";
 import { isWhole, optionError, type RawOptions, readCount } from "./options/option-reader.ts";
-import type { Worker } from "./state/worker-table.ts";
 import { formatDuration, parseDuration } from "./time/duration.ts";
 
 /** The limits that one process has declared for a task. 0 stands for no limit. `count` runs may begin in any `withinMs`. */
@@ -43,7 +42,7 @@ export function formatRate(count: number, withinMs: number): string {
 }
 
 /** Under which name starts are counted that a worker, or this runtime (undefined), makes. Workers of a tenant count for themselves. */
-export function countedAs(task: string, worker: Pick<Worker, "id"> | undefined): string {
+export function countedAs(task: string, worker: { readonly id: string } | undefined): string {
   const tenant = worker === undefined ? null : tenantOf(worker.id);
   // The id of an application has an empty tenant.
   return tenant === null || tenant === "" ? task : `${tenant}${tenantSeparator}${task}`;

@@ -16,7 +16,7 @@ import type { State } from "../core/state/state.ts";
 import { countedAs, formatRate, type TaskLimit } from "../core/task-limit.ts";
 import type { Clock, Runner } from "../ports.ts";
 import type { Apps } from "./apps.ts";
-import type { WorkerLease } from "./workforce.ts";
+import type { Lease } from "./lease-table.ts";
 
 /** The option of a task that delays a run. */
 type LimitName = "rate" | "concurrency";
@@ -28,7 +28,7 @@ export interface TaskLimitsDeps {
   readonly runner: Runner;
   readonly apps: Apps;
   /** The attempts that a worker has. */
-  readonly leasesOf: (worker: number) => Iterable<WorkerLease>;
+  readonly leasesOf: (worker: number) => Iterable<Lease<number>>;
 }
 
 interface Rate {

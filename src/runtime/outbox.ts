@@ -51,7 +51,6 @@ import {
 import { systemClock } from "../system/system.ts";
 import { within } from "../system/waiting.ts";
 import type { Runtime } from "./runtime.ts";
-import type { Tasks } from "./tasks.ts";
 
 /** Calls that take effect when the transaction of the application commits. Their `action` is `queued`. */
 export interface WithinTransaction {
@@ -72,7 +71,8 @@ type TaskChoice = Extract<TargetChoice, { readonly task: string }>;
 export interface OutboxParts {
   readonly outbox: OutboxSettings;
   readonly settings: KronSettings;
-  readonly tasks: Pick<Tasks, "check">;
+  /** Validates a payload against its task's schema. */
+  readonly tasks: { check(timer: Registration): Promise<unknown> | undefined };
   readonly recurrences: Recurrences;
   /** Runs a call on the runtime. */
   readonly ask: <Answer>(question: (runtime: Runtime) => Promise<Answer>) => Promise<Answer>;

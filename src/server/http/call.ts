@@ -10,7 +10,6 @@ import type { Tenant } from "../../core/ids.ts";
 import { atEndOfTurn } from "../../system/system.ts";
 import type { AuditOutcome } from "../audit/audit-record.ts";
 import type { Identity } from "../auth/identity.ts";
-import type { Pass } from "./gate.ts";
 
 /** The other end of a request, as far as a handler needs to know it. */
 export interface Caller {
@@ -122,6 +121,16 @@ function isOver(response: ServerResponse): boolean {
 
 /** What the audit log records about a refusal; null: nothing. */
 export type Audited = { readonly outcome: AuditOutcome; readonly reason: string } | null;
+
+/** The right of one admitted request to continue. */
+export interface Pass {
+  /** The owner of the token, as of the last check. */
+  readonly identity: Identity;
+  /** Checks the token again. Once it has returned a refusal, it always does. */
+  refusal(): Refusal | undefined;
+  /** Calls `end` once when the token no longer allows the request, unless the result was called before. */
+  watch(end: (refusal: Refusal) => void): () => void;
+}
 
 /** A refused request, and its answer. */
 export class Refusal extends Error {

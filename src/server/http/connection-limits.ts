@@ -10,8 +10,7 @@ import type { Socket } from "node:net";
 import { TenantQuota } from "../../core/fair-share.ts";
 import type { Tenant } from "../../core/ids.ts";
 import { systemClock } from "../../system/system.ts";
-import { UnauthenticatedConnections } from "../../system/unauthenticated-connections.ts";
-import type { HttpLimits } from "./node-server.ts";
+import { UnauthenticatedConnections, type UnauthenticatedLimits } from "../../system/unauthenticated-connections.ts";
 
 /** Node parses and dispatches every pipelined request it receives, even if the client never reads a response. */
 export const maxPipelinedRequests = 16;
@@ -33,9 +32,9 @@ export class ConnectionLimits {
   readonly #quota: TenantQuota;
   readonly #maxKeepAliveAgeMs: number;
 
-  constructor({ unauthenticated, connectionsMax }: HttpLimits) {
+  constructor(unauthenticated: UnauthenticatedLimits, maxConnections: number) {
     this.#unauthenticated = new UnauthenticatedConnections(systemClock(), unauthenticated);
-    this.#quota = new TenantQuota(connectionsMax);
+    this.#quota = new TenantQuota(maxConnections);
     this.#maxKeepAliveAgeMs = unauthenticated.timeoutMs / 3;
   }
 

@@ -9,7 +9,7 @@ import type { CancelWait, Clock } from "../../ports.ts";
 import { addressKey } from "../../system/address-key.ts";
 import { type Authenticator, allows, type Identity, type NoIdentity, type Role } from "../auth/identity.ts";
 import type { RateLimiter } from "../auth/rate-limit.ts";
-import { Refusal } from "./call.ts";
+import { type Pass, Refusal } from "./call.ts";
 import { markAuthenticated } from "./connection-limits.ts";
 
 /** The parts of a request that the decision needs. */
@@ -118,16 +118,6 @@ export function isOwnOrigin(origin: string | undefined, host: string | undefined
 
 // Checks the tokens of requests that stay open: polls, streams, long lists and slow bodies. A token may be revoked,
 // expire or lose rights meanwhile. So it is checked again before anything is done or sent, and from time to time while nothing is.
-
-/** The right of one admitted request to continue. */
-export interface Pass {
-  /** The owner of the token, as of the last check. */
-  readonly identity: Identity;
-  /** Checks the token again. Once it has returned a refusal, it always does. */
-  refusal(): Refusal | undefined;
-  /** Calls `end` once when the token no longer allows the request, unless the result was called before. */
-  watch(end: (refusal: Refusal) => void): () => void;
-}
 
 /** A check counts for this time, so most requests need no second one. */
 const freshMs = 1;

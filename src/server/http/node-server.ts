@@ -72,7 +72,7 @@ const refusals: Readonly<Record<string, readonly [status: string, error: string]
 export function makeServer(handle: Handle, credentials: Credentials | undefined, limits = httpLimits): Server {
   const { headersMax, handshakeMs, connectionsMax } = limits;
   const options = serverOptions(limits);
-  const connections = new ConnectionLimits(limits);
+  const connections = new ConnectionLimits(limits.unauthenticated, limits.connectionsMax);
   const take: Handle = (request, response) => {
     if (!connections.onRequest(request, response)) return;
     if (request.rawHeaders.length <= 2 * headersMax) handle(request, response);

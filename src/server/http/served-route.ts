@@ -19,12 +19,13 @@ import {
   type Call,
   type Handlers,
   otherTenant,
+  type Pass,
   Refusal,
   refusalOf,
   type WaitingCallers,
   waitingCaller,
 } from "./call.ts";
-import { admit, confirm, type GateParts, type Pass, type Passes } from "./gate.ts";
+import { admit, confirm, type GateParts, type Passes } from "./gate.ts";
 import { isFromPython, pythonRefusal } from "./kron-python.ts";
 import type { RequestTally } from "./server-handlers.ts";
 

@@ -21,8 +21,7 @@ import { event, refusal } from "../../api/server-forms.ts";
 import { KronError } from "../../core/errors.ts";
 import type { Tenant } from "../../core/ids.ts";
 import type { CancelWait, Clock } from "../../ports.ts";
-import { type Handlers, Refusal } from "./call.ts";
-import type { Pass } from "./gate.ts";
+import { type Handlers, type Pass, Refusal } from "./call.ts";
 
 /** What the handlers need. */
 export interface ServerFacts {

@@ -11,8 +11,7 @@ import { readTaskName } from "../../core/options/target-options.ts";
 import { processText } from "../../core/run-notes.ts";
 import { readTags } from "../../core/tags.ts";
 import { readTaskLimit } from "../../core/task-limit.ts";
-import { type Handlers, refusedReport } from "./call.ts";
-import type { Pass } from "./gate.ts";
+import { type Handlers, type Pass, refusedReport } from "./call.ts";
 
 /** Workers of Kron for Python give up after 20 seconds, and treat that as an error. */
 const waitMsUnlessGiven = 15_000;
