@@ -3,30 +3,31 @@
 import { checkDirectory, hasEndpoint } from "../../src/admin/presence.ts";
 import type { FeedItem } from "../../src/api/results.ts";
 import { isKronError } from "../../src/core/errors.ts";
+import { endOfEntry, nextPosition } from "../../src/engine/event-position.ts";
 import { type EventType, eventTypes } from "../../src/engine/event-types.ts";
+import type { ReplayQuery } from "../../src/runtime/replay-events.ts";
 import { systemClock } from "../../src/system/system.ts";
 import { pause } from "../../src/system/waiting.ts";
 import { type CommandContext, type Options, readCount } from "../context.ts";
 import { CommandError, ExitCode, type ExitCodeValue } from "../exit-codes.ts";
 import { printable } from "../text/printable.ts";
 import { connectLive, isGone, type Live } from "./live.ts";
-import type { EventPosition, PastEvents } from "./offline/past-events.ts";
 import { eventJson, eventLine, type ShownEvent } from "./timer-text.ts";
-import { displayZone, readMoment } from "./times.ts";
+import { displayZone, localTime, readMoment } from "./times.ts";
 
 /** A type may also be a name for `kron.on()`, which stands for several types. */
 type EventsOptions = Options<"limit" | "since" | "after" | "to" | "timer", "follow"> & {
   readonly type?: readonly string[];
 };
-type Filter = Pick<PastEvents, "types" | "timerId">;
-type Past = Omit<PastEvents, keyof Filter>;
+type Filter = Pick<ReplayQuery, "types" | "timerId">;
+type Past = Omit<ReplayQuery, keyof Filter>;
 type Show = (event: ShownEvent) => void;
 
 const everything: Past = {
-  after: { index: 0, shown: Number.POSITIVE_INFINITY },
+  after: endOfEntry(0),
   untilIndex: Number.POSITIVE_INFINITY,
   sinceMs: Number.NEGATIVE_INFINITY,
-  count: undefined,
+  limit: undefined,
 };
 const allTypes = Object.keys(eventTypes) as EventType[];
 const waitMs = 300;
@@ -59,10 +60,10 @@ function pastOf({ limit, since, after, to }: EventsOptions, context: CommandCont
     text === undefined ? fallback : readCount(text, option, 0, 0, Number.MAX_SAFE_INTEGER);
   const isAll = limit === undefined && (since !== undefined || after !== undefined);
   return {
-    after: { index: index(after, "--after", 0), shown: Number.POSITIVE_INFINITY },
+    after: endOfEntry(index(after, "--after", 0)),
     untilIndex: index(to, "--to", Number.POSITIVE_INFINITY),
     sinceMs: since === undefined ? Number.NEGATIVE_INFINITY : readMoment(since, "--since", context),
-    count: isAll ? undefined : readCount(limit, "--limit", 20, 1, 100_000),
+    limit: isAll ? undefined : readCount(limit, "--limit", 20, 1, 100_000),
   };
 }
 
@@ -72,7 +73,7 @@ function typesOf(words: readonly string[] | undefined): ReadonlySet<EventType> |
 }
 
 /** Prints past events, followed by any problems found in the files. */
-async function showPast(context: CommandContext, wanted: PastEvents, show: Show): Promise<ExitCodeValue> {
+async function showPast(context: CommandContext, wanted: ReplayQuery, show: Show): Promise<ExitCodeValue> {
   const { reportReading } = await import("./offline/offline.ts");
   const { timerId } = wanted;
   let count = 0;
@@ -87,9 +88,23 @@ async function showPast(context: CommandContext, wanted: PastEvents, show: Show)
   return reportReading(context, offline);
 }
 
-async function replay(context: CommandContext, wanted: PastEvents, show: Show) {
-  const { pastEvents } = await import("./offline/past-events.ts");
-  const read = (dataDir: string) => pastEvents({ ...context, dataDir }, wanted, show);
+/** Prints past events and notes any entries that were pruned. Returns the directory as it was read, already closed. */
+async function replay(context: CommandContext, wanted: ReplayQuery, show: Show) {
+  const { replayEvents } = await import("../../src/runtime/replay-events.ts");
+  const { offlineOf } = await import("../../src/admin/offline.ts");
+  const { output, progress } = context;
+  const read = async (dataDir: string) => {
+    checkDirectory(dataDir);
+    const { directory, pruned } = await replayEvents(dataDir, wanted, show, progress);
+    const offline = offlineOf({ ...context, dataDir }, directory);
+    await offline.close();
+    if (pruned === undefined) return offline;
+    if (output.options.isJson) show({ type: "DROPPED", event: pruned });
+    output.message(
+      `note: events up to ${localTime(pruned.prunedUntilMs, displayZone(context))} (entries ${pruned.firstIndex} to ${pruned.lastIndex}) were pruned from the journal; \`kron history\` shows how those runs ended`,
+    );
+    return offline;
+  };
   return context.withCurrentLog?.(read) ?? read(context.dataDir);
 }
 
@@ -101,18 +116,18 @@ async function follow(context: CommandContext, filter: Filter, past: Past | unde
   const { output } = context;
   const asked = { types: filter.types && [...filter.types], timerId: filter.timerId, begin: true };
   let backlog = past;
-  let position: EventPosition = { index: 0, shown: 0 };
+  let position = endOfEntry(0);
   const take = async (item: FeedItem): Promise<void> => {
     if (item.kind === "dropped") {
       show({ type: "DROPPED", event: { atMs: systemClock().nowMs(), count: item.count } });
+      position = item.position;
     } else if (item.kind === "begin") {
       if (backlog !== undefined) await replay(context, { ...filter, ...backlog, untilIndex: item.index }, show);
       backlog = undefined;
-      position = { index: item.index, shown: Number.POSITIVE_INFINITY };
+      position = endOfEntry(item.index);
     } else {
       show(item);
-      const { index } = item;
-      if (index !== undefined) position = { index, shown: index === position.index ? position.shown + 1 : 1 };
+      if (item.index !== undefined) position = nextPosition(position, item.index);
     }
   };
   for (let isTold = false; ; isTold = true) {

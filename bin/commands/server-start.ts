@@ -7,7 +7,7 @@ import { logRanks } from "../../src/core/run-notes.ts";
 import type { KronEvents } from "../../src/engine/events.ts";
 import type { Logger } from "../../src/ports.ts";
 import { type NodeFlags, readNodeFlags } from "../../src/runtime/node-options.ts";
-import { pastReader } from "../../src/runtime/read-past.ts";
+import { replayInChildProcess } from "../../src/runtime/replay-events.ts";
 import { ServerNode } from "../../src/runtime/server-node.ts";
 import type { UnavailableServer } from "../../src/server/http/node-server.ts";
 import { linkedDirectory } from "../../src/supervisor/linked-directory.ts";
@@ -67,7 +67,7 @@ export async function serverStart(context: CommandContext, options: ConfigOption
     logger.error(present({ code, hint }), message);
     end("failed");
   });
-  const readPast = pastReader({ dataDir });
+  const replay = replayInChildProcess({ dataDir });
   const onAskedToStop = (drainMs: number): void => end({ by: "a command", drainMs });
   const open = async (unavailable?: UnavailableServer): Promise<Life> => {
     isOpen = false;
@@ -80,7 +80,7 @@ export async function serverStart(context: CommandContext, options: ConfigOption
       dataDir,
       runtime,
       node,
-      readPast,
+      replay,
       events,
       wantsUsualRuns,
       drainMs,

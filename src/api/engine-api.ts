@@ -2,7 +2,7 @@
 
 import type { Tenant } from "../core/ids.ts";
 import { defaultLeaseMs, EngineWorkApi } from "./engine-work-api.ts";
-import { EventFeeds, type ReadPast } from "./event-feeds.ts";
+import { EventFeeds, type Replay } from "./event-feeds.ts";
 import { carryOut, type ImplementedName } from "./implementations.ts";
 import { leaderAnswers } from "./leader-answers.ts";
 import { type AnswerOf, type InputOf, type ListName, type OutputOf, operations } from "./operations.ts";
@@ -27,8 +27,8 @@ export interface ApiOptions {
   readonly leaseMs?: number;
   /** The kinds of targets that clients may use; default only tasks. */
   readonly targets?: readonly AllowedTarget[];
-  /** Reads earlier events from the journal, for readers that connect again. */
-  readonly readPast?: ReadPast | undefined;
+  /** Replays the journal for clients that reconnect. */
+  readonly replay?: Replay | undefined;
 }
 
 type Methods<Api> = Pick<Api, keyof Api>;
@@ -70,10 +70,10 @@ export interface ServerApi extends Methods<EngineWorkApi> {
 /** Opens the API of a runtime, which can have one at a time. */
 export function openApi(
   runtime: ServedRuntime,
-  { leaseMs = defaultLeaseMs, targets = ["task"], readPast }: ApiOptions = {},
+  { leaseMs = defaultLeaseMs, targets = ["task"], replay }: ApiOptions = {},
 ): ServerApi {
   const work = new EngineWorkApi(runtime.engine, leaseMs);
-  const feeds = new EventFeeds(runtime.events, () => runtime.engine.data.appliedIndex, readPast);
+  const feeds = new EventFeeds(runtime, replay);
   const figures = figuresOf(runtime);
   const leader = leaderAnswers(runtime);
   return {

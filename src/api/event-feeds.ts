@@ -1,264 +1,256 @@
 /**
- * Events for clients over HTTP. The latest events are in one ring. Each reader has its own position. A reader that is too slow loses the
- * oldest events and gets their number. The ring is created with the first reader.
+ * Resumable event feeds for HTTP clients. Each feed is a cursor on the event ring.
  *
- * A position is an entry of the log and an event within it, so it is the same in the next process and on every node of a cluster. Events
- * before the ring are read from the journal, once for all readers that reconnect together.
+ * An event's ID is its position in the log, so it's the same after a restart and on every cluster node. A client that reconnects resumes
+ * from the ring if it can. Older events are replayed from the journal, in a single pass for all clients that reconnect together.
  */
 
 import { splitScopedId } from "../core/ids.ts";
-import type { EventHub, EventName } from "../engine/event-hub.ts";
+import { countPositions, type EventPosition, endOfEntry, firstEntryAfter, isAfter } from "../engine/event-position.ts";
 import { eventTypes } from "../engine/event-types.ts";
 import type { KronEvents } from "../engine/events.ts";
+import type { CancelWait } from "../ports.ts";
+import { type EventCursor, maxRingEvents, openCursor, positionedNames, type RingEvent } from "./event-ring.ts";
 import type { ApiEvent, EventFeed, EventsQuery, TakenEvents } from "./results.ts";
+import type { ServedRuntime } from "./served-runtime.ts";
 
-/** An event in the journal, or a gap of entries that it no longer has. */
+/** A replayed event, or a range of entries that the journal no longer has. */
 export type JournalEvent =
   | { readonly kind: "event"; readonly index: number; readonly event: LoggedEvent }
   | { readonly kind: "dropped"; readonly firstIndex: number; readonly lastIndex: number };
 
 type LoggedEvent = KronEvents["run" | "missed" | "timer" | "worker" | "pause"][0];
 
-/** Reads the events of the entries from `firstIndex` to `lastIndex`, the oldest first: the same that `EventFeeds` gives. */
-export type ReadPast = (
-  firstIndex: number,
-  lastIndex: number,
-  add: (event: JournalEvent) => void,
-  signal: AbortSignal,
-) => Promise<void>;
+/** The entries to replay, with both ends included. */
+export interface ReplayRange {
+  /** Event types, or names that stand for several types. */
+  readonly types: readonly string[];
+  readonly firstIndex: number;
+  readonly lastIndex: number;
+}
 
-/** Number of events in the ring. */
-const keptMax = 8_192;
-const takenMax = 1_000;
-const names: ReadonlySet<EventName> = new Set<EventName>(["run", "missed", "timer", "worker", "pause"]);
-const positionPattern = /^([0-9a-z]{9})-([0-9a-z]{3})$/;
-/** A position after all events of an entry. */
-const entryEnd = "zzz";
+/** Replays the events of a range of log entries, oldest first. */
+export type Replay = (range: ReplayRange, onEvent: (event: JournalEvent) => void, signal: AbortSignal) => Promise<void>;
 
-interface Reader {
+/** How long recent events stay in the ring after the last client disconnects, so that a quick reconnect doesn't need a replay. */
+export const reconnectWindowMs = 60_000;
+const maxBatchSize = 1_000;
+
+interface Feed {
   readonly query: EventsQuery;
   readonly notify: () => void;
-  /** The number of the next event in the ring for this reader. */
-  next: number;
-  /** Events that it has missed since its last `take()`. `isExact` is false if there may be more. */
+  readonly cursor: EventCursor;
+  /** Events lost since the last `take()`. `isExact` is false if there may be more. */
   lostCount: number;
   isExact: boolean;
   isNotified: boolean;
-  /** The events before the ring, for a reader that connects again; undefined once it has them all. */
-  past: Past | undefined;
+  /** Undefined once the client has taken all replayed events. */
+  backfill: Backfill | undefined;
 }
 
-/** The events between two positions, for a reader that connects again. */
-interface Past {
-  readonly after: string;
-  readonly before: string;
+/** The events that a reconnecting client missed and the ring no longer has. */
+interface Backfill {
+  readonly after: EventPosition;
+  readonly until: EventPosition;
   readonly events: ApiEvent[];
-  isRead: boolean;
+  isComplete: boolean;
 }
 
-/** The feeds of one runtime. */
-export class EventFeeds {
-  readonly #events: EventHub;
-  readonly #appliedIndex: () => number;
-  readonly #readPast: ReadPast | undefined;
-  readonly #kept: ApiEvent[] = [];
-  readonly #readers = new Set<Reader>();
-  readonly #positions = new Positions();
-  readonly #closing = new AbortController();
-  #count = 0;
-  /** All events after this position are in the ring. */
-  #keptAfter = "";
-  #stop: (() => void) | undefined;
-  #isReading = false;
+/** A cursor that never reads, which makes the ring retain every event after `after`. */
+interface Retention {
+  readonly cursor: EventCursor;
+  after: EventPosition;
+}
 
-  /** `appliedIndex` gives the current entry. Without `readPast`, events before the first reader are not available. */
-  constructor(events: EventHub, appliedIndex: () => number, readPast: ReadPast | undefined) {
-    this.#events = events;
-    this.#appliedIndex = appliedIndex;
-    this.#readPast = readPast;
+/** The HTTP feeds of one runtime. */
+export class EventFeeds {
+  readonly #runtime: ServedRuntime;
+  readonly #replay: Replay | undefined;
+  readonly #feeds = new Set<Feed>();
+  readonly #closing = new AbortController();
+  #retention: Retention | undefined;
+  #cancelRelease: CancelWait | undefined;
+  #isReplaying = false;
+
+  /** Without `replay`, events that aren't in the ring are reported as lost. */
+  constructor(runtime: ServedRuntime, replay: Replay | undefined) {
+    this.#runtime = runtime;
+    this.#replay = replay;
   }
 
   open(query: EventsQuery, notify: () => void): EventFeed {
-    if (this.#stop === undefined) {
-      this.#keptAfter = this.#now;
-      this.#stop = this.#events.subscribe(names, (_, event) => this.#take(event as LoggedEvent));
-    }
-    const reader: Reader = {
-      query,
-      notify,
-      next: this.#count,
-      lostCount: 0,
-      isExact: true,
-      isNotified: false,
-      past: undefined,
-    };
-    if (query.since !== undefined) this.#goBack(reader, query.since);
-    this.#readers.add(reader);
-    if (reader.next < this.#count || reader.lostCount > 0) this.#wake(reader);
-    if (reader.past !== undefined) void this.#catchUp();
-    return {
-      take: () => this.#read(reader),
-      position: () => (reader.past === undefined && reader.next === this.#count ? this.#now : undefined),
-      close: () => {
-        this.#readers.delete(reader);
+    const retention = this.#retain();
+    const requested = query.since === undefined ? this.#now : parseId(query.since);
+    // A client with an ID that this log never issued gets everything in the ring.
+    const after = requested !== undefined && !isAfter(requested, this.#now) ? requested : undefined;
+    const cursor = retention.cursor.fork({
+      names: positionedNames,
+      accepts: (event) =>
+        (after === undefined || isAfter(positionOf(event), after)) && isWanted(query, cachedView(event)),
+      onEvent: () => this.#wake(feed),
+      onDrop: () => {
+        feed.lostCount += 1;
       },
+    });
+    const feed: Feed = { query, notify, cursor, lostCount: 0, isExact: true, isNotified: false, backfill: undefined };
+    this.#feeds.add(feed);
+    if (after === undefined) markInexact(feed);
+    else if (isAfter(retention.after, after)) {
+      feed.backfill = { after, until: retention.after, events: [], isComplete: false };
+      void this.#runBackfills();
+    }
+    if (hasUnread(feed) || feed.lostCount > 0) this.#wake(feed);
+    return {
+      take: () => this.#take(feed),
+      position: () => (hasUnread(feed) ? undefined : formatId(this.#now)),
+      close: () => this.#closeFeed(feed),
     };
   }
 
   /** Closes all feeds. */
   close(): void {
     this.#closing.abort();
-    this.#readers.clear();
-    this.#stop?.();
+    for (const feed of this.#feeds) this.#closeFeed(feed);
+    this.#release();
   }
 
-  /** The position after all events so far. */
-  get #now(): string {
-    return positionOf(this.#appliedIndex(), entryEnd);
+  get #now(): EventPosition {
+    return endOfEntry(this.#runtime.engine.data.appliedIndex);
   }
 
-  get #firstKept(): number {
-    return Math.max(0, this.#count - keptMax);
+  #retain(): Retention {
+    this.#cancelRelease?.();
+    if (this.#retention !== undefined) return this.#retention;
+    const onDrop = (event: RingEvent): void => {
+      retention.after = positionOf(event);
+    };
+    const retention = { cursor: openCursor(this.#runtime, { names: positionedNames, onDrop }), after: this.#now };
+    this.#retention = retention;
+    return retention;
   }
 
-  #goBack(reader: Reader, since: string): void {
-    reader.next = this.#firstKept;
-    const isKnown = positionPattern.test(since) && since <= this.#now;
-    if (isKnown && since >= this.#keptAfter) {
-      while (reader.next < this.#count && this.#at(reader.next).id <= since) reader.next += 1;
-    } else if (isKnown && this.#readPast !== undefined) {
-      const before = this.#firstKept < this.#count ? this.#at(this.#firstKept).id : this.#now;
-      reader.past = { after: since, before, events: [], isRead: false };
-    } else {
-      reader.lostCount = 1;
-      reader.isExact = false;
+  #release(): void {
+    this.#cancelRelease?.();
+    this.#retention?.cursor.close();
+    this.#retention = undefined;
+  }
+
+  #closeFeed(feed: Feed): void {
+    feed.cursor.close();
+    if (!this.#feeds.delete(feed) || this.#feeds.size > 0) return;
+    this.#cancelRelease = this.#runtime.engine.clock.wakeAfter(reconnectWindowMs, () => this.#release(), false);
+  }
+
+  /** Notifies the client at most once between two calls of `take()`. */
+  #wake(feed: Feed): void {
+    if (feed.isNotified || feed.backfill?.isComplete === false) return;
+    feed.isNotified = true;
+    // The engine may be in the middle of an entry.
+    queueMicrotask(feed.notify);
+  }
+
+  #take(feed: Feed): TakenEvents {
+    const { cursor, backfill, lostCount, isExact } = feed;
+    feed.isNotified = false;
+    if (backfill?.isComplete === false) return { events: [], lostCount: 0, isExact: true };
+    feed.lostCount = 0;
+    feed.isExact = true;
+    const events = backfill?.events.splice(0, maxBatchSize) ?? [];
+    if (backfill?.events.length === 0) feed.backfill = undefined;
+    for (let next = cursor.peek(); next !== undefined && events.length < maxBatchSize; next = cursor.peek()) {
+      events.push(cachedView(next));
+      cursor.advance();
     }
-  }
-
-  #at(number: number): ApiEvent {
-    return this.#kept[number % keptMax] as ApiEvent;
-  }
-
-  #take(event: LoggedEvent): void {
-    const number = this.#count;
-    if (number >= keptMax) this.#forget(number - keptMax);
-    this.#kept[number % keptMax] = viewEvent(this.#positions.next(this.#appliedIndex()), event);
-    this.#count += 1;
-    for (const reader of this.#readers) this.#wake(reader);
-  }
-
-  /** Counts an event that leaves the ring for all readers that have not seen it. */
-  #forget(number: number): void {
-    const event = this.#at(number);
-    this.#keptAfter = event.id;
-    for (const reader of this.#readers) {
-      if (reader.next > number) continue;
-      reader.next = number + 1;
-      if (isWanted(reader.query, event)) reader.lostCount += 1;
-    }
-  }
-
-  /** Notifies a reader once, until it has taken all events. */
-  #wake(reader: Reader): void {
-    if (reader.isNotified || reader.past?.isRead === false) return;
-    reader.isNotified = true;
-    // Later, as the engine is still at work.
-    queueMicrotask(reader.notify);
-  }
-
-  #read(reader: Reader): TakenEvents {
-    const { past, lostCount, isExact } = reader;
-    reader.isNotified = false;
-    if (past?.isRead === false) return { events: [], lostCount: 0, isExact: true };
-    reader.lostCount = 0;
-    reader.isExact = true;
-    const events = past === undefined ? this.#nextKept(reader) : past.events.splice(0, takenMax);
-    if (past?.events.length === 0) reader.past = undefined;
-    if (reader.past !== undefined || reader.next < this.#count) this.#wake(reader);
+    if (hasUnread(feed)) this.#wake(feed);
     return { events, lostCount, isExact };
   }
 
-  #nextKept(reader: Reader): ApiEvent[] {
-    const events: ApiEvent[] = [];
-    for (; reader.next < this.#count && events.length < takenMax; reader.next++) {
-      const event = this.#at(reader.next);
-      if (isWanted(reader.query, event)) events.push(event);
-    }
-    return events;
-  }
-
-  /** Reads the journal for all readers that connected again, and once more for those that came meanwhile. */
-  async #catchUp(): Promise<void> {
-    if (this.#isReading) return;
-    this.#isReading = true;
-    // Other readers connect again in the same turn.
+  /** Replays the journal for all feeds that need it, and repeats for any that were opened in the meantime. */
+  async #runBackfills(): Promise<void> {
+    if (this.#isReplaying) return;
+    this.#isReplaying = true;
+    // Let clients that reconnect in the same tick share the replay.
     await Promise.resolve();
-    for (let late = this.#late(); late.length > 0; late = this.#late()) {
-      try {
-        await this.#readFor(late);
-      } catch {
-        // If the journal cannot be read, these readers get a count of missed events.
-        for (const reader of late) reader.isExact = false;
-      }
-      for (const reader of late) {
-        if (!reader.isExact) reader.lostCount = Math.max(1, reader.lostCount);
-        if (reader.past !== undefined) reader.past.isRead = true;
-        this.#wake(reader);
+    for (let pending = this.#pendingBackfills(); pending.size > 0; pending = this.#pendingBackfills()) {
+      const isReplayed = await this.#fill(pending).catch(() => false);
+      for (const [feed, backfill] of pending) {
+        if (!isReplayed) markInexact(feed);
+        backfill.isComplete = true;
+        this.#wake(feed);
       }
     }
-    this.#isReading = false;
+    this.#isReplaying = false;
   }
 
-  #late(): Reader[] {
-    return [...this.#readers].filter(({ past }) => past?.isRead === false);
+  #pendingBackfills(): Map<Feed, Backfill> {
+    const pending = new Map<Feed, Backfill>();
+    for (const feed of this.#feeds) if (feed.backfill?.isComplete === false) pending.set(feed, feed.backfill);
+    return pending;
   }
 
-  async #readFor(readers: readonly Reader[]): Promise<void> {
-    const positions = new Positions();
-    const firstIndex = Math.min(...readers.map(({ past }) => firstEntryBehind(past?.after ?? "")));
-    const add = (past: JournalEvent): void => {
-      if (past.kind === "dropped") {
-        for (const reader of readers) {
-          if (firstEntryBehind(reader.past?.after ?? "") <= past.lastIndex) reader.isExact = false;
-        }
+  /** Returns false if this server can't replay its log. */
+  async #fill(pending: ReadonlyMap<Feed, Backfill>): Promise<boolean> {
+    if (this.#replay === undefined) return false;
+    const nextPosition = countPositions();
+    const onEvent = (replayed: JournalEvent): void => {
+      if (replayed.kind === "dropped") {
+        for (const [feed, { after }] of pending) if (firstEntryAfter(after) <= replayed.lastIndex) markInexact(feed);
         return;
       }
-      const view = viewEvent(positions.next(past.index), past.event);
-      for (const reader of readers) addPast(reader, view);
+      const position = nextPosition(replayed.index);
+      const view = viewEvent(formatId(position), replayed.event);
+      for (const [feed, { after, until, events }] of pending) {
+        if (!isAfter(position, after) || isAfter(position, until) || !isWanted(feed.query, view)) continue;
+        // Drop the older half in one step, because removing events one by one would take quadratic time.
+        if (events.push(view) === 2 * maxRingEvents) feed.lostCount += events.splice(0, maxRingEvents).length;
+      }
     };
-    await this.#readPast?.(firstIndex, this.#appliedIndex(), add, this.#closing.signal);
+    const firstIndex = Math.min(...Array.from(pending.values(), ({ after }) => firstEntryAfter(after)));
+    const range = { types: positionedNames, firstIndex, lastIndex: this.#now.index };
+    await this.#replay(range, onEvent, this.#closing.signal);
+    return true;
   }
 }
 
-/** Numbers the events of an entry. */
-class Positions {
-  #index = 0;
-  #number = 0;
-
-  next(index: number): string {
-    this.#number = index === this.#index ? this.#number + 1 : 0;
-    this.#index = index;
-    return positionOf(index, this.#number.toString(36).padStart(3, "0"));
-  }
+function hasUnread({ cursor, backfill }: Feed): boolean {
+  return backfill !== undefined || cursor.peek() !== undefined;
 }
 
-/** The id of an event. It grows from event to event, also when compared as text. */
-function positionOf(index: number, event: string): string {
-  return `${index.toString(36).padStart(9, "0")}-${event}`;
+function markInexact(feed: Feed): void {
+  feed.isExact = false;
+  feed.lostCount = Math.max(1, feed.lostCount);
 }
 
-function firstEntryBehind(position: string): number {
-  const [, index = "", event] = positionPattern.exec(position) ?? [];
-  return Number.parseInt(index, 36) + (event === entryEnd ? 1 : 0);
+const idPattern = /^([0-9a-z]{9})-([0-9a-z]{3})$/;
+const endOfEntrySuffix = "zzz";
+
+/** IDs sort in log order, even as strings. */
+function formatId({ index, count }: EventPosition): string {
+  const suffix = Number.isFinite(count) ? (count - 1).toString(36).padStart(3, "0") : endOfEntrySuffix;
+  return `${index.toString(36).padStart(9, "0")}-${suffix}`;
 }
 
-/** Keeps as many events for each reader as the ring has. */
-function addPast(reader: Reader, event: ApiEvent): void {
-  const { past, query } = reader;
-  if (past === undefined || event.id <= past.after || event.id >= past.before || !isWanted(query, event)) return;
-  past.events.push(event);
-  if (past.events.length < 2 * keptMax) return;
-  reader.lostCount += past.events.splice(0, keptMax).length;
+function parseId(id: string): EventPosition | undefined {
+  const [, digits, suffix] = idPattern.exec(id) ?? [];
+  if (digits === undefined || suffix === undefined) return undefined;
+  const index = Number.parseInt(digits, 36);
+  return suffix === endOfEntrySuffix ? endOfEntry(index) : { index, count: Number.parseInt(suffix, 36) + 1 };
+}
+
+/** Every event that reaches a feed has a position. */
+function positionOf({ position }: RingEvent): EventPosition {
+  return position as EventPosition;
+}
+
+const views = new WeakMap<RingEvent, ApiEvent>();
+
+/** Thousands of feeds may share one event. */
+function cachedView(event: RingEvent): ApiEvent {
+  const cached = views.get(event);
+  if (cached !== undefined) return cached;
+  const view = viewEvent(formatId(positionOf(event)), event.event as LoggedEvent);
+  views.set(event, view);
+  return view;
 }
 
 function isWanted({ tenant, types, name }: EventsQuery, event: ApiEvent): boolean {

@@ -639,7 +639,7 @@ export const operations = {
       keep: optional(count("", 1, 4_096)),
       begin: optional(flag()),
     }),
-    output: gives<FeedItem>('`{ kind: "event", name, type, event, index }`, or `{ kind: "dropped", count }`'),
+    output: gives<FeedItem>('`{ kind: "event", name, type, event, index }`, or `{ kind: "dropped", count, position }`'),
     http: "GET /v1/events",
   },
   stats: {

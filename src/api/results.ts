@@ -11,6 +11,7 @@ import type { Ending } from "../core/outcome.ts";
 import type { Pause } from "../core/state/pauses.ts";
 import type { ErrorInfo, ProcessName, TimerRow, TimerState } from "../core/views.ts";
 import type { EventName } from "../engine/event-hub.ts";
+import type { EventPosition } from "../engine/event-position.ts";
 import type { EventType, TypesOf } from "../engine/event-types.ts";
 
 /** One page of a list. `next` is the cursor of the next page, undefined on the last one. */
@@ -137,7 +138,12 @@ export type EventOrGap =
       /** The log entry of the event; missing for events that are not in the log. */
       readonly index?: number;
     }
-  | { readonly kind: "dropped"; readonly count: number };
+  | {
+      readonly kind: "dropped";
+      readonly count: number;
+      /** Where the stream continues. */
+      readonly position: EventPosition;
+    };
 
 /** An overview of the runtime. */
 export interface RuntimeView {

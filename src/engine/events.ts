@@ -1,11 +1,12 @@
 /** Creates events from applied records, so an event never reports something that can still be lost. */
 
-import type { Outcome } from "../core/applied.ts";
+import type { Applied, Outcome } from "../core/applied.ts";
 import type { KronError } from "../core/errors.ts";
 import type { Ending } from "../core/outcome.ts";
 import { copyPayload, givenPayload } from "../core/payload.ts";
 import {
   beginsAttempt,
+  type Entry,
   Kind,
   kindName,
   type LoggedDetails,
@@ -209,6 +210,12 @@ const usualKinds: ReadonlySet<number> = new Set([
   Kind.RUN_CLAIMED,
   Kind.RUN_SUCCEEDED,
 ]);
+
+/** Sends the events of all records in an applied entry to the sink. */
+export function emitEntry(sink: EventSink, state: State, entry: Entry, { outcomes }: Applied): void {
+  for (const [at, outcome] of outcomes.entries())
+    emitRecord(sink, state, entry[0], entry[at + 1] as LogRecord, outcome);
+}
 
 /** Sends the events of one applied record to the sink. */
 export function emitRecord(sink: EventSink, state: State, atMs: number, record: LogRecord, outcome: Outcome): void {

@@ -1,16 +1,25 @@
 /** Events of a runtime in another process, requested while there are listeners. */
 
-import type { JournalEvent, ReadPast } from "../api/event-feeds.ts";
+import type { JournalEvent, Replay } from "../api/event-feeds.ts";
+import type { Caller } from "../api/operations.ts";
+import type { FeedItem } from "../api/results.ts";
 import { isKronErrorCode, KronError } from "../core/errors.ts";
 import { isPlainObject, type RawOptions } from "../core/options/option-reader.ts";
-import type { LogRecord } from "../core/record.ts";
 import type { EventHub, EventName } from "../engine/event-hub.ts";
+import {
+  countPositions,
+  type EventPosition,
+  endOfEntry,
+  firstEntryAfter,
+  isAfter,
+  nextPosition,
+} from "../engine/event-position.ts";
 import { type EventType, eventTypeNames, eventTypes } from "../engine/event-types.ts";
-import { type EventSink, emitRecord, type KronEvents } from "../engine/events.ts";
+import { type EventSink, emitEntry, type KronEvents } from "../engine/events.ts";
 import type { IpcClient } from "../ipc/client.ts";
 import type { Logger } from "../ports.ts";
 import type { OnReplay } from "./embedded.ts";
-import type { LogPlace } from "./read-past.ts";
+import type { LogLocation } from "./replay-events.ts";
 
 /** Events that this process creates itself. */
 const ownNames: ReadonlySet<EventName> = new Set(["shutdown"]);
@@ -19,46 +28,38 @@ const ownNames: ReadonlySet<EventName> = new Set(["shutdown"]);
 const unloggedTypes: readonly string[] = ["ERROR", "WARNING", "WRITABLE"] satisfies EventType[];
 
 interface Subscription {
-  readonly types: string;
-  readonly stream: AsyncIterableIterator<unknown>;
+  readonly types: readonly EventType[];
+  readonly stream: AsyncIterableIterator<FeedItem>;
   /** Aborted when another subscription replaces this one, or the connection is lost. */
   readonly ending: AbortController;
 }
-
-/** A position between two events: after `passed` events of an entry. Infinity: after all of them. */
-interface Position {
-  readonly index: number;
-  readonly passed: number;
-}
-
-/** Reads events of these types from the log. */
-type ReadTypes = (types: string) => Promise<ReadPast>;
 
 /** Passes on the events that have listeners. Events during a lost connection are read from the log afterwards. */
 export class AttachedEvents {
   /** The listeners of this process alone. After it has taken over, others listen to its hub, and have had these events. */
   readonly #own: EventSink;
   readonly #logger: Logger;
-  readonly #readTypes: ReadTypes | undefined;
+  readonly #replay: Replay | undefined;
   #client: IpcClient | undefined;
   #subscription: Subscription | undefined;
   /** The position after the last event; undefined before the first connection. */
-  #place: Position | undefined;
+  #place: EventPosition | undefined;
   /** Whether the log may have events after `#place` that the feed does not send. */
   #isBehind = false;
   #whenBegun: (() => void)[] = [];
 
-  /** Without `readTypes`, missed events are lost. */
-  constructor(hub: EventHub, logger: Logger, readTypes: ReadTypes | undefined) {
+  /** Without `replay`, missed events are lost. */
+  constructor(hub: EventHub, logger: Logger, replay: Replay | undefined) {
     this.#own = hub.owner;
     this.#logger = logger;
-    this.#readTypes = readTypes;
+    this.#replay = replay;
   }
 
   /** Reads missed events from `log`; without it, as when the log is on another machine, they are lost. */
-  static withLog(hub: EventHub, logger: Logger, log: LogPlace | undefined): AttachedEvents {
-    const readTypes = log && (async (types: string) => (await import("./read-past.ts")).pastReader(log, types));
-    return new AttachedEvents(hub, logger, readTypes);
+  static withLog(hub: EventHub, logger: Logger, log: LogLocation | undefined): AttachedEvents {
+    const replay: Replay | undefined =
+      log && (async (...args) => (await import("./replay-events.ts")).replayInChildProcess(log)(...args));
+    return new AttachedEvents(hub, logger, replay);
   }
 
   /** Requests events on this connection. */
@@ -84,7 +85,7 @@ export class AttachedEvents {
 
   /** This process had the engine, and has emitted the events of all entries up to `index`. */
   notePassed(index: number): void {
-    this.#place = this.#wanted().length === 0 ? undefined : { index, passed: Number.POSITIVE_INFINITY };
+    this.#place = this.#wanted().length === 0 ? undefined : endOfEntry(index);
   }
 
   /** For an engine that takes the log over: emits the events of the entries that it replays, unless they were emitted before. */
@@ -92,10 +93,10 @@ export class AttachedEvents {
     const place = this.#place;
     if (place === undefined) return () => undefined;
     const { appliedIndex } = snapshot;
-    if (isBefore(place, appliedIndex)) {
+    if (isAfter(endOfEntry(appliedIndex), place)) {
       // An owner that ended normally has left a snapshot of everything. Its last events come a little later, from the log.
-      const subscription = { types: this.#wanted().join(), ending: new AbortController() };
-      this.#place = { index: appliedIndex, passed: Number.POSITIVE_INFINITY };
+      const subscription = { types: this.#wanted(), ending: new AbortController() };
+      this.#place = endOfEntry(appliedIndex);
       void this.#catchUp(subscription, place, appliedIndex);
     }
     const pass = this.#passer(this.#place ?? place);
@@ -106,27 +107,24 @@ export class AttachedEvents {
     };
     return (state, entry, applied) => {
       index = state.appliedIndex;
-      for (const [at, outcome] of applied.outcomes.entries()) {
-        emitRecord(sink, state, entry[0], entry[at + 1] as LogRecord, outcome);
-      }
+      emitEntry(sink, state, entry, applied);
     };
   };
 
   /** Call it when listeners have changed. */
   update(): void {
     if (this.#client === undefined) return;
-    const wanted = this.#wanted();
-    const types = wanted.join();
-    if (types === (this.#subscription?.types ?? "")) return;
+    const types = this.#wanted();
+    if (types.join() === (this.#subscription?.types.join() ?? "")) return;
     this.#subscription?.ending.abort();
     void this.#subscription?.stream.return?.();
     this.#subscription = undefined;
-    if (wanted.length === 0) {
+    if (types.length === 0) {
       this.#place = undefined;
       this.#noteBegun();
       return;
     }
-    const stream = this.#client.stream("events", { types: wanted, begin: true });
+    const stream = (this.#client as Caller).stream("events", { types, begin: true });
     this.#subscription = { types, stream, ending: new AbortController() };
     void this.#read(this.#subscription);
   }
@@ -143,7 +141,7 @@ export class AttachedEvents {
     const { signal } = subscription.ending;
     try {
       for await (const item of subscription.stream) {
-        if (isPlainObject(item) && item.kind === "begin") await this.#begin(subscription, Number(item.index));
+        if (item.kind === "begin") await this.#begin(subscription, item.index);
         if (signal.aborted) return;
         this.#take(item);
       }
@@ -155,32 +153,27 @@ export class AttachedEvents {
     }
   }
 
-  #take(item: unknown): void {
-    if (!isPlainObject(item)) return;
-    const { kind, name, event, count, index } = item;
-    if (kind === "dropped") this.#logger.warn({ count }, "Events were dropped, as they were not taken fast enough");
-    if (kind !== "event" || typeof name !== "string" || !(name in names)) return;
-    if (typeof index === "number") this.#pass(index);
-    emit(this.#own, name as EventName, event);
-  }
-
-  #pass(index: number): void {
-    // The last events of a snapshot may come after those of later entries.
-    if (index < (this.#place?.index ?? 0)) return;
-    this.#place = { index, passed: index === this.#place?.index ? this.#place.passed + 1 : 1 };
+  #take(item: FeedItem): void {
+    if (item.kind === "dropped") {
+      this.#logger.warn({ count: item.count }, "Events were dropped, as they were not taken fast enough");
+      this.#place = item.position;
+    } else if (item.kind === "event") {
+      if (item.index !== undefined) this.#place = nextPosition(this.#place ?? endOfEntry(0), item.index);
+      if (this.#isWanted(item.name)) emit(this.#own, item.name, item.event);
+    }
   }
 
   /** The feed continues after entry `index`, and waits until earlier events were passed on. */
   async #begin(subscription: Subscription, index: number): Promise<void> {
     const { signal } = subscription.ending;
     const place = this.#place;
-    if (this.#isBehind && place !== undefined && isBefore(place, index)) {
+    if (this.#isBehind && place !== undefined && isAfter(endOfEntry(index), place)) {
       await this.#catchUp(subscription, place, index);
     }
     // Otherwise the next subscription continues from here.
     if (signal.aborted) return;
     this.#isBehind = false;
-    this.#place = { index, passed: Number.POSITIVE_INFINITY };
+    this.#place = endOfEntry(index);
     this.#noteBegun();
   }
 
@@ -190,10 +183,10 @@ export class AttachedEvents {
 
   async #catchUp(
     { types, ending: { signal } }: Omit<Subscription, "stream">,
-    place: Position,
+    place: EventPosition,
     untilIndex: number,
   ): Promise<void> {
-    if (types.split(",").every((type) => unloggedTypes.includes(type))) return;
+    if (types.every((type) => unloggedTypes.includes(type))) return;
     const passNew = this.#passer(place);
     let lostEntries = 0;
     let events = 0;
@@ -206,10 +199,9 @@ export class AttachedEvents {
         passedIndex = past.index;
       }
     };
-    const firstIndex = place.passed === Number.POSITIVE_INFINITY ? place.index + 1 : place.index;
     try {
-      if (this.#readTypes === undefined) lostEntries = untilIndex - place.index;
-      else await (await this.#readTypes(types))(firstIndex, untilIndex, pass, signal);
+      if (this.#replay === undefined) lostEntries = untilIndex - place.index;
+      else await this.#replay({ types, firstIndex: firstEntryAfter(place), lastIndex: untilIndex }, pass, signal);
     } catch (err) {
       if (signal.aborted) return;
       lostEntries = untilIndex - passedIndex;
@@ -222,28 +214,19 @@ export class AttachedEvents {
     }
   }
 
-  /** Passes on the events of the log after `place`. The result says whether an event was passed on. */
-  #passer({ index: firstIndex, passed }: Position): (index: number, name: EventName, event: unknown) => boolean {
-    let passedBefore = passed;
+  /** Returns a function that emits a replayed event if it comes after `after`, and returns whether it did. */
+  #passer(after: EventPosition): (index: number, name: EventName, event: unknown) => boolean {
+    const positionOfNext = countPositions();
     return (index, name, event) => {
-      if (index < firstIndex) return false;
-      if (index === firstIndex && passedBefore > 0) {
-        passedBefore -= 1;
-        return false;
-      }
-      this.#pass(index);
+      const position = positionOfNext(index);
+      if (!isAfter(position, after)) return false;
+      // After a takeover, events from before the snapshot may arrive later than newer ones.
+      if (this.#place === undefined || isAfter(position, this.#place)) this.#place = position;
       emit(this.#own, name, event);
       return true;
     };
   }
 }
-
-/** Whether the entries up to `index` may have events after `position`. */
-function isBefore(position: Position, index: number): boolean {
-  return position.index < index || (position.index === index && position.passed < Number.POSITIVE_INFINITY);
-}
-
-const names = Object.fromEntries(Object.values(eventTypes).map((name) => [name, true]));
 
 function emit(hub: EventSink, name: EventName, event: unknown): void {
   const value = isPlainObject(event) ? event : {};

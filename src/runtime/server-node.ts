@@ -7,7 +7,7 @@ import type { RequestListener } from "node:http";
 import { hostname } from "node:os";
 import { join } from "node:path";
 import { openApi, type ServerApi } from "../api/engine-api.ts";
-import type { ReadPast } from "../api/event-feeds.ts";
+import type { Replay } from "../api/event-feeds.ts";
 import { clusterOf, type RuntimePhase, type ServedRuntime } from "../api/served-runtime.ts";
 import type { ApiStatus } from "../api/server-figures.ts";
 import type { ClusterSettings } from "../cluster/membership.ts";
@@ -70,7 +70,7 @@ export interface ServerNodeParts {
   /** Answers at the address of the node until it listens. */
   readonly unavailable?: UnavailableServer | undefined;
   /** Reads missed events from the journal; without it, readers are told that events may be missing. */
-  readonly readPast?: ReadPast;
+  readonly replay?: Replay;
 }
 
 const dashboardCode = lazily(() => import("../ui/on-server.ts"));
@@ -226,8 +226,8 @@ export class ServerNode {
   }
 
   async #serve(service: Required<ServedRuntime>, ip: string): Promise<void> {
-    const { dataDir, runtime, node, readPast } = this.#parts;
-    const api = openApi(service, { leaseMs: node.leaseMs, targets: node.targets, readPast });
+    const { dataDir, runtime, node, replay } = this.#parts;
+    const api = openApi(service, { leaseMs: node.leaseMs, targets: node.targets, replay });
     const raft = addressText(node.advertised.raft ?? node.raft);
     const status: IpcMethod = {
       kind: "unary",

@@ -1,6 +1,6 @@
 import * as assert from "uvu/assert";
 import { openApi, type ServerApi } from "../../src/api/engine-api.ts";
-import type { JournalEvent, ReadPast } from "../../src/api/event-feeds.ts";
+import { type JournalEvent, type Replay, reconnectWindowMs } from "../../src/api/event-feeds.ts";
 import type { EventFeed, EventsQuery, MissingOnNodes } from "../../src/api/results.ts";
 import { isKronError, type KronErrorCode } from "../../src/core/errors.ts";
 import { scopedId } from "../../src/core/ids.ts";
@@ -215,6 +215,28 @@ test("events() gives readers the events they requested, and slow or late readers
   api.close();
 });
 
+test("events() stops buffering once no client has been connected for the reconnect window", async () => {
+  const { rig, runtime } = new ServiceRig();
+  const api = openApi(runtime);
+  const first = api.events({}, () => undefined);
+  const since = first.position();
+  first.close();
+  await rig.settle(schedule(api, "a", mail));
+  await rig.clock.advance(reconnectWindowMs - 1);
+  const second = api.events({ since }, () => undefined);
+  await rig.clock.advance(reconnectWindowMs);
+  assert.equal(second.take().events.map(({ type }) => type)[0], "TIMER_CREATED");
+  assert.is(runtime.events.has("timer"), true);
+  second.close();
+  await rig.clock.advance(reconnectWindowMs);
+  assert.is(runtime.events.has("timer"), false);
+  const late = api.events({ since }, () => undefined);
+  await rig.clock.settle();
+  assert.equal(late.take(), { events: [], lostCount: 1, isExact: false });
+  api.close();
+  assert.is(runtime.events.has("timer"), false);
+});
+
 test("a client gets the way in which an attempt was ended by force", async () => {
   const { api, rig } = open();
   const stream = new EventStream({ api, clock: rig.clock, pass: { refusal: () => undefined } }, {});
@@ -237,13 +259,13 @@ test("events() gives missed events after a reconnect to another process, or the 
     journal.push({ kind: "event", index: rig.engine.data.appliedIndex, event: event as never });
   });
   let readings = 0;
-  const readPast: ReadPast = async (firstIndex, lastIndex, tell) => {
+  const replay: Replay = async ({ firstIndex, lastIndex }, tell) => {
     readings += 1;
     for (const told of journal) {
       if (told.kind === "dropped" || (told.index >= firstIndex && told.index <= lastIndex)) tell(told);
     }
   };
-  const first = openApi(runtime, { readPast });
+  const first = openApi(runtime, { replay });
   const reader = first.events({}, () => undefined);
   const place = reader.position();
   await rig.settle(schedule(first, "a", mail));
@@ -253,7 +275,7 @@ test("events() gives missed events after a reconnect to another process, or the 
 
   await rig.settle(first.ask("timer.pause", { id: "a" }));
   await rig.settle(schedule(first, "acme␟b", mail));
-  const second = openApi(runtime, { readPast });
+  const second = openApi(runtime, { replay });
   const notified: string[] = [];
   const open = (query: EventsQuery) => second.events(query, () => notified.push(JSON.stringify(query)));
   const readers = [{ since: place }, { since: seen?.id }, { since: place, tenant: "acme" }].map(open);

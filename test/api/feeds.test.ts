@@ -127,7 +127,7 @@ test("a client that stops reading loses the oldest events above a limit, and get
   const items = stream.items as (FeedItem & { readonly event: { readonly atMs: number } })[];
   const [first, gap, ...rest] = items;
   is(first?.event.atMs, 0);
-  equal(gap, { kind: "dropped", count: 4_999 - 4_096 });
+  equal([gap?.kind, (gap as { count?: number }).count], ["dropped", 4_999 - 4_096]);
   is(rest.length, 4_096 + 1);
   ok(rest.every(({ event }, i) => event.atMs === 5_000 - 4_096 + i));
 });
@@ -136,12 +136,30 @@ test("a client may say how many events are kept for it", async () => {
   const service = new ServiceRig();
   const stream = service.open("events", { types: ["CLOCK_STEPPED"], keep: 3 }, 0);
   await Promise.resolve();
+  await service.rig.add("a", { every: "1m" });
+  const index = service.runtime.engine.data.appliedIndex;
   for (let i = 0; i < 10; i++) service.runtime.events.emit("clock", { atMs: i, deltaMs: 1 });
   stream.grant(10);
   equal(
     (stream.items as FeedItem[]).map((item) => (item.kind === "event" ? (item.event as { atMs: number }).atMs : item)),
-    [{ kind: "dropped", count: 7 }, 7, 8, 9],
+    [{ kind: "dropped", count: 7, position: { index, count: 7 } }, 7, 8, 9],
   );
+});
+
+test("a checkpoint's position never overtakes events that are still waiting", async () => {
+  const service = new ServiceRig();
+  const stream = service.open("events", { types: ["TIMER_CREATED"], begin: true }, 0);
+  await Promise.resolve();
+  await service.rig.add("a", { every: "1m" });
+  await service.runtime.snapshots.compact();
+  await service.rig.add("b", { every: "1m" });
+  stream.grant(10);
+  const items = stream.items as FeedItem[];
+  equal(
+    items.map(({ kind }) => kind),
+    ["begin", "event", "event", "begin"],
+  );
+  equal(items.at(-1), { kind: "begin", index: service.runtime.engine.data.appliedIndex });
 });
 
 test("without listeners no events are sent", async () => {

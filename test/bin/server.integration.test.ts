@@ -93,12 +93,14 @@ test("events() continues after a killed server with all events since the last on
   before.response.destroy();
   const question = { headers: { authorization }, body: { name: "mail", task: "send", every: "1h" } };
   assert.is((await ask(port, "POST", "/v1/timers", question)).status, 200);
+  assert.is((await ask(port, "POST", "/v1/pause", { headers: { authorization }, body: {} })).status, 200);
   run.child.kill("SIGKILL");
   await run.ended();
   const next = new KronProcess(["server", "start", "--data-dir", dataDir, "--http", "127.0.0.1:0"]);
   const nextPort = Number(await next.printed(/listening on http:\/\/[\w.]+:(\d+)\n/));
   const after = await follow(nextPort, "/v1/events", { authorization, "last-event-id": before.lastId() });
   await after.until(/event: TIMER_CREATED\ndata: .*"timer_id":"mail"/);
+  await after.until(/event: ALL_PAUSED/);
   assert.not.match(after.text(), /LOST/);
   after.response.destroy();
   next.child.kill("SIGTERM");

@@ -5,7 +5,7 @@ import type { JournalEvent } from "../../src/api/event-feeds.ts";
 import type { TaskView } from "../../src/api/results.ts";
 import type { TimerView } from "../../src/core/views.ts";
 import { Database } from "../../src/postgres/database.ts";
-import { pastReader } from "../../src/runtime/read-past.ts";
+import { replayInChildProcess } from "../../src/runtime/replay-events.ts";
 import { kron, kronJson } from "../bin/command-line.ts";
 import { KronProcess } from "../bin/kron-process.ts";
 import { until } from "../support/deadline.ts";
@@ -117,8 +117,12 @@ test("events shows all tenants in log order, including new ones with -f", async 
   equal(shownIn(kron([...events, "--after", "0"]).stdout), all);
   // So an application reads the events that it has missed.
   const missed: JournalEvent[] = [];
-  const read = pastReader({ url: server.url, schema: "events" }, "TIMER_CREATED");
-  await read(1, 1_000, (past) => void missed.push(past), new AbortController().signal);
+  const read = replayInChildProcess({ url: server.url, schema: "events" });
+  await read(
+    { types: ["TIMER_CREATED"], firstIndex: 1, lastIndex: 1_000 },
+    (past) => void missed.push(past),
+    new AbortController().signal,
+  );
   equal(
     missed.map((past) => past.kind === "event" && shownIn(JSON.stringify(past.event))[0]),
     all,

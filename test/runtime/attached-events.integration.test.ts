@@ -2,7 +2,7 @@
 
 import { once } from "node:events";
 import { equal } from "uvu/assert";
-import type { JournalEvent, ReadPast } from "../../src/api/event-feeds.ts";
+import type { JournalEvent, Replay } from "../../src/api/event-feeds.ts";
 import type { State } from "../../src/core/state/state.ts";
 import { EventHub } from "../../src/engine/event-hub.ts";
 import type { IpcClient } from "../../src/ipc/client.ts";
@@ -42,13 +42,12 @@ function rigWith(past: readonly JournalEvent[] | undefined, heard = "timer"): Ri
     },
   });
   const say = (fields: object): number => said.push(fields);
-  const readPast: ReadPast = async (firstIndex, lastIndex, tell) => {
+  const replay: Replay = async ({ firstIndex, lastIndex }, tell) => {
     for (const one of past ?? []) {
       if (one.kind === "dropped" || (one.index >= firstIndex && one.index <= lastIndex)) tell(one);
     }
   };
-  const readTypes = past === undefined ? undefined : async () => readPast;
-  const events = new AttachedEvents(hub, { debug: say, info: say, warn: say, error: say }, readTypes);
+  const events = new AttachedEvents(hub, { debug: say, info: say, warn: say, error: say }, past && replay);
   const connect = async (...items: readonly object[]): Promise<void> => {
     events.connect(clientOf(...items));
     await new Promise((resolve) => setImmediate(resolve));
@@ -70,6 +69,14 @@ test("a process that connects again gets the events in between, each once and in
   await connect({ kind: "begin", index: 12 }, pausedAt(13, "e"));
   await connect({ kind: "begin", index: 13 });
   equal([told, said], [["a", "b", "c", "d", "e"], [{ events: 3 }]]);
+});
+
+test("dropped events count toward the position, so a reconnect doesn't repeat later ones", async () => {
+  const { told, connect } = rigWith(["a", "b", "c", "d"].map((id) => pausedAt(7, id)));
+  const dropped = { kind: "dropped", count: 2, position: { index: 7, count: 2 } };
+  await connect({ kind: "begin", index: 4 }, dropped, pausedAt(7, "c"));
+  await connect({ kind: "begin", index: 7 });
+  equal(told, ["c", "d"]);
 });
 
 test("a process that connects again reports the number of entries whose events are lost", async () => {
