@@ -16,6 +16,7 @@ import type { KronEvents, OutputEvent, ProgressEvent } from "../engine/events.ts
 import { roughBytes } from "./rough-bytes.ts";
 import type { ServedRuntime } from "./served-runtime.ts";
 
+/** The capacity of the ring, unless its events reach `maxRingBytes` first. */
 export const maxRingEvents = 8_192;
 const maxRingBytes = 16 * 1024 * 1024;
 const maxLogFieldsBytes = 16 * 1024;
@@ -23,6 +24,7 @@ const maxLogFieldsBytes = 16 * 1024;
 /** The events that have a `position`, which are the ones served over HTTP. */
 export const positionedNames: readonly EventName[] = ["run", "missed", "timer", "worker", "pause"];
 
+/** A buffered event, shared by all cursors. */
 export interface RingEvent {
   readonly name: EventName;
   readonly type: EventType;
@@ -35,6 +37,7 @@ export interface RingEvent {
   readonly bytes: number;
 }
 
+/** Selects the events of a cursor and receives its notifications. */
 export interface Subscriber {
   /** The engine creates events only for names that somebody subscribes to. */
   readonly names: readonly EventName[];
@@ -56,6 +59,8 @@ export interface EventCursor {
   advance(): void;
   /** Opens a cursor that starts at this one's oldest unread event. */
   fork(subscriber: Subscriber): EventCursor;
+  /** Stops adding new events. The unread ones can still be read. */
+  seal(): void;
   /** Safe to call more than once. */
   close(): void;
 }
@@ -65,6 +70,7 @@ interface CursorState {
   /** The sequence number of the oldest unread event, or the end of the ring if `backlog` is zero. */
   next: number;
   backlog: number;
+  isSealed: boolean;
 }
 
 type RingSource = Pick<ServedRuntime, "engine" | "events">;
@@ -94,7 +100,7 @@ class EventRing {
   }
 
   open(subscriber: Subscriber, from = this.#end): EventCursor {
-    const cursor: CursorState = { subscriber, next: from, backlog: 0 };
+    const cursor: CursorState = { subscriber, next: from, backlog: 0, isSealed: false };
     for (let seq = from; seq < this.#end; seq++) this.#offer(cursor, seq);
     this.#cursors.add(cursor);
     for (const name of subscriber.names) this.#retain(name);
@@ -102,6 +108,9 @@ class EventRing {
       peek: () => (cursor.backlog === 0 ? undefined : this.#at(cursor.next)),
       advance: () => this.#advance(cursor),
       fork: (other) => this.open(other, cursor.next),
+      seal: () => {
+        cursor.isSealed = true;
+      },
       close: () => {
         if (!this.#cursors.delete(cursor)) return;
         cursor.backlog = 0;
@@ -165,7 +174,7 @@ class EventRing {
 
   /** Adds an event to the cursor's backlog if the subscriber wants it. */
   #offer(cursor: CursorState, seq: number): void {
-    if (!wants(cursor.subscriber, this.#at(seq))) {
+    if (cursor.isSealed || !wants(cursor.subscriber, this.#at(seq))) {
       if (cursor.backlog === 0) cursor.next = seq + 1;
       return;
     }

@@ -638,6 +638,7 @@ export const operations = {
       timerId: optional(timerId),
       keep: optional(count("", 1, 4_096)),
       begin: optional(flag()),
+      streamId: optional(text("A unique ID; a later stream with the same ID takes over from this one")),
     }),
     output: gives<FeedItem>('`{ kind: "event", name, type, event, index }`, or `{ kind: "dropped", count, position }`'),
     http: "GET /v1/events",

@@ -10,10 +10,13 @@ import type { ServedRuntime } from "./served-runtime.ts";
 
 const defaultBacklog = 4_096;
 
+/** For each open stream with a `streamId`, the function that ends it once its backlog is sent. */
+const finishers = new Map<string, () => void>();
+
 /** Sends events until the client disconnects. */
 export function sendEvents(
   runtime: ServedRuntime,
-  { types = eventTypeNames, timerId, keep = defaultBacklog, begin = false }: InputOf<"events">,
+  { types = eventTypeNames, timerId, keep = defaultBacklog, begin = false, streamId }: InputOf<"events">,
   stream: IpcStream,
 ): void {
   // If the client is already gone, no abort event would ever close the cursor.
@@ -24,6 +27,7 @@ export function sendEvents(
   let firstItem: FeedItem | undefined = begin ? { kind: "begin", index: position.index } : undefined;
   let droppedCount = 0;
   let isCheckpointPending = false;
+  let isReplaced = false;
 
   const pass = ({ index }: RingEvent): void => {
     if (index !== undefined) position = nextPosition(position, index);
@@ -40,7 +44,7 @@ export function sendEvents(
       if (droppedCount > 0 && !stream.push({ kind: "dropped", count: droppedCount, position })) return false;
       droppedCount = 0;
       const next = cursor.peek();
-      if (next === undefined) return true;
+      if (next === undefined) break;
       const { name, type, event, index } = next;
       try {
         if (!stream.push({ kind: "event", name, type, event, ...(index !== undefined && { index }) })) return false;
@@ -51,6 +55,8 @@ export function sendEvents(
       }
       cursor.advance();
     }
+    if (isReplaced) stream.end();
+    return true;
   };
   /** Must not run in the middle of a log entry, because `begin` promises that the entry has no more events. */
   const flushBetweenEntries = (): void => {
@@ -74,7 +80,17 @@ export function sendEvents(
     isCheckpointPending = begin;
     flushBetweenEntries();
   });
+  const finish = (): void => {
+    isReplaced = true;
+    cursor.seal();
+    flush();
+  };
+  if (streamId !== undefined) {
+    finishers.get(streamId)?.();
+    finishers.set(streamId, finish);
+  }
   stream.signal.addEventListener("abort", () => {
+    if (streamId !== undefined && finishers.get(streamId) === finish) finishers.delete(streamId);
     cursor.close();
     stopWatching();
   });

@@ -18,6 +18,7 @@ import { type EventType, eventTypeNames, eventTypes } from "../engine/event-type
 import { type EventSink, emitEntry, type KronEvents } from "../engine/events.ts";
 import type { IpcClient } from "../ipc/client.ts";
 import type { Logger } from "../ports.ts";
+import { randomId, systemRandom } from "../system/system.ts";
 import type { OnReplay } from "./embedded.ts";
 import type { LogLocation } from "./replay-events.ts";
 
@@ -30,7 +31,7 @@ const unloggedTypes: readonly string[] = ["ERROR", "WARNING", "WRITABLE"] satisf
 interface Subscription {
   readonly types: readonly EventType[];
   readonly stream: AsyncIterableIterator<FeedItem>;
-  /** Aborted when another subscription replaces this one, or the connection is lost. */
+  /** Aborted when the last listener is removed or the connection is lost. Shared with the subscriptions that this one replaced. */
   readonly ending: AbortController;
 }
 
@@ -40,10 +41,15 @@ export class AttachedEvents {
   readonly #own: EventSink;
   readonly #logger: Logger;
   readonly #replay: Replay | undefined;
+  readonly #streamId = randomId(systemRandom());
   #client: IpcClient | undefined;
   #subscription: Subscription | undefined;
+  /** Resolves once the latest subscription has been read to its end. */
+  #reading: Promise<void> | undefined;
   /** The position after the last event; undefined before the first connection. */
   #place: EventPosition | undefined;
+  /** The types that `#place` counts. */
+  #placeTypes = "";
   /** Whether the log may have events after `#place` that the feed does not send. */
   #isBehind = false;
   #whenBegun: (() => void)[] = [];
@@ -90,6 +96,7 @@ export class AttachedEvents {
 
   /** For an engine that takes the log over: emits the events of the entries that it replays, unless they were emitted before. */
   readonly onReplay: OnReplay = (snapshot) => {
+    this.#countTypes(this.#wanted());
     const place = this.#place;
     if (place === undefined) return () => undefined;
     const { appliedIndex } = snapshot;
@@ -115,18 +122,20 @@ export class AttachedEvents {
   update(): void {
     if (this.#client === undefined) return;
     const types = this.#wanted();
-    if (types.join() === (this.#subscription?.types.join() ?? "")) return;
-    this.#subscription?.ending.abort();
-    void this.#subscription?.stream.return?.();
-    this.#subscription = undefined;
+    const previous = this.#subscription;
+    if (types.join() === (previous?.types.join() ?? "")) return;
     if (types.length === 0) {
+      previous?.ending.abort();
+      void previous?.stream.return?.();
+      this.#subscription = undefined;
       this.#place = undefined;
       this.#noteBegun();
       return;
     }
-    const stream = (this.#client as Caller).stream("events", { types, begin: true });
-    this.#subscription = { types, stream, ending: new AbortController() };
-    void this.#read(this.#subscription);
+    // The runtime ends the previous stream exactly where this one begins, so reading them in turn leaves no gap.
+    const stream = (this.#client as Caller).stream("events", { types, begin: true, streamId: this.#streamId });
+    this.#subscription = { types, stream, ending: previous?.ending ?? new AbortController() };
+    this.#reading = this.#read(this.#subscription, previous && this.#reading);
   }
 
   #wanted(): EventType[] {
@@ -137,8 +146,9 @@ export class AttachedEvents {
     return !ownNames.has(name) && this.#own.has(name);
   }
 
-  async #read(subscription: Subscription): Promise<void> {
+  async #read(subscription: Subscription, previousReading: Promise<void> | undefined): Promise<void> {
     const { signal } = subscription.ending;
+    await previousReading;
     try {
       for await (const item of subscription.stream) {
         if (item.kind === "begin") await this.#begin(subscription, item.index);
@@ -166,6 +176,8 @@ export class AttachedEvents {
   /** The feed continues after entry `index`, and waits until earlier events were passed on. */
   async #begin(subscription: Subscription, index: number): Promise<void> {
     const { signal } = subscription.ending;
+    if (signal.aborted) return;
+    this.#countTypes(subscription.types);
     const place = this.#place;
     if (this.#isBehind && place !== undefined && isAfter(endOfEntry(index), place)) {
       await this.#catchUp(subscription, place, index);
@@ -175,6 +187,12 @@ export class AttachedEvents {
     this.#isBehind = false;
     this.#place = endOfEntry(index);
     this.#noteBegun();
+  }
+
+  /** A count made under other types would repeat events, so a change of types moves the position to the end of its entry. */
+  #countTypes(types: readonly EventType[]): void {
+    if (this.#place !== undefined && types.join() !== this.#placeTypes) this.#place = endOfEntry(this.#place.index);
+    this.#placeTypes = types.join();
   }
 
   #noteBegun(): void {

@@ -33,10 +33,10 @@ interface Rig {
 }
 
 /** `past` has the events that the journal still holds. */
-function rigWith(past: readonly JournalEvent[] | undefined, heard = "timer"): Rig {
+function rigWith(past: readonly JournalEvent[] | undefined, heard = ["timer"]): Rig {
   const [told, said]: [string[], unknown[]] = [[], []];
   const hub = new EventHub({
-    has: (name) => name === heard,
+    has: (name) => heard.includes(name),
     emit(...[, event]) {
       told.push((event as { timerId: string }).timerId);
     },
@@ -79,6 +79,16 @@ test("dropped events count toward the position, so a reconnect doesn't repeat la
   equal(told, ["c", "d"]);
 });
 
+test("adding a listener while disconnected doesn't repeat events", async () => {
+  const worker = { kind: "event", index: 7, event: { type: "WORKER_LOST", workerId: "w", atMs: 1 } } as const;
+  const heard = ["timer"];
+  const { told, connect } = rigWith([worker, pausedAt(7, "a"), pausedAt(8, "b")], heard);
+  await connect({ kind: "begin", index: 4 }, pausedAt(7, "a"));
+  heard.push("worker");
+  await connect({ kind: "begin", index: 8 });
+  equal(told, ["a", "b"]);
+});
+
 test("a process that connects again reports the number of entries whose events are lost", async () => {
   const remote = rigWith(undefined);
   await remote.connect({ kind: "begin", index: 4 });
@@ -93,7 +103,7 @@ test("a process that connects again reports the number of entries whose events a
 });
 
 test("a process that listens only for warnings misses nothing of the journal, which has none", async () => {
-  const { said, events, connect } = rigWith(undefined, "warning");
+  const { said, events, connect } = rigWith(undefined, ["warning"]);
   await connect({ kind: "begin", index: 4 });
   await connect({ kind: "begin", index: 12 });
   events.onReplay({ appliedIndex: 20 } as State);
@@ -155,6 +165,27 @@ test("an attached process gets the events of a runtime that started while it was
   );
   await attached.shutdown();
   await next.shutdown();
+});
+
+test("adding a listener doesn't lose events that are on their way to other listeners", async () => {
+  const dataDir = freshDirectory();
+  const [leader, attached] = [make({ dataDir }), make({ dataDir })];
+  await leader.start();
+  const received: string[] = [];
+  attached.on("timer", ({ timerId }) => {
+    if (received.push(timerId) === 1) attached.on("missed", () => undefined);
+  });
+  await attached.start({ attach: true });
+  // More events than the stream's window, so some are still in the leader's ring.
+  const ids = Array.from({ length: 600 }, (_, i) => `t${i}`);
+  await Promise.all(ids.map((id) => leader.schedule(id, { every: "1h" }, silent)));
+  await until(() => received.length > 0, "the first event");
+  await attached.list();
+  await leader.schedule("last", { every: "1h" }, silent);
+  await until(() => received.includes("last"), "the last event");
+  await attached.shutdown();
+  await leader.shutdown();
+  equal(received, [...ids, "last"]);
 });
 
 test.run();
