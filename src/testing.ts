@@ -15,6 +15,7 @@
  */
 
 import { AsyncResource, asyncWrapProviders, createHook, executionAsyncResource } from "node:async_hooks";
+import { Socket } from "node:net";
 import { assert } from "./core/assert.ts";
 import { KronError } from "./core/errors.ts";
 import { readCount, readOptions } from "./core/options/option-reader.ts";
@@ -22,7 +23,6 @@ import { type DurationInput, parseDuration } from "./core/time/duration.ts";
 import { formatInstant, parseInstant } from "./core/time/instant.ts";
 import type { CancelWait, Clock } from "./ports.ts";
 import { withCallerStacks, withStackOfCall } from "./system/caller-stack.ts";
-import { openSockets } from "./system/open-handles.ts";
 import { nextTurn, systemClock, waitMsMax } from "./system/system.ts";
 
 /**
@@ -389,9 +389,14 @@ class RealWork {
   }
 }
 
-/** The handles of the connections that this process has made. */
+/**
+ * Returns the handles of this process's outgoing connections. There's no public way to list them: on Node 20, the `net.client.socket`
+ * channel misses TLS and `new Socket().connect()`, which pg uses.
+ */
 function connections(): Resource[] {
-  return openSockets().flatMap((socket) => {
+  const handles = (process as { _getActiveHandles?(): readonly unknown[] })._getActiveHandles?.() ?? [];
+  return handles.flatMap((socket) => {
+    if (!(socket instanceof Socket) || socket.destroyed) return [];
     const { server, _isStdio, _handle } = socket as { server?: unknown; _isStdio?: boolean; _handle?: Resource | null };
     return server || _isStdio || !_handle ? [] : [_handle];
   });

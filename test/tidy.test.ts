@@ -81,6 +81,21 @@ test("only src/system/system.ts asks for time or chance", () => {
   assert.equal(violations(guarded, linesWith(...worldPatterns)), []);
 });
 
+test("only the listed files use Node.js internals", () => {
+  const internals = [/\._[a-z]/, /\bprocess\.(binding|_linkedBinding)\b/, /\bReflect\.get\(\w+, "_[a-z]/];
+  const sources = files.filter(({ path }) => /^(src|bin)\/.*\.c?ts$/.test(path));
+  const users = sources.filter((file) => violations([file], linesWith(...internals)).length > 0);
+  assert.equal(users.map(({ path }) => path).sort(), [
+    // Makes the CLI's own output non-blocking.
+    "bin/commands/terminal.ts",
+    // These two share listening sockets across a reload.
+    "src/supervisor/app-channel.ts",
+    "src/supervisor/app-preload.cts",
+    // The virtual clock has to tell whether a callback is waiting for real I/O. It only runs in tests.
+    "src/testing.ts",
+  ]);
+});
+
 test("strict rules are not switched off in the sources", () => {
   const others = typescript.filter(({ path }) => path !== "test/tidy.test.ts");
   assert.equal(violations(others, linesWith(strictRules, /biome-ignore-all/, /@ts-(ignore|nocheck)/)), []);

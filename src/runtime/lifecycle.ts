@@ -20,6 +20,7 @@ import type { Recurrences } from "../engine/recurrences.ts";
 import { isLikeEnqueuedJob, type Registration } from "../engine/registration.ts";
 import type { Callback } from "../runners/callback-context.ts";
 import { joinSupervision } from "../supervisor/supervision.ts";
+import { trackHttpActivity } from "../system/http-activity.ts";
 import { endBySignals } from "../system/stop-signals.ts";
 import type { Successor } from "./attached.ts";
 import { BeforeStart, type ChangeOf } from "./before-start.ts";
@@ -86,6 +87,7 @@ export class Lifecycle {
   #drainMs = (): number => defaultDrainMs;
   #isForwardingListeners = false;
   #stopMetrics: (() => void) | undefined;
+  #stopTrackingHttp: (() => void) | undefined;
   /** After a signal, whether the application has yet to close its web servers. Cleared when it calls `shutdown` itself. */
   #isLeftToApplication: (() => boolean) | undefined;
   /** Where `start()` was called, which is how a hot reload is recognized. */
@@ -225,6 +227,11 @@ export class Lifecycle {
   #step(event: LifecycleEvent): LifecycleAction | undefined {
     const [state, action] = lifecycleTable[this.#state][event];
     this.#state = state;
+    if (state === "starting") this.#stopTrackingHttp ??= trackHttpActivity();
+    else if (state === "new" || state === "stopped") {
+      this.#stopTrackingHttp?.();
+      this.#stopTrackingHttp = undefined;
+    }
     return action;
   }
 

@@ -187,9 +187,9 @@ async function listen(): Promise<Server> {
 }
 
 /** Sends a request, and resolves when the server has it. */
-async function openRequest(server: Server): Promise<ServerResponse> {
+async function openRequest(server: Server, accept = "*/*"): Promise<ServerResponse> {
   const { port } = server.address() as AddressInfo;
-  get({ host: "127.0.0.1", port, agent: false }, (answer: IncomingMessage) => answer.resume());
+  get({ host: "127.0.0.1", port, agent: false, headers: { accept } }, (answer: IncomingMessage) => answer.resume());
   const [, response] = await once(server, "request");
   return response as ServerResponse;
 }
@@ -197,7 +197,7 @@ async function openRequest(server: Server): Promise<ServerResponse> {
 test("a shutdown without runs waits for open requests, but not for streams of events or for later requests", async () => {
   const [kron, server] = [make(), await listen()];
   await kron.start();
-  const [open, stream] = [await openRequest(server), await openRequest(server)];
+  const [open, stream] = [await openRequest(server), await openRequest(server, "text/event-stream")];
   stream.writeHead(200, { "Content-Type": "text/event-stream" });
   const closed = kron.shutdown({ drain: "24d" });
   const later = await openRequest(server);

@@ -15,6 +15,7 @@ import { KronError, messageOf } from "../../core/errors.ts";
 import type { NetworkAddress } from "../../core/options/option-reader.ts";
 import type { CancelWait, Clock, Logger } from "../../ports.ts";
 import { addressKey } from "../../system/address-key.ts";
+import { markOwnServer } from "../../system/http-activity.ts";
 import type { UnauthenticatedLimits } from "../../system/unauthenticated-connections.ts";
 import { pause } from "../../system/waiting.ts";
 import { ConnectionLimits } from "./connection-limits.ts";
@@ -82,6 +83,7 @@ export function makeServer(handle: Handle, credentials: Credentials | undefined,
     credentials === undefined
       ? createServer(options, take)
       : secureServer({ ...options, ...tlsOptions(credentials), handshakeTimeout: handshakeMs }, take);
+  markOwnServer(server);
   // With a limit, Node would silently drop further headers.
   server.maxHeadersCount = 0;
   server.maxConnections = connectionsMax;
