@@ -6,9 +6,10 @@ import { delayMs } from "../src/core/retry.ts";
 import { type ClockChange, effectOf, ruleOf, type ZoneChange, zoneChanges } from "../src/core/time/clock-changes.ts";
 import { type Cron, Crons } from "../src/core/time/cron.ts";
 import { durationMsMax, formatDuration } from "../src/core/time/duration.ts";
+import { hourMs, minuteMs } from "../src/core/time/units.ts";
 import type { Zone } from "../src/core/time/zone.ts";
 import { dependsOnZone } from "../src/system/zone-source.ts";
-import { cityOf, clockOfLocal, counted, duration, hourMs, listed, minuteMs, zones } from "./words.ts";
+import { cityOf, clockOfLocal, counted, duration, listed, zones } from "./words.ts";
 
 const crons = new Crons();
 

@@ -3,11 +3,12 @@
 import type { VNode } from "preact";
 import type { LastRun } from "../src/api/insight/answers.ts";
 import type { AttemptOutcome } from "../src/core/outcome.ts";
+import { dayMs, minuteMs } from "../src/core/time/units.ts";
 import type { HistoryEntry } from "../src/core/views.ts";
 import { useViewing, useWidth } from "./live.ts";
 import { runHref } from "./route.ts";
 import { textWidth } from "./timeline/shapes.tsx";
-import { counted, dayMs, duration, listed, minuteMs, outcomeWords, sentence } from "./words.ts";
+import { counted, duration, listed, outcomeWords, sentence } from "./words.ts";
 
 /** How did the last runs end, and how long did they take? */
 export function LastRuns({

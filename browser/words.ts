@@ -4,13 +4,9 @@ import type { Start, Subject } from "../src/api/insight/answers.ts";
 import { groupedNumber } from "../src/core/figures.ts";
 import type { RunOutcome } from "../src/core/outcome.ts";
 import { dateOfDay, weekdayOfDay } from "../src/core/time/instant.ts";
+import { dayMs, hourMs, minuteMs } from "../src/core/time/units.ts";
 import type { Zone } from "../src/core/time/zone.ts";
 import { systemZones } from "../src/system/zone-source.ts";
-
-/** Lengths of time. */
-export const minuteMs = 60_000;
-export const hourMs = 60 * minuteMs;
-export const dayMs = 24 * hourMs;
 
 /** The time zones that this browser knows. */
 export const zones = systemZones();

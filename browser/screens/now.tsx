@@ -5,6 +5,7 @@ import type { Need, Overview, RunningSubject } from "../../src/api/insight/answe
 import { cutText } from "../../src/core/error-pattern.ts";
 import { groupedNumber } from "../../src/core/figures.ts";
 import { zoneChanges } from "../../src/core/time/clock-changes.ts";
+import { dayMs } from "../../src/core/time/units.ts";
 import { afterStartWords, processState, sameErrorWords } from "../causes.ts";
 import { ChangeButton, Result, useStarted } from "../changes.tsx";
 import { ask, newRequestId } from "../connection.ts";
@@ -17,7 +18,6 @@ import {
   cityOf,
   clockOfLocal,
   counted,
-  dayMs,
   duration,
   isolated,
   listed,

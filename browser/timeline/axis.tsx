@@ -4,10 +4,11 @@ import type { VNode } from "preact";
 import type { TimelineView } from "../../src/api/insight/answers.ts";
 import { groupedNumber } from "../../src/core/figures.ts";
 import { type ZoneChange, zoneChanges } from "../../src/core/time/clock-changes.ts";
+import { dayMs, minuteMs } from "../../src/core/time/units.ts";
 import type { Zone } from "../../src/core/time/zone.ts";
 import { useViewing } from "../live.ts";
 import { knownZone } from "../schedule-words.ts";
-import { cityOf, clockOfLocal, dayMs, minuteMs, startWords } from "../words.ts";
+import { cityOf, clockOfLocal, startWords } from "../words.ts";
 import { type Picture, peakOf } from "./row.tsx";
 import { largestCount, steppedArea, textWidth } from "./shapes.tsx";
 

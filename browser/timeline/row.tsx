@@ -3,19 +3,10 @@
 import type { VNode } from "preact";
 import type { Mark, TimelineRow, TimelineView } from "../../src/api/insight/answers.ts";
 import { groupedNumber } from "../../src/core/figures.ts";
+import { dayMs, minuteMs } from "../../src/core/time/units.ts";
 import { runHref, searchHref, subjectWord } from "../route.ts";
 import { changesOf, scheduleWords } from "../schedule-words.ts";
-import {
-  capital,
-  counted,
-  dayMs,
-  duration,
-  minuteMs,
-  outcomeWords,
-  sentence,
-  sentences,
-  type Times,
-} from "../words.ts";
+import { capital, counted, duration, outcomeWords, sentence, sentences, type Times } from "../words.ts";
 import type { Scale, Step } from "./scale.ts";
 import {
   bar,

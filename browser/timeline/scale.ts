@@ -1,7 +1,7 @@
 /** Where an instant lies in the timeline. */
 
 import type { TimelineView } from "../../src/api/insight/answers.ts";
-import { hourMs, minuteMs } from "../words.ts";
+import { hourMs, minuteMs } from "../../src/core/time/units.ts";
 
 /** Below this width the names stand above their marks. */
 const narrowWidth = 640;

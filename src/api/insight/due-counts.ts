@@ -9,6 +9,7 @@
 import { Status } from "../../core/outcome.ts";
 import { isFixedDelay, jitterMs, jitterOf, nextOccurrence, type Recurrence } from "../../core/recurrence.ts";
 import type { State } from "../../core/state/state.ts";
+import { hourMs } from "../../core/time/units.ts";
 import type { Engine } from "../../engine/engine.ts";
 import { nextDueMs } from "../../engine/views.ts";
 import { systemClock } from "../../system/system.ts";
@@ -17,7 +18,7 @@ import type { InputOf } from "../operations.ts";
 import type { Asked } from "../reads.ts";
 import type { Timeline } from "../results.ts";
 import { walkAll } from "./subjects.ts";
-import { entryOf, hourMs, roundedDown } from "./sums.ts";
+import { entryOf, roundedDown } from "./sums.ts";
 
 /** The steps of a forecast. Nothing is counted before `nowMs`. */
 export interface ForecastSteps {

@@ -5,6 +5,7 @@ import { KronError } from "../../core/errors.ts";
 import { type FinishedRun, newestRun } from "../../core/history.ts";
 import { givenPayload } from "../../core/payload.ts";
 import { formatRunId, parseRunId } from "../../core/run.ts";
+import { dayMs, minuteMs } from "../../core/time/units.ts";
 import { viewRow, viewRun } from "../../engine/views.ts";
 import { runLogPath } from "../../logs/run-log-paths.ts";
 import { lastLinesOf } from "../../logs/run-log-reader.ts";
@@ -14,7 +15,7 @@ import type { FailureList, RunExplained } from "./answers.ts";
 import { errorOf, failureList, lastPeriod } from "./failures.ts";
 import { offTimes, type Watched } from "./processes.ts";
 import type { Subjects } from "./subjects.ts";
-import { dayMs, minuteMs, roundedDown, type WaitLimit } from "./sums.ts";
+import { roundedDown, type WaitLimit } from "./sums.ts";
 import { lastRunsOf, usualOf } from "./timer-table.ts";
 
 const successesMax = 100;

@@ -9,25 +9,15 @@ import { type FinishedRun, newestRun } from "../../core/history.ts";
 import { lookupId } from "../../core/ids.ts";
 import { formatRunId } from "../../core/run.ts";
 import { stateOfEnded } from "../../core/state/ended-ids.ts";
+import { dayMs, hourMs, minuteMs } from "../../core/time/units.ts";
 import { systemClock } from "../../system/system.ts";
 import { TimeSlice } from "../../system/time-slice.ts";
 import type { Asked } from "../reads.ts";
 import type { DeadRun, DeadSubject, FailureGroup, FailureList, Start, Subject } from "./answers.ts";
+import { median } from "./median.ts";
 import { startsOf } from "./processes.ts";
 import { isDead, keyOf, others, type Subjects } from "./subjects.ts";
-import {
-  countIn,
-  dayMs,
-  entryOf,
-  FollowedSum,
-  hourMs,
-  kept,
-  median,
-  minuteMs,
-  roundedDown,
-  type Sum,
-  type WaitLimit,
-} from "./sums.ts";
+import { countIn, entryOf, FollowedSum, kept, roundedDown, type Sum, type WaitLimit } from "./sums.ts";
 
 const comparedDays = 7;
 const usualDaysMin = 5;

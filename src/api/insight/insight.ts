@@ -3,6 +3,7 @@
 import { type Tenant, tenantOf } from "../../core/ids.ts";
 import { isPlainObject } from "../../core/options/option-reader.ts";
 import { parseDuration } from "../../core/time/duration.ts";
+import { dayMs } from "../../core/time/units.ts";
 import type { InputOf, OutputOf } from "../operations.ts";
 import { forecast } from "./due-counts.ts";
 import { explainRun } from "./explain-run.ts";
@@ -10,7 +11,7 @@ import { failureList, lastPeriod } from "./failures.ts";
 import { overview } from "./overview.ts";
 import { isLive, processList, type Watched } from "./processes.ts";
 import { Subjects, walkAll } from "./subjects.ts";
-import { dayMs, WaitLimit, walked } from "./sums.ts";
+import { WaitLimit, walked } from "./sums.ts";
 import { timeline } from "./timeline.ts";
 import { timerOutcomes, timerTable } from "./timer-table.ts";
 

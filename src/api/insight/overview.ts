@@ -6,6 +6,7 @@ import { outcomeCode, Status } from "../../core/outcome.ts";
 import { jitterOf } from "../../core/recurrence.ts";
 import { formatRunId, type Run } from "../../core/run.ts";
 import type { State } from "../../core/state/state.ts";
+import { dayMs, hourMs, minuteMs } from "../../core/time/units.ts";
 import type { Engine } from "../../engine/engine.ts";
 import { nextDueMs, viewRun } from "../../engine/views.ts";
 import { type Asked, delayedBy } from "../reads.ts";
@@ -16,12 +17,9 @@ import { failureList, lastPeriod, needsSomebody } from "./failures.ts";
 import { isLive, processesOf, type Watched } from "./processes.ts";
 import { isAlive, isDead, keyOf, others, type Subjects } from "./subjects.ts";
 import {
-  dayMs,
   entryOf,
   FollowedSum,
-  hourMs,
   kept,
-  minuteMs,
   roundedDown,
   type Sum,
   unlessFirstIsLate,

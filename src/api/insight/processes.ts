@@ -4,13 +4,13 @@ import { basename } from "node:path";
 import { splitScopedId, type Tenant } from "../../core/ids.ts";
 import { parseProcess } from "../../core/run-notes.ts";
 import type { State } from "../../core/state/state.ts";
+import { dayMs } from "../../core/time/units.ts";
 import type { ProcessName } from "../../core/views.ts";
 import { processName } from "../../system/process-name.ts";
 import type { Asked } from "../reads.ts";
 import type { ProcessView } from "../results.ts";
 import type { ServedRuntime } from "../served-runtime.ts";
 import type { OffTime, ProcessList, ProcessRow, Start } from "./answers.ts";
-import { dayMs } from "./sums.ts";
 
 /** A runtime, or a copy of its files, which has no processes. */
 export type Watched = Asked &

@@ -194,13 +194,3 @@ export function entryOf<Key, Value>(map: Map<Key, Value>, key: Key, make: () => 
 export function countIn<Key>(map: Map<Key, number>, key: Key, count = 1): void {
   map.set(key, (map.get(key) ?? 0) + count);
 }
-
-/** The middle one of some numbers; undefined for none. */
-export function median(numbers: readonly number[]): number | undefined {
-  return numbers.toSorted((a, b) => a - b)[numbers.length >> 1];
-}
-
-/** Lengths of time. */
-export const minuteMs = 60_000;
-export const hourMs = 60 * minuteMs;
-export const dayMs = 24 * hourMs;

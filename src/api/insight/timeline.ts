@@ -11,22 +11,22 @@ import { Status } from "../../core/outcome.ts";
 import { formatRunId } from "../../core/run.ts";
 import { parseDuration } from "../../core/time/duration.ts";
 import { parseUtcMoment } from "../../core/time/moment.ts";
+import { dayMs } from "../../core/time/units.ts";
 import { systemClock } from "../../system/system.ts";
 import { TimeSlice } from "../../system/time-slice.ts";
 import type { InputOf } from "../operations.ts";
 import type { Mark, StepCounts, Subject, TimelineRow, TimelineView } from "./answers.ts";
 import { DueCounts, dueTimes } from "./due-counts.ts";
 import { errorOf, failureList, lastPeriod, needsSomebody } from "./failures.ts";
+import { median } from "./median.ts";
 import { isMissedByFault, lateMsMin, waitingSince } from "./overview.ts";
 import { isLive, offTimes, startsOf, type Watched } from "./processes.ts";
 import { isAlive, keyOf, others, type Subjects } from "./subjects.ts";
 import {
   countIn,
-  dayMs,
   entryOf,
   FollowedSum,
   kept,
-  median,
   roundedDown,
   type Sum,
   unlessFirstIsLate,

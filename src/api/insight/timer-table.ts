@@ -15,8 +15,9 @@ import type { Asked } from "../reads.ts";
 import type { ListPosition } from "../results.ts";
 import { addToFirst } from "../timer-window.ts";
 import type { LastRun, Subject, TableCounts, TableTimer, TimerTable } from "./answers.ts";
+import { median } from "./median.ts";
 import { isAlive, isDead, type Subjects } from "./subjects.ts";
-import { entryOf, kept, median, type WaitLimit, walked } from "./sums.ts";
+import { entryOf, kept, type WaitLimit, walked } from "./sums.ts";
 
 const lastRunsMax = 20;
 const rememberedMax = 2_000;

@@ -13,6 +13,7 @@ import { writeUtf8 } from "../bytes.ts";
 import { type Tenant, tenantSeparator } from "../ids.ts";
 import type { LoggedError } from "../record.ts";
 import { noTags } from "../tags.ts";
+import { hourMs } from "../time/units.ts";
 import { byteColumn, Column, floatColumn, wordColumn } from "./column.ts";
 import { IdTable } from "./id-table.ts";
 import type { Span } from "./lived-time.ts";
@@ -300,7 +301,6 @@ export class TimerTable {
 
 /** Retries of one timer in a moving window of seven days, counted by the hour in 168 cells. */
 
-const hourMs = 3_600_000;
 const hours = 7 * 24;
 const countMax = 65_535;
 

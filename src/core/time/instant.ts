@@ -9,13 +9,13 @@ import { assert } from "../assert.ts";
 import { describe } from "../describe.ts";
 import type { KronError } from "../errors.ts";
 import { optionError } from "../options/option-reader.ts";
+import { dayMs } from "./units.ts";
 
 /** 0000-01-01T00:00:00.000Z, the earliest instant that is accepted. */
 export const instantMsMin = -62_167_219_200_000;
 /** 9999-12-31T23:59:59.999Z, the latest instant that is accepted. */
 export const instantMsMax = 253_402_300_799_999;
 
-const dayMs = 86_400_000;
 /** How far `Date` reaches, and with it `formatInstant`. */
 const formattedMsMax = 100_000_000 * dayMs;
 

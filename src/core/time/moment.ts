@@ -4,6 +4,7 @@ import { describe } from "../describe.ts";
 import { optionError } from "../options/option-reader.ts";
 import { parseDuration } from "./duration.ts";
 import { parseInstant } from "./instant.ts";
+import { dayMs } from "./units.ts";
 import type { Zone } from "./zone.ts";
 
 /** The time from which "ago" counts, and the zone in which days begin. */
@@ -11,8 +12,6 @@ export interface Present {
   readonly nowMs: number;
   readonly zone: Pick<Zone, "offsetMs">;
 }
-
-const dayMs = 86_400_000;
 
 /**
  * Epoch milliseconds of an instant, a day, or how long ago: `2026-11-24T07:00:00Z`, `2026-11-24`, `today`, `yesterday`, `15m`. A day stands
