@@ -106,7 +106,8 @@ async function withRuntime<Result>(dataDir: string, use: (served: Served) => Pro
     },
     async ask(name) {
       const fromMs = performance.now();
-      const response = await fetch(`${url}?call=${name}`, { method: "POST", headers: { "x-kron": "1" } });
+      const body = JSON.stringify(name === screens.timers ? { sort: "attention", summary: true, lastRuns: true } : {});
+      const response = await fetch(`${url}?call=${name}`, { method: "POST", headers: { "x-kron": "1" }, body });
       if (!response.ok) throw new Error(`Expected ${name} to be answered, got ${await response.text()}`);
       const { isWhole } = (await response.json()) as { readonly isWhole: boolean };
       return { tookMs: performance.now() - fromMs, isWhole };

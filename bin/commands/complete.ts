@@ -122,10 +122,9 @@ async function askQuietly<T>(context: CommandContext, ask: (live: Live) => Promi
 }
 
 async function liveTimers({ client }: Live, prefix: string): Promise<Offer[]> {
-  // In the list by id, timers with the prefix come after the prefix itself.
-  const anchor = prefix === "" ? undefined : ([0, prefix] as const);
-  const answer = await client.call("timer.window", { sort: "id", anchor, limit: offersMax });
-  return answer.rows.map(({ id, timer }) => [id, timer.state]);
+  // Sorted by ID, the timers with this prefix come right after the prefix itself.
+  const { rows } = await client.call("timer.table", { sort: "id", cursor: `0,${prefix}`, limit: offersMax });
+  return rows.map(({ id, state }) => [id, state]);
 }
 
 async function liveRuns({ client }: Live): Promise<Offer[]> {

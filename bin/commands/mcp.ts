@@ -50,15 +50,7 @@ interface Offer {
 }
 
 /** These never end, or their answers are made for screens and Prometheus. */
-const notForAgents: readonly string[] = [
-  "events",
-  "stats",
-  "pulse",
-  "timeline",
-  "timer.table",
-  "timer.window",
-  "runtime.metrics",
-];
+const notForAgents: readonly string[] = ["events", "stats", "pulse", "timeline", "timer.table", "runtime.metrics"];
 /** Only Kron's own programs set these members. */
 const ownMembers = ["targets", "imported", "isDeclared", "follow", "by", "traceparent"];
 const itemsDefault = 50;

@@ -28,7 +28,11 @@ import type { LabelledText } from "../text/table.ts";
 import { type DisplayZone, localTime } from "./times.ts";
 
 /** `0 9 * * MON-FRI Europe/Rome`, `every 10s`, `after 1h`, `at once`, `at 2026-11-24 07:00:00 CET`. */
-export function scheduleText({ schedule }: TimerDefinition, anchorMs: number, zone: DisplayZone): string {
+export function scheduleText(
+  { schedule }: Pick<TimerDefinition, "schedule">,
+  anchorMs: number,
+  zone: DisplayZone,
+): string {
   switch (schedule.kind) {
     case "cron": {
       const { expression, timezone } = schedule;

@@ -2,6 +2,7 @@
 
 import type { FilesCaller } from "../../src/admin/offline-client.ts";
 import { ask, askTimer } from "../../src/api/call-operation.ts";
+import type { TableTimer } from "../../src/api/insight/answers.ts";
 import { type InputOf, type OutputOf, operations } from "../../src/api/operations.ts";
 import type { DirectorySizes, EventOrGap, ProcessView, RuntimeStats } from "../../src/api/results.ts";
 import { fillPage } from "../../src/api/search-query.ts";
@@ -135,23 +136,35 @@ type Asks = {
 };
 
 function asksOf(client: FilesCaller, dataDir: string, zone: DisplayZone): Asks {
-  const window = (query: InputOf<"timer.window">, signal: AbortSignal) =>
-    client.call("timer.window", query, { signal });
   return {
     async timers({ match, state, ...rest }, signal) {
-      const params = { ...rest, match: match || undefined, state: state && [state] };
-      const answer = await window(params, signal);
-      return { ...answer, rows: answer.rows.map((row) => timerFacts(row, zone)) };
+      const query = { ...rest, match: match || undefined, state: state && [state] };
+      const { rows, offset, total, scanMs } = await client.call("timer.table", query, { signal });
+      return { rows: rows.map((row) => ({ ...timerFacts(row, zone), cursor: row.cursor })), offset, total, scanMs };
+    },
+    async outcomes(ids, signal) {
+      const { rows } = await client.call("timer.table", { ids, limit: ids.length, lastRuns: true }, { signal });
+      return new Map(rows.map(({ id, lastRuns }) => [id, lastRuns.map(({ outcome }) => outcome)]));
     },
     async failures(limit, signal) {
-      const { rows, places, walkMs } = await window({ sort: "failed", descending: true, shift: 0, limit }, signal);
-      const failures = rows.map((row, at) => failureFacts(row, -(places[at]?.[0] ?? 0), zone));
-      return { failures, walkMs };
+      const { rows, scanMs } = await client.call(
+        "timer.table",
+        { sort: "failed", descending: true, limit },
+        { signal },
+      );
+      return { failures: rows.map((row) => failureFacts(row, zone)), scanMs };
     },
-    outcomes: async (ids, signal) => (ids.length === 0 ? [] : client.call("timer.outcomes", { ids }, { signal })),
-    async timeline(range, signal) {
-      const timeline = await client.call("timer.timeline", range, { signal });
-      return { ...timeline, peaks: timeline.peaks.map((peak) => ({ ...peak, ids: peak.ids.map(printable) })) };
+    async timeline({ horizonMs, buckets }, signal) {
+      const query = { since: "0s", span: horizonMs, steps: buckets };
+      const { fromMs, stepMs, steps, all, rows, peaks, scanMs } = await client.call("timeline", query, { signal });
+      return {
+        fromMs,
+        bucketMs: stepMs,
+        counts: all.due ?? new Array<number>(steps).fill(0),
+        overdue: rows.reduce((sum, { waitingCount }) => sum + waitingCount, 0),
+        peaks: peaks.map((peak) => ({ ...peak, ids: peak.ids.map(printable) })),
+        scanMs,
+      };
     },
     async detail(id, signal) {
       const [row, nextRunsMs, history, runs] = await Promise.all([
@@ -162,7 +175,10 @@ function asksOf(client: FilesCaller, dataDir: string, zone: DisplayZone): Asks {
       ]);
       const { delayedBy } = row.timer;
       return {
-        timer: timerFacts(row, zone),
+        timer: timerFacts(
+          { ...row.timer, id: row.id, schedule: row.definition.schedule, anchorMs: row.anchorMs },
+          zone,
+        ),
         nextRunsMs,
         isFixedDelay: isFixedDelay(row.definition),
         lines: [...(delayedBy ? [["delayed", delayedBy] as const] : []), ...definitionLines(row, zone)],
@@ -197,7 +213,7 @@ function asksOf(client: FilesCaller, dataDir: string, zone: DisplayZone): Asks {
         task: printable(task.task),
         holders: [...pids.map((pid) => `pid ${pid ?? "?"}`), ...workers.map(printable)],
       }));
-      return { tasks, walkMs: clock.monotonicMs() - askedMs };
+      return { tasks, scanMs: clock.monotonicMs() - askedMs };
     },
   };
 }
@@ -281,17 +297,14 @@ async function withMemory(one: ProcessView): Promise<ProcessView> {
   return rssBytes === undefined ? one : { ...one, rssBytes };
 }
 
-/** A timer in a list. */
-function timerFacts({ id, definition, anchorMs, timer }: TimerRow, zone: DisplayZone): TimerFacts {
-  const target = targetText(definition.target) ?? "callback";
-  return { ...timer, id, schedule: scheduleText(definition, anchorMs, zone), target };
+function timerFacts(timer: Pick<TableTimer, keyof TimerFacts | "anchorMs">, zone: DisplayZone): TimerFacts {
+  return { ...timer, schedule: scheduleText(timer, timer.anchorMs, zone) };
 }
 
-/** A timer with its last error, which came at `atMs`. */
-function failureFacts(row: TimerRow, atMs: number, zone: DisplayZone): FailureFacts {
-  const { lastError } = row.timer;
+function failureFacts(row: TableTimer, zone: DisplayZone): FailureFacts {
+  const { lastError, failedAtMs = 0 } = row;
   const error = lastError === undefined ? "" : errorHead(lastError, noteLengthMax);
-  return { timer: timerFacts(row, zone), atMs, error, lines: errorLines(lastError) };
+  return { timer: timerFacts(row, zone), atMs: failedAtMs, error, lines: errorLines(lastError) };
 }
 
 /** All that is known of an error: its stack, or name and message where it has none, then its code and details. */

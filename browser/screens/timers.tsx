@@ -1,7 +1,7 @@
 /** Timers: a table, first those that failed, then those that run, then by their next due time. */
 
 import type { VNode } from "preact";
-import type { TableGroup, TableTimer, TimerTable } from "../../src/api/insight/answers.ts";
+import type { TableGroup, TableSummary, TableTimer, TimerTable } from "../../src/api/insight/answers.ts";
 import { groupedNumber } from "../../src/core/figures.ts";
 import { ask } from "../connection.ts";
 import { useViewing } from "../live.ts";
@@ -21,6 +21,9 @@ export async function timersScreen({ query }: Route): Promise<Shown> {
   const match = query.get("q") ?? "";
   const cursor = query.get("after") ?? "";
   const table = await ask("timer.table", {
+    sort: "attention",
+    summary: true,
+    lastRuns: true,
     limit: pageRows,
     ...(show && { show }),
     ...(match && { match }),
@@ -40,7 +43,8 @@ function Timers({
   match,
   page,
 }: { readonly table: TimerTable } & Readonly<Record<"show" | "match" | "page", string>>): VNode {
-  const { counts, jobCount, groups, rows, total, next } = table;
+  const { rows, total, next } = table;
+  const { counts, jobCount, groups } = table.summary as TableSummary;
   const says = sentences(
     (counts.all > 0 || jobCount === 0) && `${groupedNumber(counts.all)} in all.`,
     sentence(
@@ -52,7 +56,7 @@ function Timers({
     match !== "" && `${counted(total, "matches", "match")} the filter.`,
   );
   const urgentCount = rows.filter(({ isDead, state }) => isDead || state === "running").length;
-  const nextMs = (row: TableTimer | TableGroup): number => row.nextAtMs ?? Number.MAX_VALUE;
+  const nextMs = (row: TableTimer | TableGroup): number => nextAtMsOf(row) ?? Number.MAX_VALUE;
   const all = [
     ...rows.slice(0, urgentCount),
     ...[...rows.slice(urgentCount), ...groups].sort((one, other) => nextMs(one) - nextMs(other)),
@@ -148,7 +152,7 @@ function TimerRow({ row: timer }: { readonly row: TableTimer }): VNode {
       <td class="medium soft cut" title={words}>
         {words}
       </td>
-      <NextCells atMs={timer.nextAtMs} otherwise={timer.state === "dead" ? "never" : state} />
+      <NextCells atMs={nextAtMsOf(timer)} otherwise={timer.state === "dead" ? "never" : state} />
       <td class="wide soft">{usualMs !== undefined && duration(usualMs)}</td>
       <td class="medium">
         <LastRuns runs={lastRuns} isRunning={timer.runningCount > 0} />
@@ -200,6 +204,11 @@ function NextCells({ atMs, otherwise }: { readonly atMs: number | undefined; rea
       <td class="wide faint cut">{atMs !== undefined && times.away(atMs)}</td>
     </>
   );
+}
+
+function nextAtMsOf(row: TableTimer | TableGroup): number | undefined {
+  if (!("state" in row)) return row.nextAtMs;
+  return row.state === "paused" ? undefined : (row.nextRetryAtMs ?? row.nextRunAtMs);
 }
 
 function keyOf(row: TableTimer | TableGroup): string {

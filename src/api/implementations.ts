@@ -92,8 +92,6 @@ export const implementations = {
   "run.explain": insight("run.explain"),
   "process.list": insight("process.list"),
   "tenant.list": insight("tenant.list"),
-  "timer.timeline": insight("timer.timeline"),
-  "timer.outcomes": insight("timer.outcomes"),
   pulse: insight("pulse"),
   "runtime.metrics": async (asked, input) => (await metricsCode()).readMetrics(asked, input),
 } satisfies Implementations & Record<TimerChange, unknown>;

@@ -28,7 +28,6 @@ import type {
 import type {
   DirectorySizes,
   FeedItem,
-  ListPosition,
   Metric,
   MissingOnNodes,
   PauseResult,
@@ -36,8 +35,6 @@ import type {
   RuntimeStatus,
   TaskView,
   TestNotification,
-  Timeline,
-  TimerWindow,
 } from "./results.ts";
 import {
   anything,
@@ -140,7 +137,7 @@ export const traceparent = optional(
 );
 const partOfId = text("A part of the id", { min: 1, max: 200 });
 const searchText = text("", { min: 1, max: 1_000 });
-const timerSorts = ["id", "next", "last", "duration", "state", "failed"] as const;
+const timerSorts = ["id", "next", "last", "duration", "state", "failed", "attention"] as const;
 const runBegun = choice(["running", "waiting"]);
 
 const changed = object({ timerId, changed: flag("False if nothing had to change") });
@@ -358,42 +355,6 @@ export const operations = {
     summary: "The events of the latest 1,000 occurrences, oldest first, in the form of Kron for Python",
     http: "GET /v1/timers/:id/history",
   },
-  "timer.window": {
-    ...read,
-    summary: "A part of the sorted list of timers",
-    input: object({
-      sort: optional(choice(timerSorts)),
-      descending: optional(flag()),
-      match: optional(partOfId),
-      state: optional(list(choice(timerStates), "", 100)),
-      anchor: optional(gives<ListPosition | "end">()),
-      shift: optional(count("", -10_000, 10_000)),
-      limit: optional(count("", 1, 500)),
-    }),
-    output: gives<TimerWindow>(
-      "`{ rows, places, position, total, walkMs }`: a part of the sorted list, without payloads",
-    ),
-  },
-  "timer.outcomes": {
-    ...read,
-    summary: "How the last 20 occurrences of each timer ended",
-    input: object({ ids: list(text(), "At most 200", 200) }),
-    output: gives<readonly string[]>(
-      "how the last occurrences of each timer ended, one letter for each, the newest last: `S`, `D`, `C`, `M`, `O`",
-    ),
-  },
-  "timer.timeline": {
-    ...read,
-    summary:
-      "How many runs of all tenants are due over time, and the seconds that are the next due time of most timers",
-    input: object({
-      horizonMs: optional(count("Default an hour", 1_000, 7 * 86_400_000)),
-      buckets: optional(count("Default 60", 1, 500)),
-    }),
-    output: gives<Timeline>(
-      "`{ fromMs, bucketMs, counts, overdue, peaks, walkMs }`: the number of due runs over time, and the seconds with the most",
-    ),
-  },
   overview: {
     ...read,
     summary: "What needs somebody and why, what runs now, and how late runs began in the last hour",
@@ -404,28 +365,44 @@ export const operations = {
     ...read,
     summary: "What ran and what is due, as counts by row and step of time",
     input: object({
-      tenant: oneTenant,
+      tenant: optional(
+        text("Empty for the timers without a tenant. If omitted, returns only a forecast for all tenants"),
+      ),
       since: moment("When it begins, as in `search`; by default now is in the middle"),
       span: optional(duration("The whole length, from 10 s to 62 days; default 48 hours")),
       steps: optional(count("Default 200", 1, 500)),
       match: optional(partOfId),
       wait,
     }),
-    output: gives<TimelineView>("`{ fromMs, stepMs, all, rows, starts, off, … }`"),
+    output: gives<TimelineView>("`{ fromMs, stepMs, all, rows, starts, off, peaks, … }`"),
   },
   "timer.table": {
     ...read,
-    summary: "Timers with their last runs: dead ones first, then running ones, then by due time",
+    summary: "A page of the sorted, filtered list of timers",
     input: object({
-      tenant: oneTenant,
+      tenant,
+      sort: optional(
+        choice(
+          timerSorts,
+          "Default `id`. `failed` lists only timers with an error; `attention` is dead, running, then by due time",
+        ),
+      ),
+      descending: optional(flag()),
+      ids: optional(list(text(), "Only these timers, which skips the scan", 500)),
       match: optional(partOfId),
       task: optional(text("Only timers and jobs of this task", { max: 200 })),
-      show: optional(choice(["dead", "running", "paused"], "Only these")),
+      state: optional(list(choice(timerStates), "", 100)),
+      show: optional(choice(["dead", "running", "paused"], "Only these; `dead` means that the last run died")),
+      cursor: optional(text("Where the page starts: `next`, a row's `cursor`, `end`, or `0,<id>` when sorted by ID")),
+      before: optional(count("Start up to this many rows before the cursor", 0, 500)),
       limit: optional(count("Default 50", 1, 500)),
-      cursor,
+      lastRuns: optional(flag("Include each timer's last 20 runs")),
+      summary: optional(
+        flag("Add totals, group a tenant's timers by prefix and task, and omit finished timers unless they're dead"),
+      ),
       wait,
     }),
-    output: gives<TimerTable>("`{ counts, groups, rows, total, next }`"),
+    output: gives<TimerTable>("`{ rows, offset, total, next, summary, scanMs, … }`"),
   },
   "failure.list": {
     ...read,

@@ -9,7 +9,7 @@ import type { HistoryGaps } from "../core/history.ts";
 import type { Tenant } from "../core/ids.ts";
 import type { Ending } from "../core/outcome.ts";
 import type { Pause } from "../core/state/pauses.ts";
-import type { ErrorInfo, ProcessName, TimerRow, TimerState } from "../core/views.ts";
+import type { ErrorInfo, ProcessName, TimerState } from "../core/views.ts";
 import type { EventName } from "../engine/event-hub.ts";
 import type { EventPosition } from "../engine/event-position.ts";
 import type { EventType, TypesOf } from "../engine/event-types.ts";
@@ -20,40 +20,6 @@ export interface Page<Item> {
   readonly next: string | undefined;
   /** Only on the last page of `timer.history`, and only if something may be missing. */
   readonly gaps?: HistoryGaps;
-}
-
-/** The position of a timer in the list, which is sorted by key and then by id. */
-export type ListPosition = readonly [key: number, id: string];
-
-/** The answer of `timer.window`. */
-export interface TimerWindow {
-  /** Payloads are left out, because a few large ones would exceed the size of a frame. */
-  readonly rows: readonly TimerRow[];
-  readonly places: readonly ListPosition[];
-  /** The number of timers before the first row, and in the whole list. */
-  readonly position: number;
-  readonly total: number;
-  /** The time of the walk, so that clients can make pauses. */
-  readonly walkMs: number;
-}
-
-/** The answer of `timer.timeline`. */
-export interface Timeline {
-  readonly fromMs: number;
-  readonly bucketMs: number;
-  readonly counts: readonly number[];
-  /** Timers that were due before `fromMs` and have not run. */
-  readonly overdue: number;
-  readonly peaks: readonly Peak[];
-  readonly walkMs: number;
-}
-
-/** A second in which several timers are due. */
-export interface Peak {
-  readonly atMs: number;
-  readonly count: number;
-  /** The ids of some of them. */
-  readonly ids: readonly string[];
 }
 
 /** The answer of `all.pause` and `all.resume`. The counts are those at `asOfMs`. */

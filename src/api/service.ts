@@ -32,7 +32,6 @@ import type { MissingOnNode, MissingOnNodes, TaskView } from "./results.ts";
 import { sendEvents } from "./send-events.ts";
 import { clusterOf, compact, runtimeStatus, type ServedRuntime, shutdown } from "./served-runtime.ts";
 import { sendStats } from "./stats-feed.ts";
-import { findWindow } from "./timer-window.ts";
 
 type Calls = {
   readonly [Name in Exclude<MethodName<"read" | "change">, ImplementedName>]: (
@@ -52,7 +51,6 @@ type Streams = {
 
 /** The operations that are not in `implementations.ts`. */
 const calls: Calls = {
-  "timer.window": findWindow,
   "task.list": listTasks,
   "runtime.status": runtimeStatus,
   "runtime.shutdown": shutdown,

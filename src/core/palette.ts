@@ -53,13 +53,13 @@ const many: Readonly<Record<"dark" | "light", Palette>> = {
 };
 
 const tones: ReadonlyMap<string, Tone> = new Map<string, Tone>([
-  ...(["running", "SUCCEEDED", "ready", "S"] as const).map((word) => [word, "good"] as const),
-  ...(["retrying", "waiting", "orphaned", "missed", "MISSED", "SKIPPED_OVERLAP", "M", "O"] as const).map(
+  ...(["running", "SUCCEEDED", "ready"] as const).map((word) => [word, "good"] as const),
+  ...(["retrying", "waiting", "orphaned", "missed", "MISSED", "SKIPPED_OVERLAP"] as const).map(
     (word) => [word, "warn"] as const,
   ),
-  ...(["dead", "DEAD", "FAILED", "TIMED_OUT", "LOST", "failed", "D"] as const).map((word) => [word, "bad"] as const),
+  ...(["dead", "DEAD", "FAILED", "TIMED_OUT", "LOST", "failed"] as const).map((word) => [word, "bad"] as const),
   ...(["paused", "starting", "draining"] as const).map((word) => [word, "info"] as const),
-  ...(["completed", "cancelled", "CANCELLED", "C"] as const).map((word) => [word, "dim"] as const),
+  ...(["completed", "cancelled", "CANCELLED"] as const).map((word) => [word, "dim"] as const),
 ]);
 
 /** The tone of a state of a timer or run, or of an outcome. */

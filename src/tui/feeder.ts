@@ -159,7 +159,7 @@ export class Feeder {
     try {
       const answer = await source.ask(name, query as never, signal);
       dispatch({ kind: name, query, answer } as Answered);
-      return "walkMs" in answer ? answer.walkMs : 0;
+      return "scanMs" in answer ? answer.scanMs : 0;
     } catch (error) {
       if (this.#source === source && codeOf(error) !== "KRON_CANCELLED") {
         const why = messageOf(error);

@@ -1,7 +1,9 @@
 /** The data source of the screen, which also runs actions. Types only. */
 
+import type { Peak, TimerTable } from "../api/insight/answers.ts";
 import type { InputOf, TimerChange } from "../api/operations.ts";
-import type { ListPosition, RuntimeStats, TaskView, Timeline, TimerWindow } from "../api/results.ts";
+import type { RuntimeStats, TaskView } from "../api/results.ts";
+import type { RunOutcome } from "../core/outcome.ts";
 import type { RunView, TimerState, TimerView } from "../core/views.ts";
 
 /** The actions of users, by the name of the operation. */
@@ -31,14 +33,14 @@ export interface EventsQuery {
 /** The data that is requested repeatedly: its query and its answer. */
 export interface Answers {
   timers(query: TimersQuery): TimersWindow;
-  /** The last outcomes of these timers, one letter each. */
-  outcomes(timerIds: readonly string[]): readonly string[];
+  /** How each timer's last runs ended, oldest first. Reading history is slow, so this is polled separately, for visible rows only. */
+  outcomes(timerIds: readonly string[]): ReadonlyMap<string, readonly RunOutcome[]>;
   /** The timers that failed last, the newest first. */
-  failures(count: number): { readonly failures: readonly FailureFacts[]; readonly walkMs: number };
-  timeline(range: { readonly horizonMs: number; readonly buckets: number }): Timeline;
+  failures(count: number): { readonly failures: readonly FailureFacts[]; readonly scanMs: number };
+  timeline(range: { readonly horizonMs: number; readonly buckets: number }): Forecast;
   /** The first runs, and whether there are more. */
   runs(all: true): { readonly runs: readonly RunFacts[]; readonly isPart: boolean };
-  tasks(all: true): { readonly tasks: readonly TaskFacts[]; readonly walkMs: number };
+  tasks(all: true): { readonly tasks: readonly TaskFacts[]; readonly scanMs: number };
   detail(timerId: string): DetailFacts;
   /** `serial` makes the same words another search. */
   search(query: { readonly words: string; readonly serial: number }): FoundList;
@@ -48,7 +50,7 @@ export interface Answers {
 export type DataName = keyof Answers;
 /** The query of one kind of data. */
 export type Query<Name extends DataName> = Parameters<Answers[Name]>[0];
-/** The answer of one kind of data, with `walkMs` if it can take the runtime long. */
+/** The answer of one kind of data, with `scanMs` if it can take the runtime long. */
 export type Answer<Name extends DataName> = ReturnType<Answers[Name]>;
 
 /** A connection to a runtime. Everything rejects when it is lost. */
@@ -73,7 +75,23 @@ export interface TimerFacts
     "id" | "state" | "nextRunAtMs" | "nextRetryAtMs" | "lastFinishedAtMs" | "lastOutcome" | "lastDurationMs"
   > {
   readonly schedule: string;
-  readonly target: string;
+}
+
+/** A row in the list of timers. */
+export interface TimerListRow extends TimerFacts {
+  /** Starts a window at this row. */
+  readonly cursor: string;
+}
+
+/** How many runs are due in each bucket of time. */
+export interface Forecast {
+  readonly fromMs: number;
+  readonly bucketMs: number;
+  readonly counts: readonly number[];
+  /** Timers that have been due for more than a second and haven't started. */
+  readonly overdue: number;
+  readonly peaks: readonly Peak[];
+  readonly scanMs: number;
 }
 
 /** A timer whose last run failed, or needed more than one attempt. */
@@ -94,14 +112,15 @@ export interface TimersQuery {
   readonly descending: boolean;
   readonly match: string;
   readonly state: TimerState | undefined;
-  readonly anchor: ListPosition | "end" | undefined;
-  readonly shift: number;
+  /** The window starts `before` rows ahead of this row's cursor, or of `"end"`. */
+  readonly cursor: string | undefined;
+  readonly before: number;
   readonly limit: number;
 }
 
 /** The requested part of a list. */
-export interface TimersWindow extends Omit<TimerWindow, "rows"> {
-  readonly rows: readonly TimerFacts[];
+export interface TimersWindow extends Pick<TimerTable, "offset" | "total" | "scanMs"> {
+  readonly rows: readonly TimerListRow[];
 }
 
 /** One finished occurrence in the history of a timer. */

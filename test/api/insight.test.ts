@@ -41,7 +41,8 @@ class Shop {
   }
 
   ask<Name extends InsightName>(name: Name, input = {} as InputOf<Name>): Promise<AnswerOf<Name>> {
-    return carryOut(this.watched, name, input);
+    // As the dashboard does.
+    return carryOut(this.watched, name, { tenant: "", ...input });
   }
 
   add(id: string, options: ScheduleOptions): Promise<unknown> {
@@ -389,16 +390,17 @@ test("the table has failed timers first, groups, filters and pages", async () =>
     await shop.add(id, { cron });
   shop.errors.set("broken", "boom");
   await shop.rig.settle(shop.rig.commands.pause("renew-3"));
-  const idsOf = async (input: InputOf<"timer.table">) =>
-    (await shop.ask("timer.table", input)).rows.map(({ id }) => id);
+  const table = (input: InputOf<"timer.table">) =>
+    shop.ask("timer.table", { sort: "attention", summary: true, lastRuns: true, ...input });
+  const idsOf = async (input: InputOf<"timer.table">) => (await table(input)).rows.map(({ id }) => id);
   for (const runCount of [2, 4]) {
     await shop.rig.clock.advance("2h");
-    assert.is((await shop.ask("timer.table", { match: "early" })).rows[0]?.lastRuns.length, runCount);
+    assert.is((await table({ match: "early" })).rows[0]?.lastRuns.length, runCount);
   }
-  const { counts, groups, next, total } = await shop.ask("timer.table", { limit: 2 });
-  assert.equal([counts, total], [{ all: 23, dead: 1, running: 0, paused: 1 }, 3]);
+  const { summary, next, total } = await table({ limit: 2 });
+  assert.equal([summary?.counts, total], [{ all: 23, dead: 1, running: 0, paused: 1 }, 3]);
   assert.equal(
-    groups.map(({ id, counts, nextAtMs }) => [id, counts.all, nextAtMs]),
+    summary?.groups.map(({ id, counts, nextAtMs }) => [id, counts.all, nextAtMs]),
     [["renew-", 20, startMs + 9 * hour]],
   );
   assert.equal([await idsOf({ limit: 2 }), await idsOf({ cursor: next })], [["broken", "early"], ["late"]]);
@@ -411,8 +413,8 @@ test("a table that has no time left reads the last runs of some more timers with
   await shop.rig.add("job", { task: "mail", after: "1d" });
   await shop.rig.clock.advance("2h");
   const readCount = async () => {
-    const { isWhole, jobCount, rows } = await shop.ask("timer.table", { wait: 0 });
-    return [isWhole, jobCount, rows.filter(({ lastRuns }) => lastRuns.length > 0).length];
+    const { isWhole, summary, rows } = await shop.ask("timer.table", { summary: true, lastRuns: true, wait: 0 });
+    return [isWhole, summary?.jobCount, rows.filter(({ lastRuns }) => lastRuns.length > 0).length];
   };
   assert.equal(
     [await readCount(), await readCount()],

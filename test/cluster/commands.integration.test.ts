@@ -52,7 +52,12 @@ test("the dashboard of a follower shows the cluster, and passes changes on", asy
   equal((await page.call<ProcessList>("process.list")).cluster?.nodes.length, 3);
   is((await page.call<Pulse>("pulse")).lacksLeader, false);
   await page.call("timer.resume", { id: "report" });
-  equal((await page.call<TimerTable>("timer.table")).counts, { all: 1, dead: 0, running: 0, paused: 0 });
+  equal((await page.call<TimerTable>("timer.table", { summary: true })).summary?.counts, {
+    all: 1,
+    dead: 0,
+    running: 0,
+    paused: 0,
+  });
   await page.call("timer.pause", { id: "report" });
   equal(await timersAt(leader), [["report", "paused"]]);
 });

@@ -1,6 +1,7 @@
 /** Invented data of a runtime for the live view, the same for every test and every golden screen. */
 
-import type { RuntimeStats, Timeline } from "../../src/api/results.ts";
+import type { RuntimeStats } from "../../src/api/results.ts";
+import type { RunOutcome } from "../../src/core/outcome.ts";
 import { systemZones } from "../../src/system/zone-source.ts";
 import { initialModel, type Model, type TuiEvent } from "../../src/tui/model/model.ts";
 import { timersQuery } from "../../src/tui/model/timers-pane.ts";
@@ -8,10 +9,12 @@ import { update } from "../../src/tui/model/update.ts";
 import type {
   DetailFacts,
   EventFacts,
+  Forecast,
   NodeFacts,
   RunFacts,
   TaskFacts,
   TimerFacts,
+  TimerListRow,
   TimersWindow,
 } from "../../src/tui/source.ts";
 
@@ -141,15 +144,20 @@ const named: readonly (readonly [
   ["sync-crm", "every 1m", "dead", 0, "SSSSSSSSSSSSSSSDSSDD"],
 ];
 
+function outcomesOf(letters: string): RunOutcome[] {
+  const outcomes = { S: "SUCCEEDED", D: "DEAD", M: "MISSED", O: "SKIPPED_OVERLAP" } as const;
+  return [...letters].map((letter) => outcomes[letter as keyof typeof outcomes]);
+}
+
 /** The timers that have names of their own, and enough others to fill any screen. */
-export const timers: readonly TimerFacts[] = [
-  ...named.map(([id, schedule, state, inMs, outcomes], at): TimerFacts => {
+export const timers: readonly TimerListRow[] = [
+  ...named.map(([id, schedule, state, inMs, outcomes], at): TimerListRow => {
     const hasRun = outcomes !== "";
     return {
       id,
       schedule,
       state,
-      target: at % 2 === 0 ? "callback" : "module ./jobs.js",
+      cursor: `0,${id}`,
       nextRunAtMs: state === "dead" ? undefined : nowMs + inMs,
       nextRetryAtMs: state === "retrying" ? nowMs + 42_000 : undefined,
       lastFinishedAtMs: hasRun ? nowMs - (at + 1) * 7 * minute : undefined,
@@ -157,13 +165,13 @@ export const timers: readonly TimerFacts[] = [
       lastDurationMs: hasRun ? 3.2 * 9 ** (at % 5) : undefined,
     };
   }),
-  ...Array.from({ length: 140 }, (_, at): TimerFacts => {
+  ...Array.from({ length: 140 }, (_, at): TimerListRow => {
     const id = `tenant-${String(at).padStart(4, "0")}`;
     return {
       id,
       schedule: "every 10m",
       state: "scheduled",
-      target: "http",
+      cursor: `0,${id}`,
       nextRunAtMs: nowMs + (at % 10) * minute + 1_500,
       nextRetryAtMs: undefined,
       lastFinishedAtMs: nowMs - (at % 7) * minute,
@@ -176,14 +184,14 @@ export const timers: readonly TimerFacts[] = [
 /** A window of `total` timers, of which the first are those above. */
 export function windowOf(model: Model, total = 1_284): TimersWindow {
   const rows = timers.slice(0, timersQuery(model).limit);
-  return { rows, places: rows.map(({ id }) => [0, id] as const), position: 0, total, walkMs: 1 };
+  return { rows, offset: 0, total, scanMs: 1 };
 }
 
 /** The answers to what the list of timers asks. */
 export function timersTold(model: Model): TuiEvent[] {
   const window = windowOf(model);
   const ids = window.rows.map(({ id }) => id);
-  const outcomes = ids.map((id) => named.find(([name]) => name === id)?.[4] ?? "SSSSS");
+  const outcomes = new Map(ids.map((id) => [id, outcomesOf(named.find(([name]) => name === id)?.[4] ?? "SSSSS")]));
   return [
     { kind: "timers", query: timersQuery(model), answer: window },
     { kind: "outcomes", query: ids, answer: outcomes },
@@ -258,7 +266,7 @@ export const progress: TuiEvent = {
 };
 
 /** What is due in the next hour: a pace, and two stampedes. */
-export function timelineOf(buckets: number): Timeline {
+export function timelineOf(buckets: number): Forecast {
   const bucketMs = hour / buckets;
   const counts = Array.from({ length: buckets }, (_, at) => {
     const isHour = Math.floor((57 * minute - 4_000) / bucketMs) === at;
@@ -271,7 +279,7 @@ export function timelineOf(buckets: number): Timeline {
     bucketMs,
     counts,
     overdue: 2,
-    walkMs: 3,
+    scanMs: 3,
     peaks: [
       peak(2 * minute - 4_000, 3, "charge-cards", "sync-crm", "thumbnails"),
       peak(27 * minute - 4_000, 31, "clean-uploads", "tenant-0003", "tenant-0013"),
@@ -303,7 +311,7 @@ export const failures = {
     ].map(([at, agoMs, error]) => {
       return { timer: timers[at] as TimerFacts, atMs: nowMs - agoMs, error, lines: stackOf(error) };
     }),
-    walkMs: 0,
+    scanMs: 0,
   },
 };
 

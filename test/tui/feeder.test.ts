@@ -14,15 +14,15 @@ const query: TimersQuery = {
   descending: false,
   match: "",
   state: undefined,
-  anchor: undefined,
-  shift: 0,
+  cursor: undefined,
+  before: 0,
   limit: 10,
 };
 
 /** A runtime that the test plays. */
 class FakeSource implements Source {
   readonly asked: string[] = [];
-  walkMs = 0;
+  scanMs = 0;
   /** Holds back the answers to `timers` until it is called. */
   release: (() => void) | undefined;
   isHeld = false;
@@ -56,7 +56,7 @@ class FakeSource implements Source {
         this.release = resolve;
       });
     }
-    return { walkMs: this.walkMs } as never;
+    return { scanMs: this.scanMs } as never;
   }
 
   async act(): Promise<string> {
@@ -98,7 +98,7 @@ test("needed data is requested once a second, and other data never", async () =>
 
 test("a runtime with an expensive answer gets a long pause", async () => {
   const { clock, feeder, source, count } = rig();
-  source.walkMs = 200;
+  source.scanMs = 200;
   feeder.want({ timers: query });
   await clock.advance("12500ms");
   // 200 ms every 4 s: 5 % of its time.

@@ -45,16 +45,15 @@ function effectsOf(model: Model, ...names: readonly string[]): unknown[] {
 /** A made-up runtime with so many timers, which answers what the list asks. */
 function answered(model: Model, total: number): Model {
   const query = timersQuery(model);
-  const { anchor, shift, limit } = query;
-  const anchorAt = anchor === undefined ? 0 : anchor === "end" ? total : Number(anchor[1]);
-  const position = Math.max(0, Math.min(anchorAt + shift, total - limit));
-  const ids = Array.from({ length: Math.min(limit, total) }, (_, at) => String(position + at).padStart(6, "0"));
+  const { cursor, before, limit } = query;
+  const cursorAt = cursor === undefined ? 0 : cursor === "end" ? total : Number(cursor);
+  const offset = Math.max(0, cursorAt - before);
+  const ids = Array.from({ length: Math.min(limit, total - offset) }, (_, at) => String(offset + at).padStart(6, "0"));
   const window: TimersWindow = {
-    position,
+    offset,
     total,
-    walkMs: 0,
-    rows: ids.map((id) => ({ ...(timers[0] as (typeof timers)[0]), id })),
-    places: ids.map((id) => [0, id] as const),
+    scanMs: 0,
+    rows: ids.map((id) => ({ ...(timers[0] as (typeof timers)[0]), id, cursor: id })),
   };
   return after(model, { kind: "timers", query, answer: window });
 }
@@ -88,7 +87,7 @@ test("the first screen shows failed timers with the reason, and Enter shows the 
   is(after(error, ...keys("enter")).detail?.id, "sync-crm");
   // The one that is selected stays so when another fails.
   const [newest, ...others] = failures.answer.failures;
-  const later = after(error, { ...failures, answer: { failures: [...others, newest as FailureFacts], walkMs: 0 } });
+  const later = after(error, { ...failures, answer: { failures: [...others, newest as FailureFacts], scanMs: 0 } });
   is(later.failures?.cursor, 0);
 });
 
@@ -121,7 +120,7 @@ test("a hundred thousand timers are walked through with windows of three screens
     Array.from({ length: 300 }, (_, at) => at),
   );
   for (let at = 300; at > 0; at--) model = answered(after(model, ...keys("up")), 100_000);
-  equal([model.timers.selectedId, model.timers.position, model.timers.top], ["000000", 0, 0]);
+  equal([model.timers.selectedId, model.timers.offset, model.timers.top], ["000000", 0, 0]);
 });
 
 test("the end of the list is a key away, and so is its start", () => {
@@ -146,8 +145,7 @@ test("the selection stays on its item when the list changes", () => {
   is(model.timers.selectedId, "clean-uploads");
   const query = timersQuery(model);
   const rows = [timers[5], timers[2], timers[0]].flatMap((timer) => timer ?? []);
-  const places = rows.map(({ id }) => [0, id] as const);
-  const moved = after(model, { kind: "timers", query, answer: { rows, places, position: 0, total: 3, walkMs: 0 } });
+  const moved = after(model, { kind: "timers", query, answer: { rows, offset: 0, total: 3, scanMs: 0 } });
   equal([moved.timers.selectedId, moved.timers.cursor], ["clean-uploads", 1]);
 });
 
@@ -156,7 +154,7 @@ test("an answer that is no longer needed is dropped", () => {
   const query = timersQuery(model);
   const other = after(model, ...keys("s"));
   is(other.timers.isLoaded, false);
-  const window = { rows: timers.slice(0, 3), places: [], position: 0, total: 3, walkMs: 0 };
+  const window = { rows: timers.slice(0, 3), offset: 0, total: 3, scanMs: 0 };
   is(after(other, { kind: "timers", query, answer: window }), other);
 });
 

@@ -77,7 +77,7 @@ export const screens: Readonly<Record<string, Make>> = {
   },
   runs: (columns, rows) =>
     after(live(columns, rows), ...keys("4"), { kind: "runs", query: true, answer: { runs, isPart: false } }, progress),
-  apps: told(...keys("5"), { kind: "tasks", query: true, answer: { tasks, walkMs: 0 } }),
+  apps: told(...keys("5"), { kind: "tasks", query: true, answer: { tasks, scanMs: 0 } }),
   events: told(...keys("6"), { kind: "events", timerId: undefined, items: events }),
   cluster: told({ kind: "stats", stats: clusteredStats() }, ...keys("7")),
   "cluster-follower": told({ kind: "stats", stats: clusteredStats(2) }, ...keys("7")),

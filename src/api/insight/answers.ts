@@ -1,7 +1,7 @@
 /**
  * What the operations for screens answer: `overview`, `timeline`, `timer.table`, `failure.list`, `run.explain` and `process.list`. Types only.
  *
- * They are facts, and the screen makes the words. Each answer is about one tenant, and ids are names within it. Times are epoch milliseconds.
+ * They are facts, and the screen makes the words. IDs are names within the tenant, unless a query covers all tenants. Times are epoch milliseconds.
  * A member that is missing is not known: nothing here is a guess, unless it says so.
  */
 
@@ -9,7 +9,7 @@ import type { ClusterView } from "../../core/cluster-view.ts";
 import type { TimerDefinition } from "../../core/definition.ts";
 import type { RunOutcome } from "../../core/outcome.ts";
 import type { Pause } from "../../core/state/pauses.ts";
-import type { HistoryEntry, RunView, TimerState, TimerView } from "../../core/views.ts";
+import type { ErrorInfo, HistoryEntry, RunView, TimerState, TimerView } from "../../core/views.ts";
 import type { Lateness } from "../results.ts";
 
 /** What all answers have. */
@@ -18,6 +18,12 @@ export interface Counted {
   readonly atMs: number;
   /** False if `wait` ran out, so that older runs are missing, or at first all counts of timers. Ask again: the counting continues. */
   readonly isWhole: boolean;
+}
+
+/** A response that took a scan over all timers. */
+export interface Scanned extends Counted {
+  /** How long the scan occupied the event loop, so that a client can pace its polling. */
+  readonly scanMs: number;
 }
 
 /**
@@ -260,7 +266,7 @@ export interface TimelineRow extends Subject {
 }
 
 /** The answer of `timeline`. Step `i` begins at `fromMs + i * stepMs`. `fromMs` is a multiple of `stepMs`, so steps keep their counts. */
-export interface TimelineView extends Counted {
+export interface TimelineView extends Scanned {
   readonly fromMs: number;
   readonly stepMs: number;
   readonly steps: number;
@@ -270,6 +276,16 @@ export interface TimelineView extends Counted {
   readonly rows: readonly TimelineRow[];
   readonly starts: readonly Start[];
   readonly off: readonly OffTime[];
+  /** Empty unless the query covers all tenants. */
+  readonly peaks: readonly Peak[];
+}
+
+/** A second in which several timers are next due. */
+export interface Peak {
+  readonly atMs: number;
+  readonly count: number;
+  /** The IDs of up to three of them. */
+  readonly ids: readonly string[];
 }
 
 /** A finished occurrence in a small chart. */
@@ -279,15 +295,28 @@ export interface LastRun {
 }
 
 /** A timer in `timer.table`. */
-export interface TableTimer {
-  readonly id: string;
-  readonly state: TimerState;
+export interface TableTimer
+  extends Pick<
+    TimerView,
+    | "id"
+    | "state"
+    | "nextRunAtMs"
+    | "nextRetryAtMs"
+    | "lastFinishedAtMs"
+    | "lastOutcome"
+    | "lastDurationMs"
+    | "runningCount"
+  > {
+  /** Starts a page at this row. */
+  readonly cursor: string;
   readonly schedule: TimerDefinition["schedule"];
-  /** Its next attempt or run. */
-  readonly nextAtMs?: number | undefined;
-  readonly runningCount: number;
+  /** The instant from which the schedule counts. */
+  readonly anchorMs: number;
+  /** Only when sorted by `failed`. */
+  readonly failedAtMs?: number;
+  readonly lastError?: ErrorInfo | undefined;
   readonly isDead: boolean;
-  /** At most 20, the newest last. */
+  /** At most 20, oldest first. Empty unless the query sets `lastRuns`. */
   readonly lastRuns: readonly LastRun[];
   /** The median of those that succeeded. */
   readonly usualMs?: number | undefined;
@@ -304,17 +333,23 @@ export interface TableGroup extends Subject {
   readonly schedule?: TimerDefinition["schedule"] | undefined;
 }
 
-/** The answer of `timer.table`. It leaves out timers that have ended, unless they failed. */
-export interface TimerTable extends Counted {
-  /** Of all timers, without jobs, whatever the filters are. */
+/** Totals for `timer.table`. */
+export interface TableSummary {
+  /** Excludes jobs, and ignores the query's filters. */
   readonly counts: TableCounts;
-  /** Jobs that have not ended, or have failed. */
+  /** Jobs that are unfinished or dead. */
   readonly jobCount: number;
-  /** Only on the first page, and only without `match` and `show`. Their timers are not in `rows`. At most 100. */
+  /** At most 100, and only on the first page of an unfiltered query. Their timers have no rows of their own. */
   readonly groups: readonly TableGroup[];
-  /** First dead ones, then running ones, then by their next due time. */
+}
+
+/** The response of `timer.table`. */
+export interface TimerTable extends Scanned {
+  /** Only if the query sets `summary`. */
+  readonly summary?: TableSummary | undefined;
   readonly rows: readonly TableTimer[];
-  /** The rows of all pages. */
+  /** How many rows precede this page, and how many there are on all pages. */
+  readonly offset: number;
   readonly total: number;
   /** The `cursor` of the next page; missing on the last one. */
   readonly next?: string | undefined;

@@ -9,15 +9,10 @@
 import { Status } from "../../core/outcome.ts";
 import { isFixedDelay, jitterMs, jitterOf, nextOccurrence, type Recurrence } from "../../core/recurrence.ts";
 import type { State } from "../../core/state/state.ts";
-import { hourMs } from "../../core/time/units.ts";
 import type { Engine } from "../../engine/engine.ts";
 import { nextDueMs } from "../../engine/views.ts";
-import { systemClock } from "../../system/system.ts";
-import { TimeSlice } from "../../system/time-slice.ts";
-import type { InputOf } from "../operations.ts";
-import type { Asked } from "../reads.ts";
-import type { Timeline } from "../results.ts";
-import { walkAll } from "./subjects.ts";
+import type { TimeSlice } from "../../system/time-slice.ts";
+import type { Peak } from "./answers.ts";
 import { entryOf, roundedDown } from "./sums.ts";
 
 /** The steps of a forecast. Nothing is counted before `nowMs`. */
@@ -37,36 +32,44 @@ interface SameCron {
 }
 
 const sharedMax = 10_000;
-const peaksMax = 20;
-const peakIdsMax = 3;
+const maxPeaks = 20;
+const maxPeakIds = 3;
 
-/** `timer.timeline`: the forecast for the timers of all tenants, and the seconds that are the next due time of most of them. */
-export async function forecast(asked: Asked, input: InputOf<"timer.timeline">, signal: AbortSignal): Promise<Timeline> {
-  const { horizonMs = hourMs, buckets = 60 } = input;
-  const { engine } = asked;
-  const { data } = engine;
-  const fromMs = engine.clock.nowMs();
-  const bucketMs = horizonMs / buckets;
-  const due = new DueCounts(engine, { fromMs, stepMs: bucketMs, steps: buckets, nowMs: fromMs });
-  const seconds = new Map<number, { readonly atMs: number; count: number; readonly ids: string[] }>();
-  let overdue = 0;
-  const visit = (slot: number): void => {
-    due.add(slot);
-    const dueMs = nextDueMs(data, slot);
-    const nextMs = dueMs === undefined ? Number.POSITIVE_INFINITY : dueMs + jitterOf(data, slot, dueMs);
-    if (nextMs < fromMs) overdue += 1;
-    if (nextMs < fromMs || nextMs >= fromMs + horizonMs) return;
-    const atMs = roundedDown(nextMs, 1_000);
-    const second = entryOf(seconds, atMs, () => ({ atMs, count: 0, ids: [] }));
-    if (second.count++ < peakIdsMax) second.ids.push(data.timers.idOf(slot) ?? "");
-  };
-  const walkMs = await walkAll(asked, visit, signal);
-  await due.finish(new TimeSlice(systemClock()));
-  const largest = [...seconds.values()]
-    .filter(({ count }) => count > 1)
-    .sort((a, b) => b.count - a.count || a.atMs - b.atMs);
-  const peaks = largest.slice(0, peaksMax).sort((a, b) => a.atMs - b.atMs);
-  return { fromMs, bucketMs, counts: due.counts, overdue, peaks, walkMs };
+/** Finds the seconds in which the most timers are next due. */
+export class PeakFinder {
+  readonly #state: State;
+  readonly #fromMs: number;
+  readonly #untilMs: number;
+  readonly #bySecond = new Map<number, { readonly atMs: number; count: number; readonly ids: string[] }>();
+
+  constructor(state: State, { fromMs, stepMs, steps, nowMs }: ForecastSteps) {
+    this.#state = state;
+    this.#fromMs = Math.max(nowMs, fromMs);
+    this.#untilMs = fromMs + steps * stepMs;
+  }
+
+  add(timerIndex: number): void {
+    const dueMs = jitteredDueMs(this.#state, timerIndex);
+    if (dueMs === undefined || dueMs < this.#fromMs || dueMs >= this.#untilMs) return;
+    const atMs = roundedDown(dueMs, 1_000);
+    const second = entryOf(this.#bySecond, atMs, () => ({ atMs, count: 0, ids: [] }));
+    if (second.count++ < maxPeakIds) second.ids.push(this.#state.timers.idOf(timerIndex) ?? "");
+  }
+
+  /** Returns the 20 busiest seconds with at least two timers, in chronological order. */
+  finish(): Peak[] {
+    return [...this.#bySecond.values()]
+      .filter(({ count }) => count > 1)
+      .sort((a, b) => b.count - a.count || a.atMs - b.atMs)
+      .slice(0, maxPeaks)
+      .sort((a, b) => a.atMs - b.atMs);
+  }
+}
+
+/** Returns a timer's next due time including jitter, or undefined if it has none. */
+export function jitteredDueMs(state: State, timerIndex: number): number | undefined {
+  const dueMs = nextDueMs(state, timerIndex);
+  return dueMs === undefined ? undefined : dueMs + jitterOf(state, timerIndex, dueMs);
 }
 
 /** The forecast for some timers. */

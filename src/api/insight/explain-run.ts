@@ -13,10 +13,10 @@ import type { InputOf } from "../operations.ts";
 import { getTimer } from "../reads.ts";
 import type { FailureList, RunExplained } from "./answers.ts";
 import { errorOf, failureList, lastPeriod } from "./failures.ts";
+import { lastRunsOf, usualOf } from "./last-runs.ts";
 import { offTimes, type Watched } from "./processes.ts";
 import type { Subjects } from "./subjects.ts";
 import { roundedDown, type WaitLimit } from "./sums.ts";
-import { lastRunsOf, usualOf } from "./timer-table.ts";
 
 const successesMax = 100;
 const outputLinesMax = 200;

@@ -5,15 +5,14 @@ import { isPlainObject } from "../../core/options/option-reader.ts";
 import { parseDuration } from "../../core/time/duration.ts";
 import { dayMs } from "../../core/time/units.ts";
 import type { InputOf, OutputOf } from "../operations.ts";
-import { forecast } from "./due-counts.ts";
 import { explainRun } from "./explain-run.ts";
 import { failureList, lastPeriod } from "./failures.ts";
 import { overview } from "./overview.ts";
 import { isLive, processList, type Watched } from "./processes.ts";
-import { Subjects, walkAll } from "./subjects.ts";
+import { allTenants, type Scope, Subjects, walkAll } from "./subjects.ts";
 import { WaitLimit, walked } from "./sums.ts";
 import { timeline } from "./timeline.ts";
-import { timerOutcomes, timerTable } from "./timer-table.ts";
+import { timerTable } from "./timer-table.ts";
 
 /** Their names. */
 export type InsightName =
@@ -24,11 +23,9 @@ export type InsightName =
   | "run.explain"
   | "process.list"
   | "tenant.list"
-  | "timer.timeline"
-  | "timer.outcomes"
   | "pulse";
 
-/** Answers one of them. The answer has no undefined members, as the socket would make them null. */
+/** Runs one of these queries. Undefined properties are dropped, because MCP would print them as null. */
 export async function answerInsight<Name extends InsightName>(
   name: Name,
   ...asked: [Watched, InputOf<Name>, AbortSignal]
@@ -51,15 +48,13 @@ const insights: {
   ) => Promise<OutputOf<Name>>;
 } = {
   overview: counting((watched, subjects, _, time) => overview(watched, subjects, time)),
-  timeline: counting(timeline),
-  "timer.table": counting(timerTable),
+  timeline: scoped(timeline),
+  "timer.table": scoped(timerTable),
   "failure.list": counting((watched, subjects, { span = dayMs }, time) => {
     const spanMs = parseDuration(span, "span", { minMs: 60_000, maxMs: 31 * dayMs });
     return failureList(watched, subjects, lastPeriod(watched, spanMs), time);
   }),
   "run.explain": counting(explainRun),
-  "timer.timeline": forecast,
-  "timer.outcomes": timerOutcomes,
   "process.list": (watched, input) => processList(watched, tenantIn(input)),
   "tenant.list": listTenants,
   async pulse(watched, input) {
@@ -80,10 +75,24 @@ function counting<Input extends InputOf<"overview"> & { readonly id?: string }, 
   answer: (watched: Watched, subjects: Subjects, input: Input, time: WaitLimit) => Promise<Output>,
 ): (watched: Watched, input: Input) => Promise<Output> {
   return async (watched, input) => {
-    const time = new WaitLimit(parseDuration(input.wait ?? 2_000, "wait", { minMs: 0, maxMs: 4_000 }));
+    const time = deadlineOf(input);
     const tenant = input.id === undefined ? tenantIn(input) : tenantOf(input.id);
     return answer(watched, await Subjects.of(watched, tenant), input, time);
   };
+}
+
+/** Like `counting`, but covers all tenants if `tenant` is omitted. The dashboard's handler always sets it. */
+function scoped<Input extends InputOf<"overview">, Output>(
+  query: (watched: Watched, scope: Scope, input: Input, deadline: WaitLimit) => Promise<Output>,
+): (watched: Watched, input: Input, signal: AbortSignal) => Promise<Output> {
+  return (watched, input, signal) =>
+    input.tenant === undefined
+      ? query(watched, allTenants(signal), input, deadlineOf(input))
+      : counting(query)(watched, input);
+}
+
+function deadlineOf({ wait = 2_000 }: InputOf<"overview">): WaitLimit {
+  return new WaitLimit(parseDuration(wait, "wait", { minMs: 0, maxMs: 4_000 }));
 }
 
 function tenantIn({ tenant }: InputOf<"overview">): Tenant {

@@ -14,6 +14,7 @@ import type { Lateness } from "../results.ts";
 import { Delays } from "../run-tally.ts";
 import type { CronTimer, Need, Overview, ProcessRow, RunningSubject, Subject } from "./answers.ts";
 import { failureList, lastPeriod, needsSomebody } from "./failures.ts";
+import { lastRunsOf, usualOf } from "./last-runs.ts";
 import { isLive, processesOf, type Watched } from "./processes.ts";
 import { isAlive, isDead, keyOf, others, type Subjects } from "./subjects.ts";
 import {
@@ -26,7 +27,6 @@ import {
   type WaitLimit,
   walked,
 } from "./sums.ts";
-import { lastRunsOf, usualOf } from "./timer-table.ts";
 
 /** A run that is due for longer needs somebody. */
 export const lateMsMin = minuteMs;

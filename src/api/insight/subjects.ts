@@ -28,8 +28,33 @@ export function keyOf({ kind, id }: Subject): string {
   return `${kind} ${id}`;
 }
 
+/** The timers that a query covers: one tenant's (`Subjects`), or everyone's (`allTenants`). */
+export interface Scope {
+  /** Converts an ID in the log to the name that the response uses. */
+  nameOf(id: string): string;
+  /** The inverse of `nameOf`. */
+  idOf(name: string): string;
+  /** Visits each timer in time slices, with its subject if it shares one. Resolves to the milliseconds spent, excluding yields. */
+  walk(context: Asked, visit: (timerIndex: number, shared: Subject | undefined) => void): Promise<number>;
+  /** Runs `scan`, or reuses the result of a recent scan with the same `key`. */
+  share<Result>(context: Asked, key: readonly unknown[], scan: () => Promise<Result>): Promise<Result>;
+}
+
+/**
+ * The terminal UI's scope. IDs include their tenant, and nothing is grouped. Scans aren't shared: the terminal needs to see the effect of
+ * a key press immediately, and paces its own polling.
+ */
+export function allTenants(signal: AbortSignal): Scope {
+  return {
+    nameOf: (id) => id,
+    idOf: (name) => name,
+    walk: (context, visit) => walkAll(context, (timerIndex) => visit(timerIndex, undefined), signal),
+    share: (_context, _key, scan) => scan(),
+  };
+}
+
 /** The subjects of one tenant. A task or a prefix is the same object each time. */
-export class Subjects {
+export class Subjects implements Scope {
   readonly tenant: Tenant;
   /** The prefixes that many timers have, in order. */
   prefixes: readonly string[] = [];
@@ -77,8 +102,17 @@ export class Subjects {
     return id.slice(this.#nameAt);
   }
 
+  idOf(name: string): string {
+    // A name can't reach into another tenant, and no timer has the empty ID.
+    return lookupId(this.tenant, name) ?? "";
+  }
+
+  share<Result>({ engine }: Asked, key: readonly unknown[], scan: () => Promise<Result>): Promise<Result> {
+    return walked(engine, this.tenant, key, scan);
+  }
+
   /** Calls `visit` for each timer of this tenant, in time slices. `shared` is its subject, unless the timer is a subject of its own. */
-  walk(asked: Asked, visit: (slot: number, shared: Subject | undefined) => void): Promise<unknown> {
+  walk(asked: Asked, visit: (slot: number, shared: Subject | undefined) => void): Promise<number> {
     const state = this.#state;
     return walkAll(asked, (slot) => {
       const kind = (this.#found[slot] ?? 0) - stampOf(state, slot) * stampUnit;

@@ -3,6 +3,8 @@
  *
  * The past is a sum of the history (`sums.ts`). The future comes from one walk over the timers. Both take their rows from the same table, so
  * that a timer has its own row in both or in none.
+ *
+ * The terminal UI queries all tenants at once. That yields only the future, in a single row, along with its busiest seconds.
  */
 
 import type { TimerDefinition } from "../../core/definition.ts";
@@ -16,12 +18,12 @@ import { systemClock } from "../../system/system.ts";
 import { TimeSlice } from "../../system/time-slice.ts";
 import type { InputOf } from "../operations.ts";
 import type { Mark, StepCounts, Subject, TimelineRow, TimelineView } from "./answers.ts";
-import { DueCounts, dueTimes } from "./due-counts.ts";
+import { DueCounts, dueTimes, PeakFinder } from "./due-counts.ts";
 import { errorOf, failureList, lastPeriod, needsSomebody } from "./failures.ts";
 import { median } from "./median.ts";
 import { isMissedByFault, lateMsMin, waitingSince } from "./overview.ts";
 import { isLive, offTimes, startsOf, type Watched } from "./processes.ts";
-import { isAlive, keyOf, others, type Subjects } from "./subjects.ts";
+import { isAlive, keyOf, others, type Scope, Subjects } from "./subjects.ts";
 import {
   countIn,
   entryOf,
@@ -31,7 +33,6 @@ import {
   type Sum,
   unlessFirstIsLate,
   type WaitLimit,
-  walked,
 } from "./sums.ts";
 
 const timerRowsMax = 120;
@@ -152,15 +153,14 @@ interface Steps {
   readonly steps: number;
 }
 
-/** The timeline of a tenant. */
+/** Returns the timeline of one tenant, or the forecast for all of them. */
 export async function timeline(
   watched: Watched,
-  subjects: Subjects,
+  subjects: Scope,
   input: InputOf<"timeline">,
   time: WaitLimit,
 ): Promise<TimelineView> {
   const { engine } = watched;
-  const { tenant, prefixes } = subjects;
   const { since, span = 2 * dayMs, steps: wanted = 200, match } = input;
   const spanMs = parseDuration(span, "span", { minMs: 10_000, maxMs: 62 * dayMs });
   const atMs = engine.clock.nowMs();
@@ -168,6 +168,8 @@ export async function timeline(
   // The first step may begin before the picture, so there is one more.
   const beginMs = since === undefined ? atMs - spanMs / 2 : parseUtcMoment(since, "since", atMs);
   const picture = { fromMs: roundedDown(beginMs, stepMs), stepMs, steps: wanted + 1 };
+  if (!(subjects instanceof Subjects)) return forecast(watched, subjects, picture, atMs);
+  const { tenant, prefixes } = subjects;
   const toMs = picture.fromMs + picture.steps * stepMs;
   // A picture that moves with the time keeps its sum for a quarter of its width.
   const quarterMs = Math.ceil(spanMs / 4);
@@ -185,23 +187,26 @@ export async function timeline(
       failed.filter((one) => needsSomebody(one, isUsual)).map(({ kind, id }) => sum.rowOf({ kind, id }, true)),
     ),
   );
-  const walking = walked(engine, tenant, [...key, picture.fromMs], () => presentRows(watched, subjects, sum, picture));
+  const walking = subjects.share(watched, [...key, picture.fromMs], () =>
+    scanPresent(watched, subjects, picture, (timerIndex, shared) => sum.rowOf(shared ?? subjects.ofTimer(timerIndex))),
+  );
   const present = await unlessFirstIsLate(engine, tenant, key, walking, time);
   const isWhole = (await followed.catchUp(watched, time)) && failures.isWhole && present !== undefined;
   const slices = new TimeSlice(systemClock());
   const rows: TimelineRow[] = [];
   for (const past of sum.rows.values()) {
     const own = past.subject.kind === "timer" && troubled.has(past) ? new Set<string>() : usual;
-    const row = viewOf(past, present?.get(past), picture, own);
+    const row = viewOf(past, present?.rows.get(past), picture, own);
     const isLate =
       (row.waitingSinceMs ?? atMs) < atMs - lateMsMin && isLive(watched) && engine.data.pauses.of(tenant) === undefined;
-    const isShown = present?.has(past) === true || row.runCount > 0 || row.counts.missed !== undefined;
+    const isShown = present?.rows.has(past) === true || row.runCount > 0 || row.counts.missed !== undefined;
     if (isShown) rows.push({ ...row, needsSomebody: isLate || troubled.has(past) });
     if (slices.isOver) await slices.next();
   }
   return {
     atMs,
     isWhole,
+    scanMs: present?.scanMs ?? 0,
     ...picture,
     all: totalOf(rows.map(({ counts }) => counts)),
     rows: rows.sort(inOrder),
@@ -209,15 +214,29 @@ export async function timeline(
       .filter((start) => start.atMs >= picture.fromMs && start.atMs < toMs)
       .slice(0, startsMax),
     off: offTimes(watched).filter((off) => off.toMs > picture.fromMs && off.fromMs < toMs),
+    peaks: [],
   };
 }
 
-async function presentRows(
+async function forecast(watched: Watched, scope: Scope, picture: Steps, atMs: number): Promise<TimelineView> {
+  const past = new PastRow(others);
+  const peaks = new PeakFinder(watched.engine.data, { ...picture, nowMs: atMs });
+  const { rows, scanMs } = await scanPresent(watched, scope, picture, (timerIndex) => {
+    peaks.add(timerIndex);
+    return past;
+  });
+  const row = { ...viewOf(past, rows.get(past), picture, new Set()), needsSomebody: false };
+  const timeline = { atMs, isWhole: true, scanMs, ...picture, all: row.counts, rows: [row] };
+  return { ...timeline, starts: [], off: [], peaks: peaks.finish() };
+}
+
+/** Scans the active timers. `rowOf` assigns each one to a row, or returns undefined to skip it. */
+async function scanPresent(
   watched: Watched,
-  subjects: Subjects,
-  sum: PastSum,
+  subjects: Scope,
   picture: Steps,
-): Promise<Map<PastRow, PresentRow>> {
+  rowOf: (timerIndex: number, shared: Subject | undefined) => PastRow | undefined,
+): Promise<{ readonly rows: Map<PastRow, PresentRow>; readonly scanMs: number }> {
   const { engine } = watched;
   const { data } = engine;
   const { timers } = data;
@@ -236,8 +255,8 @@ async function presentRows(
       row.running.push({ outcome: "RUNNING", ...named, dueAtMs, fromMs: run.startedAtMs, toMs: nowMs, count: 1 });
     }
   };
-  await subjects.walk(watched, (slot, shared) => {
-    const past = isAlive(data, slot) ? sum.rowOf(shared ?? subjects.ofTimer(slot)) : undefined;
+  const scanMs = await subjects.walk(watched, (slot, shared) => {
+    const past = isAlive(data, slot) ? rowOf(slot, shared) : undefined;
     if (past === undefined) return;
     const row = entryOf(rows, past, newRow);
     row.timerCount += 1;
@@ -257,7 +276,7 @@ async function presentRows(
   });
   const slices = new TimeSlice(systemClock());
   for (const { due } of rows.values()) await due.finish(slices);
-  return rows;
+  return { rows, scanMs };
 }
 
 function viewOf(

@@ -1,230 +1,213 @@
-/** `timer.table`: the timers for a screen, the important ones first. One walk keeps only the rows of the page. */
+/**
+ * `timer.table`: one page of the sorted, filtered list of timers, for the dashboard and the terminal UI. A single time-sliced scan picks the
+ * page, and only its rows are built.
+ */
 
 import type { TimerDefinition } from "../../core/definition.ts";
-import { describe } from "../../core/describe.ts";
-import { lookupId } from "../../core/ids.ts";
-import { optionError } from "../../core/options/option-reader.ts";
-import { type RunOutcome, Status } from "../../core/outcome.ts";
-import { jitterOf } from "../../core/recurrence.ts";
+import { Status } from "../../core/outcome.ts";
 import type { State } from "../../core/state/state.ts";
-import { nextDueMs, timerViewer } from "../../engine/views.ts";
+import type { TimerState } from "../../core/views.ts";
+import type { Engine } from "../../engine/engine.ts";
+import { stateOf, timerViewer } from "../../engine/views.ts";
 import { systemClock } from "../../system/system.ts";
 import { TimeSlice } from "../../system/time-slice.ts";
 import type { InputOf } from "../operations.ts";
 import type { Asked } from "../reads.ts";
-import type { ListPosition } from "../results.ts";
-import { addToFirst } from "../timer-window.ts";
-import type { LastRun, Subject, TableCounts, TableTimer, TimerTable } from "./answers.ts";
-import { median } from "./median.ts";
-import { isAlive, isDead, type Subjects } from "./subjects.ts";
-import { entryOf, kept, type WaitLimit, walked } from "./sums.ts";
+import type { LastRun, Subject, TableCounts, TableSummary, TableTimer, TimerTable } from "./answers.ts";
+import { jitteredDueMs } from "./due-counts.ts";
+import { lastRunsOf, peekLastRuns, usualOf } from "./last-runs.ts";
+import { isAlive, isDead, type Scope } from "./subjects.ts";
+import { entryOf, type WaitLimit } from "./sums.ts";
+import { formatCursor, PageCollector, type TablePage } from "./table-page.ts";
 
-const lastRunsMax = 20;
-const rememberedMax = 2_000;
-const groupsMax = 100;
-/** Each request reads the last runs of at least this many timers. */
-const timersReadMin = 10;
+type Query = InputOf<"timer.table">;
+
+const maxGroups = 100;
+/** Even past its deadline, a request reads the last runs of this many uncached timers, so that polling makes progress. */
+const minHistoryReads = 10;
+/** The sort key of a timer that has no value to sort by. These come last in either direction. */
+const noKey = Number.MAX_SAFE_INTEGER;
+
+/** @throws `KRON_OPTION_INVALID` for a malformed cursor. */
+export async function timerTable(context: Asked, scope: Scope, input: Query, deadline: WaitLimit): Promise<TimerTable> {
+  const { wait: _, lastRuns: hasLastRuns = false, ...query } = input;
+  const { data, scheduler } = context.engine;
+  const { page, ...scanned } = await scope.share(context, ["table", query], () => scan(context, scope, query));
+  const history = hasLastRuns ? await readLastRuns(context, scope, page, deadline) : undefined;
+  const view = timerViewer(data);
+  const rows = page.positions.flatMap((position): TableTimer | [] => {
+    const timerIndex = data.timers.slotOf(scope.idOf(position.id));
+    // The timer was removed after the scan.
+    if (timerIndex === undefined) return [];
+    const { definition, anchorMs, timer } = view(timerIndex, scheduler.prospectOf(timerIndex));
+    const lastRuns = history?.runs.get(position.id) ?? [];
+    return {
+      id: position.id,
+      cursor: formatCursor(position),
+      state: timer.state,
+      schedule: definition.schedule,
+      anchorMs,
+      nextRunAtMs: timer.nextRunAtMs,
+      nextRetryAtMs: timer.nextRetryAtMs,
+      lastFinishedAtMs: timer.lastFinishedAtMs,
+      lastOutcome: timer.lastOutcome,
+      lastDurationMs: timer.lastDurationMs,
+      runningCount: timer.runningCount,
+      isDead: isDead(data, timerIndex),
+      lastRuns,
+      usualMs: usualOf(lastRuns),
+      ...(query.sort === "failed" && { failedAtMs: Math.abs(position.key), lastError: timer.lastError }),
+    };
+  });
+  const { offset, total, next } = page;
+  return { ...scanned, isWhole: history?.isComplete ?? true, rows, offset, total, next };
+}
+
+async function scan(context: Asked, scope: Scope, query: Query) {
+  const { engine } = context;
+  const { sort = "id", descending = false, cursor, before = 0, limit = 50, state, show, task } = query;
+  const match = query.match?.toLowerCase();
+  const atMs = engine.clock.nowMs();
+  const collector = new PageCollector({ cursor, before, limit, hasDescendingIds: descending && sort === "id" });
+  const summary = query.summary === true ? new SummaryCollector(engine.data, query) : undefined;
+  const keyOf = sortKeys[sort];
+  const nameOf = (timerIndex: number): string => scope.nameOf(engine.data.timers.idOf(timerIndex) ?? "");
+  const visit = (timerIndex: number, group?: Subject): void => {
+    if (summary?.add(timerIndex, group) === false) return;
+    if (show !== undefined && !conditions[show](engine.data, timerIndex)) return;
+    if (task !== undefined && engine.scheduler.tasks.taskOf(timerIndex) !== task) return;
+    if (match !== undefined && !nameOf(timerIndex).toLowerCase().includes(match)) return;
+    if (state?.includes(timerStateOf(engine, timerIndex)) === false) return;
+    const key = keyOf(engine, timerIndex);
+    if (key !== undefined) collector.add(descending ? -key : key, timerIndex, nameOf);
+    else if (sort !== "failed") collector.add(noKey, timerIndex, nameOf);
+  };
+  for (const name of new Set(query.ids)) {
+    const timerIndex = engine.data.timers.slotOf(scope.idOf(name));
+    if (timerIndex !== undefined) visit(timerIndex);
+  }
+  const scanMs = query.ids === undefined ? await scope.walk(context, visit) : 0;
+  return { atMs, scanMs, page: collector.finish(), summary: summary?.finish() };
+}
+
+/** Past the deadline, this falls back on cached runs, so that rows already on screen don't hold up the others. */
+async function readLastRuns(context: Asked, scope: Scope, { positions }: TablePage, deadline: WaitLimit) {
+  const timeSlice = new TimeSlice(systemClock());
+  const runs = new Map<string, readonly LastRun[] | undefined>();
+  let isComplete = true;
+  let lateReads = 0;
+  for (const { id } of positions) {
+    const cached = peekLastRuns(context, scope.idOf(id));
+    const canRead = !deadline.isOver || (cached.runs === undefined && lateReads++ < minHistoryReads);
+    runs.set(id, canRead ? await lastRunsOf(context, scope.idOf(id)) : cached.runs);
+    isComplete &&= canRead || cached.isCurrent;
+    if (timeSlice.isOver) await timeSlice.next();
+  }
+  return { runs, isComplete };
+}
+
+const conditions = {
+  dead: isDead,
+  running: ({ timers }: State, timerIndex: number) => timers.runningRuns.get(timerIndex) > 0,
+  paused: ({ timers }: State, timerIndex: number) => timers.status.get(timerIndex) === Status.PAUSED,
+};
+
+/** States that need attention come first. */
+const stateOrder: readonly TimerState[] = [
+  ...(["running", "retrying", "waiting", "dead", "missed", "orphaned", "paused"] as const),
+  ...(["scheduled", "completed", "cancelled"] as const),
+];
+
+const sortKeys: Record<NonNullable<Query["sort"]>, (engine: Engine, timerIndex: number) => number | undefined> = {
+  id: () => 0,
+  next: ({ data }, timerIndex) => data.timers.nextAtMs.get(timerIndex) || undefined,
+  last: ({ data }, timerIndex) => data.timers.lastFinishedAtMs.get(timerIndex) || undefined,
+  duration: ({ data: { timers } }, timerIndex) =>
+    timers.lastFinishedAtMs.get(timerIndex) === 0 ? undefined : timers.lastTookUs.get(timerIndex),
+  state: (engine, timerIndex) => stateOrder.indexOf(timerStateOf(engine, timerIndex)),
+  failed: ({ data }, timerIndex) => lastErrorAtMs(data, timerIndex),
+  attention({ data }, timerIndex) {
+    if (conditions.dead(data, timerIndex)) return -2;
+    return conditions.running(data, timerIndex) ? -1 : jitteredDueMs(data, timerIndex);
+  },
+};
+
+function timerStateOf({ data, scheduler }: Engine, timerIndex: number): TimerState {
+  return stateOf(data, timerIndex, scheduler.prospectOf(timerIndex));
+}
+
+/** When the timer's latest attempt failed. For a finished run, that's when the run finished. */
+function lastErrorAtMs({ timers, runs }: State, timerIndex: number): number | undefined {
+  if (timers.liveRuns.get(timerIndex) > 0) {
+    const failedAtMs = Math.max(0, ...runs.ofSlot(timerIndex).map(({ failures }) => failures?.at(-1)?.endedAtMs ?? 0));
+    if (failedAtMs > 0) return failedAtMs;
+  }
+  return timers.lastErrors.has(timerIndex) ? timers.lastFinishedAtMs.get(timerIndex) : undefined;
+}
 
 type Counts = { -readonly [Name in keyof TableCounts]: number };
 
 interface Group {
   readonly counts: Counts;
   nextAtMs: number;
-  /** Null if they differ. */
-  schedule: TimerDefinition["schedule"] | null;
+  /** Undefined once two of its timers differ. */
+  schedule: TimerDefinition["schedule"] | undefined;
 }
 
-/** One page of the table. Throws `KRON_OPTION_INVALID`. */
-export async function timerTable(
-  asked: Asked,
-  subjects: Subjects,
-  input: InputOf<"timer.table">,
-  time: WaitLimit,
-): Promise<TimerTable> {
-  const { limit = 50 } = input;
-  const { data, scheduler } = asked.engine;
-  const { positions, ...table } = await walked(asked.engine, subjects.tenant, ["table", input], () =>
-    walk(asked, subjects, input, limit + 1),
-  );
-  const rows: TableTimer[] = [];
-  const remembered = rememberedRuns(asked);
-  let [isWhole, readCount] = [true, 0];
-  for (const [, name] of positions.slice(0, limit)) {
-    const id = lookupId(subjects.tenant, name) as string;
-    const known = remembered.get(id)?.runs;
-    // Rows that are shown already must not keep the others waiting.
-    const mayRead = !time.isOver || (known === undefined && readCount++ < timersReadMin);
-    const lastRuns = mayRead ? await lastRunsOf(asked, id) : (known ?? []);
-    const slot = data.timers.slotOf(id);
-    if (slot === undefined) continue;
-    if (!mayRead && data.timers.lastRow.get(slot) !== (remembered.get(id)?.n ?? 0)) isWhole = false;
-    const { state, nextRetryAtMs, nextRunAtMs, runningCount } = timerViewer(data)(
-      slot,
-      scheduler.prospectOf(slot),
-    ).timer;
-    rows.push({
-      id: name,
-      state,
-      schedule: data.definitionOf(slot).schedule,
-      nextAtMs: state === "paused" ? undefined : (nextRetryAtMs ?? nextRunAtMs),
-      runningCount,
-      isDead: isDead(data, slot),
-      lastRuns,
-      usualMs: usualOf(lastRuns),
-    });
+/** Counts the timers that are active or dead. Without a filter, it also collapses each prefix and task into one row. */
+class SummaryCollector {
+  readonly #state: State;
+  readonly #isFirstPage: boolean;
+  readonly #listsJobs: boolean;
+  readonly #isGrouped: boolean;
+  readonly #counts = zeroCounts();
+  readonly #groups = new Map<Subject, Group>();
+  #jobCount = 0;
+
+  constructor(state: State, query: Query) {
+    this.#state = state;
+    this.#isFirstPage = query.cursor === undefined;
+    this.#listsJobs = query.match !== undefined || query.task !== undefined;
+    this.#isGrouped = !this.#listsJobs && query.show === undefined && query.state === undefined;
   }
-  return { ...table, isWhole, rows, next: positions.length > limit ? positions[limit - 1]?.join() : undefined };
-}
 
-/** The position that `TimerTable.next` names. Throws `KRON_OPTION_INVALID`. */
-function readCursor(cursor: string): ListPosition {
-  const [, key, id = ""] = /^(-?\d+),(.*)$/s.exec(cursor) ?? [];
-  if (key !== undefined) return [Number(key), id];
-  throw optionError("cursor", `Expected cursor to be the next of a page, got ${describe(cursor)}`);
-}
+  /** Returns whether the timer may have a row of its own. */
+  add(timerIndex: number, subject: Subject | undefined): boolean {
+    const state = this.#state;
+    if (!isDead(state, timerIndex) && !isAlive(state, timerIndex)) return false;
+    const isJob = subject?.kind === "task";
+    if (isJob) this.#jobCount += 1;
+    else this.#count(this.#counts, timerIndex);
+    if (!this.#isGrouped || subject === undefined) return !isJob || this.#listsJobs;
+    const { schedule } = state.definitionOf(timerIndex);
+    const group = entryOf(this.#groups, subject, (): Group => ({ counts: zeroCounts(), nextAtMs: noKey, schedule }));
+    this.#count(group.counts, timerIndex);
+    group.nextAtMs = Math.min(group.nextAtMs, jitteredDueMs(state, timerIndex) ?? noKey);
+    if (group.schedule !== undefined && group.schedule !== schedule)
+      group.schedule = JSON.stringify(group.schedule) === JSON.stringify(schedule) ? schedule : undefined;
+    return false;
+  }
 
-async function walk(asked: Asked, subjects: Subjects, input: InputOf<"timer.table">, wanted: number) {
-  const { data, clock } = asked.engine;
-  const { timers } = data;
-  const { task, show } = input;
-  const match = input.match?.toLowerCase();
-  const after = input.cursor === undefined ? undefined : readCursor(input.cursor);
-  const isGrouped = match === undefined && task === undefined && show === undefined;
-  const atMs = clock.nowMs();
-  const counts = noCounts();
-  const groups = new Map<Subject, Group>();
-  const positions: ListPosition[] = [];
-  let total = 0;
-  let jobCount = 0;
-  const nameOf = (slot: number): string => subjects.nameOf(timers.idOf(slot) ?? "");
-  await subjects.walk(asked, (slot, shared) => {
-    const is = {
-      dead: isDead(data, slot),
-      running: timers.runningRuns.get(slot) > 0,
-      paused: timers.status.get(slot) === Status.PAUSED,
-    };
-    if (!is.dead && !isAlive(data, slot)) return;
-    const dueMs = dueOf(data, slot);
-    if (shared?.kind === "task") jobCount += 1;
-    else addTo(counts, is);
-    if (isGrouped && shared !== undefined) {
-      const { schedule } = data.definitionOf(slot);
-      const group = entryOf(groups, shared, () => ({ counts: noCounts(), nextAtMs: dueMs, schedule }));
-      addTo(group.counts, is);
-      group.nextAtMs = Math.min(group.nextAtMs, dueMs);
-      if (group.schedule !== null && group.schedule !== schedule)
-        group.schedule = JSON.stringify(group.schedule) === JSON.stringify(schedule) ? schedule : null;
-      return;
-    }
-    if ((show !== undefined && !is[show]) || (task !== undefined && asked.engine.scheduler.tasks.taskOf(slot) !== task))
-      return;
-    // Jobs have a list for each task. Here they come only if they are asked for.
-    if (shared?.kind === "task" && match === undefined && task === undefined) return;
-    if (match !== undefined && !nameOf(slot).toLowerCase().includes(match)) return;
-    total += 1;
-    const key = is.dead ? -2 : is.running ? -1 : dueMs;
-    // The key alone excludes most timers. Reading the id takes longer.
-    if (key > (positions[wanted - 1]?.[0] ?? never)) return;
-    const position = [key, nameOf(slot)] as const;
-    if (after === undefined || isBefore(after, position)) addToFirst(positions, position, wanted, isBefore);
-  });
-  const listed =
-    after !== undefined ? [] : [...groups].sort(([, a], [, b]) => b.counts.all - a.counts.all).slice(0, groupsMax);
-  return {
-    atMs,
-    counts,
-    jobCount,
-    total,
-    positions,
-    groups: listed.map(([subject, { counts, nextAtMs, schedule }]) => {
-      return {
+  finish(): TableSummary {
+    const groups = (this.#isFirstPage ? [...this.#groups] : [])
+      .sort(([, a], [, b]) => b.counts.all - a.counts.all)
+      .slice(0, maxGroups)
+      .map(([subject, group]) => ({
         ...subject,
-        counts,
-        nextAtMs: nextAtMs === never ? undefined : nextAtMs,
-        schedule: schedule ?? undefined,
-      };
-    }),
-  };
+        ...group,
+        nextAtMs: group.nextAtMs === noKey ? undefined : group.nextAtMs,
+      }));
+    return { counts: this.#counts, jobCount: this.#jobCount, groups };
+  }
+
+  #count(counts: Counts, timerIndex: number): void {
+    counts.all += 1;
+    if (conditions.dead(this.#state, timerIndex)) counts.dead += 1;
+    if (conditions.running(this.#state, timerIndex)) counts.running += 1;
+    if (conditions.paused(this.#state, timerIndex)) counts.paused += 1;
+  }
 }
 
-const never = Number.MAX_SAFE_INTEGER;
-
-function dueOf(state: State, slot: number): number {
-  const dueMs = nextDueMs(state, slot);
-  return dueMs === undefined ? never : dueMs + jitterOf(state, slot, dueMs);
-}
-
-function isBefore(a: ListPosition, b: ListPosition): boolean {
-  return a[0] === b[0] ? a[1] < b[1] : a[0] < b[0];
-}
-
-function noCounts(): Counts {
+function zeroCounts(): Counts {
   return { all: 0, dead: 0, running: 0, paused: 0 };
-}
-
-function addTo(counts: Counts, is: Readonly<Record<"dead" | "running" | "paused", boolean>>): void {
-  counts.all += 1;
-  if (is.dead) counts.dead += 1;
-  if (is.running) counts.running += 1;
-  if (is.paused) counts.paused += 1;
-}
-
-/** The latest occurrences of a timer, the newest last. They are remembered, so the next call reads only new rows. */
-export async function lastRunsOf(asked: Asked, timerId: string): Promise<readonly LastRun[]> {
-  const { timers, endedIds } = asked.engine.data;
-  const slot = timers.slotOf(timerId);
-  const { rowCount = 0, lastRow: n = 0 } =
-    slot === undefined
-      ? (endedIds.get(timerId) ?? {})
-      : { rowCount: timers.historyCount.get(slot), lastRow: timers.lastRow.get(slot) };
-  if (rowCount === 0) return [];
-  const remembered = rememberedRuns(asked);
-  const known = remembered.get(timerId) ?? { n: 0, runs: [] };
-  if (known.n === n) return known.runs;
-  const wanted = Math.min(lastRunsMax, rowCount);
-  const newer: LastRun[] = [];
-  for await (const { rows } of asked.history.read({ timerId, above: known.n, below: n + 1 })) {
-    for (const { outcome, startedAtMs, tookUs } of rows.slice(0, lastRunsMax)) {
-      newer.unshift({ outcome, durationMs: startedAtMs === 0 ? undefined : tookUs / 1_000 });
-    }
-    if (newer.length >= wanted) break;
-  }
-  const runs = [...known.runs, ...newer].slice(-wanted);
-  if (remembered.size >= rememberedMax) remembered.clear();
-  remembered.set(timerId, { n, runs });
-  return runs;
-}
-
-/** By the id of the timer, with the number of the newest row. */
-function rememberedRuns({ engine }: Asked): Map<string, { readonly n: number; readonly runs: readonly LastRun[] }> {
-  return kept(engine, null, ["last runs"], () => new Map());
-}
-
-const letters: Readonly<Record<RunOutcome, string>> = {
-  SUCCEEDED: "S",
-  DEAD: "D",
-  CANCELLED: "C",
-  MISSED: "M",
-  SKIPPED_OVERLAP: "O",
-};
-
-/** `timer.outcomes`: the last runs of each timer as letters. The text is empty for an unknown timer. */
-export async function timerOutcomes(
-  asked: Asked,
-  { ids }: InputOf<"timer.outcomes">,
-  signal: AbortSignal,
-): Promise<readonly string[]> {
-  const slices = new TimeSlice(systemClock());
-  const texts: string[] = [];
-  for (const id of ids) {
-    texts.push((await lastRunsOf(asked, id)).map(({ outcome }) => letters[outcome]).join(""));
-    if (slices.isOver) await slices.next();
-    signal.throwIfAborted();
-  }
-  return texts;
-}
-
-/** How long a run usually takes: the median of those that succeeded. */
-export function usualOf(runs: readonly LastRun[]): number | undefined {
-  return median(runs.flatMap(({ outcome, durationMs }) => (outcome === "SUCCEEDED" ? (durationMs ?? []) : [])));
 }

@@ -1,24 +1,11 @@
 /** The views that are lists: timers, runs that have not ended, and what a search has found. */
 
 import { displayWidth, groupedNumber, tookText } from "../../core/figures.ts";
+import type { RunOutcome } from "../../core/outcome.ts";
 import { toneOf } from "../../core/palette.ts";
 import { type Model, runKey, timerRows } from "../model/model.ts";
-import { outcomesMax } from "../model/update.ts";
 import type { RunFacts, TimerFacts } from "../source.ts";
-import {
-  bar,
-  cell,
-  clockTime,
-  countdown,
-  dayTime,
-  listRow,
-  outcomeSign,
-  type Row,
-  row,
-  type Span,
-  span,
-  textOf,
-} from "./row.ts";
+import { bar, cell, clockTime, countdown, dayTime, listRow, type Row, row, type Span, span, textOf } from "./row.ts";
 
 interface TimerWidths {
   readonly id: number;
@@ -57,15 +44,15 @@ function emptyText({ timers }: Model): string {
 }
 
 function titleRow({ timers, stats }: Model, columns: number): Row {
-  const { filter, state, sort, descending, position, top, cursor, total, rows } = timers;
+  const { filter, state, sort, descending, offset, top, cursor, total, rows } = timers;
   const all = stats?.status.timers ?? total;
-  const at = rows.length === 0 ? 0 : position + cursor + 1;
+  const at = rows.length === 0 ? 0 : offset + cursor + 1;
   const left: Span[] = [[` ${groupedNumber(at)} of ${groupedNumber(total)}`, "strong"]];
   if (total !== all) left.push([` (${groupedNumber(all)} in all)`, "dim"]);
   left.push([`  ${sortTitles[sort]} ${arrowOf(descending)}`, "dim"]);
   if (filter !== "") left.push(["  /", "dim"], [filter, "accent"]);
   if (state !== undefined) left.push(["  only ", "dim"], [state, toneOf(state)]);
-  const share = total <= rows.length ? "" : `${Math.round(((position + top) / Math.max(1, total)) * 100)} %`;
+  const share = total <= rows.length ? "" : `${Math.round(((offset + top) / Math.max(1, total)) * 100)} %`;
   const rest = columns - displayWidth(textOf(row(...left))) - 1;
   return row(...left, [cell(share, Math.max(0, rest), "right"), "dim"]);
 }
@@ -76,7 +63,7 @@ function arrowOf(descending: boolean): string {
 
 /** Columns that do not fit are left out, the least important first. Schedules get the space that ids do not need. */
 function timerWidths(columns: number, shown: readonly TimerFacts[]): TimerWidths {
-  const outcomes = columns >= 100 ? outcomesMax : columns >= 72 ? 10 : 0;
+  const outcomes = columns >= 100 ? 20 : columns >= 72 ? 10 : 0;
   const last = columns >= 120 ? 26 : 0;
   const fixed = { state: 9, next: columns >= 120 ? 22 : 12, last, took: columns >= 60 ? 7 : 0, outcomes };
   const used = Object.values(fixed).reduce((sum, width) => sum + (width === 0 ? 0 : width + 1), 2);
@@ -121,7 +108,7 @@ function timerRow(model: Model, timer: TimerFacts, index: number, widths: TimerW
     widths.last > 0 ? "plain" : toneOf(timer.lastOutcome ?? ""),
     "right",
   );
-  spans.push(...outcomeSpans(model.timers.outcomes.get(timer.id) ?? "", widths.outcomes));
+  spans.push(...outcomeSpans(model.timers.outcomes.get(timer.id) ?? [], widths.outcomes));
   return listRow(index, isSelected, ...spans);
 }
 
@@ -137,11 +124,19 @@ function lastText({ nowMs }: Model, { lastFinishedAtMs, lastOutcome }: TimerFact
   return `${lastOutcome} ${span(nowMs - lastFinishedAtMs)} ago`;
 }
 
-function outcomeSpans(letters: string, width: number): Span[] {
+const outcomeSigns: Readonly<Record<RunOutcome, string>> = {
+  SUCCEEDED: "●",
+  DEAD: "✗",
+  CANCELLED: "◌",
+  MISSED: "·",
+  SKIPPED_OVERLAP: "○",
+};
+
+function outcomeSpans(outcomes: readonly RunOutcome[], width: number): Span[] {
   if (width === 0) return [];
-  const shown = letters.slice(-width);
+  const shown = outcomes.slice(-width);
   const spans: Span[] = [[" ".repeat(1 + width - shown.length), "plain"]];
-  for (const letter of shown) spans.push([outcomeSign(letter), toneOf(letter)]);
+  for (const outcome of shown) spans.push([outcomeSigns[outcome], toneOf(outcome)]);
   return spans;
 }
 

@@ -152,16 +152,3 @@ export function gathered(values: readonly number[], size: number): number[] {
   }
   return means;
 }
-
-/** The sign for the letter of an outcome. */
-export function outcomeSign(letter: string): string {
-  return signs.get(letter) ?? "?";
-}
-
-const signs: ReadonlyMap<string, string> = new Map([
-  ["S", "●"],
-  ["D", "✗"],
-  ["C", "◌"],
-  ["M", "·"],
-  ["O", "○"],
-]);

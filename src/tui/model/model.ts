@@ -1,6 +1,6 @@
 /** The data behind the screen: one value, which `update` replaces after each event and `layout` shows. */
 
-import type { ListPosition, RuntimeStats, Timeline } from "../../api/results.ts";
+import type { RuntimeStats } from "../../api/results.ts";
 import type { Zone } from "../../core/time/zone.ts";
 import type { TimerState } from "../../core/views.ts";
 import type {
@@ -10,12 +10,13 @@ import type {
   DetailFacts,
   EventFacts,
   FailureFacts,
+  Forecast,
   FoundList,
   Query,
   Question,
   RunFacts,
   TaskFacts,
-  TimerFacts,
+  TimerListRow,
   TimerSort,
 } from "../source.ts";
 
@@ -45,20 +46,18 @@ export interface TimersPane {
   readonly descending: boolean;
   readonly filter: string;
   readonly state: TimerState | undefined;
-  readonly anchor: ListPosition | "end" | undefined;
-  readonly shift: number;
-  readonly rows: readonly TimerFacts[];
-  readonly places: readonly ListPosition[];
+  /** The cursor that the loaded rows are centered on, `"end"`, or undefined at the start of the list. */
+  readonly anchor: string | undefined;
+  readonly rows: readonly TimerListRow[];
   /** The number of timers before the first row, and in total. */
-  readonly position: number;
+  readonly offset: number;
   readonly total: number;
   /** The first visible row, and the selected one. */
   readonly top: number;
   readonly cursor: number;
   readonly selectedId: string | undefined;
   readonly isLoaded: boolean;
-  /** The last outcomes by timer, a letter each. */
-  readonly outcomes: ReadonlyMap<string, string>;
+  readonly outcomes: Answer<"outcomes">;
 }
 
 /** A list that is loaded completely. */
@@ -140,7 +139,7 @@ export interface Model {
   readonly failures: ListPane<FailureFacts> | undefined;
   readonly timers: TimersPane;
   readonly horizon: number;
-  readonly timeline: Timeline | undefined;
+  readonly timeline: Forecast | undefined;
   readonly runs: RunsPane;
   readonly tasks: readonly TaskFacts[];
   readonly events: EventsPane;
@@ -192,10 +191,8 @@ export function initialModel(zone: Zone, nowMs: number, columns: number, rows: n
       filter: "",
       state: undefined,
       anchor: undefined,
-      shift: 0,
       rows: [],
-      places: [],
-      position: 0,
+      offset: 0,
       total: 0,
       top: 0,
       cursor: 0,

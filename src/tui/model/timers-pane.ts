@@ -1,7 +1,7 @@
 /** The list of timers: which part of it to request, and how the user moves in it. */
 
 import type { TimerState } from "../../core/views.ts";
-import type { TimerFacts, TimerSort, TimersQuery, TimersWindow } from "../source.ts";
+import type { TimerListRow, TimerSort, TimersQuery, TimersWindow } from "../source.ts";
 import { type Model, type TimersPane, timerRows } from "./model.ts";
 
 /** The orders of the list, and the first direction of each. */
@@ -25,8 +25,16 @@ const windowRowsMax = 500;
 
 /** The part to request: about three screens, with the visible one in the middle. */
 export function timersQuery(model: Model): TimersQuery {
-  const { sort, descending, filter, state, anchor, shift } = model.timers;
-  return { sort, descending, match: filter, state, anchor, shift, limit: windowRows(timerRows(model)) };
+  const { sort, descending, filter, state, anchor } = model.timers;
+  const visible = timerRows(model);
+  const limit = windowRows(visible);
+  const before = anchor === undefined ? 0 : anchor === "end" ? limit : rowsAbove(visible);
+  return { sort, descending, match: filter, state, cursor: anchor, before, limit };
+}
+
+/** How many rows to load above the visible ones. */
+function rowsAbove(visible: number): number {
+  return Math.max(0, (windowRows(visible) - visible) >> 1);
 }
 
 function windowRows(visible: number): number {
@@ -39,22 +47,22 @@ export function isSameQuery(a: TimersQuery, b: TimersQuery): boolean {
 }
 
 /** The visible rows. */
-export function shownTimers(model: Model): readonly TimerFacts[] {
+export function shownTimers(model: Model): readonly TimerListRow[] {
   const { rows, top } = model.timers;
   return rows.slice(top, top + timerRows(model));
 }
 
 /** The list with new rows. The selected timer stays on its line if possible. */
-export function withWindow(model: Model, { rows, places, position, total }: TimersWindow): TimersPane {
+export function withWindow(model: Model, { rows, offset, total }: Omit<TimersWindow, "scanMs">): TimersPane {
   const pane = model.timers;
   const line = pane.cursor - pane.top;
   const found = rows.findIndex(({ id }) => id === pane.selectedId);
-  const isAtStart = pane.anchor === undefined && pane.position + pane.top === 0;
-  const oldAt = pane.position + pane.cursor - position;
+  const isAtStart = pane.anchor === undefined && pane.offset + pane.top === 0;
+  const oldAt = pane.offset + pane.cursor - offset;
   const cursor = clamp(found >= 0 ? found : pane.anchor === "end" ? rows.length - 1 : oldAt, 0, rows.length - 1);
   const visible = timerRows(model);
   const top = isAtStart && cursor < visible ? 0 : clamp(cursor - line, 0, rows.length - visible);
-  return settled({ ...pane, rows, places, position, total, cursor, top, isLoaded: true }, visible);
+  return settled({ ...pane, rows, offset, total, cursor, top, isLoaded: true }, visible);
 }
 
 /** The list with the cursor moved by `by` rows. If these rows are not loaded, they are requested. */
@@ -69,15 +77,14 @@ export function moved(model: Model, by: number): TimersPane {
 /** The list from its start, or at its end. */
 export function jumped(model: Model, to: "start" | "end"): TimersPane {
   const pane = model.timers;
-  const isHere = to === "start" ? pane.position === 0 : pane.position + pane.rows.length >= pane.total;
+  const isHere = to === "start" ? pane.offset === 0 : pane.offset + pane.rows.length >= pane.total;
   const cursor = to === "start" ? 0 : pane.rows.length - 1;
   const visible = timerRows(model);
-  const shift = to === "start" ? 0 : -windowRows(visible);
   const anchor = to === "start" ? undefined : "end";
-  const there = { ...pane, anchor, shift } as const;
+  const there = { ...pane, anchor };
   if (!isHere) {
-    const position = to === "start" ? 0 : pane.position;
-    return { ...there, position, selectedId: undefined, cursor, top: Math.max(0, cursor - visible + 1) };
+    const offset = to === "start" ? 0 : pane.offset;
+    return { ...there, offset, selectedId: undefined, cursor, top: Math.max(0, cursor - visible + 1) };
   }
   return settled({ ...there, cursor, top: Math.max(0, cursor - visible + 1) }, visible);
 }
@@ -88,10 +95,9 @@ export function reordered(pane: TimersPane, change: Partial<TimersPane>): Timers
     ...pane,
     ...change,
     anchor: undefined,
-    shift: 0,
     top: 0,
     cursor: 0,
-    position: 0,
+    offset: 0,
     selectedId: undefined,
     isLoaded: false,
   };
@@ -107,15 +113,13 @@ function settled(pane: TimersPane, visible: number): TimersPane {
 
 /** Near an end of the loaded rows, requests rows around the visible ones, if there are more. */
 function centred(pane: TimersPane, visible: number): TimersPane {
-  const { top, rows, position, total, places } = pane;
-  const hasMoreAbove = position > 0 && top < visible / 2;
-  const hasMoreBelow = position + rows.length < total && rows.length - top - visible < visible / 2;
-  const place = places[top];
-  if ((!hasMoreAbove && !hasMoreBelow) || place === undefined) return pane;
-  const above = (windowRows(visible) - visible) >> 1;
+  const { top, rows, offset, total } = pane;
+  const hasMoreAbove = offset > 0 && top < visible / 2;
+  const hasMoreBelow = offset + rows.length < total && rows.length - top - visible < visible / 2;
+  const anchor = rows[top]?.cursor;
+  if ((!hasMoreAbove && !hasMoreBelow) || anchor === undefined) return pane;
   // The start has no anchor, so that new first rows appear.
-  if (position + top <= above) return { ...pane, anchor: undefined, shift: 0 };
-  return { ...pane, anchor: place, shift: -above };
+  return { ...pane, anchor: offset + top <= rowsAbove(visible) ? undefined : anchor };
 }
 
 function clamp(value: number, min: number, max: number): number {

@@ -77,10 +77,8 @@ function withNews(model: Model, event: News): Model {
       return withTimers(model, event.query, event.answer);
     case "failures":
       return withFailures(model, event.answer.failures);
-    case "outcomes": {
-      const outcomes = new Map(event.query.map((id, at) => [id, event.answer[at] ?? ""]));
-      return { ...model, timers: { ...model.timers, outcomes } };
-    }
+    case "outcomes":
+      return { ...model, timers: { ...model.timers, outcomes: event.answer } };
     case "timeline":
       return { ...model, timeline: event.answer };
     case "tasks":
@@ -149,10 +147,9 @@ function clicked(model: Model, index: number): Model {
 function resized(model: Model, columns: number, rows: number): Model {
   const { timers } = model;
   const resized = { ...model, columns, rows };
-  const { rows: all, places, position, total } = timers;
   return {
     ...resized,
-    timers: timers.isLoaded ? withWindow(resized, { rows: all, places, position, total, walkMs: 0 }) : timers,
+    timers: timers.isLoaded ? withWindow(resized, timers) : timers,
   };
 }
 
@@ -238,8 +235,6 @@ export type Wants = { readonly [Name in DataName]?: Query<Name> } & { readonly e
 
 /** The most timers with errors in the overview. */
 const failuresShown = 10;
-/** The most outcomes beside a timer. */
-export const outcomesMax = 20;
 const logTypes = [
   "LOG",
   "PROGRESS",
