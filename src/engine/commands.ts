@@ -333,7 +333,7 @@ export class Commands {
   }
 
   /** Makes a run now, within the overlap policy. It uses no occurrence. The same `requestId` gives the same run again. */
-  trigger(
+  async trigger(
     id: string,
     payload: unknown,
     payloadBytes: number,
@@ -343,11 +343,13 @@ export class Commands {
     allowed?: AllowedTargets,
   ): Promise<TriggerResult> {
     const earlier = requestId === undefined ? undefined : this.#engine.data.requests.get(requestId)?.runs[0];
-    if (earlier !== undefined) return Promise.resolve(this.#triggered(id, earlier));
-    // It is not async, as thousands of calls may wait, and each garbage collection would copy their promises.
-    const make = () => this.#trigger(id, payload, payloadBytes, requestId, by, traceparent, allowed);
-    const restoreAndMake = () => this.#engine.ended.restore(id)?.then(make) ?? make();
-    return this.#locks.whenUnlocked(id)?.then(restoreAndMake) ?? restoreAndMake();
+    if (earlier !== undefined) return this.#triggered(id, earlier);
+    // Yielding when there's nothing to wait for would let later calls overtake this one.
+    const unlocked = this.#locks.whenUnlocked(id);
+    if (unlocked !== undefined) await unlocked;
+    const restored = this.#engine.ended.restore(id);
+    if (restored !== undefined) await restored;
+    return this.#trigger(id, payload, payloadBytes, requestId, by, traceparent, allowed);
   }
 
   /**

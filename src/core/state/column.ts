@@ -8,7 +8,7 @@
 import { assert } from "../assert.ts";
 
 type Cells = Float64Array | Uint32Array | Uint8Array;
-type CellsOf<T extends Cells> = new (length: number) => T;
+type CellsConstructor = new (length: number) => Cells;
 
 const chunkShift = 14;
 const chunkLength = 2 ** chunkShift;
@@ -16,20 +16,27 @@ const chunkMask = chunkLength - 1;
 const firstLength = 64;
 
 /** A column of numbers indexed by slot, a whole number from 0 to 2^32 - 1; a slot never set reads as 0. */
-export abstract class Column<T extends Cells = Cells> {
-  readonly #make: CellsOf<T>;
+export class Column {
+  readonly #make: CellsConstructor;
   /** Without cells where no chunk has been made. */
-  readonly #empty: T;
-  protected readonly chunks: T[] = [];
+  readonly #empty: Cells;
+  readonly #chunks: Cells[] = [];
 
-  constructor(make: CellsOf<T>) {
+  constructor(make: CellsConstructor) {
     this.#make = make;
     this.#empty = new make(0);
   }
 
-  abstract get(slot: number): number;
+  get(slot: number): number {
+    return this.#chunks[slot >>> chunkShift]?.[slot & chunkMask] ?? 0;
+  }
 
-  abstract set(slot: number, value: number): void;
+  set(slot: number, value: number): void {
+    const chunk = this.#chunks[slot >>> chunkShift];
+    const cell = slot & chunkMask;
+    if (chunk !== undefined && cell < chunk.length) chunk[cell] = value;
+    else if (value !== 0) this.#extend(slot >>> chunkShift, cell)[cell] = value;
+  }
 
   add(slot: number, delta: number): void {
     this.set(slot, this.get(slot) + delta);
@@ -37,7 +44,7 @@ export abstract class Column<T extends Cells = Cells> {
 
   /** Sets these slots to 0. */
   clear(slots: readonly number[]): void {
-    if (this.chunks.length === 0) return;
+    if (this.#chunks.length === 0) return;
     for (let i = 0; i < slots.length; i++) this.set(slots[i] as number, 0);
   }
 
@@ -47,26 +54,20 @@ export abstract class Column<T extends Cells = Cells> {
     const first = slot & chunkMask;
     const last = first + to - from - 1;
     assert(last < chunkLength, "the cells are in one chunk");
-    const old = at < this.chunks.length ? (this.chunks[at] as T) : this.#empty;
+    const old = this.#chunks[at] ?? this.#empty;
     const chunk = last < old.length ? old : this.#extend(at, last);
     for (let i = from; i < to; i++) chunk[first + i - from] = values[i] as number;
   }
 
-  /** `set` for a slot that has no cell yet. */
-  protected setNew(slot: number, value: number): void {
-    const cell = slot & chunkMask;
-    if (value !== 0) this.#extend(slot >>> chunkShift, cell)[cell] = value;
-  }
-
   /** Makes the chunk `at`, or makes the first one longer, so that it has the cell. */
-  #extend(at: number, cell: number): T {
-    while (this.chunks.length <= at) this.chunks.push(this.#empty);
-    const old = this.chunks[at] as T;
+  #extend(at: number, cell: number): Cells {
+    while (this.#chunks.length <= at) this.#chunks.push(this.#empty);
+    const old = this.#chunks[at] as Cells;
     const doubled = Math.max(firstLength, old.length * 2);
     const isFirst = at === 0 && cell < chunkLength / 2;
     const chunk = new this.#make(isFirst ? lengthFor(cell, doubled) : chunkLength);
     chunk.set(old);
-    this.chunks[at] = chunk;
+    this.#chunks[at] = chunk;
     return chunk;
   }
 }
@@ -78,59 +79,17 @@ function lengthFor(cell: number, length: number): number {
   return enough;
 }
 
-// The three classes have the same code on purpose. V8 compiles a method for all kinds of arrays that it has seen there, and puts that
-// into each caller. With one class, a new process runs its first 30,000 jobs about 5 % slower.
-
-class FloatColumn extends Column<Float64Array> {
-  get(slot: number): number {
-    return this.chunks[slot >>> chunkShift]?.[slot & chunkMask] ?? 0;
-  }
-
-  set(slot: number, value: number): void {
-    const chunk = this.chunks[slot >>> chunkShift];
-    const cell = slot & chunkMask;
-    if (chunk !== undefined && cell < chunk.length) chunk[cell] = value;
-    else this.setNew(slot, value);
-  }
-}
-
-class WordColumn extends Column<Uint32Array> {
-  get(slot: number): number {
-    return this.chunks[slot >>> chunkShift]?.[slot & chunkMask] ?? 0;
-  }
-
-  set(slot: number, value: number): void {
-    const chunk = this.chunks[slot >>> chunkShift];
-    const cell = slot & chunkMask;
-    if (chunk !== undefined && cell < chunk.length) chunk[cell] = value;
-    else this.setNew(slot, value);
-  }
-}
-
-class ByteColumn extends Column<Uint8Array> {
-  get(slot: number): number {
-    return this.chunks[slot >>> chunkShift]?.[slot & chunkMask] ?? 0;
-  }
-
-  set(slot: number, value: number): void {
-    const chunk = this.chunks[slot >>> chunkShift];
-    const cell = slot & chunkMask;
-    if (chunk !== undefined && cell < chunk.length) chunk[cell] = value;
-    else this.setNew(slot, value);
-  }
-}
-
 /** A column of 64-bit floats: times and counters beyond 32 bits. */
 export function floatColumn(): Column {
-  return new FloatColumn(Float64Array);
+  return new Column(Float64Array);
 }
 
 /** A column of unsigned 32-bit integers. */
 export function wordColumn(): Column {
-  return new WordColumn(Uint32Array);
+  return new Column(Uint32Array);
 }
 
 /** A column of unsigned bytes. */
 export function byteColumn(): Column {
-  return new ByteColumn(Uint8Array);
+  return new Column(Uint8Array);
 }

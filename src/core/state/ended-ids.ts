@@ -301,13 +301,10 @@ class Entries {
   isTaken = false;
   #bytes: Uint8Array;
   #view: DataView;
-  /** The length of `#bytes`, which is another object, and mostly not in the processor's cache. */
-  #room: number;
 
   /** Copies `bytes`. */
   constructor(bytes: Uint8Array, room: number) {
     this.length = bytes.length;
-    this.#room = room;
     this.#bytes = new Uint8Array(room);
     this.#bytes.set(bytes);
     this.#view = new DataView(this.#bytes.buffer, 0, room);
@@ -379,7 +376,7 @@ class Entries {
 
   /** Makes room for an entry. */
   insert(at: number): void {
-    if (this.length + entryBytes > this.#room) this.#resize(roomFor(this.length));
+    if (this.length + entryBytes > this.#bytes.length) this.#resize(roomFor(this.length));
     const view = this.#view;
     if (this.length - at > movedBytesMax) this.#bytes.copyWithin(at + entryBytes, at, this.length);
     else {
@@ -404,7 +401,7 @@ class Entries {
   /** Adds an entry at the end, with `value` in its bytes 12 and 13. */
   append(source: DataView, from: number, value: number): void {
     const at = this.length;
-    if (at + entryBytes > this.#room) this.#resize(roomFor(this.length));
+    if (at + entryBytes > this.#bytes.length) this.#resize(roomFor(this.length));
     this.copy(source, from, at);
     this.#view.setUint16(at + 12, value, true);
     this.length += entryBytes;
@@ -444,12 +441,11 @@ class Entries {
   /** Keeps only the first `length` bytes, and frees the memory if that is less than half of it. */
   cut(length: number): void {
     this.length = length;
-    if (2 * length < this.#room) this.#resize(length);
+    if (2 * length < this.#bytes.length) this.#resize(length);
   }
 
   #resize(room: number): void {
     const resized = new Entries(this.bytes, room);
-    this.#room = room;
     this.#bytes = resized.#bytes;
     this.#view = resized.#view;
   }
