@@ -48,8 +48,7 @@ export interface HeartbeatMessage {
 const tickMs = 1_000;
 const moduleHint = "Move CPU-bound work to a module, which runs in its own thread";
 
-/** The logger of each active heartbeat, by key. */
-const active = new Map<number, Logger>();
+const active = new Map<number, { readonly heartbeat: LeaderHeartbeat | AppHeartbeat; readonly logger: Logger }>();
 let lastKey = 0;
 let thread: Worker | undefined;
 
@@ -103,10 +102,10 @@ export function startAppHeartbeat(appId: string, route: Route, logger: Logger): 
 function start(heartbeat: LeaderHeartbeat | AppHeartbeat, logger: Logger): () => void {
   lastKey += 1;
   const key = lastKey;
-  active.set(key, logger);
+  active.set(key, { heartbeat, logger });
   try {
-    thread ??= startThread();
-    thread.postMessage({ key, heartbeat } satisfies HeartbeatMessage);
+    if (thread === undefined) thread = startThread();
+    else thread.postMessage({ key, heartbeat } satisfies HeartbeatMessage);
   } catch (error) {
     warnOfFailure(logger, error);
   }
@@ -119,18 +118,22 @@ function start(heartbeat: LeaderHeartbeat | AppHeartbeat, logger: Logger): () =>
   };
 }
 
+/** Starts a thread with every active heartbeat, including any that an earlier thread dropped when it crashed. */
 function startThread(): Worker {
   const entry = ownFile("./heartbeat-thread.js", () => import.meta.url);
-  if (entry === undefined) throw new Error("Kron was bundled into this application. Mark kron-scheduler as external");
+  if (entry === undefined) {
+    throw new Error("Cannot find heartbeat-thread.js. If you bundle your app, mark kron-scheduler as external");
+  }
   leaveDeletedFolder();
   // An empty `execArgv` keeps the application's `--import` and `--require` hooks out of the thread.
   const worker = new Worker(entry, { name: "kron-heartbeat", execArgv: [] });
   worker.on("error", (error) => {
     if (thread !== worker) return;
     thread = undefined;
-    for (const logger of new Set(active.values())) warnOfFailure(logger, error);
+    for (const logger of new Set([...active.values()].map((entry) => entry.logger))) warnOfFailure(logger, error);
   });
   worker.unref();
+  for (const [key, { heartbeat }] of active) worker.postMessage({ key, heartbeat } satisfies HeartbeatMessage);
   return worker;
 }
 
