@@ -16,12 +16,6 @@ export interface Example {
 /** The function of a command. It gets the arguments, and then the options. Without an exit code it has succeeded. */
 export type Work = (context: CommandContext, ...given: never[]) => Promise<ExitCodeValue> | Promise<void>;
 
-/**
- * How a command works with `--store`. `asks`: it asks the runtime, or without one uses a copy of the store in files. `copy`: it reads a
- * copy in any case. `both`: it reads a copy, and also asks the runtime. `itself`: it opens the database itself. `never`: it refuses the option.
- */
-export type StoreUse = "asks" | "copy" | "both" | "itself" | "never";
-
 type Words = readonly string[];
 type Parse = (text: string, option: Option, before?: Words) => string | Words;
 
@@ -34,7 +28,7 @@ export class KronCommand extends Command {
   readonly #examples: Example[] = [];
   readonly #hiddenAliases: string[] = [];
   #findsService = true;
-  #storeUse: StoreUse | undefined;
+  #acceptsStore = true;
 
   override createCommand(name?: string): KronCommand {
     return new KronCommand(name);
@@ -78,9 +72,9 @@ export class KronCommand extends Command {
     return this;
   }
 
-  /** Says how the command, or each command of the group, works with `--store`. Without this it asks the runtime. */
-  onStore(use: StoreUse): this {
-    this.#storeUse = use;
+  /** Makes the command, or every command in the group, reject `--store`. */
+  withoutStore(): this {
+    this.#acceptsStore = false;
     return this;
   }
 
@@ -165,13 +159,10 @@ export class KronCommand extends Command {
         // The shell shows all that a completion prints.
         context = (await import("./commands/installed-services.ts")).atService(context, this.name() === "__complete");
       }
-      const use = this.#storeUse ?? (this.parent as KronCommand).#storeUse ?? "asks";
-      if (store !== undefined && use === "never") {
+      if (store !== undefined && !(this.#acceptsStore && (this.parent as KronCommand).#acceptsStore)) {
         throw new CommandError(ExitCode.USAGE, `${this.path} does not work with --store`);
       }
-      const exitCode = await (store === undefined || use === "itself"
-        ? work(context)
-        : (await import("./commands/store-place.ts")).atStore(store, use, context, work));
+      const exitCode = await work(context);
       process.exitCode = typeof exitCode === "number" ? exitCode : ExitCode.OK;
       output.flush();
     } catch (error) {

@@ -34,21 +34,10 @@ export interface CommandContext {
   readonly name: string;
   /** Whether it was called as `kron job`. Then it prints the labels of Kron for Python. */
   readonly isPython?: boolean;
+  /** Not used if `store` is set. */
   readonly dataDir: string;
-  /** The URL of the database that `dataDir` represents. */
+  /** The PostgreSQL URL from `--store`. */
   readonly store?: string | undefined;
-  /** Points `dataDir` at the current leader, if that can be reached. */
-  readonly findOwner?: () => Promise<void>;
-  /** Copies the database into `dataDir`, for when its runtime has exited since the command started. */
-  readonly copyStore?: () => Promise<void>;
-  /** Calls `read` with a temporary directory that has the current log of that database, without its history. */
-  readonly withCurrentLog?: <T>(read: (copyDir: string) => Promise<T>) => Promise<T>;
-  /** Why the application that runs the timers of that database cannot be asked. Then they can only be read. */
-  readonly obstacle?: Error | undefined;
-  /** When the database was copied to `dataDir`, which has no later entries. */
-  readonly copiedAtMs?: number;
-  /** Writes the changes in `dataDir` to the database. Call it before a change is reported. */
-  readonly saveFiles?: () => Promise<void>;
   readonly output: Output;
   /** The current time, in epoch milliseconds. Call it after an answer has arrived, which can take seconds. */
   readonly nowMs: () => number;

@@ -2,12 +2,13 @@
 
 import { realpathSync } from "node:fs";
 import { basename, dirname, join, resolve } from "node:path";
-import { hashFile, writeBackup } from "../../src/admin/backup.ts";
+import { hashFile } from "../../src/admin/backup.ts";
 import { skippedText } from "../../src/admin/next-start.ts";
 import { checkDirectory } from "../../src/admin/presence.ts";
 import { messageOf } from "../../src/core/errors.ts";
 import { nodeDisk } from "../../src/journal/node-disk.ts";
 import { answer } from "../answer.ts";
+import { withStorage } from "../connect/connect.ts";
 import type { CommandContext, Options } from "../context.ts";
 import { CommandError, ExitCode } from "../exit-codes.ts";
 import { printable } from "../text/printable.ts";
@@ -20,14 +21,13 @@ export async function backup(
   file: string,
   { force = false, uncommitted = false }: Options<never, "force" | "uncommitted">,
 ): Promise<void> {
-  const { dataDir, output, nowMs, progress } = context;
+  const { dataDir, store, output, nowMs, progress } = context;
   const zone = displayZone(context);
-  checkDirectory(dataDir);
-  const path = checkTarget(dataDir, file, force);
-  const { snapshotCause, isInPart, skipped, ...written } = await writeBackup(dataDir, path, {
-    progress,
-    withUncommitted: uncommitted,
-  });
+  if (store === undefined) checkDirectory(dataDir);
+  const path = checkTarget(store === undefined ? dataDir : undefined, file, force);
+  const { snapshotCause, isInPart, skipped, ...written } = await withStorage(context, (storage) =>
+    storage.backUp(path, uncommitted),
+  );
   progress.begin("hashing the backup", "bytes", written.bytes);
   const sha256 = await hashFile(path, progress);
   if (skipped !== undefined) output.message(`note: ${skippedText(skipped)}`);
@@ -53,7 +53,7 @@ export async function backup(
 }
 
 /** The path of the backup. Throws a `CommandError` if it cannot be used. */
-function checkTarget(dataDir: string, file: string, isForced: boolean): string {
+function checkTarget(dataDir: string | undefined, file: string, isForced: boolean): string {
   if (file === "-") {
     throw new CommandError(
       ExitCode.USAGE,
@@ -68,7 +68,7 @@ function checkTarget(dataDir: string, file: string, isForced: boolean): string {
   }
   const real = join(realpathSync(directory), basename(path));
   // Kron would take a file in this directory for one of its own.
-  if (`${real}/`.startsWith(`${realpathSync(dataDir)}/`)) {
+  if (dataDir !== undefined && `${real}/`.startsWith(`${realpathSync(dataDir)}/`)) {
     throw new CommandError(ExitCode.USAGE, `Expected a path outside of the data directory, got ${printable(path)}`);
   }
   const found = nodeDisk.stat(real);

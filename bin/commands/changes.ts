@@ -1,5 +1,6 @@
 /** The commands that change one timer or run. With `--wait` they print how the run has ended. */
 
+import { isGone } from "../../src/admin/storage.ts";
 import { ask } from "../../src/api/call-operation.ts";
 import { type InputOf, operations, optionsOf, type RuntimeClient, type TimerChange } from "../../src/api/operations.ts";
 import { isKronError } from "../../src/core/errors.ts";
@@ -11,12 +12,12 @@ import { userName } from "../../src/system/process-name.ts";
 import { systemClock, waitMsMax } from "../../src/system/system.ts";
 import { pause } from "../../src/system/waiting.ts";
 import { answer } from "../answer.ts";
+import { type RuntimeConnection, sourceOf, waitForRuntime, withConnection } from "../connect/connect.ts";
 import type { CommandContext, Options } from "../context.ts";
 import { CommandError, ExitCode, type ExitCodeValue } from "../exit-codes.ts";
 import { jsonText } from "../output.ts";
 import { readPayloadOption } from "../payload-json.ts";
 import { printable, shortened } from "../text/printable.ts";
-import { change, connectLive, isGone, type Live, sourceOf, withLive } from "./live.ts";
 import { findDelay } from "./task-list.ts";
 import { errorHead, reasonText } from "./timer-text.ts";
 
@@ -34,15 +35,10 @@ export async function timerChange(
     return [member, type === "integer" && /^-?\d+$/.test(String(value)) ? Number(value) : value];
   });
   const asked = { ...Object.fromEntries(own.filter(([, value]) => value !== undefined)), id } as InputOf<TimerChange>;
-  const { runtime, result } = await change(
-    context,
-    async (live) => ({ result: await live.client.call(name, asked), runtime: sourceOf(live) }),
-    async (files) => {
-      const made = await files.call(name, asked);
-      const source = sourceOf({ status: await files.call("runtime.status") });
-      return { result: made, runtime: { ...source, pid: undefined, via: "files" as const } };
-    },
-  );
+  const { runtime, result } = await withConnection(context, "write", async (connection) => ({
+    result: await connection.client.call(name, asked),
+    runtime: sourceOf(connection),
+  }));
   answer(context, { runtime, ...result }, () =>
     context.output.line(`${printable(result.timerId)}: ${messages[result.changed ? 0 : 1]}`),
   );
@@ -50,7 +46,7 @@ export async function timerChange(
 
 /** Retries a failed run. */
 export function timerRetry(context: CommandContext, id: string): Promise<void> {
-  return withLive(context, async (live) => {
+  return withConnection(context, "runtime", async (live) => {
     const result = await live.client.call("timer.retry", { id, by: userName() });
     const how = result.isNewRun ? "a new run of it" : "the next attempt of";
     print(context, live, result, `${printable(id)}: ${how} ${result.runId} ${begun(result)}`);
@@ -59,14 +55,14 @@ export function timerRetry(context: CommandContext, id: string): Promise<void> {
 
 /** Cancels a waiting run, or asks a running one to stop. */
 export function runCancel(context: CommandContext, runId: string): Promise<void> {
-  return withLive(context, async (live) => {
+  return withConnection(context, "runtime", async (live) => {
     const result = await live.client.call("run.cancel", { runId });
     const what = result.state === "cancelled" ? "cancelled" : "its attempt was asked to stop";
     print(context, live, result, `${result.runId} of ${printable(result.timerId)}: ${what}`);
   });
 }
 
-function print(context: CommandContext, live: Live, result: object, text: string): void {
+function print(context: CommandContext, live: RuntimeConnection, result: object, text: string): void {
   answer(context, { runtime: sourceOf(live), ...result }, () => context.output.line(text));
 }
 
@@ -85,7 +81,7 @@ export async function timerTrigger(
 ): Promise<ExitCodeValue> {
   const timeoutMs = readWaitMs(options);
   const payload = readPayloadOption(options.payload);
-  return await withLive(context, async (live) => {
+  return await withConnection(context, "runtime", async (live) => {
     const asked = { id, by: userName(), ...(payload !== undefined && { payload: loggedPayload(payload) }) };
     const triggered = await live.client.call("timer.trigger", asked);
     // The run exists, also if the runtime has stopped since.
@@ -125,7 +121,7 @@ export function readWaitMs({ wait = false, waitTimeout }: WaitOptions): number |
  */
 export async function waitForEnd(
   context: CommandContext,
-  live: Live,
+  live: RuntimeConnection,
   run: AwaitedRun,
   timeoutMs: number,
 ): Promise<HistoryEntry> {
@@ -133,10 +129,11 @@ export async function waitForEnd(
   const endMs = clock.monotonicMs() + timeoutMs;
   let client: RuntimeClient | undefined = live.client;
   const failures = new FailureNotes(context, run);
-  for (let leftMs = timeoutMs; leftMs > 0; leftMs = endMs - clock.monotonicMs()) {
+  while (clock.monotonicMs() < endMs) {
     const waiting = new AbortController();
     try {
-      client ??= (await connectLive(context)).client;
+      client ??= (await waitForRuntime(context, { timeoutMs: endMs - clock.monotonicMs() })).client;
+      const leftMs = Math.max(1, endMs - clock.monotonicMs());
       // The wait gets the same error.
       failures.follow(client, waiting.signal).catch(() => undefined);
       const end = await ask(client, "run.wait", { id: run.timerId, runId: run.runId }, { deadlineMs: leftMs });
@@ -144,8 +141,7 @@ export async function waitForEnd(
       return end;
     } catch (error) {
       if (isKronError(error, "KRON_DEADLINE")) break;
-      const isAway = error instanceof CommandError && error.exitCode === ExitCode.UNREACHABLE;
-      if (!isAway && !isGone(error)) throw error;
+      if (!isGone(error)) throw error;
       await client?.close();
       client = undefined;
       await pause(clock, againMs);

@@ -14,9 +14,9 @@ import { hasEndpoint } from "../../src/admin/presence.ts";
 import { formatRunId } from "../../src/core/run.ts";
 import { dataDirectory } from "../../src/journal/ownership.ts";
 import type { KronCommand } from "../command.ts";
+import { type RuntimeConnection, withConnection } from "../connect/connect.ts";
 import type { CommandContext } from "../context.ts";
 import { ExitCode } from "../exit-codes.ts";
-import { connectLive, type Live } from "./live.ts";
 
 type Offer = readonly [word: string, description: string];
 
@@ -111,23 +111,26 @@ async function offersOf(
 }
 
 /** The answer of the runtime; undefined if there is none. */
-async function askQuietly<T>(context: CommandContext, ask: (live: Live) => Promise<T>): Promise<T | undefined> {
+async function askQuietly<T>(
+  context: CommandContext,
+  ask: (live: RuntimeConnection) => Promise<T>,
+): Promise<T | undefined> {
   if (!hasEndpoint(context.dataDir)) return undefined;
   try {
-    return await ask(await connectLive(context));
+    return await withConnection(context, "runtime", ask);
   } catch {
     // The files are read next.
     return undefined;
   }
 }
 
-async function liveTimers({ client }: Live, prefix: string): Promise<Offer[]> {
+async function liveTimers({ client }: RuntimeConnection, prefix: string): Promise<Offer[]> {
   // Sorted by ID, the timers with this prefix come right after the prefix itself.
   const { rows } = await client.call("timer.table", { sort: "id", cursor: `0,${prefix}`, limit: offersMax });
   return rows.map(({ id, state }) => [id, state]);
 }
 
-async function liveRuns({ client }: Live): Promise<Offer[]> {
+async function liveRuns({ client }: RuntimeConnection): Promise<Offer[]> {
   const { ask } = await import("../../src/api/call-operation.ts");
   return (await ask(client, "run.list", { limit: offersMax })).map(runOffer);
 }

@@ -1,7 +1,7 @@
 /** `kron doctor`: checks from the files that no acknowledged change and no occurrence is lost. Writes nothing. */
 
 import { basename } from "node:path";
-import { type Examined, examine, type Report, type ReportLine } from "../../src/admin/doctor.ts";
+import type { Examined, Report, ReportLine } from "../../src/admin/doctor.ts";
 import { readingJson, type Start, snapshotsJson, verdictText } from "../../src/admin/next-start.ts";
 import { findLockHolder, hasEndpoint, type RuntimePresence } from "../../src/admin/presence.ts";
 import type { TaskView } from "../../src/api/results.ts";
@@ -18,13 +18,12 @@ import type { Series } from "../../src/history/summary.ts";
 import type { ExaminedSnapshot } from "../../src/snapshot/examine-snapshots.ts";
 import { systemClock } from "../../src/system/system.ts";
 import { answer } from "../answer.ts";
+import { type RuntimeConnection, sourceOf, withStorage } from "../connect/connect.ts";
 import type { CommandContext } from "../context.ts";
-import { CommandError, ExitCode, type ExitCodeValue } from "../exit-codes.ts";
+import { ExitCode, type ExitCodeValue } from "../exit-codes.ts";
 import type { Output } from "../output.ts";
 import { counted, printable, shortened } from "../text/printable.ts";
 import { type Column, printHanging, printTable, type Table } from "../text/table.ts";
-import { type Live, withLive } from "./live.ts";
-import { sourceOfFiles } from "./offline/offline.ts";
 import { delayOf } from "./task-list.ts";
 import { type DisplayZone, displayZone, localTime, relativeTime, timeInText } from "./times.ts";
 
@@ -38,7 +37,7 @@ const indent = "  ";
 export async function doctor(context: CommandContext): Promise<ExitCodeValue> {
   const { output } = context;
   const own = await askRuntime(context);
-  const examined = { ...(await examine(context)), zone: displayZone(context) };
+  const examined = { ...(await withStorage(context, (storage) => storage.examine())), zone: displayZone(context) };
   reportSilence(own, examined.runtime, examined.report);
   answer(context, reportJson(context, examined, own), () => print(context, examined, own));
   if (examined.report.problemCount > 0) return ExitCode.PROBLEMS;
@@ -54,8 +53,7 @@ function print(context: CommandContext, examined: Diagnosis, own: OwnView | unde
   const { audit, disk, report, pending, reading, state, runtime, snapshots, start } = examined;
   const { tally: runs } = audit.runs;
   const { tally } = audit.timers;
-  // The files of a store are a copy that this process has made.
-  const pid = runtime.pid === undefined || store !== undefined ? "" : ` (process ${runtime.pid})`;
+  const pid = runtime.pid === undefined ? "" : ` (process ${runtime.pid})`;
   const line = (label: string, text: string): void => printHanging(output, label.padEnd(13), text);
   if (store === undefined) line("data_dir", printable(dataDir));
   else line("store", printable(String(redacted(store))));
@@ -67,10 +65,8 @@ function print(context: CommandContext, examined: Diagnosis, own: OwnView | unde
   if (answer !== undefined) line("answers", answer);
   const time = (ms: number): string => timeInText(ms, examined.zone, nowMs());
   for (const pause of state.pauses.all) line("paused", printable(pauseText(pause, time)));
-  line(
-    "journal",
-    `${counted(reading.segments, "segment")}, ${reading.entries} entries, ${bytesText(reading.bytes)}: ${verdictText(reading)}`,
-  );
+  const segments = store === undefined ? `${counted(reading.segments, "segment")}, ` : "";
+  line("journal", `${segments}${reading.entries} entries, ${bytesText(reading.bytes)}: ${verdictText(reading)}`);
   line("snapshots", snapshotsText(snapshots, examined.zone, nowMs()));
   line("history", keptText(examined, nowMs()));
   for (const dropped of examined.history.dropped) line("dropped", droppedText(dropped, examined.zone, nowMs()));
@@ -206,7 +202,7 @@ function reportJson({ nowMs: now }: CommandContext, examined: Diagnosis, own: Ow
   return {
     nowMs,
     verdict: problemCount > 0 ? "problems" : "ok",
-    runtime: { ...sourceOfFiles(examined), startCount, crashCount, own: ownViewJson(own) },
+    runtime: { ...sourceOf(examined), startCount, crashCount, own: ownViewJson(own) },
     journal: readingJson(reading),
     snapshots: snapshotsJson(snapshots),
     history: {
@@ -248,27 +244,35 @@ type OwnView =
   | {
       readonly isReachable: true;
       readonly answeredInMs: number;
-      readonly status: Live["status"];
+      readonly status: RuntimeConnection["status"];
       readonly tasks: readonly TaskView[] | undefined;
     }
   | { readonly isReachable: false; readonly why: string };
 
 /** Asks the runtime for its state; undefined without a socket, or if the socket is left from a killed runtime. */
 async function askRuntime(context: CommandContext): Promise<OwnView | undefined> {
-  if (context.isOffline || !hasEndpoint(context.dataDir)) return undefined;
+  const { isOffline, dataDir, store } = context;
+  if (isOffline || (store === undefined && !hasEndpoint(dataDir))) return undefined;
   const clock = systemClock();
   try {
-    return await withLive(context, async ({ client, status }) => {
+    const runtime = await withStorage(context, (storage) =>
+      store === undefined ? storage.dial() : storage.findRuntime(),
+    );
+    if (runtime === undefined) return undefined;
+    const { client, status } = runtime;
+    try {
       const beganMs = clock.monotonicMs();
       await client.call("runtime.status");
       const answeredInMs = clock.monotonicMs() - beganMs;
       // Only the leader of a cluster knows them, and there may be none now.
       const tasks = await client.call("task.list").catch(() => undefined);
-      return { isReachable: true, answeredInMs, status, tasks } as const;
-    });
+      return { isReachable: true, answeredInMs, status, tasks };
+    } finally {
+      await client.close();
+    }
   } catch (error) {
-    if (!isKronError(error) && !(error instanceof CommandError)) throw error;
-    if (findLockHolder(context.dataDir) === undefined) return undefined;
+    if (!isKronError(error)) throw error;
+    if (store === undefined && findLockHolder(dataDir) === undefined) return undefined;
     return { isReachable: false, why: error.message };
   }
 }
@@ -276,7 +280,10 @@ async function askRuntime(context: CommandContext): Promise<OwnView | undefined>
 /** A runtime that does not answer may hang, which its files cannot show. */
 function reportSilence(own: OwnView | undefined, runtime: RuntimePresence, report: Report): void {
   if (own === undefined || own.isReachable || runtime.state !== "running") return;
-  report.note("runtime-silent", `The runtime of process ${runtime.pid} does not answer: ${own.why}`);
+  report.note(
+    "runtime-silent",
+    `The runtime${runtime.pid === undefined ? "" : ` of process ${runtime.pid}`} does not answer: ${own.why}`,
+  );
 }
 
 function ownViewText(own: OwnView | undefined): string | undefined {

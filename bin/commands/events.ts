@@ -1,17 +1,16 @@
 /** `kron events`: prints the latest events from the journal, and with `-f` also new ones, even across restarts of the runtime. */
 
-import { checkDirectory, hasEndpoint } from "../../src/admin/presence.ts";
+import { isGone } from "../../src/admin/storage.ts";
 import type { FeedItem } from "../../src/api/results.ts";
 import { isKronError } from "../../src/core/errors.ts";
 import { endOfEntry, nextPosition } from "../../src/engine/event-position.ts";
 import { type EventType, eventTypes } from "../../src/engine/event-types.ts";
 import type { ReplayQuery } from "../../src/runtime/replay-events.ts";
 import { systemClock } from "../../src/system/system.ts";
-import { pause } from "../../src/system/waiting.ts";
+import { requireStorage, waitForRuntime, withStorage } from "../connect/connect.ts";
+import { reportReading, sayNoRuntime } from "../connect/notes.ts";
 import { type CommandContext, type Options, readCount } from "../context.ts";
 import { CommandError, ExitCode, type ExitCodeValue } from "../exit-codes.ts";
-import { printable } from "../text/printable.ts";
-import { connectLive, isGone, type Live } from "./live.ts";
 import { eventJson, eventLine, type ShownEvent } from "./timer-text.ts";
 import { displayZone, localTime, readMoment } from "./times.ts";
 
@@ -30,14 +29,13 @@ const everything: Past = {
   limit: undefined,
 };
 const allTypes = Object.keys(eventTypes) as EventType[];
-const waitMs = 300;
 /** The most events on the way. The runtime keeps some more, and drops the rest. */
 const window = 4_096;
 
 /** Prints events. */
 export async function events(context: CommandContext, options: EventsOptions): Promise<ExitCodeValue> {
   const { output } = context;
-  checkDirectory(context.dataDir);
+  await requireStorage(context);
   const past = pastOf(options, context);
   const filter = { types: typesOf(options.type), timerId: options.timer };
   const zone = displayZone(context);
@@ -74,7 +72,6 @@ function typesOf(words: readonly string[] | undefined): ReadonlySet<EventType> |
 
 /** Prints past events, followed by any problems found in the files. */
 async function showPast(context: CommandContext, wanted: ReplayQuery, show: Show): Promise<ExitCodeValue> {
-  const { reportReading } = await import("./offline/offline.ts");
   const { timerId } = wanted;
   let count = 0;
   const offline = await replay(context, wanted, (event) => {
@@ -88,24 +85,21 @@ async function showPast(context: CommandContext, wanted: ReplayQuery, show: Show
   return reportReading(context, offline);
 }
 
-/** Prints past events and notes any entries that were pruned. Returns the directory as it was read, already closed. */
+/** Prints past events and notes any entries that were pruned. Returns the data as it was read, already closed. */
 async function replay(context: CommandContext, wanted: ReplayQuery, show: Show) {
   const { replayEvents } = await import("../../src/runtime/replay-events.ts");
-  const { offlineOf } = await import("../../src/admin/offline.ts");
-  const { output, progress } = context;
-  const read = async (dataDir: string) => {
-    checkDirectory(dataDir);
-    const { directory, pruned } = await replayEvents(dataDir, wanted, show, progress);
-    const offline = offlineOf({ ...context, dataDir }, directory);
-    await offline.close();
-    if (pruned === undefined) return offline;
-    if (output.options.isJson) show({ type: "DROPPED", event: pruned });
-    output.message(
-      `note: events up to ${localTime(pruned.prunedUntilMs, displayZone(context))} (entries ${pruned.firstIndex} to ${pruned.lastIndex}) were pruned from the journal; \`kron history\` shows how those runs ended`,
-    );
-    return offline;
-  };
-  return context.withCurrentLog?.(read) ?? read(context.dataDir);
+  const { output } = context;
+  const { reading, pruned } = await withStorage(context, async (storage) => {
+    const result = await replayEvents((watch) => storage.replay(watch), wanted, show);
+    await result.reading.close();
+    return result;
+  });
+  if (pruned === undefined) return reading;
+  if (output.options.isJson) show({ type: "DROPPED", event: pruned });
+  output.message(
+    `note: events up to ${localTime(pruned.prunedUntilMs, displayZone(context))} (entries ${pruned.firstIndex} to ${pruned.lastIndex}) were pruned from the journal; \`kron history\` shows how those runs ended`,
+  );
+  return reading;
 }
 
 /**
@@ -130,8 +124,14 @@ async function follow(context: CommandContext, filter: Filter, past: Past | unde
       if (item.index !== undefined) position = nextPosition(position, item.index);
     }
   };
-  for (let isTold = false; ; isTold = true) {
-    const { client } = await awaitLive(context, isTold);
+  let isTold = false;
+  const onAbsent = (): void => {
+    if (!isTold) sayNoRuntime(context, "waiting for one");
+    isTold = true;
+  };
+  for (;;) {
+    const { client } = await waitForRuntime(context, { onAbsent });
+    isTold = true;
     try {
       for await (const item of client.stream("events", asked, { window })) {
         await take(item);
@@ -145,20 +145,5 @@ async function follow(context: CommandContext, filter: Filter, past: Past | unde
       await client.close();
     }
     backlog ??= { ...everything, after: position };
-  }
-}
-
-/** The runtime of the directory, as soon as there is one. Prints a message about the wait, unless `isTold`. */
-async function awaitLive(context: CommandContext, isTold: boolean): Promise<Live> {
-  const { dataDir, output } = context;
-  for (let mustTell = !isTold; ; mustTell = false) {
-    try {
-      await context.findOwner?.();
-      if (hasEndpoint(dataDir)) return await connectLive(context);
-    } catch (error) {
-      if (!(error instanceof CommandError) || error.exitCode !== ExitCode.UNREACHABLE) throw error;
-    }
-    if (mustTell) output.message(`note: no Kron runtime is running in ${printable(dataDir)}; waiting for one`);
-    await pause(systemClock(), waitMs);
   }
 }

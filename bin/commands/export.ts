@@ -1,12 +1,13 @@
 /** `kron export`: prints all timers as lines of JSON, and with `--history` their history. */
 
 import { headLine, historyLine, timerLine } from "../../src/admin/export.ts";
-import { openOffline } from "../../src/admin/offline.ts";
+import type { Offline } from "../../src/admin/offline.ts";
 import type { State } from "../../src/core/state/state.ts";
+import { withStorage } from "../connect/connect.ts";
+import { reportReading } from "../connect/notes.ts";
 import { type CommandContext, jsonVersion, type Options } from "../context.ts";
 import type { ExitCodeValue } from "../exit-codes.ts";
 import { counted } from "../text/printable.ts";
-import { reportReading } from "./offline/offline.ts";
 import { notePrunedHistory } from "./times.ts";
 
 /** Prints the lines, the timers sorted by id, then the history, newest first. */
@@ -14,8 +15,17 @@ export async function exportLines(
   context: CommandContext,
   { history: hasHistory = false, secrets = false }: Options<never, "history" | "secrets">,
 ): Promise<ExitCodeValue> {
+  return withStorage(context, async (storage) => printExport(context, await storage.read(), hasHistory, secrets));
+}
+
+/** Closes `source`. */
+async function printExport(
+  context: CommandContext,
+  source: Offline,
+  hasHistory: boolean,
+  secrets: boolean,
+): Promise<ExitCodeValue> {
   const { output, nowMs } = context;
-  const source = await openOffline(context);
   const { state, history } = source;
   let unfinished = 0;
   let redacted = 0;

@@ -5,12 +5,12 @@ import { existsSync, readdirSync, readFileSync, statSync } from "node:fs";
 import { homedir, userInfo } from "node:os";
 import { basename, dirname, join, resolve } from "node:path";
 import { readConfigTimers } from "../../src/config/config-timers.ts";
-import { readMarks } from "../../src/config/sync.ts";
 import { isKronError } from "../../src/core/errors.ts";
 import type { Recurrences } from "../../src/engine/recurrences.ts";
 import { readRegistration } from "../../src/engine/registration.ts";
 import { localZoneName } from "../../src/system/zone-source.ts";
 import { answer } from "../answer.ts";
+import { withStorage } from "../connect/connect.ts";
 import type { CommandContext, Options } from "../context.ts";
 import {
   type Crontab,
@@ -32,7 +32,7 @@ import { CommandError, ExitCode, type ExitCodeValue } from "../exit-codes.ts";
 import { counted, printable } from "../text/printable.ts";
 import { makeRecurrences } from "./recurrences.ts";
 import { type SyncOptions, syncConfig } from "./sync.ts";
-import { withStore } from "./timer-store.ts";
+import { withTimerStore } from "./timer-store.ts";
 
 /** If a directory service does not answer in this time, the user counts as unknown. */
 const getentMsMax = 30_000;
@@ -92,13 +92,13 @@ async function convert(
   settings: CrontabSettings,
   recurrences: Recurrences,
 ): Promise<Reading[]> {
-  const marks = readMarks(context.dataDir);
+  const marks = await withStorage(context, async (storage) => (await storage.openMarks()).read());
   const taken = new Set([...marks.values()].flatMap((ids) => [...ids.keys()]));
   const check: CheckTimer = (id, own) => readRegistration(id, own, recurrences, 0);
   const readings: Reading[] = [];
   for (const source of crontabSources(files, settings.user, isSystem, [...marks.keys()])) {
     const own = new Set(marks.get(source.name)?.keys());
-    const known = own.size === 0 ? undefined : await withStore(context, true, (store) => store.recorded(own));
+    const known = own.size === 0 ? undefined : await withTimerStore(context, true, (store) => store.recorded(own));
     const crontab = readCrontab(source.text, source.isSystem);
     const made = crontabTimers(
       crontab.entries,

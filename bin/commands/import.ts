@@ -12,7 +12,7 @@ import type { CommandContext, Options } from "../context.ts";
 import { CommandError, ExitCode, type ExitCodeValue } from "../exit-codes.ts";
 import { counted, printable, shortened } from "../text/printable.ts";
 import { makeRecurrences } from "./recurrences.ts";
-import { withStore } from "./timer-store.ts";
+import { withTimerStore } from "./timer-store.ts";
 
 type OnConflict = "fail" | "skip" | "replace";
 type Tally = Record<"created" | "replaced" | "skipped", number>;
@@ -51,7 +51,7 @@ function importInto(
   { onConflict, isDryRun }: { readonly onConflict: OnConflict; readonly isDryRun: boolean },
   tally: Tally,
 ): Promise<Tally> {
-  return withStore(context, isDryRun, async (store) => {
+  return withTimerStore(context, isDryRun, async (store) => {
     const existing = await store.recorded(new Set(timers.map(({ id }) => id)));
     if (existing.size > 0 && onConflict === "fail") throw conflictError([...existing.keys()]);
     context.progress.begin("writing timers", "timers", timers.length);

@@ -4,10 +4,9 @@ import { basename } from "node:path";
 import {
   type Compacted,
   compactDirectory,
+  type EntryVisitor,
   recordJson,
   repairDirectory,
-  scanJournal,
-  verifyJournal,
 } from "../../src/admin/journal-maintenance.ts";
 import { readingJson, skippedText, snapshotsJson, verdictText } from "../../src/admin/next-start.ts";
 import { checkDirectory } from "../../src/admin/presence.ts";
@@ -20,23 +19,23 @@ import type { EntryWhere } from "../../src/journal/reader.ts";
 import type { RepairReport } from "../../src/journal/repair.ts";
 import type { ExaminedSnapshot } from "../../src/snapshot/examine-snapshots.ts";
 import { answer } from "../answer.ts";
+import { tryRuntime, withStorage } from "../connect/connect.ts";
+import { lockOptions } from "../connect/notes.ts";
 import { type CommandContext, jsonVersion, type Options, readCount } from "../context.ts";
 import { ExitCode, type ExitCodeValue } from "../exit-codes.ts";
 import { counted, printable } from "../text/printable.ts";
 import { type LabelledText, printLabelled } from "../text/table.ts";
-import { askLive } from "./live.ts";
-import { lockOptions } from "./offline/offline.ts";
 
 /** Checks every frame and value, and whether all acknowledged entries exist. */
 export async function journalVerify(context: CommandContext): Promise<ExitCodeValue> {
   const { output } = context;
-  const { reading, records, snapshots, start } = await verifyJournal(context);
+  const { reading, records, snapshots, start } = await withStorage(context, (storage) => storage.verify());
   const isDamaged = reading.verdict.kind === "corrupt" || reading.skipped !== undefined;
   answer(context, { ...readingJson(reading), records, snapshots: snapshotsJson(snapshots) }, () => {
     const { entries, firstIndex, lastIndex, durableIndex, segments, bytes } = reading;
     const isApart = !start.isPossible && reading.verdict.kind !== "corrupt";
     printLabelled(output, [
-      ["segments:", `${segments} (${bytesText(bytes)})`],
+      context.store === undefined ? ["segments:", `${segments} (${bytesText(bytes)})`] : ["size:", bytesText(bytes)],
       ["entries:", `${entries}${entries === 0 ? "" : ` (${firstIndex} to ${lastIndex})`}, ${records} records`],
       ["synced:", `up to entry ${durableIndex} at least`],
       ...snapshots.map((snapshot): LabelledText => ["snapshot:", snapshotText(snapshot)]),
@@ -63,13 +62,13 @@ export async function journalDump(
   context: CommandContext,
   options: Options<"from" | "to" | "limit">,
 ): Promise<ExitCodeValue> {
-  const { dataDir, output } = context;
+  const { output } = context;
   const endless = Number.MAX_SAFE_INTEGER;
   const to = readCount(options.to, "--to", endless, 1, endless);
   const limit = readCount(options.limit, "--limit", endless, 0, endless);
   let next = readCount(options.from, "--from", 1, 1, endless);
   let count = 0;
-  const reading = scanJournal(dataDir, next, (index, term, entry, where) => {
+  const visit: EntryVisitor = (index, term, entry, where) => {
     if (index > to || count >= limit) return false;
     // These entries were dropped after a snapshot, now or earlier. That matters if they were requested.
     if (index > next && (options.from !== undefined || next > 1)) {
@@ -80,7 +79,8 @@ export async function journalDump(
     count += 1;
     output.jsonLine(entryJson(index, term, entry, where));
     return true;
-  });
+  };
+  const reading = await withStorage(context, (storage) => storage.scan(next, visit));
   if (reading?.verdict.kind !== "corrupt") return ExitCode.OK;
   const { segment, offset, firstIndex, lastIndex } = reading.verdict;
   const lost = `acknowledged entries ${firstIndex} to ${lastIndex} cannot be read (${segment}:${offset})`;
@@ -88,7 +88,7 @@ export async function journalDump(
   return ExitCode.PROBLEMS;
 }
 
-function entryJson(index: number, term: number, [atMs, ...records]: Entry, where: EntryWhere): object {
+function entryJson(index: number, term: number, [atMs, ...records]: Entry, where: EntryWhere | undefined): object {
   // The log may hold any whole number, also one that is no date.
   const at = atMs <= 8.64e15 ? formatInstant(atMs) : null;
   return { version: jsonVersion, index, term, atMs, at, ...where, records: records.map(recordJson) };
@@ -154,7 +154,7 @@ export async function journalCompact(context: CommandContext): Promise<void> {
     const restored = counted(restoredRows, "row");
     output.message(`note: history was damaged; the journal has restored ${restored}, and ${lostRows} are lost`);
   };
-  const byRuntime = await askLive(context, ({ client }): Promise<Compacted> => {
+  const byRuntime = await tryRuntime(context, ({ client }): Promise<Compacted> => {
     progress.begin("the runtime compacts", "");
     return client.call("journal.compact", null, { deadlineMs: compactMsMax });
   });

@@ -35,10 +35,10 @@ import type { TimerRow } from "../../src/core/views.ts";
 import { RunLogSplitter } from "../../src/logs/run-log-format.ts";
 import { userName } from "../../src/system/process-name.ts";
 import { packageVersion } from "../../src/system/version.ts";
+import { type Access, withConnection } from "../connect/connect.ts";
 import type { CommandContext, Options } from "../context.ts";
 import { CommandError, ExitCode, hintOf } from "../exit-codes.ts";
 import { jsonText } from "../output.ts";
-import { change, look, withLive } from "./live.ts";
 import { fetchPage, maxResultChars, type ResultPage, truncateToFit } from "./mcp-results.ts";
 
 /** An operation as a tool. */
@@ -50,7 +50,15 @@ interface Offer {
 }
 
 /** These never end, or their answers are made for screens and Prometheus. */
-const notForAgents: readonly string[] = ["events", "stats", "pulse", "timeline", "timer.table", "runtime.metrics"];
+const notForAgents: readonly string[] = [
+  "events",
+  "stats",
+  "output.list",
+  "pulse",
+  "timeline",
+  "timer.table",
+  "runtime.metrics",
+];
 /** Only Kron's own programs set these members. */
 const ownMembers = ["targets", "imported", "isDeclared", "follow", "by", "traceparent"];
 const itemsDefault = 50;
@@ -173,19 +181,14 @@ async function dispatch(
   input: RawOptions,
   signal: AbortSignal,
 ): Promise<unknown> {
-  if (context.store === undefined) return answerIn(context, offer, input, signal);
-  const { atStore } = await import("./store-place.ts");
-  return atStore(context.store, "asks", context, (place) => answerIn(place, offer, input, signal));
+  return withConnection(context, accessFor(offer, input), ({ client }) => answerOf(client, offer.name, input, signal));
 }
 
-async function answerIn(context: CommandContext, { name, tool }: Offer, input: RawOptions, signal: AbortSignal) {
-  const get = async (asked: Caller) => ({ answer: await answerOf(asked, name, input, signal) });
-  if (operations[name].readsFiles || input.dryRun === true) return (await look(context, get)).answer;
+function accessFor({ name, tool }: Offer, input: RawOptions): Access {
+  if (operations[name].readsFiles || input.dryRun === true) return "read";
   const isAboutRuns = /^(run|notify)\.|trigger|retry/.test(`${name} ${input.action}`);
-  // Changes in the files take their lock, which a session that only reads must never do.
-  const needsRuntime = isAboutRuns || tool.annotations?.readOnlyHint === true;
-  const live = ({ client }: { readonly client: Caller }) => get(client);
-  return (await (needsRuntime ? withLive(context, live) : change(context, live, get))).answer;
+  // Offline changes take the lock, which a read-only session must never do.
+  return isAboutRuns || tool.annotations?.readOnlyHint === true ? "runtime" : "write";
 }
 
 async function answerOf(asked: Caller, name: MethodName, input: RawOptions, signal: AbortSignal): Promise<unknown> {

@@ -12,11 +12,11 @@ import type { HistoryEntry } from "../../src/core/views.ts";
 import { systemClock } from "../../src/system/system.ts";
 import { within } from "../../src/system/waiting.ts";
 import { answer } from "../answer.ts";
+import { tryRuntime, withStorage } from "../connect/connect.ts";
 import type { CommandContext, Options } from "../context.ts";
 import { CommandError, ExitCode, type ExitCodeValue } from "../exit-codes.ts";
 import { printable } from "../text/printable.ts";
 import { commandConfig } from "./command-config.ts";
-import { askLive } from "./live.ts";
 
 /** What has become of a test. */
 interface Tested extends TestNotification {
@@ -30,8 +30,8 @@ const nothing = (): void => undefined;
 /** Sends the tests by the runtime or, without one, from this process. Exits with 1 if one is not delivered. */
 export async function notifyTest(context: CommandContext, options: Options<"config">): Promise<ExitCodeValue> {
   const config = await commandConfig(context, options);
-  const place = context.store === undefined ? { ...context, dataDir: config.dataDir } : context;
-  const byRuntime = await askLive(place, async ({ client }) => {
+  const place = { ...context, dataDir: config.dataDir };
+  const byRuntime = await tryRuntime(place, async ({ client }) => {
     const waitFor = (id: string) => ask(client, "run.wait", { id }, { deadlineMs: 0 });
     return await outcomesOf(await client.call("notify.test", {}), waitFor);
   });
@@ -68,15 +68,16 @@ function outcomesOf(tests: AnswerOf<"notify.test">, waitFor: (id: string) => Pro
 
 /** Uses the rules of the configuration, else those of the files. A runtime in a temporary directory sends, so that no timer runs. */
 async function sendFromHere(context: CommandContext, { runtime, baseDir }: Config): Promise<Tested[]> {
-  const [{ readPresent }, { EmbeddedRuntime }, { EventHub }, { makeRecurrences }] = await Promise.all([
-    import("./offline/files-client.ts"),
+  const [{ EmbeddedRuntime }, { EventHub }, { makeRecurrences }] = await Promise.all([
     import("../../src/runtime/embedded-runtime.ts"),
     import("../../src/engine/event-hub.ts"),
     import("./recurrences.ts"),
   ]);
   const logger = { debug: nothing, info: nothing, warn: nothing, error: nothing };
   const settings = checkKronOptions({ notify: runtime.notify, baseDir, logger, ipc: false });
-  const rules = settings.notify.rules ?? (await readPresent(context)).alerts.rules.map(([, rule]) => rule);
+  const rules =
+    settings.notify.rules ??
+    (await withStorage(context, (storage) => storage.readState())).alerts.rules.map(([, rule]) => rule);
   const directory = mkdtempSync(join(tmpdir(), "kron-notify-"));
   try {
     const sender = await EmbeddedRuntime.open(directory, {

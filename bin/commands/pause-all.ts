@@ -1,17 +1,17 @@
 /** `kron pause --all` and `kron resume --all`: they print what happens to the due times of the pause. */
 
-import type { Caller, InputOf } from "../../src/api/operations.ts";
+import type { InputOf } from "../../src/api/operations.ts";
 import type { PauseResult } from "../../src/api/results.ts";
 import { lookupId } from "../../src/core/ids.ts";
 import { pauseText } from "../../src/core/state/pauses.ts";
 import { parseDuration } from "../../src/core/time/duration.ts";
 import { parseInstant } from "../../src/core/time/instant.ts";
 import { answer } from "../answer.ts";
+import { withConnection } from "../connect/connect.ts";
 import type { CommandContext, Options } from "../context.ts";
 import { CommandError, ExitCode } from "../exit-codes.ts";
 import { counted, printable } from "../text/printable.ts";
 import { type Column, type LabelledText, printLabelled, printTable } from "../text/table.ts";
-import { change, look } from "./live.ts";
 import { displayZone, timeInText } from "./times.ts";
 
 type ResumeOptions = Options<"tenant", "all" | "dryRun">;
@@ -83,9 +83,7 @@ async function changePause(
   name: "all.pause" | "all.resume",
   input: InputOf<"all.pause">,
 ): Promise<PauseResult> {
-  const ask = async (caller: Caller) => ({ result: await caller.call(name, input) });
-  const made = input.dryRun === true ? look(context, ask) : change(context, ({ client }) => ask(client), ask);
-  return (await made).result;
+  return withConnection(context, input.dryRun === true ? "read" : "write", ({ client }) => client.call(name, input));
 }
 
 function timeOf(context: CommandContext): (ms: number) => string {

@@ -13,16 +13,16 @@ import { residentBytes } from "../../src/supervisor/memory-guard.ts";
 import { systemClock, waitMsMax } from "../../src/system/system.ts";
 import { until } from "../../src/system/waiting.ts";
 import { answer, answerList } from "../answer.ts";
+import { type RuntimeConnection, withConnection } from "../connect/connect.ts";
 import type { CommandContext, Options } from "../context.ts";
 import { CommandError, ExitCode, type ExitCodeValue } from "../exit-codes.ts";
 import { counted, printable } from "../text/printable.ts";
 import { type Cell, type Column, type LabelledText, printLabelled } from "../text/table.ts";
-import { type Live, withLive } from "./live.ts";
 import { displayZone, fullTime } from "./times.ts";
 
 /** Prints the state of the runtime. Exits with 4 if there is none. */
 export function runtimeStatus(context: CommandContext): Promise<void> {
-  return withLive(context, async ({ status }) => {
+  return withConnection(context, "runtime", async ({ status }) => {
     const { dataDir, ...runtime } = status;
     const { state, mode, pid, version, startedAtMs, timers, running, concurrency, waiting, due, abandoned } = status;
     answer(context, { runtime }, () => {
@@ -55,7 +55,7 @@ export function runtimeStatus(context: CommandContext): Promise<void> {
 
 /** Tells the runtime that its clock is right, even though it's earlier than the log. */
 export function trustClock(context: CommandContext): Promise<void> {
-  return withLive(context, async ({ client }) => {
+  return withConnection(context, "runtime", async ({ client }) => {
     const result = await client.call("clock.trust", {});
     answer(context, result, () => {
       context.output.line(result.changed ? "The clock is now trusted" : "The clock is already trusted");
@@ -93,9 +93,13 @@ const columns: readonly Column[] = [
 
 /** Lists the processes of a runtime, its own first. Exits with 4 if there is no runtime. */
 export function ps(context: CommandContext): Promise<void> {
-  return withLive(context, async ({ status }) => {
-    const own = readProcess(status.mode === "supervised" ? "supervisor" : "runtime", status);
-    const processes = await Promise.all([own, ...namedProcesses(status).map((one) => readProcess(...one))]);
+  return withConnection(context, "runtime", async ({ status }) => {
+    // The processes of a store may be on other machines, so their PIDs can't be looked up here.
+    const isLocal = context.store === undefined;
+    const own = [status.mode === "supervised" ? "supervisor" : "runtime", status] as const;
+    const processes = await Promise.all(
+      [own, ...namedProcesses(status)].map(([name, view]) => readProcess(name, view, isLocal)),
+    );
     const nowMs = systemClock().nowMs();
     const rows = processes.map(({ name, pid, state, startedAtMs, rssBytes, running, restarts }): Cell[] => [
       name,
@@ -110,9 +114,9 @@ export function ps(context: CommandContext): Promise<void> {
   });
 }
 
-async function readProcess(name: string, view: ProcessView) {
+async function readProcess(name: string, view: ProcessView, isLocal: boolean) {
   const { pid, state, running = 0, restarts = 0 } = view;
-  const rssBytes = (pid === null ? undefined : await residentBytes(pid)) ?? null;
+  const rssBytes = (isLocal && pid !== null ? await residentBytes(pid) : view.rssBytes) ?? null;
   return { name, pid, state, startedAtMs: view.startedAtMs ?? view.attachedAtMs ?? null, rssBytes, running, restarts };
 }
 
@@ -123,7 +127,7 @@ const closingMs = 30_000;
 export function runtimeShutdown(context: CommandContext, { drain }: Options<"drain">): Promise<ExitCodeValue> {
   const { output } = context;
   const givenMs = drain === undefined ? undefined : readDrain(drain, "--drain");
-  return withLive(context, async (live) => {
+  return withConnection(context, "runtime", async (live) => {
     const { pid, drainMs, state } = live.status;
     const askedMs = givenMs ?? drainMs;
     if (live.status.running > 0 && state === "running" && output.options.showsProgress) {
@@ -144,12 +148,16 @@ export function runtimeShutdown(context: CommandContext, { drain }: Options<"dra
 }
 
 /** The runtime closes its socket first, and releases the lock of the directory last. */
-async function waitForRelease({ dataDir }: CommandContext, { client, status }: Live, ms: number): Promise<void> {
+async function waitForRelease(
+  { dataDir, store }: CommandContext,
+  { client, status }: RuntimeConnection,
+  ms: number,
+): Promise<void> {
   let isClosed = false;
   client.onClose(() => {
     isClosed = true;
   });
-  const isReleased = (): boolean => isClosed && findLockHolder(dataDir) !== status.pid;
+  const isReleased = (): boolean => isClosed && (store !== undefined || findLockHolder(dataDir) !== status.pid);
   if (await until(systemClock(), isReleased, ms)) return;
   throw new CommandError(
     ExitCode.FAILURE,
@@ -160,7 +168,7 @@ async function waitForRelease({ dataDir }: CommandContext, { client, status }: L
 
 /** Makes the supervisor replace its app. Exits with 1 if the new one does not become ready; after a reload the old one is still there. */
 export function renew(context: CommandContext, how: "reload" | "restart"): Promise<void> {
-  return withLive(context, async ({ client, status }) => {
+  return withConnection(context, "runtime", async ({ client, status }) => {
     const renewed = client.call(`supervisor.${how}`, null, { deadlineMs: 0 }).catch((error: unknown) => {
       if (!isKronError(error, "KRON_IPC_METHOD_UNKNOWN")) throw error;
       throw new CommandError(

@@ -1,6 +1,6 @@
 /**
  * `kron run logs <timer>`, or with the id of a run: prints the output of a run from its file, and the lines of `context.log` that
- * the run has kept.
+ * the run has kept. With `--store`, the file is on the leader's machine, so the leader streams it.
  *
  * With `-f` it continues until the run has ended. Without a runtime only the journal shows that. The longer it takes to read the journal,
  * the less often it is read.
@@ -8,7 +8,6 @@
 
 import { existsSync } from "node:fs";
 import { join } from "node:path";
-import { checkDirectory } from "../../src/admin/presence.ts";
 import { ask, askTimer } from "../../src/api/call-operation.ts";
 import { fillPage } from "../../src/api/search-query.ts";
 import type { TargetSpec } from "../../src/core/definition.ts";
@@ -22,12 +21,12 @@ import { RunLogSplitter } from "../../src/logs/run-log-format.ts";
 import { runLogPath } from "../../src/logs/run-log-paths.ts";
 import { followLog, listRunLogs, readRunLog } from "../../src/logs/run-log-reader.ts";
 import { systemClock } from "../../src/system/system.ts";
-import { pause } from "../../src/system/waiting.ts";
+import { pause, within } from "../../src/system/waiting.ts";
+import { findRuntime, query, requireStorage, tryRuntime } from "../connect/connect.ts";
 import type { CommandContext, Options } from "../context.ts";
 import { CommandError, ExitCode } from "../exit-codes.ts";
 import { counted, printable } from "../text/printable.ts";
 import { logRenderer } from "./app-logs.ts";
-import { look } from "./live.ts";
 import { logLineText, scopedIdOf } from "./timer-text.ts";
 import { displayZone, localTime } from "./times.ts";
 
@@ -45,41 +44,45 @@ export async function runLogs(
   given: string,
   { follow = false, ...options }: Options<"run", "follow">,
 ): Promise<void> {
-  const { dataDir, output } = context;
-  checkDirectory(dataDir);
+  const { output } = context;
+  await requireStorage(context);
   const ofRun = options.run === undefined && runPattern.test(given) ? await timerOfRun(context, given) : undefined;
   const [id, run] = ofRun === undefined ? [given, options.run] : [ofRun, given];
-  const runId = run === undefined ? await newestRun(context, id, follow) : readRun(dataDir, id, run);
+  const runId = run === undefined ? await newestRun(context, id, follow) : await parseRunOption(context, id, run);
   if (runId === undefined) {
     const { kind } = await targetOf(context, id);
-    const none = existsSync(join(dataDir, voteName))
-      ? "(this node has no output of it: check the nodes that were leaders)"
-      : "(no run has printed anything)";
     const unlogged =
       "(no run has written with context.log; for console.log, look at your application or at `kron logs`)";
-    if (!output.options.isJson) output.line(kind === "callback" || kind === "task" ? unlogged : none);
+    if (!output.options.isJson) output.line(kind === "callback" || kind === "task" ? unlogged : noOutputText(context));
     return;
   }
   const shown = await print(context, id, runId, follow);
   if (shown > 0 || run === undefined) return;
   await targetOf(context, id);
-  const hint = didYouMeanRun(runId, runsWithOutput(dataDir, id));
+  const hint = didYouMeanRun(runId, await runsWithOutput(context, id));
   throw new CommandError(ExitCode.NOT_FOUND, `There is no output of ${runId} of timer "${printable(id)}"`, hint);
+}
+
+function noOutputText({ dataDir, store }: CommandContext): string {
+  if (store !== undefined)
+    return "(no output: with a store, output is only kept by the leader that executed the run, until it exits)";
+  if (existsSync(join(dataDir, voteName))) return "(this node has no output of it: check the nodes that were leaders)";
+  return "(no run has printed anything)";
 }
 
 /** The newest runs that fit. */
 async function findRuns(
   context: CommandContext,
-  query: { readonly id?: string; readonly runId?: string },
+  filter: { readonly id?: string; readonly runId?: string },
 ): Promise<readonly SearchItem[]> {
-  if (query.runId !== undefined && parseRunId(query.runId) === undefined) return [];
-  const input = { ...query, limit: query.runId === undefined ? runsLookedAt : 1 };
-  return (await look(context, (asked) => fillPage((part) => ask(asked, "search", part), input))).items;
+  if (filter.runId !== undefined && parseRunId(filter.runId) === undefined) return [];
+  const input = { ...filter, limit: filter.runId === undefined ? runsLookedAt : 1 };
+  return (await query(context, (asked) => fillPage((part) => ask(asked, "search", part), input))).items;
 }
 
 /** The timer of a run. Undefined if `runId` is the id of a timer. */
 async function timerOfRun(context: CommandContext, runId: string): Promise<string | undefined> {
-  const { timer } = await look(context, async (asked) => ({
+  const { timer } = await query(context, async (asked) => ({
     timer: await ask(asked, "timer.get", { id: runId, orNull: true }),
   }));
   if (timer !== null) return undefined;
@@ -91,7 +94,7 @@ async function timerOfRun(context: CommandContext, runId: string): Promise<strin
 
 /** Prints the log of a run, and returns 0 if there was nothing. */
 async function print(context: CommandContext, timerId: string, runId: string, isFollowing: boolean): Promise<number> {
-  const { dataDir, output } = context;
+  const { output } = context;
   const clock = systemClock();
   let askAtMs = clock.monotonicMs();
   const isOver = async (): Promise<boolean> => {
@@ -106,7 +109,6 @@ async function print(context: CommandContext, timerId: string, runId: string, is
   const zone = displayZone(context);
   const renderer = logRenderer(output, { timerId, runId }, (ms) => localTime(ms, zone));
   const splitter = new RunLogSplitter();
-  const path = runLogPath(dataDir, timerId, runId);
   let shown = 0;
   let lineCount = 0;
   let attempt = 0;
@@ -125,7 +127,7 @@ async function print(context: CommandContext, timerId: string, runId: string, is
     }
     output.flush();
   };
-  for await (const bytes of isFollowing ? followLog(path, { clock, isOver }) : readRunLog(path)) {
+  for await (const bytes of readOutput(context, { timerId, runId }, isFollowing ? isOver : undefined)) {
     for (const piece of splitter.push(bytes)) renderer.show(piece);
     output.flush();
     shown += bytes.length;
@@ -142,11 +144,11 @@ async function newestRun(context: CommandContext, id: string, isFollowing: boole
   const logged = (await findRuns(context, { id })).flatMap(({ runId = [], entry, run }) =>
     (entry ?? run)?.log ? runId : [],
   );
-  const printed = [...runsWithOutput(context.dataDir, id), ...logged].sort().at(-1);
+  const printed = [...(await runsWithOutput(context, id)), ...logged].sort().at(-1);
   if (!isFollowing) return printed;
   for (let isTold = false; ; isTold = true) {
     const live = await liveRuns(context, id, printed !== undefined);
-    const newest = [...runsWithOutput(context.dataDir, id), ...logged, ...live].sort().at(-1);
+    const newest = [...(await runsWithOutput(context, id)), ...logged, ...live].sort().at(-1);
     if (newest !== undefined) return newest;
     if (!isTold) context.output.message("kron: waiting for a run");
     await pause(systemClock(), waitMs);
@@ -156,7 +158,7 @@ async function newestRun(context: CommandContext, id: string, isFollowing: boole
 /** The unfinished runs of a timer; none without a runtime. Throws if the answer is needed and unknown. */
 async function liveRuns(context: CommandContext, id: string, mayBeGone: boolean): Promise<string[]> {
   try {
-    const { seen, runs } = await look(context, async (asked) => ({
+    const { seen, runs } = await query(context, async (asked) => ({
       runs: await ask(asked, "run.list", { timerId: id }),
     }));
     const isAtWork = seen.runtime.state === "running" || seen.runtime.state === "draining";
@@ -167,17 +169,47 @@ async function liveRuns(context: CommandContext, id: string, mayBeGone: boolean)
   }
 }
 
-function runsWithOutput(dataDir: string, id: string): string[] {
-  return listRunLogs(dataDir, id).map(({ runId }) => runId);
+/** Yields what a run has printed. With `isOver`, it keeps following until that resolves with true. */
+async function* readOutput(
+  context: CommandContext,
+  run: { readonly timerId: string; readonly runId: string },
+  isOver: (() => Promise<boolean>) | undefined,
+): AsyncGenerator<Uint8Array> {
+  const clock = systemClock();
+  if (context.store === undefined) {
+    const path = runLogPath(context.dataDir, run.timerId, run.runId);
+    return yield* isOver === undefined ? readRunLog(path) : followLog(path, { clock, isOver });
+  }
+  const leader = await findRuntime(context);
+  if (leader === undefined) return;
+  try {
+    const chunks = leader.client.stream("run.output", { ...run, follow: isOver !== undefined })[Symbol.asyncIterator]();
+    for (;;) {
+      const next = chunks.next();
+      const settled = Promise.allSettled([next]);
+      // The leader ends the stream with the run. `isOver` is still polled, because it also prints new `context.log` lines.
+      while (isOver !== undefined && !(await within(clock, settled, waitMs))) await isOver();
+      const { done, value } = await next;
+      if (done === true) return;
+      yield value;
+    }
+  } finally {
+    await leader.client.close();
+  }
 }
 
-function readRun(dataDir: string, id: string, text: string): string {
+async function runsWithOutput(context: CommandContext, timerId: string): Promise<readonly string[]> {
+  if (context.store === undefined) return listRunLogs(context.dataDir, timerId).map(({ runId }) => runId);
+  return (await tryRuntime(context, ({ client }) => client.call("output.list", { timerId }))) ?? [];
+}
+
+async function parseRunOption(context: CommandContext, id: string, text: string): Promise<string> {
   if (runPattern.test(text)) return text;
   const message = `Expected --run to be an id such as run_00000000a1, got ${printable(text)}`;
-  throw new CommandError(ExitCode.USAGE, message, didYouMeanRun(text, runsWithOutput(dataDir, id)));
+  throw new CommandError(ExitCode.USAGE, message, didYouMeanRun(text, await runsWithOutput(context, id)));
 }
 
 /** Rejects if there is no such timer. Its output may exist longer than the timer, so call it only without output. */
 async function targetOf(context: CommandContext, id: string): Promise<TargetSpec> {
-  return (await look(context, (asked) => askTimer(asked, id))).definition.target;
+  return (await query(context, (asked) => askTimer(asked, id))).definition.target;
 }

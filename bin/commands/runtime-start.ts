@@ -14,6 +14,7 @@ import { ServiceNotifier } from "../../src/supervisor/service-notifier.ts";
 import { outliveOwnFiles } from "../../src/system/own-file.ts";
 import { exitSoon } from "../../src/system/stop-signals.ts";
 import { systemClock } from "../../src/system/system.ts";
+import { withStorage } from "../connect/connect.ts";
 import type { CommandContext } from "../context.ts";
 import { ExitCode, type ExitCodeValue } from "../exit-codes.ts";
 import { counted } from "../text/printable.ts";
@@ -32,7 +33,7 @@ export async function runtimeStart(context: CommandContext, options: ConfigOptio
     clock,
     logger,
     notifier,
-    store: context.store,
+    context,
     readConfig: () => readConfig(configRequest(options)),
   });
   const silence = listenToCommandSignals({
@@ -56,8 +57,7 @@ interface ServiceParts {
   readonly clock: Clock;
   readonly logger: Logger;
   readonly notifier: ServiceNotifier;
-  /** The URL of a database in place of the directory. */
-  readonly store: string | undefined;
+  readonly context: CommandContext;
   /** Reads the configuration again. Rejects with `KRON_CONFIG_INVALID`. */
   readonly readConfig: () => Promise<Config>;
 }
@@ -89,9 +89,12 @@ class RuntimeService {
     const { runtime, dataDir, baseDir } = config;
     this.#config = config;
     this.#parts = parts;
+    // As for every other command, --store overrides KRON_HOME and the configuration.
+    const { dataDir: _, ...options } = runtime;
+    const { store } = parts.context;
+    const place = store === undefined ? { dataDir } : { store };
     // Modules must not be able to crash the runtime.
-    const place = parts.store === undefined ? { dataDir } : { store: parts.store };
-    this.#kron = new Kron({ ...runtime, ...place, isolate: "process", baseDir, logger: parts.logger });
+    this.#kron = new Kron({ ...options, ...place, isolate: "process", baseDir, logger: parts.logger });
     this.#ending = new Promise((resolve) => {
       this.#end = (ending) => {
         this.#isEnding = true;
@@ -186,10 +189,13 @@ class RuntimeService {
   }
 
   async #sync(): Promise<SyncResult> {
-    const { logger } = this.#parts;
+    const { logger, context } = this.#parts;
     const { dataDir, source, timers } = this.#config;
-    const request = { dataDir, source, timers, prune: false, adopt: false, isDryRun: false } as const;
-    const result = await syncTimers({ ...request, onRefused: "skip" }, storeOf(this.#kron, this.#find));
+    const request = { source, timers, prune: false, adopt: false, isDryRun: false } as const;
+    const result = await withStorage({ ...context, dataDir }, async (storage) => {
+      const markStore = await storage.openMarks();
+      return syncTimers({ ...request, markStore, onRefused: "skip" }, storeOf(this.#kron, this.#find));
+    });
     for (const step of result.steps) {
       if (step.kind === "refuse")
         logger.error({ timerId: step.id, why: step.why }, "A declared timer cannot be created, as its id is in use");

@@ -8,12 +8,11 @@ import { toneOf } from "../../src/core/palette.ts";
 import { readSearchWords } from "../../src/core/search-words.ts";
 import type { SearchItem, SearchPage } from "../../src/core/views.ts";
 import { answerList } from "../answer.ts";
+import { type QueryResult, query } from "../connect/connect.ts";
 import { type CommandContext, type Options, readCount } from "../context.ts";
 import type { ExitCodeValue } from "../exit-codes.ts";
 import { printable } from "../text/printable.ts";
 import { type Column, printLabelled, type Table, withoutEmptyColumns } from "../text/table.ts";
-import type { With } from "./live.ts";
-import { look } from "./live.ts";
 import { itemDetail, itemLines, payloadHead, scopedIdOf } from "./timer-text.ts";
 import {
   type DisplayZone,
@@ -87,8 +86,8 @@ export async function historyOfAll(
   return seen.report();
 }
 
-function findAll(context: CommandContext, input: InputOf<"search">): Promise<With<SearchPage>> {
-  return look(context, (asked) => fillPage((part) => ask(asked, "search", part), input));
+function findAll(context: CommandContext, input: InputOf<"search">): Promise<QueryResult<SearchPage>> {
+  return query(context, (asked) => fillPage((part) => ask(asked, "search", part), input));
 }
 
 const columns: readonly Column[] = [

@@ -1,17 +1,17 @@
 /** `kron timer pause`, `resume`, `cancel`, `trigger` and `retry`: for one timer, for several, or for a selection. */
 
-import type { Caller, InputOf } from "../../src/api/operations.ts";
+import type { InputOf } from "../../src/api/operations.ts";
 import type { SelectionAction, SelectionResult } from "../../src/api/params.ts";
 import { changedText, selectionText } from "../../src/api/selection-words.ts";
 import { numberIn } from "../../src/core/options/option-reader.ts";
 import type { TimerState } from "../../src/core/views.ts";
 import { userName } from "../../src/system/process-name.ts";
 import { answer } from "../answer.ts";
+import { withConnection } from "../connect/connect.ts";
 import type { CommandContext, Options } from "../context.ts";
 import { CommandError, ExitCode, type ExitCodeValue } from "../exit-codes.ts";
 import { printable, shellWord } from "../text/printable.ts";
 import { timerChange, timerRetry, timerTrigger, type WaitOptions } from "./changes.ts";
-import { change, look, withLive } from "./live.ts";
 
 type SelectionFlags = Options<
   "prefix" | "task" | "error" | "limit" | "cursor" | "payload",
@@ -65,12 +65,9 @@ async function changeOne(context: CommandContext, action: SelectionAction, id: s
 
 /** Runs need a runtime. Dry runs only read the files, and the other changes are also made in the files. */
 async function changeIn(context: CommandContext, input: InputOf<"selection.change">): Promise<SelectionResult> {
-  const ask = (asked: Caller) => asked.call("selection.change", { ...input, by: userName() }, { deadlineMs });
-  if (input.dryRun === true) {
-    const { seen: _, ...result } = await look(context, ask);
-    return result;
-  }
-  if (input.action === "trigger" || input.action === "retry") return withLive(context, ({ client }) => ask(client));
-  const { via: _, ...result } = await change(context, ({ client }) => ask(client), ask);
-  return result;
+  const startsRuns = input.action === "trigger" || input.action === "retry";
+  const access = input.dryRun === true ? "read" : startsRuns ? "runtime" : "write";
+  return withConnection(context, access, ({ client }) =>
+    client.call("selection.change", { ...input, by: userName() }, { deadlineMs }),
+  );
 }

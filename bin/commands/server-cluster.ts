@@ -6,16 +6,16 @@
 import type { ClusterView, NodeView } from "../../src/core/cluster-view.ts";
 import type { NodeStatus } from "../../src/runtime/server-node.ts";
 import { answer } from "../answer.ts";
+import { withConnection } from "../connect/connect.ts";
 import type { CommandContext } from "../context.ts";
 import { CommandError, ExitCode } from "../exit-codes.ts";
 import { counted, printable } from "../text/printable.ts";
 import { printLabelled, printTable } from "../text/table.ts";
-import { withLive } from "./live.ts";
 import { displayZone, fullTime } from "./times.ts";
 
 /** Prints the state of the server in the directory. Exits with 4 if there is none. */
 export function serverStatus(context: CommandContext): Promise<void> {
-  return withLive(context, async ({ client, status }) => {
+  return withConnection(context, "runtime", async ({ client, status }) => {
     if (status.mode !== "server") {
       const found = `Expected a server, but the directory is locked by process ${status.pid}, ${status.mode}`;
       throw new CommandError(ExitCode.UNREACHABLE, found, "`kron runtime status` shows its state");
@@ -47,7 +47,7 @@ function printStatus(context: CommandContext, status: NodeStatus): void {
 
 /** Prints the members of the cluster, and how many entries each lacks. */
 export function serverNodes(context: CommandContext): Promise<void> {
-  return withLive(context, async ({ client }) => {
+  return withConnection(context, "runtime", async ({ client }) => {
     const { output } = context;
     const cluster = await client.call("cluster.status");
     const { nodes: missing } = await client.call("cluster.missing");
@@ -89,7 +89,7 @@ function printNodes(output: CommandContext["output"], { nodeId, nodes }: Cluster
 /** Makes another node the leader: the given one, or the one with the most entries. */
 export function serverTransfer(context: CommandContext, node?: string): Promise<void> {
   const asked = node === undefined ? {} : { node: readNode(node) };
-  return withLive(context, async ({ client }) => {
+  return withConnection(context, "runtime", async ({ client }) => {
     const { leaderId: nodeId } = await client.call("cluster.transfer", asked);
     answer(context, { nodeId }, () => context.output.line(`node ${nodeId} leads`));
   });
@@ -98,7 +98,7 @@ export function serverTransfer(context: CommandContext, node?: string): Promise<
 /** Removes a node for good: the given one, or this one. */
 export function serverLeave(context: CommandContext, node?: string): Promise<void> {
   const named = node === undefined ? undefined : readNode(node);
-  return withLive(context, async ({ client }) => {
+  return withConnection(context, "runtime", async ({ client }) => {
     const nodeId = named ?? (await client.call("cluster.status")).nodeId;
     await client.call("cluster.remove", { node: nodeId });
     const text = `node ${nodeId} has left the cluster; it can join again only as a new node, with an empty directory`;

@@ -6,6 +6,7 @@ import type { Tone } from "../../src/core/palette.ts";
 import { redacted } from "../../src/core/redact.ts";
 import type { OptionChange, SyncStep } from "../../src/core/sync-plan.ts";
 import { answer } from "../answer.ts";
+import { withStorage } from "../connect/connect.ts";
 import type { CommandContext, Options } from "../context.ts";
 import { CommandError, ExitCode, type ExitCodeValue } from "../exit-codes.ts";
 import { jsonText } from "../output.ts";
@@ -13,7 +14,7 @@ import { printable } from "../text/printable.ts";
 import { type Column, printTable, type Table } from "../text/table.ts";
 import { type ConfigOptions, commandConfig } from "./command-config.ts";
 import { atService } from "./installed-services.ts";
-import { withStore } from "./timer-store.ts";
+import { withTimerStore } from "./timer-store.ts";
 import { scheduleText } from "./timer-text.ts";
 import { type DisplayZone, displayZone } from "./times.ts";
 
@@ -65,8 +66,11 @@ export async function syncConfig(
   { dryRun: isDryRun = false, prune = false, adopt = false }: SyncOptions,
   more: object = {},
 ): Promise<ExitCodeValue> {
-  const request = { dataDir: context.dataDir, source, timers, prune, adopt, isDryRun, onRefused: "stop" } as const;
-  const result = await withStore(context, isDryRun, (store) => syncTimers(request, store));
+  const request = { source, timers, prune, adopt, isDryRun, onRefused: "stop" } as const;
+  const result = await withStorage(context, async (storage) => {
+    const markStore = await storage.openMarks();
+    return withTimerStore(context, isDryRun, (store) => syncTimers({ ...request, markStore }, store));
+  });
   const facts = { source, isDryRun, isDone: result.isDone, counts: stepCounts(result), steps: stepsJson(result) };
   answer(context, { ...facts, ...more }, () => printSteps(context, result));
   return result.steps.some(({ kind }) => kind === "refuse") ? ExitCode.FAILURE : ExitCode.OK;

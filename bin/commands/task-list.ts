@@ -5,9 +5,9 @@ import type { TaskView } from "../../src/api/results.ts";
 import { quote } from "../../src/core/describe.ts";
 import { didYouMean } from "../../src/core/suggest.ts";
 import { answerList } from "../answer.ts";
+import { type RuntimeConnection, sourceOf, withConnection } from "../connect/connect.ts";
 import type { CommandContext } from "../context.ts";
 import type { Cell, Column } from "../text/table.ts";
-import { type Live, sourceOf, withLive } from "./live.ts";
 
 const columns: readonly Column[] = [
   { heading: "TASK", widthMin: 16, isId: true },
@@ -20,7 +20,7 @@ const columns: readonly Column[] = [
 
 /** Prints the tasks, sorted by name, with the work of all tenants. Exits with 4 if there is no runtime. */
 export function taskList(context: CommandContext): Promise<void> {
-  return withLive(context, async (live) => {
+  return withConnection(context, "runtime", async (live) => {
     const tasks = await live.client.call("task.list");
     const isDelayed = tasks.some(({ delayedBy }) => delayedBy !== null);
     const delay: readonly Column[] = isDelayed ? [{ heading: "DELAYED BY" }] : [];
@@ -33,7 +33,11 @@ export function taskList(context: CommandContext): Promise<void> {
 }
 
 /** What delays the new run of a timer, if anything. Prints it as a note, unless the output is JSON. */
-export async function findDelay({ output }: CommandContext, { client }: Live, id: string): Promise<string | undefined> {
+export async function findDelay(
+  { output }: CommandContext,
+  { client }: RuntimeConnection,
+  id: string,
+): Promise<string | undefined> {
   const { nextRunAtMs, waitingCount, options, delayedBy } = (await askTimer(client, id)).timer;
   // It has begun, or ended long ago.
   if (nextRunAtMs === undefined && waitingCount === 0) return undefined;

@@ -11,11 +11,12 @@ import type { RawOptions } from "../../src/core/options/option-reader.ts";
 import { parseScheduleOptions, scheduleChoices } from "../../src/core/options/options.ts";
 import { targetChoices } from "../../src/core/options/target-options.ts";
 import { answer } from "../answer.ts";
+import { withConnection } from "../connect/connect.ts";
+import { sayNoRuntime } from "../connect/notes.ts";
 import type { CommandContext, Options, SharedOptions } from "../context.ts";
 import { CommandError, ExitCode } from "../exit-codes.ts";
 import { type FlagValues, flagOf, optionsFromFlags } from "../option-flags.ts";
 import { printable } from "../text/printable.ts";
-import { change, sayNoRuntime } from "./live.ts";
 import { makeRecurrences } from "./recurrences.ts";
 import { displayZone, noteUtc, timeInText } from "./times.ts";
 
@@ -93,14 +94,13 @@ async function send(
     const [nextRunAtMs] = await client.call("timer.next", { id, count: 1 });
     return { action, nextRunAtMs };
   };
-  const byRuntime = async ({ client }: { readonly client: Caller }) => {
+  const { action, nextRunAtMs, via } = await withConnection(context, "write", async ({ client, via }) => {
     const isFromHere = given.command !== undefined && options.cwd === undefined;
-    if (!isFromHere || !(await hasOtherNodes(client))) return schedule(client, given);
-    output.message(clusterNote);
+    const isClustered = isFromHere && via === "socket" && (await hasOtherNodes(client));
+    if (isClustered) output.message(clusterNote);
     const { cwd: _, ...anywhere } = given;
-    return schedule(client, anywhere);
-  };
-  const { action, nextRunAtMs, via } = await change(context, byRuntime, (files) => schedule(files, given));
+    return { ...(await schedule(client, isClustered ? anywhere : given)), via };
+  });
   answer(context, { timerId: id, action, via, nextRunAtMs }, () => {
     const due =
       nextRunAtMs === undefined ? "" : `, due ${timeInText(nextRunAtMs, displayZone(context), context.nowMs())}`;

@@ -8,8 +8,10 @@ import { lookupId } from "../../src/core/ids.ts";
 import { toneOf } from "../../src/core/palette.ts";
 import { isFixedDelay } from "../../src/core/recurrence.ts";
 import type { HistoryEntry, RunView, TimerRow, TimerState } from "../../src/core/views.ts";
-import { answer, answerList } from "../answer.ts";
-import { type CommandContext, jsonVersion, type Options, readCount } from "../context.ts";
+import { answer, answerList, jsonHeader } from "../answer.ts";
+import { type Provenance, type QueryResult, query } from "../connect/connect.ts";
+import { sayNoRuntime } from "../connect/notes.ts";
+import { type CommandContext, type Options, readCount } from "../context.ts";
 import type { ExitCodeValue } from "../exit-codes.ts";
 import { jsonText } from "../output.ts";
 import { counted, printable, shortened } from "../text/printable.ts";
@@ -21,8 +23,6 @@ import {
   type Table,
   withoutEmptyColumns,
 } from "../text/table.ts";
-import type { With } from "./live.ts";
-import { look, noteNoRuntime } from "./live.ts";
 import {
   commandText,
   entryDetail,
@@ -63,8 +63,10 @@ export async function timerList(
   const since = options.since === undefined ? undefined : readMoment(options.since, "--since", context);
   const limit = options.limit === undefined ? undefined : readCount(options.limit, "--limit", 1, 1, 100_000_000);
   // One more shows whether the list is complete.
-  const query = { state, task, prefix, tags, since, limit: limit && limit + 1 };
-  const { seen, items: all } = await look(context, async (asked) => ({ items: await ask(asked, "timer.list", query) }));
+  const filter = { state, task, prefix, tags, since, limit: limit && limit + 1 };
+  const { seen, items: all } = await query(context, async (asked) => ({
+    items: await ask(asked, "timer.list", filter),
+  }));
   const rows = all.slice(0, limit);
   const timers = rows.map(({ timer }) => timer);
   let none = state === undefined ? "(no timers registered)" : "(no timers in that state)";
@@ -133,7 +135,7 @@ function timerCells({ id, definition, anchorMs, timer }: TimerRow, zone: Display
 
 /** Prints everything about one timer except its history. */
 export async function timerStatus(context: CommandContext, id: string): Promise<ExitCodeValue> {
-  const found = await look(context, async (asked) => {
+  const found = await query(context, async (asked) => {
     const row = await askTimer(asked, id);
     return { row, runs: await ask(asked, "run.list", { timerId: id, limit: runsShownMax }) };
   });
@@ -156,7 +158,7 @@ export async function timerStatus(context: CommandContext, id: string): Promise<
 type TimerStatus = { readonly row: TimerRow; readonly runs: readonly RunView[] };
 
 function statusLines(
-  { row, runs, seen }: With<TimerStatus>,
+  { row, runs, seen }: QueryResult<TimerStatus>,
   words: string | undefined,
   zone: DisplayZone,
   nowMs: number,
@@ -227,7 +229,7 @@ export async function timerHistory(
     const { before: until, ...others } = range;
     return (await import("./search.ts")).historyOfAll(context, { ...others, until });
   }
-  const { seen, entries, gaps } = await look(context, async (asked) => {
+  const { seen, entries, gaps } = await query(context, async (asked) => {
     const gaps: HistoryGaps = {};
     const onGaps = (found: HistoryGaps) => Object.assign(gaps, found);
     return { entries: await ask(asked, "timer.history", { ...range, id }, { onGaps }), gaps };
@@ -274,21 +276,14 @@ export async function timerNext(
   { limit }: Options<"limit">,
 ): Promise<ExitCodeValue> {
   const count = readCount(limit, "--limit", 10, 1, 10_000);
-  const { seen, runs, row } = await look(context, async (asked) => ({
+  const { seen, runs, row } = await query(context, async (asked) => ({
     runs: await asked.call("timer.next", { id, count }),
     row: await askTimer(asked, id),
   }));
   const zone = displayZone(context);
-  const { output, dataDir, name, nowMs } = context;
+  const { output, nowMs } = context;
   if (output.options.isJson) {
-    const head = {
-      version: jsonVersion,
-      command: name,
-      dataDir,
-      runtime: seen.runtime,
-      timerId: id,
-      timezone: zone.name,
-    };
+    const head = { ...jsonHeader(context), runtime: seen.runtime, timerId: id, timezone: zone.name };
     const next = runs.map((atMs) => ({ atMs, local: localTimeJson(atMs, zone, true) }));
     output.jsonList(head, "next", next);
   } else if (runs.length === 0) {
@@ -309,7 +304,7 @@ export async function runList(
   context: CommandContext,
   { state, timer }: Options<"timer"> & { readonly state?: readonly RunView["state"][] },
 ): Promise<ExitCodeValue> {
-  const { seen, items: runs } = await look(context, async (asked) => ({
+  const { seen, items: runs } = await query(context, async (asked) => ({
     items: await ask(asked, "run.list", { timerId: timer, state }),
   }));
   answerList(context, { runtime: seen.runtime }, ["runs", runs], "(no unfinished runs)", () =>
@@ -348,4 +343,10 @@ export function runsTable(runs: readonly RunView[], zone: DisplayZone, nowMs: nu
     ];
   });
   return { columns: runColumns, rows };
+}
+
+/** Prints a note that no runtime executes the shown due times. `more` is about the last runtime. */
+function noteNoRuntime(context: CommandContext, { runtime }: Provenance, more = "timers run when one starts"): void {
+  if (context.output.options.isJson || runtime.via === "socket" || runtime.state === "running") return;
+  sayNoRuntime(context, more);
 }

@@ -8,9 +8,9 @@ import { formatInstant } from "../../src/core/time/instant.ts";
 import { type Present, parseMoment } from "../../src/core/time/moment.ts";
 import type { Zone, Zones } from "../../src/core/time/zone.ts";
 import { dependsOnZone, localZoneName, systemZones } from "../../src/system/zone-source.ts";
+import type { Provenance } from "../connect/connect.ts";
 import type { CommandContext } from "../context.ts";
 import { printable } from "../text/printable.ts";
-import type { Seen } from "./live.ts";
 
 /** A zone with the usual names of its times. */
 export interface DisplayZone extends Zone {
@@ -132,15 +132,15 @@ export function presentOf(context: CommandContext): Present {
 }
 
 /** Prints a note for each pause, as no run begins meanwhile. */
-export function notePauses(context: CommandContext, { runtime: { pauses = [] } }: Seen): void {
+export function notePauses(context: CommandContext, { runtime: { pauses = [] } }: Provenance): void {
   if (context.output.options.isJson) return;
   const time = (ms: number): string => timeInText(ms, displayZone(context), context.nowMs());
   for (const pause of pauses) context.output.message(`note: ${printable(pauseText(pause, time))}`);
 }
 
 /** Explains on standard error why a query may not have found every run. */
-export function noteHistoryGaps(context: CommandContext, { runtime }: Seen, gaps: HistoryGaps): void {
-  // For files, `Seen.report` does this.
+export function noteHistoryGaps(context: CommandContext, { runtime }: Provenance, gaps: HistoryGaps): void {
+  // For files, `Provenance.report` does this.
   if (gaps.isDamaged && runtime.via === "socket") warnOfDamagedHistory(context);
   if (!context.output.options.isJson) notePrunedHistory(context, gaps);
 }

@@ -1,6 +1,6 @@
 /** The data source of the live view: a runtime over its socket, or the files. All strings are safe to show. */
 
-import type { FilesCaller } from "../../src/admin/offline-client.ts";
+import type { OperationClient } from "../../src/admin/offline-client.ts";
 import { ask, askTimer } from "../../src/api/call-operation.ts";
 import type { TableTimer } from "../../src/api/insight/answers.ts";
 import { type InputOf, type OutputOf, operations } from "../../src/api/operations.ts";
@@ -60,15 +60,15 @@ const eventsAhead = 64;
 
 /** A runtime over its socket, or the files if there is none. */
 export class LiveSource implements Source {
-  readonly #client: FilesCaller;
+  readonly #client: OperationClient;
   readonly #asks: Asks;
   /** Shown in place of the temporary directory of its owner. */
   readonly #store: string | undefined;
 
-  constructor(client: FilesCaller, { dataDir, store }: CommandContext, zone: DisplayZone) {
+  constructor(client: OperationClient, { dataDir, store }: CommandContext, zone: DisplayZone) {
     this.#store = store && String(redacted(store));
     this.#client = client;
-    this.#asks = asksOf(client, dataDir, zone);
+    this.#asks = asksOf(client, store === undefined ? dataDir : undefined, zone);
   }
 
   async *stats(signal: AbortSignal): AsyncGenerator<RuntimeStats> {
@@ -135,7 +135,7 @@ type Asks = {
   readonly [Name in DataName]: (query: Query<Name>, signal: AbortSignal) => Promise<Answer<Name>>;
 };
 
-function asksOf(client: FilesCaller, dataDir: string, zone: DisplayZone): Asks {
+function asksOf(client: OperationClient, dataDir: string | undefined, zone: DisplayZone): Asks {
   return {
     async timers({ match, state, ...rest }, signal) {
       const query = { ...rest, match: match || undefined, state: state && [state] };
@@ -184,7 +184,7 @@ function asksOf(client: FilesCaller, dataDir: string, zone: DisplayZone): Asks {
         lines: [...(delayedBy ? [["delayed", delayedBy] as const] : []), ...definitionLines(row, zone)],
         history: history.map(historyFacts),
         runs: runs.map(withTenant),
-        output: lastOutput(dataDir, id),
+        output: dataDir === undefined ? undefined : lastOutput(dataDir, id),
         errorLines: errorLines(row.timer.lastError),
       };
     },
@@ -288,6 +288,8 @@ const noteLengthMax = 200;
 async function statsFacts(stats: RuntimeStats, store: string | undefined): Promise<RuntimeStats> {
   const { status } = stats;
   const texts = { dataDir: printable(store ?? status.dataDir), version: printable(status.version) };
+  // The processes of a store may be on other machines, so their PIDs can't be looked up here.
+  if (store !== undefined) return { ...stats, status: { ...status, ...texts } };
   const [apps, hosts] = await Promise.all([status.apps, status.hosts].map((all) => Promise.all(all.map(withMemory))));
   return { ...stats, status: { ...status, ...texts, apps: apps ?? [], hosts: hosts ?? [] } };
 }

@@ -7,9 +7,9 @@ import { systemClock } from "../../src/system/system.ts";
 import { Tui } from "../../src/tui/app.ts";
 import { BlessedScreen } from "../../src/tui/blessed-screen.ts";
 import type { ViewName } from "../../src/tui/model/model.ts";
+import { connect, withConnection } from "../connect/connect.ts";
 import type { CommandContext } from "../context.ts";
 import { CommandError, ExitCode, type ExitCodeValue } from "../exit-codes.ts";
-import { connectLive, withLive } from "./live.ts";
 import { displayZone } from "./times.ts";
 import { LiveSource } from "./tui-source.ts";
 
@@ -38,37 +38,27 @@ export async function tui(context: CommandContext, view: ViewName | undefined): 
   if (context.output.options.isJson) {
     throw new CommandError(ExitCode.USAGE, "This command is for terminals, and has no --json");
   }
-  const { dataDir } = context;
+  const { dataDir, store } = context;
   const zone = displayZone(context);
   // Fails if the runtime belongs to no cluster.
-  if (view === "cluster") await withLive(context, ({ client }) => client.call("cluster.status"));
-  const connect = async (): Promise<LiveSource> => {
-    if (context.isOffline) throw new CommandError(ExitCode.UNREACHABLE, `There is no data directory at ${dataDir}`);
-    await context.findOwner?.();
-    return new LiveSource((await connectLive(context)).client, context, zone);
-  };
-  const files = async (): Promise<LiveSource> => {
-    const { askFiles } = await import("./offline/files-client.ts");
-    await context.copyStore?.();
-    return new LiveSource(await askFiles(context), context, zone);
-  };
-  let isLive = true;
-  const source = await connect().catch((error: unknown) => {
-    const isNobody = error instanceof CommandError && error.exitCode === ExitCode.UNREACHABLE;
-    if (!isNobody || !existsSync(dataDir)) throw error;
-    isLive = false;
-    return files();
-  });
+  if (view === "cluster") await withConnection(context, "runtime", ({ client }) => client.call("cluster.status"));
+  const reconnect = async (): Promise<LiveSource> =>
+    new LiveSource((await connect(context, "runtime")).client, context, zone);
+  const hasData = store !== undefined || existsSync(dataDir);
+  if (!hasData && context.isOffline)
+    throw new CommandError(ExitCode.UNREACHABLE, `There is no data directory at ${dataDir}`);
+  const { client, via } = await connect(context, hasData ? "read" : "runtime");
   // The view reads the files again later. A line of progress would then be drawn over it.
   context.output.progress.end();
   yieldToOthers();
   const clock = systemClock();
   const screen = new BlessedScreen(stdin, stdout, clock, env, context.output.options.depth);
-  const holder = (): number | undefined => (context.isOffline ? undefined : findLockHolder(dataDir));
+  const holder = (): number | undefined =>
+    context.isOffline || store !== undefined ? undefined : findLockHolder(dataDir);
   const suspend = process.platform === "win32" ? undefined : suspendProcess;
-  const app = new Tui({ clock, zone, screen, connect, holder, view, suspend });
+  const app = new Tui({ clock, zone, screen, connect: reconnect, holder, view, suspend });
   const ended = endedBySignal(app);
-  await app.run(source, isLive);
+  await app.run(new LiveSource(client, context, zone), via === "socket");
   ended.close();
   return ExitCode.OK;
 }

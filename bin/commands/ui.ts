@@ -4,17 +4,17 @@ import { spawn } from "node:child_process";
 import { existsSync, mkdtempSync, readdirSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { homedir, tmpdir } from "node:os";
 import { basename, dirname, join } from "node:path";
-import type { FilesCaller } from "../../src/admin/offline-client.ts";
+import type { OperationClient } from "../../src/admin/offline-client.ts";
 import { ask } from "../../src/api/call-operation.ts";
 import { operations } from "../../src/api/operations.ts";
 import { isKronError, KronError, messageOf } from "../../src/core/errors.ts";
 import { userName } from "../../src/system/process-name.ts";
 import type { CallableName } from "../../src/ui/handler.ts";
 import { listenOnLoopback } from "../../src/ui/on-loopback.ts";
+import { connect } from "../connect/connect.ts";
 import { type CommandContext, type Options, readCount } from "../context.ts";
 import { CommandError, ExitCode } from "../exit-codes.ts";
 import { printable } from "../text/printable.ts";
-import { connectLive } from "./live.ts";
 
 /** Serves the dashboard until a signal comes. Exits with 3 if there is neither a runtime nor its files. */
 export async function ui(context: CommandContext, options: Options<"port", "allowChanges" | "open">): Promise<void> {
@@ -89,7 +89,7 @@ function openBrowser(link: string): (() => void) | undefined {
 
 /** A connection to a runtime, or its files as they were read. */
 interface Source {
-  readonly client: FilesCaller;
+  readonly client: OperationClient;
   /** When it must be opened again, by `performance.now()`. */
   staleAtMs: number;
   /** Whether the files are as they were when they were read. */
@@ -122,7 +122,7 @@ class Sources {
       calls.add(call);
       return await call.finally(() => calls.delete(call));
     } catch (error) {
-      if (error instanceof CommandError) throw new KronError("KRON_UNREACHABLE", error.message);
+      if (isKronError(error, "KRON_PATH_NOT_FOUND")) throw new KronError("KRON_UNREACHABLE", error.message);
       const mayRepeat = !isRepeated && operations[name].kind !== "change" && isKronError(error, "KRON_DISCONNECTED");
       if (!mayRepeat) throw error;
       return this.ask(name, input, signal, true);
@@ -143,46 +143,21 @@ class Sources {
     this.#opening = (async () => {
       await Promise.allSettled(source?.calls ?? []);
       await source?.close();
-      return this.#open();
+      return openSource(this.#context);
     })();
     return this.#opening;
   }
-
-  /** The directory that stands for a store exists until the source is closed. */
-  async #open(): Promise<Source> {
-    const { store } = this.#context;
-    const fromMs = performance.now();
-    if (store === undefined) return openSource(this.#context, fromMs);
-    const { atStore } = await import("./store-place.ts");
-    return new Promise((resolve, reject) => {
-      const used = atStore(store, "asks", this.#context, async (context) => {
-        const source = await openSource(context, fromMs);
-        const { close } = source;
-        await new Promise((release) => {
-          resolve(
-            Object.assign(source, {
-              close: () =>
-                close()
-                  .finally(() => release(undefined))
-                  .then(() => used),
-            }),
-          );
-        });
-      }).catch(reject);
-    });
-  }
 }
 
-async function openSource(context: CommandContext, fromMs: number): Promise<Source> {
+async function openSource(context: CommandContext): Promise<Source> {
+  const fromMs = performance.now();
   const before = filesText(context.dataDir);
-  const live = context.isOffline ? undefined : await connectLive(context).catch(unlessAway);
-  if (live === undefined) await context.copyStore?.();
-  const client = live?.client ?? (await (await import("./offline/files-client.ts")).askFiles(context));
+  const { client, via } = await connect(context, "read");
   context.output.progress.clear();
   const nowMs = performance.now();
-  const staleAtMs = live === undefined ? nowMs + Math.max(filesMsMin, 20 * (nowMs - fromMs)) : Number.POSITIVE_INFINITY;
+  const staleAtMs = via === "files" ? nowMs + Math.max(filesMsMin, 20 * (nowMs - fromMs)) : Number.POSITIVE_INFINITY;
   const isCurrent = (): boolean =>
-    live === undefined && context.store === undefined && filesText(context.dataDir) === before;
+    via === "files" && context.store === undefined && filesText(context.dataDir) === before;
   const source = { client, staleAtMs, isCurrent, calls: new Set<Promise<unknown>>(), close: () => client.close() };
   client.onClose(() => {
     source.staleAtMs = 0;
@@ -194,9 +169,4 @@ async function openSource(context: CommandContext, fromMs: number): Promise<Sour
 function filesText(dataDir: string): string {
   const names = existsSync(dataDir) ? readdirSync(dataDir) : [];
   return names.map((name) => `${name} ${statSync(join(dataDir, name), { throwIfNoEntry: false })?.mtimeMs}`).join();
-}
-
-function unlessAway(error: unknown): undefined {
-  if (error instanceof CommandError && error.exitCode === ExitCode.UNREACHABLE) return undefined;
-  throw error;
 }

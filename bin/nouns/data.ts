@@ -47,7 +47,7 @@ function withSync(command: KronCommand): KronCommand {
 function addServiceCommand(program: KronCommand): void {
   const install = program
     .command("install-service [args...]")
-    .onStore("never")
+    .withoutStore()
     .description("write a systemd service that keeps a runtime or an app running")
     .option("--config <file>", "the configuration (default: kron.config.{ts,js,mjs,json} in the working directory)")
     .option("--app <file>", "run this application with kron supervise, instead of kron runtime start")
@@ -77,7 +77,6 @@ function addServiceCommand(program: KronCommand): void {
 export function addDataCommands(program: KronCommand): void {
   program
     .command("doctor")
-    .onStore("both")
     .description("check that nothing is lost, and that every occurrence has an outcome")
     .example("kron doctor --data-dir /var/lib/app/.kron", "Check a directory, also beside its runtime")
     .example("kron doctor --json", "For monitoring; exit code 6 says that there are problems")
@@ -85,7 +84,6 @@ export function addDataCommands(program: KronCommand): void {
   addJournalCommands(program);
   program
     .command("backup <file>")
-    .onStore("copy")
     .description("write everything to one file, also beside a runtime")
     .option("--force", "replace an existing file")
     .option("--uncommitted", "for a node whose cluster is lost: include changes that no majority has confirmed")
@@ -93,7 +91,7 @@ export function addDataCommands(program: KronCommand): void {
     .does(() => import("../commands/backup.ts"), "backup");
   program
     .command("restore <file>")
-    .onStore("never")
+    .withoutStore()
     .description("make a new data directory from a backup")
     .example(
       "kron restore /mnt/backups/kron-2026-11-24.bak --data-dir ./restored",
@@ -103,7 +101,6 @@ export function addDataCommands(program: KronCommand): void {
     .does(() => import("../commands/restore.ts"), "restore");
   program
     .command("export")
-    .onStore("copy")
     .description("print all timers as lines of JSON")
     .option("--history", "print their history too")
     .option("--secrets", "include the secrets of commands and requests")
@@ -116,11 +113,7 @@ export function addDataCommands(program: KronCommand): void {
 
 function addJournalCommands(program: KronCommand): void {
   // Kron for Python has `kron log compact`.
-  const noun = program
-    .command("journal")
-    .onStore("copy")
-    .hiddenAlias("log")
-    .description("the files with all changes of a directory");
+  const noun = program.command("journal").hiddenAlias("log").description("the files with all changes of a directory");
   noun
     .command("verify")
     .description("check all bytes of the journal and the snapshots")
@@ -136,13 +129,13 @@ function addJournalCommands(program: KronCommand): void {
     .does(journal, "journalDump");
   noun
     .command("compact")
-    .onStore("never")
+    .withoutStore()
     .description("write a checkpoint, and delete parts of the journal that are no longer needed")
     .example("kron journal compact", "Make the directory as small as possible")
     .does(() => import("../commands/journal.ts"), "journalCompact");
   noun
     .command("repair")
-    .onStore("never")
+    .withoutStore()
     .description("cut a damaged journal before the damage; takes the lock of the directory")
     .option("--accept-loss", "delete acknowledged entries that cannot be read")
     .example("kron journal repair", "See what is damaged, and change nothing")
@@ -186,7 +179,7 @@ function addImportCommands(program: KronCommand): void {
 }
 
 function addStoreCommands(program: KronCommand): void {
-  const store = program.command("store").onStore("itself").description("a PostgreSQL database with timers (--store)");
+  const store = program.command("store").description("a PostgreSQL database with timers (--store)");
   store
     .command("status")
     .description("show which process runs the timers, and the size of the database")

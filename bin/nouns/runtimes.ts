@@ -29,7 +29,6 @@ const eventWords = [...eventTypeNames, ...new Set(Object.values(eventTypes))].fi
 export function addRuntimeCommands(program: KronCommand): void {
   const runtime = program.command("runtime").description("the process that runs the timers of a directory");
   withConfig(runtime.command("start"))
-    .onStore("itself")
     .description("run timers that need no application: modules, commands, requests")
     .note(
       "At SIGTERM and SIGINT running attempts may finish (--drain), then the runtime ends. A second signal ends it at once. At SIGHUP it reads the configuration again; in a terminal it ends.",
@@ -64,7 +63,6 @@ export function addRuntimeCommands(program: KronCommand): void {
     .does(() => import("../commands/tui.ts"), "tui", undefined);
   program
     .command("ui")
-    .onStore("itself")
     .description("open the dashboard in a browser: what ran, what will run, what failed and why")
     .option("--allow-changes", "also let the browser pause, resume, cancel and run timers")
     .option("--port <port>", "listen on this port of 127.0.0.1 (default: a free one)")
@@ -92,7 +90,6 @@ export function addRuntimeCommands(program: KronCommand): void {
     .does(() => import("../commands/events.ts"), "events");
   program
     .command("mcp")
-    .onStore("itself")
     .description("let an agent read timers and runs, by the Model Context Protocol on stdin and stdout")
     .option("--allow-changes", "also let it create, change and trigger timers")
     .repeated("--allow <kind>", "let its timers execute these targets, besides tasks; may be given again", [
@@ -119,7 +116,7 @@ export function withDrain(command: KronCommand): KronCommand {
 function addSuperviseCommands(program: KronCommand): void {
   program
     .command("supervise <app> [args...]")
-    .onStore("never")
+    .withoutStore()
     .description("run an application and keep it alive")
     .option(
       "-i, --instances <count>",
@@ -159,11 +156,13 @@ function addSuperviseCommands(program: KronCommand): void {
     .does(() => import("../commands/supervise.ts"), "supervise");
   program
     .command("reload")
+    .withoutStore()
     .description("replace a supervised app: start the new one, wait until it is ready, then end the old one")
     .example("kron reload", "After you have installed a new version")
     .does(processes, "renew", "reload");
   program
     .command("restart")
+    .withoutStore()
     .description("end a supervised app, then start it again")
     .example("kron restart", "If two processes cannot run at the same time")
     .does(processes, "renew", "restart");
@@ -174,6 +173,7 @@ function addSuperviseCommands(program: KronCommand): void {
     .does(processes, "ps");
   program
     .command("logs")
+    .withoutStore()
     .description("show the last lines that a supervised app has printed")
     .option("-f, --follow", "also show new lines")
     .option("-n, --limit <count>", "how many of the last lines (default: 20)")
@@ -185,7 +185,7 @@ function addSuperviseCommands(program: KronCommand): void {
 function addWorkerCommand(program: KronCommand): void {
   program
     .command("worker")
-    .onStore("never")
+    .withoutStore()
     .description("a process that executes tasks for a server")
     .command("start <tasks>")
     .description("execute the tasks that a module exports")

@@ -12,7 +12,7 @@ const audits = () => import("../commands/audit.ts");
 
 /** Adds these commands to `program`. */
 export function addServerCommands(program: KronCommand): void {
-  const server = program.command("server").onStore("never").description("a server with timers for other machines");
+  const server = program.command("server").withoutStore().description("a server with timers for other machines");
   addStarts(server);
   server
     .command("status")
@@ -40,7 +40,7 @@ export function addServerCommands(program: KronCommand): void {
     .example("kron server shutdown --drain 30s", "Give running attempts half a minute to finish");
   program
     .command("cluster")
-    .onStore("never")
+    .withoutStore()
     .description("watch the nodes of a cluster live; the same as the last tab of kron top")
     .example("kron cluster", "The leader, and the health of each node")
     .does(() => import("../commands/tui.ts"), "tui", "cluster");
@@ -125,7 +125,7 @@ function withServerOptions(command: KronCommand): KronCommand {
 }
 
 function addTokenCommands(program: KronCommand): void {
-  const token = program.command("token").onStore("never").description("tokens for access to a server");
+  const token = program.command("token").withoutStore().description("tokens for access to a server");
   token
     .command("create <name>")
     .description("make a token and print it; Kron shows it only once")
@@ -155,7 +155,7 @@ function addTokenCommands(program: KronCommand): void {
 }
 
 function addAuditCommands(program: KronCommand): void {
-  const audit = program.command("audit").onStore("never").description("the log of all requests to a server");
+  const audit = program.command("audit").withoutStore().description("the log of all requests to a server");
   audit
     .command("verify")
     .description("check that the audit log is unchanged, and print its gaps")

@@ -66,12 +66,26 @@ const triesMax = 10;
 const triesOfNewest = 1;
 
 /** Writes snapshot, journal and history as one plain file. Does not involve a runtime that uses the directory. */
-export async function writeBackup(directory: string, path: string, watch: BackupWatch): Promise<WrittenBackup> {
+export function backUpDirectory(directory: string, path: string, watch: BackupWatch): Promise<WrittenBackup> {
+  return publish(path, watch.progress, (unfinished) => writeSettled(directory, unfinished, watch));
+}
+
+/** Writes state and history that have already been read as one plain file. */
+export function backUpReading(reading: Readable, path: string, progress: Progress): Promise<WrittenBackup> {
+  return publish(path, progress, (unfinished) => write(reading, unfinished, progress));
+}
+
+type Readable = DirectoryReading & { readonly history: History };
+
+async function publish(
+  path: string,
+  progress: Progress,
+  writeTo: (path: string) => Promise<Source>,
+): Promise<WrittenBackup> {
   // The file has another name until it was read back.
   const unfinished = `${path}.unfinished`;
   try {
-    const source = await writeSettled(directory, unfinished, watch);
-    const written = await readBack(unfinished, source, watch.progress);
+    const written = await readBack(unfinished, await writeTo(unfinished), progress);
     nodeDisk.rename(unfinished, path);
     nodeDisk.syncDirectory(dirname(path));
     return written;
@@ -119,7 +133,8 @@ async function writeOnce(
   if (reading === undefined) return undefined;
   try {
     requireWhole(directory, reading);
-    return await write(directory, reading, path, watch.progress);
+    const history = historyOfFiles(directory, nodeDisk, { state: reading.state, retention: everyRow, clock });
+    return await write({ ...reading, history }, path, watch.progress);
   } finally {
     await reading.snapshot.file?.store.close();
   }
@@ -144,8 +159,7 @@ function requireWhole(directory: string, { reading, snapshot }: DirectoryReading
 }
 
 async function write(
-  directory: string,
-  { state, snapshot, reading }: DirectoryReading,
+  { state, snapshot, reading, history }: Readable,
   path: string,
   progress: Progress,
 ): Promise<Source> {
@@ -154,7 +168,6 @@ async function write(
   // An entry was read, so the head of its segment was read too, and it has the id.
   if (uuid === undefined) throw new KronError("KRON_BACKUP_FAILED", "Expected a journal with its id");
   const clock = systemClock();
-  const history = historyOfFiles(directory, nodeDisk, { state, retention: everyRow, clock });
   let isInPart = false;
   const addHistory = async (batch: SnapshotBatch): Promise<void> => {
     isInPart = !(await putHistory(history, batch, progress));

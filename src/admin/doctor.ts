@@ -50,7 +50,7 @@ import { type DirectoryOptions, retriedBesideWriter } from "./offline.ts";
 import { checkDirectory, checkThere, findRuntime, type RuntimePresence } from "./presence.ts";
 
 /** The most pending occurrences in the list; the others are only counted. */
-const pendingListedMax = 100;
+export const pendingListedMax = 100;
 
 /** The results. */
 export interface Examined {
@@ -66,27 +66,20 @@ export interface Examined {
   readonly start: Start;
   readonly report: Report;
   readonly files: readonly FileInfo[];
-  /** Undefined for the copy of a store, or if it is unknown. */
+  /** Undefined for a store, or if it is unknown. */
   readonly disk: DirectorySpace | undefined;
   readonly pending: Pending;
   /** As of the snapshot that a start uses. The journal has the later rows. */
   readonly history: ExaminedHistory;
 }
 
-/** A directory to examine. */
-export interface ExamineOptions extends DirectoryOptions {
-  /** The URL of the database that the directory is a copy of. */
-  readonly store?: string | undefined;
-  readonly copiedAtMs?: number;
-}
-
 /** Examines a directory. Rejects with `KRON_PATH_NOT_FOUND` if there is nothing to examine. */
-export async function examine(context: ExamineOptions): Promise<Examined> {
+export async function examine(context: DirectoryOptions): Promise<Examined> {
   checkDirectory(context.dataDir);
   return await retriedBesideWriter(() => examineOnce(context), isStale);
 }
 
-async function examineOnce(context: ExamineOptions): Promise<Examined> {
+async function examineOnce(context: DirectoryOptions): Promise<Examined> {
   const { dataDir: directory, nowMs, progress } = context;
   const disk = countedDisk(nodeDisk, progress);
   const recurrences = new Recurrences(systemZones());
@@ -132,15 +125,10 @@ async function examineOnce(context: ExamineOptions): Promise<Examined> {
   }
   reportHistory(history, report);
   const files = checkFiles(directory, reading, runtime, report);
-  const space = context.store === undefined ? checkSpace(directory, files, report) : undefined;
+  const space = checkSpace(directory, files, report);
   checkAudit(directory, disk, report);
-  checkCommands(state, report);
-  // A store goes by the database's clock, not this machine's.
-  const untilMs = context.store === undefined ? distrustedUntilMs(state, nowMs()) : state.distrust?.untilMs;
-  if (untilMs !== undefined) report.note("clock-behind", `${distrustText(untilMs)}. ${distrustHint}`);
-  report.addFindings("problems", audit.findings.problems, audit.findings.problemCount);
-  report.addFindings("notes", audit.findings.notes, audit.findings.noteCount);
-  const pending = findPending(state, context.copiedAtMs ?? nowMs(), recurrenceOf, pendingListedMax);
+  reportState(audit, distrustedUntilMs(state, nowMs()), report);
+  const pending = findPending(state, nowMs(), recurrenceOf, pendingListedMax);
   return {
     state,
     runtime,
@@ -156,6 +144,14 @@ async function examineOnce(context: ExamineOptions): Promise<Examined> {
     pending,
     history,
   };
+}
+
+/** Reports what the replay found, timers that can't run here, and a clock that is distrusted until `untilMs`. */
+export function reportState({ state, findings }: LogAudit, untilMs: number | undefined, report: Report): void {
+  checkCommands(state, report);
+  if (untilMs !== undefined) report.note("clock-behind", `${distrustText(untilMs)}. ${distrustHint}`);
+  report.addFindings("problems", findings.problems, findings.problemCount);
+  report.addFindings("notes", findings.notes, findings.noteCount);
 }
 
 interface Beginning {
@@ -225,7 +221,13 @@ function replay(
   return { reading, failedAt, isSnapshotRight };
 }
 
-function reportJournal(reading: JournalReading, runtime: RuntimePresence, baseIndex: number, report: Report): void {
+/** Reports damage and gaps in the journal, and a runtime that didn't close it. */
+export function reportJournal(
+  reading: JournalReading,
+  runtime: RuntimePresence,
+  baseIndex: number,
+  report: Report,
+): void {
   const { verdict, firstIndex } = reading;
   if (verdict.kind === "corrupt") report.problem("journal-damaged", verdictText(reading));
   if (verdict.kind === "torn" && runtime.state !== "running") {
@@ -267,7 +269,8 @@ async function countMissingByReplay(directory: string, disk: Disk): Promise<numb
   return history.missingRows;
 }
 
-function reportHistory({ damaged, missingRows }: ExaminedHistory, report: Report): void {
+/** Reports damaged and missing history. */
+export function reportHistory({ damaged, missingRows }: ExaminedHistory, report: Report): void {
   const [first] = damaged;
   const wayOut = "stop the runtime and run `kron journal compact`, which restores what the journal still has";
   if (first !== undefined) {

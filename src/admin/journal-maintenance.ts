@@ -21,13 +21,19 @@ import { readBase, readByOlder } from "../runtime/read-directory.ts";
 import { examineSnapshots } from "../snapshot/examine-snapshots.ts";
 import { olderSnapshotPath, snapshotPath, storeKinds } from "../snapshot/snapshot-files.ts";
 import { systemClock } from "../system/system.ts";
+import type { Examined } from "./doctor.ts";
 import { type LockOptions, withLockedDirectory } from "./locked-directory.ts";
 import { isStale, judgeStart } from "./next-start.ts";
 import { type DirectoryOptions, retriedBesideWriter } from "./offline.ts";
 import { checkDirectory, checkThere } from "./presence.ts";
 
+/** The result of a verification. */
+export interface VerifiedJournal extends Pick<Examined, "reading" | "snapshots" | "start"> {
+  readonly records: number;
+}
+
 /** Checks every frame and snapshot, and whether a runtime could start from them. Rejects with `KRON_PATH_NOT_FOUND`. */
-export async function verifyJournal(options: DirectoryOptions) {
+export async function verifyJournal(options: DirectoryOptions): Promise<VerifiedJournal> {
   checkDirectory(options.dataDir);
   const verified = await retriedBesideWriter(() => verify(options), isStale);
   if (verified.snapshots.length === 0) checkThere(options.dataDir, verified.reading);
@@ -51,8 +57,8 @@ async function verify({ dataDir: directory, progress }: DirectoryOptions) {
   return { reading, records, snapshots, start };
 }
 
-/** Returns false to stop the scan. */
-export type EntryVisitor = (index: number, term: number, entry: Entry, where: EntryWhere) => boolean;
+/** Returns false to stop the scan. Entries in PostgreSQL have no `where`. */
+export type EntryVisitor = (index: number, term: number, entry: Entry, where?: EntryWhere) => boolean;
 
 /** How often a scan resumes after a writer has dropped the next segment. */
 const maxScanAttempts = 20;

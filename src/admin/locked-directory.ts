@@ -4,11 +4,14 @@ import { checkKronOptions } from "../config/kron-options.ts";
 import { apply } from "../core/apply.ts";
 import { everyRow } from "../core/history.ts";
 import { checkEntry } from "../core/record-shape.ts";
+import { Recurrences } from "../engine/recurrences.ts";
 import { lockJournal, type OpenedJournal } from "../journal/journal.ts";
 import type { JournalNotice } from "../journal/problems.ts";
 import { DirectoryOpening, type DirectorySettings, type OpenedDirectory } from "../runtime/open-directory.ts";
 import type { SnapshotNotice } from "../snapshot/problems.ts";
+import { systemZones } from "../system/zone-source.ts";
 import type { DirectoryOptions } from "./offline.ts";
+import type { WritableState } from "./offline-client.ts";
 
 /** A problem that was handled while a directory was open. */
 export type DirectoryNotice = JournalNotice | SnapshotNotice;
@@ -23,10 +26,32 @@ export interface LockOptions extends Pick<DirectoryOptions, "dataDir" | "progres
  * snapshot.
  */
 export async function withLockedDirectory<T>(
-  { dataDir, onNotice, progress }: LockOptions,
+  options: LockOptions,
   work: (directory: OpenedDirectory, settings: DirectorySettings) => Promise<T>,
   more: Partial<DirectorySettings> = {},
 ): Promise<T> {
+  const { directory, settings, close } = await lockDirectory(options, more);
+  return work(directory, settings).finally(close);
+}
+
+/** Locks the data directory, which is created if it is missing, for an offline client. Rejects as `withLockedDirectory` does. */
+export async function openForChanges(options: LockOptions): Promise<WritableState> {
+  const { directory, close } = await lockDirectory(options);
+  const { journal, snapshot, history } = directory;
+  return {
+    directory: options.dataDir,
+    state: snapshot.state,
+    history,
+    recurrences: new Recurrences(systemZones()),
+    openLog(engine) {
+      engine.ledger.open(journal, engine);
+      journal.start(engine.ledger);
+    },
+    close,
+  };
+}
+
+async function lockDirectory({ dataDir, onNotice, progress }: LockOptions, more: Partial<DirectorySettings> = {}) {
   // The options of the runtime are unknown here, so no history is dropped that it may want to keep.
   const settings = {
     ...checkKronOptions({}),
@@ -37,13 +62,12 @@ export async function withLockedDirectory<T>(
     ...more,
   };
   const directory = await openDirectory(dataDir, settings);
-  try {
-    return await work(directory, settings);
-  } finally {
+  const close = async (): Promise<void> => {
     directory.history.archive?.close();
     await directory.snapshot.store.close();
     await directory.journal.close();
-  }
+  };
+  return { directory, settings, close };
 }
 
 async function openDirectory(dataDir: string, settings: DirectorySettings): Promise<OpenedDirectory> {

@@ -1,11 +1,19 @@
 /** Reads the snapshot and journal of a directory into a state, and changes nothing. */
 
 import { isKronError } from "../core/errors.ts";
-import { everyRow, type HistorySource } from "../core/history.ts";
+import { everyRow } from "../core/history.ts";
+import { State } from "../core/state/state.ts";
 import { Recurrences } from "../engine/recurrences.ts";
+import type { History } from "../history/history.ts";
 import { nodeDisk } from "../journal/node-disk.ts";
 import type { Progress } from "../ports.ts";
-import { type DirectoryReading, historyOfFiles, readDirectory } from "../runtime/read-directory.ts";
+import {
+  type DirectoryReading,
+  historyOfFiles,
+  type ReadingWatch,
+  readByOlder,
+  readDirectory,
+} from "../runtime/read-directory.ts";
 import { systemClock } from "../system/system.ts";
 import { systemZones } from "../system/zone-source.ts";
 import { checkDirectory, checkThere, findRuntime, type RuntimePresence } from "./presence.ts";
@@ -18,10 +26,12 @@ export interface DirectoryOptions {
   readonly nowMs: () => number;
 }
 
-/** The content of a directory: its state, the snapshot, and the later entries of the journal. */
+/** The content of a directory or store: its state, the snapshot, and the later entries of the journal. */
 export interface Offline extends DirectoryReading {
   /** All rows, from the journal and from the files of history. */
-  readonly history: HistorySource;
+  readonly history: History;
+  /** The data directory. For a store, a temporary directory that only has the downloaded snapshot. */
+  readonly directory: string;
   readonly recurrences: Recurrences;
   readonly runtime: RuntimePresence;
   close(): Promise<void>;
@@ -37,14 +47,33 @@ export async function openOffline(options: DirectoryOptions): Promise<Offline> {
   return offlineOf(options, await readDirectory(dataDir, nodeDisk, systemClock(), { progress, withHistory: true }));
 }
 
-/** A directory that was read, for commands. Throws `KRON_PATH_NOT_FOUND` if it has no journal. */
-export function offlineOf(options: DirectoryOptions, directory: DirectoryReading): Offline {
+/** Reads only the state, which is empty if the directory is missing or empty. */
+export async function readStateOrEmpty(options: DirectoryOptions): Promise<State> {
+  const { dataDir } = options;
+  if (nodeDisk.stat(dataDir) === undefined || nodeDisk.list(dataDir).length === 0) return new State();
+  const offline = await openOffline(options);
+  await offline.close();
+  return offline.state;
+}
+
+/** Like `openOffline`, but starts from the older snapshot if it can, so that `watch` sees as many entries as the journal still has. */
+export async function replayDirectory(options: DirectoryOptions, watch: ReadingWatch): Promise<Offline> {
+  const { dataDir, progress } = options;
+  checkDirectory(dataDir);
+  const clock = systemClock();
+  const older = await readByOlder(dataDir, nodeDisk, clock, { ...watch, progress }, true);
+  return offlineOf(options, older ?? (await readDirectory(dataDir, nodeDisk, clock, { ...watch, progress })));
+}
+
+/** Throws `KRON_PATH_NOT_FOUND` if the directory has no journal. */
+function offlineOf(options: DirectoryOptions, directory: DirectoryReading): Offline {
   const { state, snapshot, reading } = directory;
   const store = snapshot.file?.store;
   // A restored directory has a snapshot, and no segment before its first start.
   if (store === undefined) checkThere(options.dataDir, reading);
   return {
     ...directory,
+    directory: options.dataDir,
     recurrences: new Recurrences(systemZones()),
     runtime: findRuntime(options.dataDir, state),
     history: historyOfFiles(options.dataDir, nodeDisk, { state, retention: everyRow, clock: { nowMs: options.nowMs } }),

@@ -24,8 +24,12 @@ export interface RuntimePresence {
 /** Uses the end of the log, and the process in the lock file. */
 export function findRuntime(directory: string, state: State): RuntimePresence {
   const pid = state.isRunning ? findLockHolder(directory) : undefined;
-  if (pid !== undefined) return { state: "running", pid };
-  if (state.isRunning) return { state: "ended", pid: undefined };
+  return { ...presenceOf(state, pid !== undefined), pid };
+}
+
+/** Combines the end of the log with whether anybody holds its lock or lease. */
+export function presenceOf(state: State, isHeld: boolean): RuntimePresence {
+  if (state.isRunning) return { state: isHeld ? "running" : "ended", pid: undefined };
   return { state: state.boot === "" ? "never" : "stopped", pid: undefined };
 }
 

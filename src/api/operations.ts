@@ -575,6 +575,13 @@ export const operations = {
       "the output of the run, in pieces of at most 64 KiB; with `follow: true` until the run is over",
     ),
   },
+  "output.list": {
+    ...read,
+    ...here,
+    summary: "The runs of a timer whose output this process has",
+    input: object({ timerId }),
+    output: gives<readonly string[]>("run IDs, newest first"),
+  },
   "worker.register": { ...work, summary: "Register a worker", http: "POST /v1/workers/register" },
   "worker.heartbeat": {
     ...work,

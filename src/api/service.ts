@@ -12,7 +12,7 @@ import type { State } from "../core/state/state.ts";
 import { lastRowsOf } from "../engine/forgotten-timers.ts";
 import type { IpcMethod, IpcStream } from "../ipc/methods.ts";
 import { runLogPath } from "../logs/run-log-paths.ts";
-import { followLog, readRunLog } from "../logs/run-log-reader.ts";
+import { followLog, listRunLogs, readRunLog } from "../logs/run-log-reader.ts";
 import { missingOfSlots } from "../runners/missing-here.ts";
 import { type ImplementedName, implementations } from "./implementations.ts";
 import { type LeaderAnswers, leaderAnswers } from "./leader-answers.ts";
@@ -52,6 +52,7 @@ type Streams = {
 /** The operations that are not in `implementations.ts`. */
 const calls: Calls = {
   "task.list": listTasks,
+  "output.list": ({ dataDir }, { timerId }) => listRunLogs(dataDir, timerId).map(({ runId }) => runId),
   "runtime.status": runtimeStatus,
   "runtime.shutdown": shutdown,
   "journal.compact": compact,

@@ -26,7 +26,7 @@ export type TimerChange =
 
 /** The input of a sync. */
 export interface SyncRequest {
-  readonly dataDir: string;
+  readonly markStore: MarkStore;
   /** The configuration that declares the timers. */
   readonly source: string;
   readonly timers: readonly ConfiguredTimer[];
@@ -46,8 +46,8 @@ export interface SyncResult {
 
 /** Makes the plan and carries it out. Rejects with errors of `store`; earlier changes stay. */
 export async function syncTimers(request: SyncRequest, store: TimerStore): Promise<SyncResult> {
-  const { dataDir, source, timers, prune, adopt } = request;
-  const all = readMarks(dataDir);
+  const { markStore, source, timers, prune, adopt } = request;
+  const all = await markStore.read();
   const marks = all.get(source) ?? new Map<string, Mark>();
   const otherMarks = othersOf(all, source);
   const recorded = await store.recorded(new Set([...timers.map(({ id }) => id), ...marks.keys()]));
@@ -55,9 +55,10 @@ export async function syncTimers(request: SyncRequest, store: TimerStore): Promi
   const isRefused = steps.some(({ kind }) => kind === "refuse");
   if (request.isDryRun || (isRefused && request.onRefused === "stop")) return { steps, isDone: false };
   const changes = changesOf(steps, timers);
-  if (changes.length > 0) keepMarks(dataDir, all, withMarks(all, source, pendingMarks(steps, marks)));
+  if (changes.length > 0) await keepMarks(markStore, all, withMarks(all, source, pendingMarks(steps, marks)));
   const updated = await store.apply(changes);
-  keepMarks(dataDir, readMarks(dataDir), withMarks(readMarks(dataDir), source, settledMarks(steps, marks)));
+  const latest = await markStore.read();
+  await keepMarks(markStore, latest, withMarks(latest, source, settledMarks(steps, marks)));
   return { steps: steps.map((step) => afterwards(step, updated)), isDone: true };
 }
 
@@ -116,8 +117,8 @@ function withMarks(all: Marks, source: string, own: ReadonlyMap<string, Mark>): 
   return new Map([...marks].filter(([, ids]) => ids.size > 0));
 }
 
-function keepMarks(dataDir: string, before: Marks, after: Marks): void {
-  if (textOf(before) !== textOf(after)) writeMarks(dataDir, after);
+async function keepMarks(markStore: MarkStore, before: Marks, after: Marks): Promise<void> {
+  if (textOf(before) !== textOf(after)) await markStore.write(after);
 }
 
 function textOf(marks: Marks): string {
@@ -137,6 +138,13 @@ function textOf(marks: Marks): string {
 /** Marks of all sources: by source, then by timer. */
 export type Marks = ReadonlyMap<string, ReadonlyMap<string, Mark>>;
 
+/** Where marks are stored: in that file, or with the same content in the database of a store. */
+export interface MarkStore {
+  read(): Promise<Marks>;
+  /** Replaces the marks, durably. */
+  write(marks: Marks): Promise<void>;
+}
+
 /** The name of the file. */
 export const marksName = "kron.declared.json";
 
@@ -146,7 +154,7 @@ const version = 1;
 export function readMarks(dataDir: string): Marks {
   const path = join(dataDir, marksName);
   try {
-    return parseMarks(JSON.parse(readFileSync(path, "utf8")));
+    return parseMarks(readFileSync(path, "utf8"));
   } catch (cause) {
     if (codeOf(cause) === "ENOENT") return new Map();
     throw new KronError("KRON_DIR_UNUSABLE", `Expected to read ${path}: ${messageOf(cause)}`, {
@@ -156,14 +164,24 @@ export function readMarks(dataDir: string): Marks {
   }
 }
 
-/** Writes the marks, and syncs them. */
-function writeMarks(dataDir: string, marks: Marks): void {
-  const sources = Object.fromEntries([...marks].map(([source, timers]) => [source, Object.fromEntries(timers)]));
-  const text = `${JSON.stringify({ version, sources }, undefined, 1)}\n`;
-  replaceFile(nodeDisk, join(dataDir, marksName), Buffer.from(text));
+/** The marks in a data directory. */
+export function fileMarks(dataDir: string): MarkStore {
+  return {
+    read: async () => readMarks(dataDir),
+    write: async (marks) => replaceFile(nodeDisk, join(dataDir, marksName), Buffer.from(formatMarks(marks))),
+  };
 }
 
-function parseMarks(value: unknown): Marks {
+/** Serializes marks as JSON. */
+export function formatMarks(marks: Marks): string {
+  const sources = Object.fromEntries([...marks].map(([source, timers]) => [source, Object.fromEntries(timers)]));
+  return `${JSON.stringify({ version, sources }, undefined, 1)}\n`;
+}
+
+/** Reverses `formatMarks`; undefined means that there are none. Throws if `text` is malformed. */
+export function parseMarks(text: string | undefined): Marks {
+  if (text === undefined) return new Map();
+  const value: unknown = JSON.parse(text);
   if (!isPlainObject(value) || value.version !== version || !isPlainObject(value.sources)) {
     throw new TypeError(`Expected version ${version} of the file`);
   }

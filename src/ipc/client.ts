@@ -236,20 +236,14 @@ async function tryOnce(
 ): Promise<Dialled> {
   const { clock, deadlineMs = connectMs } = options;
   const port = endpoint.kind === "tcp" ? endpoint.port : 0;
-  const socket = await socketTo(endpoint, token, clock, deadlineMs);
-  const opening = openSession(socket, endpoint.kind === "tls" ? undefined : token, port, options);
+  const socket = connect(
+    endpoint.kind === "unix" ? { path: endpoint.path } : { host: endpoint.host, port, noDelay: true },
+  );
+  const opening = openSession(socket, token, port, options);
   const leftMs = Math.max(0, dueMs - clock.monotonicMs());
   return openedWithin(opening, clock, leftMs, () =>
     unreachable(directory, `it did not answer within ${deadlineMs} ms`),
   );
-}
-
-async function socketTo(endpoint: IpcEndpoint, token: Uint8Array, clock: Clock, deadlineMs: number): Promise<Socket> {
-  if (endpoint.kind === "unix") return connect({ path: endpoint.path });
-  if (endpoint.kind === "tcp") return connect({ host: endpoint.host, port: endpoint.port, noDelay: true });
-  // Loaded only here, as most clients are on the machine of their server.
-  const { dialSecure } = await import("./secure-socket.ts");
-  return (await dialSecure(endpoint, token, clock, deadlineMs)).socket;
 }
 
 /** A connection that ended before it was open has carried no request, so the server counts as unreachable. */

@@ -4,8 +4,6 @@
  *
  * The system cuts a path that is too long without an error, so its bytes are counted first. Abstract sockets are not
  * used, as they have no permissions.
- *
- * The directory of a node whose runtime is on another machine has only the token and `kron.port`, which then names the host.
  */
 
 import { closeSync, constants, fstatSync, fsyncSync, lstatSync, openSync, readSync, rmSync, writeSync } from "node:fs";
@@ -30,9 +28,7 @@ const portFileBytesMax = 1_024;
 /** Where a server listens. */
 export type IpcEndpoint =
   | { readonly kind: "unix"; readonly path: string }
-  | { readonly kind: "tcp"; readonly host: string; readonly port: number }
-  /** On another machine; encrypted with a key from the token. */
-  | { readonly kind: "tls"; readonly host: string; readonly port: number };
+  | { readonly kind: "tcp"; readonly host: string; readonly port: number };
 
 /** The path of the Unix socket of `directory`; undefined if the path is too long, or on Windows. */
 export function socketPath(directory: string): string | undefined {
@@ -63,9 +59,9 @@ export function findEndpoint(directory: string): IpcEndpoint | undefined {
   return readPort(join(directory, portName));
 }
 
-/** The content of `kron.port`. With a `host`, the server is on another machine. */
-export function portFileContent(port: number, pid: number, host?: string): Uint8Array {
-  return Buffer.from(`${JSON.stringify({ port, pid, host })}\n`);
+/** The content of `kron.port`. */
+export function portFileContent(port: number, pid: number): Uint8Array {
+  return Buffer.from(`${JSON.stringify({ port, pid })}\n`);
 }
 
 function readPort(path: string): IpcEndpoint | undefined {
@@ -82,10 +78,9 @@ function readPort(path: string): IpcEndpoint | undefined {
 
 function endpointIn(text: string): IpcEndpoint | undefined {
   try {
-    const { port, host } = JSON.parse(text) as { port?: unknown; host?: unknown };
+    const { port } = JSON.parse(text) as { port?: unknown };
     if (typeof port !== "number" || !Number.isInteger(port) || port <= 0 || port >= 0x1_0000) return undefined;
-    if (typeof host !== "string") return { kind: "tcp", host: loopback, port };
-    return { kind: "tls", host, port };
+    return { kind: "tcp", host: loopback, port };
   } catch {
     // Invalid JSON has no port.
     return undefined;

@@ -9,10 +9,10 @@
 
 import { KronError } from "../core/errors.ts";
 import type { Archive, Passed } from "../history/archive.ts";
-import { type Block, checkBlock, termsOf } from "../history/block.ts";
+import { type Block, termsOf } from "../history/block.ts";
 import { type BlockFilter, overlapBit, type Series, type Summary, seriesNames } from "../history/summary.ts";
 import type { PgResult } from "../ports.ts";
-import { type Query, throwStoreError } from "./database.ts";
+import { throwStoreError } from "./database.ts";
 import type { LogTable } from "./log-table.ts";
 
 /** A search first asks for few blocks, as it may need only one. */
@@ -94,8 +94,9 @@ export class HistoryTable implements Archive {
     await this.#query(text, [series, firstN, lastN]);
   }
 
-  readDropped(): Promise<string | undefined> {
-    return droppedOf(this.#table, (text) => this.#query(text));
+  async readDropped(): Promise<string | undefined> {
+    const [row] = (await this.#query(`select dropped from "${this.#table.schema}".head`)).rows;
+    return typeof row?.dropped === "string" ? row.dropped : undefined;
   }
 
   async writeDropped(dropped: string): Promise<void> {
@@ -131,28 +132,6 @@ export async function storedCounts(table: LogTable): Promise<ReadonlyMap<Series,
   );
   const [row] = (await table.database.query(`select ${counts.join()}`)).rows;
   return new Map(seriesNames.map((series) => [series, Number(row?.[series] ?? 0)]));
-}
-
-/** Copies the history to another archive, without damaged blocks. Rejects with errors of the driver and of `to`. */
-export async function downloadHistory(table: LogTable, query: Query, to: Archive): Promise<void> {
-  const text = `select series, last_n, block ${rowsOf(table)} where (series, last_n) > ($1, $2)
-    order by series, last_n limit ${4 * blocksMax}`;
-  for (let after: unknown[] = ["", 0]; ; ) {
-    const { rows } = await query(text, after);
-    if (rows.length === 0) break;
-    for (const row of rows) {
-      const block = checkBlock(row.block as Buffer);
-      if (block !== undefined) await to.append(block);
-      after = [row.series, row.last_n];
-    }
-  }
-  const dropped = await droppedOf(table, query);
-  if (dropped !== undefined) await to.writeDropped(dropped);
-}
-
-async function droppedOf({ schema }: LogTable, query: Query): Promise<string | undefined> {
-  const [row] = (await query(`select dropped from "${schema}".head`)).rows;
-  return typeof row?.dropped === "string" ? row.dropped : undefined;
 }
 
 function bloomFilterOf(terms: Int32Array): Buffer {

@@ -194,6 +194,17 @@ export class LogTable {
     return (await answer).rowCount === 1;
   }
 
+  /** The marks of `kron sync`, if it has written any. Rejects with `KRON_STORE_FAILED`. */
+  async readDeclared(): Promise<string | undefined> {
+    const [row] = (await this.database.query(`select declared from "${this.schema}".head`).catch(throwStoreError)).rows;
+    return typeof row?.declared === "string" ? row.declared : undefined;
+  }
+
+  /** Replaces the marks of `kron sync`. Any process may do so, not just the leader. Rejects with `KRON_STORE_FAILED`. */
+  async writeDeclared(text: string): Promise<void> {
+    await this.database.query(`update "${this.schema}".head set declared = $1`, [text]).catch(throwStoreError);
+  }
+
   /** The last entry that the database has confirmed to this process as its owner. */
   get confirmedSeq(): number {
     return this.#confirmed.at(-1)?.seq ?? 0;

@@ -19,7 +19,6 @@ import type { StoreSettings } from "../config/store-options.ts";
 import { codeOf, isKronError, KronError, messageOf } from "../core/errors.ts";
 import { addressText, type NetworkAddress } from "../core/options/option-reader.ts";
 import type { LockRuntimeJournal } from "../history/runtime-journal.ts";
-import { portFileContent, portName, writePrivateFile, writeToken } from "../ipc/endpoint.ts";
 import { namespaceOf } from "../ipc/process-space.ts";
 import { dialSecure } from "../ipc/secure-socket.ts";
 import type { IpcServer } from "../ipc/server.ts";
@@ -110,9 +109,8 @@ const directoryPrefix = `kron-node-${createHash("sha256")
 
 /** This process as a node of the store. */
 export class StoreNode {
-  /** A private directory of this process. */
-  readonly directory: string;
   readonly table: LogTable;
+  #directory: string | undefined;
   readonly #settings: StoreSettings;
   readonly #tools: StoreNodeTools;
   readonly #id: string;
@@ -141,7 +139,6 @@ export class StoreNode {
       database: await identify(this.table).catch(() => undefined),
     });
     this.#listener = new NodeListener({ listen: settings.listen, database, secret, introduce });
-    this.directory = makeDirectory();
   }
 
   /**
@@ -159,6 +156,12 @@ export class StoreNode {
       await database.close();
       throw error;
     }
+  }
+
+  /** A private directory of this process, created on first use. Throws `KRON_DIR_UNUSABLE`. */
+  get directory(): string {
+    this.#directory ??= makeDirectory();
+    return this.#directory;
   }
 
   /** From now on this process reads the log ahead if the owner asks for that. Commands do not. */
@@ -292,15 +295,9 @@ export class StoreNode {
     this.#tools.clock.wakeAfter(Math.ceil(this.table.leaseMs / 4), () => void check(), false);
   }
 
-  /** Writes the address of the owner to the directory, for a command. False if there is no owner. Rejects as `dial` does. */
-  async pointToOwner(): Promise<boolean> {
-    const found = await this.#reachWhenServing();
-    if (found === undefined) return false;
-    found.socket.destroy();
-    const { host, port } = found.owner;
-    writeToken(this.directory, this.#secret);
-    writePrivateFile(join(this.directory, portName), portFileContent(port, 0, host));
-    return true;
+  /** Opens a connection to the leader for a command; undefined if there's no leader. Rejects as `dial` does. */
+  async connectToLeader(): Promise<Socket | undefined> {
+    return (await this.#reachWhenServing())?.socket;
   }
 
   /** As `#reach`, but it waits for an owner that starts or ends. */
@@ -416,7 +413,8 @@ export class StoreNode {
     this.stopServing();
     await this.#readAhead?.close();
     await this.table.database.close();
-    quietly(() => rmSync(this.directory, { recursive: true, force: true }));
+    const directory = this.#directory;
+    if (directory !== undefined) quietly(() => rmSync(directory, { recursive: true, force: true }));
   }
 }
 

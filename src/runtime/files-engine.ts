@@ -17,6 +17,7 @@ import type { Recurrences } from "../engine/recurrences.ts";
 import type { Registration } from "../engine/registration.ts";
 import { nodeDisk } from "../journal/node-disk.ts";
 import type { Clock, Log } from "../ports.ts";
+import type { StoreNode } from "../postgres/store-node.ts";
 import { systemClock } from "../system/system.ts";
 import { historyOfFiles, readDirectory } from "./read-directory.ts";
 import type { TimerCalls } from "./runtime.ts";
@@ -52,8 +53,7 @@ export class FilesCopy implements TimerCalls {
   readonly #recurrences: Recurrences;
   /** All calls wait for this one promise, so they keep their order. */
   #loaded: Promise<Asked> | undefined;
-  /** Deletes the temporary copy of a store. */
-  #removeFiles: (() => Promise<void>) | undefined;
+  #node: StoreNode | undefined;
 
   constructor(directory: string, settings: KronSettings, recurrences: Recurrences) {
     this.#directory = directory;
@@ -71,22 +71,27 @@ export class FilesCopy implements TimerCalls {
 
   async close(): Promise<void> {
     await this.#loaded?.catch(nothing);
-    await this.#removeFiles?.();
+    await this.#node?.close();
   }
 
-  /** Rejects as `readDirectory` and `copyStore` do. */
+  /** Rejects as `readDirectory` and `readStoreState` do. */
   #load(): Promise<Asked> {
     const { store } = this.#settings;
     this.#loaded ??= store === undefined ? this.#read(this.#directory) : this.#readStore(store);
     return this.#loaded;
   }
 
-  /** History is read from the files on demand, so they stay until `close`. */
+  /** History is queried on demand, so the connection stays open until `close`. */
   async #readStore(store: StoreSettings): Promise<Asked> {
-    const { copyStore } = await import("../postgres/store-files.ts");
-    const { directory, remove } = await copyStore(store, this.#settings.random);
-    this.#removeFiles = remove;
-    return this.#read(directory);
+    const [{ StoreNode }, { historyOfStore, readStoreState }] = await Promise.all([
+      import("../postgres/store-node.ts"),
+      import("../postgres/read-store.ts"),
+    ]);
+    const { random, retention, clock } = this.#settings;
+    this.#node = await StoreNode.open(store, { clock: systemClock(), random });
+    const { state, snapshot } = await readStoreState(this.#node);
+    await snapshot.file?.store.close();
+    return this.#createEngine(state, historyOfStore(this.#node.table, { state, retention, clock }));
   }
 
   async #read(directory: string): Promise<Asked> {
@@ -96,8 +101,11 @@ export class FilesCopy implements TimerCalls {
       : undefined;
     const state = read?.state ?? new State();
     await read?.snapshot.file?.store.close();
-    const history = historyOfFiles(directory, disk, { state, retention, clock });
-    const asked = filesEngine({ state, history, recurrences: this.#recurrences }, clock);
+    return this.#createEngine(state, historyOfFiles(directory, disk, { state, retention, clock }));
+  }
+
+  #createEngine(state: State, history: Asked["history"]): Asked {
+    const asked = filesEngine({ state, history, recurrences: this.#recurrences }, this.#settings.clock);
     asked.engine.ledger.open(memoryLog(asked.engine), asked.engine);
     return asked;
   }

@@ -15,17 +15,9 @@ import { countPositions, type EventPosition, isAfter } from "../engine/event-pos
 import type { EventType } from "../engine/event-types.ts";
 import { type EventSink, emitEntry } from "../engine/events.ts";
 import { quietly } from "../journal/files.ts";
-import { nodeDisk } from "../journal/node-disk.ts";
 import { visibleTo } from "../runners/environment.ts";
 import { ownFile } from "../system/own-file.ts";
-import { systemClock } from "../system/system.ts";
-import {
-  type DirectoryReading,
-  type OnApplied,
-  type ReadingWatch,
-  readByOlder,
-  readDirectory,
-} from "./read-directory.ts";
+import type { DirectoryReading, OnApplied, ReadingWatch } from "./read-directory.ts";
 
 /** Selects the events to replay. An undefined filter matches everything. */
 export interface ReplayQuery {
@@ -47,20 +39,19 @@ export interface ReplayedEvent {
 }
 
 /** What a replay learned besides the events. */
-export interface ReplayResult {
+export interface ReplayResult<Reading> {
   /** The caller must close its snapshot. */
-  readonly directory: DirectoryReading;
+  readonly reading: Reading;
   /** Entries that might have had matching events, but are no longer in the journal. */
   readonly pruned: Readonly<Record<"firstIndex" | "lastIndex" | "prunedUntilMs", number>> | undefined;
 }
 
-/** Reports each matching event once, oldest first. Rejects as `readDirectory` does. */
-export async function replayEvents(
-  dataDir: string,
+/** Reports each matching event once, oldest first. `read` passes the entries of a directory or store to its watch. */
+export async function replayEvents<Reading extends DirectoryReading>(
+  read: (watch: ReadingWatch) => Promise<Reading>,
   { types, timerId, after, untilIndex, sinceMs, limit }: ReplayQuery,
   onEvent: (event: ReplayedEvent) => void,
-  progress?: ReadingWatch["progress"],
-): Promise<ReplayResult> {
+): Promise<ReplayResult<Reading>> {
   let reportedUntil = after;
   let latest: ReplayedEvent[] = [];
   let firstIndex: number | undefined;
@@ -91,18 +82,14 @@ export async function replayEvents(
     };
   };
   // `untilIndex` names an entry that a runtime has applied, so it's committed even if a cluster node's journal doesn't say so yet.
-  const watch = { begin, withUncommitted: Number.isFinite(untilIndex), ...(progress && { progress }) };
-  // Starting from the older snapshot reaches further back.
-  const directory =
-    (await readByOlder(dataDir, nodeDisk, systemClock(), watch, true)) ??
-    (await readDirectory(dataDir, nodeDisk, systemClock(), watch));
+  const reading = await read({ begin, withUncommitted: Number.isFinite(untilIndex) });
   for (const event of latest.slice(-(limit ?? 0))) onEvent(event);
 
-  const lastIndex = Math.min(firstIndex === undefined ? directory.state.appliedIndex : firstIndex - 1, untilIndex);
-  const prunedUntilMs = directory.snapshot.file?.meta.atMs ?? 0;
+  const lastIndex = Math.min(firstIndex === undefined ? reading.state.appliedIndex : firstIndex - 1, untilIndex);
+  const prunedUntilMs = reading.snapshot.file?.meta.atMs ?? 0;
   const isPruned =
     lastIndex > after.index && prunedUntilMs >= sinceMs && (limit === undefined || latest.length < limit);
-  return { directory, pruned: isPruned ? { firstIndex: after.index + 1, lastIndex, prunedUntilMs } : undefined };
+  return { reading, pruned: isPruned ? { firstIndex: after.index + 1, lastIndex, prunedUntilMs } : undefined };
 }
 
 /** A log in a data directory, or in a schema of the database at `url`. */

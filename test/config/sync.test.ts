@@ -6,6 +6,7 @@ import { join } from "node:path";
 import * as assert from "uvu/assert";
 import { type ConfiguredTimer, readConfigTimers } from "../../src/config/config-timers.ts";
 import {
+  fileMarks,
   marksName,
   readMarks,
   type SyncRequest,
@@ -59,7 +60,13 @@ function run(
   more: Partial<SyncRequest> = {},
   at: TimerStore = store(),
 ): Promise<SyncResult> {
-  const request = { dataDir, source: "main", timers: configured(declared), prune: false, adopt: false };
+  const request = {
+    markStore: fileMarks(dataDir),
+    source: "main",
+    timers: configured(declared),
+    prune: false,
+    adopt: false,
+  };
   return syncTimers({ ...request, isDryRun: false, onRefused: "stop", ...more }, at);
 }
 

@@ -269,7 +269,7 @@ test("a change with --offline beside an application is refused, and the hint hel
   const enqueue = ["enqueue", "greet", "--store", `${server.url}?schema=offline`];
   const refused = kron([...enqueue, "--offline"]);
   equal([refused.exitCode, refused.stdout], [5, ""], refused.stderr);
-  match(refused.stderr, /An application ran the timers.*\n.*without --offline/);
+  match(refused.stderr, /hint: .*without --offline/);
   is(kron(enqueue).exitCode, 0);
   await end(application);
 });

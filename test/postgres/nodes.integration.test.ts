@@ -180,9 +180,9 @@ test("a command waits for an owner that is starting, but not for ever", async ()
   };
   const command = await StoreNode.open(settings, { ...tools, clock });
   try {
-    match(await failureOf(command.pointToOwner()), /^KRON_UNREACHABLE: .*it starts or ends/);
+    match(await failureOf(command.connectToLeader()), /^KRON_UNREACHABLE: .*it starts or ends/);
     inPause = () => owner.serve({ admit: (socket: Socket) => void socket.on("error", silent).resume() } as IpcServer);
-    is(await command.pointToOwner(), true);
+    ok((await command.connectToLeader())?.destroy());
   } finally {
     await command.close();
     await owner.close();
@@ -210,7 +210,7 @@ test("a command that waits for an owner goes on waiting between two owners", asy
   };
   const command = await StoreNode.open(settings, { ...tools, clock });
   try {
-    is(await command.pointToOwner(), true);
+    ok((await command.connectToLeader())?.destroy());
   } finally {
     await command.close();
     await owner.close();

@@ -1,15 +1,14 @@
-/** Reports on state that was read from files. */
+/** Notes on stderr about where a result came from, and about damage that was found on the way. */
 
-import type { DirectoryNotice, LockOptions } from "../../../src/admin/locked-directory.ts";
-import { skippedText } from "../../../src/admin/next-start.ts";
-import type { Offline } from "../../../src/admin/offline.ts";
-import { messageOf } from "../../../src/core/errors.ts";
-import { bytesText } from "../../../src/core/figures.ts";
-import type { CommandContext } from "../../context.ts";
-import { ExitCode, type ExitCodeValue } from "../../exit-codes.ts";
-import { printable } from "../../text/printable.ts";
-import type { Source } from "../live.ts";
-import { warnOfDamagedHistory } from "../times.ts";
+import type { DirectoryNotice, LockOptions } from "../../src/admin/locked-directory.ts";
+import { skippedText } from "../../src/admin/next-start.ts";
+import type { Offline } from "../../src/admin/offline.ts";
+import { messageOf } from "../../src/core/errors.ts";
+import { bytesText } from "../../src/core/figures.ts";
+import { warnOfDamagedHistory } from "../commands/times.ts";
+import type { CommandContext } from "../context.ts";
+import { ExitCode, type ExitCodeValue } from "../exit-codes.ts";
+import { printable } from "../text/printable.ts";
 
 /** Prints on standard error what is missing from the answer, and returns the exit code for it. */
 export function reportReading(context: CommandContext, { reading, state, snapshot, history }: Offline): ExitCodeValue {
@@ -30,13 +29,6 @@ export function reportReading(context: CommandContext, { reading, state, snapsho
       `this is the state before them, as of entry ${state.appliedIndex}\nhint: run \`kron doctor\``,
   );
   return ExitCode.PROBLEMS;
-}
-
-/** The files as a source. */
-export function sourceOfFiles({ runtime, state }: Pick<Offline, "runtime" | "state">): Source {
-  const { appliedIndex, atMs, pauses } = state;
-  const paused = pauses.all.length > 0 && { pauses: pauses.all };
-  return { ...runtime, asOfEntry: appliedIndex, asOfMs: atMs, via: "files", ...paused };
 }
 
 /** Options for locking the command's data directory. Notices are printed as notes. */
@@ -74,4 +66,14 @@ function noticeText(notice: DirectoryNotice): string {
     default:
       return `the journal reports ${notice.kind}`;
   }
+}
+
+/** Prints that no runtime is running, with the directory: the user may have meant another one. */
+export function sayNoRuntime(context: CommandContext, more: string): void {
+  context.output.message(`note: no Kron runtime is running ${printable(locationText(context))}; ${more}`);
+}
+
+/** "in /var/lib/kron", or "on this store". */
+export function locationText({ dataDir, store }: CommandContext): string {
+  return store === undefined ? `in ${dataDir}` : "on this store";
 }

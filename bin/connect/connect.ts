@@ -1,0 +1,256 @@
+/**
+ * How commands reach the timers. `connect()` returns the same client whether it talks to a runtime, to the files in a data directory or
+ * to PostgreSQL. It prefers the runtime, and falls back to the stored data if there's none.
+ */
+
+import { DirectoryStorage } from "../../src/admin/directory-storage.ts";
+import type { OperationClient } from "../../src/admin/offline-client.ts";
+import { checkDirectory, type RuntimePresence } from "../../src/admin/presence.ts";
+import { type DialedRuntime, isGone, type Storage } from "../../src/admin/storage.ts";
+import type { Caller } from "../../src/api/operations.ts";
+import type { RuntimeStatus } from "../../src/api/results.ts";
+import { isKronError, KronError } from "../../src/core/errors.ts";
+import type { Pause } from "../../src/core/state/pauses.ts";
+import type { State } from "../../src/core/state/state.ts";
+import { systemClock } from "../../src/system/system.ts";
+import { pause } from "../../src/system/waiting.ts";
+import type { CommandContext } from "../context.ts";
+import { CommandError, ExitCode, type ExitCodeValue } from "../exit-codes.ts";
+import { printable } from "../text/printable.ts";
+import { locationText, lockOptions, reportReading } from "./notes.ts";
+
+/**
+ * What a command needs. `runtime` fails without one. Otherwise, `read` loads the stored data without a lock, and `write` locks it to make
+ * changes. Neither runs any timers.
+ */
+export type Access = "runtime" | "read" | "write";
+
+/** Where a response came from, as shown in JSON output. */
+export interface DataSource {
+  /** The runtime's own report, or what the log says about it. */
+  readonly state: RuntimePresence["state"] | RuntimeStatus["state"];
+  readonly pid: number | undefined;
+  readonly asOfEntry: number;
+  readonly asOfMs: number;
+  readonly via: Connection["via"];
+  /** Absent if nothing is paused. */
+  readonly pauses?: readonly Pause[];
+}
+
+/** A connection to a runtime. */
+export interface RuntimeConnection extends DialedRuntime {
+  readonly via: "socket";
+}
+
+/** A connection to the stored data, in files or in PostgreSQL. */
+export interface OfflineConnection {
+  readonly via: "files";
+  readonly client: OperationClient;
+  readonly state: State;
+  readonly runtime: RuntimePresence;
+  /** Prints any damage that was found while reading, and returns the exit code for it. */
+  readonly report: () => ExitCodeValue;
+}
+
+/** Closing its client releases everything that it holds. */
+export type Connection = RuntimeConnection | OfflineConnection;
+
+type ConnectionFor<A extends Access> = A extends "runtime" ? RuntimeConnection : Connection;
+
+const pollMs = 250;
+
+/** Connects to the timers that `--data-dir` or `--store` names. With `runtime` access, rejects with `KRON_UNREACHABLE` if there's none. */
+export async function connect<A extends Access>(context: CommandContext, access: A): Promise<ConnectionFor<A>>;
+export async function connect(context: CommandContext, access: Access): Promise<Connection> {
+  if (access === "runtime") {
+    if (context.isOffline) {
+      throw new CommandError(
+        ExitCode.USAGE,
+        "This command needs a running runtime, so it does not work with --offline",
+      );
+    }
+    return { via: "socket", ...(await withStorage(context, (storage) => storage.dial())) };
+  }
+  const storage = await openStorage(context);
+  let connection: Connection | undefined;
+  try {
+    connection = (await findRuntimeIn(context, storage)) ?? (await connectOffline(context, storage, access));
+    return connection;
+  } finally {
+    if (connection?.via !== "files") await storage.close();
+  }
+}
+
+/**
+ * Runs `work` with a connection, and closes it. Unless `access` is `runtime`, `work` may run more than once: again on the stored data if
+ * the runtime exits, and again if a writer replaces the files that it's reading. It must not print its result.
+ */
+export async function withConnection<A extends Access, T>(
+  context: CommandContext,
+  access: A,
+  work: (connection: ConnectionFor<A>) => Promise<T>,
+): Promise<T> {
+  let isOffline = context.isOffline;
+  let via: Connection["via"] | undefined;
+  for (let attempt = 1; ; attempt += 1) {
+    try {
+      via = undefined;
+      const connection = await connect({ ...context, isOffline }, access);
+      via = connection.via;
+      return await work(connection).finally(() => connection.client.close());
+    } catch (error) {
+      const isStaleRead = access === "read" && via !== "socket" && isKronError(error, "KRON_SNAPSHOT_FAILED");
+      if (access !== "runtime" && via === "socket" && isGone(error)) noteFallback(context, "has ended", error);
+      else if (!isStaleRead || attempt === maxReadAttempts) throw error;
+      isOffline = true;
+    }
+  }
+}
+
+/** A writer that checkpoints often may replace the files several times during one read. */
+const maxReadAttempts = 20;
+
+/** Where a query's result came from. */
+export interface Provenance {
+  readonly runtime: DataSource;
+  /** Call it after printing the result. Prints what's missing from the result, and returns the exit code. */
+  report(): ExitCodeValue;
+}
+
+/** The result of a query. */
+export type QueryResult<T> = T & { readonly seen: Provenance };
+
+/** Runs `read` against the runtime or the stored data, and adds where its result came from. */
+export function query<T extends object>(
+  context: CommandContext,
+  read: (client: Caller) => Promise<T>,
+): Promise<QueryResult<T>> {
+  return withConnection(context, "read", async (connection) => {
+    const report = connection.via === "files" ? connection.report : () => ExitCode.OK;
+    return { seen: { runtime: sourceOf(connection), report }, ...(await read(connection.client)) };
+  });
+}
+
+/** Connects to the runtime if there's one that responds. */
+export function findRuntime(context: CommandContext): Promise<RuntimeConnection | undefined> {
+  return withStorage(context, (storage) => findRuntimeIn(context, storage));
+}
+
+/** Runs `work` if there's a runtime. Resolves with undefined if there's none, or if it exits in the meantime. */
+export async function tryRuntime<T>(
+  context: CommandContext,
+  work: (runtime: RuntimeConnection) => Promise<T>,
+): Promise<T | undefined> {
+  const runtime = await findRuntime(context);
+  if (runtime === undefined) return undefined;
+  try {
+    return await work(runtime);
+  } catch (error) {
+    if (!isGone(error)) throw error;
+    noteFallback(context, "has ended", error);
+    return undefined;
+  } finally {
+    await runtime.client.close();
+  }
+}
+
+/** Polls until a runtime responds. `onAbsent` is called after each failed attempt. Rejects with `KRON_DEADLINE` after `timeoutMs`. */
+export async function waitForRuntime(
+  context: CommandContext,
+  { onAbsent, timeoutMs = Number.POSITIVE_INFINITY }: { readonly onAbsent?: () => void; readonly timeoutMs?: number },
+): Promise<DialedRuntime> {
+  const clock = systemClock();
+  const deadlineMs = clock.monotonicMs() + timeoutMs;
+  let storage: Storage | undefined;
+  try {
+    for (;;) {
+      try {
+        storage ??= await openStorage(context);
+        return await storage.dial();
+      } catch (error) {
+        // A leader may come back after a database outage.
+        if (!isKronError(error, "KRON_UNREACHABLE") && !isKronError(error, "KRON_STORE_FAILED")) throw error;
+      }
+      if (clock.monotonicMs() >= deadlineMs) throw new KronError("KRON_DEADLINE", "No runtime started in time");
+      onAbsent?.();
+      await pause(clock, pollMs);
+    }
+  } finally {
+    await storage?.close();
+  }
+}
+
+/** Rejects if the data directory or store doesn't exist. */
+export async function requireStorage(context: CommandContext): Promise<void> {
+  if (context.store === undefined) checkDirectory(context.dataDir);
+  else await (await openStorage(context)).close();
+}
+
+/** Runs `work` with the data directory or store itself, for commands that aren't API calls, such as `backup` and `doctor`. */
+export async function withStorage<T>(context: CommandContext, work: (storage: Storage) => Promise<T>): Promise<T> {
+  const storage = await openStorage(context);
+  return work(storage).finally(() => storage.close());
+}
+
+/** Describes the runtime as of the time of connecting, or the stored data as it is now. */
+export function sourceOf(
+  connection: Pick<RuntimeConnection, "status"> | Pick<OfflineConnection, "runtime" | "state">,
+): DataSource {
+  if ("status" in connection) {
+    const { state, pid, lastIndex, lastAtMs, pauses } = connection.status;
+    return { state, pid, asOfEntry: lastIndex, asOfMs: lastAtMs, via: "socket", ...(pauses.length > 0 && { pauses }) };
+  }
+  const { appliedIndex, atMs, pauses } = connection.state;
+  const paused = pauses.all.length > 0 && { pauses: pauses.all };
+  return { ...connection.runtime, asOfEntry: appliedIndex, asOfMs: atMs, via: "files", ...paused };
+}
+
+async function openStorage(context: CommandContext): Promise<Storage> {
+  const { store, nowMs, output } = context;
+  const onWarning = ({ message, hint }: KronError): void => output.message(`warning: ${message}\nhint: ${hint}`);
+  const options = { ...lockOptions(context), nowMs, onWarning };
+  if (store === undefined) return new DirectoryStorage(options);
+  return (await import("../../src/admin/postgres-storage.ts")).PostgresStorage.open(store, options);
+}
+
+async function findRuntimeIn(context: CommandContext, storage: Storage): Promise<RuntimeConnection | undefined> {
+  if (context.isOffline) return undefined;
+  try {
+    const runtime = await storage.findRuntime();
+    return runtime && { via: "socket", ...runtime };
+  } catch (error) {
+    if (!isKronError(error)) throw error;
+    noteFallback(context, "does not answer", error);
+    return undefined;
+  }
+}
+
+/** The client takes ownership of `storage`. */
+async function connectOffline(
+  context: CommandContext,
+  storage: Storage,
+  access: "read" | "write",
+): Promise<OfflineConnection> {
+  const { createOfflineClient } = await import("../../src/admin/offline-client.ts");
+  const data = await (access === "read" ? storage.read() : storage.lock());
+  const close = async (): Promise<void> => {
+    try {
+      await data.close();
+    } finally {
+      await storage.close();
+    }
+  };
+  const runtime: RuntimePresence = "openLog" in data ? { state: "stopped", pid: undefined } : data.runtime;
+  return {
+    via: "files",
+    client: createOfflineClient({ ...data, runtime, close }, locationText(context)),
+    state: data.state,
+    runtime,
+    report: () => ("openLog" in data ? ExitCode.OK : reportReading(context, data)),
+  };
+}
+
+function noteFallback({ output, store }: CommandContext, what: string, { message }: KronError): void {
+  const where = store === undefined ? "its files" : "the database";
+  output.message(`note: the runtime ${what} (${printable(message)}); this is the state in ${where}`);
+}

@@ -1,0 +1,108 @@
+/** A data directory as `Storage`. Most commands only dial the socket, so the code that reads files is loaded on demand. */
+
+import { existsSync, realpathSync } from "node:fs";
+import type { RuntimeClient } from "../api/operations.ts";
+import type { MarkStore } from "../config/sync.ts";
+import { isKronError, KronError } from "../core/errors.ts";
+import type { State } from "../core/state/state.ts";
+import type { JournalReading } from "../journal/reader.ts";
+import type { ReadingWatch } from "../runtime/read-directory.ts";
+import { systemClock } from "../system/system.ts";
+import type { WrittenBackup } from "./backup.ts";
+import type { Examined } from "./doctor.ts";
+import type { EntryVisitor, VerifiedJournal } from "./journal-maintenance.ts";
+import type { Offline } from "./offline.ts";
+import type { WritableState } from "./offline-client.ts";
+import { findLockHolder, hasEndpoint } from "./presence.ts";
+import { type DialedRuntime, dialTimeoutMs, isGone, type Storage, type StorageOptions, withStatus } from "./storage.ts";
+
+/** The data directory at `options.dataDir`. */
+export class DirectoryStorage implements Storage {
+  readonly #options: StorageOptions;
+
+  constructor(options: StorageOptions) {
+    this.#options = options;
+  }
+
+  async dial(): Promise<DialedRuntime> {
+    const { dataDir } = this.#options;
+    const { IpcClient } = await import("../ipc/client.ts");
+    const runtime = await IpcClient.connect(dataDir, { clock: systemClock(), deadlineMs: dialTimeoutMs })
+      .then((client) => withStatus(client as RuntimeClient))
+      .catch((error: unknown) => {
+        throw isKronError(error, "KRON_UNREACHABLE") || isGone(error) ? unreachable(dataDir, error) : error;
+      });
+    // A copy of a directory has the same token, and may name the same port.
+    const actual = runtime.status.dataDir;
+    if (realPath(actual) === realPath(dataDir)) return runtime;
+    await runtime.client.close();
+    throw new KronError("KRON_IPC_FOREIGN", `Expected the runtime of this directory, got that of ${actual}`);
+  }
+
+  async findRuntime(): Promise<DialedRuntime | undefined> {
+    if (!hasEndpoint(this.#options.dataDir)) return undefined;
+    return this.dial().catch((error: unknown) => {
+      if (isKronError(error, "KRON_UNREACHABLE") || isKronError(error, "KRON_DIR_UNUSABLE")) return undefined;
+      throw error;
+    });
+  }
+
+  async read(): Promise<Offline> {
+    return (await import("./offline.ts")).openOffline(this.#options);
+  }
+
+  async readState(): Promise<State> {
+    return (await import("./offline.ts")).readStateOrEmpty(this.#options);
+  }
+
+  async replay(watch: ReadingWatch): Promise<Offline> {
+    return (await import("./offline.ts")).replayDirectory(this.#options, watch);
+  }
+
+  async lock(): Promise<WritableState> {
+    return (await import("./locked-directory.ts")).openForChanges(this.#options);
+  }
+
+  async examine(): Promise<Examined> {
+    return (await import("./doctor.ts")).examine(this.#options);
+  }
+
+  async verify(): Promise<VerifiedJournal> {
+    return (await import("./journal-maintenance.ts")).verifyJournal(this.#options);
+  }
+
+  async scan(from: number, visit: EntryVisitor): Promise<JournalReading | undefined> {
+    return (await import("./journal-maintenance.ts")).scanJournal(this.#options.dataDir, from, visit);
+  }
+
+  async backUp(path: string, withUncommitted: boolean): Promise<WrittenBackup> {
+    const { dataDir, progress } = this.#options;
+    return (await import("./backup.ts")).backUpDirectory(dataDir, path, { progress, withUncommitted });
+  }
+
+  async openMarks(): Promise<MarkStore> {
+    return (await import("../config/sync.ts")).fileMarks(this.#options.dataDir);
+  }
+
+  close(): Promise<void> {
+    return Promise.resolve();
+  }
+}
+
+/** Undefined if the directory was moved or removed. */
+function realPath(directory: string): string | undefined {
+  return existsSync(directory) ? realpathSync(directory) : undefined;
+}
+
+function unreachable(dataDir: string, cause: KronError): KronError {
+  const pid = findLockHolder(dataDir);
+  if (pid === undefined) {
+    return new KronError("KRON_UNREACHABLE", `No Kron runtime is running in ${dataDir}`, {
+      hint: "Start the application that uses this directory, or `kron runtime start`; or name another with --data-dir or KRON_HOME",
+    });
+  }
+  return new KronError("KRON_UNREACHABLE", `Process ${pid} uses ${dataDir}, but does not answer: ${cause.message}`, {
+    cause,
+    hint: "A runtime with the option ipc: false accepts no commands; or it hangs",
+  });
+}

@@ -1,0 +1,172 @@
+/**
+ * A PostgreSQL schema as `Storage`. Everything is read from and written to the tables directly, except that the snapshot has to be
+ * downloaded to a temporary file before it can be loaded.
+ */
+
+import type { RuntimeClient } from "../api/operations.ts";
+import { readStore } from "../config/store-options.ts";
+import { formatMarks, type MarkStore, parseMarks } from "../config/sync.ts";
+import { apply } from "../core/apply.ts";
+import { KronError } from "../core/errors.ts";
+import { everyRow } from "../core/history.ts";
+import { checkEntry, refuseLater } from "../core/record-shape.ts";
+import type { State } from "../core/state/state.ts";
+import { Recurrences } from "../engine/recurrences.ts";
+import { IpcClient } from "../ipc/client.ts";
+import { LeaderLease } from "../postgres/leader-lease.ts";
+import { PostgresLog } from "../postgres/postgres-log.ts";
+import { historyOfStore, readStoreState, type StoreReading, scanStoreLog } from "../postgres/read-store.ts";
+import { StoreNode } from "../postgres/store-node.ts";
+import type { ReadingWatch } from "../runtime/read-directory.ts";
+import { systemClock, systemRandom } from "../system/system.ts";
+import { systemZones } from "../system/zone-source.ts";
+import type { WrittenBackup } from "./backup.ts";
+import type { Examined } from "./doctor.ts";
+import type { EntryVisitor, VerifiedJournal } from "./journal-maintenance.ts";
+import type { Offline } from "./offline.ts";
+import type { WritableState } from "./offline-client.ts";
+import { presenceOf } from "./presence.ts";
+import { type DialedRuntime, dialTimeoutMs, isGone, type Storage, type StorageOptions, withStatus } from "./storage.ts";
+
+/** The schema that a `--store` URL names. */
+export class PostgresStorage implements Storage {
+  readonly #node: StoreNode;
+  readonly #options: StorageOptions;
+  /** Why the leader couldn't be reached. That explains a failed `lock` better than the lease does. */
+  #dialError: unknown;
+
+  private constructor(node: StoreNode, options: StorageOptions) {
+    this.#node = node;
+    this.#options = options;
+  }
+
+  /** Rejects with `KRON_STORE_FAILED`, and with `KRON_STORE_UNUSABLE` if the schema has no tables. */
+  static async open(url: string, options: StorageOptions): Promise<PostgresStorage> {
+    const deps = { clock: systemClock(), random: systemRandom(), isNewRefused: true };
+    return new PostgresStorage(await StoreNode.open(readStore(url), deps), options);
+  }
+
+  async dial(): Promise<DialedRuntime> {
+    const runtime = await this.findRuntime();
+    if (runtime !== undefined) return runtime;
+    throw new KronError("KRON_UNREACHABLE", "No process runs the timers of the store", {
+      hint: "Start the application that uses it, or `kron runtime start` with the same --store",
+    });
+  }
+
+  async findRuntime(): Promise<DialedRuntime | undefined> {
+    this.#dialError = undefined;
+    try {
+      const socket = await this.#node.connectToLeader();
+      if (socket === undefined) return undefined;
+      const client = await IpcClient.over(socket, { clock: systemClock(), deadlineMs: dialTimeoutMs });
+      return await withStatus(client as RuntimeClient);
+    } catch (error) {
+      if (isGone(error)) return undefined;
+      this.#dialError = error;
+      throw error;
+    }
+  }
+
+  async read(): Promise<Offline> {
+    return this.#toOffline(await readStoreState(this.#node));
+  }
+
+  async readState(): Promise<State> {
+    const offline = await this.replay({});
+    await offline.close();
+    return offline.state;
+  }
+
+  async replay({ begin }: ReadingWatch): Promise<Offline> {
+    const onApplied = begin?.();
+    const reading = await readStoreState(this.#node, (state) => (index, term, entry) => {
+      const applied = apply(state, index, term, checkEntry(entry, `index ${index}`));
+      onApplied?.(state, entry, applied);
+    });
+    return this.#toOffline(reading);
+  }
+
+  async lock(): Promise<WritableState> {
+    if (this.#dialError !== undefined) throw this.#dialError;
+    const { table } = this.#node;
+    const clock = systemClock();
+    const endedEpoch = await this.#node.endedOwner();
+    const takenMs = clock.monotonicMs();
+    const term = await table.take(endedEpoch);
+    if (term === undefined) {
+      throw new KronError("KRON_STORE_HELD", "Another process is leading this store, so nothing was changed", {
+        hint: "Run the command again without --offline",
+      });
+    }
+    const lease = new LeaderLease(table, clock, term.epoch, takenMs);
+    try {
+      const loss = await table.findLoss(true);
+      if (loss !== undefined) this.#options.onWarning(loss);
+      const offline = await this.read();
+      await offline.close();
+      let log: PostgresLog | undefined;
+      return {
+        ...offline,
+        openLog(engine) {
+          log = new PostgresLog({ table, lease, clock, sink: engine.ledger, lastIndex: term.seq });
+          engine.ledger.open(log, engine);
+        },
+        close: () => Promise.resolve(log?.close()).finally(() => lease.close()),
+      };
+    } catch (error) {
+      await lease.close();
+      throw error;
+    }
+  }
+
+  async examine(): Promise<Examined> {
+    return (await import("./doctor-store.ts")).examineStore(this.#node, this.#options.nowMs());
+  }
+
+  async verify(): Promise<VerifiedJournal> {
+    const { reading, audit, snapshots, start } = await this.examine();
+    const records = [...audit.records.values()].reduce((sum, count) => sum + count, 0);
+    return { reading, records, snapshots, start };
+  }
+
+  async scan(from: number, visit: EntryVisitor): Promise<undefined> {
+    await scanStoreLog(this.#node.table, (index, term, entry) => {
+      refuseLater(index, term, entry);
+      return index < from || visit(index, term, entry);
+    });
+    return undefined;
+  }
+
+  async backUp(path: string): Promise<WrittenBackup> {
+    const { backUpReading } = await import("./backup.ts");
+    const offline = await this.read();
+    return backUpReading(offline, path, this.#options.progress).finally(() => offline.close());
+  }
+
+  async openMarks(): Promise<MarkStore> {
+    const { table } = this.#node;
+    return {
+      read: async () => parseMarks(await table.readDeclared()),
+      write: (marks) => table.writeDeclared(formatMarks(marks)),
+    };
+  }
+
+  close(): Promise<void> {
+    return this.#node.close();
+  }
+
+  #toOffline({ state, snapshot, snapshotDir, reading, hasLeader }: StoreReading): Offline {
+    const clock = { nowMs: this.#options.nowMs };
+    return {
+      directory: snapshotDir,
+      state,
+      snapshot,
+      reading,
+      history: historyOfStore(this.#node.table, { state, retention: everyRow, clock }),
+      recurrences: new Recurrences(systemZones()),
+      runtime: presenceOf(state, hasLeader),
+      close: async () => snapshot.file?.store.close(),
+    };
+  }
+}

@@ -1,0 +1,77 @@
+/**
+ * Where the timers live, as seen by an administrative tool: a data directory or a PostgreSQL schema. A tool can dial the runtime that
+ * leads it, or work on the stored data directly.
+ */
+
+import type { RuntimeClient } from "../api/operations.ts";
+import type { RuntimeStatus } from "../api/results.ts";
+import type { MarkStore } from "../config/sync.ts";
+import { isKronError, type KronError } from "../core/errors.ts";
+import type { State } from "../core/state/state.ts";
+import type { JournalReading } from "../journal/reader.ts";
+import type { ReadingWatch } from "../runtime/read-directory.ts";
+import type { WrittenBackup } from "./backup.ts";
+import type { Examined } from "./doctor.ts";
+import type { EntryVisitor, VerifiedJournal } from "./journal-maintenance.ts";
+import type { LockOptions } from "./locked-directory.ts";
+import type { DirectoryOptions, Offline } from "./offline.ts";
+import type { WritableState } from "./offline-client.ts";
+
+/** A data directory or a PostgreSQL schema. It must be closed. */
+export interface Storage {
+  /** Connects to the runtime. The connection outlives `close`. Rejects with `KRON_UNREACHABLE` if no runtime responds. */
+  dial(): Promise<DialedRuntime>;
+  /** Like `dial`, but resolves with undefined if there's no runtime. It only rejects if there is one that can't be used. */
+  findRuntime(): Promise<DialedRuntime | undefined>;
+  /** Reads the state and history without a lock, so it's safe while a runtime is writing. Close the result first. */
+  read(): Promise<Offline>;
+  /** Reads only the state. It's empty if the data directory hasn't been created yet. */
+  readState(): Promise<State>;
+  /** Like `read`, but passes as many past entries as possible to `watch`, and doesn't load their history. */
+  replay(watch: ReadingWatch): Promise<Offline>;
+  /** Takes the place of a runtime, to make changes. Rejects with `KRON_DIR_LOCKED` or `KRON_STORE_HELD` if one is running. */
+  lock(): Promise<WritableState>;
+  /** Runs the checks of `kron doctor`. */
+  examine(): Promise<Examined>;
+  /** Verifies the checksums of the log and the snapshots. */
+  verify(): Promise<VerifiedJournal>;
+  /** Visits the log entries starting at index `from`. Resolves with how the journal ends, if the scan got that far. */
+  scan(from: number, visit: EntryVisitor): Promise<JournalReading | undefined>;
+  /** Writes a backup file. `withUncommitted` only matters for a cluster node. */
+  backUp(path: string, withUncommitted: boolean): Promise<WrittenBackup>;
+  /** Where `kron sync` records the timers that each configuration declared. */
+  openMarks(): Promise<MarkStore>;
+  close(): Promise<void>;
+}
+
+/** A connection to a runtime, with its status at the time. */
+export interface DialedRuntime {
+  readonly client: RuntimeClient;
+  readonly status: RuntimeStatus;
+}
+
+/** Which storage to open. */
+export interface StorageOptions extends DirectoryOptions, LockOptions {
+  /** A PostgreSQL URL. If it's set, `dataDir` is ignored. */
+  readonly store?: string | undefined;
+  /** Called with `KRON_CHANGES_LOST` if `lock` finds that the database may have lost changes. */
+  readonly onWarning: (warning: KronError) => void;
+}
+
+/** How long a runtime has to accept a connection, and then to report its status. */
+export const dialTimeoutMs = 3_000;
+
+/** Whether a call failed because the runtime has exited or become unresponsive. */
+export function isGone(error: unknown): error is KronError {
+  return isKronError(error) && ["KRON_DISCONNECTED", "KRON_STOPPED", "KRON_DEADLINE"].includes(error.code);
+}
+
+/** Adds the runtime's status to a new connection, which is closed if that fails. */
+export async function withStatus(client: RuntimeClient): Promise<DialedRuntime> {
+  try {
+    return { client, status: await client.call("runtime.status", null, { deadlineMs: dialTimeoutMs }) };
+  } catch (error) {
+    await client.close();
+    throw error;
+  }
+}

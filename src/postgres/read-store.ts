@@ -1,0 +1,104 @@
+/** Reads the state from PostgreSQL without becoming the leader: the latest snapshot, then the log entries after it. */
+
+import { mkdtempSync } from "node:fs";
+import { join } from "node:path";
+import { apply } from "../core/apply.ts";
+import { isKronError } from "../core/errors.ts";
+import { checkEntry } from "../core/record-shape.ts";
+import { State } from "../core/state/state.ts";
+import { History, type HistoryParts } from "../history/history.ts";
+import { RecentBlocks } from "../history/recent-blocks.ts";
+import { nodeDisk as disk } from "../journal/node-disk.ts";
+import type { JournalReading } from "../journal/reader.ts";
+import { type ReadSnapshot, readSnapshot } from "../snapshot/read-snapshot.ts";
+import { snapshotPath } from "../snapshot/snapshot-files.ts";
+import { systemClock } from "../system/system.ts";
+import { type Query, throwStoreError } from "./database.ts";
+import { HistoryTable } from "./history-table.ts";
+import type { LogTable } from "./log-table.ts";
+import { type OnEntry, readLog } from "./read-log.ts";
+import { downloadCopy, findCopy } from "./state-copies.ts";
+import type { StoreNode } from "./store-node.ts";
+
+/** The store as of its last entry. */
+export interface StoreReading {
+  readonly state: State;
+  /** The snapshot that the replay started from. The caller closes its file. */
+  readonly snapshot: ReadSnapshot;
+  /** Where that file was downloaded to. It's deleted when the node is closed. */
+  readonly snapshotDir: string;
+  /** The entries after the snapshot. */
+  readonly reading: JournalReading;
+  readonly hasLeader: boolean;
+}
+
+/**
+ * Loads the latest snapshot, and passes each later entry to the function that `createReplay` returns. Rejects with `KRON_STORE_FAILED`,
+ * `KRON_SNAPSHOT_CORRUPT` and `KRON_JOURNAL_CORRUPT`.
+ */
+export async function readStoreState(node: StoreNode, createReplay = replayWithHistory): Promise<StoreReading> {
+  const { table } = node;
+  const { uuid, isOwned: hasLeader } = await table.head();
+  return inReadTransaction(table, async (query) => {
+    const copy = await findCopy(table, query);
+    const firstIndex = (copy?.seq ?? 0) + 1;
+    const snapshotDir = mkdtempSync(join(node.directory, "snapshot-"));
+    let snapshot: ReadSnapshot = { state: new State(), file: undefined, cause: undefined };
+    if (copy !== undefined) {
+      await downloadCopy(table, copy, disk, snapshotPath(snapshotDir, copy.kind), query);
+      const context = { directory: snapshotDir, disk, clock: systemClock() };
+      snapshot = await readSnapshot(context, { uuid, firstIndex, hasSegments: true });
+    }
+    try {
+      const { state } = snapshot;
+      const { cursor, bytes } = await readLog(table, createReplay(state), { from: copy, query });
+      const range = { firstIndex, lastIndex: cursor.seq, lastTerm: state.appliedTerm, durableIndex: cursor.seq };
+      const size = { entries: cursor.seq - firstIndex + 1, segments: 0, bytes };
+      const reading = { verdict: { kind: "clean" }, skipped: undefined, uuid, ...range, ...size } as const;
+      return { state, snapshot, snapshotDir, reading, hasLeader };
+    } catch (error) {
+      await snapshot.file?.store.close();
+      throw error;
+    }
+  });
+}
+
+function replayWithHistory(state: State): OnEntry {
+  RecentBlocks.of(state);
+  return (index, term, entry) => apply(state, index, term, checkEntry(entry, `index ${index}`));
+}
+
+/** Passes the entries after the latest snapshot to `visit`, until it returns false. Rejects as `readLog` does. */
+export function scanStoreLog(table: LogTable, visit: (...entry: Parameters<OnEntry>) => boolean): Promise<void> {
+  return inReadTransaction(table, async (query) => {
+    let isWanted = true;
+    const onEntry: OnEntry = (index, term, entry) => {
+      isWanted &&= visit(index, term, entry);
+    };
+    await readLog(table, onEntry, { from: await findCopy(table, query), query, isWanted: () => isWanted });
+  });
+}
+
+/** A read-only view of the history. It queries the database on demand. */
+export function historyOfStore(table: LogTable, parts: Omit<HistoryParts, "archive">): History {
+  // No leader has epoch 0, so the table rejects every write.
+  return new History({ ...parts, archive: new HistoryTable(table, 0) });
+}
+
+/** The leader may replace the snapshot and delete entries at any time, so both must come from one transaction. */
+async function inReadTransaction<T>({ database }: LogTable, read: (query: Query) => Promise<T>): Promise<T> {
+  // Errors from `read`, such as a closed output pipe, must not be reported as database failures.
+  let failure: { readonly error: unknown } | undefined;
+  try {
+    return await database.transaction(async (query) => {
+      await query("set transaction isolation level repeatable read, read only");
+      return read(query).catch((error: unknown) => {
+        failure = { error };
+        throw error;
+      });
+    });
+  } catch (error) {
+    if (failure !== undefined) throw failure.error;
+    throw isKronError(error) ? error : throwStoreError(error);
+  }
+}
