@@ -2,6 +2,7 @@
 
 import { join } from "node:path";
 import { checkDirectory } from "../../src/admin/presence.ts";
+import { counted } from "../../src/core/figures.ts";
 import { parseInstant } from "../../src/core/time/instant.ts";
 import { nodeDisk } from "../../src/journal/node-disk.ts";
 import { waitForChange } from "../../src/logs/run-log-reader.ts";
@@ -19,7 +20,7 @@ import { answer } from "../answer.ts";
 import { type CommandContext, jsonVersion, type Options, readCount } from "../context.ts";
 import { CommandError, ExitCode } from "../exit-codes.ts";
 import type { Output } from "../output.ts";
-import { counted, printable, printableJson, shortened } from "../text/printable.ts";
+import { printable, printableJson, shortened } from "../text/printable.ts";
 import { readMoment } from "./times.ts";
 
 const pollMs = 500;

@@ -3,10 +3,11 @@
 import type { ConfigProblem } from "../../src/config/config-timers.ts";
 import { ambientOptions, type Config, type ConfigRequest, readConfig } from "../../src/config/read-config.ts";
 import { isKronError } from "../../src/core/errors.ts";
+import { counted } from "../../src/core/figures.ts";
 import { systemClock } from "../../src/system/system.ts";
 import type { CommandContext, Options } from "../context.ts";
 import { CommandError, ExitCode } from "../exit-codes.ts";
-import { counted, printable } from "../text/printable.ts";
+import { printable } from "../text/printable.ts";
 
 /** The options of commands that read a configuration: `--config`, and a flag for each option. */
 export type ConfigOptions = Options<

@@ -2,13 +2,14 @@
 
 import type { ConfiguredTimer } from "../../src/config/config-timers.ts";
 import type { Config } from "../../src/config/read-config.ts";
+import { counted } from "../../src/core/figures.ts";
 import { scheduleOptionsOf } from "../../src/core/options/definition-options.ts";
 import { redactDefinition, redacted } from "../../src/core/redact.ts";
 import { formatDuration } from "../../src/core/time/duration.ts";
 import { answer } from "../answer.ts";
 import type { CommandContext } from "../context.ts";
 import { jsonText } from "../output.ts";
-import { counted, printable } from "../text/printable.ts";
+import { printable } from "../text/printable.ts";
 import { type Cell, type Column, printTable, type Table } from "../text/table.ts";
 import { type ConfigOptions, commandConfig } from "./command-config.ts";
 

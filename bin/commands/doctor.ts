@@ -7,7 +7,7 @@ import { findLockHolder, hasEndpoint, type RuntimePresence } from "../../src/adm
 import type { TaskView } from "../../src/api/results.ts";
 import { quote } from "../../src/core/describe.ts";
 import { isKronError } from "../../src/core/errors.ts";
-import { bytesText, tookText } from "../../src/core/figures.ts";
+import { bytesText, counted, tookText } from "../../src/core/figures.ts";
 import type { DueOccurrences, Pending } from "../../src/core/pending.ts";
 import { redacted } from "../../src/core/redact.ts";
 import { formatRunId, type Run } from "../../src/core/run.ts";
@@ -22,7 +22,7 @@ import { type RuntimeConnection, sourceOf, withStorage } from "../connect/connec
 import type { CommandContext } from "../context.ts";
 import { ExitCode, type ExitCodeValue } from "../exit-codes.ts";
 import type { Output } from "../output.ts";
-import { counted, printable, shortened } from "../text/printable.ts";
+import { printable, shortened } from "../text/printable.ts";
 import { type Column, printHanging, printTable, type Table } from "../text/table.ts";
 import { delayOf } from "./task-list.ts";
 import { type DisplayZone, displayZone, localTime, relativeTime, timeInText } from "./times.ts";

@@ -2,12 +2,12 @@
 
 import { headLine, historyLine, timerLine } from "../../src/admin/export.ts";
 import type { Offline } from "../../src/admin/offline.ts";
+import { counted } from "../../src/core/figures.ts";
 import type { State } from "../../src/core/state/state.ts";
 import { withStorage } from "../connect/connect.ts";
 import { reportReading } from "../connect/notes.ts";
 import { type CommandContext, jsonVersion, type Options } from "../context.ts";
 import type { ExitCodeValue } from "../exit-codes.ts";
-import { counted } from "../text/printable.ts";
 import { notePrunedHistory } from "./times.ts";
 
 /** Prints the lines, the timers sorted by id, then the history, newest first. */

@@ -6,6 +6,7 @@ import { homedir, userInfo } from "node:os";
 import { basename, dirname, join, resolve } from "node:path";
 import { readConfigTimers } from "../../src/config/config-timers.ts";
 import { isKronError } from "../../src/core/errors.ts";
+import { counted } from "../../src/core/figures.ts";
 import type { Recurrences } from "../../src/engine/recurrences.ts";
 import { readRegistration } from "../../src/engine/registration.ts";
 import { localZoneName } from "../../src/system/zone-source.ts";
@@ -29,7 +30,7 @@ import {
   type UserChoice,
 } from "../crontab/crontab-timers.ts";
 import { CommandError, ExitCode, type ExitCodeValue } from "../exit-codes.ts";
-import { counted, printable } from "../text/printable.ts";
+import { printable } from "../text/printable.ts";
 import { makeRecurrences } from "./recurrences.ts";
 import { type SyncOptions, syncConfig } from "./sync.ts";
 import { withTimerStore } from "./timer-store.ts";

@@ -5,12 +5,13 @@ import { type ImportedTimer, ImportReader, type NumberedLine } from "../../src/a
 import { inGroups } from "../../src/admin/timer-store.ts";
 import type { Caller } from "../../src/api/operations.ts";
 import { isKronError } from "../../src/core/errors.ts";
+import { counted } from "../../src/core/figures.ts";
 import { nodeDisk } from "../../src/journal/node-disk.ts";
 import type { Progress } from "../../src/ports.ts";
 import { answer } from "../answer.ts";
 import type { CommandContext, Options } from "../context.ts";
 import { CommandError, ExitCode, type ExitCodeValue } from "../exit-codes.ts";
-import { counted, printable, shortened } from "../text/printable.ts";
+import { printable, shortened } from "../text/printable.ts";
 import { makeRecurrences } from "./recurrences.ts";
 import { withTimerStore } from "./timer-store.ts";
 

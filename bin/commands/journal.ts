@@ -12,7 +12,7 @@ import { readingJson, skippedText, snapshotsJson, verdictText } from "../../src/
 import { checkDirectory } from "../../src/admin/presence.ts";
 import type { DirectorySizes } from "../../src/api/results.ts";
 import { messageOf } from "../../src/core/errors.ts";
-import { bytesText } from "../../src/core/figures.ts";
+import { bytesText, counted } from "../../src/core/figures.ts";
 import type { Entry } from "../../src/core/record.ts";
 import { formatInstant } from "../../src/core/time/instant.ts";
 import type { EntryWhere } from "../../src/journal/reader.ts";
@@ -23,7 +23,7 @@ import { tryRuntime, withStorage } from "../connect/connect.ts";
 import { lockOptions } from "../connect/notes.ts";
 import { type CommandContext, jsonVersion, type Options, readCount } from "../context.ts";
 import { ExitCode, type ExitCodeValue } from "../exit-codes.ts";
-import { counted, printable } from "../text/printable.ts";
+import { printable } from "../text/printable.ts";
 import { type LabelledText, printLabelled } from "../text/table.ts";
 
 /** Checks every frame and value, and whether all acknowledged entries exist. */

@@ -2,6 +2,7 @@
 
 import type { InputOf } from "../../src/api/operations.ts";
 import type { PauseResult } from "../../src/api/results.ts";
+import { counted } from "../../src/core/figures.ts";
 import { lookupId } from "../../src/core/ids.ts";
 import { pauseText } from "../../src/core/state/pauses.ts";
 import { parseDuration } from "../../src/core/time/duration.ts";
@@ -10,7 +11,7 @@ import { answer } from "../answer.ts";
 import { withConnection } from "../connect/connect.ts";
 import type { CommandContext, Options } from "../context.ts";
 import { CommandError, ExitCode } from "../exit-codes.ts";
-import { counted, printable } from "../text/printable.ts";
+import { printable } from "../text/printable.ts";
 import { type Column, type LabelledText, printLabelled, printTable } from "../text/table.ts";
 import { displayZone, timeInText } from "./times.ts";
 

@@ -3,7 +3,7 @@
 import { findLockHolder } from "../../src/admin/presence.ts";
 import type { ProcessView, RuntimeStatus } from "../../src/api/results.ts";
 import { isKronError } from "../../src/core/errors.ts";
-import { bytesText, durationText } from "../../src/core/figures.ts";
+import { bytesText, counted, durationText } from "../../src/core/figures.ts";
 import { readDrain } from "../../src/core/options/option-reader.ts";
 import { redacted } from "../../src/core/redact.ts";
 import { distrustHint, distrustText } from "../../src/core/state/lived-time.ts";
@@ -16,7 +16,7 @@ import { answer, answerList } from "../answer.ts";
 import { type RuntimeConnection, withConnection } from "../connect/connect.ts";
 import type { CommandContext, Options } from "../context.ts";
 import { CommandError, ExitCode, type ExitCodeValue } from "../exit-codes.ts";
-import { counted, printable } from "../text/printable.ts";
+import { printable } from "../text/printable.ts";
 import { type Cell, type Column, type LabelledText, printLabelled } from "../text/table.ts";
 import { displayZone, fullTime } from "./times.ts";
 

@@ -4,6 +4,7 @@ import { resolve } from "node:path";
 import { openBackup } from "../../src/admin/backup.ts";
 import { restoreBackup } from "../../src/admin/restore.ts";
 import { hasAlerts } from "../../src/core/apply-alerts.ts";
+import { counted } from "../../src/core/figures.ts";
 import type { State } from "../../src/core/state/state.ts";
 import { hex } from "../../src/journal/base.ts";
 import { nodeDisk } from "../../src/journal/node-disk.ts";
@@ -11,7 +12,7 @@ import { missingOfSlots } from "../../src/runners/missing-here.ts";
 import { answer } from "../answer.ts";
 import type { CommandContext } from "../context.ts";
 import { CommandError, ExitCode } from "../exit-codes.ts";
-import { counted, printable } from "../text/printable.ts";
+import { printable } from "../text/printable.ts";
 import { printLabelled } from "../text/table.ts";
 import { displayZone, fullTime } from "./times.ts";
 

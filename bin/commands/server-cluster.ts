@@ -4,12 +4,13 @@
  */
 
 import type { ClusterView, NodeView } from "../../src/core/cluster-view.ts";
+import { counted } from "../../src/core/figures.ts";
 import type { NodeStatus } from "../../src/runtime/server-node.ts";
 import { answer } from "../answer.ts";
 import { withConnection } from "../connect/connect.ts";
 import type { CommandContext } from "../context.ts";
 import { CommandError, ExitCode } from "../exit-codes.ts";
-import { counted, printable } from "../text/printable.ts";
+import { printable } from "../text/printable.ts";
 import { printLabelled, printTable } from "../text/table.ts";
 import { displayZone, fullTime } from "./times.ts";
 

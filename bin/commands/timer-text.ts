@@ -1,7 +1,7 @@
 /** Short texts for timers, the ends of their runs, and events, without secrets: the same in commands and in the live view. */
 
 import { oneShotMisfire, type TargetSpec, type TimerDefinition } from "../../src/core/definition.ts";
-import { tookText } from "../../src/core/figures.ts";
+import { counted, tookText } from "../../src/core/figures.ts";
 import { lookupId } from "../../src/core/ids.ts";
 import { formatPolicy } from "../../src/core/options/definition-options.ts";
 import { isPlainObject } from "../../src/core/options/option-reader.ts";
@@ -23,7 +23,7 @@ import type { EventType } from "../../src/engine/event-types.ts";
 import { dependsOnZone } from "../../src/system/zone-source.ts";
 import { jsonVersion } from "../context.ts";
 import { jsonText, type Output } from "../output.ts";
-import { counted, printable, shortened } from "../text/printable.ts";
+import { printable, shortened } from "../text/printable.ts";
 import type { LabelledText } from "../text/table.ts";
 import { type DisplayZone, localTime } from "./times.ts";
 

@@ -2,7 +2,7 @@
 
 import { ask, askTimer } from "../../src/api/call-operation.ts";
 import { isKronError } from "../../src/core/errors.ts";
-import { tookText } from "../../src/core/figures.ts";
+import { counted, tookText } from "../../src/core/figures.ts";
 import type { HistoryGaps } from "../../src/core/history.ts";
 import { lookupId } from "../../src/core/ids.ts";
 import { toneOf } from "../../src/core/palette.ts";
@@ -14,7 +14,7 @@ import { sayNoRuntime } from "../connect/notes.ts";
 import { type CommandContext, type Options, readCount } from "../context.ts";
 import type { ExitCodeValue } from "../exit-codes.ts";
 import { jsonText } from "../output.ts";
-import { counted, printable, shortened } from "../text/printable.ts";
+import { printable, shortened } from "../text/printable.ts";
 import {
   type Cell,
   type Column,

@@ -3,6 +3,7 @@
 import { fchmodSync, fstatSync } from "node:fs";
 import { join } from "node:path";
 import { checkDirectory } from "../../src/admin/presence.ts";
+import { counted } from "../../src/core/figures.ts";
 import type { Tone } from "../../src/core/palette.ts";
 import { didYouMean } from "../../src/core/suggest.ts";
 import { parseDuration } from "../../src/core/time/duration.ts";
@@ -28,7 +29,7 @@ import { pause } from "../../src/system/waiting.ts";
 import { answer, answerList } from "../answer.ts";
 import type { CommandContext, Options } from "../context.ts";
 import { CommandError, ExitCode } from "../exit-codes.ts";
-import { counted, printable } from "../text/printable.ts";
+import { printable } from "../text/printable.ts";
 import type { Cell, Column } from "../text/table.ts";
 import { type DisplayZone, displayZone, localTime } from "./times.ts";
 

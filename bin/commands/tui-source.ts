@@ -8,7 +8,7 @@ import type { DirectorySizes, EventOrGap, ProcessView, RuntimeStats } from "../.
 import { fillPage } from "../../src/api/search-query.ts";
 import { selectionText, timersText } from "../../src/api/selection-words.ts";
 import { isKronError } from "../../src/core/errors.ts";
-import { bytesText } from "../../src/core/figures.ts";
+import { bytesText, counted } from "../../src/core/figures.ts";
 import { lookupId } from "../../src/core/ids.ts";
 import { isPlainObject } from "../../src/core/options/option-reader.ts";
 import { isFixedDelay } from "../../src/core/recurrence.ts";
@@ -36,7 +36,7 @@ import type {
 } from "../../src/tui/source.ts";
 import type { CommandContext } from "../context.ts";
 import { jsonText } from "../output.ts";
-import { counted, printable, shortened } from "../text/printable.ts";
+import { printable, shortened } from "../text/printable.ts";
 import {
   errorHead,
   eventDetail,

@@ -22,11 +22,6 @@ export function shortened(text: string, charactersMax: number): string {
   return `${characters.slice(0, charactersMax - 1).join("")}…`;
 }
 
-/** `1 segment`, `2 segments`. */
-export function counted(count: number, noun: string): string {
-  return `${count} ${noun}${count === 1 ? "" : "s"}`;
-}
-
 /** Control characters with a short escape. */
 const shortEscapes: Readonly<Record<string, string>> = { "\n": "\\n", "\r": "\\r", "\t": "\\t" };
 

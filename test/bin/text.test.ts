@@ -10,8 +10,8 @@ import {
   timeInText,
 } from "../../bin/commands/times.ts";
 import { makeContext } from "../../bin/context.ts";
-import { counted, printable, printableJson, shortened } from "../../bin/text/printable.ts";
-import { bytesText, durationText, tookText } from "../../src/core/figures.ts";
+import { printable, printableJson, shortened } from "../../bin/text/printable.ts";
+import { bytesText, counted, durationText, tookText } from "../../src/core/figures.ts";
 import { systemZones } from "../../src/system/zone-source.ts";
 import { suite } from "../support/suite.ts";
 

@@ -1,5 +1,5 @@
 import * as assert from "uvu/assert";
-import { displayWidth, fitted } from "../../src/core/figures.ts";
+import { counted, displayWidth, fitted } from "../../src/core/figures.ts";
 import { suite } from "../support/suite.ts";
 
 const test = suite("display width");
@@ -23,6 +23,13 @@ test("fitted() never exceeds its columns", () => {
   assert.is(fitted("日本語", 2), "…");
   assert.is(fitted("ab", 1), "…");
   assert.is(fitted("ab", 0), "");
+});
+
+test("counted() pluralizes every count except one", () => {
+  assert.equal(
+    [0, 1, 2].map((count) => counted(count, "run")),
+    ["0 runs", "1 run", "2 runs"],
+  );
 });
 
 test.run();
