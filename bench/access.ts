@@ -6,7 +6,7 @@
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { nodeDisk } from "../src/journal/node-disk.ts";
+import { nodeDisk } from "../src/journal/fs/node-disk.ts";
 import type { Logger } from "../src/ports.ts";
 import type { AuditEvent } from "../src/server/audit/audit-record.ts";
 import { AuditWriter } from "../src/server/audit/audit-writer.ts";

@@ -9,7 +9,7 @@
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import type { Claim, Report } from "../src/api/work-api.ts";
+import type { Claim, Report } from "../src/api/contract/work-api.ts";
 import { median, printTable, quantile, show } from "./support/figures.ts";
 import { openServedApi, type ServedApi } from "./support/served-api.ts";
 

@@ -13,7 +13,7 @@ import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { parseArgs } from "node:util";
 import { Kron, type KronOptions } from "../src/index.ts";
-import { nodeDisk } from "../src/journal/node-disk.ts";
+import { nodeDisk } from "../src/journal/fs/node-disk.ts";
 import type { Disk } from "../src/ports.ts";
 
 const timers = 100;

@@ -4,7 +4,7 @@
  * Prints nanoseconds an operation, the median of five rounds, and the memory of the arrays.
  */
 
-import { DueQueue } from "../src/core/due-queue.ts";
+import { DueQueue } from "../src/core/plan/due-queue.ts";
 
 const timers = Number(process.argv[2] ?? 1_000_000);
 const rounds = 5;

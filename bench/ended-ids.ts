@@ -4,8 +4,8 @@
  * Prints their memory, the time of one operation, and that of the passes over all of them.
  */
 
-import { outcomeCode, Status } from "../src/core/outcome.ts";
-import { EndedIds, gatherGroups, type NamedEnd, type NumberedBytes } from "../src/core/state/ended-ids.ts";
+import { outcomeCode, Status } from "../src/core/model/outcome.ts";
+import { EndedIds, gatherGroups, type NamedEnd, type NumberedBytes } from "../src/core/state/tombstones.ts";
 
 const count = Number(process.argv[2] ?? 1_000_000);
 const ids = new EndedIds();

@@ -16,7 +16,7 @@ import { fileURLToPath } from "node:url";
 import { IpcClient } from "../src/ipc/client.ts";
 import { FrameWriter } from "../src/ipc/frames.ts";
 import { type IpcMethod, IpcServer } from "../src/ipc/server.ts";
-import { FRAME_KIND } from "../src/journal/frame.ts";
+import { FRAME_KIND } from "../src/journal/format/frame.ts";
 import { systemClock, systemRandom } from "../src/system/system.ts";
 import { median, printTable, quantile, show } from "./support/figures.ts";
 

@@ -1,7 +1,7 @@
 /** What reading a timer's options costs: `node dist/bench/options.js`. Prints nanoseconds a call, the best of five rounds. */
 
+import { checkPayload } from "../src/core/model/payload.ts";
 import { parseScheduleOptions, type ScheduleOptions } from "../src/core/options/options.ts";
-import { checkPayload } from "../src/core/payload.ts";
 import { parseDuration } from "../src/core/time/duration.ts";
 import { parseInstant } from "../src/core/time/instant.ts";
 

@@ -7,7 +7,7 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { Kron } from "../src/index.ts";
-import { nodeDisk } from "../src/journal/node-disk.ts";
+import { nodeDisk } from "../src/journal/fs/node-disk.ts";
 import type { Disk } from "../src/ports.ts";
 import { median, printTable, quantile, show } from "./support/figures.ts";
 import { appendFloor, floorLatenciesUs } from "./support/floor.ts";

@@ -17,8 +17,8 @@ import { fileURLToPath } from "node:url";
 import { Client, Worker } from "../src/client.ts";
 import { checkKronOptions } from "../src/config/kron-options.ts";
 import { Kron } from "../src/index.ts";
-import { readNodeFlags } from "../src/runtime/node-options.ts";
-import { ServerNode } from "../src/runtime/server-node.ts";
+import { readNodeFlags } from "../src/runtime/modes/node-options.ts";
+import { ServerNode } from "../src/runtime/modes/server-node.ts";
 import { median, printTable, quantile, show } from "./support/figures.ts";
 
 const token = "token-of-the-bench";

@@ -1,11 +1,11 @@
 /** A command of `kron`: its options, its help with examples, and its function, which is loaded when it is called. */
 
 import { Command, Option } from "commander";
-import { didYouMean } from "../src/core/suggest.ts";
+import { didYouMean } from "../src/primitives/suggest.ts";
 import { type CommandContext, makeContext, namesNoPlace, type SharedOptions } from "./context.ts";
 import { CommandError, ExitCode, type ExitCodeValue } from "./exit-codes.ts";
-import { OutputClosed } from "./output.ts";
-import { shortened } from "./text/printable.ts";
+import { OutputClosed } from "./format/output.ts";
+import { shortened } from "./format/printable.ts";
 
 /** An example: a command line, and its effect. */
 export interface Example {
@@ -152,12 +152,12 @@ export class KronCommand extends Command {
     try {
       const { zoneName } = context;
       const zoneOption = options.tz === undefined ? "KRON_TZ" : "--tz";
-      if (zoneName !== undefined) (await import("./commands/times.ts")).checkZone(zoneName, zoneOption);
+      if (zoneName !== undefined) (await import("./format/times.ts")).checkZone(zoneName, zoneOption);
       if (!output.options.isJson) for (const note of this.#unitNotes()) output.message(note);
       if (store === undefined) await (await import("../src/admin/presence.ts")).whileWrittenAnew(context.dataDir);
       if (this.#findsService && namesNoPlace(options)) {
         // The shell shows all that a completion prints.
-        context = (await import("./commands/installed-services.ts")).atService(context, this.name() === "__complete");
+        context = (await import("./connect/installed-services.ts")).atService(context, this.name() === "__complete");
       }
       if (store !== undefined && !(this.#acceptsStore && (this.parent as KronCommand).#acceptsStore)) {
         throw new CommandError(ExitCode.USAGE, `${this.path} does not work with --store`);

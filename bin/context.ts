@@ -1,12 +1,12 @@
 /** The context of every command: its directory, its output, and the time. */
 
-import { numberIn, readCount as readWhole } from "../src/core/options/option-reader.ts";
-import { backgroundOf, type ColourDepth, colourDepth, hasUnicode } from "../src/core/palette.ts";
+import { numberIn, readCount as readWhole } from "../src/core/options/option-parser.ts";
 import { parseInstant } from "../src/core/time/instant.ts";
-import { dataDirectory } from "../src/journal/ownership.ts";
+import { dataDirectory } from "../src/journal/fs/ownership.ts";
 import type { Progress } from "../src/ports.ts";
+import { backgroundOf, type ColourDepth, colourDepth, hasUnicode } from "../src/text/palette.ts";
 import { CommandError, ExitCode } from "./exit-codes.ts";
-import { Output } from "./output.ts";
+import { Output } from "./format/output.ts";
 
 /** The options that all commands share, as commander returns them. */
 export interface SharedOptions {
@@ -23,7 +23,7 @@ export interface SharedOptions {
   readonly progress?: boolean;
 }
 
-/** The options of one command: those with a value, and flags. `nouns/` describes each. */
+/** The options of one command: those with a value, and flags. Each command group defines its own in `group.ts`. */
 export type Options<Text extends string, Flag extends string = never> = {
   readonly [Name in Text]?: string;
 } & { readonly [Name in Flag]?: boolean };

@@ -1,6 +1,6 @@
 /** The exit codes of `kron`, and the errors that lead to them. */
 
-import { isKronError, type KronErrorCode } from "../src/core/errors.ts";
+import { isKronError, type KronErrorCode } from "../src/primitives/errors.ts";
 
 /** The exit codes. Their docstrings appear in the CLI reference. */
 export const ExitCode = {

@@ -1,12 +1,12 @@
 /** The layout of help, which is as wide as the terminal and at most a hundred columns, and the errors for wrong command lines. */
 
 import { type Command, type CommanderError, Help, type HelpConfiguration, type Option } from "commander";
-import { wrapped } from "../src/core/figures.ts";
-import { didYouMean } from "../src/core/suggest.ts";
+import { didYouMean } from "../src/primitives/suggest.ts";
+import { wrapped } from "../src/text/format.ts";
 import type { Example, KronCommand } from "./command.ts";
 import type { SharedOptions } from "./context.ts";
 import { CommandError, ExitCode } from "./exit-codes.ts";
-import { printable } from "./text/printable.ts";
+import { printable } from "./format/printable.ts";
 
 const widthDefault = 80;
 const widthMax = 100;

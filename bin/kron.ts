@@ -1,6 +1,6 @@
 #!/usr/bin/env node
 /**
- * The `kron` command. `program.ts` and `nouns/` define commands and options. Their functions are in `commands/`, and are loaded when they
+ * The `kron` command. `program.ts` and each `group.ts` define commands and options. Their functions are in `commands/`, and are loaded when they
  * are called.
  */
 

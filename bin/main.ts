@@ -1,13 +1,13 @@
 /** Runs one command line. */
 
 import { CommanderError } from "commander";
-import { isKronError, messageOf } from "../src/core/errors.ts";
+import { isKronError, messageOf } from "../src/primitives/errors.ts";
 import { checkNode } from "../src/system/version.ts";
 import { jsonVersion, makeOutput, type SharedOptions } from "./context.ts";
 import { CommandError, ExitCode, type ExitCodeValue, exitCodeOf, hintOf } from "./exit-codes.ts";
-import { type Output, OutputClosed } from "./output.ts";
+import { type Output, OutputClosed } from "./format/output.ts";
+import { printable, printableJson } from "./format/printable.ts";
 import { makeProgram } from "./program.ts";
-import { printable, printableJson } from "./text/printable.ts";
 
 /** Runs `words`, without `kron` itself, and sets the exit code of the process. */
 export async function main(words: readonly string[]): Promise<void> {

@@ -2,11 +2,12 @@
 
 import { packageVersion } from "../src/system/version.ts";
 import { KronCommand } from "./command.ts";
+import { addConfigCommands } from "./commands/config/group.ts";
+import { addDataCommands } from "./commands/data/group.ts";
+import { addRuntimeCommands } from "./commands/process/group.ts";
+import { addServerCommands } from "./commands/server/group.ts";
+import { addTimerCommands } from "./commands/timers/group.ts";
 import { explainUsage, helpLayout, isJsonAsked } from "./help.ts";
-import { addConfigCommands, addDataCommands } from "./nouns/data.ts";
-import { addRuntimeCommands } from "./nouns/runtimes.ts";
-import { addServerCommands } from "./nouns/servers.ts";
-import { addTimerCommands } from "./nouns/timers.ts";
 
 /** Creates the tree. The functions of the commands are not loaded yet. */
 export function makeProgram(): KronCommand {

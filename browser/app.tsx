@@ -8,26 +8,26 @@
 import type { VNode } from "preact";
 import { useEffect, useLayoutEffect, useRef, useState } from "preact/hooks";
 import { localZoneName } from "../src/system/zone-source.ts";
+import { refusalWords, type Shown } from "./components.tsx";
 import { connection, type Loss, type Refusal } from "./connection.ts";
-import { Head, tabs } from "./head.tsx";
-import { kept } from "./kept.ts";
+import { Head, tabs } from "./header.tsx";
 import { useEvent, useLive, useRedraw, useViewing, ViewingContext } from "./live.ts";
-import { refusalWords, type Shown } from "./parts.tsx";
 import { PauseBanner } from "./pause-all.tsx";
 import { href, type Route, readRoute } from "./route.ts";
-import { knownZone } from "./schedule-words.ts";
+import { knownZone } from "./schedule-text.ts";
 import { cronScreen } from "./screens/cron.tsx";
 import { failuresScreen } from "./screens/failures.tsx";
 import { LoginScreen } from "./screens/login.tsx";
-import { nowScreen } from "./screens/now.tsx";
+import { nowScreen } from "./screens/overview.tsx";
 import { processesScreen } from "./screens/processes.tsx";
 import { runScreen } from "./screens/run.tsx";
 import { searchScreen } from "./screens/search.tsx";
 import { timerScreen } from "./screens/timer.tsx";
 import { timersScreen } from "./screens/timers.tsx";
+import { kept } from "./storage.ts";
+import { roughly, Times, zones } from "./text.ts";
 import { Hatches } from "./timeline/legend.tsx";
 import { timelineScreen } from "./timeline/screen.tsx";
-import { roughly, Times, zones } from "./words.ts";
 
 const screens = new Map<string, (route: Route, zoneName: string) => Promise<Shown>>([
   ["now", nowScreen],

@@ -1,7 +1,7 @@
 /** What Kron knows about the cause of a failure, in words. Each sentence follows from a fact of the server; none is a guess. */
 
-import type { FailureGroup, ProcessRow, Subject } from "../src/api/insight/answers.ts";
-import { listed, roughly, startWords, subjectName, type Times } from "./words.ts";
+import type { FailureGroup, ProcessRow, Subject } from "../src/api/dashboard/responses.ts";
+import { listed, roughly, startWords, subjectName, type Times } from "./text.ts";
 
 /** `Began 17 min after shop-web started, yesterday 14:02.` */
 export function afterStartWords({ afterStart, firstAtMs }: FailureGroup, times: Times): string | undefined {

@@ -2,12 +2,12 @@
 
 import type { ComponentChildren, VNode } from "preact";
 import { useId, useLayoutEffect, useRef, useState } from "preact/hooks";
-import type { RunExplained } from "../src/api/insight/answers.ts";
+import type { RunExplained } from "../src/api/dashboard/responses.ts";
+import { type Around, refusalWords } from "./components.tsx";
 import { ask, refusalOf } from "./connection.ts";
 import { ownChange, useLive, useViewing } from "./live.ts";
-import { type Around, refusalWords } from "./parts.tsx";
 import { runHref } from "./route.ts";
-import { duration, isolated, outcomeWords, sentence, sentences, shortId, type Times } from "./words.ts";
+import { duration, isolated, outcomeWords, sentence, sentences, shortId, type Times } from "./text.ts";
 
 interface ButtonProps extends Around {
   readonly look?: "main" | "bare" | undefined;

@@ -1,10 +1,10 @@
 /** The only way to the server: the login, calls of operations, and the stream of pulses. `src/ui/browser-protocol.ts` has the requests. */
 
-import type { InputOf, MethodName, OutputOf } from "../src/api/operations.ts";
+import type { InputOf, MethodName, OutputOf } from "../src/api/contract/operations.ts";
 import type { Login, Pulse, Refused, Session } from "../src/ui/browser-protocol.ts";
 import type { CallableName } from "../src/ui/handler.ts";
-import { keep, kept } from "./kept.ts";
 import { readRoute } from "./route.ts";
+import { keep, kept } from "./storage.ts";
 
 /** What the server has refused, with its hint. Without a `code`, no answer of Kron has come. */
 export class Refusal extends Error {

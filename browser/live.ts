@@ -2,10 +2,10 @@
 
 import { createContext, type RefObject } from "preact";
 import { useContext, useEffect, useLayoutEffect, useReducer, useRef, useState } from "preact/hooks";
-import { assert } from "../src/core/assert.ts";
+import { assert } from "../src/primitives/assert.ts";
 import type { Pulse, Session } from "../src/ui/browser-protocol.ts";
 import { connection, type Refusal, refusalOf } from "./connection.ts";
-import type { Times } from "./words.ts";
+import type { Times } from "./text.ts";
 
 /** What all parts of the page know. It is made anew with each pulse. */
 export interface Viewing {

@@ -2,15 +2,15 @@
 
 import type { VNode } from "preact";
 import { useState } from "preact/hooks";
-import type { PauseResult } from "../src/api/results.ts";
+import type { PauseResult } from "../src/api/contract/results.ts";
 import type { Pause } from "../src/core/state/pauses.ts";
 import { dayMs, hourMs, minuteMs } from "../src/core/time/units.ts";
 import { Asks, type Closing, Question } from "./changes.tsx";
+import { refusalWords } from "./components.tsx";
 import { ask } from "./connection.ts";
 import { type Live, useLive, useViewing } from "./live.ts";
-import { refusalWords } from "./parts.tsx";
 import { readRoute } from "./route.ts";
-import { counted, isolated, sentence, sentences, type Times } from "./words.ts";
+import { counted, isolated, sentence, sentences, type Times } from "./text.ts";
 
 /** Stands above each screen during a pause. */
 export function PauseBanner({ pause }: { readonly pause: Pause }): VNode {

@@ -1,6 +1,6 @@
 /** Addresses. All that a view shows follows from the text after `#`, so it can be shared, and works under any path. */
 
-import type { Subject } from "../src/api/insight/answers.ts";
+import type { Subject } from "../src/api/dashboard/responses.ts";
 
 /** `#/timer/report?zone=UTC` has the screen `timer`, the id `report`, and a query. */
 export interface Route {

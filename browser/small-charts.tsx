@@ -1,14 +1,14 @@
 /** The charts beside texts. Each answers one question, and has that answer as its label. */
 
 import type { VNode } from "preact";
-import type { LastRun } from "../src/api/insight/answers.ts";
-import type { AttemptOutcome } from "../src/core/outcome.ts";
+import type { LastRun } from "../src/api/dashboard/responses.ts";
+import type { AttemptOutcome } from "../src/core/model/outcome.ts";
 import { dayMs, minuteMs } from "../src/core/time/units.ts";
-import type { HistoryEntry } from "../src/core/views.ts";
+import type { HistoryEntry } from "../src/core/views/views.ts";
 import { useViewing, useWidth } from "./live.ts";
 import { runHref } from "./route.ts";
+import { counted, duration, listed, outcomeWords, sentence } from "./text.ts";
 import { textWidth } from "./timeline/shapes.tsx";
-import { counted, duration, listed, outcomeWords, sentence } from "./words.ts";
 
 /** How did the last runs end, and how long did they take? */
 export function LastRuns({

@@ -13,17 +13,17 @@ const publicEntries = ["index", "client", "testing", "ui"];
 const programEntries = [
   "bin/kron.js",
   "bin/main.js",
-  "src/runners/module-thread.js",
-  "src/runners/module-host-main.js",
+  "src/runners/module/module-thread.js",
+  "src/runners/module/module-host-main.js",
   "src/runtime/heartbeat-thread.js",
-  "src/snapshot/lmdb-thread.js",
-  "src/snapshot/lmdb-probe-process.js",
-  "src/snapshot/lmdb-verify-process.js",
+  "src/snapshot/backends/lmdb-thread.js",
+  "src/snapshot/backends/lmdb-probe-process.js",
+  "src/snapshot/backends/lmdb-verify-process.js",
 ];
 /** These have to stay CommonJS, so they're copied rather than bundled. */
 const commonJsFiles = [
   "src/core/time/load-cron-parser.cjs",
-  "src/runners/module-thread-entry.cjs",
+  "src/runners/module/module-thread-entry.cjs",
   "src/supervisor/app-preload.cjs",
 ];
 

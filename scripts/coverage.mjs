@@ -13,7 +13,7 @@ import { dirname, join, relative, sep } from "node:path";
 import { fileURLToPath, pathToFileURL } from "node:url";
 import { mergeCoverage } from "./merge-coverage.mjs";
 
-const completeFolders = ["src/core/", "src/journal/"];
+const completeFolders = ["src/primitives/", "src/text/", "src/core/", "src/journal/"];
 const otherLinesPercentMin = 90;
 
 const root = dirname(dirname(fileURLToPath(import.meta.url)));

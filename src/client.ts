@@ -9,7 +9,7 @@
  *     await worker.run();
  */
 
-export type { EnqueuedJob, FinishedOptions, RunResult, TriggeredRun } from "./api/finished.ts";
+export type { EnqueuedJob, FinishedOptions, RunResult, TriggeredRun } from "./api/contract/finished.ts";
 export type {
   HistoryQuery,
   RunsFilter,
@@ -20,10 +20,10 @@ export type {
   SelectionResult,
   TimerChanges,
   TimersFilter,
-} from "./api/params.ts";
-export type { ServerEvent } from "./api/results.ts";
-export type { SearchQuery } from "./api/search-query.ts";
-export type { WorkerInfo } from "./api/work-api.ts";
+} from "./api/contract/params.ts";
+export type { ServerEvent } from "./api/contract/results.ts";
+export type { SearchQuery } from "./api/contract/search-query.ts";
+export type { WorkerInfo } from "./api/contract/work-api.ts";
 export {
   Client,
   type ClientOptions,
@@ -34,11 +34,10 @@ export {
 } from "./client/client.ts";
 export type { ConnectionOptions, TokenSource } from "./client/connection-options.ts";
 export { Worker, type WorkerOptions } from "./client/worker.ts";
-export { isKronError, KronError, type KronErrorCode } from "./core/errors.ts";
+export type { StandardSchema } from "./core/model/payload.ts";
+export { NonRetriableError, RetryAfterError } from "./core/model/retry.ts";
 export type { Job, JobOptions, TaskOptions, WorkerTaskOptions } from "./core/options/job-options.ts";
 export type { AttemptOptions, ScheduleOptions, TimerOptions } from "./core/options/options.ts";
-export type { StandardSchema } from "./core/payload.ts";
-export { NonRetriableError, RetryAfterError } from "./core/retry.ts";
 export type {
   HistoryEntry,
   LogLine,
@@ -51,7 +50,8 @@ export type {
   TimerState,
   TimerView,
   WaitReason,
-} from "./core/views.ts";
+} from "./core/views/views.ts";
+export { isKronError, KronError, type KronErrorCode } from "./primitives/errors.ts";
 export type { Callback, RunContext, RunLog } from "./runners/callback-context.ts";
 export type { Middleware } from "./runners/middleware.ts";
-export type { TlsOptions } from "./system/http-connections.ts";
+export type { TlsOptions } from "./system/net/http-connections.ts";

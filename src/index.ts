@@ -10,7 +10,7 @@
 import { Kron } from "./kron.ts";
 import { checkNode } from "./system/version.ts";
 
-export type { EnqueuedJob, FinishedOptions, RunResult, TriggeredRun } from "./api/finished.ts";
+export type { EnqueuedJob, FinishedOptions, RunResult, TriggeredRun } from "./api/contract/finished.ts";
 export type {
   HistoryQuery,
   PauseAllOptions,
@@ -23,9 +23,9 @@ export type {
   SelectionResult,
   TimerChanges,
   TimersFilter,
-} from "./api/params.ts";
-export type { PausedTimer, PauseResult, RuntimeView } from "./api/results.ts";
-export type { SearchQuery } from "./api/search-query.ts";
+} from "./api/contract/params.ts";
+export type { PausedTimer, PauseResult, RuntimeView } from "./api/contract/results.ts";
+export type { SearchQuery } from "./api/contract/search-query.ts";
 export { Client, type ClientOptions } from "./client/client.ts";
 export type { ConnectionOptions, TokenSource } from "./client/connection-options.ts";
 export { Worker, type WorkerOptions } from "./client/worker.ts";
@@ -37,12 +37,14 @@ export {
   type RuntimeOptions,
 } from "./config/kron-options.ts";
 export type { OutboxOptions, StoreOptions } from "./config/store-options.ts";
-export type { Isolation, OverlapPolicy } from "./core/definition.ts";
-export { isKronError, KronError, type KronErrorCode } from "./core/errors.ts";
-export type { DeadJob, Notification, NotifiedTimer, NotifyEvent } from "./core/notification.ts";
+export type { Isolation, OverlapPolicy } from "./core/model/definition.ts";
+export type { DeadJob, Notification, NotifiedTimer, NotifyEvent } from "./core/model/notification.ts";
+export type { AttemptOutcome, Ending, RunOutcome } from "./core/model/outcome.ts";
+export type { StandardSchema } from "./core/model/payload.ts";
+export { NonRetriableError, RetryAfterError } from "./core/model/retry.ts";
 export type { Job, JobOptions, TaskOptions, WorkerTaskOptions } from "./core/options/job-options.ts";
 export type { NotifyOptions } from "./core/options/notify-options.ts";
-export type { SizeInput } from "./core/options/option-reader.ts";
+export type { SizeInput } from "./core/options/option-parser.ts";
 export type {
   AttemptOptions,
   ExpectOptions,
@@ -56,9 +58,6 @@ export type {
   TimerOptions,
 } from "./core/options/options.ts";
 export type { HttpOptions, TargetOptions } from "./core/options/target-options.ts";
-export type { AttemptOutcome, Ending, RunOutcome } from "./core/outcome.ts";
-export type { StandardSchema } from "./core/payload.ts";
-export { NonRetriableError, RetryAfterError } from "./core/retry.ts";
 export type { Pause } from "./core/state/pauses.ts";
 export type { Cron, DayMatch, DstPolicy } from "./core/time/cron.ts";
 export type { DurationInput } from "./core/time/duration.ts";
@@ -76,8 +75,9 @@ export type {
   TimerState,
   TimerView,
   WaitReason,
-} from "./core/views.ts";
-export type { ChangeResult, ScheduleResult, TriggerResult } from "./engine/commands.ts";
+} from "./core/views/views.ts";
+export type { ChangeResult, ScheduleResult, TriggerResult } from "./engine/commands/commands.ts";
+export type { RetryResult, RunCancelResult } from "./engine/commands/run-commands.ts";
 export type {
   ClockEvent,
   KronEvents,
@@ -90,8 +90,7 @@ export type {
   ShutdownEvent,
   TimerEvent,
   WorkerEvent,
-} from "./engine/events.ts";
-export type { RetryResult, RunCancelResult } from "./engine/run-commands.ts";
+} from "./engine/events/events.ts";
 export {
   type Callback,
   Kron,
@@ -100,9 +99,10 @@ export {
   type TenantTimers,
 } from "./kron.ts";
 export type { Clock, Logger } from "./ports.ts";
+export { isKronError, KronError, type KronErrorCode } from "./primitives/errors.ts";
 export type { Middleware } from "./runners/middleware.ts";
 export type { ShutdownOptions, StartOptions } from "./runtime/call-arguments.ts";
-export type { Transaction, WithinTransaction } from "./runtime/outbox.ts";
+export type { Transaction, WithinTransaction } from "./runtime/modes/outbox.ts";
 export type { Task, TaskTimerOptions } from "./runtime/tasks.ts";
 
 checkNode();

@@ -14,8 +14,8 @@ import {
   type TriggeredRun,
   triggered,
   withFinished,
-} from "./api/finished.ts";
-import { type InputOf, type TimerChange, timerChanges } from "./api/operations.ts";
+} from "./api/contract/finished.ts";
+import { type InputOf, type TimerChange, timerChanges } from "./api/contract/operations.ts";
 import {
   type HistoryQuery,
   type PauseAllOptions,
@@ -34,29 +34,29 @@ import {
   type SelectionResult,
   type TimerChanges,
   type TimersFilter,
-} from "./api/params.ts";
-import type { PauseResult, RuntimeView } from "./api/results.ts";
-import { fillPage, readSearchQuery, type SearchQuery } from "./api/search-query.ts";
+} from "./api/contract/params.ts";
+import type { PauseResult, RuntimeView } from "./api/contract/results.ts";
+import { fillPage, readSearchQuery, type SearchQuery } from "./api/contract/search-query.ts";
 import { checkKronOptions, type KronOptions, type KronSettings } from "./config/kron-options.ts";
 import { takeCallback, type WorkChoice, withZone } from "./config/schedule-call.ts";
-import { describe } from "./core/describe.ts";
-import { isKronError } from "./core/errors.ts";
-import { lookupId, ofTenant, parseTimerId, splitScopedId, type Tenant, withName } from "./core/ids.ts";
+import { lookupId, ofTenant, parseTimerId, splitScopedId, type Tenant, withName } from "./core/model/ids.ts";
+import type { SchemaInput, SchemaOutput, StandardSchema } from "./core/model/payload.ts";
 import { hasNoIds, type Job, type JobOptions, type TaskOptions } from "./core/options/job-options.ts";
-import { optionError, type RawOptions, readOptions } from "./core/options/option-reader.ts";
+import { optionError, type RawOptions, readOptions } from "./core/options/option-parser.ts";
 import type { PlainData, ScheduleOptions } from "./core/options/options.ts";
-import type { SchemaInput, SchemaOutput, StandardSchema } from "./core/payload.ts";
 import type { Pause } from "./core/state/pauses.ts";
-import type { HistoryEntry, RunView, SearchPage, TimerRow, TimerView } from "./core/views.ts";
-import type { ChangeResult, ScheduleResult } from "./engine/commands.ts";
-import { EventHub } from "./engine/event-hub.ts";
-import { checkEventName } from "./engine/event-types.ts";
-import type { KronEvents } from "./engine/events.ts";
-import { Recurrences } from "./engine/recurrences.ts";
-import { type Registration, readRegistration } from "./engine/registration.ts";
-import type { RetryResult, RunCancelResult } from "./engine/run-commands.ts";
-import { withActiveTrace } from "./engine/tracing.ts";
+import type { HistoryEntry, RunView, SearchPage, TimerRow, TimerView } from "./core/views/views.ts";
+import type { ChangeResult, ScheduleResult } from "./engine/commands/commands.ts";
+import { type Registration, readRegistration } from "./engine/commands/registration.ts";
+import type { RetryResult, RunCancelResult } from "./engine/commands/run-commands.ts";
+import { EventHub } from "./engine/events/event-hub.ts";
+import { checkEventName } from "./engine/events/event-types.ts";
+import type { KronEvents } from "./engine/events/events.ts";
+import { withActiveTrace } from "./engine/execution/tracing.ts";
+import { Recurrences } from "./engine/scheduling/recurrences.ts";
 import type { Logger, ToDate } from "./ports.ts";
+import { describe } from "./primitives/describe.ts";
+import { isKronError } from "./primitives/errors.ts";
 import type { Callback } from "./runners/callback-context.ts";
 import {
   checkCallback,
@@ -68,13 +68,13 @@ import {
   stopped,
 } from "./runtime/call-arguments.ts";
 import { Lifecycle } from "./runtime/lifecycle.ts";
-import { Outbox, type Transaction, type WithinTransaction } from "./runtime/outbox.ts";
+import { Outbox, type Transaction, type WithinTransaction } from "./runtime/modes/outbox.ts";
 import type { Runtime } from "./runtime/runtime.ts";
 import { type Task, Tasks } from "./runtime/tasks.ts";
 import { FailureLog, ScheduleNotes } from "./runtime/warnings.ts";
+import { outsideRequests } from "./system/async-context.ts";
 import { withCallerStacks, withStackOfCall } from "./system/caller-stack.ts";
-import { outsideRequests } from "./system/no-request.ts";
-import { lazily } from "./system/own-file.ts";
+import { lazily } from "./system/process/package-files.ts";
 import { toDate } from "./system/system.ts";
 import { systemZones } from "./system/zone-source.ts";
 
@@ -106,7 +106,7 @@ export type TenantTimers = {
   readonly [Name in keyof Kron & ((typeof timerMethods)[number] | OtherMethod)]: Kron[Name];
 };
 
-const metricsCode = lazily(() => import("./api/metrics.ts"));
+const metricsCode = lazily(() => import("./api/telemetry/metrics.ts"));
 
 /**
  * Starts a runtime as `start()` does, but lets no run begin before `ready` of the result is called. In between `kron runtime start` brings

@@ -4,13 +4,13 @@
  * Each has one implementation for production, and one for tests that can simulate failures.
  */
 
-import type { NotificationFormat, TargetSpec } from "./core/definition.ts";
-import type { KronError } from "./core/errors.ts";
-import type { AttemptOutcome, Ending } from "./core/outcome.ts";
-import type { Entry, LoggedError } from "./core/record.ts";
-import type { TaskLimit } from "./core/task-limit.ts";
+import type { NotificationFormat, TargetSpec } from "./core/model/definition.ts";
+import type { AttemptOutcome, Ending } from "./core/model/outcome.ts";
+import type { Entry, LoggedError } from "./core/model/record.ts";
+import type { TaskLimit } from "./core/policy/task-limit.ts";
+import type { KronError } from "./primitives/errors.ts";
 
-export type { Ending } from "./core/outcome.ts";
+export type { Ending } from "./core/model/outcome.ts";
 
 /** Cancels a wait of a `Clock`; has no effect after the wait has ended. */
 export type CancelWait = () => void;
@@ -296,7 +296,7 @@ export interface AttemptOrder {
   span?: AttemptSpan | undefined;
 }
 
-/** The span of an attempt, see `src/engine/tracing.ts`. */
+/** The span of an attempt, see `src/engine/execution/tracing.ts`. */
 export interface AttemptSpan {
   /** For the commands and requests of the attempt. */
   readonly traceparent: string | undefined;

@@ -16,12 +16,12 @@
 
 import { AsyncResource, asyncWrapProviders, createHook, executionAsyncResource } from "node:async_hooks";
 import { Socket } from "node:net";
-import { assert } from "./core/assert.ts";
-import { KronError } from "./core/errors.ts";
-import { readCount, readOptions } from "./core/options/option-reader.ts";
+import { readCount, readOptions } from "./core/options/option-parser.ts";
 import { type DurationInput, parseDuration } from "./core/time/duration.ts";
 import { formatInstant, parseInstant } from "./core/time/instant.ts";
 import type { CancelWait, Clock } from "./ports.ts";
+import { assert } from "./primitives/assert.ts";
+import { KronError } from "./primitives/errors.ts";
 import { withCallerStacks, withStackOfCall } from "./system/caller-stack.ts";
 import { nextTurn, systemClock, waitMsMax } from "./system/system.ts";
 

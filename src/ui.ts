@@ -1,11 +1,11 @@
 /** `kron-scheduler/ui`: the dashboard as a part of an application. docs/ui.md shows it with each framework. */
 
 import type { IncomingMessage, ServerResponse } from "node:http";
-import { describe } from "./core/describe.ts";
-import { KronError, messageOf } from "./core/errors.ts";
-import { parseTimerId } from "./core/ids.ts";
-import { isPlainObject, optionError, readChoice, readOptions, readText } from "./core/options/option-reader.ts";
+import { parseTimerId } from "./core/model/ids.ts";
+import { isPlainObject, optionError, readChoice, readOptions, readText } from "./core/options/option-parser.ts";
 import { type Kron, watch } from "./kron.ts";
+import { describe } from "./primitives/describe.ts";
+import { KronError, messageOf } from "./primitives/errors.ts";
 import { withStackOfCall } from "./system/caller-stack.ts";
 import { systemClock } from "./system/system.ts";
 import { answerFetch, answerNode } from "./ui/adapters.ts";

@@ -9,7 +9,7 @@ import defaultExport, {
   type KronOptions,
   type RunContext,
 } from "../src/index.ts";
-import { EmbeddedRuntime } from "../src/runtime/embedded-runtime.ts";
+import { EmbeddedRuntime } from "../src/runtime/local/local-runtime.ts";
 import { quiet } from "./support/quiet.ts";
 import { codeOf, freshDirectory, nextRun, removeDirectories, silent } from "./support/runtimes.ts";
 import { suite } from "./support/suite.ts";

@@ -1,8 +1,8 @@
 import { readFile } from "node:fs/promises";
 import { fileURLToPath } from "node:url";
 import * as assert from "uvu/assert";
-import { AssertionError } from "../src/core/assert.ts";
-import { isKronError } from "../src/core/errors.ts";
+import { AssertionError } from "../src/primitives/assert.ts";
+import { isKronError } from "../src/primitives/errors.ts";
 import { VirtualClock } from "../src/testing.ts";
 import { fc } from "./support/fast-check.ts";
 import { suite } from "./support/suite.ts";

@@ -27,9 +27,9 @@ const packageHomes: Readonly<Record<string, readonly string[]>> = {
   commander: ["bin/"],
   "cron-parser": ["src/core/time/load-cron-parser.cts"],
   fastify: ["src/server/http/"],
-  lmdb: ["src/snapshot/lmdb-database.ts"],
-  msgpackr: ["src/journal/codec.ts"],
-  piscina: ["src/runners/module-pool.ts"],
+  lmdb: ["src/snapshot/backends/lmdb-database.ts"],
+  msgpackr: ["src/journal/format/codec.ts"],
+  piscina: ["src/runners/module/module-pool.ts"],
 };
 
 /** Ways to time and chance that are no globals, so that Biome cannot refuse them outside `src/system/system.ts`. */
@@ -50,7 +50,7 @@ const strictRules =
   /biome-ignore.*(noRestricted|noImportCycles|noExplicitAny|noEnum|noNonNull|noDefaultExport|noExcessive|noFloating)/;
 
 test("the fields of a record are read by name, not by position", () => {
-  const others = shipped.filter(({ path }) => path !== "src/core/record.ts");
+  const others = shipped.filter(({ path }) => path !== "src/core/model/record.ts");
   assert.equal(violations(others, linesWith(/\brecord\[[1-9]/)), []);
 });
 
@@ -87,7 +87,7 @@ test("only the listed files use Node.js internals", () => {
   const users = sources.filter((file) => violations([file], linesWith(...internals)).length > 0);
   assert.equal(users.map(({ path }) => path).sort(), [
     // Makes the CLI's own output non-blocking.
-    "bin/commands/terminal.ts",
+    "bin/format/terminal.ts",
     // These two share listening sockets across a reload.
     "src/supervisor/app-channel.ts",
     "src/supervisor/app-preload.cts",
@@ -133,7 +133,7 @@ test("a package is imported where its home is, and is a dependency", () => {
 test("a misplaced package is found", () => {
   const sample = (path: string, name: string): SourceFile => ({ path, text: `import { x } from "${name}";` });
   assert.is(
-    misplacedImports([sample("src/journal/codec.ts", "msgpackr"), sample("bin/kron.ts", "commander")]).length,
+    misplacedImports([sample("src/journal/format/codec.ts", "msgpackr"), sample("bin/kron.ts", "commander")]).length,
     0,
   );
   assert.is(misplacedImports([sample("src/runners/pool.ts", "msgpackr")]).length, 1);
@@ -291,7 +291,7 @@ function strayImports(within: readonly SourceFile[], allowed: ReadonlyMap<string
     return importedModules(text)
       .filter((name) => name.startsWith("."))
       .map((name) => posix.join(dirname(path), name))
-      .filter((target) => target !== "src/ports.ts" && folderOf(target) !== folder)
+      .filter((target) => !/^src\/(ports\.ts|primitives\/|text\/)/.test(target) && folderOf(target) !== folder)
       .filter((target) => !allowed.get(folder)?.includes(folderOf(target) ?? ""))
       .map((target) => `${path}: ${target}`);
   });

@@ -6,7 +6,7 @@
 import { closeSync, fdatasync, rmSync, writeSync } from "node:fs";
 import { join } from "node:path";
 import { Packr } from "msgpackr";
-import { Kind } from "../../src/core/record.ts";
+import { Kind } from "../../src/core/model/record.ts";
 import { openFilled } from "./filled-file.ts";
 
 const packr = new Packr({ useRecords: false });

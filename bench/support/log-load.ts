@@ -8,8 +8,8 @@
 import { createServer } from "node:net";
 import { monitorEventLoopDelay } from "node:perf_hooks";
 import { createInterface } from "node:readline";
-import { type Entry, Kind } from "../../src/core/record.ts";
-import { Ledger } from "../../src/engine/ledger.ts";
+import { type Entry, Kind } from "../../src/core/model/record.ts";
+import { Ledger } from "../../src/engine/log-writer.ts";
 import { ReplicatedLog } from "../../src/raft/log/replicated-log.ts";
 import { quantile } from "./figures.ts";
 

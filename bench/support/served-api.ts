@@ -1,12 +1,12 @@
 /** The api of a server over a real directory, with nothing in front of it. */
 
-import { openApi, type ServerApi } from "../../src/api/engine-api.ts";
+import { openApi, type ServerApi } from "../../src/api/handlers/engine-api.ts";
 import { checkKronOptions } from "../../src/config/kron-options.ts";
-import { EventHub } from "../../src/engine/event-hub.ts";
-import { Recurrences } from "../../src/engine/recurrences.ts";
-import { nodeDisk } from "../../src/journal/node-disk.ts";
-import { Embedded } from "../../src/runtime/embedded.ts";
-import { embeddedService, outputEvents } from "../../src/runtime/embedded-service.ts";
+import { EventHub } from "../../src/engine/events/event-hub.ts";
+import { Recurrences } from "../../src/engine/scheduling/recurrences.ts";
+import { nodeDisk } from "../../src/journal/fs/node-disk.ts";
+import { Embedded } from "../../src/runtime/local/engine-host.ts";
+import { embeddedService, outputEvents } from "../../src/runtime/local/local-service.ts";
 import { systemZones } from "../../src/system/zone-source.ts";
 
 const ignore = (): void => undefined;

@@ -11,8 +11,8 @@ import { homedir } from "node:os";
 import { setTimeout as wait } from "node:timers/promises";
 import type { Command, Option } from "commander";
 import { hasEndpoint } from "../../src/admin/presence.ts";
-import { formatRunId } from "../../src/core/run.ts";
-import { dataDirectory } from "../../src/journal/ownership.ts";
+import { formatRunId } from "../../src/core/model/run.ts";
+import { dataDirectory } from "../../src/journal/fs/ownership.ts";
 import type { KronCommand } from "../command.ts";
 import { type RuntimeConnection, withConnection } from "../connect/connect.ts";
 import type { CommandContext } from "../context.ts";
@@ -131,7 +131,7 @@ async function liveTimers({ client }: RuntimeConnection, prefix: string): Promis
 }
 
 async function liveRuns({ client }: RuntimeConnection): Promise<Offer[]> {
-  const { ask } = await import("../../src/api/call-operation.ts");
+  const { ask } = await import("../../src/api/contract/call-operation.ts");
   return (await ask(client, "run.list", { limit: offersMax })).map(runOffer);
 }
 
@@ -158,10 +158,10 @@ function runOffer({ runId, timerId, state }: { readonly runId: string; timerId: 
 }
 
 async function readQuickly({ dataDir }: CommandContext) {
-  const { readDirectory } = await import("../../src/runtime/read-directory.ts");
-  const { nodeDisk } = await import("../../src/journal/node-disk.ts");
+  const { readDirectory } = await import("../../src/runtime/storage/read-directory.ts");
+  const { nodeDisk } = await import("../../src/journal/fs/node-disk.ts");
   const { systemClock } = await import("../../src/system/system.ts");
-  const { snapshotPath, storeKinds } = await import("../../src/snapshot/snapshot-files.ts");
+  const { snapshotPath, storeKinds } = await import("../../src/snapshot/backends/snapshot-files.ts");
   for (const kind of storeKinds) {
     const bytes = statSync(snapshotPath(dataDir, kind), { throwIfNoEntry: false })?.size ?? 0;
     if (bytes > snapshotBytesMax) throw new Error("It would take too long");

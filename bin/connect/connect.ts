@@ -7,16 +7,16 @@ import { DirectoryStorage } from "../../src/admin/directory-storage.ts";
 import type { OperationClient } from "../../src/admin/offline-client.ts";
 import { checkDirectory, type RuntimePresence } from "../../src/admin/presence.ts";
 import { type DialedRuntime, isGone, type Storage } from "../../src/admin/storage.ts";
-import type { Caller } from "../../src/api/operations.ts";
-import type { RuntimeStatus } from "../../src/api/results.ts";
-import { isKronError, KronError } from "../../src/core/errors.ts";
+import type { Caller } from "../../src/api/contract/operations.ts";
+import type { RuntimeStatus } from "../../src/api/contract/results.ts";
 import type { Pause } from "../../src/core/state/pauses.ts";
 import type { State } from "../../src/core/state/state.ts";
+import { isKronError, KronError } from "../../src/primitives/errors.ts";
 import { systemClock } from "../../src/system/system.ts";
 import { pause } from "../../src/system/waiting.ts";
 import type { CommandContext } from "../context.ts";
 import { CommandError, ExitCode, type ExitCodeValue } from "../exit-codes.ts";
-import { printable } from "../text/printable.ts";
+import { printable } from "../format/printable.ts";
 import { locationText, lockOptions, reportReading } from "./notes.ts";
 
 /**

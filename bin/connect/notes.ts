@@ -1,14 +1,14 @@
 /** Notes on stderr about where a result came from, and about damage that was found on the way. */
 
+import { skippedText } from "../../src/admin/doctor/next-start.ts";
 import type { DirectoryNotice, LockOptions } from "../../src/admin/locked-directory.ts";
-import { skippedText } from "../../src/admin/next-start.ts";
 import type { Offline } from "../../src/admin/offline.ts";
-import { messageOf } from "../../src/core/errors.ts";
-import { bytesText } from "../../src/core/figures.ts";
-import { warnOfDamagedHistory } from "../commands/times.ts";
+import { messageOf } from "../../src/primitives/errors.ts";
+import { bytesText } from "../../src/text/format.ts";
 import type { CommandContext } from "../context.ts";
 import { ExitCode, type ExitCodeValue } from "../exit-codes.ts";
-import { printable } from "../text/printable.ts";
+import { printable } from "../format/printable.ts";
+import { warnOfDamagedHistory } from "../format/times.ts";
 
 /** Prints on standard error what is missing from the answer, and returns the exit code for it. */
 export function reportReading(context: CommandContext, { reading, state, snapshot, history }: Offline): ExitCodeValue {

@@ -1,17 +1,17 @@
 /** The cron workbench: an expression in words, its errors where they are, its next runs, and what clock changes do to it. */
 
 import type { VNode } from "preact";
-import { type CronSpec, dstPolicies } from "../../src/core/definition.ts";
-import { isKronError } from "../../src/core/errors.ts";
+import { type CronSpec, dstPolicies } from "../../src/core/model/definition.ts";
 import { effectWords } from "../../src/core/time/clock-changes.ts";
 import type { Cron } from "../../src/core/time/cron.ts";
 import { refuseOpenWeek } from "../../src/core/time/cron-parse.ts";
 import { dayMs, minuteMs } from "../../src/core/time/units.ts";
+import { isKronError } from "../../src/primitives/errors.ts";
+import { Code, Facts, refusalWords, Section, type Shown, Time, Title, useQueryText } from "../components.tsx";
 import { useViewing } from "../live.ts";
-import { Code, Facts, refusalWords, Section, type Shown, Time, Title, useQueryText } from "../parts.tsx";
 import { href, type Route, replaceQuery } from "../route.ts";
-import { changesOf, changeWords, cronOf, knownZone, scheduleWords } from "../schedule-words.ts";
-import { cityOf, Times, zones } from "../words.ts";
+import { changesOf, changeWords, cronOf, knownZone, scheduleWords } from "../schedule-text.ts";
+import { cityOf, Times, zones } from "../text.ts";
 
 const firstExpression = "30 2 * * *";
 const examples = ["*/15 * * * *", "0 9 * * MON-FRI", "0 0 L * *", "0 8 * * MON#1", "H 3 * * *"];

@@ -2,17 +2,17 @@
 
 import { Fragment, type VNode } from "preact";
 import { useState } from "preact/hooks";
-import type { FailureGroup, FailureList } from "../../src/api/insight/answers.ts";
-import { groupedNumber } from "../../src/core/figures.ts";
+import type { FailureGroup, FailureList } from "../../src/api/dashboard/responses.ts";
+import { groupedNumber } from "../../src/text/format.ts";
 import { afterStartWords, namesOf } from "../causes.ts";
 import { Asks, Question } from "../changes.tsx";
+import { type Shown, Sign, Steady, Title } from "../components.tsx";
 import { ask, newRequestId } from "../connection.ts";
-import { mutedKeys, setMuted } from "../kept.ts";
 import { useViewing } from "../live.ts";
-import { type Shown, Sign, Steady, Title } from "../parts.tsx";
 import { runHref, searchHref, searchWord, subjectWord } from "../route.ts";
 import { FailureCounts } from "../small-charts.tsx";
-import { counted, sentences, type Times } from "../words.ts";
+import { mutedKeys, setMuted } from "../storage.ts";
+import { counted, sentences, type Times } from "../text.ts";
 
 /** `#/failures`. */
 export async function failuresScreen(): Promise<Shown> {

@@ -2,8 +2,8 @@
 
 import type { VNode } from "preact";
 import { useState } from "preact/hooks";
+import { Code } from "../components.tsx";
 import { connection, type LoginPrompt } from "../connection.ts";
-import { Code } from "../parts.tsx";
 
 /** Says how to log in. The address stays, so a shared link leads to its view afterwards. */
 export function LoginScreen({ kind, isRefused, isBlocked }: LoginPrompt): VNode {

@@ -1,15 +1,15 @@
 /** Processes and nodes: who is there, what each does, and who has gone silent. */
 
 import type { VNode } from "preact";
-import type { ProcessList, ProcessRow } from "../../src/api/insight/answers.ts";
-import type { ClusterView, NodeView } from "../../src/core/cluster-view.ts";
-import { groupedNumber } from "../../src/core/figures.ts";
+import type { ProcessList, ProcessRow } from "../../src/api/dashboard/responses.ts";
+import type { ClusterView, NodeView } from "../../src/core/views/cluster-view.ts";
+import { groupedNumber } from "../../src/text/format.ts";
 import { processState } from "../causes.ts";
+import { Section, type Shown, Sign, Steady, Time, Title } from "../components.tsx";
 import { ask } from "../connection.ts";
 import { useViewing } from "../live.ts";
-import { Section, type Shown, Sign, Steady, Time, Title } from "../parts.tsx";
 import { readRoute } from "../route.ts";
-import { capital, counted, duration, sentences, startWords } from "../words.ts";
+import { capital, counted, duration, sentences, startWords } from "../text.ts";
 
 /** `#/processes`. */
 export async function processesScreen(): Promise<Shown> {

@@ -2,9 +2,9 @@
 
 import type { VNode } from "preact";
 import { useState } from "preact/hooks";
-import type { RunExplained } from "../../src/api/insight/answers.ts";
-import { waitReasons } from "../../src/core/run-notes.ts";
-import type { AttemptView, ErrorInfo, HistoryEntry, RunView } from "../../src/core/views.ts";
+import type { RunExplained } from "../../src/api/dashboard/responses.ts";
+import { waitReasons } from "../../src/core/model/run-details.ts";
+import type { AttemptView, ErrorInfo, HistoryEntry, RunView } from "../../src/core/views/views.ts";
 
 import { afterStartWords, othersOf } from "../causes.ts";
 import {
@@ -17,8 +17,6 @@ import {
   type Started,
   useStarted,
 } from "../changes.tsx";
-import { ask, newRequestId } from "../connection.ts";
-import { useViewing } from "../live.ts";
 import {
   Code,
   Crumbs,
@@ -30,7 +28,9 @@ import {
   Sign,
   type SignName,
   Title,
-} from "../parts.tsx";
+} from "../components.tsx";
+import { ask, newRequestId } from "../connection.ts";
+import { useViewing } from "../live.ts";
 import { href, type Route, readRoute, replaceQuery, runHref, subjectHref, timerHref } from "../route.ts";
 import { type Attempt, Attempts } from "../small-charts.tsx";
 import {
@@ -44,7 +44,7 @@ import {
   shortId,
   subjectName,
   type Times,
-} from "../words.ts";
+} from "../text.ts";
 import { groupHref } from "./failures.tsx";
 
 /** `#/run/report?run=…`. Without a run it shows the latest. */

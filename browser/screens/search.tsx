@@ -1,14 +1,14 @@
 /** Search: runs and jobs of all timers, with the words of `kron search`. */
 
 import { Fragment, type VNode } from "preact";
-import { groupedNumber } from "../../src/core/figures.ts";
-import { readSearchWords } from "../../src/core/search-words.ts";
-import type { SearchItem, SearchPage } from "../../src/core/views.ts";
+import { readSearchWords } from "../../src/core/views/search-syntax.ts";
+import type { SearchItem, SearchPage } from "../../src/core/views/views.ts";
+import { groupedNumber } from "../../src/text/format.ts";
+import { Section, type Shown, Sign, type SignName, Steady, Time, Title, toneOf } from "../components.tsx";
 import { ask } from "../connection.ts";
 import { useViewing } from "../live.ts";
-import { Section, type Shown, Sign, type SignName, Steady, Time, Title, toneOf } from "../parts.tsx";
 import { changedHref, type Route, runHref, searchHref, searchWord, timerHref } from "../route.ts";
-import { capital, counted, duration, isolated, listed, outcomeWords, sentence, sentences } from "../words.ts";
+import { capital, counted, duration, isolated, listed, outcomeWords, sentence, sentences } from "../text.ts";
 
 const pageItems = 50;
 /** The server stops after some time, and says how far it has come. The screen asks it this often to go on. */

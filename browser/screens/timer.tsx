@@ -2,11 +2,9 @@
 
 import type { VNode } from "preact";
 import { useState } from "preact/hooks";
-import type { CronSpec, TargetSpec } from "../../src/core/definition.ts";
-import type { HistoryEntry, RunView, TimerRow, TimerView } from "../../src/core/views.ts";
+import type { CronSpec, TargetSpec } from "../../src/core/model/definition.ts";
+import type { HistoryEntry, RunView, TimerRow, TimerView } from "../../src/core/views/views.ts";
 import { Asks, AsksToRepeat, ChangeButton, type Closing, Question, Result, useStarted } from "../changes.tsx";
-import { ask, newRequestId, Refusal } from "../connection.ts";
-import { useViewing } from "../live.ts";
 import {
   Code,
   Crumbs,
@@ -19,11 +17,13 @@ import {
   Title,
   toneOf,
   useQueryText,
-} from "../parts.tsx";
+} from "../components.tsx";
+import { ask, newRequestId, Refusal } from "../connection.ts";
+import { useViewing } from "../live.ts";
 import { href, type Route, runHref, searchHref, searchWord } from "../route.ts";
-import { knownZone, policyWords, scheduleWords } from "../schedule-words.ts";
+import { knownZone, policyWords, scheduleWords } from "../schedule-text.ts";
 import { RunHistory } from "../small-charts.tsx";
-import { capital, counted, duration, isolated, outcomeWords, sentence, shortId } from "../words.ts";
+import { capital, counted, duration, isolated, outcomeWords, sentence, shortId } from "../text.ts";
 import { CronField, NextRuns, nextOf, tryCron } from "./cron.tsx";
 
 const historyCount = 30;

@@ -1,15 +1,15 @@
 /** Timers: a table, first those that failed, then those that run, then by their next due time. */
 
 import type { VNode } from "preact";
-import type { TableGroup, TableSummary, TableTimer, TimerTable } from "../../src/api/insight/answers.ts";
-import { groupedNumber } from "../../src/core/figures.ts";
+import type { TableGroup, TableSummary, TableTimer, TimerTable } from "../../src/api/dashboard/responses.ts";
+import { groupedNumber } from "../../src/text/format.ts";
+import { Choice, Filter, type Shown, Sign, type SignName, Steady, Time, Title } from "../components.tsx";
 import { ask } from "../connection.ts";
 import { useViewing } from "../live.ts";
-import { Choice, Filter, type Shown, Sign, type SignName, Steady, Time, Title } from "../parts.tsx";
 import { changedHref, type Route, subjectHref, timerHref } from "../route.ts";
-import { scheduleWords } from "../schedule-words.ts";
+import { scheduleWords } from "../schedule-text.ts";
 import { LastRuns } from "../small-charts.tsx";
-import { capital, counted, duration, sentence, sentences, subjectName } from "../words.ts";
+import { capital, counted, duration, sentence, sentences, subjectName } from "../text.ts";
 
 const shows = ["dead", "running", "paused"] as const;
 const showWords = { dead: "failed", running: "running", paused: "paused" };

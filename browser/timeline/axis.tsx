@@ -1,14 +1,14 @@
 /** What concerns all rows of the timeline: days and hours, all starts, times without Kron, restarts, clock changes, and now. */
 
 import type { VNode } from "preact";
-import type { TimelineView } from "../../src/api/insight/answers.ts";
-import { groupedNumber } from "../../src/core/figures.ts";
+import type { TimelineView } from "../../src/api/dashboard/responses.ts";
 import { type ZoneChange, zoneChanges } from "../../src/core/time/clock-changes.ts";
 import { dayMs, minuteMs } from "../../src/core/time/units.ts";
 import type { Zone } from "../../src/core/time/zone.ts";
+import { groupedNumber } from "../../src/text/format.ts";
 import { useViewing } from "../live.ts";
-import { knownZone } from "../schedule-words.ts";
-import { cityOf, clockOfLocal, startWords } from "../words.ts";
+import { knownZone } from "../schedule-text.ts";
+import { cityOf, clockOfLocal, startWords } from "../text.ts";
 import { type Picture, peakOf } from "./row.tsx";
 import { largestCount, steppedArea, textWidth } from "./shapes.tsx";
 

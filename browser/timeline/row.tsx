@@ -1,12 +1,12 @@
 /** Draws one row of the timeline, and says what each of its marks means. One timer gets a mark for each run; many get an area. */
 
 import type { VNode } from "preact";
-import type { Mark, TimelineRow, TimelineView } from "../../src/api/insight/answers.ts";
-import { groupedNumber } from "../../src/core/figures.ts";
+import type { Mark, TimelineRow, TimelineView } from "../../src/api/dashboard/responses.ts";
 import { dayMs, minuteMs } from "../../src/core/time/units.ts";
+import { groupedNumber } from "../../src/text/format.ts";
 import { runHref, searchHref, subjectWord } from "../route.ts";
-import { changesOf, scheduleWords } from "../schedule-words.ts";
-import { capital, counted, duration, outcomeWords, sentence, sentences, type Times } from "../words.ts";
+import { changesOf, scheduleWords } from "../schedule-text.ts";
+import { capital, counted, duration, outcomeWords, sentence, sentences, type Times } from "../text.ts";
 import type { Scale, Step } from "./scale.ts";
 import {
   bar,

@@ -1,6 +1,6 @@
 /** Where an instant lies in the timeline. */
 
-import type { TimelineView } from "../../src/api/insight/answers.ts";
+import type { TimelineView } from "../../src/api/dashboard/responses.ts";
 import { hourMs, minuteMs } from "../../src/core/time/units.ts";
 
 /** Below this width the names stand above their marks. */

@@ -2,14 +2,14 @@
 
 import { Fragment, type TargetedPointerEvent, type VNode } from "preact";
 import { useMemo, useState } from "preact/hooks";
-import type { TimelineRow, TimelineView } from "../../src/api/insight/answers.ts";
-import { groupedNumber } from "../../src/core/figures.ts";
+import type { TimelineRow, TimelineView } from "../../src/api/dashboard/responses.ts";
 import { hourMs, minuteMs } from "../../src/core/time/units.ts";
+import { groupedNumber } from "../../src/text/format.ts";
+import { Choice, Filter, type Shown, Steady, Title } from "../components.tsx";
 import { ask } from "../connection.ts";
 import { useLive, useViewing, useWidth } from "../live.ts";
-import { Choice, Filter, type Shown, Steady, Title } from "../parts.tsx";
 import { type Route, subjectHref } from "../route.ts";
-import { capital, cityOf, counted, isolated, sentence, sentences, subjectName, type Times } from "../words.ts";
+import { capital, cityOf, counted, isolated, sentence, sentences, subjectName, type Times } from "../text.ts";
 import { Axis, changesIn, Ground, NowLine } from "./axis.tsx";
 import { Legend } from "./legend.tsx";
 import { type DrawnRow, drawRow, type Spot } from "./row.tsx";

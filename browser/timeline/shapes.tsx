@@ -1,7 +1,7 @@
 /** The marks of the timeline, as SVG. A row is 24 pixels high. */
 
 import type { VNode } from "preact";
-import { groupedNumber } from "../../src/core/figures.ts";
+import { groupedNumber } from "../../src/text/format.ts";
 import type { Scale, Step } from "./scale.ts";
 
 /** The height of a row, and its middle. */

@@ -1,8 +1,8 @@
 /** The error code reference, from `ERROR_CODES` and its docstrings. */
 
 import { exitCodeOf } from "../../bin/exit-codes.ts";
-import { ERROR_CODES } from "../../src/core/error-codes.ts";
-import { KronError, type KronErrorCode } from "../../src/core/errors.ts";
+import { ERROR_CODES } from "../../src/primitives/error-codes.ts";
+import { KronError, type KronErrorCode } from "../../src/primitives/errors.ts";
 import { blocks, sentence } from "./markdown.ts";
 import { propertyDocs } from "./source.ts";
 

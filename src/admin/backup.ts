@@ -4,35 +4,35 @@ import { createHash } from "node:crypto";
 import { createReadStream, rmSync } from "node:fs";
 import { dirname } from "node:path";
 import { pipeline } from "node:stream/promises";
-import { assert } from "../core/assert.ts";
 import { checkState } from "../core/checks/invariants.ts";
-import { isKronError, KronError } from "../core/errors.ts";
-import { everyRow } from "../core/history.ts";
+import { everyRow } from "../core/model/history.ts";
 import { digest } from "../core/state/digest.ts";
 import { State } from "../core/state/state.ts";
 import { blocksOf } from "../history/archive.ts";
 import { type Block, deflatedNow } from "../history/block.ts";
-import { goneRowsOf, readDropNote } from "../history/dropping.ts";
 import type { History } from "../history/history.ts";
+import { goneRowsOf, readDropNote } from "../history/pruning.ts";
 import { seriesNames } from "../history/summary.ts";
-import { hex, type Skipped } from "../journal/base.ts";
-import { nodeDisk } from "../journal/node-disk.ts";
+import { hex, type Skipped } from "../journal/format/base.ts";
+import { nodeDisk } from "../journal/fs/node-disk.ts";
 import { countedDisk } from "../journal/reader.ts";
 import type { Clock, Disk, Progress, SnapshotBatch, SnapshotStore } from "../ports.ts";
+import { assert } from "../primitives/assert.ts";
+import { isKronError, KronError } from "../primitives/errors.ts";
 import {
   type DirectoryReading,
   historyOfFiles,
   type ReadingWatch,
   readByOlder,
   readDirectory,
-} from "../runtime/read-directory.ts";
+} from "../runtime/storage/read-directory.ts";
+import { openFileStore } from "../snapshot/backends/file-backend.ts";
+import { PagesWriter, textOfKey } from "../snapshot/backends/pages-file.ts";
+import { nextPath, placeFile } from "../snapshot/backends/snapshot-files.ts";
 import { writeCheckpoint } from "../snapshot/checkpoint.ts";
-import { openFileStore } from "../snapshot/file-store.ts";
-import { blockKeyOf, droppedKey, everything } from "../snapshot/keys.ts";
+import { blockKeyOf, droppedKey, everything } from "../snapshot/codec/keys.ts";
+import type { SnapshotMeta } from "../snapshot/codec/meta.ts";
 import { loadSnapshot, readMeta } from "../snapshot/load.ts";
-import type { SnapshotMeta } from "../snapshot/meta.ts";
-import { PagesWriter, textOfKey } from "../snapshot/pages-file.ts";
-import { nextPath, placeFile } from "../snapshot/snapshot-files.ts";
 import { systemClock } from "../system/system.ts";
 import { TimeSlice } from "../system/time-slice.ts";
 import { checkThere } from "./presence.ts";

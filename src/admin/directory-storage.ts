@@ -1,15 +1,15 @@
 /** A data directory as `Storage`. Most commands only dial the socket, so the code that reads files is loaded on demand. */
 
 import { existsSync, realpathSync } from "node:fs";
-import type { RuntimeClient } from "../api/operations.ts";
+import type { RuntimeClient } from "../api/contract/operations.ts";
 import type { MarkStore } from "../config/sync.ts";
-import { isKronError, KronError } from "../core/errors.ts";
 import type { State } from "../core/state/state.ts";
 import type { JournalReading } from "../journal/reader.ts";
-import type { ReadingWatch } from "../runtime/read-directory.ts";
+import { isKronError, KronError } from "../primitives/errors.ts";
+import type { ReadingWatch } from "../runtime/storage/read-directory.ts";
 import { systemClock } from "../system/system.ts";
 import type { WrittenBackup } from "./backup.ts";
-import type { Examined } from "./doctor.ts";
+import type { Examined } from "./doctor/doctor.ts";
 import type { EntryVisitor, VerifiedJournal } from "./journal-maintenance.ts";
 import type { Offline } from "./offline.ts";
 import type { WritableState } from "./offline-client.ts";
@@ -64,7 +64,7 @@ export class DirectoryStorage implements Storage {
   }
 
   async examine(): Promise<Examined> {
-    return (await import("./doctor.ts")).examine(this.#options);
+    return (await import("./doctor/doctor.ts")).examine(this.#options);
   }
 
   async verify(): Promise<VerifiedJournal> {

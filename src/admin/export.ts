@@ -1,13 +1,13 @@
 /** The lines of `kron export`: a head, then each timer, followed by its history. docs/backup.md describes them. */
 
-import type { FinishedRun } from "../core/history.ts";
+import type { FinishedRun } from "../core/model/history.ts";
+import { Status } from "../core/model/outcome.ts";
+import { givenPayload } from "../core/model/payload.ts";
 import { scheduleOptionsOf } from "../core/options/definition-options.ts";
-import { Status } from "../core/outcome.ts";
-import { givenPayload } from "../core/payload.ts";
-import { redactDefinition, redactedPlaces } from "../core/redact.ts";
 import type { State } from "../core/state/state.ts";
+import { redactDefinition, redactedPlaces } from "../core/views/redact.ts";
 import { viewRow } from "../engine/views.ts";
-import { hex } from "../journal/base.ts";
+import { hex } from "../journal/format/base.ts";
 import { taggedPayload } from "./payload-json.ts";
 
 /** The version of the format. It changes when older readers could misunderstand it. */

@@ -1,15 +1,15 @@
 /** Reads the lines of an export, with the same checks as for the options of `schedule`. All errors are collected. */
 
-import type { TimerDefinition } from "../core/definition.ts";
-import { isKronError, KronError } from "../core/errors.ts";
-import { parseExactJson } from "../core/exact-json.ts";
-import { parseScopedId, reservedPrefix, scopedId, splitScopedId } from "../core/ids.ts";
-import { isPlainObject, optionError, type RawOptions, readCount, readOptions } from "../core/options/option-reader.ts";
+import type { TimerDefinition } from "../core/model/definition.ts";
+import { parseScopedId, reservedPrefix, scopedId, splitScopedId } from "../core/model/ids.ts";
+import { isPlainObject, optionError, type RawOptions, readCount, readOptions } from "../core/options/option-parser.ts";
 import { parseScheduleOptions } from "../core/options/options.ts";
-import { nextOccurrence } from "../core/recurrence.ts";
-import { refuseRedacted } from "../core/redact.ts";
+import { nextOccurrence } from "../core/plan/recurrence.ts";
 import { instantMsMax } from "../core/time/instant.ts";
-import type { Recurrences } from "../engine/recurrences.ts";
+import { refuseRedacted } from "../core/views/redact.ts";
+import type { Recurrences } from "../engine/scheduling/recurrences.ts";
+import { isKronError, KronError } from "../primitives/errors.ts";
+import { parseExactJson } from "../primitives/exact-json.ts";
 import { exportFormat, statusNames } from "./export.ts";
 import { untaggedPayload } from "./payload-json.ts";
 

@@ -1,29 +1,29 @@
 /** Verifies, scans, repairs and compacts the journal of a data directory, without a runtime. */
 
-import type { DirectorySizes } from "../api/results.ts";
-import { directorySizes } from "../api/served-runtime.ts";
-import { decodeDefinition } from "../core/definition-codec.ts";
-import { isKronError, KronError } from "../core/errors.ts";
-import { everyRow } from "../core/history.ts";
-import { type Entry, kindName, type LogRecord, type NotifyRule } from "../core/record.ts";
-import { isNotifyRule, recordFields, refuseLater } from "../core/record-shape.ts";
-import { redactDefinition } from "../core/redact.ts";
+import type { DirectorySizes } from "../api/contract/results.ts";
+import { directorySizes } from "../api/handlers/served-runtime.ts";
+import { decodeDefinition } from "../core/model/definition-codec.ts";
+import { everyRow } from "../core/model/history.ts";
+import { type Entry, kindName, type LogRecord, type NotifyRule } from "../core/model/record.ts";
+import { isNotifyRule, recordFields, refuseLater } from "../core/model/record-shape.ts";
+import { redactDefinition } from "../core/views/redact.ts";
 import { examineHistory } from "../history/archive.ts";
 import { deflatedNow } from "../history/block.ts";
 import { RecentBlocks } from "../history/recent-blocks.ts";
 import { SegmentFiles } from "../history/segment-files.ts";
-import { nodeDisk } from "../journal/node-disk.ts";
+import { nodeDisk } from "../journal/fs/node-disk.ts";
+import { findJournal } from "../journal/inspect.ts";
 import { beginJournal, countedDisk, type EntryWhere, type JournalReading, readJournal } from "../journal/reader.ts";
 import { type RepairReport, repairJournal } from "../journal/repair.ts";
-import { findJournal } from "../journal/survey.ts";
-import { keepSnapshots } from "../runtime/open-directory.ts";
-import { readBase, readByOlder } from "../runtime/read-directory.ts";
-import { examineSnapshots } from "../snapshot/examine-snapshots.ts";
-import { olderSnapshotPath, snapshotPath, storeKinds } from "../snapshot/snapshot-files.ts";
+import { isKronError, KronError } from "../primitives/errors.ts";
+import { keepSnapshots } from "../runtime/storage/open-directory.ts";
+import { readBase, readByOlder } from "../runtime/storage/read-directory.ts";
+import { olderSnapshotPath, snapshotPath, storeKinds } from "../snapshot/backends/snapshot-files.ts";
+import { examineSnapshots } from "../snapshot/inspect-snapshots.ts";
 import { systemClock } from "../system/system.ts";
-import type { Examined } from "./doctor.ts";
+import type { Examined } from "./doctor/doctor.ts";
+import { isStale, judgeStart } from "./doctor/next-start.ts";
 import { type LockOptions, withLockedDirectory } from "./locked-directory.ts";
-import { isStale, judgeStart } from "./next-start.ts";
 import { type DirectoryOptions, retriedBesideWriter } from "./offline.ts";
 import { checkDirectory, checkThere } from "./presence.ts";
 

@@ -1,14 +1,14 @@
 /** Opens a directory for changes: locks and recovers it as a start does, but runs nothing. */
 
 import { checkKronOptions } from "../config/kron-options.ts";
-import { apply } from "../core/apply.ts";
-import { everyRow } from "../core/history.ts";
-import { checkEntry } from "../core/record-shape.ts";
-import { Recurrences } from "../engine/recurrences.ts";
+import { apply } from "../core/apply/apply.ts";
+import { everyRow } from "../core/model/history.ts";
+import { checkEntry } from "../core/model/record-shape.ts";
+import { Recurrences } from "../engine/scheduling/recurrences.ts";
+import type { JournalNotice } from "../journal/format/errors.ts";
 import { lockJournal, type OpenedJournal } from "../journal/journal.ts";
-import type { JournalNotice } from "../journal/problems.ts";
-import { DirectoryOpening, type DirectorySettings, type OpenedDirectory } from "../runtime/open-directory.ts";
-import type { SnapshotNotice } from "../snapshot/problems.ts";
+import { DirectoryOpening, type DirectorySettings, type OpenedDirectory } from "../runtime/storage/open-directory.ts";
+import type { SnapshotNotice } from "../snapshot/errors.ts";
 import { systemZones } from "../system/zone-source.ts";
 import type { DirectoryOptions } from "./offline.ts";
 import type { WritableState } from "./offline-client.ts";

@@ -1,14 +1,14 @@
 /** Answers the methods of a runtime from the stored data, with an engine that never starts. So both give the same answers. */
 
-import { localCaller } from "../api/local-caller.ts";
-import { type Caller, methodNames, operations, type RuntimeClient } from "../api/operations.ts";
-import { serviceMethods } from "../api/service.ts";
-import { KronError } from "../core/errors.ts";
-import { isPlainObject } from "../core/options/option-reader.ts";
+import { type Caller, methodNames, operations, type RuntimeClient } from "../api/contract/operations.ts";
+import { localCaller } from "../api/handlers/local-caller.ts";
+import { serviceMethods } from "../api/handlers/service.ts";
+import { isPlainObject } from "../core/options/option-parser.ts";
 import type { Engine } from "../engine/engine.ts";
 import type { IpcMethod } from "../ipc/methods.ts";
-import { nodeDisk } from "../journal/node-disk.ts";
-import { filesEngine } from "../runtime/files-engine.ts";
+import { nodeDisk } from "../journal/fs/node-disk.ts";
+import { KronError } from "../primitives/errors.ts";
+import { filesEngine } from "../runtime/storage/files-engine.ts";
 import { systemClock } from "../system/system.ts";
 import type { Offline } from "./offline.ts";
 

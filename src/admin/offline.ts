@@ -1,19 +1,19 @@
 /** Reads the snapshot and journal of a directory into a state, and changes nothing. */
 
-import { isKronError } from "../core/errors.ts";
-import { everyRow } from "../core/history.ts";
+import { everyRow } from "../core/model/history.ts";
 import { State } from "../core/state/state.ts";
-import { Recurrences } from "../engine/recurrences.ts";
+import { Recurrences } from "../engine/scheduling/recurrences.ts";
 import type { History } from "../history/history.ts";
-import { nodeDisk } from "../journal/node-disk.ts";
+import { nodeDisk } from "../journal/fs/node-disk.ts";
 import type { Progress } from "../ports.ts";
+import { isKronError } from "../primitives/errors.ts";
 import {
   type DirectoryReading,
   historyOfFiles,
   type ReadingWatch,
   readByOlder,
   readDirectory,
-} from "../runtime/read-directory.ts";
+} from "../runtime/storage/read-directory.ts";
 import { systemClock } from "../system/system.ts";
 import { systemZones } from "../system/zone-source.ts";
 import { checkDirectory, checkThere, findRuntime, type RuntimePresence } from "./presence.ts";

@@ -6,9 +6,9 @@
  *     { "$object": { … } }                 an object whose only member has one of these three names
  */
 
-import { KronError } from "../core/errors.ts";
-import { isPlainObject } from "../core/options/option-reader.ts";
-import { payloadDepthMax } from "../core/payload.ts";
+import { payloadDepthMax } from "../core/model/payload.ts";
+import { isPlainObject } from "../core/options/option-parser.ts";
+import { KronError } from "../primitives/errors.ts";
 
 /** Twice the limit of `checkPayload`, as each level may be wrapped. */
 const depthMax = 2 * payloadDepthMax;

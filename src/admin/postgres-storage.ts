@@ -3,25 +3,25 @@
  * downloaded to a temporary file before it can be loaded.
  */
 
-import type { RuntimeClient } from "../api/operations.ts";
+import type { RuntimeClient } from "../api/contract/operations.ts";
 import { readStore } from "../config/store-options.ts";
 import { formatMarks, type MarkStore, parseMarks } from "../config/sync.ts";
-import { apply } from "../core/apply.ts";
-import { KronError } from "../core/errors.ts";
-import { everyRow } from "../core/history.ts";
-import { checkEntry, refuseLater } from "../core/record-shape.ts";
+import { apply } from "../core/apply/apply.ts";
+import { everyRow } from "../core/model/history.ts";
+import { checkEntry, refuseLater } from "../core/model/record-shape.ts";
 import type { State } from "../core/state/state.ts";
-import { Recurrences } from "../engine/recurrences.ts";
+import { Recurrences } from "../engine/scheduling/recurrences.ts";
 import { IpcClient } from "../ipc/client.ts";
-import { LeaderLease } from "../postgres/leader-lease.ts";
 import { PostgresLog } from "../postgres/postgres-log.ts";
 import { historyOfStore, readStoreState, type StoreReading, scanStoreLog } from "../postgres/read-store.ts";
 import { StoreNode } from "../postgres/store-node.ts";
-import type { ReadingWatch } from "../runtime/read-directory.ts";
+import { LeaderLease } from "../postgres/tables/leader-lease.ts";
+import { KronError } from "../primitives/errors.ts";
+import type { ReadingWatch } from "../runtime/storage/read-directory.ts";
 import { systemClock, systemRandom } from "../system/system.ts";
 import { systemZones } from "../system/zone-source.ts";
 import type { WrittenBackup } from "./backup.ts";
-import type { Examined } from "./doctor.ts";
+import type { Examined } from "./doctor/doctor.ts";
 import type { EntryVisitor, VerifiedJournal } from "./journal-maintenance.ts";
 import type { Offline } from "./offline.ts";
 import type { WritableState } from "./offline-client.ts";
@@ -121,7 +121,7 @@ export class PostgresStorage implements Storage {
   }
 
   async examine(): Promise<Examined> {
-    return (await import("./doctor-store.ts")).examineStore(this.#node, this.#options.nowMs());
+    return (await import("./doctor/doctor-store.ts")).examineStore(this.#node, this.#options.nowMs());
   }
 
   async verify(): Promise<VerifiedJournal> {

@@ -5,13 +5,13 @@
 
 import { existsSync, readdirSync, readFileSync, realpathSync, statSync } from "node:fs";
 import { basename, dirname, join } from "node:path";
-import { KronError } from "../core/errors.ts";
 import type { State } from "../core/state/state.ts";
 import { firstSocketPath, portName, socketName } from "../ipc/endpoint.ts";
-import { lockName } from "../journal/files.ts";
-import { isAlive, readHolder } from "../journal/lock.ts";
-import { nodeDisk } from "../journal/node-disk.ts";
+import { lockName } from "../journal/fs/files.ts";
+import { isAlive, readHolder } from "../journal/fs/lock.ts";
+import { nodeDisk } from "../journal/fs/node-disk.ts";
 import type { JournalReading } from "../journal/reader.ts";
+import { KronError } from "../primitives/errors.ts";
 import { systemClock } from "../system/system.ts";
 
 /** The runtime that wrote last. `ended`: it ended without closing the log. */

@@ -3,15 +3,15 @@
  * leads it, or work on the stored data directly.
  */
 
-import type { RuntimeClient } from "../api/operations.ts";
-import type { RuntimeStatus } from "../api/results.ts";
+import type { RuntimeClient } from "../api/contract/operations.ts";
+import type { RuntimeStatus } from "../api/contract/results.ts";
 import type { MarkStore } from "../config/sync.ts";
-import { isKronError, type KronError } from "../core/errors.ts";
 import type { State } from "../core/state/state.ts";
 import type { JournalReading } from "../journal/reader.ts";
-import type { ReadingWatch } from "../runtime/read-directory.ts";
+import { isKronError, type KronError } from "../primitives/errors.ts";
+import type { ReadingWatch } from "../runtime/storage/read-directory.ts";
 import type { WrittenBackup } from "./backup.ts";
-import type { Examined } from "./doctor.ts";
+import type { Examined } from "./doctor/doctor.ts";
 import type { EntryVisitor, VerifiedJournal } from "./journal-maintenance.ts";
 import type { LockOptions } from "./locked-directory.ts";
 import type { DirectoryOptions, Offline } from "./offline.ts";

@@ -3,14 +3,14 @@
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import type { AnswerOf } from "../api/operations.ts";
-import type { TestNotification } from "../api/results.ts";
+import type { AnswerOf } from "../api/contract/operations.ts";
+import type { TestNotification } from "../api/contract/results.ts";
 import { checkKronOptions } from "../config/kron-options.ts";
 import type { Config } from "../config/read-config.ts";
 import type { State } from "../core/state/state.ts";
-import type { HistoryEntry } from "../core/views.ts";
-import { EventHub } from "../engine/event-hub.ts";
-import { Recurrences } from "../engine/recurrences.ts";
+import type { HistoryEntry } from "../core/views/views.ts";
+import { EventHub } from "../engine/events/event-hub.ts";
+import { Recurrences } from "../engine/scheduling/recurrences.ts";
 import { systemClock } from "../system/system.ts";
 import { within } from "../system/waiting.ts";
 import { systemZones } from "../system/zone-source.ts";
@@ -49,7 +49,7 @@ export async function sendTestNotifications(
   { runtime, baseDir }: Config,
   readState: () => Promise<State>,
 ): Promise<Tested[]> {
-  const { EmbeddedRuntime } = await import("../runtime/embedded-runtime.ts");
+  const { EmbeddedRuntime } = await import("../runtime/local/local-runtime.ts");
   const logger = { debug: nothing, info: nothing, warn: nothing, error: nothing };
   const settings = checkKronOptions({ notify: runtime.notify, baseDir, logger, ipc: false });
   const rules = settings.notify.rules ?? (await readState()).alerts.rules.map(([, rule]) => rule);

@@ -1,15 +1,15 @@
 /** The timers that `kron sync` and `kron import` work on, in a runtime or in the stored data. */
 
-import { ask } from "../api/call-operation.ts";
-import type { Caller } from "../api/operations.ts";
+import { ask } from "../api/contract/call-operation.ts";
+import type { Caller } from "../api/contract/operations.ts";
 import type { DeclaredTimerOptions } from "../config/kron-options.ts";
 import type { TimerStore } from "../config/sync.ts";
-import { Status } from "../core/outcome.ts";
-import { givenPayload } from "../core/payload.ts";
+import { Status } from "../core/model/outcome.ts";
+import { givenPayload } from "../core/model/payload.ts";
+import type { RecordedTimer } from "../core/plan/sync-plan.ts";
 import type { State } from "../core/state/state.ts";
-import type { RecordedTimer } from "../core/sync-plan.ts";
-import type { TimerRow } from "../core/views.ts";
-import type { ScheduleResult } from "../engine/commands.ts";
+import type { TimerRow } from "../core/views/views.ts";
+import type { ScheduleResult } from "../engine/commands/commands.ts";
 
 /** How to read and change timers. */
 export interface TimerCalls {

@@ -9,8 +9,8 @@ import {
   resultOf,
   type TriggeredRun,
   triggered,
-} from "../api/finished.ts";
-import { type InputOf, type TimerChange, takesRequestId, type VerbOf } from "../api/operations.ts";
+} from "../api/contract/finished.ts";
+import { type InputOf, type TimerChange, takesRequestId, type VerbOf } from "../api/contract/operations.ts";
 import type {
   HistoryQuery,
   PauseAllOptions,
@@ -22,25 +22,32 @@ import type {
   SelectionResult,
   TimerChanges,
   TimersFilter,
-} from "../api/params.ts";
-import { plainOptions, readCall, readFilter, readHistoryQuery, readPauseCall, readSelection } from "../api/params.ts";
-import type { ApiEventType, PauseResult, ServerEvent } from "../api/results.ts";
-import type { HttpName, RouteInput, RouteOutput } from "../api/routes.ts";
-import { fillPage, readSearchQuery, type SearchQuery } from "../api/search-query.ts";
-import type { TimerAnswer } from "../api/timer-forms.ts";
-import type { WorkerInfo } from "../api/work-api.ts";
-import { checkJsonPayload } from "../core/exact-json.ts";
+} from "../api/contract/params.ts";
+import {
+  plainOptions,
+  readCall,
+  readFilter,
+  readHistoryQuery,
+  readPauseCall,
+  readSelection,
+} from "../api/contract/params.ts";
+import type { ApiEventType, PauseResult, ServerEvent } from "../api/contract/results.ts";
+import type { HttpName, RouteInput, RouteOutput } from "../api/contract/routes.ts";
+import { fillPage, readSearchQuery, type SearchQuery } from "../api/contract/search-query.ts";
+import type { TimerAnswer } from "../api/contract/timer-schemas.ts";
+import type { WorkerInfo } from "../api/contract/work-api.ts";
+import { checkPayload } from "../core/model/payload.ts";
 import { type Job, type JobOptions, readEnqueue } from "../core/options/job-options.ts";
-import { readFlag, readOptions, readText, readTriggerOptions } from "../core/options/option-reader.ts";
+import { readFlag, readOptions, readText, readTriggerOptions } from "../core/options/option-parser.ts";
 import type { PlainData, ScheduleOptions } from "../core/options/options.ts";
-import { checkPayload } from "../core/payload.ts";
 import type { Pause } from "../core/state/pauses.ts";
 import { type DurationInput, parseDuration } from "../core/time/duration.ts";
-import type { HistoryEntry, RunView, SearchPage, TimerView } from "../core/views.ts";
-import type { ChangeResult } from "../engine/commands.ts";
-import type { RetryResult, RunCancelResult } from "../engine/run-commands.ts";
-import { withActiveTrace } from "../engine/tracing.ts";
+import type { HistoryEntry, RunView, SearchPage, TimerView } from "../core/views/views.ts";
+import type { ChangeResult } from "../engine/commands/commands.ts";
+import type { RetryResult, RunCancelResult } from "../engine/commands/run-commands.ts";
+import { withActiveTrace } from "../engine/execution/tracing.ts";
 import type { ToDate } from "../ports.ts";
+import { checkJsonPayload } from "../primitives/exact-json.ts";
 import { withCallerStacks, withStackOfCall } from "../system/caller-stack.ts";
 import { randomId, systemClock, systemRandom, toDate } from "../system/system.ts";
 import { pause } from "../system/waiting.ts";

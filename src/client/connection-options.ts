@@ -1,8 +1,8 @@
 /** Reads the addresses of servers, and the connection options that clients and workers share. */
 
-import { describe } from "../core/describe.ts";
-import { optionError, readOptions } from "../core/options/option-reader.ts";
-import type { TlsOptions } from "../system/http-connections.ts";
+import { optionError, readOptions } from "../core/options/option-parser.ts";
+import { describe } from "../primitives/describe.ts";
+import type { TlsOptions } from "../system/net/http-connections.ts";
 
 /** The token, or a function that returns it. The function is called for new requests, so the token may change. */
 export type TokenSource = string | (() => string | Promise<string>);

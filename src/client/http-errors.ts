@@ -1,9 +1,9 @@
 /** Converts the answer of a server to a value or a `KronError`, and says whether and when a failed request is sent again. */
 
-import { isKronError, isKronErrorCode, KronError, type KronErrorCode } from "../core/errors.ts";
-import { delayMs, type RetryPolicy } from "../core/retry.ts";
+import { delayMs, type RetryPolicy } from "../core/model/retry.ts";
 import type { Random } from "../ports.ts";
-import type { HttpAnswer } from "../system/http-connections.ts";
+import { isKronError, isKronErrorCode, KronError, type KronErrorCode } from "../primitives/errors.ts";
+import type { HttpAnswer } from "../system/net/http-connections.ts";
 
 /** The body of an error response: JSON with at least `error`. */
 export interface Refusal {

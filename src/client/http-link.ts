@@ -6,10 +6,10 @@
  */
 
 import type { IncomingMessage } from "node:http";
-import { codeOf, isKronError, KronError, type KronErrorCode, outcomeUnknown } from "../core/errors.ts";
-import { addressText } from "../core/options/option-reader.ts";
+import { addressText } from "../core/options/option-parser.ts";
 import type { Clock, Random } from "../ports.ts";
-import { ExchangeError, type HttpAnswer, type HttpConnections, readAnswer } from "../system/http-connections.ts";
+import { codeOf, isKronError, KronError, type KronErrorCode, outcomeUnknown } from "../primitives/errors.ts";
+import { ExchangeError, type HttpAnswer, type HttpConnections, readAnswer } from "../system/net/http-connections.ts";
 import { pause } from "../system/waiting.ts";
 import { leaderAddress, type ServerAddress } from "./connection-options.ts";
 import { Backoff, jsonOf, mayPass, type Refusal, refusalOf, refusedWith } from "./http-errors.ts";

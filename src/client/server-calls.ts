@@ -4,17 +4,17 @@
  */
 
 import type { IncomingMessage } from "node:http";
-import { fromJson } from "../api/json-form.ts";
-import type { ServerEvent } from "../api/results.ts";
-import { type HttpName, type RouteInput, type RouteOutput, requestOf, routes } from "../api/routes.ts";
-import { claims as claimsForm } from "../api/run-forms.ts";
-import { event } from "../api/server-forms.ts";
-import type { Claim, HeartbeatAnswer, ProgressReport, Report, ReportResult } from "../api/work-api.ts";
-import { isKronError } from "../core/errors.ts";
-import { isJsonValue } from "../core/exact-json.ts";
-import { formatRate, type TaskLimit } from "../core/task-limit.ts";
+import { fromJson } from "../api/contract/json-codec.ts";
+import type { ServerEvent } from "../api/contract/results.ts";
+import { type HttpName, type RouteInput, type RouteOutput, requestOf, routes } from "../api/contract/routes.ts";
+import { claims as claimsForm } from "../api/contract/run-schemas.ts";
+import { event } from "../api/contract/server-schemas.ts";
+import type { Claim, HeartbeatAnswer, ProgressReport, Report, ReportResult } from "../api/contract/work-api.ts";
+import { formatRate, type TaskLimit } from "../core/policy/task-limit.ts";
 import type { Clock, Random } from "../ports.ts";
-import { HttpConnections } from "../system/http-connections.ts";
+import { isKronError } from "../primitives/errors.ts";
+import { isJsonValue } from "../primitives/exact-json.ts";
+import { HttpConnections } from "../system/net/http-connections.ts";
 import { systemRandom } from "../system/system.ts";
 import { pause } from "../system/waiting.ts";
 import type { ConnectionSettings } from "./connection-options.ts";

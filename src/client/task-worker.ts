@@ -14,16 +14,16 @@ import type {
   Report,
   ReportResult,
   StopOrder,
-} from "../api/work-api.ts";
-import { BusyMap } from "../core/busy-map.ts";
-import { isKronError, KronError, type KronErrorCode } from "../core/errors.ts";
-import { toLoggedError } from "../core/logged-error.ts";
-import { keptResult } from "../core/payload.ts";
-import { joinLogs, type KeptLine, type RunNotes, viewLine } from "../core/run-notes.ts";
-import type { TaskTags } from "../core/tags.ts";
-import type { TaskLimit } from "../core/task-limit.ts";
-import type { ProcessName } from "../core/views.ts";
+} from "../api/contract/work-api.ts";
+import { toLoggedError } from "../core/model/logged-error.ts";
+import { keptResult } from "../core/model/payload.ts";
+import { joinLogs, type KeptLine, type RunNotes, viewLine } from "../core/model/run-details.ts";
+import type { TaskTags } from "../core/model/tags.ts";
+import type { TaskLimit } from "../core/policy/task-limit.ts";
+import type { ProcessName } from "../core/views/views.ts";
 import type { AttemptEnd, AttemptHandle, CancelWait, Clock, Logger, Random } from "../ports.ts";
+import { BusyMap } from "../primitives/churn-map.ts";
+import { isKronError, KronError, type KronErrorCode } from "../primitives/errors.ts";
 import { randomId } from "../system/system.ts";
 import { Conditions, pause, within } from "../system/waiting.ts";
 import { Backoff } from "./http-errors.ts";

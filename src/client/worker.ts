@@ -1,10 +1,12 @@
 /** The public `Worker`: executes tasks by name for servers on the network. */
 
 import { hostname } from "node:os";
-import type { Claim } from "../api/work-api.ts";
-import { isKronError, KronError } from "../core/errors.ts";
-import { lookupId } from "../core/ids.ts";
-import { toLoggedError } from "../core/logged-error.ts";
+import type { Claim } from "../api/contract/work-api.ts";
+import { lookupId } from "../core/model/ids.ts";
+import { toLoggedError } from "../core/model/logged-error.ts";
+import { loggedPayload, type SchemaOutput, type StandardSchema } from "../core/model/payload.ts";
+import { keepLine, keptProgress } from "../core/model/run-details.ts";
+import { readTags, type TaskTags } from "../core/model/tags.ts";
 import { readTaskArguments, readTaskOptions, type WorkerTaskOptions } from "../core/options/job-options.ts";
 import {
   isPlainObject,
@@ -14,21 +16,19 @@ import {
   readOptions,
   readText,
   readWorkerLease,
-} from "../core/options/option-reader.ts";
-import { loggedPayload, type SchemaOutput, type StandardSchema } from "../core/payload.ts";
-import { keepLine, keptProgress } from "../core/run-notes.ts";
-import { readTags, type TaskTags } from "../core/tags.ts";
-import type { TaskLimit } from "../core/task-limit.ts";
+} from "../core/options/option-parser.ts";
+import type { TaskLimit } from "../core/policy/task-limit.ts";
 import { type DurationInput, parseDuration } from "../core/time/duration.ts";
-import { beginSpan, readTraceparent } from "../engine/tracing.ts";
+import { beginSpan, readTraceparent } from "../engine/execution/tracing.ts";
 import type { AttemptEnd, AttemptHandle, AttemptSpan, Clock, Logger } from "../ports.ts";
+import { isKronError, KronError } from "../primitives/errors.ts";
 import { executeCallback, withSchema } from "../runners/callback.ts";
 import { type Callback, CallbackContext, type ContextOrder, type OutputSink } from "../runners/callback-context.ts";
 import { type Middleware, parseMiddleware, withMiddleware } from "../runners/middleware.ts";
 import { takeRetryWhen } from "../runners/retry-when.ts";
 import { withCallerStacks, withStackOfCall } from "../system/caller-stack.ts";
 import { parseLogger } from "../system/logger.ts";
-import { processName } from "../system/process-name.ts";
+import { processName } from "../system/process/process-name.ts";
 import { randomId, systemClock, systemRandom, toDate } from "../system/system.ts";
 import { type ConnectionOptions, type ConnectionSettings, readConnection } from "./connection-options.ts";
 import type { TaskWorker } from "./task-worker.ts";

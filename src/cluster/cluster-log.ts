@@ -3,13 +3,13 @@
  * `Log`.
  */
 
-import type { ClusterView, NodeView } from "../core/cluster-view.ts";
-import { isKronError, KronError, type KronErrorCode, messageOf } from "../core/errors.ts";
-import type { Entry } from "../core/record.ts";
+import type { Entry } from "../core/model/record.ts";
+import type { ClusterView, NodeView } from "../core/views/cluster-view.ts";
 import type { ClusterControl, RequestAnswer } from "../engine/cluster-control.ts";
 import { errorBody, readError, toKronError } from "../ipc/protocol.ts";
-import type { OpenedReplica } from "../journal/replica.ts";
+import type { OpenedReplica } from "../journal/replica/replica.ts";
 import type { Clock, Log, LogSink, Random } from "../ports.ts";
+import { isKronError, KronError, type KronErrorCode, messageOf } from "../primitives/errors.ts";
 import type { Snapshot } from "../raft/core/entry.ts";
 import type { Message } from "../raft/core/message.ts";
 import type { Members } from "../raft/log/members.ts";
@@ -17,8 +17,8 @@ import type { ClusterNode } from "../raft/log/node.ts";
 import { ReplicatedLog, type Roles } from "../raft/log/replicated-log.ts";
 import { type Credentials, checkKey } from "../raft/transport/handshake.ts";
 import { callNode, Transport } from "../raft/transport/transport.ts";
-import { askLeader } from "./ask-leader.ts";
-import { clusterView } from "./cluster-control.ts";
+import { clusterView } from "./cluster-view.ts";
+import { askLeader } from "./leader-rpc.ts";
 import { type ClusterSettings, credentialsOf, Membership } from "./membership.ts";
 import type { SnapshotOffers } from "./replace-state.ts";
 

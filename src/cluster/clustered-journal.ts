@@ -1,11 +1,11 @@
 /** The log of a runtime in a cluster: the journal of its directory and, after `begin`, the other nodes. */
 
-import { KronError } from "../core/errors.ts";
 import type { ClusterControl } from "../engine/cluster-control.ts";
 import type { Beginning, RuntimeJournal } from "../history/runtime-journal.ts";
 import type { JournalOptions, LockedFiles } from "../journal/journal.ts";
-import { lockReplica, type OpenedReplica } from "../journal/replica.ts";
-import type { NodeIdentity } from "../journal/vote-file.ts";
+import { lockReplica, type OpenedReplica } from "../journal/replica/replica.ts";
+import type { NodeIdentity } from "../journal/replica/vote-file.ts";
+import { KronError } from "../primitives/errors.ts";
 import { decodeMembers, encodeMembers, founderId, genesis, membersOf } from "../raft/log/members.ts";
 import { ClusterLog } from "./cluster-log.ts";
 import type { ClusterSettings, Membership } from "./membership.ts";

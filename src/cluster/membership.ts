@@ -3,10 +3,10 @@
  * them.
  */
 
-import { KronError } from "../core/errors.ts";
-import { hex } from "../journal/base.ts";
-import type { NodeIdentity } from "../journal/vote-file.ts";
+import { hex } from "../journal/format/base.ts";
+import type { NodeIdentity } from "../journal/replica/vote-file.ts";
 import type { CancelWait, Clock, Logger, ReplicaJournal } from "../ports.ts";
+import { KronError } from "../primitives/errors.ts";
 import { memberIds } from "../raft/core/membership.ts";
 import type { Status } from "../raft/core/raw-node.ts";
 import { type Member, type Members, packMembers } from "../raft/log/members.ts";

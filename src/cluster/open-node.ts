@@ -4,19 +4,19 @@
  */
 
 import { join } from "node:path";
-import { isKronError, KronError } from "../core/errors.ts";
 import type { LockRuntimeJournal } from "../history/runtime-journal.ts";
-import { hex } from "../journal/base.ts";
-import { prepareDirectory } from "../journal/directory.ts";
-import { activeName, readSmallFile, replaceFile, sidecarName } from "../journal/files.ts";
-import { acquireLock } from "../journal/lock.ts";
-import { createReplica } from "../journal/replica.ts";
-import { type NodeIdentity, readVote } from "../journal/vote-file.ts";
+import { hex } from "../journal/format/base.ts";
+import { prepareDirectory } from "../journal/fs/directory.ts";
+import { activeName, readSmallFile, replaceFile, sidecarName } from "../journal/fs/files.ts";
+import { acquireLock } from "../journal/fs/lock.ts";
+import { createReplica } from "../journal/replica/replica.ts";
+import { type NodeIdentity, readVote } from "../journal/replica/vote-file.ts";
 import type { Disk } from "../ports.ts";
+import { isKronError, KronError } from "../primitives/errors.ts";
 import { isFinal } from "../raft/transport/handshake.ts";
 import { pause } from "../system/waiting.ts";
-import { askFromOutside, clusterAt } from "./ask-leader.ts";
 import { ClusteredJournal } from "./clustered-journal.ts";
+import { askFromOutside, clusterAt } from "./leader-rpc.ts";
 import type { ClusterSettings } from "./membership.ts";
 import {
   fetchState,

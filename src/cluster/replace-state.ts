@@ -14,12 +14,12 @@
  */
 
 import { join } from "node:path";
-import { KronError } from "../core/errors.ts";
 import { droppedName, fetchedEnd, historyPath, isHistoryName, listHistory } from "../history/history-files.ts";
-import { activeName, quietly, readSmallFile, removeIfThere, replaceFile, sidecarName } from "../journal/files.ts";
+import { activeName, quietly, readSmallFile, removeIfThere, replaceFile, sidecarName } from "../journal/fs/files.ts";
 import { createJournal } from "../journal/opening.ts";
-import type { NodeIdentity } from "../journal/vote-file.ts";
+import type { NodeIdentity } from "../journal/replica/vote-file.ts";
 import type { CancelWait, Clock, Disk, Random, SnapshotStore } from "../ports.ts";
+import { KronError } from "../primitives/errors.ts";
 import type { Members } from "../raft/log/members.ts";
 import {
   fetchFile,
@@ -28,12 +28,12 @@ import {
   type SnapshotFile,
   type SnapshotSource,
 } from "../raft/transport/snapshot-transfer.ts";
-import type { CheckpointKeeper } from "../snapshot/keeper.ts";
+import { openKind } from "../snapshot/backends/open-backend.ts";
+import { olderSnapshotPath, snapshotPath, storeKinds } from "../snapshot/backends/snapshot-files.ts";
+import type { CheckpointKeeper } from "../snapshot/checkpointer.ts";
+import type { SnapshotMeta } from "../snapshot/codec/meta.ts";
 import { readMeta } from "../snapshot/load.ts";
-import type { SnapshotMeta } from "../snapshot/meta.ts";
-import { openKind } from "../snapshot/open-store.ts";
-import { olderSnapshotPath, snapshotPath, storeKinds } from "../snapshot/snapshot-files.ts";
-import { askFromOutside } from "./ask-leader.ts";
+import { askFromOutside } from "./leader-rpc.ts";
 import { type ClusterSettings, credentialsOf } from "./membership.ts";
 
 /** The parts that the replacement needs. */

@@ -1,13 +1,13 @@
 /** Reads the timers of a configuration with the checks of `schedule`, and collects all problems. */
 
-import { describe, quote } from "../core/describe.ts";
-import { isKronError, type KronError } from "../core/errors.ts";
-import { isPlainObject, type RawOptions } from "../core/options/option-reader.ts";
+import { copyPayload } from "../core/model/payload.ts";
+import { isPlainObject, type RawOptions } from "../core/options/option-parser.ts";
 import { parseScheduleOptions, scheduleChoices } from "../core/options/options.ts";
 import { targetChoices } from "../core/options/target-options.ts";
-import { copyPayload } from "../core/payload.ts";
-import type { DeclaredTimer } from "../core/sync-plan.ts";
-import type { Recurrences } from "../engine/recurrences.ts";
+import type { DeclaredTimer } from "../core/plan/sync-plan.ts";
+import type { Recurrences } from "../engine/scheduling/recurrences.ts";
+import { describe, quote } from "../primitives/describe.ts";
+import { isKronError, type KronError } from "../primitives/errors.ts";
 import type { DeclaredTimerOptions } from "./kron-options.ts";
 import { withZone } from "./schedule-call.ts";
 

@@ -2,8 +2,8 @@
 
 import { availableParallelism } from "node:os";
 import { resolve } from "node:path";
-import { describe } from "../core/describe.ts";
-import { defaultRetention, type Retention } from "../core/history.ts";
+import { defaultRetention, type Retention } from "../core/model/history.ts";
+import type { LogLevel } from "../core/model/run-details.ts";
 import { type NotifyOptions, readNotify } from "../core/options/notify-options.ts";
 import {
   asInCode,
@@ -19,13 +19,13 @@ import {
   readSize,
   readText,
   type SizeInput,
-} from "../core/options/option-reader.ts";
+} from "../core/options/option-parser.ts";
 import type { HistoryOptions, ScheduleOptions } from "../core/options/options.ts";
 import { readRetention } from "../core/options/policy-options.ts";
-import type { LogLevel } from "../core/run-notes.ts";
 import { type DurationInput, parseDuration } from "../core/time/duration.ts";
-import type { DeclaredRules } from "../engine/alert-watch.ts";
+import type { DeclaredRules } from "../engine/maintenance/alert-scheduler.ts";
 import type { CheckpointTriggers, Clock, Disk, Durability, Logger, OutputLimits, Random } from "../ports.ts";
+import { describe } from "../primitives/describe.ts";
 import { type Middleware, parseMiddleware } from "../runners/middleware.ts";
 import { parseLogger } from "../system/logger.ts";
 import { systemClock, systemRandom } from "../system/system.ts";

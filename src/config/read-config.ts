@@ -4,9 +4,7 @@ import { readFileSync, realpathSync, statSync } from "node:fs";
 import { createRequire } from "node:module";
 import { dirname, extname, join, resolve } from "node:path";
 import { pathToFileURL } from "node:url";
-import { describe, quote } from "../core/describe.ts";
-import { isKronError, KronError, messageOf } from "../core/errors.ts";
-import { parseExactJson } from "../core/exact-json.ts";
+import { type LogLevel, logLevels } from "../core/model/run-details.ts";
 import {
   defaultDrainMs,
   isPlainObject,
@@ -15,12 +13,14 @@ import {
   readChoice,
   readDrain,
   readText,
-} from "../core/options/option-reader.ts";
-import { type LogLevel, logLevels } from "../core/run-notes.ts";
+} from "../core/options/option-parser.ts";
 import type { Zones } from "../core/time/zone.ts";
-import { Recurrences } from "../engine/recurrences.ts";
-import { dataDirectory } from "../journal/ownership.ts";
+import { Recurrences } from "../engine/scheduling/recurrences.ts";
+import { dataDirectory } from "../journal/fs/ownership.ts";
 import type { Clock } from "../ports.ts";
+import { describe, quote } from "../primitives/describe.ts";
+import { isKronError, KronError, messageOf } from "../primitives/errors.ts";
+import { parseExactJson } from "../primitives/exact-json.ts";
 import type { Environment } from "../runners/environment.ts";
 import { installable } from "../system/version.ts";
 import { systemZones } from "../system/zone-source.ts";

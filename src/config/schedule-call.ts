@@ -1,6 +1,6 @@
 /** The forms of a `kron.schedule` call, as types, so that the compiler finds mistakes. */
 
-import { isPlainObject, optionError } from "../core/options/option-reader.ts";
+import { isPlainObject, optionError } from "../core/options/option-parser.ts";
 import type { OneOf } from "../core/options/options.ts";
 import type { TargetOptions } from "../core/options/target-options.ts";
 import type { Callback } from "../runners/callback-context.ts";

@@ -1,6 +1,5 @@
 /** The option `store`: a database that several processes share, in place of files. */
 
-import { describe } from "../core/describe.ts";
 import {
   isPlainObject,
   type NetworkAddress,
@@ -9,10 +8,11 @@ import {
   type RawOptions,
   readOptions,
   readText,
-} from "../core/options/option-reader.ts";
+} from "../core/options/option-parser.ts";
 import type { DurationInput } from "../core/time/duration.ts";
 import { parseDuration } from "../core/time/duration.ts";
 import type { PgPool } from "../ports.ts";
+import { describe } from "../primitives/describe.ts";
 
 /** The database of a store. */
 export interface StoreOptions {

@@ -2,12 +2,12 @@
 
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
-import { codeOf, KronError, messageOf } from "../core/errors.ts";
-import { isPlainObject } from "../core/options/option-reader.ts";
-import { redactedText } from "../core/redact-text.ts";
-import { fingerprint, type Mark, planSync, type RecordedTimer, type SyncStep } from "../core/sync-plan.ts";
-import { replaceFile } from "../journal/files.ts";
-import { nodeDisk } from "../journal/node-disk.ts";
+import { isPlainObject } from "../core/options/option-parser.ts";
+import { fingerprint, type Mark, planSync, type RecordedTimer, type SyncStep } from "../core/plan/sync-plan.ts";
+import { redactedText } from "../core/views/redact-text.ts";
+import { replaceFile } from "../journal/fs/files.ts";
+import { nodeDisk } from "../journal/fs/node-disk.ts";
+import { codeOf, KronError, messageOf } from "../primitives/errors.ts";
 import type { ConfiguredTimer } from "./config-timers.ts";
 import type { DeclaredTimerOptions } from "./kron-options.ts";
 

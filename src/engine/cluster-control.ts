@@ -1,6 +1,6 @@
 /** The interface to the cluster that an engine runs in. `src/cluster` implements it. */
 
-import type { ClusterView } from "../core/cluster-view.ts";
+import type { ClusterView } from "../core/views/cluster-view.ts";
 
 /** The cluster, as each of its nodes offers it. */
 export interface ClusterControl {

@@ -5,12 +5,10 @@
  * the same: check every timer and run once, then only what changes. `engine-table.ts` has the states of its life.
  */
 
-import type { Applied, Outcome } from "../core/applied.ts";
-import { outlivesRuntime } from "../core/apply.ts";
-import { unreachable } from "../core/assert.ts";
-import type { KronError } from "../core/errors.ts";
-import { formatMax } from "../core/format.ts";
-import type { HistorySource } from "../core/history.ts";
+import type { Applied, Outcome } from "../core/apply/applied.ts";
+import { outlivesRuntime } from "../core/apply/apply.ts";
+import { formatMax } from "../core/model/format.ts";
+import type { HistorySource } from "../core/model/history.ts";
 import {
   type CancelReason,
   type Entry,
@@ -18,29 +16,31 @@ import {
   type LoggedError,
   type LogRecord,
   type RunFailed,
-} from "../core/record.ts";
-import { formatRunId, type Run } from "../core/run.ts";
+} from "../core/model/record.ts";
+import { formatRunId, type Run } from "../core/model/run.ts";
 import type { State } from "../core/state/state.ts";
 import type { CancelWait, Clock, Log, Logger, Runner } from "../ports.ts";
-import { AlertWatch, type AlertWatchParts } from "./alert-watch.ts";
-import { type AppSurroundings, Apps } from "./apps.ts";
-import type { Attempt, CutRun } from "./attempt.ts";
-import { ClockMonitor } from "./clock-monitor.ts";
-import { Dispatcher } from "./dispatcher.ts";
-import { EndedTimers } from "./ended-timers.ts";
+import { unreachable } from "../primitives/assert.ts";
+import type { KronError } from "../primitives/errors.ts";
+import { TaskDefaults } from "./commands/task-defaults.ts";
 import { type EngineAction, type EngineEvent, type EngineState, engineTable, isInService } from "./engine-table.ts";
-import { type EventSink, emitRecord } from "./events.ts";
-import { Graces } from "./graces.ts";
-import { Ledger, type LedgerListener } from "./ledger.ts";
-import type { Recurrences } from "./recurrences.ts";
-import { RunEnds } from "./run-ends.ts";
-import { RunOutput } from "./run-output.ts";
-import { Scheduler } from "./scheduler.ts";
-import { StallWarnings } from "./stall-warnings.ts";
-import { TaskDefaults } from "./task-defaults.ts";
-import { TaskLimits } from "./task-limits.ts";
-import { TaskOffers, TaskSignals } from "./task-offers.ts";
-import { type StopReason, Workforce } from "./workforce.ts";
+import { type EventSink, emitRecord } from "./events/events.ts";
+import { type AppSurroundings, Apps } from "./execution/apps.ts";
+import type { Attempt, CutRun } from "./execution/attempt.ts";
+import { Dispatcher } from "./execution/dispatcher.ts";
+import { RunEnds } from "./execution/result-recorder.ts";
+import { RunOutput } from "./execution/run-output.ts";
+import { type StopReason, Workforce } from "./execution/worker-registry.ts";
+import { Ledger, type LedgerListener } from "./log-writer.ts";
+import { AlertWatch, type AlertWatchParts } from "./maintenance/alert-scheduler.ts";
+import { ClockMonitor } from "./maintenance/clock-monitor.ts";
+import { EndedTimers } from "./maintenance/finished-timers.ts";
+import { StallWarnings } from "./maintenance/stall-warnings.ts";
+import { Graces } from "./scheduling/orphan-deadlines.ts";
+import type { Recurrences } from "./scheduling/recurrences.ts";
+import { Scheduler } from "./scheduling/scheduler.ts";
+import { TaskLimits } from "./scheduling/task-limits.ts";
+import { TaskOffers, TaskSignals } from "./scheduling/task-router.ts";
 
 /** The longest wait, so that a changed clock is noticed within this time. */
 export const wakeMsMax = 30_000;

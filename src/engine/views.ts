@@ -1,19 +1,19 @@
 /** The state as users see it: timers, runs, history and next due times, as plain objects. */
 
-import type { TimerDefinition } from "../core/definition.ts";
-import type { HistoryRow } from "../core/history.ts";
-import { splitScopedId } from "../core/ids.ts";
+import type { TimerDefinition } from "../core/model/definition.ts";
+import type { HistoryRow } from "../core/model/history.ts";
+import { splitScopedId } from "../core/model/ids.ts";
+import { endStateOf, outcomeOf, Status } from "../core/model/outcome.ts";
+import { copyPayload, givenPayload } from "../core/model/payload.ts";
+import { type AttemptRecord, formatRunId, lastAttemptOf, type Run } from "../core/model/run.ts";
+import { lateMsOf, parseProcess, type RunNotes, viewLine, waitReasonOf } from "../core/model/run-details.ts";
 import { sharedOptions } from "../core/options/definition-options.ts";
-import { endStateOf, outcomeOf, Status } from "../core/outcome.ts";
-import { copyPayload, givenPayload } from "../core/payload.ts";
-import { jitterOf } from "../core/recurrence.ts";
-import { redactDefinition } from "../core/redact.ts";
-import { type AttemptRecord, formatRunId, lastAttemptOf, type Run } from "../core/run.ts";
-import { lateMsOf, parseProcess, type RunNotes, viewLine, waitReasonOf } from "../core/run-notes.ts";
+import { jitterOf } from "../core/plan/recurrence.ts";
 import { isReboot } from "../core/state/definition-table.ts";
 import { pauseText } from "../core/state/pauses.ts";
 import type { State } from "../core/state/state.ts";
 import type { TimerTable } from "../core/state/timer-table.ts";
+import { redactDefinition } from "../core/views/redact.ts";
 import type {
   AttemptView,
   ErrorInfo,
@@ -23,9 +23,9 @@ import type {
   TimerRow,
   TimerState,
   TimerView,
-} from "../core/views.ts";
+} from "../core/views/views.ts";
 import type { Engine } from "./engine.ts";
-import { errorInfo } from "./events.ts";
+import { errorInfo } from "./events/events.ts";
 
 /** Why the runs of a timer do not begin: no process can execute it, or no worker or slot is free for a due run. */
 export type Prospect = "orphaned" | "unclaimed" | undefined;

@@ -1,7 +1,7 @@
 /** Where blocks are kept for long: files in a directory (`segment-files.ts`), or rows of a database. */
 
 import { type Block, checkBlock, rowFinder, rowsOf } from "./block.ts";
-import { type DropNote, goneRowsOf, isDropped, readDropNote } from "./dropping.ts";
+import { type DropNote, goneRowsOf, isDropped, readDropNote } from "./pruning.ts";
 import { type BlockFilter, blockFilterOf, type Series, type Summary, seriesNames } from "./summary.ts";
 
 /** Rows that a search has passed. `bytes` is their block if they may match; it is not checked yet. */

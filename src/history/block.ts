@@ -10,20 +10,20 @@
  */
 
 import { inflateRawSync } from "node:zlib";
-import { copyBytes, isAscii, readUtf8, sameBytes, viewOf, writeUtf8 } from "../core/bytes.ts";
-import type { TimerDefinition } from "../core/definition.ts";
-import { decodeDefinition, encodeDefinition } from "../core/definition-codec.ts";
-import type { FinishedRun, HistoryDetail, HistoryFilter, HistoryRow } from "../core/history.ts";
-import { tenantOf, tenantSeparator } from "../core/ids.ts";
-import { outcomeCode, outcomeOf, type RunOutcome } from "../core/outcome.ts";
-import { noPayload } from "../core/payload.ts";
-import { isOneShot } from "../core/recurrence.ts";
+import type { TimerDefinition } from "../core/model/definition.ts";
+import { decodeDefinition, encodeDefinition } from "../core/model/definition-codec.ts";
+import type { FinishedRun, HistoryDetail, HistoryFilter, HistoryRow } from "../core/model/history.ts";
+import { tenantOf, tenantSeparator } from "../core/model/ids.ts";
+import { outcomeCode, outcomeOf, type RunOutcome } from "../core/model/outcome.ts";
+import { noPayload } from "../core/model/payload.ts";
+import { isOneShot } from "../core/plan/recurrence.ts";
 import { slabEntryBytesMax } from "../core/state/id-slab.ts";
 import { copiedBytesMax } from "../core/state/payload-table.ts";
 import type { State } from "../core/state/state.ts";
-import { packValue, unpackValue } from "../journal/codec.ts";
-import { crc32 } from "../journal/frame.ts";
-import { ByteReader, ByteWriter } from "../snapshot/byte-codec.ts";
+import { packValue, unpackValue } from "../journal/format/codec.ts";
+import { crc32 } from "../journal/format/frame.ts";
+import { copyBytes, isAscii, readUtf8, sameBytes, viewOf, writeUtf8 } from "../primitives/bytes.ts";
+import { ByteReader, ByteWriter } from "../snapshot/codec/byte-codec.ts";
 import { deflate, deflateNow } from "./deflate.ts";
 import {
   type BlockFilter,

@@ -1,7 +1,7 @@
 /** Compresses the parts of blocks to raw DEFLATE. */
 
 import { constants, createDeflateRaw, type DeflateRaw, deflateRawSync } from "node:zlib";
-import { outsideRequests } from "../system/no-request.ts";
+import { outsideRequests } from "../system/async-context.ts";
 
 const options = { level: 1, chunkSize: 64 * 1024 };
 /** An empty block of DEFLATE that is marked as the last one (RFC 1951, 3.2.3). */

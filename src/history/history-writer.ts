@@ -1,13 +1,13 @@
 /** Moves closed blocks from memory to the archive, and drops old ones there. Blocks are compressed, and synced only for a checkpoint. */
 
-import { assert } from "../core/assert.ts";
-import { codeOf, KronError } from "../core/errors.ts";
+import { assert } from "../primitives/assert.ts";
+import { codeOf, KronError } from "../primitives/errors.ts";
 import type { CheckpointedHistory } from "../snapshot/checkpoint.ts";
-import { type ReportSnapshot, writeError } from "../snapshot/problems.ts";
+import { type ReportSnapshot, writeError } from "../snapshot/errors.ts";
 import type { Archive } from "./archive.ts";
 import { type Block, deflated } from "./block.ts";
-import { bytesOf, chooseDropped, type DropReason, expiryOf, withDropped } from "./dropping.ts";
 import type { History } from "./history.ts";
+import { bytesOf, chooseDropped, type DropReason, expiryOf, withDropped } from "./pruning.ts";
 import type { Series, Summary } from "./summary.ts";
 
 /** Blocks that are compressed at one time. The syncs of the journal need the same threads. */

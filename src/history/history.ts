@@ -11,16 +11,16 @@ import type {
   HistoryScope,
   HistorySource,
   Retention,
-} from "../core/history.ts";
-import { outcomeCode } from "../core/outcome.ts";
+} from "../core/model/history.ts";
+import { outcomeCode } from "../core/model/outcome.ts";
 import type { State } from "../core/state/state.ts";
 import type { Clock } from "../ports.ts";
-import type { ReportSnapshot } from "../snapshot/problems.ts";
+import type { ReportSnapshot } from "../snapshot/errors.ts";
 import { systemClock } from "../system/system.ts";
 import { TimeSlice } from "../system/time-slice.ts";
 import type { Archive } from "./archive.ts";
 import { type BlockRows, checkBlock, rowFinder, rowsOf, termsOf } from "./block.ts";
-import { type DropNote, emptyDropNote, goneRowsOf, isDropped, readDropNote } from "./dropping.ts";
+import { type DropNote, emptyDropNote, goneRowsOf, isDropped, readDropNote } from "./pruning.ts";
 import { RecentBlocks } from "./recent-blocks.ts";
 import {
   type BlockFilter,

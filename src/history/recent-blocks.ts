@@ -1,7 +1,7 @@
 /** The rows that are only in memory: an open block for each series, and the closed blocks that wait to be written. */
 
-import type { HistoryRow, HistorySink } from "../core/history.ts";
-import { isOneShot } from "../core/recurrence.ts";
+import type { HistoryRow, HistorySink } from "../core/model/history.ts";
+import { isOneShot } from "../core/plan/recurrence.ts";
 import type { State } from "../core/state/state.ts";
 import { type Block, deflatedNow, madeBlock, OpenBlock } from "./block.ts";
 import { type Series, seriesNames } from "./summary.ts";

@@ -6,7 +6,7 @@
 import type { ClusterControl } from "../engine/cluster-control.ts";
 import type { Engine } from "../engine/engine.ts";
 import type { LockLog } from "../journal/journal.ts";
-import type { CheckpointedJournal, CheckpointKeeper } from "../snapshot/keeper.ts";
+import type { CheckpointedJournal, CheckpointKeeper } from "../snapshot/checkpointer.ts";
 import type { OpenedSnapshot } from "../snapshot/open-snapshot.ts";
 import type { Archive } from "./archive.ts";
 

@@ -7,11 +7,11 @@
  * The constructor only lists the directory. Files are opened on first use.
  */
 
-import { codeOf } from "../core/errors.ts";
-import { defaultRetention, type Retention } from "../core/history.ts";
-import { quietly, readSmallFile, removeIfThere, replaceFile, synced, writeFully } from "../journal/files.ts";
+import { defaultRetention, type Retention } from "../core/model/history.ts";
+import { quietly, readSmallFile, removeIfThere, replaceFile, synced, writeFully } from "../journal/fs/files.ts";
 import type { Disk, FileHandle } from "../ports.ts";
-import { readError } from "../snapshot/problems.ts";
+import { codeOf } from "../primitives/errors.ts";
+import { readError } from "../snapshot/errors.ts";
 import { systemClock } from "../system/system.ts";
 import { TimeSlice } from "../system/time-slice.ts";
 import type { Archive, Passed } from "./archive.ts";

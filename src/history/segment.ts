@@ -7,10 +7,10 @@
  * The index only repeats what the blocks say. If it is missing or damaged, the blocks are read instead.
  */
 
-import { codeOf } from "../core/errors.ts";
-import { readFully } from "../journal/files.ts";
-import { crc32 } from "../journal/frame.ts";
+import { crc32 } from "../journal/format/frame.ts";
+import { readFully } from "../journal/fs/files.ts";
 import type { Disk, FileHandle } from "../ports.ts";
+import { codeOf } from "../primitives/errors.ts";
 import { termsOf } from "./block.ts";
 import {
   type BlockFilter,

@@ -1,9 +1,9 @@
 /** What a block or a segment says about its rows, so that a search can skip it. docs/history-format.md has the bytes. */
 
-import { viewOf, writeUtf8 } from "../core/bytes.ts";
-import type { HistoryFilter } from "../core/history.ts";
-import { outcomeCode } from "../core/outcome.ts";
-import { crc32 } from "../journal/frame.ts";
+import type { HistoryFilter } from "../core/model/history.ts";
+import { outcomeCode } from "../core/model/outcome.ts";
+import { crc32 } from "../journal/format/frame.ts";
+import { viewOf, writeUtf8 } from "../primitives/bytes.ts";
 
 /**
  * Rows are kept in four series, so that they can be dropped at different times: dead runs; other rows of one-shots; of recurring timers;

@@ -3,11 +3,11 @@
  * requests.
  */
 
-import { BusyMap } from "../core/busy-map.ts";
-import { KronError } from "../core/errors.ts";
-import { packCopy } from "../journal/codec.ts";
-import { FRAME_KIND, seqMax } from "../journal/frame.ts";
-import { isSameProof, proofOf } from "../system/proof.ts";
+import { packCopy } from "../journal/format/codec.ts";
+import { FRAME_KIND, seqMax } from "../journal/format/frame.ts";
+import { BusyMap } from "../primitives/churn-map.ts";
+import { KronError } from "../primitives/errors.ts";
+import { isSameProof, proofOf } from "../system/net/proof.ts";
 import type { FrameWriter, IncomingFrame } from "./frames.ts";
 import {
   CHANNEL,

@@ -5,8 +5,8 @@
 import { randomBytes } from "node:crypto";
 import { realpathSync } from "node:fs";
 import { connect, type Socket } from "node:net";
-import { codeOf, isKronError, KronError } from "../core/errors.ts";
 import type { Clock, Link } from "../ports.ts";
+import { codeOf, isKronError, KronError } from "../primitives/errors.ts";
 import { pause, within } from "../system/waiting.ts";
 import {
   type CallExchange,

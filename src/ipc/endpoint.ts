@@ -9,10 +9,10 @@
 import { closeSync, constants, fstatSync, fsyncSync, lstatSync, openSync, readSync, rmSync, writeSync } from "node:fs";
 import type { Socket } from "node:net";
 import { dirname, join } from "node:path";
-import { KronError } from "../core/errors.ts";
-import { nodeDisk } from "../journal/node-disk.ts";
-import { exposure, keepsModes, userOfProcess } from "../journal/ownership.ts";
+import { nodeDisk } from "../journal/fs/node-disk.ts";
+import { exposure, keepsModes, userOfProcess } from "../journal/fs/ownership.ts";
 import type { Random } from "../ports.ts";
+import { KronError } from "../primitives/errors.ts";
 
 /** The name of the unix socket. */
 export const socketName = "kron.sock";

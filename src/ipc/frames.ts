@@ -1,7 +1,6 @@
 /** Reads frames from a socket, and encodes frames for one. */
 
-import { KronError } from "../core/errors.ts";
-import { packValue, unpackValue } from "../journal/codec.ts";
+import { packValue, unpackValue } from "../journal/format/codec.ts";
 import {
   bodyChecksum,
   emptyHeader,
@@ -11,7 +10,8 @@ import {
   paddedBytes,
   readHeader,
   writeHeader,
-} from "../journal/frame.ts";
+} from "../journal/format/frame.ts";
+import { KronError } from "../primitives/errors.ts";
 import { batchBytesMax, CHANNEL, kindName, protocolError } from "./protocol.ts";
 
 // The content of a frame is used only after its checksum was verified. Memory is allocated

@@ -1,7 +1,7 @@
 /** The methods of a server, by name, and the parameters of each. Types only. */
 
-import type { KronError } from "../core/errors.ts";
 import type { Link } from "../ports.ts";
+import type { KronError } from "../primitives/errors.ts";
 
 /** One method. It must check its parameters: they are any plain data that the client sent. */
 export type IpcMethod =

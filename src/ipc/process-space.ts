@@ -2,7 +2,7 @@
 
 import { readlinkSync } from "node:fs";
 import { hostname } from "node:os";
-import { readBootId } from "../journal/lock.ts";
+import { readBootId } from "../journal/fs/lock.ts";
 
 /** Identifies the processes among which ids are unique: those of one boot, and of one container. */
 export function processSpace(): string {

@@ -17,12 +17,12 @@
  * 0 before the challenge; stream is the channel; flags, durable and prev are 0.
  */
 
-import { AssertionError } from "../core/assert.ts";
-import { cutText } from "../core/describe.ts";
-import { isKronError, isKronErrorCode, KronError, messageOf } from "../core/errors.ts";
-import { wellFormed } from "../core/logged-error.ts";
-import { packValue } from "../journal/codec.ts";
-import { FRAME_KIND } from "../journal/frame.ts";
+import { wellFormed } from "../core/model/logged-error.ts";
+import { packValue } from "../journal/format/codec.ts";
+import { FRAME_KIND } from "../journal/format/frame.ts";
+import { AssertionError } from "../primitives/assert.ts";
+import { cutText } from "../primitives/describe.ts";
+import { isKronError, isKronErrorCode, KronError, messageOf } from "../primitives/errors.ts";
 
 /** The versions this code speaks. */
 export const protocolMin = 1;

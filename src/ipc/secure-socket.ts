@@ -6,11 +6,11 @@
 import { createHmac } from "node:crypto";
 import { isIP, type Socket } from "node:net";
 import { connect, createServer, type Server } from "node:tls";
-import { codeOf, KronError } from "../core/errors.ts";
-import { addressText, type NetworkAddress } from "../core/options/option-reader.ts";
+import { addressText, type NetworkAddress } from "../core/options/option-parser.ts";
 import type { Clock } from "../ports.ts";
+import { codeOf, KronError } from "../primitives/errors.ts";
+import { UnauthenticatedConnections } from "../system/net/unauthenticated-connections.ts";
 import { systemClock } from "../system/system.ts";
-import { UnauthenticatedConnections } from "../system/unauthenticated-connections.ts";
 import { within } from "../system/waiting.ts";
 import { prepareRemote } from "./endpoint.ts";
 

@@ -1,9 +1,9 @@
 /** The requests of one client: starts them, and makes sure that each ends exactly once, whatever its method does. */
 
-import { BusyMap } from "../core/busy-map.ts";
-import { quote } from "../core/describe.ts";
-import { isKronError, KronError } from "../core/errors.ts";
-import { FRAME_KIND } from "../journal/frame.ts";
+import { FRAME_KIND } from "../journal/format/frame.ts";
+import { BusyMap } from "../primitives/churn-map.ts";
+import { quote } from "../primitives/describe.ts";
+import { isKronError, KronError } from "../primitives/errors.ts";
 import { isThenable } from "../system/waiting.ts";
 import type { FrameWriter, IncomingFrame } from "./frames.ts";
 import type { IpcCall, IpcMethod, IpcPeer, IpcStream } from "./methods.ts";

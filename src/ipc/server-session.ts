@@ -1,10 +1,10 @@
 /** The server's side of a connection: authenticates the client, then executes its requests. */
 
-import { KronError } from "../core/errors.ts";
-import { packCopy } from "../journal/codec.ts";
-import { FRAME_KIND } from "../journal/frame.ts";
+import { packCopy } from "../journal/format/codec.ts";
+import { FRAME_KIND } from "../journal/format/frame.ts";
 import type { Random } from "../ports.ts";
-import { isSameProof, proofOf } from "../system/proof.ts";
+import { KronError } from "../primitives/errors.ts";
+import { isSameProof, proofOf } from "../system/net/proof.ts";
 import type { IncomingFrame } from "./frames.ts";
 import type { IpcMethod, IpcPeer } from "./methods.ts";
 import {

@@ -7,10 +7,10 @@ import { once } from "node:events";
 import { chmodSync, lstatSync, realpathSync, renameSync, rmSync } from "node:fs";
 import { connect, createServer, type Server, type Socket } from "node:net";
 import { join } from "node:path";
-import { KronError } from "../core/errors.ts";
-import { FRAME_KIND } from "../journal/frame.ts";
+import { FRAME_KIND } from "../journal/format/frame.ts";
 import type { Clock, Logger, Random } from "../ports.ts";
-import { UnauthenticatedConnections } from "../system/unauthenticated-connections.ts";
+import { KronError } from "../primitives/errors.ts";
+import { UnauthenticatedConnections } from "../system/net/unauthenticated-connections.ts";
 import { within } from "../system/waiting.ts";
 import { Connection } from "./connection.ts";
 import {

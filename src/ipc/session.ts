@@ -4,9 +4,9 @@
  * exchange, valid or not, without waiting.
  */
 
-import { isKronError, KronError } from "../core/errors.ts";
-import { FRAME_KIND } from "../journal/frame.ts";
+import { FRAME_KIND } from "../journal/format/frame.ts";
 import type { Link } from "../ports.ts";
+import { isKronError, KronError } from "../primitives/errors.ts";
 import { FrameReader, FrameWriter, type IncomingFrame } from "./frames.ts";
 import { errorBody, type IpcLimits, kindName, protocolError, toKronError } from "./protocol.ts";
 

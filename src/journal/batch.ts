@@ -6,10 +6,9 @@
  * segment has changed.
  */
 
-import { KronError } from "../core/errors.ts";
-import type { Entry } from "../core/record.ts";
-import { isEntry, packValue } from "./codec.ts";
-import { roundToSectors, sectorBytes } from "./files.ts";
+import type { Entry } from "../core/model/record.ts";
+import { KronError } from "../primitives/errors.ts";
+import { isEntry, packValue } from "./format/codec.ts";
 import {
   bodyChecksum,
   emptyHeader,
@@ -20,7 +19,8 @@ import {
   paddedBytes,
   readFields,
   writeHeader,
-} from "./frame.ts";
+} from "./format/frame.ts";
+import { roundToSectors, sectorBytes } from "./fs/files.ts";
 
 /** Index and checksums for the next frame. */
 export interface Stamp {

@@ -12,13 +12,13 @@
  * would report success, as the system has marked the pages as clean.
  */
 
-import { assert } from "../core/assert.ts";
-import { KronError } from "../core/errors.ts";
-import type { Entry } from "../core/record.ts";
+import type { Entry } from "../core/model/record.ts";
 import type { CancelWait, Durability, LogSink } from "../ports.ts";
+import { assert } from "../primitives/assert.ts";
+import { KronError } from "../primitives/errors.ts";
 import { atEndOfTurn } from "../system/system.ts";
 import type { Backlog, Batch } from "./batch.ts";
-import { syncFailure, writeRefusal } from "./problems.ts";
+import { syncFailure, writeRefusal } from "./format/errors.ts";
 import type { JournalParts } from "./segments.ts";
 
 /** The parts that `GroupCommit` needs. */

@@ -1,14 +1,24 @@
 /** Reads the segments of a directory in order, from a given index, and finds out how they end. It writes nothing. */
 
 import { join } from "node:path";
-import type { Entry } from "../core/record.ts";
+import type { Entry } from "../core/model/record.ts";
 import type { Disk, FileHandle } from "../ports.ts";
-import { type Base, type Damage, foreignError, type Skipped } from "./base.ts";
-import type { EntryIndex } from "./entry-index.ts";
-import { FileWindow } from "./file-window.ts";
-import { activeName, sidecarName, voteName } from "./files.ts";
-import { FRAME_KIND } from "./frame.ts";
+import { type Base, type Damage, foreignError, type Skipped } from "./format/base.ts";
+import { FRAME_KIND } from "./format/frame.ts";
+import type { SidecarState } from "./format/sync-marker.ts";
+import { FileWindow } from "./fs/file-window.ts";
+import { activeName, sidecarName, voteName } from "./fs/files.ts";
+import {
+  openIfThere,
+  planReading,
+  type ReadingPlan,
+  type SealedFile,
+  type Survey,
+  sidecarIn,
+  surveyJournal,
+} from "./inspect.ts";
 import { decide, endTable } from "./recovery-table.ts";
+import type { EntryIndex } from "./replica/entry-index.ts";
 import {
   type Chain,
   type EntryPlace,
@@ -21,16 +31,6 @@ import {
   SegmentScan,
   startChain,
 } from "./segment-scan.ts";
-import type { SidecarState } from "./sidecar.ts";
-import {
-  openIfThere,
-  planReading,
-  type ReadingPlan,
-  type SealedFile,
-  type Survey,
-  sidecarIn,
-  surveyJournal,
-} from "./survey.ts";
 
 /** The active segment after a scan. */
 export interface ActiveReading {

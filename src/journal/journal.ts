@@ -4,7 +4,7 @@
  *     lockJournal   lock, recover, replay                 opening.ts, recovery.ts, journal-files.ts, segment-scan.ts
  *     propose       pack into the current batch           batch.ts, codec.ts, frame.ts
  *     flush         one write, one sync, then commit      group-commit.ts, segments.ts
- *     in between    the next segment, the sidecar         segment-maker.ts, sidecar.ts
+ *     in between    the next segment, the sidecar         segment-allocator.ts, sync-marker.ts
  *     dropBefore    old segments that a snapshot replaces segments.ts
  *
  * docs/journal-format.md describes the bytes. The journal promises three things. A committed entry is still there after any crash, in
@@ -13,21 +13,21 @@
  */
 
 import { join } from "node:path";
-import { KronError } from "../core/errors.ts";
-import type { Entry } from "../core/record.ts";
+import type { Entry } from "../core/model/record.ts";
 import type { Clock, Disk, Durability, Log, Logger, LogSink, Random } from "../ports.ts";
-import type { Base, FoundJournal } from "./base.ts";
+import { KronError } from "../primitives/errors.ts";
 import { Backlog } from "./batch.ts";
-import { quietly, sidecarName } from "./files.ts";
+import type { Base, FoundJournal } from "./format/base.ts";
+import type { Report } from "./format/errors.ts";
+import { type JournalLimits, journalLimits } from "./format/limits.ts";
+import { SidecarKeeper } from "./format/sync-marker.ts";
+import { quietly, sidecarName } from "./fs/files.ts";
+import type { AcquireLock, DirectoryLock } from "./fs/lock.ts";
 import { DurableWaiters, GroupCommit } from "./group-commit.ts";
-import { type JournalLimits, journalLimits } from "./limits.ts";
-import type { AcquireLock, DirectoryLock } from "./lock.ts";
 import { asOpenError, JournalOpening } from "./opening.ts";
-import type { Report } from "./problems.ts";
 import type { Recovered } from "./recovery.ts";
-import { SegmentMaker } from "./segment-maker.ts";
+import { SegmentMaker } from "./segment-allocator.ts";
 import { ActiveSegment, type Dropped, type JournalParts, SealedSegments, SegmentDropper } from "./segments.ts";
-import { SidecarKeeper } from "./sidecar.ts";
 
 /** How to open a journal. */
 export interface JournalOptions {

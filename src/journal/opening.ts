@@ -4,20 +4,20 @@
  */
 
 import { join } from "node:path";
-import { assert } from "../core/assert.ts";
-import { isKronError, KronError } from "../core/errors.ts";
 import type { Disk } from "../ports.ts";
-import { type Base, baseMissingError, type FoundJournal } from "./base.ts";
-import { uuidBytes } from "./codec.ts";
-import { prepareDirectory } from "./directory.ts";
-import type { EntryIndex } from "./entry-index.ts";
-import { activeName, quietly, removeIfThere, sidecarName, voteName } from "./files.ts";
+import { assert } from "../primitives/assert.ts";
+import { isKronError, KronError } from "../primitives/errors.ts";
+import { type Base, baseMissingError, type FoundJournal } from "./format/base.ts";
+import { uuidBytes } from "./format/codec.ts";
+import { isFullDisk } from "./format/errors.ts";
+import { createSidecar } from "./format/sync-marker.ts";
+import { prepareDirectory } from "./fs/directory.ts";
+import { activeName, quietly, removeIfThere, sidecarName, voteName } from "./fs/files.ts";
+import { type AcquireLock, acquireLock, type DirectoryLock } from "./fs/lock.ts";
+import { findJournal } from "./inspect.ts";
 import type { OnPlacedEntry } from "./journal-files.ts";
-import { type AcquireLock, acquireLock, type DirectoryLock } from "./lock.ts";
-import { isFullDisk } from "./problems.ts";
 import { type Recovered, type RecoveryContext, recover } from "./recovery.ts";
-import { createSidecar } from "./sidecar.ts";
-import { findJournal } from "./survey.ts";
+import type { EntryIndex } from "./replica/entry-index.ts";
 
 interface OpeningContext extends RecoveryContext {
   /** Locks the directory; default `acquireLock`. */

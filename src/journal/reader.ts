@@ -3,12 +3,12 @@
  * active, so an incomplete last frame or a growing file is no error.
  */
 
-import type { Entry } from "../core/record.ts";
+import type { Entry } from "../core/model/record.ts";
 import type { Disk, Progress } from "../ports.ts";
-import type { Base, Damage, Skipped } from "./base.ts";
-import { activeName } from "./files.ts";
+import type { Base, Damage, Skipped } from "./format/base.ts";
+import { activeName } from "./fs/files.ts";
+import { planReading, surveyJournal } from "./inspect.ts";
 import { type JournalFiles, readJournalFiles } from "./journal-files.ts";
-import { planReading, surveyJournal } from "./survey.ts";
 
 /** The place of an entry. */
 export interface EntryWhere {

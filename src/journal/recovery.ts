@@ -7,10 +7,11 @@
 
 import { join } from "node:path";
 import type { Clock, Disk, FileHandle, Random } from "../ports.ts";
-import { type Base, corruptError } from "./base.ts";
-import { uuidBytes } from "./codec.ts";
-import type { EntryIndex } from "./entry-index.ts";
-import { endOfData, FileWindow } from "./file-window.ts";
+import { type Base, corruptError } from "./format/base.ts";
+import { uuidBytes } from "./format/codec.ts";
+import type { Report } from "./format/errors.ts";
+import { createSidecar, Sidecar, type SidecarState } from "./format/sync-marker.ts";
+import { endOfData, FileWindow } from "./fs/file-window.ts";
 import {
   activeName,
   asidePath,
@@ -20,13 +21,12 @@ import {
   sectorBytes,
   sidecarName,
   writeFully,
-} from "./files.ts";
+} from "./fs/files.ts";
+import type { SealedFile } from "./inspect.ts";
 import { type ActiveReading, type JournalFiles, type OnPlacedEntry, readJournalFiles } from "./journal-files.ts";
-import type { Report } from "./problems.ts";
+import type { EntryIndex } from "./replica/entry-index.ts";
 import type { Chain } from "./segment-scan.ts";
 import type { ActiveState } from "./segments.ts";
-import { createSidecar, Sidecar, type SidecarState } from "./sidecar.ts";
-import type { SealedFile } from "./survey.ts";
 
 /** What recovery needs. */
 export interface RecoveryContext {

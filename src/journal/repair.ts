@@ -7,15 +7,15 @@
  */
 
 import { join } from "node:path";
-import { KronError } from "../core/errors.ts";
 import type { Clock, Disk } from "../ports.ts";
-import type { Base, Damage, Skipped } from "./base.ts";
-import { activeName, asidePath, findSealed, nextName, sidecarName, voteName } from "./files.ts";
+import { KronError } from "../primitives/errors.ts";
+import type { Base, Damage, Skipped } from "./format/base.ts";
+import { createSidecar } from "./format/sync-marker.ts";
+import { activeName, asidePath, findSealed, nextName, sidecarName, voteName } from "./fs/files.ts";
+import { type AcquireLock, acquireLock } from "./fs/lock.ts";
 import { foreignSidecar, type JournalFiles, readJournalFiles } from "./journal-files.ts";
-import { type AcquireLock, acquireLock } from "./lock.ts";
 import { clusteredError } from "./opening.ts";
 import { cutTail } from "./recovery.ts";
-import { createSidecar } from "./sidecar.ts";
 
 interface RepairOptions {
   /** Whether to repair, and not only to report. */

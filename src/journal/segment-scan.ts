@@ -3,14 +3,12 @@
  * see `frameTable`. `journal-files.ts` decides whether the position is the end, an incomplete write, or damage.
  */
 
-import type { KronError } from "../core/errors.ts";
-import { laterVersionError } from "../core/format.ts";
-import type { Entry } from "../core/record.ts";
+import { laterVersionError } from "../core/model/format.ts";
+import type { Entry } from "../core/model/record.ts";
 import type { ReplicaState } from "../ports.ts";
-import type { Base } from "./base.ts";
-import { blankEntry, readEntry, unpackHardState } from "./codec.ts";
-import { type FileWindow, findNonZero } from "./file-window.ts";
-import { roundToSectors } from "./files.ts";
+import type { KronError } from "../primitives/errors.ts";
+import type { Base } from "./format/base.ts";
+import { blankEntry, readEntry, unpackHardState } from "./format/codec.ts";
 import {
   bodyChecksum,
   emptyHeader,
@@ -21,10 +19,12 @@ import {
   frameHeaderBytes,
   readFields,
   readHeader,
-} from "./frame.ts";
-import { scanMsgpack } from "./msgpack-scan.ts";
+} from "./format/frame.ts";
+import { scanMsgpack } from "./format/msgpack-scan.ts";
+import { findMagic, findSalt, readSegmentHead, segmentHeadBytes } from "./format/segment-header.ts";
+import { type FileWindow, findNonZero } from "./fs/file-window.ts";
+import { roundToSectors } from "./fs/files.ts";
 import { decide, type FactsOf, frameTable } from "./recovery-table.ts";
-import { findMagic, findSalt, readSegmentHead, segmentHeadBytes } from "./segment-head.ts";
 
 /** The state of a reading, which continues from one segment to the next. */
 export interface Chain {

@@ -1,17 +1,17 @@
 /** The active segment, which is being written, its replacement by the next one, and the sealed segments before it, until they are dropped. */
 
 import { join } from "node:path";
-import { assert } from "../core/assert.ts";
-import type { KronError } from "../core/errors.ts";
 import type { Clock, Disk, FileHandle, Logger } from "../ports.ts";
+import { assert } from "../primitives/assert.ts";
+import type { KronError } from "../primitives/errors.ts";
 import { atEndOfTurn } from "../system/system.ts";
-import { activeName, nextName, quietly, removeIfThere, sealedName, sidecarName, writeFully } from "./files.ts";
-import type { JournalLimits } from "./limits.ts";
-import type { Report } from "./problems.ts";
-import { segmentHeadBytes } from "./segment-head.ts";
-import type { ReadySegment, SegmentMaker } from "./segment-maker.ts";
-import type { SidecarKeeper } from "./sidecar.ts";
-import type { SealedFile } from "./survey.ts";
+import type { Report } from "./format/errors.ts";
+import type { JournalLimits } from "./format/limits.ts";
+import { segmentHeadBytes } from "./format/segment-header.ts";
+import type { SidecarKeeper } from "./format/sync-marker.ts";
+import { activeName, nextName, quietly, removeIfThere, sealedName, sidecarName, writeFully } from "./fs/files.ts";
+import type { SealedFile } from "./inspect.ts";
+import type { ReadySegment, SegmentMaker } from "./segment-allocator.ts";
 
 /** What writing and dropping need, in the journal of one process and in that of a node. */
 export interface JournalParts {

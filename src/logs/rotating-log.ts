@@ -7,8 +7,8 @@
  */
 
 import { closeSync, fstatSync, lstatSync, renameSync, rmSync, writeSync } from "node:fs";
-import { codeOf } from "../core/errors.ts";
 import type { CancelWait, Clock } from "../ports.ts";
+import { codeOf } from "../primitives/errors.ts";
 import { appendFiles } from "./run-log-writer.ts";
 
 interface RotatingLogOptions {

@@ -12,7 +12,7 @@
  * A job can print such a line itself, but that only misleads the readers of its own log.
  */
 
-import { isWhole } from "../core/options/option-reader.ts";
+import { isWhole } from "../core/options/option-parser.ts";
 
 /** The byte that begins a line of Kron's own. */
 export const markByte = 0x1e;

@@ -6,8 +6,8 @@
 
 import { closeSync, constants, existsSync, fstatSync, mkdirSync, openSync, writeSync } from "node:fs";
 import { basename, dirname } from "node:path";
-import { codeOf } from "../core/errors.ts";
 import type { OutputFile } from "../ports.ts";
+import { codeOf } from "../primitives/errors.ts";
 import { encodeMark, type RunLogMark } from "./run-log-format.ts";
 
 /** The calls to the file system. Tests replace them. */

@@ -9,9 +9,9 @@
 import { createHash } from "node:crypto";
 import { createRequire } from "node:module";
 import { join } from "node:path";
-import { codeOf, isKronError, KronError, messageOf } from "../core/errors.ts";
-import { isPlainObject } from "../core/options/option-reader.ts";
+import { isPlainObject } from "../core/options/option-parser.ts";
 import type { PgPool, PgResult } from "../ports.ts";
+import { codeOf, isKronError, KronError, messageOf } from "../primitives/errors.ts";
 import { systemClock } from "../system/system.ts";
 import { pause, within } from "../system/waiting.ts";
 import { ReservingPool } from "./reserving-pool.ts";

@@ -2,7 +2,7 @@
 
 import { type AddressInfo, isIPv4, type Server, type Socket } from "node:net";
 import { networkInterfaces } from "node:os";
-import type { NetworkAddress } from "../core/options/option-reader.ts";
+import type { NetworkAddress } from "../core/options/option-parser.ts";
 import { listenSecure } from "../ipc/secure-socket.ts";
 import type { IpcServer } from "../ipc/server.ts";
 import type { Database } from "./database.ts";

@@ -3,22 +3,22 @@
  * lease. Other nodes need nothing from the directory of the runtime.
  */
 
-import { isKronError, KronError } from "../core/errors.ts";
-import { lostNumbersMax } from "../core/record.ts";
+import { lostNumbersMax } from "../core/model/record.ts";
 import type { Beginning, RuntimeJournal } from "../history/runtime-journal.ts";
-import { prepareDirectory } from "../journal/directory.ts";
-import { removeIfThere } from "../journal/files.ts";
+import { prepareDirectory } from "../journal/fs/directory.ts";
+import { removeIfThere } from "../journal/fs/files.ts";
 import type { JournalOptions, LockedLog } from "../journal/journal.ts";
 import type { CancelWait, Disk, SnapshotStore } from "../ports.ts";
-import { olderSnapshotPath, snapshotPath, storeKinds } from "../snapshot/snapshot-files.ts";
+import { isKronError, KronError } from "../primitives/errors.ts";
+import { olderSnapshotPath, snapshotPath, storeKinds } from "../snapshot/backends/snapshot-files.ts";
 import { throwStoreError } from "./database.ts";
-import { HistoryTable } from "./history-table.ts";
-import { LeaderLease } from "./leader-lease.ts";
-import { type Holding, incomplete, type LogTable, notOwner } from "./log-table.ts";
 import { PostgresLog } from "./postgres-log.ts";
-import { type Ahead, askForReader, type ReadAhead } from "./read-ahead.ts";
-import { hasRow, readLog } from "./read-log.ts";
-import { deleteBefore, downloadCopy, findCopy, type StateCopy, uploadCopy } from "./state-copies.ts";
+import { type Ahead, askForReader, type ReadAhead } from "./standby.ts";
+import { HistoryTable } from "./tables/history-table.ts";
+import { LeaderLease } from "./tables/leader-lease.ts";
+import { type Holding, incomplete, type LogTable, notOwner } from "./tables/log-table.ts";
+import { hasRow, readLog } from "./tables/read-log.ts";
+import { deleteBefore, downloadCopy, findCopy, type StateCopy, uploadCopy } from "./tables/snapshots.ts";
 
 /**
  * A new owner needs 0.2 s for its first half MiB of entries, as its code is not optimised yet, and then reads about 10 MiB a second. So a
@@ -29,7 +29,7 @@ const copyShare = 1 / 16;
 /** A copy costs about as much as its jobs did. So it waits while more than `busyBytes` are written in `calmMs`. */
 const busyBytes = 64 << 10;
 const calmMs = 500;
-/** When a copy is overdue by these bytes, another process reads ahead: see `read-ahead.ts`. */
+/** When a copy is overdue by these bytes, another process reads ahead: see `standby.ts`. */
 const overdueBytes = 2 << 20;
 
 /** The facts about the log after it was taken and read. */

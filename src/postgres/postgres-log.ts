@@ -9,16 +9,16 @@
  * Whether a batch was written is always known in the end, unless the database stays away until the lease is lost.
  */
 
-import { codeOf, KronError, messageOf } from "../core/errors.ts";
-import type { Entry } from "../core/record.ts";
+import type { Entry } from "../core/model/record.ts";
 import { Backlog, type Batch } from "../journal/batch.ts";
-import { profileLimits } from "../journal/limits.ts";
+import { profileLimits } from "../journal/format/limits.ts";
 import type { CancelWait, Clock, Log, LogSink } from "../ports.ts";
+import { codeOf, KronError, messageOf } from "../primitives/errors.ts";
 import { atEndOfTurn } from "../system/system.ts";
 import { pause, within } from "../system/waiting.ts";
 import { isPassing } from "./database.ts";
-import type { LeaderLease } from "./leader-lease.ts";
-import { type LogTable, notOwner, termOf } from "./log-table.ts";
+import type { LeaderLease } from "./tables/leader-lease.ts";
+import { type LogTable, notOwner, termOf } from "./tables/log-table.ts";
 
 /** The parts that `PostgresLog` needs. */
 export interface PostgresLogParts {

@@ -2,23 +2,23 @@
 
 import { mkdtempSync } from "node:fs";
 import { join } from "node:path";
-import { apply } from "../core/apply.ts";
-import { isKronError } from "../core/errors.ts";
-import { checkEntry } from "../core/record-shape.ts";
+import { apply } from "../core/apply/apply.ts";
+import { checkEntry } from "../core/model/record-shape.ts";
 import { State } from "../core/state/state.ts";
 import { History, type HistoryParts } from "../history/history.ts";
 import { RecentBlocks } from "../history/recent-blocks.ts";
-import { nodeDisk as disk } from "../journal/node-disk.ts";
+import { nodeDisk as disk } from "../journal/fs/node-disk.ts";
 import type { JournalReading } from "../journal/reader.ts";
+import { isKronError } from "../primitives/errors.ts";
+import { snapshotPath } from "../snapshot/backends/snapshot-files.ts";
 import { type ReadSnapshot, readSnapshot } from "../snapshot/read-snapshot.ts";
-import { snapshotPath } from "../snapshot/snapshot-files.ts";
 import { systemClock } from "../system/system.ts";
 import { type Query, throwStoreError } from "./database.ts";
-import { HistoryTable } from "./history-table.ts";
-import type { LogTable } from "./log-table.ts";
-import { type OnEntry, readLog } from "./read-log.ts";
-import { downloadCopy, findCopy } from "./state-copies.ts";
 import type { StoreNode } from "./store-node.ts";
+import { HistoryTable } from "./tables/history-table.ts";
+import type { LogTable } from "./tables/log-table.ts";
+import { type OnEntry, readLog } from "./tables/read-log.ts";
+import { downloadCopy, findCopy } from "./tables/snapshots.ts";
 
 /** The store as of its last entry. */
 export interface StoreReading {

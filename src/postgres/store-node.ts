@@ -16,25 +16,25 @@ import type { Socket } from "node:net";
 import { hostname, tmpdir } from "node:os";
 import { dirname, join, sep } from "node:path";
 import type { StoreSettings } from "../config/store-options.ts";
-import { codeOf, isKronError, KronError, messageOf } from "../core/errors.ts";
-import { addressText, type NetworkAddress } from "../core/options/option-reader.ts";
+import { addressText, type NetworkAddress } from "../core/options/option-parser.ts";
 import type { LockRuntimeJournal } from "../history/runtime-journal.ts";
 import { namespaceOf } from "../ipc/process-space.ts";
 import { dialSecure } from "../ipc/secure-socket.ts";
 import type { IpcServer } from "../ipc/server.ts";
-import { prepareDirectory } from "../journal/directory.ts";
-import { quietly } from "../journal/files.ts";
-import { isThere, markProcess, readBootId } from "../journal/lock.ts";
+import { prepareDirectory } from "../journal/fs/directory.ts";
+import { quietly } from "../journal/fs/files.ts";
+import { isThere, markProcess, readBootId } from "../journal/fs/lock.ts";
 import type { Clock, Logger, Random } from "../ports.ts";
+import { codeOf, isKronError, KronError, messageOf } from "../primitives/errors.ts";
 import { randomId } from "../system/system.ts";
 import { pause } from "../system/waiting.ts";
 import { Database, onPrimary, type ThreadConnection, throwStoreError } from "./database.ts";
-import type { LeaderLease } from "./leader-lease.ts";
-import { LogTable } from "./log-table.ts";
 import { isLoopback, NodeListener } from "./node-listener.ts";
 import { ownedError, PostgresJournal } from "./postgres-journal.ts";
-import { ReadAhead } from "./read-ahead.ts";
-import { migrate, readSecret } from "./schema.ts";
+import { ReadAhead } from "./standby.ts";
+import type { LeaderLease } from "./tables/leader-lease.ts";
+import { LogTable } from "./tables/log-table.ts";
+import { migrate, readSecret } from "./tables/schema.ts";
 
 /** The parts that a node needs besides its settings. */
 export interface StoreNodeTools {

@@ -1,13 +1,13 @@
 /** The context of a callback. Members that few callbacks use (signal, log, key) are created on first access. */
 
 import { inspect } from "node:util";
-import { cutText, describe } from "../core/describe.ts";
-import { splitScopedId, tenantOf } from "../core/ids.ts";
-import { wellFormed } from "../core/logged-error.ts";
-import { isPlainObject, optionError } from "../core/options/option-reader.ts";
-import { checkPayload, copyPayload, givenPayload } from "../core/payload.ts";
+import { splitScopedId, tenantOf } from "../core/model/ids.ts";
+import { wellFormed } from "../core/model/logged-error.ts";
+import { checkPayload, copyPayload, givenPayload } from "../core/model/payload.ts";
+import { isPlainObject, optionError } from "../core/options/option-parser.ts";
 import type { AttemptHandle, AttemptOrder, Clock, ToDate } from "../ports.ts";
-import { outsideRequests } from "../system/no-request.ts";
+import { cutText, describe } from "../primitives/describe.ts";
+import { outsideRequests } from "../system/async-context.ts";
 
 /** The argument of a callback. It can be destructured (`({ signal, progress }) => …`) and spread (`{ ...context, database }`). */
 export interface RunContext<Payload = unknown> {

@@ -3,13 +3,13 @@
  * rejects. A callback cannot be stopped from outside; it is asked to stop through `signal`.
  */
 
-import { isKronError, KronError } from "../core/errors.ts";
-import { parsePayload, type StandardSchema } from "../core/payload.ts";
-import { NonRetriableError } from "../core/retry.ts";
+import { parsePayload, type StandardSchema } from "../core/model/payload.ts";
+import { NonRetriableError } from "../core/model/retry.ts";
+import type { TaskLimit } from "../core/policy/task-limit.ts";
 import { floatColumn } from "../core/state/column.ts";
-import type { TaskLimit } from "../core/task-limit.ts";
 import type { AttemptEnd, AttemptHandle, AttemptOrder, AttemptSpan, Clock, Runner } from "../ports.ts";
-import { outsideRequests } from "../system/no-request.ts";
+import { isKronError, KronError } from "../primitives/errors.ts";
+import { outsideRequests } from "../system/async-context.ts";
 import { isThenable } from "../system/waiting.ts";
 import { type Callback, CallbackContext, forCallback, type OutputSink } from "./callback-context.ts";
 

@@ -4,13 +4,10 @@ import { type ChildProcess, spawn } from "node:child_process";
 import { existsSync } from "node:fs";
 import { isAbsolute, resolve } from "node:path";
 import type { Readable } from "node:stream";
-import { assert } from "../core/assert.ts";
-import { commandName } from "../core/command-name.ts";
-import type { CommandTarget } from "../core/definition.ts";
-import { quote } from "../core/describe.ts";
-import { KronError } from "../core/errors.ts";
-import { redactCommandLine, redactedText } from "../core/redact-text.ts";
+import type { CommandTarget } from "../core/model/definition.ts";
 import { formatInstant } from "../core/time/instant.ts";
+import { commandName } from "../core/views/command-name.ts";
+import { redactCommandLine, redactedText } from "../core/views/redact-text.ts";
 import { RunLogWriter } from "../logs/run-log-writer.ts";
 import type {
   AttemptEnd,
@@ -22,7 +19,10 @@ import type {
   OutputFiles,
   TargetRunner,
 } from "../ports.ts";
-import { type Expected, ownGroup, type Reaper, signalTree } from "../supervisor/reaper.ts";
+import { assert } from "../primitives/assert.ts";
+import { quote } from "../primitives/describe.ts";
+import { KronError } from "../primitives/errors.ts";
+import { type Expected, ownGroup, type Reaper, signalTree } from "../system/process/reaper.ts";
 import { Conditions, within } from "../system/waiting.ts";
 import { type Environment, visibleTo, withReferences } from "./environment.ts";
 import { findFailureReason } from "./failure-reason.ts";

@@ -3,7 +3,7 @@
  * definitions. References are read at each attempt, so that the journal holds no secrets.
  */
 
-import { KronError } from "../core/errors.ts";
+import { KronError } from "../primitives/errors.ts";
 
 /** The variables of a process. */
 export type Environment = Readonly<Record<string, string | undefined>>;

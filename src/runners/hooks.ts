@@ -4,13 +4,13 @@
  */
 
 import { createHash } from "node:crypto";
-import { assert, unreachable } from "../core/assert.ts";
-import type { NotificationFormat } from "../core/definition.ts";
-import { cutText } from "../core/error-pattern.ts";
-import { isKronError, KronError, messageOf } from "../core/errors.ts";
-import type { Notification } from "../core/notification.ts";
+import { cutText } from "../core/apply/error-pattern.ts";
+import type { NotificationFormat } from "../core/model/definition.ts";
+import type { Notification } from "../core/model/notification.ts";
 import type { AttemptEnd, AttemptHandle, AttemptOrder, Clock, Heartbeat, Logger, TargetRunner } from "../ports.ts";
-import { readAnswer } from "../system/http-connections.ts";
+import { assert, unreachable } from "../primitives/assert.ts";
+import { isKronError, KronError, messageOf } from "../primitives/errors.ts";
+import { readAnswer } from "../system/net/http-connections.ts";
 import { within } from "../system/waiting.ts";
 import { withReferences } from "./environment.ts";
 import { OutboundHttp, type OutboundRequest } from "./outbound-http.ts";

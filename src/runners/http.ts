@@ -4,13 +4,13 @@
  */
 
 import type { IncomingHttpHeaders } from "node:http";
-import { assert } from "../core/assert.ts";
-import type { HttpTarget } from "../core/definition.ts";
-import { isKronError, KronError, messageOf } from "../core/errors.ts";
-import { parseExactJson } from "../core/exact-json.ts";
-import { checkPayload } from "../core/payload.ts";
+import type { HttpTarget } from "../core/model/definition.ts";
+import { checkPayload } from "../core/model/payload.ts";
 import type { AttemptEnd, AttemptHandle, AttemptOrder, TargetRunner } from "../ports.ts";
-import { ExchangeError, type HttpAnswer, readAnswer } from "../system/http-connections.ts";
+import { assert } from "../primitives/assert.ts";
+import { isKronError, KronError, messageOf } from "../primitives/errors.ts";
+import { parseExactJson } from "../primitives/exact-json.ts";
+import { ExchangeError, type HttpAnswer, readAnswer } from "../system/net/http-connections.ts";
 import { type Environment, withReferences } from "./environment.ts";
 import { OutboundHttp } from "./outbound-http.ts";
 import { type PlainBytes, plainBytes } from "./plain-bytes.ts";

@@ -1,5 +1,5 @@
-import { describe } from "../core/describe.ts";
-import { optionError } from "../core/options/option-reader.ts";
+import { optionError } from "../core/options/option-parser.ts";
+import { describe } from "../primitives/describe.ts";
 import type { Callback, RunContext } from "./callback-context.ts";
 
 /**

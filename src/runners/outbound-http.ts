@@ -8,9 +8,9 @@ import { isIP } from "node:net";
 import { checkServerIdentity, type PeerCertificate } from "node:tls";
 import { urlToHttpOptions } from "node:url";
 import { getProxyForUrl } from "proxy-from-env";
-import { KronError } from "../core/errors.ts";
-import { agentOptions, HttpConnections, type HttpMessage } from "../system/http-connections.ts";
-import { lazily } from "../system/own-file.ts";
+import { KronError } from "../primitives/errors.ts";
+import { agentOptions, HttpConnections, type HttpMessage } from "../system/net/http-connections.ts";
+import { lazily } from "../system/process/package-files.ts";
 import { systemClock } from "../system/system.ts";
 
 const loadHttpAgent = lazily(() => import("http-proxy-agent"));

@@ -3,11 +3,11 @@
  * `RetryAfterError`.
  */
 
-import { isKronError } from "../core/errors.ts";
-import { fromLoggedError, toLoggedError, withInstruction } from "../core/logged-error.ts";
-import { isPlainObject, optionError } from "../core/options/option-reader.ts";
+import { fromLoggedError, toLoggedError, withInstruction } from "../core/model/logged-error.ts";
+import { isPlainObject, optionError } from "../core/options/option-parser.ts";
 import type { RetryWhen } from "../core/options/options.ts";
 import { parseDuration } from "../core/time/duration.ts";
+import { isKronError } from "../primitives/errors.ts";
 import type { Callback, RunContext } from "./callback-context.ts";
 
 /**

@@ -1,9 +1,7 @@
 /** Sends each attempt to the runner for its kind of target. Runners of modules, commands and requests are loaded when first needed. */
 
-import { assert } from "../core/assert.ts";
-import { isFunction, type TargetSpec } from "../core/definition.ts";
-import { isKronError } from "../core/errors.ts";
-import type { TaskLimit } from "../core/task-limit.ts";
+import { isFunction, type TargetSpec } from "../core/model/definition.ts";
+import type { TaskLimit } from "../core/policy/task-limit.ts";
 import type { RunLogs } from "../logs/run-logs.ts";
 import type {
   AttemptEnd,
@@ -18,20 +16,22 @@ import type {
   Runner,
   TargetRunner,
 } from "../ports.ts";
-import type { Reaper } from "../supervisor/reaper.ts";
-import { lazily } from "../system/own-file.ts";
+import { assert } from "../primitives/assert.ts";
+import { isKronError } from "../primitives/errors.ts";
+import { lazily } from "../system/process/package-files.ts";
+import type { Reaper } from "../system/process/reaper.ts";
 import { systemClock } from "../system/system.ts";
 import type { OutputSink } from "./callback-context.ts";
 import type { Heartbeats } from "./hooks.ts";
-import type { ModuleHosts } from "./module-hosts.ts";
-import type { RunnerParts } from "./module-runner.ts";
+import type { ModuleHosts } from "./module/module-hosts.ts";
+import type { RunnerParts } from "./module/module-runner.ts";
 
 const commandCode = lazily(() => import("./command.ts"));
 const httpCode = lazily(() => import("./http.ts"));
 const hooksCode = lazily(() => import("./hooks.ts"));
-const hostsCode = lazily(() => import("./module-hosts.ts"));
+const hostsCode = lazily(() => import("./module/module-hosts.ts"));
 const runLogsCode = lazily(() => import("../logs/run-logs.ts"));
-const reaperCode = lazily(() => import("../supervisor/reaper.ts"));
+const reaperCode = lazily(() => import("../system/process/reaper.ts"));
 
 /** What the target runners need. */
 export interface TargetParts {
@@ -80,8 +80,8 @@ async function loadRequests(): Promise<TargetRunner> {
 
 async function loadThreads(given: TargetParts, tools: TargetTools): Promise<TargetRunner> {
   const [{ ModulePool }, { ModuleRunner }] = await Promise.all([
-    import("./module-pool.ts"),
-    import("./module-runner.ts"),
+    import("./module/module-pool.ts"),
+    import("./module/module-runner.ts"),
   ]);
   const parts = await moduleParts(given, tools);
   const pool = new ModulePool(parts, (message, read) => {

@@ -7,10 +7,10 @@
  * twice. But if it repeats a change, it also repeats the later ones of that timer, so that the last one counts.
  */
 
-import type { InputOf, OutputOf } from "../api/operations.ts";
-import { isKronError } from "../core/errors.ts";
-import { lookupId } from "../core/ids.ts";
-import type { Registration } from "../engine/registration.ts";
+import type { InputOf, OutputOf } from "../api/contract/operations.ts";
+import { lookupId } from "../core/model/ids.ts";
+import type { Registration } from "../engine/commands/registration.ts";
+import { isKronError } from "../primitives/errors.ts";
 import type { Callback } from "../runners/callback-context.ts";
 import { systemClock } from "../system/system.ts";
 import type { Runtime, TimerCalls } from "./runtime.ts";

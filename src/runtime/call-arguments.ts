@@ -1,8 +1,7 @@
 /** Checks the arguments of a runtime's methods first. */
 
-import { describe } from "../core/describe.ts";
-import { KronError } from "../core/errors.ts";
-import { parseTimerId } from "../core/ids.ts";
+import { parseTimerId } from "../core/model/ids.ts";
+import { checkPayload, loggedPayload } from "../core/model/payload.ts";
 import {
   optionError,
   readDrain,
@@ -10,11 +9,12 @@ import {
   readOptions,
   readText,
   readTriggerOptions,
-} from "../core/options/option-reader.ts";
-import { checkPayload, loggedPayload } from "../core/payload.ts";
+} from "../core/options/option-parser.ts";
 import type { DurationInput } from "../core/time/duration.ts";
-import type { Registration } from "../engine/registration.ts";
-import { dataDirectory } from "../journal/ownership.ts";
+import type { Registration } from "../engine/commands/registration.ts";
+import { dataDirectory } from "../journal/fs/ownership.ts";
+import { describe } from "../primitives/describe.ts";
+import { KronError } from "../primitives/errors.ts";
 import type { Callback } from "../runners/callback-context.ts";
 import type { Supervision } from "../supervisor/supervision.ts";
 

@@ -4,7 +4,7 @@
  */
 
 import type { Clock, Logger } from "../ports.ts";
-import { listeningServers, openRequests } from "../system/http-activity.ts";
+import { listeningServers, openRequests } from "../system/net/http-activity.ts";
 import { nextTurn, systemClock } from "../system/system.ts";
 import { pause, within, withRealTime } from "../system/waiting.ts";
 import type { Runtime } from "./runtime.ts";

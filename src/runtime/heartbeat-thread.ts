@@ -5,11 +5,11 @@
 
 import { createRequire } from "node:module";
 import { parentPort } from "node:worker_threads";
-import type { NetworkAddress } from "../core/options/option-reader.ts";
+import type { NetworkAddress } from "../core/options/option-parser.ts";
 import type { IpcClient } from "../ipc/client.ts";
 import type { DriverPool, ThreadConnection } from "../postgres/database.ts";
-import { RenewalTime } from "../postgres/leader-lease.ts";
 import type { OwnerRoute } from "../postgres/store-node.ts";
+import { RenewalTime } from "../postgres/tables/leader-lease.ts";
 import { systemClock } from "../system/system.ts";
 import { pause } from "../system/waiting.ts";
 import type { AppHeartbeat, HeartbeatMessage, LeaderHeartbeat, Route } from "./heartbeat.ts";

@@ -13,9 +13,9 @@
 import { Worker } from "node:worker_threads";
 import type { Logger } from "../ports.ts";
 import type { ThreadConnection } from "../postgres/database.ts";
-import type { LeaderLease, SharedLease } from "../postgres/leader-lease.ts";
 import type { OwnerRoute } from "../postgres/store-node.ts";
-import { leaveDeletedFolder, ownFile } from "../system/own-file.ts";
+import type { LeaderLease, SharedLease } from "../postgres/tables/leader-lease.ts";
+import { leaveDeletedFolder, ownFile } from "../system/process/package-files.ts";
 import { systemClock } from "../system/system.ts";
 
 /** How the thread reaches a runtime, as plain data. */

@@ -6,23 +6,23 @@
  */
 
 import { EventEmitter } from "node:events";
-import type { ImplementedName } from "../api/implementations.ts";
-import type { AnswerOf, InputOf } from "../api/operations.ts";
-import type { RuntimeView } from "../api/results.ts";
+import type { AnswerOf, InputOf } from "../api/contract/operations.ts";
+import type { RuntimeView } from "../api/contract/results.ts";
+import type { ImplementedName } from "../api/handlers/handlers.ts";
 import { type KronSettings, ofConfiguration } from "../config/kron-options.ts";
 import type { StoreSettings } from "../config/store-options.ts";
-import { isKronError, KronError } from "../core/errors.ts";
-import { defaultDrainMs, type NetworkAddress, optionError } from "../core/options/option-reader.ts";
-import type { ScheduleResult } from "../engine/commands.ts";
-import type { EventHub } from "../engine/event-hub.ts";
-import type { KronEvents } from "../engine/events.ts";
-import type { Recurrences } from "../engine/recurrences.ts";
-import { isLikeEnqueuedJob, type Registration } from "../engine/registration.ts";
+import { defaultDrainMs, type NetworkAddress, optionError } from "../core/options/option-parser.ts";
+import type { ScheduleResult } from "../engine/commands/commands.ts";
+import { isLikeEnqueuedJob, type Registration } from "../engine/commands/registration.ts";
+import type { EventHub } from "../engine/events/event-hub.ts";
+import type { KronEvents } from "../engine/events/events.ts";
+import type { Recurrences } from "../engine/scheduling/recurrences.ts";
+import { isKronError, KronError } from "../primitives/errors.ts";
 import type { Callback } from "../runners/callback-context.ts";
 import { joinSupervision } from "../supervisor/supervision.ts";
-import { trackHttpActivity } from "../system/http-activity.ts";
-import { endBySignals } from "../system/stop-signals.ts";
-import type { Successor } from "./attached.ts";
+import { trackHttpActivity } from "../system/net/http-activity.ts";
+import { endBySignals } from "../system/process/stop-signals.ts";
+import type { Successor } from "./attached/remote-runtime.ts";
 import { BeforeStart, type ChangeOf } from "./before-start.ts";
 import {
   readStart,
@@ -33,13 +33,13 @@ import {
   stoppedEarly,
 } from "./call-arguments.ts";
 import { drain, OpenCalls } from "./drain.ts";
-import type { OnReplay } from "./embedded.ts";
-import { EmbeddedRuntime, type EmbeddedRuntimeParts } from "./embedded-runtime.ts";
 import { type CodePlace, callingPlace, openInPlace } from "./hot-reload.ts";
 import { type LifecycleAction, type LifecycleEvent, type LifecycleState, lifecycleTable } from "./lifecycle-table.ts";
-import type { Outbox } from "./outbox.ts";
+import type { OnReplay } from "./local/engine-host.ts";
+import { EmbeddedRuntime, type EmbeddedRuntimeParts } from "./local/local-runtime.ts";
+import type { Outbox } from "./modes/outbox.ts";
 import type { Runtime, TimerCalls } from "./runtime.ts";
-import { refuseIfReserved } from "./service-files.ts";
+import { refuseIfReserved } from "./storage/service-files.ts";
 import type { Tasks } from "./tasks.ts";
 
 /** How often a start is retried because the outcome of a queued change is unknown. */
@@ -70,7 +70,7 @@ export class Lifecycle {
   /** Calls that a shutdown waits for. */
   readonly calls = new OpenCalls();
   readonly beforeStart = new BeforeStart(async () => {
-    const { FilesCopy } = await import("./files-engine.ts");
+    const { FilesCopy } = await import("./storage/files-engine.ts");
     const { dataDir } = readStart({}, this.#settings.dataDir, supervision);
     return new FilesCopy(dataDir, this.#settings, this.#deps.recurrences);
   });
@@ -279,7 +279,7 @@ export class Lifecycle {
           const hasJoined = this.#runtime !== undefined && how.attaches && this.#canTakeOver;
           // The next attempt resends the changes whose outcome is unknown.
           const shouldResend = isKronError(error, "KRON_OUTCOME_UNKNOWN") && retriesLeft-- > 0;
-          const joining = hasJoined || shouldResend ? await import("./join-or-hold.ts") : undefined;
+          const joining = hasJoined || shouldResend ? await import("./attached/attach-or-lead.ts") : undefined;
           if (this.#step("startFailed") === "cleanUp") await this.#cleanUp();
           // Any other error might prompt the application to start again.
           if (this.#isStopping) throw stoppedEarly(error);
@@ -322,7 +322,7 @@ export class Lifecycle {
       const message = "The option store cannot be used under kron supervise, which keeps timers in files";
       throw optionError("store", message, "Leave out store, or keep the application alive with systemd or the like");
     }
-    const { StoreRuntime } = await import("./store-runtime.ts");
+    const { StoreRuntime } = await import("./modes/store-runtime.ts");
     const runtime = await StoreRuntime.open(store, this.#runtimeDeps(), this.#startAbort.signal);
     this.#dataDir = runtime.directory;
     this.#forwardListenerChanges();
@@ -331,15 +331,15 @@ export class Lifecycle {
 
   async #joinDirectory(dataDir: string): Promise<Runtime> {
     if (!this.#canTakeOver) return this.#attach(dataDir);
-    const { joinOrHold } = await import("./join-or-hold.ts");
+    const { joinOrHold } = await import("./attached/attach-or-lead.ts");
     const strategies = { join: () => this.#attach(dataDir), hold: () => this.#embed(dataDir) };
     return joinOrHold(strategies, this.#startAbort.signal);
   }
 
   async #attach(dataDir: string): Promise<Runtime> {
     const [{ Attached }, { AttachedEvents }] = await Promise.all([
-      import("./attached.ts"),
-      import("./attached-events.ts"),
+      import("./attached/remote-runtime.ts"),
+      import("./attached/remote-events.ts"),
     ]);
     const { events } = this.#deps;
     const remoteEvents = AttachedEvents.withLog(events, this.#settings.logger, { dataDir });
@@ -396,7 +396,7 @@ export class Lifecycle {
   }
 
   async #serveMetrics(address: NetworkAddress): Promise<void> {
-    const { serveMetrics } = await import("./metrics-address.ts");
+    const { serveMetrics } = await import("./local/metrics-server.ts");
     const { owner } = this.#deps;
     this.#stopMetrics = await serveMetrics(address, (options) => owner.metrics(options), this.#settings.logger);
     // Counters start with the first query, which must come before the first run.

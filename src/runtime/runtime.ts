@@ -1,13 +1,13 @@
 /** The runtime behind a `Kron`: an engine in this process, or a connection to one. */
 
-import type { FinishedOptions, RunResult } from "../api/finished.ts";
-import type { ImplementedName } from "../api/implementations.ts";
-import type { AnswerOf, InputOf } from "../api/operations.ts";
-import type { RuntimeView } from "../api/results.ts";
-import type { RawOptions } from "../core/options/option-reader.ts";
-import type { TaskLimit } from "../core/task-limit.ts";
-import type { ScheduleResult } from "../engine/commands.ts";
-import type { Registration } from "../engine/registration.ts";
+import type { FinishedOptions, RunResult } from "../api/contract/finished.ts";
+import type { AnswerOf, InputOf } from "../api/contract/operations.ts";
+import type { RuntimeView } from "../api/contract/results.ts";
+import type { ImplementedName } from "../api/handlers/handlers.ts";
+import type { RawOptions } from "../core/options/option-parser.ts";
+import type { TaskLimit } from "../core/policy/task-limit.ts";
+import type { ScheduleResult } from "../engine/commands/commands.ts";
+import type { Registration } from "../engine/commands/registration.ts";
 import type { Callback } from "../runners/callback-context.ts";
 
 /** The figures of `kron.runtime()`. */
@@ -35,7 +35,7 @@ export interface Runtime {
   schedule(registration: Registration, callback: Callback | undefined): Promise<ScheduleResult>;
   /** Registers callbacks for recorded timers, and drops all others. */
   register(byTimer: ReadonlyMap<string, Callback>): Promise<void>;
-  /** Carries out an operation of `src/api/implementations.ts`. Ids include their tenant. */
+  /** Carries out an operation of `src/api/handlers/handlers.ts`. Ids include their tenant. */
   ask<Name extends ImplementedName>(name: Name, input: InputOf<Name>): Promise<AnswerOf<Name>>;
   /** Executes runs of timers with this task with a function. */
   task(name: string, task: NamedFunction): void;

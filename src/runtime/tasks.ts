@@ -1,8 +1,8 @@
 /** Functions with names, and jobs for them: `kron.task` and `kron.enqueue`. */
 
-import type { EnqueuedJob, FinishedOptions, RunResult } from "../api/finished.ts";
+import type { EnqueuedJob, FinishedOptions, RunResult } from "../api/contract/finished.ts";
 import type { KronSettings } from "../config/kron-options.ts";
-import { isKronError, KronError } from "../core/errors.ts";
+import { givenPayload, parsePayload } from "../core/model/payload.ts";
 import {
   type JobOptions,
   readEnqueue,
@@ -11,17 +11,17 @@ import {
   type TaskSettings,
 } from "../core/options/job-options.ts";
 import { type PlainData, parseScheduleOptions, type ScheduleOptions } from "../core/options/options.ts";
-import { givenPayload, parsePayload } from "../core/payload.ts";
-import type { ScheduleResult } from "../engine/commands.ts";
-import { readJobTimer } from "../engine/jobs.ts";
-import type { Recurrences } from "../engine/recurrences.ts";
-import type { Registration } from "../engine/registration.ts";
+import type { ScheduleResult } from "../engine/commands/commands.ts";
+import { readJobTimer } from "../engine/commands/jobs.ts";
+import type { Registration } from "../engine/commands/registration.ts";
+import type { Recurrences } from "../engine/scheduling/recurrences.ts";
+import { isKronError, KronError } from "../primitives/errors.ts";
 import { withSchema } from "../runners/callback.ts";
 import type { Callback } from "../runners/callback-context.ts";
 import { withMiddleware } from "../runners/middleware.ts";
 import { takeRetryWhen } from "../runners/retry-when.ts";
 import { isThenable } from "../system/waiting.ts";
-import type { Transaction } from "./outbox.ts";
+import type { Transaction } from "./modes/outbox.ts";
 import type { NamedFunction, Runtime } from "./runtime.ts";
 
 /** A defined task. It makes jobs and timers, with the types of its payload and result. */

@@ -2,14 +2,14 @@
 
 import { resolve } from "node:path";
 import type { KronSettings } from "../config/kron-options.ts";
-import type { TargetSpec } from "../core/definition.ts";
-import type { KronError } from "../core/errors.ts";
-import type { RawOptions } from "../core/options/option-reader.ts";
+import type { TargetSpec } from "../core/model/definition.ts";
+import type { RawOptions } from "../core/options/option-parser.ts";
 import { formatDuration } from "../core/time/duration.ts";
-import type { KronEvents, RunEvent } from "../engine/events.ts";
-import type { Registration } from "../engine/registration.ts";
+import type { Registration } from "../engine/commands/registration.ts";
+import type { KronEvents, RunEvent } from "../engine/events/events.ts";
 import type { Logger } from "../ports.ts";
-import { lazily } from "../system/own-file.ts";
+import type { KronError } from "../primitives/errors.ts";
+import { lazily } from "../system/process/package-files.ts";
 import { dependsOnZone, localZoneName } from "../system/zone-source.ts";
 
 /** Lines are written synchronously, which blocks all other work. */
@@ -62,7 +62,7 @@ function messageOf({ type, timerId, attempt, maxAttempts = 0, atMs, retryAtMs }:
   return `${timerId}: ${which} ${what}, next in ${formatDuration(leftMs < 1_000 ? leftMs : Math.round(leftMs / 1_000) * 1_000)}`;
 }
 
-const missingHereCode = lazily(() => import("../runners/missing-here.ts"));
+const missingHereCode = lazily(() => import("../runners/preflight.ts"));
 
 /** For a one-shot that is due earlier, a restart of the application is only a short pause. */
 const waitMsMin = 60_000;

@@ -4,20 +4,20 @@
  * page is reached is written just before the change (copy on write, see `core/state/changes.ts`).
  */
 
-import { assert } from "../core/assert.ts";
-import { encodeDefinition } from "../core/definition-codec.ts";
-import type { Run } from "../core/run.ts";
+import { encodeDefinition } from "../core/model/definition-codec.ts";
+import type { Run } from "../core/model/run.ts";
 import { type FrozenChanges, slotsPerPage } from "../core/state/changes.ts";
 import type { DefinitionChanges } from "../core/state/definition-table.ts";
 import type { State } from "../core/state/state.ts";
-import { packCopy } from "../journal/codec.ts";
+import { packCopy } from "../journal/format/codec.ts";
 import type { Clock, Progress, SnapshotBatch, SnapshotStore } from "../ports.ts";
+import { assert } from "../primitives/assert.ts";
 import { TimeSlice } from "../system/time-slice.ts";
-import { ByteWriter } from "./byte-codec.ts";
-import { definitionKeyOf, metaKey, pageKeyOf, payloadKeyOf, workKey } from "./keys.ts";
-import { encodeMeta, type SnapshotMeta } from "./meta.ts";
-import { type BacklogTaker, PageEncoder, packRun } from "./page-codec.ts";
-import { encodeWork, type FrozenIds, type FrozenWork, freezeWork, writeEndedIds } from "./work-codec.ts";
+import { ByteWriter } from "./codec/byte-codec.ts";
+import { definitionKeyOf, metaKey, pageKeyOf, payloadKeyOf, workKey } from "./codec/keys.ts";
+import { encodeMeta, type SnapshotMeta } from "./codec/meta.ts";
+import { type BacklogTaker, PageEncoder, packRun } from "./codec/page-codec.ts";
+import { encodeWork, type FrozenIds, type FrozenWork, freezeWork, writeEndedIds } from "./codec/work-codec.ts";
 
 /** The approximate cost of one definition in a time slice, in bytes. */
 const definitionBytes = 256;

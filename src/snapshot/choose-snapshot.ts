@@ -1,15 +1,15 @@
 /** Chooses the generation of a snapshot to load, by `sourceTable`. A start and read-only commands choose by the same rules. */
 
-import { isKronError, KronError } from "../core/errors.ts";
-import { refuseLater } from "../core/record-shape.ts";
+import { refuseLater } from "../core/model/record-shape.ts";
 import { State, type StateLimits } from "../core/state/state.ts";
-import type { Base, Damage } from "../journal/base.ts";
+import type { Base, Damage } from "../journal/format/base.ts";
 import { readJournal } from "../journal/reader.ts";
 import { decide, type FactsOf, sourceTable } from "../journal/recovery-table.ts";
 import type { Disk, SnapshotStore } from "../ports.ts";
+import { isKronError, KronError } from "../primitives/errors.ts";
+import { storeKinds } from "./backends/snapshot-files.ts";
+import type { SnapshotMeta } from "./codec/meta.ts";
 import { loadSnapshot, readMeta } from "./load.ts";
-import type { SnapshotMeta } from "./meta.ts";
-import { storeKinds } from "./snapshot-files.ts";
 
 /** The journal in the same directory. */
 export interface JournalBeside {

@@ -1,17 +1,17 @@
 /** Reads a snapshot into an empty state, and checks that it is complete. */
 
-import { decodeDefinition } from "../core/definition-codec.ts";
-import type { Run } from "../core/run.ts";
+import { decodeDefinition } from "../core/model/definition-codec.ts";
+import type { Run } from "../core/model/run.ts";
 import { slotsPerPage } from "../core/state/changes.ts";
 import type { State } from "../core/state/state.ts";
-import { unpackValue } from "../journal/codec.ts";
+import { unpackValue } from "../journal/format/codec.ts";
 import type { SnapshotStore } from "../ports.ts";
-import { ByteReader } from "./byte-codec.ts";
-import { definitionsAndPages, isDefinitionKey, metaKey, numberOfKey, payloadKeyOf, workKey } from "./keys.ts";
-import { decodeMeta, type SnapshotMeta } from "./meta.ts";
-import { PageDecoder, restorePayload } from "./page-codec.ts";
-import { missing } from "./problems.ts";
-import { loadEndedIds, restoreWork } from "./work-codec.ts";
+import { ByteReader } from "./codec/byte-codec.ts";
+import { definitionsAndPages, isDefinitionKey, metaKey, numberOfKey, payloadKeyOf, workKey } from "./codec/keys.ts";
+import { decodeMeta, type SnapshotMeta } from "./codec/meta.ts";
+import { PageDecoder, restorePayload } from "./codec/page-codec.ts";
+import { loadEndedIds, restoreWork } from "./codec/work-codec.ts";
+import { missing } from "./errors.ts";
 
 /** The meta value of a store; undefined if nothing was ever written to it. Throws as `decodeMeta`. */
 export function readMeta(store: SnapshotStore): SnapshotMeta | undefined {

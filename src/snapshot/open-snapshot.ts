@@ -5,14 +5,14 @@
  */
 
 import type { State, StateLimits } from "../core/state/state.ts";
-import { corruptError } from "../journal/base.ts";
+import { corruptError } from "../journal/format/base.ts";
 import type { Clock, Disk, SnapshotStore } from "../ports.ts";
-import { lazily } from "../system/own-file.ts";
+import { lazily } from "../system/process/package-files.ts";
+import { openKind, openStore, type StoreWish } from "./backends/open-backend.ts";
+import { olderSnapshotPath, setAside, snapshotPath, storeKinds } from "./backends/snapshot-files.ts";
 import { chooseGeneration, type JournalBeside, type LoadedState, loadState } from "./choose-snapshot.ts";
+import type { ReportSnapshot } from "./errors.ts";
 import { readMeta } from "./load.ts";
-import { openKind, openStore, type StoreWish } from "./open-store.ts";
-import type { ReportSnapshot } from "./problems.ts";
-import { olderSnapshotPath, setAside, snapshotPath, storeKinds } from "./snapshot-files.ts";
 
 /** Only a start with a damaged snapshot needs it. */
 const readingCode = lazily(() => import("./read-snapshot.ts"));

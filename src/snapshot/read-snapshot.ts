@@ -4,13 +4,13 @@
  */
 
 import type { State, StateLimits } from "../core/state/state.ts";
-import type { Base } from "../journal/base.ts";
+import type { Base } from "../journal/format/base.ts";
 import type { Clock, Disk, SnapshotStore } from "../ports.ts";
+import { openKind, openNewest } from "./backends/open-backend.ts";
+import { olderSnapshotPath } from "./backends/snapshot-files.ts";
 import { chooseGeneration, connects, type Generation, type JournalBeside, loadState } from "./choose-snapshot.ts";
+import type { SnapshotMeta } from "./codec/meta.ts";
 import { readMeta } from "./load.ts";
-import type { SnapshotMeta } from "./meta.ts";
-import { openKind, openNewest } from "./open-store.ts";
-import { olderSnapshotPath } from "./snapshot-files.ts";
 
 /** How to read a snapshot. */
 export interface ReadingContext {

@@ -15,8 +15,8 @@ import { type AddressInfo, createServer, type Server, Socket } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import type { Clock, Random } from "../ports.ts";
+import { UnauthenticatedConnections } from "../system/net/unauthenticated-connections.ts";
 import { randomId } from "../system/system.ts";
-import { UnauthenticatedConnections } from "../system/unauthenticated-connections.ts";
 
 /** The variable with the `ChannelSettings`. */
 export const channelVariable = "KRON_APP_CHANNEL";

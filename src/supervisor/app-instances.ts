@@ -5,10 +5,10 @@
 
 import { existsSync } from "node:fs";
 import { isAbsolute } from "node:path";
-import { isKronError, messageOf } from "../core/errors.ts";
 import type { CancelWait, Clock } from "../ports.ts";
-import type { ChildPolicy, ChildReport, ChildState } from "./child.ts";
-import { ChildDriver, type ChildProcesses } from "./child-driver.ts";
+import { isKronError, messageOf } from "../primitives/errors.ts";
+import type { ChildPolicy, ChildReport, ChildState } from "./child/child.ts";
+import { ChildDriver, type ChildProcesses } from "./child/child-driver.ts";
 import { MemoryGuard, residentBytes } from "./memory-guard.ts";
 import type { PathWatch } from "./path-watch.ts";
 import type { SuperviseSettings } from "./supervise-options.ts";

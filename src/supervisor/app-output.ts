@@ -4,9 +4,9 @@
  */
 
 import type { Readable, Writable } from "node:stream";
-import { backgroundOf, type ColourDepth, type TerminalEnvironment, toneCode } from "../core/palette.ts";
 import type { Clock } from "../ports.ts";
 import { within } from "../system/waiting.ts";
+import { backgroundOf, type ColourDepth, type TerminalEnvironment, toneCode } from "../text/palette.ts";
 
 /** Where the output goes. */
 export interface AppOutputOptions {

@@ -13,6 +13,7 @@ import { basename, dirname, join } from "node:path";
 import type { Readable } from "node:stream";
 import { fileURLToPath } from "node:url";
 import type { Clock, Random } from "../ports.ts";
+import { type Expected, liveGroups, ownGroup, poll, signalGroup, signalTree } from "../system/process/reaper.ts";
 import { randomId } from "../system/system.ts";
 import {
   type AppMessage,
@@ -24,9 +25,8 @@ import {
   isPlain,
 } from "./app-channel.ts";
 import type { AppSockets, BoundSocket } from "./app-sockets.ts";
-import type { ExitInfo } from "./child.ts";
-import type { ChildProcesses, ChildProcessHandle, ChildProcessListener } from "./child-driver.ts";
-import { type Expected, liveGroups, ownGroup, poll, signalGroup, signalTree } from "./reaper.ts";
+import type { ExitInfo } from "./child/child.ts";
+import type { ChildProcesses, ChildProcessHandle, ChildProcessListener } from "./child/child-driver.ts";
 import type { SuperviseSettings } from "./supervise-options.ts";
 import { supervisionVariable } from "./supervision.ts";
 

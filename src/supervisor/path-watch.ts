@@ -6,8 +6,8 @@
 import { existsSync, fstatSync, realpathSync, type Stats, statSync } from "node:fs";
 import { isAbsolute, join, relative, resolve, sep } from "node:path";
 import { type FSWatcher, watch } from "chokidar";
-import { messageOf } from "../core/errors.ts";
 import type { CancelWait, Clock } from "../ports.ts";
+import { messageOf } from "../primitives/errors.ts";
 
 /** What is watched. */
 export interface PathWatchOptions {

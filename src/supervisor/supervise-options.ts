@@ -2,10 +2,10 @@
 
 import { availableParallelism } from "node:os";
 import { basename, resolve } from "node:path";
-import { KronError } from "../core/errors.ts";
-import { numberIn, optionError, readChoice, readCount, readSize, readText } from "../core/options/option-reader.ts";
+import { numberIn, optionError, readChoice, readCount, readSize, readText } from "../core/options/option-parser.ts";
 import { parseDuration } from "../core/time/duration.ts";
-import { type ChildPolicy, defaultChildPolicy, restartPolicies } from "./child.ts";
+import { KronError } from "../primitives/errors.ts";
+import { type ChildPolicy, defaultChildPolicy, restartPolicies } from "./child/child.ts";
 import { linkedDirectory, resolveLinked } from "./linked-directory.ts";
 
 /** The options as given; all except flags are texts. */

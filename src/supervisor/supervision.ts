@@ -3,7 +3,7 @@
  * loaded, so that child processes of the app do not count as instances.
  */
 
-import { isPlainObject } from "../core/options/option-reader.ts";
+import { isPlainObject } from "../core/options/option-parser.ts";
 
 /** How an app finds its supervisor. */
 export interface Supervision {

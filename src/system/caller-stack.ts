@@ -6,7 +6,7 @@
  * always keeps Kron's stack, because the fault is there.
  */
 
-import { isKronError, KronError, watchNewErrors } from "../core/errors.ts";
+import { isKronError, KronError, watchNewErrors } from "../primitives/errors.ts";
 
 type Callable = ((...given: never[]) => unknown) | (abstract new (...given: never[]) => unknown);
 

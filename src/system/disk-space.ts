@@ -1,7 +1,7 @@
 /** The space on a disk. */
 
 import { accessSync, constants, statfsSync } from "node:fs";
-import { codeOf } from "../core/errors.ts";
+import { codeOf } from "../primitives/errors.ts";
 
 /** The size of a disk, in bytes. */
 export interface DiskSpace {

@@ -6,14 +6,14 @@
 import { fstatSync } from "node:fs";
 import { isatty } from "node:tty";
 import { inspect } from "node:util";
-import { quote, unsafeOnTerminal } from "../core/describe.ts";
-import { optionError } from "../core/options/option-reader.ts";
-import { backgroundOf, colourDepth, toneCode } from "../core/palette.ts";
-import { type LogLevel, logLevels, logRanks } from "../core/run-notes.ts";
+import { type LogLevel, logLevels, logRanks } from "../core/model/run-details.ts";
+import { optionError } from "../core/options/option-parser.ts";
 import type { Logger } from "../ports.ts";
-import { outsideRequests } from "./no-request.ts";
-import { ownFile } from "./own-file.ts";
-import { writeStandard } from "./standard-streams.ts";
+import { quote, unsafeOnTerminal } from "../primitives/describe.ts";
+import { backgroundOf, colourDepth, toneCode } from "../text/palette.ts";
+import { outsideRequests } from "./async-context.ts";
+import { ownFile } from "./process/package-files.ts";
+import { writeStandard } from "./process/standard-streams.ts";
 import { systemClock } from "./system.ts";
 
 /** One log line. */

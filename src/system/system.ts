@@ -4,8 +4,8 @@
  */
 
 import { randomBytes } from "node:crypto";
-import { assert } from "../core/assert.ts";
 import type { CancelWait, Clock, Random } from "../ports.ts";
+import { assert } from "../primitives/assert.ts";
 
 // Read when Kron is loaded, so that fake timers of a test do not stop the disk and the event loop.
 const { clearImmediate, clearTimeout, setImmediate, setTimeout } = globalThis;

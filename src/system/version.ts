@@ -4,7 +4,7 @@ import { readFileSync } from "node:fs";
 import { dirname } from "node:path";
 import { fileURLToPath } from "node:url";
 import * as zlib from "node:zlib";
-import { KronError } from "../core/errors.ts";
+import { KronError } from "../primitives/errors.ts";
 
 let found: { readonly version: string; readonly folder: string | undefined } | undefined;
 

@@ -1,7 +1,7 @@
 /** Promises, and waits that end early. */
 
-import { readingMs } from "../core/standstill.ts";
 import type { CancelWait, Clock } from "../ports.ts";
+import { readingMs } from "../primitives/event-loop-stall.ts";
 import { systemClock } from "./system.ts";
 
 /** Resolves after `ms`, or when `signal` is aborted. */

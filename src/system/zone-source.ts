@@ -5,9 +5,9 @@
  * a row, and then never again.
  */
 
-import { KronError } from "../core/errors.ts";
-import { didYouMean } from "../core/suggest.ts";
 import { type OffsetSource, Zones } from "../core/time/zone.ts";
+import { KronError } from "../primitives/errors.ts";
+import { didYouMean } from "../primitives/suggest.ts";
 
 /** IANA names are far shorter; longer text is refused before `Intl` sees it. */
 const zoneNameCharactersMax = 64;

@@ -3,11 +3,11 @@
 import type { Zone } from "../core/time/zone.ts";
 import type { CancelWait, Clock } from "../ports.ts";
 import type { Input, Screen } from "./blessed-screen.ts";
-import { Feeder } from "./feeder.ts";
 import { layout } from "./layout/layout.ts";
 import type { Row } from "./layout/row.ts";
 import { type Effect, initialModel, type Model, type TuiEvent, type ViewName } from "./model/model.ts";
 import { update, wantsOf } from "./model/update.ts";
+import { Feeder } from "./poller.ts";
 import type { Source } from "./source.ts";
 
 /** The parts that `Tui` needs. */

@@ -9,7 +9,8 @@
 import { EventEmitter } from "node:events";
 import type { ReadStream, WriteStream } from "node:tty";
 import blessed, { type Cell, type Key, type Line, type MouseEvent, type Screen as Window } from "blessed";
-import { displayWidth } from "../core/figures.ts";
+import type { CancelWait, Clock } from "../ports.ts";
+import { displayWidth } from "../text/format.ts";
 import {
   answeredBackground,
   type Background,
@@ -18,8 +19,7 @@ import {
   cellCode,
   hasUnicode,
   type TerminalEnvironment,
-} from "../core/palette.ts";
-import type { CancelWait, Clock } from "../ports.ts";
+} from "../text/palette.ts";
 import type { Row } from "./layout/row.ts";
 
 /** One action of the user. Columns and rows count from 0. */

@@ -1,10 +1,10 @@
 /** The data source of the screen, which also runs actions. Types only. */
 
-import type { Peak, TimerTable } from "../api/insight/answers.ts";
-import type { InputOf, TimerChange } from "../api/operations.ts";
-import type { RuntimeStats, TaskView } from "../api/results.ts";
-import type { RunOutcome } from "../core/outcome.ts";
-import type { RunView, TimerState, TimerView } from "../core/views.ts";
+import type { InputOf, TimerChange } from "../api/contract/operations.ts";
+import type { RuntimeStats, TaskView } from "../api/contract/results.ts";
+import type { Peak, TimerTable } from "../api/dashboard/responses.ts";
+import type { RunOutcome } from "../core/model/outcome.ts";
+import type { RunView, TimerState, TimerView } from "../core/views/views.ts";
 
 /** The actions of users, by the name of the operation. */
 export type Action =

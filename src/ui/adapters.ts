@@ -2,9 +2,9 @@
 
 import { once } from "node:events";
 import type { IncomingMessage, Server, ServerResponse } from "node:http";
-import { messageOf } from "../core/errors.ts";
-import { checkIntegers } from "../core/exact-json.ts";
-import { optionError } from "../core/options/option-reader.ts";
+import { optionError } from "../core/options/option-parser.ts";
+import { messageOf } from "../primitives/errors.ts";
+import { checkIntegers } from "../primitives/exact-json.ts";
 import { nextTurn } from "../system/system.ts";
 import type { Answer, Arrival } from "./handler.ts";
 

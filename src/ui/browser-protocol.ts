@@ -15,8 +15,8 @@
  * Kron sets no cookies. Ids are names within the tenant; without `tenant` they are those of the viewer's own tenant, or of none.
  */
 
-import type { OutputOf } from "../api/operations.ts";
-import type { KronErrorCode } from "../core/errors.ts";
+import type { OutputOf } from "../api/contract/operations.ts";
+import type { KronErrorCode } from "../primitives/errors.ts";
 
 /** How a viewer logs in: with the link of `kron ui`, with a token of the server, or in the application that has the dashboard. */
 export type Login = "link" | "token" | "application";

@@ -1,21 +1,21 @@
 /**
- * The handler of the dashboard. It serves the page, and passes the browser's calls on to the operations of `api/operations.ts`, within the
+ * The handler of the dashboard. It serves the page, and passes the browser's calls on to the operations of `api/contract/operations.ts`, within the
  * role and the tenant of the viewer. `browser-protocol.ts` lists the requests.
  *
  * It knows no framework, and not who may enter. `kron ui` (`on-loopback.ts`), a server (`on-server.ts`) and `dashboard()` (`../ui.ts`) each
  * give it a `Backend`.
  */
 
-import type { ImplementedName } from "../api/implementations.ts";
-import { type Operation, operations } from "../api/operations.ts";
-import { readInput } from "../api/params.ts";
-import { describe } from "../core/describe.ts";
-import { isKronError, KronError, type KronErrorCode } from "../core/errors.ts";
-import { TenantQuota } from "../core/fair-share.ts";
-import { lookupId, parseTimerId, type Tenant, withName } from "../core/ids.ts";
-import { isPlainObject, optionError, type RawOptions } from "../core/options/option-reader.ts";
-import { applicationTargets } from "../core/privileges.ts";
+import { type Operation, operations } from "../api/contract/operations.ts";
+import { readInput } from "../api/contract/params.ts";
+import type { ImplementedName } from "../api/handlers/handlers.ts";
+import { lookupId, parseTimerId, type Tenant, withName } from "../core/model/ids.ts";
+import { isPlainObject, optionError, type RawOptions } from "../core/options/option-parser.ts";
+import { TenantQuota } from "../core/policy/fair-share.ts";
+import { applicationTargets } from "../core/policy/privileges.ts";
 import type { Clock, Logger } from "../ports.ts";
+import { describe } from "../primitives/describe.ts";
+import { isKronError, KronError, type KronErrorCode } from "../primitives/errors.ts";
 import { refusalOf } from "../server/http/call.ts";
 import { isOurHost, isOwnOrigin } from "../server/http/gate.ts";
 import { packageVersion } from "../system/version.ts";

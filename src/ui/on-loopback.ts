@@ -7,7 +7,7 @@ import { createHash, randomBytes } from "node:crypto";
 import { once } from "node:events";
 import type { IncomingMessage } from "node:http";
 import type { AddressInfo } from "node:net";
-import { KronError, messageOf } from "../core/errors.ts";
+import { KronError, messageOf } from "../primitives/errors.ts";
 import { markAuthenticated } from "../server/http/connection-limits.ts";
 import { makeServer } from "../server/http/node-server.ts";
 import { systemClock } from "../system/system.ts";

@@ -1,13 +1,13 @@
 /** The dashboard at `/ui` of a server: with the tokens, roles, tenants, rate limits and audit log of its API. */
 
 import type { IncomingMessage, RequestListener } from "node:http";
-import { ask } from "../api/call-operation.ts";
-import { localCaller } from "../api/local-caller.ts";
-import { operations } from "../api/operations.ts";
-import { type HttpName, routes } from "../api/routes.ts";
-import { KronError } from "../core/errors.ts";
+import { ask } from "../api/contract/call-operation.ts";
+import { operations } from "../api/contract/operations.ts";
+import { type HttpName, routes } from "../api/contract/routes.ts";
+import { localCaller } from "../api/handlers/local-caller.ts";
 import type { IpcMethod } from "../ipc/methods.ts";
 import type { Logger } from "../ports.ts";
+import { KronError } from "../primitives/errors.ts";
 import type { AuditLog } from "../server/audit/audit-record.ts";
 import { auditTarget } from "../server/audit/audit-target.ts";
 import { allows, type Identity } from "../server/auth/identity.ts";

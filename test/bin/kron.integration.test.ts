@@ -1,7 +1,7 @@
 import { readFileSync } from "node:fs";
 import * as assert from "uvu/assert";
 import { CommandError, ExitCode, exitCodeOf, hintOf } from "../../bin/exit-codes.ts";
-import { KronError } from "../../src/core/errors.ts";
+import { KronError } from "../../src/primitives/errors.ts";
 import { suite } from "../support/suite.ts";
 import { repositoryPath } from "../tooling/source-files.ts";
 import { exampleDirectory, kron } from "./command-line.ts";

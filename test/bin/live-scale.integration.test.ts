@@ -3,11 +3,11 @@
 import { copyFileSync, symlinkSync } from "node:fs";
 import { join } from "node:path";
 import * as assert from "uvu/assert";
-import { askTimer } from "../../src/api/call-operation.ts";
-import type { Caller } from "../../src/api/operations.ts";
-import { isKronError } from "../../src/core/errors.ts";
-import type { TimerRow } from "../../src/core/views.ts";
+import { askTimer } from "../../src/api/contract/call-operation.ts";
+import type { Caller } from "../../src/api/contract/operations.ts";
+import type { TimerRow } from "../../src/core/views/views.ts";
 import { IpcClient } from "../../src/ipc/client.ts";
+import { isKronError } from "../../src/primitives/errors.ts";
 import { systemClock } from "../../src/system/system.ts";
 import { copyDirectory } from "../support/copy-directory.ts";
 import { suite } from "../support/suite.ts";

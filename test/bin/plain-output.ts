@@ -1,6 +1,6 @@
 /** The options of an output that is no terminal: nothing is cut, coloured or shown in passing. */
 
-import type { OutputOptions } from "../../bin/output.ts";
+import type { OutputOptions } from "../../bin/format/output.ts";
 
 /** They, for people; for programs with `isJson` set. */
 export const plainOutput: OutputOptions = {

@@ -1,16 +1,16 @@
 /** The golden tables: what each shows, in which widths, and where it is kept. */
 
-import { optionsTable, type ShownOption } from "../../bin/commands/config-print.ts";
-import { pendingTable } from "../../bin/commands/doctor.ts";
-import { stepsTable } from "../../bin/commands/sync.ts";
-import { historyTable, runsTable, timersTable } from "../../bin/commands/timers.ts";
-import { labelledZone } from "../../bin/commands/times.ts";
-import { type Table, tableLines } from "../../bin/text/table.ts";
+import { optionsTable, type ShownOption } from "../../bin/commands/config/config-print.ts";
+import { stepsTable } from "../../bin/commands/config/sync.ts";
+import { pendingTable } from "../../bin/commands/data/doctor.ts";
+import { historyTable, runsTable, timersTable } from "../../bin/commands/timers/timers.ts";
+import { type Table, tableLines } from "../../bin/format/table.ts";
+import { labelledZone } from "../../bin/format/times.ts";
 import type { ScheduleOptions } from "../../src/core/options/options.ts";
-import type { SyncStep } from "../../src/core/sync-plan.ts";
-import type { AttemptView, HistoryEntry, RunView, TimerRow, TimerView } from "../../src/core/views.ts";
-import { Recurrences } from "../../src/engine/recurrences.ts";
-import { readRegistration } from "../../src/engine/registration.ts";
+import type { SyncStep } from "../../src/core/plan/sync-plan.ts";
+import type { AttemptView, HistoryEntry, RunView, TimerRow, TimerView } from "../../src/core/views/views.ts";
+import { readRegistration } from "../../src/engine/commands/registration.ts";
+import { Recurrences } from "../../src/engine/scheduling/recurrences.ts";
 import { systemZones } from "../../src/system/zone-source.ts";
 import { StateLab } from "../support/state-lab.ts";
 import { repositoryPath } from "../tooling/source-files.ts";

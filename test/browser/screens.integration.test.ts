@@ -8,7 +8,7 @@ import { createRequire } from "node:module";
 import { join } from "node:path";
 import type { Browser, Locator, Page, Request } from "playwright-core";
 import * as assert from "uvu/assert";
-import type { ProcessList } from "../../src/api/insight/answers.ts";
+import type { ProcessList } from "../../src/api/dashboard/responses.ts";
 import { KronProcess, kronBeside } from "../bin/kron-process.ts";
 import { ServerRig } from "../client/server-rig.ts";
 import { ask } from "../server/http/http-rig.ts";

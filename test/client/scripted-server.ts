@@ -7,9 +7,9 @@ import type {
   Report,
   ReportResult,
   StopOrder,
-} from "../../src/api/work-api.ts";
+} from "../../src/api/contract/work-api.ts";
 import type { WorkerIntroduction, WorkerWire, WorkRequest } from "../../src/client/task-worker.ts";
-import { KronError } from "../../src/core/errors.ts";
+import { KronError } from "../../src/primitives/errors.ts";
 
 interface Waiting {
   readonly wish: WorkRequest;

@@ -1,7 +1,7 @@
 import * as assert from "uvu/assert";
 import { leaderAddress, readAddresses } from "../../src/client/connection-options.ts";
-import { isKronError } from "../../src/core/errors.ts";
-import { addressText } from "../../src/core/options/option-reader.ts";
+import { addressText } from "../../src/core/options/option-parser.ts";
+import { isKronError } from "../../src/primitives/errors.ts";
 import { suite } from "../support/suite.ts";
 
 const test = suite("server address");

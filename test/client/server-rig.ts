@@ -5,8 +5,8 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { checkKronOptions } from "../../src/config/kron-options.ts";
-import { readNodeFlags } from "../../src/runtime/node-options.ts";
-import { ServerNode } from "../../src/runtime/server-node.ts";
+import { readNodeFlags } from "../../src/runtime/modes/node-options.ts";
+import { ServerNode } from "../../src/runtime/modes/server-node.ts";
 
 const ignore = (): void => undefined;
 

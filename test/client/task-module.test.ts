@@ -1,6 +1,6 @@
 import * as assert from "uvu/assert";
-import { loadTasks, tasksOf } from "../../bin/commands/worker-start.ts";
-import { isKronError } from "../../src/core/errors.ts";
+import { loadTasks, tasksOf } from "../../bin/commands/process/worker-start.ts";
+import { isKronError } from "../../src/primitives/errors.ts";
 import { suite } from "../support/suite.ts";
 
 const test = suite("task module");

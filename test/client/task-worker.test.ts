@@ -1,8 +1,8 @@
 import * as assert from "uvu/assert";
-import type { Claim } from "../../src/api/work-api.ts";
+import type { Claim } from "../../src/api/contract/work-api.ts";
 import { TaskWorker, type TaskWorkerParts } from "../../src/client/task-worker.ts";
-import { isKronError, KronError } from "../../src/core/errors.ts";
 import type { AttemptEnd } from "../../src/ports.ts";
+import { isKronError, KronError } from "../../src/primitives/errors.ts";
 import { systemRandom } from "../../src/system/system.ts";
 import { VirtualClock } from "../../src/testing.ts";
 import { suite } from "../support/suite.ts";

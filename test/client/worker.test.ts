@@ -2,7 +2,7 @@
 
 import * as assert from "uvu/assert";
 import { isKronError, KronError, type RunContext, Worker, type WorkerOptions } from "../../src/client.ts";
-import { processName } from "../../src/system/process-name.ts";
+import { processName } from "../../src/system/process/process-name.ts";
 import { suite } from "../support/suite.ts";
 import { type Asked, HttpDouble, type Reply } from "./http-double.ts";
 

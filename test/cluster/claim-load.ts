@@ -4,10 +4,10 @@
  */
 
 import { randomUUID } from "node:crypto";
-import type { Claim } from "../../src/api/work-api.ts";
+import type { Claim } from "../../src/api/contract/work-api.ts";
 import { readConnection } from "../../src/client/connection-options.ts";
 import { HttpWorkerWire, ServerCalls } from "../../src/client/server-calls.ts";
-import { isKronError } from "../../src/core/errors.ts";
+import { isKronError } from "../../src/primitives/errors.ts";
 import { systemClock } from "../../src/system/system.ts";
 import type { Seeded } from "../support/seeded.ts";
 import { type Call, CallRecorder, findInexplicable } from "./linear-order.ts";

@@ -74,8 +74,8 @@ test("a node that lost its files cannot return with its old number", async () =>
   const address = addressOf(third);
   await third.stop();
   // Its directory is created again with the old number, so its earlier promises are unknown.
-  const { createReplica } = await import("../../src/journal/replica.ts");
-  const { nodeDisk } = await import("../../src/journal/node-disk.ts");
+  const { createReplica } = await import("../../src/journal/replica/replica.ts");
+  const { nodeDisk } = await import("../../src/journal/fs/node-disk.ts");
   const wiped = join(third.directory, "wiped");
   createReplica(wiped, { disk: nodeDisk }, { ...third.journal.identity, incarnation: new Uint8Array(16).fill(9) });
   const back = await TcpNode.start({ directory: wiped, address, join: [addressOf(first)] });

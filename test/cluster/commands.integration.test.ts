@@ -1,7 +1,7 @@
 /** Commands beside any node of a cluster do what they would do beside its leader. */
 
 import { equal, is, match, ok } from "uvu/assert";
-import type { ProcessList, Pulse, TimerTable } from "../../src/api/insight/answers.ts";
+import type { ProcessList, Pulse, TimerTable } from "../../src/api/dashboard/responses.ts";
 import { kronBeside } from "../bin/kron-process.ts";
 import { until } from "../support/deadline.ts";
 import { suite } from "../support/suite.ts";

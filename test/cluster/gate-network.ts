@@ -4,8 +4,8 @@
  */
 
 import { connect, createServer, type Server, type Socket } from "node:net";
-import { unpackValue } from "../../src/journal/codec.ts";
-import { frameHeaderBytes } from "../../src/journal/frame.ts";
+import { unpackValue } from "../../src/journal/format/codec.ts";
+import { frameHeaderBytes } from "../../src/journal/format/frame.ts";
 import { freePort } from "../support/free-port.ts";
 import { SlowLink } from "../support/link.ts";
 import type { NodeNetwork, NodePlace } from "./node-network.ts";

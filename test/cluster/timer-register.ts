@@ -5,10 +5,10 @@
 
 import { readAddresses } from "../../src/client/connection-options.ts";
 import { type ApiRequest, HttpLink } from "../../src/client/http-link.ts";
-import { isKronError, type KronErrorCode } from "../../src/core/errors.ts";
 import { parseDuration } from "../../src/core/time/duration.ts";
-import type { TimerView } from "../../src/core/views.ts";
-import { HttpConnections } from "../../src/system/http-connections.ts";
+import type { TimerView } from "../../src/core/views/views.ts";
+import { isKronError, type KronErrorCode } from "../../src/primitives/errors.ts";
+import { HttpConnections } from "../../src/system/net/http-connections.ts";
 import { systemClock, systemRandom } from "../../src/system/system.ts";
 import type { Seeded } from "../support/seeded.ts";
 import { type Call, CallRecorder, findInexplicable } from "./linear-order.ts";

@@ -4,7 +4,7 @@ import * as assert from "uvu/assert";
 import type { ConfigProblem } from "../../src/config/config-timers.ts";
 import { defineConfig } from "../../src/config/kron-options.ts";
 import { type CheckedConfig, checkConfig } from "../../src/config/read-config.ts";
-import { isKronError } from "../../src/core/errors.ts";
+import { isKronError } from "../../src/primitives/errors.ts";
 import { systemZones } from "../../src/system/zone-source.ts";
 import { suite } from "../support/suite.ts";
 

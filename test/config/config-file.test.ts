@@ -5,7 +5,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import * as assert from "uvu/assert";
 import { loadConfigFile, readConfig } from "../../src/config/read-config.ts";
-import { isKronError, type KronError } from "../../src/core/errors.ts";
+import { isKronError, type KronError } from "../../src/primitives/errors.ts";
 import { systemClock } from "../../src/system/system.ts";
 import { VirtualClock } from "../../src/testing.ts";
 import { suite } from "../support/suite.ts";

@@ -15,9 +15,9 @@ import {
   type TimerStore,
 } from "../../src/config/sync.ts";
 import type { ScheduleOptions } from "../../src/core/options/options.ts";
-import { redactDefinition } from "../../src/core/redact.ts";
-import type { RecordedTimer } from "../../src/core/sync-plan.ts";
-import { Recurrences } from "../../src/engine/recurrences.ts";
+import type { RecordedTimer } from "../../src/core/plan/sync-plan.ts";
+import { redactDefinition } from "../../src/core/views/redact.ts";
+import { Recurrences } from "../../src/engine/scheduling/recurrences.ts";
 import { systemZones } from "../../src/system/zone-source.ts";
 import { suite } from "../support/suite.ts";
 

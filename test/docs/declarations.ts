@@ -1,7 +1,7 @@
 /** Reads what the package exports from the declarations that ship with it. */
 
 import { readFileSync } from "node:fs";
-import { eventTypes } from "../../src/engine/event-types.ts";
+import { eventTypes } from "../../src/engine/events/event-types.ts";
 import { repositoryPath } from "../tooling/source-files.ts";
 
 /** One exported name. `members` are those of an interface or class, by name, with their types as they are declared. */

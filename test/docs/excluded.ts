@@ -43,7 +43,7 @@ export const excluded: readonly Exclusion[] = [
   {
     page: "docs/server-mode.md",
     what: "kron server start --http 0.0.0.0",
-    why: "would listen to the network; test/bin/server.integration.test.ts has a server with a certificate",
+    why: "would listen to the network; test/bin/server/server.integration.test.ts has a server with a certificate",
   },
   ...[
     { what: "const kron = new Kron({ store", why: "needs a database; test/postgres/store.integration.test.ts has one" },

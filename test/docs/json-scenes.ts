@@ -3,7 +3,7 @@
 import { copyFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { ok } from "uvu/assert";
-import { timerChanges } from "../../src/api/operations.ts";
+import { timerChanges } from "../../src/api/contract/operations.ts";
 import { lookedAt } from "../bin/command-line.ts";
 import { KronProcess, kronBeside } from "../bin/kron-process.ts";
 import { PostgresServer } from "../support/postgres-server.ts";

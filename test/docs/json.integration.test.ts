@@ -5,7 +5,7 @@
 
 import { readFileSync } from "node:fs";
 import * as assert from "uvu/assert";
-import { timerChanges } from "../../src/api/operations.ts";
+import { timerChanges } from "../../src/api/contract/operations.ts";
 import { exampleDirectory, scratchDirectory } from "../bin/command-line.ts";
 import { allCommands } from "../bin/command-tree.ts";
 import { postgresMissing } from "../support/postgres-server.ts";

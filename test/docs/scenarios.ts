@@ -3,7 +3,7 @@
 import { appendFileSync, mkdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { Kron, type KronOptions } from "../../src/index.ts";
-import { nodeDisk } from "../../src/journal/node-disk.ts";
+import { nodeDisk } from "../../src/journal/fs/node-disk.ts";
 import type { Disk } from "../../src/ports.ts";
 import { VirtualClock } from "../../src/testing.ts";
 import { promptDisk, scratchDirectory } from "../bin/command-line.ts";

@@ -1,9 +1,9 @@
 /** Every cell of the engine's table, on a real engine: what it does afterwards is what its state promises. */
 
 import assert from "node:assert/strict";
-import { KronError } from "../../src/core/errors.ts";
-import { Kind } from "../../src/core/record.ts";
+import { Kind } from "../../src/core/model/record.ts";
 import { type EngineEvent, type EngineState, engineTable } from "../../src/engine/engine-table.ts";
+import { KronError } from "../../src/primitives/errors.ts";
 import { EngineRig, Work } from "../support/engine-rig.ts";
 import { suite } from "../support/suite.ts";
 

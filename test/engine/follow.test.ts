@@ -1,8 +1,8 @@
 /** Engines that share a log: one leads, the others apply what it decides and can take over at any entry. */
 
 import assert from "node:assert/strict";
-import { KronError } from "../../src/core/errors.ts";
 import { digest } from "../../src/core/state/digest.ts";
+import { KronError } from "../../src/primitives/errors.ts";
 import { EngineRig, Work } from "../support/engine-rig.ts";
 import { suite } from "../support/suite.ts";
 

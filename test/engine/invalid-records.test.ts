@@ -1,9 +1,9 @@
 /** One bad record harms no other: not its neighbors in the entry, not its own run, and not the process. */
 
 import * as assert from "uvu/assert";
-import { codeOf } from "../../src/core/errors.ts";
-import { Kind, type LogRecord } from "../../src/core/record.ts";
-import { packCopy, unpackValue } from "../../src/journal/codec.ts";
+import { Kind, type LogRecord } from "../../src/core/model/record.ts";
+import { packCopy, unpackValue } from "../../src/journal/format/codec.ts";
+import { codeOf } from "../../src/primitives/errors.ts";
 import { EngineRig } from "../support/engine-rig.ts";
 import { suite } from "../support/suite.ts";
 

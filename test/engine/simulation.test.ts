@@ -4,13 +4,13 @@
  */
 
 import * as assert from "uvu/assert";
-import type { Claim } from "../../src/api/work-api.ts";
+import type { Claim } from "../../src/api/contract/work-api.ts";
 import { checkState } from "../../src/core/checks/invariants.ts";
-import { overlapPolicies } from "../../src/core/definition.ts";
+import { overlapPolicies } from "../../src/core/model/definition.ts";
+import { Kind } from "../../src/core/model/record.ts";
+import { formatRunId } from "../../src/core/model/run.ts";
 import type { ScheduleOptions } from "../../src/core/options/options.ts";
-import { Kind } from "../../src/core/record.ts";
-import { formatRunId } from "../../src/core/run.ts";
-import { RunCommands } from "../../src/engine/run-commands.ts";
+import { RunCommands } from "../../src/engine/commands/run-commands.ts";
 import type { AttemptEnd } from "../../src/ports.ts";
 import type { RunContext } from "../../src/runners/callback-context.ts";
 import { checkAccount } from "../support/account-check.ts";

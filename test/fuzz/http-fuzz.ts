@@ -8,7 +8,7 @@ import { once } from "node:events";
 import { connect, type Socket } from "node:net";
 import { setTimeout as sleep } from "node:timers/promises";
 import { connect as connectTls } from "node:tls";
-import { routes } from "../../src/api/routes.ts";
+import { routes } from "../../src/api/contract/routes.ts";
 import { httpLimits } from "../../src/server/http/node-server.ts";
 import { scratchDirectory } from "../bin/command-line.ts";
 import { KronProcess } from "../bin/kron-process.ts";

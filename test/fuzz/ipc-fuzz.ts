@@ -4,13 +4,13 @@
  * but good frames. Afterwards another session has to work as ever.
  */
 
-import { isKronError, KronError } from "../../src/core/errors.ts";
 import { ClientStream } from "../../src/ipc/client.ts";
 import type { ClientSession, LinkExchange } from "../../src/ipc/client-session.ts";
 import { defaultLimits } from "../../src/ipc/protocol.ts";
 import type { IpcMethod } from "../../src/ipc/server.ts";
 import type { Session } from "../../src/ipc/session.ts";
-import { FRAME_KIND } from "../../src/journal/frame.ts";
+import { FRAME_KIND } from "../../src/journal/format/frame.ts";
+import { isKronError, KronError } from "../../src/primitives/errors.ts";
 import { frame, framesIn, type HandClock, newClient, newServer, openServer, sent } from "../ipc/session-rig.ts";
 import type { Seeded } from "../support/seeded.ts";
 import { mutate } from "./mutate.ts";

@@ -1,7 +1,7 @@
 /** Ways to spoil a transcript of frames: some that a checksum catches, and some with checksums made right again. */
 
 import { crc32 } from "node:zlib";
-import { frameHeaderBytes } from "../../src/journal/frame.ts";
+import { frameHeaderBytes } from "../../src/journal/format/frame.ts";
 import type { Seeded } from "../support/seeded.ts";
 
 /** Changes `frames`, a transcript of one side, in a few places, mostly behind the handshake of `first` frames; returns what was done, for the report of a failure. */

@@ -5,12 +5,12 @@
 
 import { join } from "node:path";
 import { inspect } from "node:util";
-import { type Operation, type OperationName, operations } from "../../src/api/operations.ts";
-import { type HttpName, querySchema, routes } from "../../src/api/routes.ts";
-import type { JsonSchema } from "../../src/api/schema.ts";
-import { isKronError } from "../../src/core/errors.ts";
+import { type Operation, type OperationName, operations } from "../../src/api/contract/operations.ts";
+import { type HttpName, querySchema, routes } from "../../src/api/contract/routes.ts";
+import type { JsonSchema } from "../../src/api/contract/schema.ts";
 import { Kron } from "../../src/index.ts";
 import { IpcClient } from "../../src/ipc/client.ts";
+import { isKronError } from "../../src/primitives/errors.ts";
 import { systemClock } from "../../src/system/system.ts";
 import { adminToken, ServerRig } from "../client/server-rig.ts";
 import { quiet } from "../support/quiet.ts";

@@ -1,8 +1,8 @@
 /** Valid transcripts at random: what a client sends to a server, and what a server answers to a client. */
 
-import { KronError } from "../../src/core/errors.ts";
 import { errorBody } from "../../src/ipc/protocol.ts";
-import { FRAME_KIND } from "../../src/journal/frame.ts";
+import { FRAME_KIND } from "../../src/journal/format/frame.ts";
+import { KronError } from "../../src/primitives/errors.ts";
 import { frame, greeting, helloFrame, proofFrame } from "../ipc/session-rig.ts";
 import type { Seeded } from "../support/seeded.ts";
 

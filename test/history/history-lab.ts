@@ -1,11 +1,11 @@
 /** Makes many finished runs by `apply`, and remembers each as it should be read. */
 
-import { apply } from "../../src/core/apply.ts";
-import type { TimerDefinition } from "../../src/core/definition.ts";
-import { encodeDefinition } from "../../src/core/definition-codec.ts";
-import type { FinishedRun, HistoryFilter, HistorySource } from "../../src/core/history.ts";
-import { Kind, type LogRecord } from "../../src/core/record.ts";
-import type { Run } from "../../src/core/run.ts";
+import { apply } from "../../src/core/apply/apply.ts";
+import type { TimerDefinition } from "../../src/core/model/definition.ts";
+import { encodeDefinition } from "../../src/core/model/definition-codec.ts";
+import type { FinishedRun, HistoryFilter, HistorySource } from "../../src/core/model/history.ts";
+import { Kind, type LogRecord } from "../../src/core/model/record.ts";
+import type { Run } from "../../src/core/model/run.ts";
 import { State } from "../../src/core/state/state.ts";
 import { boom, definitionOf, onceOf } from "../support/state-lab.ts";
 

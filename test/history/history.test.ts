@@ -1,5 +1,5 @@
 import * as assert from "uvu/assert";
-import { everyRow, newestRun } from "../../src/core/history.ts";
+import { everyRow, newestRun } from "../../src/core/model/history.ts";
 import { History } from "../../src/history/history.ts";
 import { boom, onceOf } from "../support/state-lab.ts";
 import { suite } from "../support/suite.ts";

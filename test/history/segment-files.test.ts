@@ -1,7 +1,7 @@
 import { basename } from "node:path";
 import * as assert from "uvu/assert";
-import { everyRow, type HistoryFilter, type Retention } from "../../src/core/history.ts";
-import { tenantOf, tenantSeparator } from "../../src/core/ids.ts";
+import { everyRow, type HistoryFilter, type Retention } from "../../src/core/model/history.ts";
+import { tenantOf, tenantSeparator } from "../../src/core/model/ids.ts";
 import { State } from "../../src/core/state/state.ts";
 import { examineHistory } from "../../src/history/archive.ts";
 import { History } from "../../src/history/history.ts";

@@ -4,7 +4,7 @@
  */
 
 import { equal, is } from "uvu/assert";
-import { FRAME_KIND } from "../../src/journal/frame.ts";
+import { FRAME_KIND } from "../../src/journal/format/frame.ts";
 import { suite } from "../support/suite.ts";
 import { frame, newServer, openClient, openServer, sent, verdict } from "./session-rig.ts";
 

@@ -8,8 +8,8 @@ import { equal, is, ok } from "uvu/assert";
 import { ClientStream } from "../../src/ipc/client.ts";
 import type { LinkExchange } from "../../src/ipc/client-session.ts";
 import { helloBody } from "../../src/ipc/protocol.ts";
-import { packCopy } from "../../src/journal/codec.ts";
-import { FRAME_KIND, seqMax } from "../../src/journal/frame.ts";
+import { packCopy } from "../../src/journal/format/codec.ts";
+import { FRAME_KIND, seqMax } from "../../src/journal/format/frame.ts";
 import { suite } from "../support/suite.ts";
 import {
   epoch,

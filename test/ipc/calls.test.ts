@@ -1,8 +1,8 @@
 /** Calls, streams and links between a server and a client over a real socket. */
 
 import { equal, is, ok } from "uvu/assert";
-import { KronError } from "../../src/core/errors.ts";
 import type { IpcMethod } from "../../src/ipc/server.ts";
+import { KronError } from "../../src/primitives/errors.ts";
 import { suite } from "../support/suite.ts";
 import { rejection, serve } from "./ipc-rig.ts";
 

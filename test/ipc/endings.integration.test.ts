@@ -4,9 +4,9 @@ import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { rmSync } from "node:fs";
 import { equal, is, ok } from "uvu/assert";
-import { isKronError, KronError } from "../../src/core/errors.ts";
 import type { IpcMethod, IpcStream } from "../../src/ipc/server.ts";
 import type { Link } from "../../src/ports.ts";
+import { isKronError, KronError } from "../../src/primitives/errors.ts";
 import { suite } from "../support/suite.ts";
 import { makeDirectory, rejection, serve } from "./ipc-rig.ts";
 

@@ -7,7 +7,7 @@ import { setFlagsFromString } from "node:v8";
 import { runInNewContext } from "node:vm";
 import { equal, is, ok } from "uvu/assert";
 import { CHANNEL } from "../../src/ipc/protocol.ts";
-import { FRAME_KIND } from "../../src/journal/frame.ts";
+import { FRAME_KIND } from "../../src/journal/format/frame.ts";
 import { suite } from "../support/suite.ts";
 import { frame, helloFrame, newServer, openClient, openServer, sent, verdict } from "./session-rig.ts";
 

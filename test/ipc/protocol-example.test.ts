@@ -2,8 +2,8 @@
 
 import { readFileSync } from "node:fs";
 import { equal, is } from "uvu/assert";
-import { KronError } from "../../src/core/errors.ts";
-import { FRAME_KIND } from "../../src/journal/frame.ts";
+import { FRAME_KIND } from "../../src/journal/format/frame.ts";
+import { KronError } from "../../src/primitives/errors.ts";
 import { suite } from "../support/suite.ts";
 import { repositoryPath } from "../tooling/source-files.ts";
 import { epoch, framesIn, newClient, newServer } from "./session-rig.ts";

@@ -1,7 +1,6 @@
 /** Sessions without sockets: frames made by hand go in, frames come out, and time is a number. */
 
 import { crc32 } from "node:zlib";
-import { isKronError } from "../../src/core/errors.ts";
 import { ClientSession, type ClientSessionOptions } from "../../src/ipc/client-session.ts";
 import {
   type ClientHello,
@@ -14,7 +13,7 @@ import {
 import type { IpcMethod } from "../../src/ipc/server.ts";
 import { ServerSession } from "../../src/ipc/server-session.ts";
 import type { Session } from "../../src/ipc/session.ts";
-import { packCopy, unpackValue } from "../../src/journal/codec.ts";
+import { packCopy, unpackValue } from "../../src/journal/format/codec.ts";
 import {
   emptyHeader,
   FRAME_KIND,
@@ -23,8 +22,9 @@ import {
   frameHeaderBytes,
   readHeader,
   writeFrame,
-} from "../../src/journal/frame.ts";
-import { proofOf } from "../../src/system/proof.ts";
+} from "../../src/journal/format/frame.ts";
+import { isKronError } from "../../src/primitives/errors.ts";
+import { proofOf } from "../../src/system/net/proof.ts";
 
 /** The token that both sides know, unless a test says otherwise. */
 export const token = new Uint8Array(32).fill(7);

@@ -19,14 +19,14 @@ import {
 import { connect, createServer, type Socket } from "node:net";
 import { join } from "node:path";
 import { equal, is, ok, throws } from "uvu/assert";
-import { isKronError, type KronError } from "../../src/core/errors.ts";
 import { IpcClient } from "../../src/ipc/client.ts";
 import { ClientSession } from "../../src/ipc/client-session.ts";
 import { isPrivateDirectory, readToken } from "../../src/ipc/endpoint.ts";
 import { FrameReader } from "../../src/ipc/frames.ts";
 import { defaultLimits } from "../../src/ipc/protocol.ts";
-import { FRAME_KIND } from "../../src/journal/frame.ts";
+import { FRAME_KIND } from "../../src/journal/format/frame.ts";
 import type { Clock } from "../../src/ports.ts";
+import { isKronError, type KronError } from "../../src/primitives/errors.ts";
 import { suite } from "../support/suite.ts";
 import { clock, makeDirectory, type Rig, rejection, serve } from "./ipc-rig.ts";
 import { frame, framesIn, hello } from "./session-rig.ts";

@@ -1,10 +1,10 @@
 /** Errors on the wire: what survives, what is left out, and what is made of strangers. */
 
 import { equal, is, ok } from "uvu/assert";
-import { AssertionError } from "../../src/core/assert.ts";
-import { isKronError, KronError } from "../../src/core/errors.ts";
 import { errorBody, readError, toKronError } from "../../src/ipc/protocol.ts";
-import { packCopy, unpackValue } from "../../src/journal/codec.ts";
+import { packCopy, unpackValue } from "../../src/journal/format/codec.ts";
+import { AssertionError } from "../../src/primitives/assert.ts";
+import { isKronError, KronError } from "../../src/primitives/errors.ts";
 import { suite } from "../support/suite.ts";
 
 const test = suite("ipc errors");

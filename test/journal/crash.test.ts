@@ -193,7 +193,7 @@ test("a payload that looks like a frame is not taken for evidence of durable ent
   await commit(opened, entryOf(1), entryOf(2));
   disk.holdSyncs = true;
   // A real header of another segment, claiming that everything up to 2^40 was synced, at all 8 alignments.
-  const { emptyHeader, writeFrame, FRAME_KIND } = await import("../../src/journal/frame.ts");
+  const { emptyHeader, writeFrame, FRAME_KIND } = await import("../../src/journal/format/frame.ts");
   const fake = Buffer.alloc(48 * 8 + 64);
   for (let at = 0; at < 8; at += 1) {
     const header = { ...emptyHeader(), kind: FRAME_KIND.entry, seq: 2 ** 41, durable: 2 ** 40 };

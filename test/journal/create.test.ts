@@ -1,9 +1,9 @@
 /** Making a journal that begins behind a snapshot. */
 
 import { equal, is, ok, throws } from "uvu/assert";
-import { isKronError } from "../../src/core/errors.ts";
 import { createJournal } from "../../src/journal/opening.ts";
 import { readJournal } from "../../src/journal/reader.ts";
+import { isKronError } from "../../src/primitives/errors.ts";
 import { SimDisk } from "../support/sim-disk.ts";
 import { suite } from "../support/suite.ts";
 import { commit, directory, entryOf, numbersOf, open } from "./harness.ts";

@@ -6,7 +6,7 @@
  */
 
 import { equal, is, ok } from "uvu/assert";
-import { isKronError } from "../../src/core/errors.ts";
+import { isKronError } from "../../src/primitives/errors.ts";
 import { casesOf, roundsOf, Seeded, seedFromEnvironment } from "../support/seeded.ts";
 import { SimDisk, simSectorBytes } from "../support/sim-disk.ts";
 import { suite } from "../support/suite.ts";

@@ -1,8 +1,8 @@
 /** A full disk: what is reported, and how often Kron tries to write. */
 
 import { equal, is } from "uvu/assert";
-import { KronError } from "../../src/core/errors.ts";
-import { writeRefusal } from "../../src/journal/problems.ts";
+import { writeRefusal } from "../../src/journal/format/errors.ts";
+import { KronError } from "../../src/primitives/errors.ts";
 import { SimDisk } from "../support/sim-disk.ts";
 import { suite } from "../support/suite.ts";
 import { commit, directory, entryOf, open, turns } from "./harness.ts";

@@ -1,8 +1,8 @@
 /** Dropping old segments: which are removed and which stay, and that nothing is lost through faults in between. */
 
 import { equal, is, ok } from "uvu/assert";
-import { isKronError } from "../../src/core/errors.ts";
 import { type Dropped, SealedSegments } from "../../src/journal/segments.ts";
+import { isKronError } from "../../src/primitives/errors.ts";
 import { type CrashChoice, SimDisk } from "../support/sim-disk.ts";
 import { suite } from "../support/suite.ts";
 import { commit, directory, numbersOf, type Opened, open, turns } from "./harness.ts";

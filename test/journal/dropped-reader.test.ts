@@ -1,10 +1,10 @@
 /** Reading and repairing journals that have dropped their beginning, also while they do it. */
 
 import { equal, is, ok, throws } from "uvu/assert";
-import { isKronError } from "../../src/core/errors.ts";
-import type { Base } from "../../src/journal/base.ts";
+import type { Base } from "../../src/journal/format/base.ts";
 import { type ReadOptions, readJournal } from "../../src/journal/reader.ts";
 import { repairJournal } from "../../src/journal/repair.ts";
+import { isKronError } from "../../src/primitives/errors.ts";
 import { casesOf } from "../support/seeded.ts";
 import { SimDisk } from "../support/sim-disk.ts";
 import { suite } from "../support/suite.ts";

@@ -1,9 +1,9 @@
 /** Waiting for synced entries, and the figures of an open journal. */
 
 import { equal, is, ok } from "uvu/assert";
-import { isKronError } from "../../src/core/errors.ts";
+import { journalLimits, profileLimits } from "../../src/journal/format/limits.ts";
 import { openJournal } from "../../src/journal/journal.ts";
-import { journalLimits, profileLimits } from "../../src/journal/limits.ts";
+import { isKronError } from "../../src/primitives/errors.ts";
 import { SimDisk } from "../support/sim-disk.ts";
 import { suite } from "../support/suite.ts";
 import { commit, directory, entryOf, numbersOf, open, smallLimits, TestClock, testRandom, turns } from "./harness.ts";

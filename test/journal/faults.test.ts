@@ -4,9 +4,9 @@
  */
 
 import { equal, is, ok, throws } from "uvu/assert";
-import { isKronError } from "../../src/core/errors.ts";
-import { writeFully } from "../../src/journal/files.ts";
+import { writeFully } from "../../src/journal/fs/files.ts";
 import type { Disk, Durability } from "../../src/ports.ts";
+import { isKronError } from "../../src/primitives/errors.ts";
 import { type CrashChoice, SimDisk } from "../support/sim-disk.ts";
 import { suite } from "../support/suite.ts";
 import { commit, directory, entryOf, numbersOf, type Opened, open, turns } from "./harness.ts";

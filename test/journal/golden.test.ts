@@ -7,9 +7,9 @@
 import { mkdirSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { basename, join } from "node:path";
 import { equal, is, ok } from "uvu/assert";
-import type { Entry } from "../../src/core/record.ts";
-import { unpackEntry } from "../../src/journal/codec.ts";
-import { crc32, emptyHeader, frameHeaderBytes, readHeader } from "../../src/journal/frame.ts";
+import type { Entry } from "../../src/core/model/record.ts";
+import { unpackEntry } from "../../src/journal/format/codec.ts";
+import { crc32, emptyHeader, frameHeaderBytes, readHeader } from "../../src/journal/format/frame.ts";
 import { readJournal } from "../../src/journal/reader.ts";
 import { SimDisk } from "../support/sim-disk.ts";
 import { suite } from "../support/suite.ts";

@@ -1,5 +1,5 @@
 import { equal, is } from "uvu/assert";
-import { packCopy, unpackHardState } from "../../src/journal/codec.ts";
+import { packCopy, unpackHardState } from "../../src/journal/format/codec.ts";
 import { suite } from "../support/suite.ts";
 
 const test = suite("hard-state");

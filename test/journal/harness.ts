@@ -1,9 +1,9 @@
 /** What the journal's tests share: a virtual clock, fixed randomness, a recording sink, and ways to wait. */
 
 import { Buffer } from "node:buffer";
-import type { KronError } from "../../src/core/errors.ts";
-import type { Entry } from "../../src/core/record.ts";
-import type { Base } from "../../src/journal/base.ts";
+import type { Entry } from "../../src/core/model/record.ts";
+import type { Base } from "../../src/journal/format/base.ts";
+import type { JournalNotice } from "../../src/journal/format/errors.ts";
 import {
   type JournalOptions,
   lockJournal,
@@ -11,8 +11,8 @@ import {
   type Replay,
   recoverOrAbandon,
 } from "../../src/journal/journal.ts";
-import type { JournalNotice } from "../../src/journal/problems.ts";
 import type { CancelWait, Clock, Disk, LogSink, Random } from "../../src/ports.ts";
+import type { KronError } from "../../src/primitives/errors.ts";
 
 /** The directory of all tests on a simulated disk. */
 export const directory = "/data";

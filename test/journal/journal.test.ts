@@ -1,6 +1,6 @@
 import { equal, instance, is, not, ok } from "uvu/assert";
-import { isKronError } from "../../src/core/errors.ts";
-import type { Entry } from "../../src/core/record.ts";
+import type { Entry } from "../../src/core/model/record.ts";
+import { isKronError } from "../../src/primitives/errors.ts";
 import { SimDisk } from "../support/sim-disk.ts";
 import { suite } from "../support/suite.ts";
 import { commit, directory, entryOf, looseEntry, numbersOf, open, testRandom, turns } from "./harness.ts";

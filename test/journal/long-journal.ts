@@ -1,6 +1,6 @@
 /** Journals of many small segments, for tests of what is dropped, skipped or missing. */
 
-import type { Base } from "../../src/journal/base.ts";
+import type { Base } from "../../src/journal/format/base.ts";
 import type { JournalOptions } from "../../src/journal/journal.ts";
 import { SimDisk } from "../support/sim-disk.ts";
 import { commit, directory, entryOf, type Opened, open, testRandom } from "./harness.ts";

@@ -1,9 +1,9 @@
 import { equal, is, ok } from "uvu/assert";
-import { isKronError } from "../../src/core/errors.ts";
-import { FileWindow } from "../../src/journal/file-window.ts";
+import { createSidecar } from "../../src/journal/format/sync-marker.ts";
+import { FileWindow } from "../../src/journal/fs/file-window.ts";
 import { readJournal } from "../../src/journal/reader.ts";
 import { repairJournal } from "../../src/journal/repair.ts";
-import { createSidecar } from "../../src/journal/sidecar.ts";
+import { isKronError } from "../../src/primitives/errors.ts";
 import { SimDisk } from "../support/sim-disk.ts";
 import { suite } from "../support/suite.ts";
 import { commit, directory, entryOf, numbersOf, open, TestClock, testRandom, turns } from "./harness.ts";

@@ -1,11 +1,11 @@
 /** The journal of a cluster's node on a simulated disk, and a model of what it has to hold. */
 
 import { equal, is } from "uvu/assert";
-import type { Entry } from "../../src/core/record.ts";
-import type { Base } from "../../src/journal/base.ts";
-import { packCopy } from "../../src/journal/codec.ts";
-import type { JournalNotice } from "../../src/journal/problems.ts";
-import { type OpenedReplica, openReplica, type ReplicaOptions } from "../../src/journal/replica.ts";
+import type { Entry } from "../../src/core/model/record.ts";
+import type { Base } from "../../src/journal/format/base.ts";
+import { packCopy } from "../../src/journal/format/codec.ts";
+import type { JournalNotice } from "../../src/journal/format/errors.ts";
+import { type OpenedReplica, openReplica, type ReplicaOptions } from "../../src/journal/replica/replica.ts";
 import type { Disk, ReplicaEntry, ReplicaState } from "../../src/ports.ts";
 import { directory, entryOf, smallLimits, TestClock, testRandom, turns } from "./harness.ts";
 

@@ -4,13 +4,13 @@ import { equal, is, match, ok } from "uvu/assert";
 import type { Kron, KronError, RunContext } from "../../src/index.ts";
 import type { PgPool } from "../../src/ports.ts";
 import { Database } from "../../src/postgres/database.ts";
-import { LogTable } from "../../src/postgres/log-table.ts";
+import { LogTable } from "../../src/postgres/tables/log-table.ts";
 import { kron as command } from "../bin/command-line.ts";
 import { until } from "../support/deadline.ts";
 import { type OpenSnapshot, PostgresServer, postgresMissing } from "../support/postgres-server.ts";
 import { codeOf, make } from "../support/runtimes.ts";
 import { suite } from "../support/suite.ts";
-import { freshLogTable } from "./spaces.ts";
+import { freshLogTable } from "./log-tables.ts";
 
 const test = suite("postgres backups");
 let server: PostgresServer;

@@ -1,11 +1,11 @@
 /** The `kron` command with `--store`, beside an application and without one. */
 
 import { equal, is, match, ok } from "uvu/assert";
-import type { JournalEvent } from "../../src/api/event-feeds.ts";
-import type { TaskView } from "../../src/api/results.ts";
-import type { TimerView } from "../../src/core/views.ts";
+import type { TaskView } from "../../src/api/contract/results.ts";
+import type { JournalEvent } from "../../src/api/telemetry/event-feeds.ts";
+import type { TimerView } from "../../src/core/views/views.ts";
 import { Database } from "../../src/postgres/database.ts";
-import { replayInChildProcess } from "../../src/runtime/replay-events.ts";
+import { replayInChildProcess } from "../../src/runtime/storage/replay-events.ts";
 import { kron, kronJson } from "../bin/command-line.ts";
 import { KronProcess } from "../bin/kron-process.ts";
 import { until } from "../support/deadline.ts";

@@ -8,7 +8,7 @@ import { PostgresServer, postgresMissing } from "../support/postgres-server.ts";
 import { make } from "../support/runtimes.ts";
 import { suite } from "../support/suite.ts";
 import { checkLoad } from "./load.ts";
-import { freshLogTable } from "./spaces.ts";
+import { freshLogTable } from "./log-tables.ts";
 
 const test = suite("postgres failover", 300_000);
 

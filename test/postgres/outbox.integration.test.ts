@@ -3,11 +3,11 @@
 import Module, { createRequire } from "node:module";
 import { equal, is, match, ok } from "uvu/assert";
 import { checkKronOptions } from "../../src/config/kron-options.ts";
-import { Recurrences } from "../../src/engine/recurrences.ts";
+import { Recurrences } from "../../src/engine/scheduling/recurrences.ts";
 import type { Kron, RunContext, ScheduleResult } from "../../src/index.ts";
-import { nodeDisk } from "../../src/journal/node-disk.ts";
+import { nodeDisk } from "../../src/journal/fs/node-disk.ts";
 import type { Disk, PgPool } from "../../src/ports.ts";
-import { Outbox } from "../../src/runtime/outbox.ts";
+import { Outbox } from "../../src/runtime/modes/outbox.ts";
 import type { Runtime } from "../../src/runtime/runtime.ts";
 import { systemZones } from "../../src/system/zone-source.ts";
 import { VirtualClock } from "../../src/testing.ts";

@@ -1,7 +1,7 @@
 /** A process that is killed while it starts, once it owns the store: `starting.js <url> <schema>`. */
 
 import { readStore } from "../../src/config/store-options.ts";
-import { nodeDisk } from "../../src/journal/node-disk.ts";
+import { nodeDisk } from "../../src/journal/fs/node-disk.ts";
 import { StoreNode } from "../../src/postgres/store-node.ts";
 import { systemClock, systemRandom } from "../../src/system/system.ts";
 

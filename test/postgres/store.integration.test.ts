@@ -5,7 +5,7 @@ import { promiseHooks, setFlagsFromString } from "node:v8";
 import { runInNewContext } from "node:vm";
 import { equal, is, match, ok, throws } from "uvu/assert";
 import { readStore } from "../../src/config/store-options.ts";
-import { parseRunId } from "../../src/core/run.ts";
+import { parseRunId } from "../../src/core/model/run.ts";
 import type { Kron, RunContext } from "../../src/index.ts";
 import { StoreNode } from "../../src/postgres/store-node.ts";
 import { systemClock, systemRandom } from "../../src/system/system.ts";

@@ -1,4 +1,4 @@
-import { assert } from "../../src/core/assert.ts";
+import { assert } from "../../src/primitives/assert.ts";
 import type { InitialState, Storage } from "../../src/raft/core/config.ts";
 import { type ConfState, type Entry, type HardState, limitBytes, type Snapshot } from "../../src/raft/core/entry.ts";
 import { NO_MEMBERS } from "../../src/raft/core/membership.ts";

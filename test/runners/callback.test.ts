@@ -1,7 +1,7 @@
 import { inspect } from "node:util";
 import * as assert from "uvu/assert";
-import type { KronError } from "../../src/core/errors.ts";
 import type { AttemptEnd, AttemptOrder } from "../../src/ports.ts";
+import type { KronError } from "../../src/primitives/errors.ts";
 import { CallbackRunner } from "../../src/runners/callback.ts";
 import type { RunContext } from "../../src/runners/callback-context.ts";
 import { toDate } from "../../src/system/system.ts";

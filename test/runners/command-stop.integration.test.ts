@@ -3,7 +3,7 @@
 import { existsSync, readFileSync, statSync } from "node:fs";
 import { join } from "node:path";
 import * as assert from "uvu/assert";
-import { KronError } from "../../src/core/errors.ts";
+import { KronError } from "../../src/primitives/errors.ts";
 import { until } from "../support/deadline.ts";
 import { isAlive } from "../support/processes.ts";
 import { suite } from "../support/suite.ts";

@@ -3,8 +3,8 @@
 import { chmodSync, existsSync, mkdirSync, readFileSync, symlinkSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import * as assert from "uvu/assert";
-import { detailsBytesMax } from "../../src/core/logged-error.ts";
-import { checkPayload } from "../../src/core/payload.ts";
+import { detailsBytesMax } from "../../src/core/model/logged-error.ts";
+import { checkPayload } from "../../src/core/model/payload.ts";
 import type { AttemptOrder } from "../../src/ports.ts";
 import { suite } from "../support/suite.ts";
 import { commandRunner, failureOf, orderOf, resultOf, start, targetRig } from "./target-rig.ts";

@@ -1,6 +1,6 @@
 import * as assert from "uvu/assert";
-import { decodeDefinition } from "../../src/core/definition-codec.ts";
-import type { Notification } from "../../src/core/notification.ts";
+import { decodeDefinition } from "../../src/core/model/definition-codec.ts";
+import type { Notification } from "../../src/core/model/notification.ts";
 import { type NotifyOptions, readNotify } from "../../src/core/options/notify-options.ts";
 import type { AttemptEnd, AttemptHandle, AttemptOrder, Heartbeat } from "../../src/ports.ts";
 import { bodyOf, formatOf, Heartbeats, HookRunner } from "../../src/runners/hooks.ts";

@@ -1,10 +1,10 @@
 /** Requests to a server on this machine: what is sent, and what becomes of each kind of answer. */
 
 import * as assert from "uvu/assert";
-import { KronError } from "../../src/core/errors.ts";
-import { detailsBytesMax } from "../../src/core/logged-error.ts";
-import { checkPayload } from "../../src/core/payload.ts";
+import { detailsBytesMax } from "../../src/core/model/logged-error.ts";
+import { checkPayload } from "../../src/core/model/payload.ts";
 import type { AttemptOrder } from "../../src/ports.ts";
+import { KronError } from "../../src/primitives/errors.ts";
 import { HttpRunner } from "../../src/runners/http.ts";
 import { suite } from "../support/suite.ts";
 import { type TestServer, testServer } from "./http-server.ts";

@@ -1,6 +1,6 @@
 import * as assert from "uvu/assert";
-import { KronError } from "../../src/core/errors.ts";
 import type { AttemptEnd, AttemptHandle, AttemptOrder, TargetRunner } from "../../src/ports.ts";
+import { KronError } from "../../src/primitives/errors.ts";
 import { LazyRunner } from "../../src/runners/target-runners.ts";
 import { VirtualClock } from "../../src/testing.ts";
 import { suite } from "../support/suite.ts";

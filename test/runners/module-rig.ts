@@ -3,13 +3,13 @@
 import { existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
-import type { ModuleTarget } from "../../src/core/definition.ts";
-import { KronError } from "../../src/core/errors.ts";
-import { toLoggedError } from "../../src/core/logged-error.ts";
+import type { ModuleTarget } from "../../src/core/model/definition.ts";
+import { toLoggedError } from "../../src/core/model/logged-error.ts";
 import { markByte } from "../../src/logs/run-log-format.ts";
 import type { AttemptEnd, AttemptHandle, AttemptOrder, TargetRunner } from "../../src/ports.ts";
-import { ModulePool, type PoolParts } from "../../src/runners/module-pool.ts";
-import { ModuleRunner, type RunnerParts } from "../../src/runners/module-runner.ts";
+import { KronError } from "../../src/primitives/errors.ts";
+import { ModulePool, type PoolParts } from "../../src/runners/module/module-pool.ts";
+import { ModuleRunner, type RunnerParts } from "../../src/runners/module/module-runner.ts";
 import { systemClock, toDate } from "../../src/system/system.ts";
 
 /** What is written by `log()`, `progress()` and the pool's logger. */

@@ -6,7 +6,7 @@ import { join } from "node:path";
 import { readTarget } from "../../src/core/options/target-options.ts";
 import type { AttemptEnd, AttemptHandle, AttemptOrder, Logger, OutputFiles, TargetRunner } from "../../src/ports.ts";
 import { CommandRunner } from "../../src/runners/command.ts";
-import { Reaper } from "../../src/supervisor/reaper.ts";
+import { Reaper } from "../../src/system/process/reaper.ts";
 import { systemClock, systemRandom } from "../../src/system/system.ts";
 
 /** A directory, what was logged, and where output goes. */

@@ -1,9 +1,9 @@
 import { rmSync } from "node:fs";
 import * as assert from "uvu/assert";
-import { KronError } from "../../src/core/errors.ts";
-import { defaultRetry } from "../../src/core/retry.ts";
-import type { Registration } from "../../src/engine/registration.ts";
+import { defaultRetry } from "../../src/core/model/retry.ts";
+import type { Registration } from "../../src/engine/commands/registration.ts";
 import { waitingCallsMax } from "../../src/ipc/protocol.ts";
+import { KronError } from "../../src/primitives/errors.ts";
 import { BeforeStart } from "../../src/runtime/before-start.ts";
 import { nextTurn } from "../../src/system/system.ts";
 import { VirtualClock } from "../../src/testing.ts";

@@ -8,7 +8,7 @@ import type { AddressInfo } from "node:net";
 import { join } from "node:path";
 import { equal, is } from "uvu/assert";
 import { Client, type Kron } from "../../src/index.ts";
-import { nodeDisk } from "../../src/journal/node-disk.ts";
+import { nodeDisk } from "../../src/journal/fs/node-disk.ts";
 import type { Disk } from "../../src/ports.ts";
 import { nextTurn } from "../../src/system/system.ts";
 import { adminToken, ServerRig } from "../client/server-rig.ts";

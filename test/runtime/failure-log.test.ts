@@ -1,5 +1,5 @@
 import * as assert from "uvu/assert";
-import type { RunEvent } from "../../src/engine/events.ts";
+import type { RunEvent } from "../../src/engine/events/events.ts";
 import { FailureLog } from "../../src/runtime/warnings.ts";
 import { quiet } from "../support/quiet.ts";
 import { suite } from "../support/suite.ts";

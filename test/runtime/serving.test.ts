@@ -3,12 +3,12 @@
 import { existsSync, mkdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { equal, is, match, ok } from "uvu/assert";
-import { methodNames, operations } from "../../src/api/operations.ts";
-import type { RuntimeStatus } from "../../src/api/results.ts";
-import { isKronError, type KronError } from "../../src/core/errors.ts";
+import { methodNames, operations } from "../../src/api/contract/operations.ts";
+import type { RuntimeStatus } from "../../src/api/contract/results.ts";
 import { Kron, type KronOptions } from "../../src/index.ts";
 import { IpcClient } from "../../src/ipc/client.ts";
-import { nodeDisk } from "../../src/journal/node-disk.ts";
+import { nodeDisk } from "../../src/journal/fs/node-disk.ts";
+import { isKronError, type KronError } from "../../src/primitives/errors.ts";
 import { systemClock } from "../../src/system/system.ts";
 import { VirtualClock } from "../../src/testing.ts";
 import { keptLog } from "../ipc/ipc-rig.ts";

@@ -1,5 +1,5 @@
 import * as assert from "uvu/assert";
-import { ByteReader, ByteWriter } from "../../src/snapshot/byte-codec.ts";
+import { ByteReader, ByteWriter } from "../../src/snapshot/codec/byte-codec.ts";
 import { fc } from "../support/fast-check.ts";
 import { suite } from "../support/suite.ts";
 

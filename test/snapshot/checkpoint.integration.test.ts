@@ -4,11 +4,11 @@
  */
 
 import * as assert from "uvu/assert";
-import { apply } from "../../src/core/apply.ts";
+import { apply } from "../../src/core/apply/apply.ts";
 import { checkState } from "../../src/core/checks/invariants.ts";
-import { encodeDefinition } from "../../src/core/definition-codec.ts";
-import { type Entry, Kind, type LogRecord } from "../../src/core/record.ts";
-import { checkEntry } from "../../src/core/record-shape.ts";
+import { encodeDefinition } from "../../src/core/model/definition-codec.ts";
+import { type Entry, Kind, type LogRecord } from "../../src/core/model/record.ts";
+import { checkEntry } from "../../src/core/model/record-shape.ts";
 import { digest } from "../../src/core/state/digest.ts";
 import { State } from "../../src/core/state/state.ts";
 import { writeCheckpoint } from "../../src/snapshot/checkpoint.ts";

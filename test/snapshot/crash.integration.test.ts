@@ -5,10 +5,10 @@
 
 import * as assert from "uvu/assert";
 import { checkState } from "../../src/core/checks/invariants.ts";
-import { encodeDefinition } from "../../src/core/definition-codec.ts";
-import { isKronError } from "../../src/core/errors.ts";
-import { type Entry, Kind } from "../../src/core/record.ts";
+import { encodeDefinition } from "../../src/core/model/definition-codec.ts";
+import { type Entry, Kind } from "../../src/core/model/record.ts";
 import { digest } from "../../src/core/state/digest.ts";
+import { isKronError } from "../../src/primitives/errors.ts";
 import { readAll } from "../history/history-lab.ts";
 import { TestClock } from "../journal/harness.ts";
 import { casesOf, Seeded, seedFromEnvironment } from "../support/seeded.ts";

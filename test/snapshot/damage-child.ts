@@ -6,9 +6,9 @@
 
 import { readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
-import { nodeDisk } from "../../src/journal/node-disk.ts";
+import { nodeDisk } from "../../src/journal/fs/node-disk.ts";
 import type { SnapshotStore } from "../../src/ports.ts";
-import { openLmdbStore } from "../../src/snapshot/lmdb-store.ts";
+import { openLmdbStore } from "../../src/snapshot/backends/lmdb-backend.ts";
 import { valueFor } from "./damage.ts";
 import { pairsOf } from "./store-contract.ts";
 

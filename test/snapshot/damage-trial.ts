@@ -4,9 +4,9 @@ import { spawnSync } from "node:child_process";
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
-import { isKronError } from "../../src/core/errors.ts";
-import { nodeDisk } from "../../src/journal/node-disk.ts";
-import { verifyLmdb } from "../../src/snapshot/lmdb-verify.ts";
+import { nodeDisk } from "../../src/journal/fs/node-disk.ts";
+import { isKronError } from "../../src/primitives/errors.ts";
+import { verifyLmdb } from "../../src/snapshot/backends/lmdb-verify.ts";
 import { bytesAt, type Content, damage, dice, makeFile } from "./damage.ts";
 import { temporaryDirectory } from "./rigs.ts";
 

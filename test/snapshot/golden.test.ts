@@ -6,7 +6,7 @@
 import { deepEqual, equal, ok } from "node:assert/strict";
 import { mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
-import { openFileStore } from "../../src/snapshot/file-store.ts";
+import { openFileStore } from "../../src/snapshot/backends/file-backend.ts";
 import { systemClock } from "../../src/system/system.ts";
 import { SimDisk } from "../support/sim-disk.ts";
 import { suite } from "../support/suite.ts";

@@ -1,23 +1,23 @@
 /** A directory with journal, snapshots and a state, and nothing that runs timers: for tests of what survives. */
 
-import { apply } from "../../src/core/apply.ts";
-import { everyRow } from "../../src/core/history.ts";
-import type { Entry } from "../../src/core/record.ts";
+import { apply } from "../../src/core/apply/apply.ts";
+import { everyRow } from "../../src/core/model/history.ts";
+import type { Entry } from "../../src/core/model/record.ts";
 import { digest } from "../../src/core/state/digest.ts";
 import { State } from "../../src/core/state/state.ts";
 import { History } from "../../src/history/history.ts";
 import { HistoryWriter } from "../../src/history/history-writer.ts";
 import { RecentBlocks } from "../../src/history/recent-blocks.ts";
 import { SegmentFiles } from "../../src/history/segment-files.ts";
+import type { JournalNotice } from "../../src/journal/format/errors.ts";
 import { lockJournal, type OpenedJournal } from "../../src/journal/journal.ts";
 import { asOpenError } from "../../src/journal/opening.ts";
-import type { JournalNotice } from "../../src/journal/problems.ts";
 import type { Clock, Disk, LogSink } from "../../src/ports.ts";
-import { CheckpointKeeper } from "../../src/snapshot/keeper.ts";
+import type { StoreWish } from "../../src/snapshot/backends/open-backend.ts";
+import { olderSnapshotPath } from "../../src/snapshot/backends/snapshot-files.ts";
+import { CheckpointKeeper } from "../../src/snapshot/checkpointer.ts";
+import type { SnapshotNotice } from "../../src/snapshot/errors.ts";
 import { type OpenedSnapshot, openSnapshot } from "../../src/snapshot/open-snapshot.ts";
-import type { StoreWish } from "../../src/snapshot/open-store.ts";
-import type { SnapshotNotice } from "../../src/snapshot/problems.ts";
-import { olderSnapshotPath } from "../../src/snapshot/snapshot-files.ts";
 import { testRandom } from "../journal/harness.ts";
 
 /** Segments so small that a few entries fill one. */

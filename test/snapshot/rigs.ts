@@ -3,9 +3,9 @@
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { nodeDisk } from "../../src/journal/node-disk.ts";
-import { openFileStore } from "../../src/snapshot/file-store.ts";
-import { openLmdbStore } from "../../src/snapshot/lmdb-store.ts";
+import { nodeDisk } from "../../src/journal/fs/node-disk.ts";
+import { openFileStore } from "../../src/snapshot/backends/file-backend.ts";
+import { openLmdbStore } from "../../src/snapshot/backends/lmdb-backend.ts";
 import { systemClock } from "../../src/system/system.ts";
 import { SimDisk } from "../support/sim-disk.ts";
 import type { StoreRig } from "./store-contract.ts";

@@ -1,8 +1,8 @@
 /** The behaviour of every snapshot store. */
 
 import { deepEqual, equal, ok, rejects, throws } from "node:assert/strict";
-import { isKronError } from "../../src/core/errors.ts";
 import type { SnapshotBatch, SnapshotStore } from "../../src/ports.ts";
+import { isKronError } from "../../src/primitives/errors.ts";
 import type { Suite } from "../support/suite.ts";
 
 /** One kind of store, on a place of its own. */

@@ -6,8 +6,8 @@
  *     throw      an error that nobody catches, likewise
  */
 
-import { nodeDisk } from "../../src/journal/node-disk.ts";
-import { openLmdbStore } from "../../src/snapshot/lmdb-store.ts";
+import { nodeDisk } from "../../src/journal/fs/node-disk.ts";
+import { openLmdbStore } from "../../src/snapshot/backends/lmdb-backend.ts";
 
 const [path = "", ending = "", afterMs = "0"] = process.argv.slice(2);
 const store = await openLmdbStore(path, { disk: nodeDisk });

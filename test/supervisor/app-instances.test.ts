@@ -1,13 +1,13 @@
 import * as assert from "uvu/assert";
-import type { KronError } from "../../src/core/errors.ts";
+import type { KronError } from "../../src/primitives/errors.ts";
 import { AppInstances } from "../../src/supervisor/app-instances.ts";
-import { type ChildPolicy, defaultChildPolicy, type ExitInfo } from "../../src/supervisor/child.ts";
+import { type ChildPolicy, defaultChildPolicy, type ExitInfo } from "../../src/supervisor/child/child.ts";
 import {
   type ChildProcesses,
   type ChildProcessHandle,
   type ChildProcessListener,
   reportText,
-} from "../../src/supervisor/child-driver.ts";
+} from "../../src/supervisor/child/child-driver.ts";
 import { VirtualClock } from "../../src/testing.ts";
 import { suite } from "../support/suite.ts";
 

@@ -3,7 +3,7 @@
 import { cpSync, existsSync, mkdirSync, readFileSync, realpathSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import * as assert from "uvu/assert";
-import { snapshotPath } from "../../src/snapshot/snapshot-files.ts";
+import { snapshotPath } from "../../src/snapshot/backends/snapshot-files.ts";
 import { scratchDirectory } from "../bin/command-line.ts";
 import { kronBeside } from "../bin/kron-process.ts";
 import { until } from "../support/deadline.ts";

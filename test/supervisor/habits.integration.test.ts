@@ -3,8 +3,8 @@
 import { mkdirSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import * as assert from "uvu/assert";
-import { checkIsFile, findEntry, habitNotes } from "../../bin/commands/supervise.ts";
-import { isKronError } from "../../src/core/errors.ts";
+import { checkIsFile, findEntry, habitNotes } from "../../bin/commands/process/supervise.ts";
+import { isKronError } from "../../src/primitives/errors.ts";
 import { scratchDirectory } from "../bin/command-line.ts";
 import { KronProcess } from "../bin/kron-process.ts";
 import { suite } from "../support/suite.ts";

@@ -11,7 +11,7 @@
 import { spawn } from "node:child_process";
 import { writeSync } from "node:fs";
 import type { Logger } from "../../src/ports.ts";
-import { Reaper } from "../../src/supervisor/reaper.ts";
+import { Reaper } from "../../src/system/process/reaper.ts";
 import { systemClock, systemRandom } from "../../src/system/system.ts";
 
 const [phase = "", graceMs = "", text = ""] = process.argv.slice(2);

@@ -5,14 +5,14 @@
  */
 
 import * as assert from "node:assert/strict";
-import { apply } from "../../src/core/apply.ts";
-import type { TimerDefinition } from "../../src/core/definition.ts";
-import { Status } from "../../src/core/outcome.ts";
-import { type Entry, Kind, type LogRecord } from "../../src/core/record.ts";
-import { isOneShot } from "../../src/core/recurrence.ts";
-import type { Run } from "../../src/core/run.ts";
+import { apply } from "../../src/core/apply/apply.ts";
+import type { TimerDefinition } from "../../src/core/model/definition.ts";
+import { Status } from "../../src/core/model/outcome.ts";
+import { type Entry, Kind, type LogRecord } from "../../src/core/model/record.ts";
+import type { Run } from "../../src/core/model/run.ts";
+import { isOneShot } from "../../src/core/plan/recurrence.ts";
+import type { Span } from "../../src/core/state/clock-history.ts";
 import { isReboot } from "../../src/core/state/definition-table.ts";
-import type { Span } from "../../src/core/state/lived-time.ts";
 import { State } from "../../src/core/state/state.ts";
 
 interface TimerAccount {

@@ -1,11 +1,11 @@
 /** What `kron doctor` would say of a log. */
 
 import * as assert from "uvu/assert";
-import { apply } from "../../src/core/apply.ts";
-import { LogAudit } from "../../src/core/checks/audit.ts";
-import type { Entry } from "../../src/core/record.ts";
+import { apply } from "../../src/core/apply/apply.ts";
+import { LogAudit } from "../../src/core/checks/verify.ts";
+import type { Entry } from "../../src/core/model/record.ts";
 import { State } from "../../src/core/state/state.ts";
-import { Recurrences } from "../../src/engine/recurrences.ts";
+import { Recurrences } from "../../src/engine/scheduling/recurrences.ts";
 import { systemZones } from "../../src/system/zone-source.ts";
 
 const recurrences = new Recurrences(systemZones());

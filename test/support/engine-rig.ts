@@ -3,32 +3,32 @@
  * another engine over the same log, as a restart would.
  */
 
-import { definitionKey } from "../../src/core/definition-codec.ts";
-import { KronError } from "../../src/core/errors.ts";
-import { defaultRetention } from "../../src/core/history.ts";
+import { definitionKey } from "../../src/core/model/definition-codec.ts";
+import { defaultRetention } from "../../src/core/model/history.ts";
+import { loggedPayload } from "../../src/core/model/payload.ts";
 import type { WorkerTaskOptions } from "../../src/core/options/job-options.ts";
 import { type NotifyOptions, readNotify } from "../../src/core/options/notify-options.ts";
 import { parseScheduleOptions, type ScheduleOptions } from "../../src/core/options/options.ts";
-import { loggedPayload } from "../../src/core/payload.ts";
+import { readTaskLimit } from "../../src/core/policy/task-limit.ts";
 import { defaultStateLimits, State, type StateLimits } from "../../src/core/state/state.ts";
-import { readTaskLimit } from "../../src/core/task-limit.ts";
-import type { HistoryEntry, TimerRow, TimerView } from "../../src/core/views.ts";
-import type { Message } from "../../src/engine/app-protocol.ts";
-import type { ProcessCondition } from "../../src/engine/apps.ts";
-import { Commands, type ScheduleResult } from "../../src/engine/commands.ts";
+import type { HistoryEntry, TimerRow, TimerView } from "../../src/core/views/views.ts";
+import { Commands, type ScheduleResult } from "../../src/engine/commands/commands.ts";
+import { findTimer } from "../../src/engine/commands/find-timer.ts";
+import { GivenCallbacks, type Registration } from "../../src/engine/commands/registration.ts";
 import { Engine } from "../../src/engine/engine.ts";
-import type { EventSink, KronEvents, RunEvent } from "../../src/engine/events.ts";
-import { findTimer } from "../../src/engine/find-timer.ts";
-import { Recurrences } from "../../src/engine/recurrences.ts";
-import { GivenCallbacks, type Registration } from "../../src/engine/registration.ts";
+import type { EventSink, KronEvents, RunEvent } from "../../src/engine/events/events.ts";
+import type { Message } from "../../src/engine/execution/app-protocol.ts";
+import type { ProcessCondition } from "../../src/engine/execution/apps.ts";
+import { Recurrences } from "../../src/engine/scheduling/recurrences.ts";
 import { timerViewer, viewRow } from "../../src/engine/views.ts";
 import { History } from "../../src/history/history.ts";
 import type { CancelWait, Clock, Heartbeat, Logger } from "../../src/ports.ts";
+import { KronError } from "../../src/primitives/errors.ts";
 import { CallbackRunner } from "../../src/runners/callback.ts";
 import type { Callback, OutputSink, RunContext } from "../../src/runners/callback-context.ts";
 import { RunnerSet } from "../../src/runners/target-runners.ts";
-import type { AppAttempts } from "../../src/runtime/app-attempts.ts";
-import { keepingOutput } from "../../src/runtime/keeping-output.ts";
+import type { AppAttempts } from "../../src/runtime/attached/app-attempts.ts";
+import { keepingOutput } from "../../src/runtime/local/output-recorder.ts";
 import { toDate } from "../../src/system/system.ts";
 import { systemZones } from "../../src/system/zone-source.ts";
 import { VirtualClock } from "../../src/testing.ts";

@@ -1,8 +1,8 @@
 /** Two ends of a link in memory, which behave as those over a socket: messages of a turn arrive together, later. */
 
-import { isKronError, KronError } from "../../src/core/errors.ts";
-import { checkPayload } from "../../src/core/payload.ts";
+import { checkPayload } from "../../src/core/model/payload.ts";
 import type { Link } from "../../src/ports.ts";
+import { isKronError, KronError } from "../../src/primitives/errors.ts";
 
 type Messages = readonly (readonly unknown[])[];
 

@@ -3,10 +3,10 @@
  * would keep them, so that what another engine replays has been through the codec.
  */
 
-import { KronError } from "../../src/core/errors.ts";
-import type { Entry } from "../../src/core/record.ts";
-import { packCopy, unpackEntry } from "../../src/journal/codec.ts";
+import type { Entry } from "../../src/core/model/record.ts";
+import { packCopy, unpackEntry } from "../../src/journal/format/codec.ts";
 import type { Log, LogSink } from "../../src/ports.ts";
+import { KronError } from "../../src/primitives/errors.ts";
 import { nextTurn } from "../../src/system/system.ts";
 
 /** What survives a crash: the committed entries. Shared by the logs of one test. */

@@ -1,7 +1,7 @@
 /** A snapshot store in memory, which can be made to fail at any of its calls. */
 
-import { KronError } from "../../src/core/errors.ts";
 import type { SnapshotBatch, SnapshotRange, SnapshotStore } from "../../src/ports.ts";
+import { KronError } from "../../src/primitives/errors.ts";
 
 /** Keeps its values under the hexadecimal form of their keys, which sorts as the keys do. */
 export class MemorySnapshots implements SnapshotStore {

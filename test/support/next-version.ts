@@ -1,7 +1,7 @@
 /** The next version of Kron, in this process: the same modules, loaded again, but they read one format more. */
 
 import { register } from "node:module";
-import { formatMax } from "../../src/core/format.ts";
+import { formatMax } from "../../src/core/model/format.ts";
 import type { Clock } from "../../src/ports.ts";
 import { systemClock } from "../../src/system/system.ts";
 

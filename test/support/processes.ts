@@ -2,7 +2,7 @@
 
 import type { ChildProcess } from "node:child_process";
 import { readFileSync } from "node:fs";
-import { Reaper } from "../../src/supervisor/reaper.ts";
+import { Reaper } from "../../src/system/process/reaper.ts";
 import { systemClock, systemRandom } from "../../src/system/system.ts";
 import { quiet } from "./quiet.ts";
 

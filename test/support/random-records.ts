@@ -1,13 +1,13 @@
 /** Random records for model tests of the state machine: sensible ones that are mostly taken, and hostile ones. */
 
-import { overlapPolicies, type ScheduleSpec } from "../../src/core/definition.ts";
-import { encodeDefinition } from "../../src/core/definition-codec.ts";
+import { overlapPolicies, type ScheduleSpec } from "../../src/core/model/definition.ts";
+import { encodeDefinition } from "../../src/core/model/definition-codec.ts";
+import type { Ending } from "../../src/core/model/outcome.ts";
+import { Kind, type LogRecord } from "../../src/core/model/record.ts";
+import { recordFields } from "../../src/core/model/record-shape.ts";
+import { defaultRetry } from "../../src/core/model/retry.ts";
+import type { Run } from "../../src/core/model/run.ts";
 import { readNotify } from "../../src/core/options/notify-options.ts";
-import type { Ending } from "../../src/core/outcome.ts";
-import { Kind, type LogRecord } from "../../src/core/record.ts";
-import { recordFields } from "../../src/core/record-shape.ts";
-import { defaultRetry } from "../../src/core/retry.ts";
-import type { Run } from "../../src/core/run.ts";
 import type { State } from "../../src/core/state/state.ts";
 import { instantMsMax } from "../../src/core/time/instant.ts";
 import { boom, boomWith, definitionOf } from "./state-lab.ts";

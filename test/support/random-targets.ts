@@ -1,6 +1,6 @@
 /** Random targets, as definitions have them and as options ask for them. */
 
-import { isolations, type TargetSpec } from "../../src/core/definition.ts";
+import { isolations, type TargetSpec } from "../../src/core/model/definition.ts";
 import type { TargetOptions } from "../../src/core/options/target-options.ts";
 import { fc } from "./fast-check.ts";
 

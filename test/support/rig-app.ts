@@ -1,14 +1,14 @@
 /** An attached application for an `EngineRig`: the real attempts of a process, over a link that a test can freeze or cut. */
 
-import { passOutput } from "../../src/api/app-requests.ts";
+import { passOutput } from "../../src/api/workers/app-requests.ts";
 import type { WorkerTaskOptions } from "../../src/core/options/job-options.ts";
 import type { ScheduleOptions } from "../../src/core/options/options.ts";
-import { readTaskLimit, type TaskLimit } from "../../src/core/task-limit.ts";
-import { FromApp, type Message } from "../../src/engine/app-protocol.ts";
-import type { App, ProcessCondition } from "../../src/engine/apps.ts";
+import { readTaskLimit, type TaskLimit } from "../../src/core/policy/task-limit.ts";
+import { FromApp, type Message } from "../../src/engine/execution/app-protocol.ts";
+import type { App, ProcessCondition } from "../../src/engine/execution/apps.ts";
 import type { Link } from "../../src/ports.ts";
 import type { Callback } from "../../src/runners/callback-context.ts";
-import { AppAttempts } from "../../src/runtime/app-attempts.ts";
+import { AppAttempts } from "../../src/runtime/attached/app-attempts.ts";
 import type { EngineRig } from "./engine-rig.ts";
 import { quiet } from "./quiet.ts";
 

@@ -1,6 +1,6 @@
 /** The callbacks of a rig, as if some of them were in processes that go away and come back. */
 
-import type { TaskLimit } from "../../src/core/task-limit.ts";
+import type { TaskLimit } from "../../src/core/policy/task-limit.ts";
 import type { AttemptEnd, AttemptHandle, AttemptOrder, Runner } from "../../src/ports.ts";
 
 const lost: AttemptEnd = { kind: "lost", error: new Error("The process with the callback is gone") };

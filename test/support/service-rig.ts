@@ -1,14 +1,14 @@
 /** The service of a runtime over an engine rig, called without a socket: what goes in and out is packed all the same. */
 
-import type { ServedRuntime } from "../../src/api/served-runtime.ts";
-import { serviceMethods } from "../../src/api/service.ts";
-import type { KronError } from "../../src/core/errors.ts";
-import { defaultRetention } from "../../src/core/history.ts";
-import { EventHub } from "../../src/engine/event-hub.ts";
+import type { ServedRuntime } from "../../src/api/handlers/served-runtime.ts";
+import { serviceMethods } from "../../src/api/handlers/service.ts";
+import { defaultRetention } from "../../src/core/model/history.ts";
+import { EventHub } from "../../src/engine/events/event-hub.ts";
 import { History } from "../../src/history/history.ts";
 import type { IpcCall, IpcMethod, IpcPeer, IpcStream } from "../../src/ipc/methods.ts";
-import { packValue, unpackValue } from "../../src/journal/codec.ts";
-import { nodeDisk } from "../../src/journal/node-disk.ts";
+import { packValue, unpackValue } from "../../src/journal/format/codec.ts";
+import { nodeDisk } from "../../src/journal/fs/node-disk.ts";
+import type { KronError } from "../../src/primitives/errors.ts";
 import { systemClock } from "../../src/system/system.ts";
 import { EngineRig, type RigOptions } from "./engine-rig.ts";
 

@@ -3,8 +3,8 @@
  * token, lose answers and ask again, go away in the midst of a request.
  */
 
-import { EngineWorkApi } from "../../src/api/engine-work-api.ts";
-import type { Claim, Report, ReportResult } from "../../src/api/work-api.ts";
+import type { Claim, Report, ReportResult } from "../../src/api/contract/work-api.ts";
+import { EngineWorkApi } from "../../src/api/workers/engine-work-api.ts";
 import type { EngineRig } from "./engine-rig.ts";
 import type { Seeded } from "./seeded.ts";
 import { nameOf } from "./worker-rig.ts";

@@ -1,18 +1,18 @@
 /** A state to experiment on: records go in one entry each, at growing indexes, and what came of them comes back. */
 
 import * as assert from "uvu/assert";
-import type { Applied, Outcome } from "../../src/core/applied.ts";
-import { apply } from "../../src/core/apply.ts";
+import type { Applied, Outcome } from "../../src/core/apply/applied.ts";
+import { apply } from "../../src/core/apply/apply.ts";
 import { checkState } from "../../src/core/checks/invariants.ts";
-import { defaultMisfire, type TimerDefinition } from "../../src/core/definition.ts";
-import { encodeDefinition } from "../../src/core/definition-codec.ts";
-import type { KronErrorCode } from "../../src/core/errors.ts";
-import type { FinishedRun } from "../../src/core/history.ts";
-import { Kind, type LoggedDetails, type LoggedError, type LogRecord } from "../../src/core/record.ts";
-import { defaultRetry } from "../../src/core/retry.ts";
-import type { Run } from "../../src/core/run.ts";
+import { defaultMisfire, type TimerDefinition } from "../../src/core/model/definition.ts";
+import { encodeDefinition } from "../../src/core/model/definition-codec.ts";
+import type { FinishedRun } from "../../src/core/model/history.ts";
+import { Kind, type LoggedDetails, type LoggedError, type LogRecord } from "../../src/core/model/record.ts";
+import { defaultRetry } from "../../src/core/model/retry.ts";
+import type { Run } from "../../src/core/model/run.ts";
 import { State, type StateLimits } from "../../src/core/state/state.ts";
 import { RecentBlocks } from "../../src/history/recent-blocks.ts";
+import type { KronErrorCode } from "../../src/primitives/errors.ts";
 import { recentRows } from "./recent-rows.ts";
 
 /** What an attempt of the tests fails with. */

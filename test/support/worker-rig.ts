@@ -1,7 +1,7 @@
 /** Workers on the bench of an `EngineRig`: they ask its api for runs and do with them what a test says. */
 
-import { EngineWorkApi } from "../../src/api/engine-work-api.ts";
-import type { Claim, ClaimRequest, Report, ReportResult } from "../../src/api/work-api.ts";
+import type { Claim, ClaimRequest, Report, ReportResult } from "../../src/api/contract/work-api.ts";
+import { EngineWorkApi } from "../../src/api/workers/engine-work-api.ts";
 import type { EngineRig } from "./engine-rig.ts";
 
 /** An API over the engine of a rig; a new one after each restart. */

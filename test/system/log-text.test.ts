@@ -1,5 +1,5 @@
 import { equal } from "uvu/assert";
-import { KronError } from "../../src/core/errors.ts";
+import { KronError } from "../../src/primitives/errors.ts";
 import { type LogLine, logText } from "../../src/system/logger.ts";
 import { suite } from "../support/suite.ts";
 

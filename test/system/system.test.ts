@@ -1,6 +1,6 @@
 import { Worker } from "node:worker_threads";
 import * as assert from "uvu/assert";
-import { AssertionError } from "../../src/core/assert.ts";
+import { AssertionError } from "../../src/primitives/assert.ts";
 import { nextTurn, systemClock, systemRandom, waitMsMax } from "../../src/system/system.ts";
 import { suite } from "../support/suite.ts";
 

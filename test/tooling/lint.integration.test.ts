@@ -19,14 +19,13 @@ const usesType = (specifier: string): string => `import type { X } from "${speci
 
 /** Code that must be refused. Every path must be unique, as findings are matched by file name. */
 const refused: readonly Sample[] = [
-  ["core importing a device", layers, "src/core/r1.ts", uses("../journal/frame.ts")],
-  ["core importing a port", layers, "src/core/r2.ts", usesType("../ports.ts")],
-  ["core importing Node", layers, "src/core/r3.ts", uses("node:fs")],
-  ["core importing a package", layers, "src/core/r4.ts", uses("msgpackr")],
-  ["core importing dynamically", layers, "src/core/r5.ts", `export const x = import("../system.ts");\n`],
-  ["core re-exporting a device", layers, "src/core/r6.ts", `export { x } from "../raft/core.ts";\n`],
-  ["a room of core importing a device", layers, "src/core/time/r22.ts", uses("../../journal/frame.ts")],
-  ["a room of core importing a package", layers, "src/core/time/r23.ts", uses("msgpackr")],
+  ["core importing a device", layers, "src/core/model/r1.ts", uses("../../journal/frame.ts")],
+  ["primitives importing core", layers, "src/primitives/r1.ts", uses("../core/r9.ts")],
+  ["core importing a port", layers, "src/core/model/r2.ts", usesType("../../ports.ts")],
+  ["core importing Node", layers, "src/core/model/r3.ts", uses("node:fs")],
+  ["core importing a package", layers, "src/core/model/r4.ts", uses("msgpackr")],
+  ["core importing dynamically", layers, "src/core/model/r5.ts", `export const x = import("../../system.ts");\n`],
+  ["core re-exporting a device", layers, "src/core/model/r6.ts", `export { x } from "../../raft/core.ts";\n`],
   ["ports importing a device", layers, "src/ports.ts", usesType("./journal/frame.ts")],
   ["bin/kron.ts importing a device", layers, "bin/r1.ts", uses("../src/ipc/client.ts")],
   ["Date in src", globals, "src/supervisor/r2.ts", "export const x = Date.now();\n"],
@@ -88,7 +87,7 @@ const allowed: readonly (readonly [title: string, path: string, source: string])
   ["ports importing types of core", "src/ports-like/a1.ts", usesType("../core/r9.ts")],
   ["a device importing Node", "src/ipc/a1.ts", uses("node:net")],
   ["the composition root importing devices", "src/kron.ts", uses("./journal/frame.ts")],
-  ["a command importing devices", "bin/commands/a1.ts", uses("../../src/journal/frame.ts")],
+  ["a command importing devices", "bin/commands/a1.ts", uses("../../src/journal/format/frame.ts")],
   ["the clock's file", "src/system/system.ts", "export const now = () => Date.now();\nsetTimeout(now, 1);\n"],
   ["tests with timers", "test/a1.test.ts", "setTimeout(() => 1, 1);\nconsole.log(Date.now());\n"],
   ["assigning a parameter", "src/a1.ts", "export function f(x: number) {\n  x += 1;\n  return x;\n}\n"],
@@ -97,7 +96,7 @@ const allowed: readonly (readonly [title: string, path: string, source: string])
 const support: Readonly<Record<string, string>> = {
   "src/core/r8.ts": uses("./r7.ts"),
   "src/core/r9.ts": "export const x = 1;\nexport type X = number;\n",
-  "src/journal/frame.ts": "export const x = 1;\n",
+  "src/journal/format/frame.ts": "export const x = 1;\n",
 };
 
 const findings = new Map<string, Set<string>>();

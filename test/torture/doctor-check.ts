@@ -5,9 +5,9 @@
 
 import { execFile } from "node:child_process";
 import { fileURLToPath } from "node:url";
-import { doctor } from "../../bin/commands/doctor.ts";
+import { doctor } from "../../bin/commands/data/doctor.ts";
 import { exitCodeOf } from "../../bin/exit-codes.ts";
-import { Output } from "../../bin/output.ts";
+import { Output } from "../../bin/format/output.ts";
 import { plainOutput } from "../bin/plain-output.ts";
 
 interface DoctorReport {

@@ -3,7 +3,7 @@
  * in the midst of one of its operations. What it says it did, it did.
  */
 
-import { nodeDisk } from "../../src/journal/node-disk.ts";
+import { nodeDisk } from "../../src/journal/fs/node-disk.ts";
 import type { Disk, FileHandle } from "../../src/ports.ts";
 import type { Seeded } from "../support/seeded.ts";
 

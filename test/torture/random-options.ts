@@ -1,6 +1,6 @@
 /** Timers drawn at random, so that every kind of schedule and policy meets every other. */
 
-import type { MisfirePolicy } from "../../src/core/definition.ts";
+import type { MisfirePolicy } from "../../src/core/model/definition.ts";
 import type { ScheduleOptions } from "../../src/index.ts";
 import type { Seeded } from "../support/seeded.ts";
 import type { Mark, Rule } from "./facts.ts";

@@ -4,8 +4,8 @@
  * tokens are checked all the same.
  */
 
-import { unreachable } from "../../src/core/assert.ts";
 import type { RunOutcome, TimerState } from "../../src/index.ts";
+import { unreachable } from "../../src/primitives/assert.ts";
 
 /** What a timer is after a change: its state, or the mark of its new definition. */
 export type Change = "active" | "paused" | "cancelled" | { readonly mark: string };

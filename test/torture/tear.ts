@@ -20,13 +20,13 @@
 
 import { closeSync, ftruncateSync, openSync, readFileSync, writeSync } from "node:fs";
 import { join } from "node:path";
-import { FileWindow } from "../../src/journal/file-window.ts";
-import { activeName, findSealed, sectorBytes, sidecarName } from "../../src/journal/files.ts";
-import { slotBytes } from "../../src/journal/frame.ts";
+import { slotBytes } from "../../src/journal/format/frame.ts";
+import { readSidecar } from "../../src/journal/format/sync-marker.ts";
+import { FileWindow } from "../../src/journal/fs/file-window.ts";
+import { activeName, findSealed, sectorBytes, sidecarName } from "../../src/journal/fs/files.ts";
+import { nodeDisk } from "../../src/journal/fs/node-disk.ts";
 import { readJournalFiles } from "../../src/journal/journal-files.ts";
-import { nodeDisk } from "../../src/journal/node-disk.ts";
 import { findDurable } from "../../src/journal/segment-scan.ts";
-import { readSidecar } from "../../src/journal/sidecar.ts";
 import type { Seeded } from "../support/seeded.ts";
 
 /** The bytes of the active segment that a loss of power may take: from `start` (a whole sector) up to `end`. */

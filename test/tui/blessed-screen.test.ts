@@ -1,8 +1,8 @@
 import { PassThrough } from "node:stream";
 import type { ReadStream, WriteStream } from "node:tty";
 import { equal, is, match, not, ok } from "uvu/assert";
-import type { ColourDepth, TerminalEnvironment } from "../../src/core/palette.ts";
 import { VirtualClock } from "../../src/testing.ts";
+import type { ColourDepth, TerminalEnvironment } from "../../src/text/palette.ts";
 import { BlessedScreen, type Input } from "../../src/tui/blessed-screen.ts";
 import { type Row, row } from "../../src/tui/layout/row.ts";
 import { suite } from "../support/suite.ts";

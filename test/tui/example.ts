@@ -1,7 +1,7 @@
 /** Invented data of a runtime for the live view, the same for every test and every golden screen. */
 
-import type { RuntimeStats } from "../../src/api/results.ts";
-import type { RunOutcome } from "../../src/core/outcome.ts";
+import type { RuntimeStats } from "../../src/api/contract/results.ts";
+import type { RunOutcome } from "../../src/core/model/outcome.ts";
 import { systemZones } from "../../src/system/zone-source.ts";
 import { initialModel, type Model, type TuiEvent } from "../../src/tui/model/model.ts";
 import { timersQuery } from "../../src/tui/model/timers-pane.ts";

@@ -1,6 +1,6 @@
 import { existsSync, readdirSync, readFileSync } from "node:fs";
 import * as assert from "uvu/assert";
-import { displayWidth } from "../../src/core/figures.ts";
+import { displayWidth } from "../../src/text/format.ts";
 import { layout } from "../../src/tui/layout/layout.ts";
 import { textOf } from "../../src/tui/layout/row.ts";
 import { suite } from "../support/suite.ts";

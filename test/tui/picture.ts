@@ -1,7 +1,7 @@
 /** Screens of the live view as SVG, for documents: what a terminal of all colours shows, cell by cell. */
 
-import { displayWidth } from "../../src/core/figures.ts";
-import { cellCode, type RowLook, type Tone } from "../../src/core/palette.ts";
+import { displayWidth } from "../../src/text/format.ts";
+import { cellCode, type RowLook, type Tone } from "../../src/text/palette.ts";
 import type { Row } from "../../src/tui/layout/row.ts";
 import { repositoryPath } from "../tooling/source-files.ts";
 import { screenRows } from "./screens.ts";

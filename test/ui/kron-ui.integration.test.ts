@@ -3,7 +3,7 @@
 import { existsSync, readFileSync, statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import * as assert from "uvu/assert";
-import type { Overview, Pulse } from "../../src/api/insight/answers.ts";
+import type { Overview, Pulse } from "../../src/api/dashboard/responses.ts";
 import type { Session } from "../../src/ui/browser-protocol.ts";
 import { scratchDirectory } from "../bin/command-line.ts";
 import { KronProcess, kronBeside } from "../bin/kron-process.ts";

@@ -5,7 +5,7 @@ import { readFileSync } from "node:fs";
 import { connect, type Socket } from "node:net";
 import { join } from "node:path";
 import * as assert from "uvu/assert";
-import type { Overview, TimerTable } from "../../src/api/insight/answers.ts";
+import type { Overview, TimerTable } from "../../src/api/dashboard/responses.ts";
 import type { Session } from "../../src/ui/browser-protocol.ts";
 import { kronBeside } from "../bin/kron-process.ts";
 import { ServerRig } from "../client/server-rig.ts";

@@ -3,9 +3,9 @@
  * directory. The time is linear in the size of the state.
  */
 
-import { isDone, Status } from "../outcome.ts";
-import { isOneShot } from "../recurrence.ts";
-import { failuresMax, firstFailuresKept, lastAttemptOf, type Run } from "../run.ts";
+import { isDone, Status } from "../model/outcome.ts";
+import { failuresMax, firstFailuresKept, lastAttemptOf, type Run } from "../model/run.ts";
+import { isOneShot } from "../plan/recurrence.ts";
 import type { State } from "../state/state.ts";
 
 /** Describes what is wrong with a state; empty if it is right. */

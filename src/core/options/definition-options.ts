@@ -1,11 +1,11 @@
 /** Converts a definition to the options of `schedule`, with all defaults, for other programs and later versions. */
 
-import { unreachable } from "../assert.ts";
-import type { TargetSpec, TimerDefinition } from "../definition.ts";
-import { copyPayload } from "../payload.ts";
+import { unreachable } from "../../primitives/assert.ts";
+import type { TargetSpec, TimerDefinition } from "../model/definition.ts";
+import { copyPayload } from "../model/payload.ts";
 import { formatDuration } from "../time/duration.ts";
 import { formatInstant } from "../time/instant.ts";
-import { mebi } from "./option-reader.ts";
+import { mebi } from "./option-parser.ts";
 import { isInherited, type Policy, policies } from "./option-table.ts";
 import type { ScheduleOptions } from "./options.ts";
 import type { TargetOptions } from "./target-options.ts";

@@ -1,10 +1,10 @@
 /** Reads the arguments of `enqueue`, for runtimes, clients, the socket and the command line. */
 
-import { describe } from "../describe.ts";
-import { reservedPrefix, tenantSeparator } from "../ids.ts";
-import { readSchema, type StandardSchema } from "../payload.ts";
-import { readTaskLimit, type TaskLimit } from "../task-limit.ts";
-import { isPlainObject, optionError, type RawOptions, readOptions } from "./option-reader.ts";
+import { describe } from "../../primitives/describe.ts";
+import { reservedPrefix, tenantSeparator } from "../model/ids.ts";
+import { readSchema, type StandardSchema } from "../model/payload.ts";
+import { readTaskLimit, type TaskLimit } from "../policy/task-limit.ts";
+import { isPlainObject, optionError, type RawOptions, readOptions } from "./option-parser.ts";
 import { inheritedPolicies, jobPolicies } from "./option-table.ts";
 import type { AttemptOptions, PlainData, RetryOptions } from "./options.ts";
 import { readTaskName } from "./target-options.ts";

@@ -1,14 +1,14 @@
 /** Reads the option `notify`. Its errors show no texts from it, as each may be the URL of a hook. */
 
-import { quietMsMax } from "../apply-notifications.ts";
-import { oneShotMisfire, type TargetSpec } from "../definition.ts";
-import { encodeDefinition } from "../definition-codec.ts";
-import { describe } from "../describe.ts";
-import { type NotifyEvent, notifyEvents } from "../notification.ts";
-import type { NotifyRule } from "../record.ts";
-import type { RetryPolicy } from "../retry.ts";
+import { describe } from "../../primitives/describe.ts";
+import { quietMsMax } from "../apply/apply-notifications.ts";
+import { oneShotMisfire, type TargetSpec } from "../model/definition.ts";
+import { encodeDefinition } from "../model/definition-codec.ts";
+import { type NotifyEvent, notifyEvents } from "../model/notification.ts";
+import type { NotifyRule } from "../model/record.ts";
+import type { RetryPolicy } from "../model/retry.ts";
 import { type DurationInput, parseDuration } from "../time/duration.ts";
-import { isPlainObject, optionError, type RawOptions, readChoice, readOptions } from "./option-reader.ts";
+import { isPlainObject, optionError, type RawOptions, readChoice, readOptions } from "./option-parser.ts";
 import { readHeaders, readHookUrl, readTarget, readTaskName } from "./target-options.ts";
 
 /** One rule of the option `notify`: what to tell, and exactly one of `http`, `command` and `task`. */

@@ -6,8 +6,8 @@
  * `options.ts` and add a row to `policyOptions`. CONTRIBUTING.md has the recipe, and `option-types.ts` explains the columns.
  */
 
-import { dayMatches, dstPolicies, type FixedFields, overlapPolicies } from "../definition.ts";
-import { tagCharsMax, tagsMax } from "../tags.ts";
+import { dayMatches, dstPolicies, type FixedFields, overlapPolicies } from "../model/definition.ts";
+import { tagCharsMax, tagsMax } from "../model/tags.ts";
 import {
   duration,
   integer,

@@ -1,8 +1,8 @@
 /** The building blocks of the options table: what a row looks like, and the value types it can use. */
 
-import { asCount, asText, corrupt, type FixedFields, type ScheduleSpec } from "../definition.ts";
+import { asCount, asText, corrupt, type FixedFields, type ScheduleSpec } from "../model/definition.ts";
 import { formatDuration, parseDuration } from "../time/duration.ts";
-import { type Named, type RawOptions, readChoice, readCount, readText } from "./option-reader.ts";
+import { type Named, type RawOptions, readChoice, readCount, readText } from "./option-parser.ts";
 
 /** Describes an option, or a property of one, to the command line and the HTTP API. */
 export interface OptionSpec {

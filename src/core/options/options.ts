@@ -1,6 +1,7 @@
 /** The public option types of a timer, and their parser. Each option also has a row in `option-table.ts`. */
 
-import { unreachable } from "../assert.ts";
+import { unreachable } from "../../primitives/assert.ts";
+import { describe } from "../../primitives/describe.ts";
 import {
   type CronSpec,
   dayMatches,
@@ -10,13 +11,12 @@ import {
   type OverlapPolicy,
   type ScheduleSpec,
   type TimerDefinition,
-} from "../definition.ts";
-import { ownDefinition } from "../definition-codec.ts";
-import { describe } from "../describe.ts";
-import { parseNewTimerId } from "../ids.ts";
-import { checkPayload } from "../payload.ts";
-import type { RetryPolicy } from "../retry.ts";
-import { readTags } from "../tags.ts";
+} from "../model/definition.ts";
+import { ownDefinition } from "../model/definition-codec.ts";
+import { parseNewTimerId } from "../model/ids.ts";
+import { checkPayload } from "../model/payload.ts";
+import type { RetryPolicy } from "../model/retry.ts";
+import { readTags } from "../model/tags.ts";
 import type { Cron, DayMatch, DstPolicy } from "../time/cron.ts";
 import { type DurationInput, parseDuration } from "../time/duration.ts";
 import { formatInstant, parseInstant } from "../time/instant.ts";
@@ -29,7 +29,7 @@ import {
   readChoice,
   readOptions,
   type SizeInput,
-} from "./option-reader.ts";
+} from "./option-parser.ts";
 import {
   cronOnlyNames,
   inheritedPolicies,

@@ -1,5 +1,6 @@
 /** The rows of the options table that need their own parser, because they have properties or depend on other options. */
 
+import { describe } from "../../primitives/describe.ts";
 import {
   asCount,
   backoffs,
@@ -10,10 +11,9 @@ import {
   type MisfirePolicy,
   misfireModes,
   oneShotMisfire,
-} from "../definition.ts";
-import { describe } from "../describe.ts";
-import type { Retention } from "../history.ts";
-import { defaultRetry, noRetry, type RetryPolicy } from "../retry.ts";
+} from "../model/definition.ts";
+import type { Retention } from "../model/history.ts";
+import { defaultRetry, noRetry, type RetryPolicy } from "../model/retry.ts";
 import { formatDuration, parseDuration } from "../time/duration.ts";
 import {
   asInCode,
@@ -26,7 +26,7 @@ import {
   readFlag,
   readOptions,
   readSize,
-} from "./option-reader.ts";
+} from "./option-parser.ts";
 import {
   boolean,
   type Codec,

@@ -2,7 +2,9 @@
  * The options for what a timer executes: `module`, `command`, `http` or `task`, and the options that belong to each.
  */
 
-import { utf8Length } from "../bytes.ts";
+import { utf8Length } from "../../primitives/bytes.ts";
+import { describe, quote, unsafeCharacterAt } from "../../primitives/describe.ts";
+import { KronError } from "../../primitives/errors.ts";
 import {
   encodeTarget,
   type HttpTarget,
@@ -10,11 +12,9 @@ import {
   type Isolation,
   isolations,
   type TargetSpec,
-} from "../definition.ts";
-import { describe, quote, unsafeCharacterAt } from "../describe.ts";
-import { KronError } from "../errors.ts";
-import { checkPayload, copyPayload } from "../payload.ts";
-import { isReference } from "../redact.ts";
+} from "../model/definition.ts";
+import { checkPayload, copyPayload } from "../model/payload.ts";
+import { isReference } from "../views/redact.ts";
 import {
   asInCode,
   isPlainObject,
@@ -30,7 +30,7 @@ import {
   readString,
   readText,
   type SizeInput,
-} from "./option-reader.ts";
+} from "./option-parser.ts";
 import {
   boolean,
   either,

@@ -1,10 +1,10 @@
 /** What the state keeps for notifications, besides their jobs. Changed by `apply` alone: see `apply-alerts.ts`. */
 
-import type { TimerDefinition } from "../definition.ts";
-import { decodeDefinition } from "../definition-codec.ts";
-import { stableHash } from "../hash.ts";
-import type { NotificationFacts, NotifiedTimer } from "../notification.ts";
-import type { NotifyRule } from "../record.ts";
+import { stableHash } from "../../primitives/hash.ts";
+import type { TimerDefinition } from "../model/definition.ts";
+import { decodeDefinition } from "../model/definition-codec.ts";
+import type { NotificationFacts, NotifiedTimer } from "../model/notification.ts";
+import type { NotifyRule } from "../model/record.ts";
 
 /** A series of notifications about subjects that share a rule, an event and a cause. See `apply-notifications.ts`. */
 export interface Gathering {

@@ -11,8 +11,8 @@
  *                                          │ touch: captured first, and dirty again
  */
 
-import { assert } from "../assert.ts";
-import type { Run } from "../run.ts";
+import { assert } from "../../primitives/assert.ts";
+import type { Run } from "../model/run.ts";
 import { byteColumn } from "./column.ts";
 
 /** Timer slots that are written together. With 256, changes of 1 % of all timers at random would write nearly every page again. */

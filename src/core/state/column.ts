@@ -5,7 +5,7 @@
  * the first chunk grows by doubling, for small tables.
  */
 
-import { assert } from "../assert.ts";
+import { assert } from "../../primitives/assert.ts";
 
 type Cells = Float64Array | Uint32Array | Uint8Array;
 type CellsConstructor = new (length: number) => Cells;

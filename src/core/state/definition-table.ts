@@ -3,9 +3,9 @@
  * user. A definition with one user costs 1 to 2 KB; docs/targets.md says so.
  */
 
-import { assert } from "../assert.ts";
-import type { TimerDefinition } from "../definition.ts";
-import { decodeDefinition, definitionKey } from "../definition-codec.ts";
+import { assert } from "../../primitives/assert.ts";
+import type { TimerDefinition } from "../model/definition.ts";
+import { decodeDefinition, definitionKey } from "../model/definition-codec.ts";
 
 interface Shared {
   readonly number: number;

@@ -6,8 +6,8 @@
  * Rows of history are left out, as each runtime keeps a different number; how many were added counts.
  */
 
-import type { AttemptRecord, Run } from "../run.ts";
-import { distrustFields } from "./lived-time.ts";
+import type { AttemptRecord, Run } from "../model/run.ts";
+import { distrustFields } from "./clock-history.ts";
 import type { State } from "./state.ts";
 
 /** Sixteen hexadecimal digits that identify the whole state. */

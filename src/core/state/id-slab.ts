@@ -12,8 +12,8 @@
  * as their other entries often leave soon. Apart from these, garbage is never more than what lives.
  */
 
-import { assert } from "../assert.ts";
-import { copyBytes } from "../bytes.ts";
+import { assert } from "../../primitives/assert.ts";
+import { copyBytes } from "../../primitives/bytes.ts";
 
 const blockBytes = 2 ** 16;
 const firstBlockBytes = 2 ** 10;

@@ -9,8 +9,8 @@
  *                                   0 ends a chain
  */
 
-import { assert } from "../assert.ts";
-import { copyBytes, isAscii, readUtf8, sameBytes, writeUtf8 } from "../bytes.ts";
+import { assert } from "../../primitives/assert.ts";
+import { copyBytes, isAscii, readUtf8, sameBytes, writeUtf8 } from "../../primitives/bytes.ts";
 import { wordColumn } from "./column.ts";
 import { IdSlab, slabEntryBytesMax } from "./id-slab.ts";
 

@@ -1,6 +1,6 @@
 /** Pauses of everything, and of all timers of a tenant. A pause changes no timer, so those that were paused on their own stay paused after it. */
 
-import type { Tenant } from "../ids.ts";
+import type { Tenant } from "../model/ids.ts";
 import { formatInstant } from "../time/instant.ts";
 import type { TimerTable } from "./timer-table.ts";
 

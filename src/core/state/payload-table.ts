@@ -7,8 +7,8 @@
  * The bytes never leave the process, so their form may change at any time.
  */
 
-import { copyBytes, readUtf8, sameBytes, writeUtf8 } from "../bytes.ts";
-import { checkPayload } from "../payload.ts";
+import { copyBytes, readUtf8, sameBytes, writeUtf8 } from "../../primitives/bytes.ts";
+import { checkPayload } from "../model/payload.ts";
 import { wordColumn } from "./column.ts";
 import { IdSlab, slabEntryBytesMax } from "./id-slab.ts";
 

@@ -1,19 +1,19 @@
 /** The state that follows from the log. Only `apply` changes it, so equal logs give equal states on every node. */
 
-import { BusyMap, BusySet, NumberMap } from "../busy-map.ts";
-import type { TimerDefinition } from "../definition.ts";
-import type { HistorySink } from "../history.ts";
-import type { Run } from "../run.ts";
-import { taskLimitMax } from "../task-limit.ts";
+import { BusyMap, BusySet, NumberMap } from "../../primitives/churn-map.ts";
+import type { TimerDefinition } from "../model/definition.ts";
+import type { HistorySink } from "../model/history.ts";
+import type { Run } from "../model/run.ts";
+import { taskLimitMax } from "../policy/task-limit.ts";
 import { Alerts } from "./alerts.ts";
 import { Changes } from "./changes.ts";
+import { type Distrust, LivedTime } from "./clock-history.ts";
 import { floatColumn, wordColumn } from "./column.ts";
 import { DefinitionTable } from "./definition-table.ts";
-import { EndedIds } from "./ended-ids.ts";
-import { type Distrust, LivedTime } from "./lived-time.ts";
 import { type Pause, Pauses } from "./pauses.ts";
 import { Restarts } from "./restarts.ts";
 import { TimerTable } from "./timer-table.ts";
+import { EndedIds } from "./tombstones.ts";
 import { WorkerTable } from "./worker-table.ts";
 
 /** Limits that are part of how the log is read: every node of a cluster must use the same. */

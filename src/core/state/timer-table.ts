@@ -8,15 +8,15 @@
  *     reference = generation * 2^24 + slot        at most 16,777,216 timers at a time
  */
 
-import { assert } from "../assert.ts";
-import { writeUtf8 } from "../bytes.ts";
-import { type Tenant, tenantSeparator } from "../ids.ts";
-import type { LoggedError } from "../record.ts";
-import { noTags } from "../tags.ts";
+import { assert } from "../../primitives/assert.ts";
+import { writeUtf8 } from "../../primitives/bytes.ts";
+import { type Tenant, tenantSeparator } from "../model/ids.ts";
+import type { LoggedError } from "../model/record.ts";
+import { noTags } from "../model/tags.ts";
 import { hourMs } from "../time/units.ts";
+import type { Span } from "./clock-history.ts";
 import { byteColumn, Column, floatColumn, wordColumn } from "./column.ts";
 import { IdTable } from "./id-table.ts";
-import type { Span } from "./lived-time.ts";
 import { PayloadTable } from "./payload-table.ts";
 
 const slotsMax = 2 ** 24;

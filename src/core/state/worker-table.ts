@@ -3,10 +3,10 @@
  * was lost later, or longer while it has runs. Users never see an application as a worker.
  */
 
-import { isWithinQuota } from "../fair-share.ts";
-import { type Tenant, tenantOf, tenantSeparator } from "../ids.ts";
-import type { TaskTags } from "../tags.ts";
-import type { TaskLimit } from "../task-limit.ts";
+import { type Tenant, tenantOf, tenantSeparator } from "../model/ids.ts";
+import type { TaskTags } from "../model/tags.ts";
+import { isWithinQuota } from "../policy/fair-share.ts";
+import type { TaskLimit } from "../policy/task-limit.ts";
 
 /** The id of an attached application begins with this. No other worker can have such an id, as the name of a tenant is never empty. */
 export const appIdPrefix = tenantSeparator;

@@ -3,7 +3,7 @@
  * `cron.ts` adds time zones. The last month is remembered, as most questions are about the same one.
  */
 
-import { bitCount, lowestBit } from "../bit-set.ts";
+import { bitCount, lowestBit } from "../../primitives/bit-set.ts";
 import { type CronFields, type MonthDays, nextYear, prevYear, type WeekDays, yearMax, yearMin } from "./cron-parse.ts";
 import { dayOfDate, daysInMonth, firstDayOfMonth, monthOfDay, secondsPerDay, weekdayOfDay } from "./instant.ts";
 

@@ -1,9 +1,9 @@
 /** The grammar of cron expressions, see `docs/cron.md`. */
 
-import { BitSet } from "../bit-set.ts";
-import { KronError } from "../errors.ts";
-import { stableHash } from "../hash.ts";
-import { didYouMean } from "../suggest.ts";
+import { BitSet } from "../../primitives/bit-set.ts";
+import { KronError } from "../../primitives/errors.ts";
+import { stableHash } from "../../primitives/hash.ts";
+import { didYouMean } from "../../primitives/suggest.ts";
 import { loadCronParser } from "./load-cron-parser.cts";
 
 /** The first year that a schedule can name or reach. */

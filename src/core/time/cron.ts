@@ -5,8 +5,8 @@
  * without changes), the search below (gaps and overlaps of a zone).
  */
 
-import { assert } from "../assert.ts";
-import type { BitSet } from "../bit-set.ts";
+import { assert } from "../../primitives/assert.ts";
+import type { BitSet } from "../../primitives/bit-set.ts";
 import { CronClock, DayRule, hasAnyDay, needsBothDays } from "./cron-clock.ts";
 import {
   type CronFields,

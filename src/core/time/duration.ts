@@ -4,8 +4,8 @@
  * length varies. A number without a unit is milliseconds, also as text, as on the command line.
  */
 
-import { describe, quote } from "../describe.ts";
-import { KronError } from "../errors.ts";
+import { describe, quote } from "../../primitives/describe.ts";
+import { KronError } from "../../primitives/errors.ts";
 
 /** A duration: text such as `"30s"`, `"1h30m"` or `"PT1H30M"`, or whole milliseconds. */
 export type DurationInput = string | number;

@@ -5,10 +5,10 @@
  * refused. The parser of `Date` is not used, as it guesses.
  */
 
-import { assert } from "../assert.ts";
-import { describe } from "../describe.ts";
-import type { KronError } from "../errors.ts";
-import { optionError } from "../options/option-reader.ts";
+import { assert } from "../../primitives/assert.ts";
+import { describe } from "../../primitives/describe.ts";
+import type { KronError } from "../../primitives/errors.ts";
+import { optionError } from "../options/option-parser.ts";
 import { dayMs } from "./units.ts";
 
 /** 0000-01-01T00:00:00.000Z, the earliest instant that is accepted. */

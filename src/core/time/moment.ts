@@ -1,7 +1,7 @@
 /** Times in the past, as people type them. */
 
-import { describe } from "../describe.ts";
-import { optionError } from "../options/option-reader.ts";
+import { describe } from "../../primitives/describe.ts";
+import { optionError } from "../options/option-parser.ts";
 import { parseDuration } from "./duration.ts";
 import { parseInstant } from "./instant.ts";
 import { dayMs } from "./units.ts";

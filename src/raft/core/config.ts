@@ -1,4 +1,4 @@
-import { assert } from "../../core/assert.ts";
+import { assert } from "../../primitives/assert.ts";
 import type { ConfState, Entry, HardState, Snapshot } from "./entry.ts";
 
 /** The options of a node; `configOf` has the defaults. */

@@ -1,6 +1,6 @@
 /** Elections: campaigns, votes and their count (5.2, 5.4.1; dissertation, 9.6). */
 
-import { assert } from "../../core/assert.ts";
+import { assert } from "../../primitives/assert.ts";
 import { votersOf } from "./membership.ts";
 import { type Message, NO_BYTES } from "./message.ts";
 import { isChangeDecided, mayLead, membersAhead, type Raft } from "./raft.ts";

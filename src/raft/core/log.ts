@@ -1,5 +1,5 @@
-import { assert } from "../../core/assert.ts";
-import { KronError } from "../../core/errors.ts";
+import { assert } from "../../primitives/assert.ts";
+import { KronError } from "../../primitives/errors.ts";
 import type { Storage } from "./config.ts";
 import { type Entry, limitBytes, type Snapshot } from "./entry.ts";
 

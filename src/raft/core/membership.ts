@@ -1,7 +1,7 @@
 /** The members of a group, and changes of them. Lists of members are sorted. No id is in both. */
 
-import { assert, unreachable } from "../../core/assert.ts";
-import { KronError } from "../../core/errors.ts";
+import { assert, unreachable } from "../../primitives/assert.ts";
+import { KronError } from "../../primitives/errors.ts";
 import type { ConfState } from "./entry.ts";
 import { NO_BYTES } from "./message.ts";
 

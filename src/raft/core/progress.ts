@@ -1,6 +1,6 @@
 /** What a leader knows about each member, and what it has sent to it without an answer. */
 
-import { assert } from "../../core/assert.ts";
+import { assert } from "../../primitives/assert.ts";
 
 /**
  * How a leader sends to a follower. `probe`: one `MsgApp` at a time, to find where the logs agree. `replicate`: as much

@@ -1,4 +1,4 @@
-import { assert } from "../../core/assert.ts";
+import { assert } from "../../primitives/assert.ts";
 import { type Config, configOf } from "./config.ts";
 import { bytesOf, type ConfState, type Entry, type HardState } from "./entry.ts";
 import { Group } from "./group.ts";

@@ -8,8 +8,8 @@
  * implementations had, listed in test/raft/core/known-bugs.ts.
  */
 
-import { assert } from "../../core/assert.ts";
-import { KronError } from "../../core/errors.ts";
+import { assert } from "../../primitives/assert.ts";
+import { KronError } from "../../primitives/errors.ts";
 import type { Config } from "./config.ts";
 import { becomeFollower, tellCommitted } from "./election.ts";
 import type { ConfState, Entry, HardState, Snapshot } from "./entry.ts";

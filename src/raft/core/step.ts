@@ -1,7 +1,7 @@
 /** Handles every incoming message. Its term decides whether it is accepted at all (5.1). */
 
-import { assert } from "../../core/assert.ts";
-import { isKronError } from "../../core/errors.ts";
+import { assert } from "../../primitives/assert.ts";
+import { isKronError } from "../../primitives/errors.ts";
 import {
   answerVoteRequest,
   becomeFollower,

@@ -1,5 +1,5 @@
-import { BusyMap } from "../../core/busy-map.ts";
 import type { CancelWait, Clock } from "../../ports.ts";
+import { BusyMap } from "../../primitives/churn-map.ts";
 import type { Message } from "../core/message.ts";
 
 /** Longer than a typical commit, so the next entries can carry the index. Reads aren't delayed, because heartbeats carry it too. */

@@ -3,9 +3,9 @@
  * and snapshots include them. There is no second list.
  */
 
-import { KronError } from "../../core/errors.ts";
-import { packCopy, unpackValue } from "../../journal/codec.ts";
+import { packCopy, unpackValue } from "../../journal/format/codec.ts";
 import type { ReplicaJournal } from "../../ports.ts";
+import { KronError } from "../../primitives/errors.ts";
 import type { ConfState } from "../core/entry.ts";
 import { type ConfChange, changedMembers, decodeConfChange, memberIds } from "../core/membership.ts";
 

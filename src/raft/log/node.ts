@@ -6,8 +6,8 @@
  * meanwhile the next one is collected. Committed entries go to the listener, in order.
  */
 
-import { KronError } from "../../core/errors.ts";
 import type { CancelWait, Clock, ReplicaJournal, ReplicaState } from "../../ports.ts";
+import { KronError } from "../../primitives/errors.ts";
 import { atEndOfTurn } from "../../system/system.ts";
 import type { Entry, Snapshot } from "../core/entry.ts";
 import { type ConfChange, decodeConfChange } from "../core/membership.ts";

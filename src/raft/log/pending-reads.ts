@@ -1,7 +1,7 @@
 /** Linearizable reads with Raft's ReadIndex: the leader confirms its commit index, and the read proceeds once we've applied that far. */
 
-import { KronError } from "../../core/errors.ts";
 import type { CancelWait, Clock } from "../../ports.ts";
+import { KronError } from "../../primitives/errors.ts";
 import type { ReadState } from "../core/message.ts";
 
 interface PendingRead {

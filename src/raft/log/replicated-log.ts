@@ -7,11 +7,11 @@
  * that after a while (`KRON_OUTCOME_UNKNOWN`).
  */
 
-import { BusyMap } from "../../core/busy-map.ts";
-import { KronError } from "../../core/errors.ts";
-import type { Entry } from "../../core/record.ts";
-import { packCopy, unpackEntry } from "../../journal/codec.ts";
+import type { Entry } from "../../core/model/record.ts";
+import { packCopy, unpackEntry } from "../../journal/format/codec.ts";
 import type { CancelWait, Log, LogSink } from "../../ports.ts";
+import { BusyMap } from "../../primitives/churn-map.ts";
+import { KronError } from "../../primitives/errors.ts";
 import { atEndOfTurn } from "../../system/system.ts";
 import type { Entry as RaftEntry, Snapshot } from "../core/entry.ts";
 import { type Member, packMembers } from "./members.ts";

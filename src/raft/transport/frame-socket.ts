@@ -4,8 +4,7 @@
  */
 
 import type { Socket } from "node:net";
-import { KronError } from "../../core/errors.ts";
-import { unpackValue } from "../../journal/codec.ts";
+import { unpackValue } from "../../journal/format/codec.ts";
 import {
   bodyBytesMax,
   bodyChecksum,
@@ -14,7 +13,8 @@ import {
   frameHeaderBytes,
   readHeader,
   writeFrame,
-} from "../../journal/frame.ts";
+} from "../../journal/format/frame.ts";
+import { KronError } from "../../primitives/errors.ts";
 
 /** The largest body before the handshake is complete. */
 const handshakeBytesMax = 4 * 1024;

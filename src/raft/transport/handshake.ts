@@ -6,13 +6,13 @@
 
 import { connect as connectTcp, type Socket } from "node:net";
 import { connect as connectTls, type SecureContextOptions, TLSSocket } from "node:tls";
-import { isKronError, isKronErrorCode, KronError, type KronErrorCode } from "../../core/errors.ts";
-import { formatMax, laterVersionError, laterVersionHint } from "../../core/format.ts";
-import { isWhole, parseAddress } from "../../core/options/option-reader.ts";
-import { packCopy } from "../../journal/codec.ts";
-import { FRAME_KIND } from "../../journal/frame.ts";
+import { formatMax, laterVersionError, laterVersionHint } from "../../core/model/format.ts";
+import { isWhole, parseAddress } from "../../core/options/option-parser.ts";
+import { packCopy } from "../../journal/format/codec.ts";
+import { FRAME_KIND } from "../../journal/format/frame.ts";
 import type { CancelWait, Clock, Random } from "../../ports.ts";
-import { isSameProof, proofOf } from "../../system/proof.ts";
+import { isKronError, isKronErrorCode, KronError, type KronErrorCode } from "../../primitives/errors.ts";
+import { isSameProof, proofOf } from "../../system/net/proof.ts";
 import { FrameSocket, fieldsOf, type NodeFrame, openBytesMax } from "./frame-socket.ts";
 
 /** The version of the protocol between nodes. */

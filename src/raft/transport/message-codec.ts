@@ -3,8 +3,8 @@
  * connection and are not included.
  */
 
-import { KronError } from "../../core/errors.ts";
-import { packCopy, unpackValue } from "../../journal/codec.ts";
+import { packCopy, unpackValue } from "../../journal/format/codec.ts";
+import { KronError } from "../../primitives/errors.ts";
 import type { Entry, Snapshot } from "../core/entry.ts";
 import { type Message, type MessageType, messageOf, NO_BYTES } from "../core/message.ts";
 import { confStateOf, fieldsOf } from "../log/members.ts";

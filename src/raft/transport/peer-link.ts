@@ -3,10 +3,10 @@
  * Messages that cannot be sent are dropped and reported, as Raft repeats the important ones.
  */
 
-import { isKronError, KronError } from "../../core/errors.ts";
-import { doubledMs } from "../../core/retry.ts";
-import { FRAME_KIND } from "../../journal/frame.ts";
+import { doubledMs } from "../../core/model/retry.ts";
+import { FRAME_KIND } from "../../journal/format/frame.ts";
 import type { CancelWait, Logger } from "../../ports.ts";
+import { isKronError, KronError } from "../../primitives/errors.ts";
 import type { Message } from "../core/message.ts";
 import type { FrameSocket } from "./frame-socket.ts";
 import { dial, type HandshakeContext, isFinal, outdatedError, refusalOf, refuse, replacedError } from "./handshake.ts";

@@ -1,11 +1,11 @@
 /** Sends a snapshot to another node in chunks, from any byte on and at the speed of the receiver, and fetches one. */
 
 import { createHash } from "node:crypto";
-import { KronError } from "../../core/errors.ts";
-import { packCopy, unpackValue } from "../../journal/codec.ts";
-import { synced, writeFully } from "../../journal/files.ts";
-import { FRAME_KIND } from "../../journal/frame.ts";
+import { packCopy, unpackValue } from "../../journal/format/codec.ts";
+import { FRAME_KIND } from "../../journal/format/frame.ts";
+import { synced, writeFully } from "../../journal/fs/files.ts";
 import type { Disk, FileHandle } from "../../ports.ts";
+import { KronError } from "../../primitives/errors.ts";
 import { nextTurn } from "../../system/system.ts";
 import { pause } from "../../system/waiting.ts";
 import type { FrameSocket } from "./frame-socket.ts";

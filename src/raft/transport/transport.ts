@@ -5,12 +5,12 @@
 
 import { BlockList, createServer as createTcpServer, isIP, type Server, type Socket } from "node:net";
 import { createServer as createTlsServer, TLSSocket } from "node:tls";
-import { KronError, messageOf } from "../../core/errors.ts";
-import { addressText, parseAddress } from "../../core/options/option-reader.ts";
-import { packCopy } from "../../journal/codec.ts";
-import { FRAME_KIND } from "../../journal/frame.ts";
+import { addressText, parseAddress } from "../../core/options/option-parser.ts";
+import { packCopy } from "../../journal/format/codec.ts";
+import { FRAME_KIND } from "../../journal/format/frame.ts";
 import type { Clock, Logger } from "../../ports.ts";
-import { UnauthenticatedConnections } from "../../system/unauthenticated-connections.ts";
+import { KronError, messageOf } from "../../primitives/errors.ts";
+import { UnauthenticatedConnections } from "../../system/net/unauthenticated-connections.ts";
 import { memberIds } from "../core/membership.ts";
 import type { Message } from "../core/message.ts";
 import type { Members } from "../log/members.ts";

@@ -8,10 +8,10 @@
 import { isUtf8 } from "node:buffer";
 import { hash } from "node:crypto";
 import { join } from "node:path";
-import { KronError } from "../../core/errors.ts";
 import { formatInstant } from "../../core/time/instant.ts";
-import { readFully } from "../../journal/files.ts";
+import { readFully } from "../../journal/fs/files.ts";
 import type { Disk } from "../../ports.ts";
+import { KronError } from "../../primitives/errors.ts";
 import type { Role } from "../auth/identity.ts";
 
 /** The result of a request. */

@@ -1,7 +1,7 @@
 /** Describes what a request acts on, for the `target` field of an audit record. */
 
-import { cutText } from "../../core/describe.ts";
-import { isPlainObject } from "../../core/options/option-reader.ts";
+import { isPlainObject } from "../../core/options/option-parser.ts";
+import { cutText } from "../../primitives/describe.ts";
 
 /** Input fields that identify or select something, and their labels. Payloads and definitions may hold secrets, so they're never included. */
 const labels = {

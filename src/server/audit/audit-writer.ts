@@ -7,10 +7,10 @@
  */
 
 import { join } from "node:path";
-import { assert } from "../../core/assert.ts";
-import { isKronError, KronError, messageOf } from "../../core/errors.ts";
-import { quietly, readFully, writeFully } from "../../journal/files.ts";
+import { quietly, readFully, writeFully } from "../../journal/fs/files.ts";
 import type { CancelWait, Clock, Disk, FileHandle, Logger } from "../../ports.ts";
+import { assert } from "../../primitives/assert.ts";
+import { isKronError, KronError, messageOf } from "../../primitives/errors.ts";
 import { atEndOfTurn } from "../../system/system.ts";
 import { makeRateLimiter, type RateLimiter } from "../auth/rate-limit.ts";
 import {

@@ -1,9 +1,9 @@
 /** Reads an audit log and checks its hash chain, finds its end after a crash, and finds the files that are too old. */
 
 import { join } from "node:path";
-import { isKronError } from "../../core/errors.ts";
-import { quietly, readFully, replaceFile, unusedPath } from "../../journal/files.ts";
+import { quietly, readFully, replaceFile, unusedPath } from "../../journal/fs/files.ts";
 import type { Disk, Progress } from "../../ports.ts";
+import { isKronError } from "../../primitives/errors.ts";
 import {
   AuditChain,
   type AuditRecord,

@@ -4,8 +4,8 @@
  * limited.
  */
 
-import { assert } from "../../core/assert.ts";
 import type { Clock } from "../../ports.ts";
+import { assert } from "../../primitives/assert.ts";
 
 /** Whether a request is allowed, or when to try again. */
 export type Taken = { readonly ok: true } | { readonly ok: false; readonly retryAfterMs: number };

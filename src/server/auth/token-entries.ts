@@ -7,14 +7,14 @@
 
 import { hash } from "node:crypto";
 import { lstatSync } from "node:fs";
-import { describe, quote } from "../../core/describe.ts";
-import { isKronError, KronError } from "../../core/errors.ts";
-import { parseTimerId } from "../../core/ids.ts";
-import { isPlainObject } from "../../core/options/option-reader.ts";
+import { parseTimerId } from "../../core/model/ids.ts";
+import { isPlainObject } from "../../core/options/option-parser.ts";
 import { formatInstant, parseInstant } from "../../core/time/instant.ts";
-import { readSmallFile, replaceFile } from "../../journal/files.ts";
-import { userOfProcess } from "../../journal/ownership.ts";
+import { readSmallFile, replaceFile } from "../../journal/fs/files.ts";
+import { userOfProcess } from "../../journal/fs/ownership.ts";
 import type { Disk, Random } from "../../ports.ts";
+import { describe, quote } from "../../primitives/describe.ts";
+import { isKronError, KronError } from "../../primitives/errors.ts";
 import { type Role, roles } from "./identity.ts";
 
 /** A token, of which only the digest is kept. */

@@ -7,8 +7,8 @@
  */
 
 import { timingSafeEqual } from "node:crypto";
-import { KronError } from "../../core/errors.ts";
 import type { Clock, Disk, Logger, Random } from "../../ports.ts";
+import { KronError } from "../../primitives/errors.ts";
 import { randomId } from "../../system/system.ts";
 import type { Authenticator, Identity, NoIdentity } from "./identity.ts";
 import { digestOf, type ReadEntries, readTokenFile, type TokenEntry, versionOf } from "./token-entries.ts";

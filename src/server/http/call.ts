@@ -2,11 +2,11 @@
 
 import type { ServerResponse } from "node:http";
 import type { Readable } from "node:stream";
-import type { Page } from "../../api/results.ts";
-import type { HttpName, RouteInput, RouteOutput } from "../../api/routes.ts";
-import type { ReportResult } from "../../api/work-api.ts";
-import { isKronError, type KronError, type KronErrorCode } from "../../core/errors.ts";
-import type { Tenant } from "../../core/ids.ts";
+import type { Page } from "../../api/contract/results.ts";
+import type { HttpName, RouteInput, RouteOutput } from "../../api/contract/routes.ts";
+import type { ReportResult } from "../../api/contract/work-api.ts";
+import type { Tenant } from "../../core/model/ids.ts";
+import { isKronError, type KronError, type KronErrorCode } from "../../primitives/errors.ts";
 import { atEndOfTurn } from "../../system/system.ts";
 import type { AuditOutcome } from "../audit/audit-record.ts";
 import type { Identity } from "../auth/identity.ts";

@@ -7,10 +7,13 @@
 
 import type { IncomingMessage, ServerResponse } from "node:http";
 import type { Socket } from "node:net";
-import { TenantQuota } from "../../core/fair-share.ts";
-import type { Tenant } from "../../core/ids.ts";
+import type { Tenant } from "../../core/model/ids.ts";
+import { TenantQuota } from "../../core/policy/fair-share.ts";
+import {
+  UnauthenticatedConnections,
+  type UnauthenticatedLimits,
+} from "../../system/net/unauthenticated-connections.ts";
 import { systemClock } from "../../system/system.ts";
-import { UnauthenticatedConnections, type UnauthenticatedLimits } from "../../system/unauthenticated-connections.ts";
 
 /** Node parses and dispatches every pipelined request it receives, even if the client never reads a response. */
 export const maxPipelinedRequests = 16;

@@ -4,9 +4,9 @@
  */
 
 import { isIP, type Socket } from "node:net";
-import type { Route } from "../../api/routes.ts";
+import type { Route } from "../../api/contract/routes.ts";
 import type { CancelWait, Clock } from "../../ports.ts";
-import { addressKey } from "../../system/address-key.ts";
+import { addressKey } from "../../system/net/address-key.ts";
 import { type Authenticator, allows, type Identity, type NoIdentity, type Role } from "../auth/identity.ts";
 import type { RateLimiter } from "../auth/rate-limit.ts";
 import { type Pass, Refusal } from "./call.ts";

@@ -1,10 +1,10 @@
 /** The options, states, targets, errors and history of timers in the form that clients of Kron for Python expect. No other file converts them. Pure. */
 
 import type { IncomingMessage } from "node:http";
-import type { RouteInput, RouteOutput } from "../../api/routes.ts";
-import type { TimerAnswer } from "../../api/timer-forms.ts";
-import { unreachable } from "../../core/assert.ts";
-import type { AttemptView, HistoryEntry, RunView, TimerRow, TimerState, TimerView } from "../../core/views.ts";
+import type { RouteInput, RouteOutput } from "../../api/contract/routes.ts";
+import type { TimerAnswer } from "../../api/contract/timer-schemas.ts";
+import type { AttemptView, HistoryEntry, RunView, TimerRow, TimerState, TimerView } from "../../core/views/views.ts";
+import { unreachable } from "../../primitives/assert.ts";
 import { noId, noSchedule, otherTenant, Refusal } from "./call.ts";
 
 /**

@@ -11,12 +11,12 @@ import { createServer as createSecureServer, type ServerOptions as SecureServerO
 import { isIPv4, type Server as NetServer, Socket } from "node:net";
 import { Duplex } from "node:stream";
 import { createSecureContext, type SecureContextOptions, type TlsOptions } from "node:tls";
-import { KronError, messageOf } from "../../core/errors.ts";
-import type { NetworkAddress } from "../../core/options/option-reader.ts";
+import type { NetworkAddress } from "../../core/options/option-parser.ts";
 import type { CancelWait, Clock, Logger } from "../../ports.ts";
-import { addressKey } from "../../system/address-key.ts";
-import { markOwnServer } from "../../system/http-activity.ts";
-import type { UnauthenticatedLimits } from "../../system/unauthenticated-connections.ts";
+import { KronError, messageOf } from "../../primitives/errors.ts";
+import { addressKey } from "../../system/net/address-key.ts";
+import { markOwnServer } from "../../system/net/http-activity.ts";
+import type { UnauthenticatedLimits } from "../../system/net/unauthenticated-connections.ts";
 import { pause } from "../../system/waiting.ts";
 import { ConnectionLimits } from "./connection-limits.ts";
 

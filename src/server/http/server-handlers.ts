@@ -1,8 +1,19 @@
 /** The routes of the server itself: its health, its metrics, its cluster, its OpenAPI document and its stream of events. */
 
 import { Readable } from "node:stream";
-import type { ServerApi } from "../../api/engine-api.ts";
-import { jsonSchemaOf, toJson } from "../../api/json-form.ts";
+import { jsonSchemaOf, toJson } from "../../api/contract/json-codec.ts";
+import type {
+  ApiEvent,
+  ApiEventType,
+  EventFeed,
+  EventsQuery,
+  Sample,
+  TakenEvents,
+} from "../../api/contract/results.ts";
+import { type HttpName, querySchema, type Route, routes } from "../../api/contract/routes.ts";
+import type { JsonSchema } from "../../api/contract/schema.ts";
+import { event, refusal } from "../../api/contract/server-schemas.ts";
+import type { ServerApi } from "../../api/handlers/engine-api.ts";
 import {
   counter,
   gauge,
@@ -12,15 +23,11 @@ import {
   processMetrics,
   readyMetric,
   roleMetrics,
-} from "../../api/metrics.ts";
-import type { ApiEvent, ApiEventType, EventFeed, EventsQuery, Sample, TakenEvents } from "../../api/results.ts";
-import { type HttpName, querySchema, type Route, routes } from "../../api/routes.ts";
-import type { JsonSchema } from "../../api/schema.ts";
-import { type ApiStatus, Buckets } from "../../api/server-figures.ts";
-import { event, refusal } from "../../api/server-forms.ts";
-import { KronError } from "../../core/errors.ts";
-import type { Tenant } from "../../core/ids.ts";
+} from "../../api/telemetry/metrics.ts";
+import { type ApiStatus, Buckets } from "../../api/telemetry/server-stats.ts";
+import type { Tenant } from "../../core/model/ids.ts";
 import type { CancelWait, Clock } from "../../ports.ts";
+import { KronError } from "../../primitives/errors.ts";
 import { type Handlers, type Pass, Refusal } from "./call.ts";
 
 /** What the handlers need. */

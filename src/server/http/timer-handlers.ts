@@ -3,18 +3,18 @@
  * on the socket. An operation without a form of its own needs no code here.
  */
 
-import type { ServerApi } from "../../api/engine-api.ts";
-import { type ImplementedName, implementations } from "../../api/implementations.ts";
-import { camelName } from "../../api/json-form.ts";
-import type { ListName } from "../../api/operations.ts";
-import { type InputOf, type OutputOf, operations } from "../../api/operations.ts";
-import type { Page } from "../../api/results.ts";
-import { roughBytes } from "../../api/rough-bytes.ts";
-import type { HttpName, RouteOutput } from "../../api/routes.ts";
-import { pageItemsMax, type TimerAnswer, type TimerBody } from "../../api/timer-forms.ts";
-import { lookupId, scopedId, type Tenant, withName } from "../../core/ids.ts";
+import { camelName } from "../../api/contract/json-codec.ts";
+import type { ListName } from "../../api/contract/operations.ts";
+import { type InputOf, type OutputOf, operations } from "../../api/contract/operations.ts";
+import type { Page } from "../../api/contract/results.ts";
+import { roughBytes } from "../../api/contract/rough-bytes.ts";
+import type { HttpName, RouteOutput } from "../../api/contract/routes.ts";
+import { pageItemsMax, type TimerAnswer, type TimerBody } from "../../api/contract/timer-schemas.ts";
+import type { ServerApi } from "../../api/handlers/engine-api.ts";
+import { type ImplementedName, implementations } from "../../api/handlers/handlers.ts";
+import { lookupId, scopedId, type Tenant, withName } from "../../core/model/ids.ts";
 import { scheduleChoices } from "../../core/options/options.ts";
-import type { TimerRow } from "../../core/views.ts";
+import type { TimerRow } from "../../core/views/views.ts";
 import type { Clock } from "../../ports.ts";
 import type { Identity } from "../auth/identity.ts";
 import { type Call, type Handlers, noSchedule, otherTenant } from "./call.ts";

@@ -1,16 +1,16 @@
 /** The routes by which workers claim runs, and report how they ended. */
 
-import type { ServerApi } from "../../api/engine-api.ts";
-import type { ImplementedName } from "../../api/implementations.ts";
-import { toJson } from "../../api/json-form.ts";
-import type { HttpName, RouteOutput } from "../../api/routes.ts";
-import { claims as claimsForm } from "../../api/run-forms.ts";
-import type { Claim, ClaimRequest, Report } from "../../api/work-api.ts";
-import type { Tenant } from "../../core/ids.ts";
+import { toJson } from "../../api/contract/json-codec.ts";
+import type { HttpName, RouteOutput } from "../../api/contract/routes.ts";
+import { claims as claimsForm } from "../../api/contract/run-schemas.ts";
+import type { Claim, ClaimRequest, Report } from "../../api/contract/work-api.ts";
+import type { ServerApi } from "../../api/handlers/engine-api.ts";
+import type { ImplementedName } from "../../api/handlers/handlers.ts";
+import type { Tenant } from "../../core/model/ids.ts";
+import { processText } from "../../core/model/run-details.ts";
+import { readTags } from "../../core/model/tags.ts";
 import { readTaskName } from "../../core/options/target-options.ts";
-import { processText } from "../../core/run-notes.ts";
-import { readTags } from "../../core/tags.ts";
-import { readTaskLimit } from "../../core/task-limit.ts";
+import { readTaskLimit } from "../../core/policy/task-limit.ts";
 import { type Handlers, type Pass, refusedReport } from "./call.ts";
 
 /** Workers of Kron for Python give up after 20 seconds, and treat that as an error. */

@@ -1,8 +1,8 @@
 /** The view of one timer, with its definition, history, output and events, and the view of all events. */
 
-import { groupedNumber, tookText, wrapped } from "../../core/figures.ts";
-import { type Tone, toneOf } from "../../core/palette.ts";
 import type { Zone } from "../../core/time/zone.ts";
+import { groupedNumber, tookText, wrapped } from "../../text/format.ts";
+import { type Tone, toneOf } from "../../text/palette.ts";
 import { type Model, runKey } from "../model/model.ts";
 import type { DetailFacts, EventFacts, HistoryFacts } from "../source.ts";
 import { beside, cell, clockTime, countdown, dayTime, heading, type Row, row, type Span } from "./row.ts";

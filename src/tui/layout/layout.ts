@@ -1,8 +1,8 @@
 /** The screen as rows of text, made from the model alone. */
 
-import { unreachable } from "../../core/assert.ts";
-import { displayWidth } from "../../core/figures.ts";
 import { pauseText } from "../../core/state/pauses.ts";
+import { unreachable } from "../../primitives/assert.ts";
+import { displayWidth } from "../../text/format.ts";
 import { frameRows, type Hit, type Model, tabsOf } from "../model/model.ts";
 import { detailRows, eventsRows } from "./detail.ts";
 import { runsRows, searchRows, timersRows } from "./lists.ts";

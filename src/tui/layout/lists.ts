@@ -1,8 +1,8 @@
 /** The views that are lists: timers, runs that have not ended, and what a search has found. */
 
-import { displayWidth, groupedNumber, tookText } from "../../core/figures.ts";
-import type { RunOutcome } from "../../core/outcome.ts";
-import { toneOf } from "../../core/palette.ts";
+import type { RunOutcome } from "../../core/model/outcome.ts";
+import { displayWidth, groupedNumber, tookText } from "../../text/format.ts";
+import { toneOf } from "../../text/palette.ts";
 import { type Model, runKey, timerRows } from "../model/model.ts";
 import type { RunFacts, TimerFacts } from "../source.ts";
 import { bar, cell, clockTime, countdown, dayTime, listRow, type Row, row, type Span, span, textOf } from "./row.ts";

@@ -1,6 +1,6 @@
 /** The keys in the last line, and overlays: help, the command palette, a question, an error. */
 
-import { displayWidth, wrapped } from "../../core/figures.ts";
+import { displayWidth, wrapped } from "../../text/format.ts";
 import { paletteMatches, timerKeys } from "../model/commands.ts";
 import type { Model } from "../model/model.ts";
 import { cell, filled, type Row, row, type Span, textOf } from "./row.ts";

@@ -1,9 +1,9 @@
 /** The overview of the runtime. */
 
-import type { RuntimeStats } from "../../api/results.ts";
-import { bytesText, displayWidth, groupedNumber, tookText } from "../../core/figures.ts";
-import { toneOf } from "../../core/palette.ts";
-import { timerStates } from "../../core/views.ts";
+import type { RuntimeStats } from "../../api/contract/results.ts";
+import { timerStates } from "../../core/views/views.ts";
+import { bytesText, displayWidth, groupedNumber, tookText } from "../../text/format.ts";
+import { toneOf } from "../../text/palette.ts";
 import type { Model } from "../model/model.ts";
 import {
   bar,

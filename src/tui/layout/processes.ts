@@ -1,8 +1,8 @@
 /** The views of processes: the runtime itself, applications, hosts of modules, and the nodes of a cluster. */
 
-import type { ProcessView } from "../../api/results.ts";
-import { bytesText, groupedNumber } from "../../core/figures.ts";
-import { toneOf } from "../../core/palette.ts";
+import type { ProcessView } from "../../api/contract/results.ts";
+import { bytesText, groupedNumber } from "../../text/format.ts";
+import { toneOf } from "../../text/palette.ts";
 import type { Model } from "../model/model.ts";
 import type { NodeFacts, TaskFacts } from "../source.ts";
 import { cell, heading, type Row, row, type Span, span } from "./row.ts";

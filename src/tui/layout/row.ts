@@ -3,11 +3,11 @@
  * tone looks.
  */
 
-import { unsafeOnTerminal } from "../../core/describe.ts";
-import { displayWidth, durationText, fitted, groupedNumber } from "../../core/figures.ts";
-import type { RowLook, Tone } from "../../core/palette.ts";
 import { formatInstant } from "../../core/time/instant.ts";
 import type { Zone } from "../../core/time/zone.ts";
+import { unsafeOnTerminal } from "../../primitives/describe.ts";
+import { displayWidth, durationText, fitted, groupedNumber } from "../../text/format.ts";
+import type { RowLook, Tone } from "../../text/palette.ts";
 import type { Hit } from "../model/model.ts";
 
 /** A piece of text. */

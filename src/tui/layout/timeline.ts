@@ -1,6 +1,6 @@
 /** The view of due times: a chart of the time ahead, and the seconds in which most timers are due. */
 
-import { displayWidth, groupedNumber } from "../../core/figures.ts";
+import { displayWidth, groupedNumber } from "../../text/format.ts";
 import { horizonsMs, type Model } from "../model/model.ts";
 import { cell, chartLines, clockTime, countdown, dayTime, heading, type Row, row, type Span, span } from "./row.ts";
 

@@ -1,7 +1,7 @@
 /** What the user does, by key or palette. Destructive actions need a confirmation. */
 
-import { selectionActions, timerChanges } from "../../api/operations.ts";
-import type { TimerState } from "../../core/views.ts";
+import { selectionActions, timerChanges } from "../../api/contract/operations.ts";
+import type { TimerState } from "../../core/views/views.ts";
 import type { Action, RunFacts, TimerAction, TimerFacts, TimerSort } from "../source.ts";
 import {
   bodyRows,

@@ -1,8 +1,8 @@
 /** The data behind the screen: one value, which `update` replaces after each event and `layout` shows. */
 
-import type { RuntimeStats } from "../../api/results.ts";
+import type { RuntimeStats } from "../../api/contract/results.ts";
 import type { Zone } from "../../core/time/zone.ts";
-import type { TimerState } from "../../core/views.ts";
+import type { TimerState } from "../../core/views/views.ts";
 import type {
   Action,
   Answer,

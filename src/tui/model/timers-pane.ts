@@ -1,6 +1,6 @@
 /** The list of timers: which part of it to request, and how the user moves in it. */
 
-import type { TimerState } from "../../core/views.ts";
+import type { TimerState } from "../../core/views/views.ts";
 import type { TimerListRow, TimerSort, TimersQuery, TimersWindow } from "../source.ts";
 import { type Model, type TimersPane, timerRows } from "./model.ts";
 

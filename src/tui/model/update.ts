@@ -3,8 +3,8 @@
  * tested without a terminal.
  */
 
-import type { RuntimeStats } from "../../api/results.ts";
-import { unreachable } from "../../core/assert.ts";
+import type { RuntimeStats } from "../../api/contract/results.ts";
+import { unreachable } from "../../primitives/assert.ts";
 import type {
   Answer,
   DataName,

@@ -1,10 +1,10 @@
 import * as assert from "uvu/assert";
 import { checkState } from "../../../src/core/checks/invariants.ts";
-import { encodeDefinition } from "../../../src/core/definition-codec.ts";
-import { Status } from "../../../src/core/outcome.ts";
-import { Kind } from "../../../src/core/record.ts";
-import { noRetry } from "../../../src/core/retry.ts";
-import type { Run } from "../../../src/core/run.ts";
+import { encodeDefinition } from "../../../src/core/model/definition-codec.ts";
+import { Status } from "../../../src/core/model/outcome.ts";
+import { Kind } from "../../../src/core/model/record.ts";
+import { noRetry } from "../../../src/core/model/retry.ts";
+import type { Run } from "../../../src/core/model/run.ts";
 import type { State } from "../../../src/core/state/state.ts";
 import { boom, cronOf, definitionOf, onceOf, StateLab } from "../../support/state-lab.ts";
 import { suite } from "../../support/suite.ts";

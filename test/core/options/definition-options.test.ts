@@ -1,5 +1,5 @@
 import * as assert from "uvu/assert";
-import { decodeDefinition, definitionKey, encodeDefinition } from "../../../src/core/definition-codec.ts";
+import { decodeDefinition, definitionKey, encodeDefinition } from "../../../src/core/model/definition-codec.ts";
 import { scheduleOptionsOf } from "../../../src/core/options/definition-options.ts";
 import { parseScheduleOptions, type ScheduleOptions, type TimerRequest } from "../../../src/core/options/options.ts";
 import { fc } from "../../support/fast-check.ts";

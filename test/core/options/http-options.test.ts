@@ -1,7 +1,7 @@
 import * as assert from "uvu/assert";
-import { decodeTarget, encodeTarget } from "../../../src/core/definition.ts";
-import { isKronError } from "../../../src/core/errors.ts";
+import { decodeTarget, encodeTarget } from "../../../src/core/model/definition.ts";
 import { readHttp } from "../../../src/core/options/target-options.ts";
+import { isKronError } from "../../../src/primitives/errors.ts";
 import { suite } from "../../support/suite.ts";
 
 const test = suite("http-options");

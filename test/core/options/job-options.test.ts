@@ -1,6 +1,6 @@
 import { equal, is, match, throws } from "uvu/assert";
-import { isKronError } from "../../../src/core/errors.ts";
 import { hasNoIds, readJob, readJobs, readTaskOptions } from "../../../src/core/options/job-options.ts";
+import { isKronError } from "../../../src/primitives/errors.ts";
 import { suite } from "../../support/suite.ts";
 
 const test = suite("job-options");

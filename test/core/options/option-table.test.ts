@@ -1,9 +1,9 @@
 import * as assert from "uvu/assert";
-import { decodeDefinition, encodeDefinition } from "../../../src/core/definition-codec.ts";
-import { isKronError } from "../../../src/core/errors.ts";
-import { asInCode } from "../../../src/core/options/option-reader.ts";
+import { decodeDefinition, encodeDefinition } from "../../../src/core/model/definition-codec.ts";
+import { asInCode } from "../../../src/core/options/option-parser.ts";
 import { inheritedPolicies, optionalPolicies } from "../../../src/core/options/option-table.ts";
 import { type Codec, duration, integer, oneOf, string } from "../../../src/core/options/option-types.ts";
+import { isKronError } from "../../../src/primitives/errors.ts";
 import { definitionOf } from "../../support/state-lab.ts";
 import { suite } from "../../support/suite.ts";
 

@@ -1,7 +1,7 @@
 import * as assert from "uvu/assert";
-import { type CronSpec, defaultMisfire, type ScheduleSpec } from "../../../src/core/definition.ts";
-import { decodeDefinition, definitionKey, encodeDefinition } from "../../../src/core/definition-codec.ts";
-import { isKronError, KronError } from "../../../src/core/errors.ts";
+import { type CronSpec, defaultMisfire, type ScheduleSpec } from "../../../src/core/model/definition.ts";
+import { decodeDefinition, definitionKey, encodeDefinition } from "../../../src/core/model/definition-codec.ts";
+import { defaultRetry, noRetry } from "../../../src/core/model/retry.ts";
 import {
   parseScheduleOptions,
   type ScheduleOptions,
@@ -10,8 +10,8 @@ import {
   withTaskOptions,
 } from "../../../src/core/options/options.ts";
 import { readRetention } from "../../../src/core/options/policy-options.ts";
-import { defaultRetry, noRetry } from "../../../src/core/retry.ts";
 import { compileCron } from "../../../src/core/time/cron.ts";
+import { isKronError, KronError } from "../../../src/primitives/errors.ts";
 import { systemZones } from "../../../src/system/zone-source.ts";
 import { fc } from "../../support/fast-check.ts";
 import { suite } from "../../support/suite.ts";

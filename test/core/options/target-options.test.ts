@@ -1,9 +1,9 @@
 import * as assert from "uvu/assert";
-import { encodeTarget } from "../../../src/core/definition.ts";
-import { isKronError } from "../../../src/core/errors.ts";
-import { readSize } from "../../../src/core/options/option-reader.ts";
+import { encodeTarget } from "../../../src/core/model/definition.ts";
+import { readSize } from "../../../src/core/options/option-parser.ts";
 import { parseScheduleOptions } from "../../../src/core/options/options.ts";
 import { readTarget, targetBytesMax, targetOptionNames } from "../../../src/core/options/target-options.ts";
+import { isKronError } from "../../../src/primitives/errors.ts";
 import { suite } from "../../support/suite.ts";
 
 const test = suite("target-options");

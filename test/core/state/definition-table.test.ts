@@ -1,5 +1,5 @@
 import * as assert from "uvu/assert";
-import { definitionKey, encodeDefinition } from "../../../src/core/definition-codec.ts";
+import { definitionKey, encodeDefinition } from "../../../src/core/model/definition-codec.ts";
 import { DefinitionTable, isReboot } from "../../../src/core/state/definition-table.ts";
 import { cronOf, definitionOf, onceOf } from "../../support/state-lab.ts";
 import { suite } from "../../support/suite.ts";

@@ -1,6 +1,6 @@
 import * as assert from "uvu/assert";
-import { Kind } from "../../../src/core/record.ts";
-import type { AttemptRecord, Run } from "../../../src/core/run.ts";
+import { Kind } from "../../../src/core/model/record.ts";
+import type { AttemptRecord, Run } from "../../../src/core/model/run.ts";
 import { digest } from "../../../src/core/state/digest.ts";
 import { fc } from "../../support/fast-check.ts";
 import { boomWith, cronOf, definitionOf, onceOf, StateLab } from "../../support/state-lab.ts";

@@ -1,6 +1,6 @@
 import * as assert from "uvu/assert";
-import { viewOf } from "../../../src/core/bytes.ts";
 import { IdTable, idHash } from "../../../src/core/state/id-table.ts";
+import { viewOf } from "../../../src/primitives/bytes.ts";
 import { codePoint } from "../../support/code-points.ts";
 import { fc } from "../../support/fast-check.ts";
 import { suite } from "../../support/suite.ts";

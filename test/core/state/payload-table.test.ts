@@ -1,8 +1,8 @@
 import * as assert from "uvu/assert";
-import { viewOf } from "../../../src/core/bytes.ts";
-import { checkPayload } from "../../../src/core/payload.ts";
+import { checkPayload } from "../../../src/core/model/payload.ts";
 import { PayloadTable } from "../../../src/core/state/payload-table.ts";
-import { packCopy } from "../../../src/journal/codec.ts";
+import { packCopy } from "../../../src/journal/format/codec.ts";
+import { viewOf } from "../../../src/primitives/bytes.ts";
 import { fc } from "../../support/fast-check.ts";
 import { suite } from "../../support/suite.ts";
 

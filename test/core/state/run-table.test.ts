@@ -1,5 +1,5 @@
 import * as assert from "uvu/assert";
-import type { Run } from "../../../src/core/run.ts";
+import type { Run } from "../../../src/core/model/run.ts";
 import { RunTable } from "../../../src/core/state/state.ts";
 import { suite } from "../../support/suite.ts";
 

@@ -1,5 +1,5 @@
 import * as assert from "uvu/assert";
-import { scopedId } from "../../../src/core/ids.ts";
+import { scopedId } from "../../../src/core/model/ids.ts";
 import { type Worker, WorkerTable } from "../../../src/core/state/worker-table.ts";
 import { suite } from "../../support/suite.ts";
 

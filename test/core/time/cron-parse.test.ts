@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
-import { isKronError, type KronError } from "../../../src/core/errors.ts";
 import { fieldsKey, parseCron, refuseOpenWeek } from "../../../src/core/time/cron-parse.ts";
+import { isKronError, type KronError } from "../../../src/primitives/errors.ts";
 import { fc } from "../../support/fast-check.ts";
 import { suite } from "../../support/suite.ts";
 import { repositoryPath } from "../../tooling/source-files.ts";

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
-import { isKronError } from "../../../src/core/errors.ts";
-import { stableHash } from "../../../src/core/hash.ts";
 import { type Cron, type CronOptions, compileCron } from "../../../src/core/time/cron.ts";
+import { isKronError } from "../../../src/primitives/errors.ts";
+import { stableHash } from "../../../src/primitives/hash.ts";
 import { systemZones } from "../../../src/system/zone-source.ts";
 import { fc } from "../../support/fast-check.ts";
 import { suite } from "../../support/suite.ts";

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
-import { isKronError } from "../../../src/core/errors.ts";
 import { Crons } from "../../../src/core/time/cron.ts";
 import { Zones } from "../../../src/core/time/zone.ts";
+import { isKronError } from "../../../src/primitives/errors.ts";
 import { suite } from "../../support/suite.ts";
 
 const test = suite("crons");

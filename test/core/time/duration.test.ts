@@ -1,6 +1,6 @@
 import * as assert from "uvu/assert";
-import { isKronError } from "../../../src/core/errors.ts";
 import { durationMsMax, formatDuration, parseDuration } from "../../../src/core/time/duration.ts";
+import { isKronError } from "../../../src/primitives/errors.ts";
 import { fc } from "../../support/fast-check.ts";
 import { suite } from "../../support/suite.ts";
 

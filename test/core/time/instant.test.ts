@@ -1,7 +1,7 @@
 import * as assert from "uvu/assert";
-import { AssertionError } from "../../../src/core/assert.ts";
-import { isKronError } from "../../../src/core/errors.ts";
 import { formatInstant, instantMsMax, instantMsMin, parseInstant } from "../../../src/core/time/instant.ts";
+import { AssertionError } from "../../../src/primitives/assert.ts";
+import { isKronError } from "../../../src/primitives/errors.ts";
 import { fc } from "../../support/fast-check.ts";
 import { suite } from "../../support/suite.ts";
 

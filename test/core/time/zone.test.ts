@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
-import { isKronError } from "../../../src/core/errors.ts";
 import { type OffsetSource, type Zone, type ZoneSpan, Zones } from "../../../src/core/time/zone.ts";
+import { isKronError } from "../../../src/primitives/errors.ts";
 import { intlOffsetSource } from "../../../src/system/zone-source.ts";
 import { fc } from "../../support/fast-check.ts";
 import { suite } from "../../support/suite.ts";

@@ -13,7 +13,7 @@
  *     > status 1
  */
 
-import { isKronError } from "../../../src/core/errors.ts";
+import { isKronError } from "../../../src/primitives/errors.ts";
 import type { ConfState, Entry } from "../../../src/raft/core/entry.ts";
 import { type ConfChange, type ConfChangeType, decodeConfChange } from "../../../src/raft/core/membership.ts";
 import type { Message } from "../../../src/raft/core/message.ts";

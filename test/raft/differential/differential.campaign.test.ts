@@ -4,7 +4,7 @@
  */
 
 import * as assert from "uvu/assert";
-import { isKronError } from "../../../src/core/errors.ts";
+import { isKronError } from "../../../src/primitives/errors.ts";
 import type { RaftState } from "../../../src/raft/core/message.ts";
 import { roundsOf, Seeded, seedFromEnvironment } from "../../support/seeded.ts";
 import { suite } from "../../support/suite.ts";

@@ -4,7 +4,7 @@
  */
 
 import { ok } from "uvu/assert";
-import type { Entry } from "../../../src/core/record.ts";
+import type { Entry } from "../../../src/core/model/record.ts";
 import { Seeded } from "../../support/seeded.ts";
 import { suite } from "../../support/suite.ts";
 import { ClusterRig } from "./rig.ts";

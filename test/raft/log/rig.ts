@@ -4,10 +4,10 @@
  */
 
 import { equal, ok } from "uvu/assert";
-import type { KronError } from "../../../src/core/errors.ts";
-import type { Entry } from "../../../src/core/record.ts";
-import { createReplica, type OpenedReplica, openReplica } from "../../../src/journal/replica.ts";
+import type { Entry } from "../../../src/core/model/record.ts";
+import { createReplica, type OpenedReplica, openReplica } from "../../../src/journal/replica/replica.ts";
 import type { CancelWait, Clock, LogSink } from "../../../src/ports.ts";
+import type { KronError } from "../../../src/primitives/errors.ts";
 import type { Snapshot } from "../../../src/raft/core/entry.ts";
 import type { Message } from "../../../src/raft/core/message.ts";
 import { type Member, membersOf, packMembers } from "../../../src/raft/log/members.ts";

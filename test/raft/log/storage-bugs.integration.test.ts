@@ -2,7 +2,7 @@
 
 import { rejects } from "node:assert/strict";
 import { equal, is, ok } from "uvu/assert";
-import { createReplica } from "../../../src/journal/replica.ts";
+import { createReplica } from "../../../src/journal/replica/replica.ts";
 import { directory, turns } from "../../journal/harness.ts";
 import { openNode, replicaEntry, textOf, write } from "../../journal/replica-harness.ts";
 import { type CrashChoice, type SectorFate, SimDisk } from "../../support/sim-disk.ts";
@@ -70,7 +70,7 @@ test("bug 25: a vote written by an unknown version is refused, although an older
   await write(node, { term: 2, vote: 1, commit: 0 });
   await node.journal.close();
   const bytes = disk.contents(votePath);
-  const { readHeader, emptyHeader, writeHeader } = await import("../../../src/journal/frame.ts");
+  const { readHeader, emptyHeader, writeHeader } = await import("../../../src/journal/format/frame.ts");
   for (const at of [0, 4_096]) {
     const changed = Buffer.from(bytes);
     const header = emptyHeader();

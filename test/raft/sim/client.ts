@@ -1,4 +1,4 @@
-import { isKronError } from "../../../src/core/errors.ts";
+import { isKronError } from "../../../src/primitives/errors.ts";
 import type { Entry } from "../../../src/raft/core/entry.ts";
 import type { ReadState } from "../../../src/raft/core/message.ts";
 import type { SimNode } from "./node.ts";

@@ -4,7 +4,7 @@
  * the cluster has to agree and accept requests.
  */
 
-import { isKronError } from "../../../src/core/errors.ts";
+import { isKronError } from "../../../src/primitives/errors.ts";
 import type { Config } from "../../../src/raft/core/config.ts";
 import type { Entry } from "../../../src/raft/core/entry.ts";
 import type { Message, ReadState } from "../../../src/raft/core/message.ts";

@@ -1,7 +1,13 @@
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { equal, is, throws } from "uvu/assert";
-import { bodyChecksum, emptyHeader, FRAME_KIND, frameHeaderBytes, readHeader } from "../../../src/journal/frame.ts";
+import {
+  bodyChecksum,
+  emptyHeader,
+  FRAME_KIND,
+  frameHeaderBytes,
+  readHeader,
+} from "../../../src/journal/format/frame.ts";
 import { type Message, type MessageFields, messageOf } from "../../../src/raft/core/message.ts";
 import { decodeMessages, encodedBytes, encodeMessage } from "../../../src/raft/transport/message-codec.ts";
 import { Seeded } from "../../support/seeded.ts";

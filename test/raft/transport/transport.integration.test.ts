@@ -4,7 +4,7 @@ import { rejects } from "node:assert/strict";
 import { createHash } from "node:crypto";
 import { connect, createServer, type Socket } from "node:net";
 import { equal, is, ok } from "uvu/assert";
-import type { KronError } from "../../../src/core/errors.ts";
+import type { KronError } from "../../../src/primitives/errors.ts";
 import { type Message, messageOf } from "../../../src/raft/core/message.ts";
 import { genesis, type Member, type Members } from "../../../src/raft/log/members.ts";
 import { fetchSnapshot, type SnapshotFile } from "../../../src/raft/transport/snapshot-transfer.ts";

@@ -1,7 +1,7 @@
 import { createHash } from "node:crypto";
 import { readFileSync } from "node:fs";
 import * as assert from "uvu/assert";
-import { isKronError } from "../../../src/core/errors.ts";
+import { isKronError } from "../../../src/primitives/errors.ts";
 import {
   AuditChain,
   type AuditRecord,

@@ -1,6 +1,6 @@
 import { readFileSync } from "node:fs";
 import * as assert from "uvu/assert";
-import { isKronError } from "../../../src/core/errors.ts";
+import { isKronError } from "../../../src/primitives/errors.ts";
 import { auditBytes, auditPaths } from "../../../src/server/audit/audit-record.ts";
 import { type SectorFate, SimDisk, simSectorBytes } from "../../support/sim-disk.ts";
 import { suite } from "../../support/suite.ts";

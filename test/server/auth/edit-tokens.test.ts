@@ -1,6 +1,6 @@
 import * as assert from "uvu/assert";
-import { isKronError } from "../../../src/core/errors.ts";
 import type { Random } from "../../../src/ports.ts";
+import { isKronError } from "../../../src/primitives/errors.ts";
 import {
   digestOf,
   type EditableTokens,

@@ -1,6 +1,6 @@
 import * as assert from "uvu/assert";
 import { makeRateLimiter } from "../../../src/server/auth/rate-limit.ts";
-import { addressKey } from "../../../src/system/address-key.ts";
+import { addressKey } from "../../../src/system/net/address-key.ts";
 import { VirtualClock } from "../../../src/testing.ts";
 import { fc } from "../../support/fast-check.ts";
 import { suite } from "../../support/suite.ts";

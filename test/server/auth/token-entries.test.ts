@@ -1,5 +1,5 @@
 import * as assert from "uvu/assert";
-import { tenantSeparator } from "../../../src/core/ids.ts";
+import { tenantSeparator } from "../../../src/core/model/ids.ts";
 import { digestOf, readTokenEntries, type TokenEntry, whyNoName } from "../../../src/server/auth/token-entries.ts";
 import { suite } from "../../support/suite.ts";
 

@@ -2,9 +2,9 @@ import { chmodSync, mkdtempSync, renameSync, rmSync, symlinkSync, utimesSync, wr
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import * as assert from "uvu/assert";
-import { isKronError } from "../../../src/core/errors.ts";
-import { nodeDisk } from "../../../src/journal/node-disk.ts";
+import { nodeDisk } from "../../../src/journal/fs/node-disk.ts";
 import type { Logger } from "../../../src/ports.ts";
+import { isKronError } from "../../../src/primitives/errors.ts";
 import { digestOf } from "../../../src/server/auth/token-entries.ts";
 import { TokenFile } from "../../../src/server/auth/token-file.ts";
 import { systemRandom } from "../../../src/system/system.ts";

@@ -2,7 +2,7 @@
 
 import { request } from "node:http";
 import * as assert from "uvu/assert";
-import { type Route, routes } from "../../../src/api/routes.ts";
+import { type Route, routes } from "../../../src/api/contract/routes.ts";
 import { type Role, roles } from "../../../src/server/auth/identity.ts";
 import { suite } from "../../support/suite.ts";
 import { startRig } from "./http-rig.ts";

@@ -1,8 +1,8 @@
 /** Addresses to listen on, and names by which a server may be called. */
 
 import * as assert from "uvu/assert";
-import { isKronError } from "../../../src/core/errors.ts";
-import { addressText, parseAddress } from "../../../src/core/options/option-reader.ts";
+import { addressText, parseAddress } from "../../../src/core/options/option-parser.ts";
+import { isKronError } from "../../../src/primitives/errors.ts";
 import { isOurHost, isOwnOrigin } from "../../../src/server/http/gate.ts";
 import { checkIsPrivate, isLoopback, resolveHost } from "../../../src/server/http/node-server.ts";
 import { suite } from "../../support/suite.ts";

@@ -1,7 +1,7 @@
 /** Two HTTP servers over two nodes of a cluster. The first one leads. */
 
 import * as assert from "uvu/assert";
-import { KronError } from "../../../src/core/errors.ts";
+import { KronError } from "../../../src/primitives/errors.ts";
 import { TcpNode } from "../../cluster/tcp-rig.ts";
 import { until } from "../../support/deadline.ts";
 import { suite } from "../../support/suite.ts";

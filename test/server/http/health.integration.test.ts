@@ -1,8 +1,8 @@
 /** What a server says of itself: whether it is alive, ready and leads, and what has happened. */
 
 import * as assert from "uvu/assert";
-import type { ServerApi } from "../../../src/api/engine-api.ts";
-import { KronError } from "../../../src/core/errors.ts";
+import type { ServerApi } from "../../../src/api/handlers/engine-api.ts";
+import { KronError } from "../../../src/primitives/errors.ts";
 import { suite } from "../../support/suite.ts";
 import { type HttpRig, startRig } from "./http-rig.ts";
 import { openTestApi, type TestApi } from "./open-api.ts";

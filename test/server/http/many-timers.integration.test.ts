@@ -2,7 +2,7 @@
 
 import { connect } from "node:net";
 import * as assert from "uvu/assert";
-import { KronError } from "../../../src/core/errors.ts";
+import { KronError } from "../../../src/primitives/errors.ts";
 import type { Caller } from "../../../src/server/http/call.ts";
 import { timerHandlers } from "../../../src/server/http/timer-handlers.ts";
 import { systemClock } from "../../../src/system/system.ts";

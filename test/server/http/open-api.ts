@@ -3,13 +3,13 @@
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { type ApiOptions, openApi, type ServerApi } from "../../../src/api/engine-api.ts";
+import { type ApiOptions, openApi, type ServerApi } from "../../../src/api/handlers/engine-api.ts";
 import { checkKronOptions } from "../../../src/config/kron-options.ts";
-import { EventHub } from "../../../src/engine/event-hub.ts";
-import { Recurrences } from "../../../src/engine/recurrences.ts";
+import { EventHub } from "../../../src/engine/events/event-hub.ts";
+import { Recurrences } from "../../../src/engine/scheduling/recurrences.ts";
 import type { Logger } from "../../../src/ports.ts";
-import { Embedded } from "../../../src/runtime/embedded.ts";
-import { embeddedService, outputEvents } from "../../../src/runtime/embedded-service.ts";
+import { Embedded } from "../../../src/runtime/local/engine-host.ts";
+import { embeddedService, outputEvents } from "../../../src/runtime/local/local-service.ts";
 import { systemZones } from "../../../src/system/zone-source.ts";
 
 /** An API and how to close it. */

@@ -3,8 +3,8 @@
 import { readFileSync } from "node:fs";
 import { Ajv, type ValidateFunction } from "ajv";
 import * as assert from "uvu/assert";
-import { type Operation as ListedOperation, operations } from "../../../src/api/operations.ts";
-import { routes } from "../../../src/api/routes.ts";
+import { type Operation as ListedOperation, operations } from "../../../src/api/contract/operations.ts";
+import { routes } from "../../../src/api/contract/routes.ts";
 import { roles } from "../../../src/server/auth/identity.ts";
 import { fc } from "../../support/fast-check.ts";
 import { seedFromEnvironment } from "../../support/seeded.ts";

@@ -6,7 +6,7 @@ import { request } from "node:http";
 import { connect } from "node:net";
 import { connect as connectSecurely } from "node:tls";
 import * as assert from "uvu/assert";
-import type { ServerApi } from "../../../src/api/engine-api.ts";
+import type { ServerApi } from "../../../src/api/handlers/engine-api.ts";
 import type { Authenticator } from "../../../src/server/auth/identity.ts";
 import { WaitingCallers } from "../../../src/server/http/call.ts";
 import { VirtualClock } from "../../../src/testing.ts";

@@ -1,0 +1,159 @@
+/** `kron sync`: makes the recorded timers match the configuration, and prints the changes without secrets. */
+
+import { type SyncRequest, type SyncResult, syncTimers } from "../../../src/config/sync.ts";
+import type { OptionChange, SyncStep } from "../../../src/core/plan/sync-plan.ts";
+import { redacted } from "../../../src/core/views/redact.ts";
+import { cutText } from "../../../src/primitives/describe.ts";
+import type { Tone } from "../../../src/text/palette.ts";
+import { type ConfigOptions, commandConfig } from "../../connect/command-config.ts";
+import { withStorage } from "../../connect/connect.ts";
+import { atService } from "../../connect/installed-services.ts";
+import type { CommandContext, Options } from "../../context.ts";
+import { CommandError, ExitCode, type ExitCodeValue } from "../../exit-codes.ts";
+import { jsonText } from "../../format/output.ts";
+import { answer } from "../../format/print-result.ts";
+import { printable } from "../../format/printable.ts";
+import { type Column, printTable, type Table } from "../../format/table.ts";
+import { scheduleText } from "../../format/timer-text.ts";
+import { type DisplayZone, displayZone } from "../../format/times.ts";
+import { withTimerStore } from "./timer-store.ts";
+
+/** The options of all commands that sync. */
+export type SyncOptions = Options<never, "dryRun" | "prune" | "adopt">;
+
+const columns: readonly Column[] = [
+  { heading: "ACTION" },
+  { heading: "TIMER", widthMin: 24, isId: true },
+  { heading: "WHAT", widthMin: 12 },
+];
+const textCharactersMax = 100;
+
+const stepTones: Readonly<Record<SyncStep["kind"], Tone>> = {
+  create: "good",
+  update: "info",
+  unchanged: "dim",
+  finished: "dim",
+  prune: "warn",
+  keep: "warn",
+  refuse: "bad",
+  forget: "dim",
+};
+
+/** Syncs, or prints the changes. */
+export async function sync(
+  given: CommandContext,
+  options: ConfigOptions & SyncOptions & Options<never, "allowEmpty">,
+): Promise<ExitCodeValue> {
+  const { prune = false, allowEmpty = false } = options;
+  const config = await commandConfig(given, options);
+  if (config.file === undefined) {
+    const hint = "Create one, or give its path with --config";
+    throw new CommandError(ExitCode.USAGE, "Expected a configuration in the working directory, got none", hint);
+  }
+  if (prune && config.timers.length === 0 && !allowEmpty) {
+    const message = `Expected timers in ${config.file} before others are pruned, got none`;
+    throw new CommandError(ExitCode.USAGE, message, "To cancel all timers, add --allow-empty");
+  }
+  const configured = { ...given, dataDir: config.dataDir };
+  const context = config.layers.has("dataDir") || given.store !== undefined ? configured : atService(configured);
+  return await syncConfig(context, config, options);
+}
+
+/** Makes the timers of `context` match a configuration, and prints the steps. `more` are further facts for JSON. */
+export async function syncConfig(
+  context: CommandContext,
+  { source, timers }: Pick<SyncRequest, "source" | "timers">,
+  { dryRun: isDryRun = false, prune = false, adopt = false }: SyncOptions,
+  more: object = {},
+): Promise<ExitCodeValue> {
+  const request = { source, timers, prune, adopt, isDryRun, onRefused: "stop" } as const;
+  const result = await withStorage(context, async (storage) => {
+    const markStore = await storage.openMarks();
+    return withTimerStore(context, isDryRun, (store) => syncTimers({ ...request, markStore }, store));
+  });
+  const facts = { source, isDryRun, isDone: result.isDone, counts: stepCounts(result), steps: stepsJson(result) };
+  answer(context, { ...facts, ...more }, () => printSteps(context, result));
+  return result.steps.some(({ kind }) => kind === "refuse") ? ExitCode.FAILURE : ExitCode.OK;
+}
+
+/** The counts of a result, by kind of step. */
+function stepCounts({ steps }: SyncResult): Record<string, number> {
+  const counts: Record<string, number> = { create: 0, update: 0, unchanged: 0, prune: 0, keep: 0, refuse: 0 };
+  for (const { kind } of steps) counts[kind] = (counts[kind] ?? 0) + 1;
+  return counts;
+}
+
+/** Prints the steps that change something or need attention, and the counts of all. */
+function printSteps(context: CommandContext, result: SyncResult): void {
+  const { output } = context;
+  const table = stepsTable(result, displayZone(context));
+  if (table.rows.length > 0) printTable(output, table);
+  const parts = Object.entries(stepCounts(result))
+    .filter(([, count]) => count > 0)
+    .map(([kind, count]) => `${count} ${kind}`);
+  const summary = parts.length === 0 ? "no timers" : parts.join(", ");
+  output.line(result.isDone ? `done: ${summary}` : `nothing was changed: ${summary}`);
+}
+
+/** The steps that people should see, one in each line. */
+export function stepsTable({ steps }: SyncResult, zone: DisplayZone): Table {
+  const shown = steps.filter((step) => step.kind !== "forget" && (step.kind !== "unchanged" || step.isUnsure));
+  return { columns, rows: shown.map((step) => [[step.kind, stepTones[step.kind]], step.id, whatText(step, zone)]) };
+}
+
+/** The steps for JSON. */
+function stepsJson({ steps }: SyncResult): object[] {
+  return steps.map((step) => {
+    switch (step.kind) {
+      case "update": {
+        const { kind, id, adopts } = step;
+        return { kind, id, adopts, changes: step.changes.map(redactedChange) };
+      }
+      case "unchanged":
+        return { kind: step.kind, id: step.id, adopts: step.adopts, isUnsure: step.isUnsure };
+      case "create":
+      case "finished":
+        return { kind: step.kind, id: step.id };
+      default:
+        return step;
+    }
+  });
+}
+
+function whatText(step: SyncStep, zone: DisplayZone): string {
+  switch (step.kind) {
+    case "create":
+      return scheduleText(step.declared.definition, step.declared.atMs ?? 0, zone);
+    case "update": {
+      const changes = step.changes.map(redactedChange).map(changeText).join("; ");
+      return step.adopts ? `takes over a timer that was created in another way: ${changes}` : changes;
+    }
+    case "unchanged":
+      return "except for secrets, which only the runtime can compare";
+    case "finished":
+      return "ran once, and is not created again";
+    case "keep":
+      return step.why === "not-asked"
+        ? "is no longer declared; --prune would cancel it"
+        : "is no longer declared, but was changed in another way since";
+    case "refuse":
+      return step.why === "callback"
+        ? "belongs to an application, which runs it with a callback; use another id"
+        : printable(`is declared by ${step.source}; --adopt takes it over`);
+    default:
+      return "";
+  }
+}
+
+function changeText({ option, before, after }: OptionChange): string {
+  return `${printable(option)}: ${valueText(before)} → ${valueText(after)}`;
+}
+
+function valueText(value: unknown): string {
+  return value === undefined ? "none" : cutText(jsonText(value), textCharactersMax);
+}
+
+/** The plan has already redacted the target, but not the payload or the request body. */
+function redactedChange({ option, before, after }: OptionChange): OptionChange {
+  return { option, before: redacted(before), after: redacted(after) };
+}

@@ -1,0 +1,21 @@
+/** Opens the timers for `kron sync` and `kron import`. */
+
+import { type OpenStore, offlineTimerStore, runtimeTimerStore } from "../../../src/admin/timer-store.ts";
+import { tryRuntime, withConnection, withStorage } from "../../connect/connect.ts";
+import type { CommandContext } from "../../context.ts";
+
+/** Calls `work` with the timers of the runtime, or else the stored ones. A dry run takes no lock, and can't change anything. */
+export async function withTimerStore<Result extends object | number>(
+  context: CommandContext,
+  isDryRun: boolean,
+  work: (store: OpenStore) => Promise<Result>,
+): Promise<Result> {
+  if (isDryRun) {
+    const result = await tryRuntime(context, ({ client }) => work(runtimeTimerStore(client)));
+    return result ?? work(offlineTimerStore(await withStorage(context, (storage) => storage.readState())));
+  }
+  return withConnection(context, "write", (connection) => {
+    const { client } = connection;
+    return work(connection.via === "socket" ? runtimeTimerStore(client) : offlineTimerStore(connection.state, client));
+  });
+}

@@ -1,0 +1,83 @@
+/** `kron backup <file>`: writes a whole data directory to one file, from which `kron restore` makes a new directory. */
+
+import { realpathSync } from "node:fs";
+import { basename, dirname, join, resolve } from "node:path";
+import { hashFile } from "../../../src/admin/backup.ts";
+import { skippedText } from "../../../src/admin/doctor/next-start.ts";
+import { checkDirectory } from "../../../src/admin/presence.ts";
+import { nodeDisk } from "../../../src/journal/fs/node-disk.ts";
+import { messageOf } from "../../../src/primitives/errors.ts";
+import { withStorage } from "../../connect/connect.ts";
+import type { CommandContext, Options } from "../../context.ts";
+import { CommandError, ExitCode } from "../../exit-codes.ts";
+import { answer } from "../../format/print-result.ts";
+import { printable } from "../../format/printable.ts";
+import { printLabelled } from "../../format/table.ts";
+import { displayZone, fullTime } from "../../format/times.ts";
+
+/** Writes the backup and prints its contents. */
+export async function backup(
+  context: CommandContext,
+  file: string,
+  { force = false, uncommitted = false }: Options<never, "force" | "uncommitted">,
+): Promise<void> {
+  const { dataDir, store, output, nowMs, progress } = context;
+  const zone = displayZone(context);
+  if (store === undefined) checkDirectory(dataDir);
+  const path = checkTarget(store === undefined ? dataDir : undefined, file, force);
+  const { snapshotCause, isInPart, skipped, ...written } = await withStorage(context, (storage) =>
+    storage.backUp(path, uncommitted),
+  );
+  progress.begin("hashing the backup", "bytes", written.bytes);
+  const sha256 = await hashFile(path, progress);
+  if (skipped !== undefined) output.message(`note: ${skippedText(skipped)}`);
+  if (snapshotCause !== undefined) {
+    const why = messageOf(snapshotCause);
+    output.message(
+      `note: the newest snapshot cannot be used (${printable(why)}); nothing is missing: run \`kron doctor\``,
+    );
+  }
+  if (isInPart)
+    output.message("warning: some history is damaged or missing, so the backup lacks it; run `kron doctor`");
+  const { asOfEntry, asOfMs, timers, unfinishedRuns, bytes } = written;
+  const history = isInPart ? "all readable history" : "all history";
+  answer(context, { file: path, ...written, sha256, isHistoryDamaged: isInPart }, () =>
+    printLabelled(output, [
+      ["written:", printable(path)],
+      ["as of:", `entry ${asOfEntry}, ${fullTime(asOfMs, zone, nowMs())}`],
+      ["timers:", `${timers}, with ${unfinishedRuns} unfinished runs and ${history}`],
+      ["bytes:", String(bytes)],
+      ["sha-256:", sha256],
+    ]),
+  );
+}
+
+/** The path of the backup. Throws a `CommandError` if it cannot be used. */
+function checkTarget(dataDir: string | undefined, file: string, isForced: boolean): string {
+  if (file === "-") {
+    throw new CommandError(
+      ExitCode.USAGE,
+      "Expected the path of a file, got -: Kron reads a backup again to check it, so it cannot be a stream",
+      "Write a file and copy it; or use `kron export`, which prints lines of JSON",
+    );
+  }
+  const path = resolve(file);
+  const directory = dirname(path);
+  if (nodeDisk.stat(directory) === undefined && !nodeDisk.exists(directory)) {
+    throw new CommandError(ExitCode.NOT_FOUND, `There is no directory ${printable(directory)}`);
+  }
+  const real = join(realpathSync(directory), basename(path));
+  // Kron would take a file in this directory for one of its own.
+  if (dataDir !== undefined && `${real}/`.startsWith(`${realpathSync(dataDir)}/`)) {
+    throw new CommandError(ExitCode.USAGE, `Expected a path outside of the data directory, got ${printable(path)}`);
+  }
+  const found = nodeDisk.stat(real);
+  if (found === undefined) return real;
+  if (found.kind !== "file") {
+    const message = `Expected a plain file or nothing at ${printable(path)}, got something else`;
+    throw new CommandError(ExitCode.FAILURE, message);
+  }
+  if (isForced) return real;
+  const message = `${printable(path)} exists already`;
+  throw new CommandError(ExitCode.FAILURE, message, "Choose another name, or replace it with --force");
+}

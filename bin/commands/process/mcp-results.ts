@@ -1,0 +1,72 @@
+/** Keeps tool results small enough for an agent's context. A list is split into pages; anything else is truncated, and says so. */
+
+import { isPlainObject } from "../../../src/core/options/option-parser.ts";
+import { cutText } from "../../../src/primitives/describe.ts";
+import { jsonText } from "../../format/output.ts";
+
+/** A widely used client rejects results above 25,000 tokens, and JSON full of IDs and timestamps can take a token per two characters. */
+export const maxResultChars = 40_000;
+/** Leaves room for the cursor. */
+const maxItemsChars = maxResultChars - 2_000;
+const maxItemChars = 4_000;
+
+/** One page of a list. Pass `next` as the cursor to continue. */
+export interface ResultPage {
+  readonly items: readonly unknown[];
+  readonly next?: string | undefined;
+}
+
+/** Fetches as many items as fit in a result, up to `limit`. Only the runtime knows an item's cursor, so a shorter page is fetched again. */
+export async function fetchPage(limit: number, fetch: (limit: number) => Promise<ResultPage>): Promise<ResultPage> {
+  const page = await fetch(limit);
+  const items = page.items.map((item) => truncateToFit(withoutStacks(item), maxItemChars));
+  let chars = 0;
+  const fittingCount = items.findIndex((item) => {
+    chars += jsonText(item).length + 1;
+    return chars > maxItemsChars;
+  });
+  return fittingCount < 1 ? { ...page, items } : fetchPage(fittingCount, fetch);
+}
+
+/** Returns `value`, or a copy with ever shorter strings and collections until its JSON fits. Each cut leaves a marker. */
+export function truncateToFit(value: unknown, maxChars: number): unknown {
+  let result = value;
+  for (let maxLength = maxChars; maxLength >= 32 && jsonText(result).length > maxChars; maxLength >>= 1) {
+    result = truncate(value, maxLength, 0);
+  }
+  return jsonText(result).length > maxChars ? cutText(jsonText(result), maxChars / 8) : result;
+}
+
+/** Kron's own objects have fewer fields than this, so only objects in user data lose any. */
+const minFields = 40;
+
+function truncate(value: unknown, maxLength: number, depth: number): unknown {
+  if (typeof value === "string") {
+    const excess = value.length - maxLength;
+    return excess > 0 ? `${cutText(value, maxLength)} [${excess} characters truncated]` : value;
+  }
+  if (value instanceof Uint8Array) return value.length > maxLength ? `[${value.length} bytes truncated]` : value;
+  if (typeof value !== "object" || value === null) return value;
+  const maxItems = maxLength >> 4;
+  if (depth > maxItems) return "[truncated]";
+  if (Array.isArray(value)) {
+    const kept = value.slice(0, maxItems).map((item) => truncate(item, maxLength, depth + 1));
+    return kept.length < value.length ? [...kept, `[${value.length - kept.length} items truncated]`] : kept;
+  }
+  const fields = Object.entries(value);
+  const kept = fields
+    .slice(0, Math.max(minFields, maxItems))
+    .map(([name, field]) => [name, truncate(field, maxLength, depth + 1)]);
+  if (kept.length < fields.length) kept.push(["…", `[${fields.length - kept.length} fields truncated]`]);
+  return Object.fromEntries(kept);
+}
+
+/** Stack traces would fill most of a page, and `run_explain` has them. */
+function withoutStacks(value: unknown, name = ""): unknown {
+  if (name === "payload" || name === "result") return value;
+  if (Array.isArray(value)) return value.map((item) => withoutStacks(item));
+  if (!isPlainObject(value)) return value;
+  const isError = name === "error" || name === "lastError";
+  const fields = Object.entries(value).filter(([key]) => !(isError && key === "stack"));
+  return Object.fromEntries(fields.map(([key, field]) => [key, withoutStacks(field, key)]));
+}

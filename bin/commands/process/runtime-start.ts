@@ -1,0 +1,263 @@
+/** `kron runtime start`: a separate runtime, for timers that need no application. */
+
+import { recordedOf, timerStore } from "../../../src/admin/timer-store.ts";
+import type { ConfigProblem } from "../../../src/config/config-timers.ts";
+import { type Config, readConfig } from "../../../src/config/read-config.ts";
+import { type SyncResult, syncTimers, type TimerStore } from "../../../src/config/sync.ts";
+import type { TimerRow } from "../../../src/core/views/views.ts";
+import { Kron, startPaused } from "../../../src/kron.ts";
+import type { Clock, Logger } from "../../../src/ports.ts";
+import { isKronError, type KronError } from "../../../src/primitives/errors.ts";
+import { reserve } from "../../../src/runtime/storage/service-files.ts";
+import { linkedDirectory } from "../../../src/supervisor/linked-directory.ts";
+import { ServiceNotifier } from "../../../src/supervisor/service-notifier.ts";
+import { outliveOwnFiles } from "../../../src/system/process/package-files.ts";
+import { exitSoon } from "../../../src/system/process/stop-signals.ts";
+import { systemClock } from "../../../src/system/system.ts";
+import { counted } from "../../../src/text/format.ts";
+import { type ConfigOptions, commandConfig, configRequest } from "../../connect/command-config.ts";
+import { withStorage } from "../../connect/connect.ts";
+import type { CommandContext } from "../../context.ts";
+import { ExitCode, type ExitCodeValue } from "../../exit-codes.ts";
+import { listenToCommandSignals, logEvents, logShutdown, present, runtimeLogger } from "../../format/terminal.ts";
+import { displayZone } from "../../format/times.ts";
+
+/** Runs until it is stopped. */
+export async function runtimeStart(context: CommandContext, options: ConfigOptions): Promise<ExitCodeValue> {
+  const clock = systemClock();
+  const config = await commandConfig(context, options);
+  const zone = displayZone(context);
+  const logger = runtimeLogger(config.logLevel ?? "info", zone);
+  const notifier = new ServiceNotifier({ environment: process.env, pid: process.pid, clock, logger });
+  const service = new RuntimeService(config, {
+    clock,
+    logger,
+    notifier,
+    context,
+    readConfig: () => readConfig(configRequest(options)),
+  });
+  const silence = listenToCommandSignals({
+    stop: (signal) => service.stop(signal),
+    force: (signal) =>
+      logger.error(
+        { signal },
+        "Second signal: the process ends at once, and running attempts run again after the next start",
+      ),
+    reload: () => service.reload(),
+  });
+  try {
+    return await service.run();
+  } finally {
+    silence();
+    notifier.close();
+  }
+}
+
+interface ServiceParts {
+  readonly clock: Clock;
+  readonly logger: Logger;
+  readonly notifier: ServiceNotifier;
+  readonly context: CommandContext;
+  /** Reads the configuration again. Rejects with `KRON_CONFIG_INVALID`. */
+  readonly readConfig: () => Promise<Config>;
+}
+
+type Ending =
+  | { readonly kind: "asked"; readonly by: string; readonly drainMs?: number }
+  | { readonly kind: "failed"; readonly error: KronError };
+
+/** How often systemd gets the state of the runtime. This timer also keeps the process running. */
+const statusMs = 30_000;
+
+/** Stops at SIGTERM and SIGINT, at the request of a client, and when it fails. SIGHUP reads the configuration again. */
+class RuntimeService {
+  readonly #parts: ServiceParts;
+  readonly #kron: Kron;
+  /** Finds a timer with its definition, once the runtime has started. */
+  #find = async (_id: string): Promise<TimerRow | null> => null;
+  readonly #ending: Promise<Ending>;
+  #config: Config;
+  #end: (ending: Ending) => void = () => undefined;
+  /** The reloads, one after another. */
+  #reloads: Promise<void> = Promise.resolve();
+  #isStarted = false;
+  #isEnding = false;
+  /** The number of attempts that the end of the runtime has stopped. */
+  #stoppedCount = 0;
+
+  constructor(config: Config, parts: ServiceParts) {
+    const { runtime, dataDir, baseDir } = config;
+    this.#config = config;
+    this.#parts = parts;
+    // As for every other command, --store overrides KRON_HOME and the configuration.
+    const { dataDir: _, ...options } = runtime;
+    const { store } = parts.context;
+    const place = store === undefined ? { dataDir } : { store };
+    // Modules must not be able to crash the runtime.
+    this.#kron = new Kron({ ...options, ...place, isolate: "process", baseDir, logger: parts.logger });
+    this.#ending = new Promise((resolve) => {
+      this.#end = (ending) => {
+        this.#isEnding = true;
+        resolve(ending);
+      };
+    });
+  }
+
+  /** Starts, runs until it is stopped, and closes. Rejects with the error that prevented the start. */
+  async run(): Promise<ExitCodeValue> {
+    const { clock, logger, notifier } = this.#parts;
+    logEvents(this.#kron, logger);
+    this.#kron.on("run", ({ type, ending }) => {
+      const isStopped = type === "RUN_LOST" || (ending !== undefined && type !== "RUN_TIMED_OUT");
+      if (this.#isEnding && isStopped) this.#stoppedCount += 1;
+    });
+    this.#kron.on("error", (error) => this.#end({ kind: "failed", error }));
+    this.#kron.on("shutdown", ({ drainMs }) => this.#end({ kind: "asked", by: "a command", drainMs }));
+    let cancelStatus = (): void => undefined;
+    try {
+      const started = this.#start();
+      await Promise.race([started, this.#ending]);
+      if (this.#isEnding) {
+        started.catch(() => undefined);
+        return await this.#close(await this.#ending);
+      }
+      this.#isStarted = true;
+      void outliveOwnFiles(linkedDirectory(""));
+      const view = await this.#kron.runtime();
+      if (view.dataDir !== undefined) reserve(view.dataDir, notifier.isOn ? "kron runtime start" : undefined);
+      logger.info({ dataDir: view.dataDir, timers: view.timers, config: this.#config.file }, "The runtime is ready");
+      notifier.ready(statusText(view.timers, view.running));
+      // A drain may take longer than the timeout of the watchdog.
+      notifier.watch(() => this.#kron.state === "running" || this.#kron.state === "draining");
+      const tick = (): void => {
+        void this.#tellStatus();
+        cancelStatus = clock.wakeAfter(statusMs, tick);
+      };
+      tick();
+      const ending = await this.#ending;
+      await this.#reloads;
+      return await this.#close(ending);
+    } catch (error) {
+      // The runtime was started, so it must be closed after any error.
+      await this.#kron.shutdown({ drain: 0 }).catch(() => undefined);
+      throw error;
+    } finally {
+      cancelStatus();
+    }
+  }
+
+  async #start(): Promise<void> {
+    const runtime = await startPaused(this.#kron, () => this.#config.drainMs);
+    this.#find = (id) => runtime.ask("timer.get", { id, orNull: true });
+    await this.#sync();
+    await runtime.ready();
+  }
+
+  /** Begins to stop; `by` is the origin of the request. */
+  stop(by: string): void {
+    this.#end({ kind: "asked", by });
+  }
+
+  /** Reads the configuration again and updates the timers. Logs changed options that need a restart. */
+  reload(): void {
+    this.#reloads = this.#reloads.then(() => this.#reload());
+  }
+
+  async #reload(): Promise<void> {
+    const { logger, notifier } = this.#parts;
+    if (this.#isEnding) return;
+    if (!this.#isStarted) {
+      logger.info({}, "The runtime is still starting, and will read the new configuration");
+      return;
+    }
+    notifier.reloading();
+    let outcome = "Reloaded";
+    try {
+      const before = this.#config;
+      const config = await this.#parts.readConfig();
+      this.#config = { ...config, dataDir: before.dataDir };
+      const waiting = changedOptions(before, config);
+      if (waiting.length > 0) logger.warn({ options: waiting }, "These options take effect with the next start");
+      const { steps } = await this.#sync();
+      logger.info({ timers: steps.length }, "The configuration was read again");
+    } catch (error) {
+      outcome = "The reload failed, so the old configuration stays in use";
+      this.#tellFailure(error);
+    }
+    const { timers, running } = await this.#kron.runtime();
+    notifier.ready(`${outcome}. ${statusText(timers, running)}`);
+  }
+
+  async #sync(): Promise<SyncResult> {
+    const { logger, context } = this.#parts;
+    const { dataDir, source, timers } = this.#config;
+    const request = { source, timers, prune: false, adopt: false, isDryRun: false } as const;
+    const result = await withStorage({ ...context, dataDir }, async (storage) => {
+      const markStore = await storage.openMarks();
+      return syncTimers({ ...request, markStore, onRefused: "skip" }, storeOf(this.#kron, this.#find));
+    });
+    for (const step of result.steps) {
+      if (step.kind === "refuse")
+        logger.error({ timerId: step.id, why: step.why }, "A declared timer cannot be created, as its id is in use");
+      if (step.kind === "keep")
+        logger.info({ timerId: step.id }, "A timer is no longer declared; `kron sync --prune` cancels it");
+    }
+    return result;
+  }
+
+  async #close(ending: Ending): Promise<ExitCodeValue> {
+    const { logger, notifier } = this.#parts;
+    if (ending.kind === "failed") {
+      const { code, message, hint } = ending.error;
+      logger.error(present({ code, hint }), message);
+      await this.#kron.shutdown({ drain: 0 }).catch(() => undefined);
+      return ExitCode.FAILURE;
+    }
+    const { drainMs = this.#config.drainMs } = ending;
+    const stay = this.#isStarted ? undefined : exitSoon();
+    const tell = ({ running }: { readonly running: number }): void => {
+      if (running > 0) stay?.();
+      logger.info({ by: ending.by, running, drainMs }, "The runtime stops; running attempts may finish");
+      notifier.stopping(`Stopping: ${counted(running, "attempt")} running`);
+    };
+    // The shutdown does not wait for this, as the process that runs the timers of a store may be away.
+    this.#kron.runtime().then(tell, () => undefined);
+    const stopped = this.#kron.shutdown({ drain: drainMs }).then(() => this.#stoppedCount);
+    return await logShutdown(logger, "runtime", stopped);
+  }
+
+  async #tellStatus(): Promise<void> {
+    const { timers, running } = await this.#kron.runtime();
+    if (!this.#isEnding) this.#parts.notifier.status(statusText(timers, running));
+  }
+
+  #tellFailure(error: unknown): void {
+    const { logger } = this.#parts;
+    const problems = isKronError(error, "KRON_CONFIG_INVALID") ? error.details?.problems : undefined;
+    for (const problem of (problems ?? []) as readonly ConfigProblem[])
+      logger.error({ ...problem }, "The configuration is wrong");
+    logger.error({ err: error }, "The new configuration was refused, so the old one stays in use");
+  }
+}
+
+/** Changed options that need a restart. Timers, their zone and the time for a shutdown do not. */
+function changedOptions(before: Config, after: Config): string[] {
+  const names = [...Object.keys(before.runtime), ...Object.keys(after.runtime)] as (keyof Config["runtime"])[];
+  const changed = [...new Set(names)].filter(
+    (name) => JSON.stringify(before.runtime[name]) !== JSON.stringify(after.runtime[name]),
+  );
+  return before.logLevel === after.logLevel ? changed : [...changed, "logLevel"];
+}
+
+function statusText(timers: number, running: number): string {
+  return `${counted(timers, "timer")}, ${counted(running, "attempt")} running`;
+}
+
+/** The timers of `kron`, which is started, as a store. */
+function storeOf(kron: Kron, find: (id: string) => Promise<TimerRow | null>): TimerStore {
+  return timerStore({
+    find: async (id) => recordedOf(await find(id)),
+    schedule: (id, options) => kron.schedule(id, options),
+    cancel: (id) => kron.cancel(id),
+  });
+}

@@ -1,0 +1,346 @@
+/** `kron supervise`: a supervisor as a process of the command line, from its signals to its exit code. */
+
+import { existsSync, readFileSync, type Stats, statSync } from "node:fs";
+import { basename, dirname, join, parse, resolve } from "node:path";
+import { checkKronOptions, ofConfiguration } from "../../../src/config/kron-options.ts";
+import { type Config, loadConfigFile } from "../../../src/config/read-config.ts";
+import { isPlainObject } from "../../../src/core/options/option-parser.ts";
+import { isKronError, KronError } from "../../../src/primitives/errors.ts";
+import { Supervisor, type SupervisorParts, type SupervisorPhase } from "../../../src/runtime/modes/supervisor.ts";
+import { reserve } from "../../../src/runtime/storage/service-files.ts";
+import { resolveLinked } from "../../../src/supervisor/linked-directory.ts";
+import { ServiceNotifier } from "../../../src/supervisor/service-notifier.ts";
+import {
+  nodeCommands,
+  readSuperviseOptions,
+  type SuperviseOptions,
+  type SuperviseSettings,
+} from "../../../src/supervisor/supervise-options.ts";
+import { defaultLogger, journalPriorities, logFormat } from "../../../src/system/logger.ts";
+import { systemClock } from "../../../src/system/system.ts";
+import { type ConfigOptions, commandConfig } from "../../connect/command-config.ts";
+import type { CommandContext } from "../../context.ts";
+import { ExitCode, type ExitCodeValue } from "../../exit-codes.ts";
+import { printable, shellWord } from "../../format/printable.ts";
+import { listenToCommandSignals, neverWaitForOutput } from "../../format/terminal.ts";
+
+/** How long to wait for killed processes. */
+const forceMs = 10_000;
+
+const exitCodes = { clean: ExitCode.OK, failed: ExitCode.FAILURE, "cut-short": ExitCode.INCOMPLETE } as const;
+
+/** Supervises `script` until it is stopped, or the app has ended. */
+export async function supervise(
+  context: CommandContext,
+  script: string,
+  args: readonly string[],
+  options: SuperviseOptions & ConfigOptions,
+): Promise<ExitCodeValue> {
+  const { app, config } = await readSupervised(context, script, args, options);
+  const { dataDir } = config;
+  // Commands and modules run in the current release, as the app does.
+  const baseDir = resolveLinked(app.workingDirectory, config.baseDir);
+  const logger = defaultLogger({ ...process.env, KRON_LOG_LEVEL: config.logLevel });
+  const runtime = ofConfiguration(checkKronOptions({ ...config.runtime, dataDir, baseDir, logger }));
+  const format = logFormat(process.env);
+  const print: SupervisorParts["print"] = (line, level = "info") => {
+    process.stderr.write(`${format === "journal" ? journalPriorities[level] : ""}kron: ${printable(line)}\n`);
+  };
+  neverWaitForOutput((lines) =>
+    print(`${lines} lines were not read in time; \`kron logs\` has those of the app`, "warn"),
+  );
+  const { clock } = runtime;
+  // Removed from the environment here, so that the app cannot send messages for the service.
+  const notifier = new ServiceNotifier({ environment: process.env, pid: process.pid, clock, logger });
+  const signals = new Signals(print);
+  try {
+    const { depth, messageDepth } = context.output.options;
+    const { stdout, stderr } = process;
+    const onPhase = (phase: SupervisorPhase): void => notify(notifier, phase, app.script);
+    const supervisor = await Supervisor.start({
+      dataDir,
+      app,
+      runtime,
+      stdout,
+      stderr,
+      colorDepth: messageDepth === "none" ? "none" : depth,
+      logFormat: format,
+      print,
+      onPhase,
+    }).catch((error: unknown) => {
+      throw isKronError(error, "KRON_DIR_LOCKED") ? lockedError(error, script) : error;
+    });
+    reserve(dataDir, notifier.isOn ? "kron supervise" : undefined);
+    const name = app.isCommand ? [app.script, ...args].join(" ") : app.script;
+    print(`supervising ${name} in process ${process.pid}, with the timers of ${dataDir}`);
+    if (config.timers.length > 0) print(`the timers of ${config.file} are created by kron sync, not by supervise`);
+    for (const note of habitNotes(app, process.argv)) print(note, "warn");
+    signals.attach(supervisor);
+    const end = await supervisor.whenEnded();
+    return signals.exitCode ?? exitCodes[end];
+  } finally {
+    signals.close();
+    notifier.close();
+  }
+}
+
+/** Checks all that `supervise` is given, and starts nothing. Rejects with an error about the first wrong option. */
+export async function readSupervised(
+  context: CommandContext,
+  script: string,
+  args: readonly string[],
+  options: SuperviseOptions & ConfigOptions,
+): Promise<{ readonly app: SuperviseSettings; readonly config: Config }> {
+  const app = readSuperviseOptions(await findEntry(script), args, options, {
+    version: process.version,
+    stripsTypes: Boolean((process.features as { typescript?: unknown }).typescript),
+  });
+  if (!app.isCommand) checkIsFile(app.script);
+  for (const path of app.watchPaths ?? []) checkIsWatchable(path);
+  const config = await commandConfig(context, options);
+  // The configuration has read `--drain` and `KRON_DRAIN` too.
+  return { app: { ...app, policy: { ...app.policy, stopTimeoutMs: config.drainMs } }, config };
+}
+
+function notify(notifier: ServiceNotifier, phase: SupervisorPhase, script: string): void {
+  switch (phase) {
+    case "ready":
+      notifier.ready(`Supervising ${script}`);
+      // Sending the message is enough: it shows that the event loop works.
+      notifier.watch(() => true);
+      break;
+    case "reloading":
+      notifier.reloading();
+      break;
+    default:
+      notifier.stopping("Stopping: waiting for runs, then for the app");
+  }
+}
+
+/** Usually another app of the same folder holds the directory. */
+function lockedError({ message, details, cause }: KronError, script: string): KronError {
+  const own = `--data-dir .kron-${parse(script).name}`;
+  return new KronError("KRON_DIR_LOCKED", message, {
+    cause,
+    details,
+    hint: `Give another app a directory of its own: kron supervise ${script} ${own}`,
+  });
+}
+
+function checkIsWatchable(path: string): void {
+  if (existsSync(path)) return;
+  throw new KronError("KRON_OPTION_INVALID", `Expected --watch-path to be a file or folder, ${path} is not there`, {
+    hint: "Give a folder, not a pattern; --watch-ignore leaves files out",
+  });
+}
+
+/** The first signal asks the supervisor to stop, the second forces it, and a third ends this process. SIGHUP reloads. */
+class Signals {
+  readonly close: () => void;
+  /** Set if the end was forced. */
+  exitCode: ExitCodeValue | undefined;
+  #supervisor: Supervisor | undefined;
+  #isStopping = false;
+
+  constructor(print: SupervisorParts["print"]) {
+    this.close = listenToCommandSignals({
+      stop: (signal) => {
+        this.#isStopping = true;
+        print(`${signal}: stopping; a second signal ends it at once`);
+        void this.#supervisor?.stop();
+      },
+      ignores: (signal) => {
+        if (this.exitCode !== undefined) return false;
+        this.exitCode = signal === "SIGINT" ? ExitCode.FORCED_BY_SIGINT : ExitCode.FORCED_BY_SIGTERM;
+        print(`${signal} again: ending at once`);
+        systemClock().wakeAfter(forceMs, () => process.exit(this.exitCode), false);
+        this.#supervisor?.force();
+        return true;
+      },
+      reload: () => {
+        print("SIGHUP: reloading");
+        // The reason of a failure was already reported.
+        this.#supervisor?.reload().catch(() => undefined);
+      },
+    });
+  }
+
+  /** Passes signals to the supervisor from now on, also one that came before. */
+  attach(supervisor: Supervisor): void {
+    this.#supervisor = supervisor;
+    if (this.exitCode !== undefined) supervisor.force();
+    else if (this.#isStopping) void supervisor.stop();
+  }
+}
+
+// The app of `kron supervise`, as people name it for Node and pm2. What does not work here gets a line that says what to write.
+
+type Fields = Readonly<Record<string, unknown>>;
+
+const extensions = ["", ".js", ".mjs", ".cjs", ".ts"];
+const otherLanguage = /\.(py|rb|php|sh)$/;
+const ecosystemName = /^(ecosystem|pm2|process)\b.*\.config\.[cm]?js$|^ecosystem\.[cm]?js$|\.(json5?|ya?ml)$/;
+/** Packages with timers in the memory of each process. */
+const timerPackages = ["node-cron", "node-schedule", "cron", "croner", "@nestjs/schedule", "toad-scheduler"];
+/** The values of other variables may be secrets. */
+const shownVariables = ["NODE_ENV", "PORT", "HOST", "TZ"];
+
+/**
+ * The file that `script` means, as for Node: without its extension, or as a folder with `main` or an index. Links are not resolved. Gives
+ * `script` if there is none. Rejects with `KRON_OPTION_INVALID` for an ecosystem file of pm2, and for a program in another language.
+ */
+export async function findEntry(script: string): Promise<string> {
+  const entry = resolveEntry(script);
+  if (entry === undefined || script === "") return script;
+  if (ecosystemName.test(basename(entry))) {
+    const message = `Expected the file of an app, got the configuration ${entry}`;
+    throw new KronError("KRON_OPTION_INVALID", message, { hint: await ecosystemHint(entry) });
+  }
+  if (otherLanguage.test(entry)) {
+    const hint = "Only Node apps are supervised. To run another program at set times, use kron timer add";
+    throw new KronError("KRON_OPTION_INVALID", `Expected the file of a Node app, got ${entry}`, { hint });
+  }
+  return entry;
+}
+
+function resolveEntry(script: string): string | undefined {
+  const { main } = manifestIn(script) ?? {};
+  const names = [
+    script,
+    ...(typeof main === "string" ? [join(script, main), join(script, main, "index")] : []),
+    join(script, "index"),
+  ];
+  return names
+    .flatMap((name) => extensions.map((extension) => name + extension))
+    .find((path) => statsOf(path)?.isFile());
+}
+
+/** Throws `KRON_OPTION_INVALID` unless `path` is a file. */
+export function checkIsFile(path: string): void {
+  const found = statsOf(path);
+  if (found?.isFile() === true) return;
+  const { scripts } = manifestIn(found === undefined ? "." : path) ?? {};
+  const other = isPlainObject(scripts) && "start" in scripts ? ", or kron supervise npm start" : "";
+  const message = `Expected the app to be a file, ${path} is ${found ? "a folder without a main file" : "not there"}`;
+  throw new KronError("KRON_OPTION_INVALID", message, {
+    hint: `Name the file that starts it: kron supervise server.js${other}`,
+  });
+}
+
+/** Lines about what would go wrong without an error. `words` is the command line. */
+export function habitNotes(
+  app: Pick<SuperviseSettings, "script" | "args" | "instances">,
+  words: readonly string[],
+): string[] {
+  let folder = dirname(app.script);
+  while (manifestIn(folder) === undefined && folder !== dirname(folder)) folder = dirname(folder);
+  const used = Object.keys(Object(manifestIn(folder)?.dependencies));
+  const notes: string[] = [];
+  if (app.instances > 1 && used.some((name) => name.endsWith("socket.io")))
+    notes.push(
+      'socket.io: instances have no sticky sessions; connect with transports: ["websocket"], or use one instance',
+    );
+  const timers = timerPackages.find((name) => used.includes(name));
+  if (timers !== undefined) {
+    const each = app.instances > 1 ? "in each instance, and " : "";
+    notes.push(
+      `${timers}: its timers run ${each}in the old and the new process during a reload; those of kron.schedule() run once`,
+    );
+  }
+  const watched = words.includes("--watch") ? words[words.indexOf("--watch") + 1] : undefined;
+  if (watched !== undefined && app.args.length > 0 && statsOf(watched)?.isDirectory() === true)
+    notes.push(`--watch takes no path; to watch ${watched}, write --watch-path ${shellWord(watched)}`);
+  return notes;
+}
+
+/** The commands for the apps of an ecosystem file. */
+async function ecosystemHint(path: string): Promise<string> {
+  const more = "see docs/migrate/pm2.md";
+  // A file that cannot be loaded gets the general hint.
+  const loaded = await loadConfigFile({ path, directory: process.cwd(), clock: systemClock() }).catch(() => undefined);
+  const apps = [Object(loaded?.exported).apps ?? loaded?.exported]
+    .flat()
+    .filter((app): app is Fields => isPlainObject(app) && typeof app.script === "string");
+  if (apps.length === 0)
+    return `Name the file that starts the app: kron supervise server.js; for the options of pm2 ${more}`;
+  const nodeApps = apps.filter((app) => isNodeApp(app, dirname(path)));
+  const commands = nodeApps.map((app) => `\`${commandOf(app, dirname(path), apps.length > 1)}\``);
+  const others = [...new Set(nodeApps.flatMap(Object.keys))].filter((name) => !translated.includes(name));
+  const unsupported = apps.filter((app) => !nodeApps.includes(app)).map(({ name, script }) => name ?? script);
+  return [
+    commands.length > 0 && `Write ${commands.join(" and ")}`,
+    others.length > 0 && `for ${others.join(", ")} ${more}`,
+    unsupported.length > 0 &&
+      `Kron only supervises Node.js apps, so use another process manager for ${unsupported.join(", ")}`,
+  ]
+    .filter(Boolean)
+    .join("; ");
+}
+
+/** A script without an extension is either a file, as in `bin/www`, or a program on the PATH, as in `python`. */
+function isNodeApp({ script, cwd = ".", interpreter = "node" }: Fields, directory: string): boolean {
+  const [program = ""] = listOf(script);
+  if (nodeCommands.includes(basename(program)) || /\.[cm]?[jt]s$/.test(program)) return true;
+  const entry = resolveEntry(resolve(directory, String(cwd), program));
+  if (entry === undefined || otherLanguage.test(entry) || basename(String(interpreter)) !== "node") return false;
+  // Rules out binaries and the scripts of other interpreters.
+  const source = readFileSync(entry, "latin1");
+  return !source.includes("\0") && !/^#!(?!.*node)/.test(source);
+}
+
+/** Splits a string into words at whitespace outside of quotes, and removes the quotes. */
+function listOf(value: unknown): string[] {
+  if (Array.isArray(value)) return value.map(String);
+  const words = String(value ?? "").match(/(?:"[^"]*"|'[^']*'|\S)+/g) ?? [];
+  return words.map((word) => word.replace(/"([^"]*)"|'([^']*)'/g, "$1$2"));
+}
+
+const each = (option: string, value: unknown): string[] => listOf(value).flatMap((one) => [option, one]);
+
+/** The options of Kron for each field of an app. */
+const optionsOf: Readonly<Record<string, (value: unknown, app: Fields) => readonly string[]>> = {
+  instances: (value) => ["-i", String(value)],
+  watch: (value) => (value === false ? [] : each("--watch-path", value === true ? "." : value)),
+  ignore_watch: (value, { watch }) => (watch ? each("--watch-ignore", value) : []),
+  max_memory_restart: (value) => ["--max-memory", String(value)],
+  autorestart: (value) => ["--restart", value === false ? "never" : "always"],
+  max_restarts: (value) => ["--max-restarts", String(value)],
+  restart_delay: (value) => (value ? ["--restart-delay", `${value}ms`] : []),
+  wait_ready: (value) => (value ? ["--wait-ready"] : []),
+  listen_timeout: (value) => ["--ready-timeout", `${value}ms`],
+  kill_timeout: (value) => ["--drain", `${value}ms`],
+  node_args: (value) => listOf(value).map((one) => `--node-arg=${one}`),
+};
+const translated = [...Object.keys(optionsOf), "name", "script", "args", "cwd", "env", "exec_mode"];
+
+function commandOf(app: Fields, folder: string, needsDirectory: boolean): string {
+  const [script = "", ...args] = [...listOf(app.script), ...listOf(app.args)];
+  const options = Object.entries(optionsOf).flatMap(([name, wordsOf]) =>
+    app[name] === undefined ? [] : wordsOf(app[name], app),
+  );
+  if (needsDirectory) options.push("--data-dir", `.kron-${app.name ?? parse(script).name}`);
+  const variables = Object.entries(Object(app.env)).map(
+    ([name, value]) => `${name}=${shownVariables.includes(name) ? shellWord(String(value)) : "…"}`,
+  );
+  const cwd = typeof app.cwd === "string" ? app.cwd : folder;
+  const words = ["kron", "supervise", script, ...options, ...(args.length > 0 ? ["--", ...args] : [])].map(shellWord);
+  return [...(cwd === "." ? [] : ["cd", shellWord(cwd), "&&"]), ...variables, ...words].join(" ");
+}
+
+function manifestIn(folder: string): Fields | undefined {
+  try {
+    return Object(JSON.parse(readFileSync(join(folder, "package.json"), "utf8")));
+  } catch {
+    // There is none, or Node will say what is wrong with it.
+    return undefined;
+  }
+}
+
+function statsOf(path: string): Stats | undefined {
+  try {
+    return statSync(path);
+  } catch {
+    // A part of the path is missing, or is a file.
+    return undefined;
+  }
+}

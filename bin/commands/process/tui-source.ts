@@ -1,0 +1,394 @@
+/** The data source of the live view: a runtime over its socket, or the files. All strings are safe to show. */
+
+import type { OperationClient } from "../../../src/admin/offline-client.ts";
+import { ask, askTimer } from "../../../src/api/contract/call-operation.ts";
+import { type InputOf, type OutputOf, operations } from "../../../src/api/contract/operations.ts";
+import type { DirectorySizes, EventOrGap, ProcessView, RuntimeStats } from "../../../src/api/contract/results.ts";
+import { fillPage } from "../../../src/api/contract/search-query.ts";
+import { selectionText, timersText } from "../../../src/api/contract/selection-text.ts";
+import type { TableTimer } from "../../../src/api/dashboard/responses.ts";
+import { lookupId } from "../../../src/core/model/ids.ts";
+import { isPlainObject } from "../../../src/core/options/option-parser.ts";
+import { isFixedDelay } from "../../../src/core/plan/recurrence.ts";
+import { redacted } from "../../../src/core/views/redact.ts";
+import type { ErrorInfo, HistoryEntry, RunView, SearchItem, TimerRow } from "../../../src/core/views/views.ts";
+import type { EventType } from "../../../src/engine/events/event-types.ts";
+import { lastLinesOf, listRunLogs } from "../../../src/logs/run-log-reader.ts";
+import { isKronError } from "../../../src/primitives/errors.ts";
+import { residentBytes } from "../../../src/supervisor/memory-guard.ts";
+import { userName } from "../../../src/system/process/process-name.ts";
+import { systemClock } from "../../../src/system/system.ts";
+import { bytesText, counted } from "../../../src/text/format.ts";
+import type {
+  Action,
+  Answer,
+  DataName,
+  EventFacts,
+  EventsQuery,
+  FailureFacts,
+  FoundFacts,
+  HistoryFacts,
+  OutputFacts,
+  Query,
+  Question,
+  Source,
+  TimerFacts,
+} from "../../../src/tui/source.ts";
+import type { CommandContext } from "../../context.ts";
+import { jsonText } from "../../format/output.ts";
+import { printable, shortened } from "../../format/printable.ts";
+import {
+  errorHead,
+  eventDetail,
+  itemDetail,
+  itemLines,
+  payloadHead,
+  policyText,
+  reasonText,
+  resultText,
+  scheduleText,
+  scopedIdOf,
+  targetText,
+} from "../../format/timer-text.ts";
+import { type DisplayZone, localTime } from "../../format/times.ts";
+
+const nextRuns = 10;
+const historyEntries = 50;
+const compactMsMax = 3_600_000;
+/** The most events on the way and in the queue of the runtime, which drops the rest. So the view shows recent ones. */
+const eventsAhead = 64;
+
+/** A runtime over its socket, or the files if there is none. */
+export class LiveSource implements Source {
+  readonly #client: OperationClient;
+  readonly #asks: Asks;
+  /** Shown in place of the temporary directory of its owner. */
+  readonly #store: string | undefined;
+
+  constructor(client: OperationClient, { dataDir, store }: CommandContext, zone: DisplayZone) {
+    this.#store = store && String(redacted(store));
+    this.#client = client;
+    this.#asks = asksOf(client, store === undefined ? dataDir : undefined, zone);
+  }
+
+  async *stats(signal: AbortSignal): AsyncGenerator<RuntimeStats> {
+    for await (const stats of this.#client.stream("stats", null, { window: 4, signal }))
+      yield await statsFacts(stats, this.#store);
+  }
+
+  async *events({ timerId, types }: EventsQuery, signal: AbortSignal): AsyncGenerator<EventFacts> {
+    const params = { timerId, types: types as readonly EventType[] | undefined, keep: eventsAhead };
+    const stream = this.#client.stream("events", params, { window: eventsAhead, signal });
+    for await (const item of stream as AsyncIterable<EventOrGap>) yield eventFacts(item);
+  }
+
+  ask<Name extends DataName>(name: Name, query: Query<Name>, signal: AbortSignal): Promise<Answer<Name>> {
+    return this.#asks[name](query, signal);
+  }
+
+  async act(action: Action): Promise<string | Question> {
+    const client = this.#client;
+    switch (action.kind) {
+      case "timer.trigger": {
+        const { runId } = await client.call(action.kind, { id: action.timerId, by: userName() });
+        return `${printable(action.timerId)}: triggered ${runId}`;
+      }
+      case "timer.retry": {
+        const { runId } = await client.call(action.kind, { id: action.timerId, by: userName() });
+        return `${printable(action.timerId)}: retries ${runId}`;
+      }
+      case "selection.change": {
+        const { kind, input } = action;
+        const result = await client.call(kind, { ...input, by: userName() }, { deadlineMs: compactMsMax });
+        return selectionOutcome(input, result);
+      }
+      case "all.pause":
+      case "all.resume":
+        return pauseOutcome(action, await client.call(action.kind, action.input, { deadlineMs: compactMsMax }));
+      case "run.cancel": {
+        const { state } = await client.call(action.kind, { runId: action.runId });
+        return `${action.runId}: ${state}`;
+      }
+      case "journal.compact":
+        return compactText(await client.call(action.kind, null, { deadlineMs: compactMsMax }));
+      case "supervisor.reload":
+        await client.call(action.kind, null, { deadlineMs: 0 });
+        return "The app is reloaded";
+      default: {
+        const { changed } = await client.call(action.kind, { id: action.timerId });
+        return `${printable(action.timerId)}: ${operations[action.kind].messages[changed ? 0 : 1]}`;
+      }
+    }
+  }
+
+  onClose(listener: (why: string) => void): void {
+    this.#client.onClose((error) => listener(printable(error?.message ?? "It has closed the connection")));
+  }
+
+  close(): Promise<void> {
+    return this.#client.close();
+  }
+}
+
+/** The requests for each kind of data. */
+type Asks = {
+  readonly [Name in DataName]: (query: Query<Name>, signal: AbortSignal) => Promise<Answer<Name>>;
+};
+
+function asksOf(client: OperationClient, dataDir: string | undefined, zone: DisplayZone): Asks {
+  return {
+    async timers({ match, state, ...rest }, signal) {
+      const query = { ...rest, match: match || undefined, state: state && [state] };
+      const { rows, offset, total, scanMs } = await client.call("timer.table", query, { signal });
+      return { rows: rows.map((row) => ({ ...timerFacts(row, zone), cursor: row.cursor })), offset, total, scanMs };
+    },
+    async outcomes(ids, signal) {
+      const { rows } = await client.call("timer.table", { ids, limit: ids.length, lastRuns: true }, { signal });
+      return new Map(rows.map(({ id, lastRuns }) => [id, lastRuns.map(({ outcome }) => outcome)]));
+    },
+    async failures(limit, signal) {
+      const { rows, scanMs } = await client.call(
+        "timer.table",
+        { sort: "failed", descending: true, limit },
+        { signal },
+      );
+      return { failures: rows.map((row) => failureFacts(row, zone)), scanMs };
+    },
+    async timeline({ horizonMs, buckets }, signal) {
+      const query = { since: "0s", span: horizonMs, steps: buckets };
+      const { fromMs, stepMs, steps, all, rows, peaks, scanMs } = await client.call("timeline", query, { signal });
+      return {
+        fromMs,
+        bucketMs: stepMs,
+        counts: all.due ?? new Array<number>(steps).fill(0),
+        overdue: rows.reduce((sum, { waitingCount }) => sum + waitingCount, 0),
+        peaks: peaks.map((peak) => ({ ...peak, ids: peak.ids.map(printable) })),
+        scanMs,
+      };
+    },
+    async detail(id, signal) {
+      const [row, nextRunsMs, history, runs] = await Promise.all([
+        askTimer(client, id, { signal }),
+        client.call("timer.next", { id, count: nextRuns }, { signal }),
+        ask(client, "timer.history", { id, limit: historyEntries }, { signal }),
+        ask(client, "run.list", { timerId: id, limit: runsMax }, { signal }),
+      ]);
+      const { delayedBy } = row.timer;
+      return {
+        timer: timerFacts(
+          { ...row.timer, id: row.id, schedule: row.definition.schedule, anchorMs: row.anchorMs },
+          zone,
+        ),
+        nextRunsMs,
+        isFixedDelay: isFixedDelay(row.definition),
+        lines: [...(delayedBy ? [["delayed", delayedBy] as const] : []), ...definitionLines(row, zone)],
+        history: history.map(historyFacts),
+        runs: runs.map(withTenant),
+        output: dataDir === undefined ? undefined : lastOutput(dataDir, id),
+        errorLines: errorLines(row.timer.lastError),
+      };
+    },
+    async search({ words }, signal) {
+      try {
+        const input = { words, timezone: zone.name, limit: foundMax };
+        const page = await fillPage((part) => ask(client, "search", part, { signal }), input);
+        const items = page.items.map((item) => foundFacts(item, zone));
+        const gap = page.isDamaged ? "damaged" : page.prunedUntilMs !== undefined && "pruned";
+        return { items, isPart: page.next !== undefined, ...(gap && { gap }) };
+      } catch (error) {
+        if (!isKronError(error, "KRON_OPTION_INVALID") && !isKronError(error, "KRON_DURATION_INVALID")) throw error;
+        return { items: [], isPart: false, trouble: printable(error.message) };
+      }
+    },
+    async runs(_all, signal) {
+      const runs = await ask(client, "run.list", { limit: runsMax }, { signal });
+      return { runs: runs.map(withTenant), isPart: runs.length === runsMax };
+    },
+    async tasks(_all, signal) {
+      const clock = systemClock();
+      const askedMs = clock.monotonicMs();
+      const views = await client.call("task.list", undefined, { signal });
+      const tasks = views.map(({ pids, workers, ...task }) => ({
+        ...task,
+        task: printable(task.task),
+        holders: [...pids.map((pid) => `pid ${pid ?? "?"}`), ...workers.map(printable)],
+      }));
+      return { tasks, scanMs: clock.monotonicMs() - askedMs };
+    },
+  };
+}
+
+/** Only the oldest runs are shown, as there may be very many. */
+const runsMax = 500;
+
+const foundMax = 200;
+
+function foundFacts(item: SearchItem, zone: DisplayZone): FoundFacts {
+  return {
+    timerId: scopedIdOf(item),
+    state: item.outcome ?? item.state,
+    atMs: item.atMs,
+    detail: itemDetail(item),
+    payload: payloadHead(item.payload) ?? "",
+    lines: itemLines(item, (ms) => localTime(ms, zone)).map(([label, text]) => label.padEnd(12) + text),
+  };
+}
+
+/** The live view names a timer by its id in the log. */
+function withTenant(run: RunView): RunView {
+  return { ...run, timerId: lookupId(run.tenant, run.timerId) ?? "" };
+}
+
+/** After a dry run, the question for exactly the timers that it has found. Otherwise the result. */
+function selectionOutcome(input: InputOf<"selection.change">, result: OutputOf<"selection.change">): string | Question {
+  const ids = result.timers.filter(({ changed }) => changed).map(({ timerId }) => timerId);
+  if (!result.isDryRun || ids.length === 0) return selectionText(result);
+  const verb = result.action.charAt(0).toUpperCase() + result.action.slice(1);
+  const first = `${shortened(ids[0] ?? "", 30)}${ids.length > 1 ? ", …" : ""}`;
+  const action = { kind: "selection.change", input: { ...input, ids, dryRun: false } } as const;
+  return { question: `${verb} ${timersText(ids.length)} (${first})?`, action };
+}
+
+/** After a dry run, the question with its counts. Otherwise the result. */
+function pauseOutcome(
+  { kind, input }: Extract<Action, { readonly kind: "all.pause" | "all.resume" }>,
+  { changed, timerCount, passedCount, runCount, missedCount }: OutputOf<"all.pause">,
+): string | Question {
+  const isPause = kind === "all.pause";
+  if (!isPause && !changed) return "There is no pause of everything";
+  const due = `${counted(passedCount, "due time")}: ${runCount} to run ${isPause ? "afterwards" : "now"}, ${missedCount} missed`;
+  if (input.dryRun !== true) return isPause ? "Everything is paused" : `Everything is resumed. ${due}`;
+  const question = `${isPause ? "Pause" : "Resume"} ${timersText(timerCount)}? ${due}.`;
+  return { question, action: { kind, input: { ...input, dryRun: false } } };
+}
+
+function compactText({ before, after }: OutputOf<"journal.compact">): string {
+  const bytes = (sizes: DirectorySizes): string => bytesText(sizes.journalBytes + sizes.snapshotBytes);
+  return `Compacted: ${bytes(before)} before, ${bytes(after)} after`;
+}
+
+const linesMax = 40;
+
+/** Undefined if there is no output, or it cannot be read. */
+function lastOutput(dataDir: string, timerId: string): OutputFacts | undefined {
+  try {
+    const [newest] = listRunLogs(dataDir, timerId);
+    if (newest === undefined) return undefined;
+    const lines = lastLinesOf(newest.path, linesMax).filter((line) => line !== "");
+    return { runId: newest.runId, lines: lines.map((line) => printable(line.replaceAll("\t", "  "))) };
+  } catch {
+    // The directory may belong to another user. The rest can still be shown.
+    return undefined;
+  }
+}
+
+const noteLengthMax = 200;
+
+/** The figures, with the memory of each process, which is looked up here: it costs the runtime nothing. */
+async function statsFacts(stats: RuntimeStats, store: string | undefined): Promise<RuntimeStats> {
+  const { status } = stats;
+  const texts = { dataDir: printable(store ?? status.dataDir), version: printable(status.version) };
+  // The processes of a store may be on other machines, so their PIDs can't be looked up here.
+  if (store !== undefined) return { ...stats, status: { ...status, ...texts } };
+  const [apps, hosts] = await Promise.all([status.apps, status.hosts].map((all) => Promise.all(all.map(withMemory))));
+  return { ...stats, status: { ...status, ...texts, apps: apps ?? [], hosts: hosts ?? [] } };
+}
+
+async function withMemory(one: ProcessView): Promise<ProcessView> {
+  const rssBytes = one.pid === null ? undefined : await residentBytes(one.pid);
+  return rssBytes === undefined ? one : { ...one, rssBytes };
+}
+
+function timerFacts(timer: Pick<TableTimer, keyof TimerFacts | "anchorMs">, zone: DisplayZone): TimerFacts {
+  return { ...timer, schedule: scheduleText(timer, timer.anchorMs, zone) };
+}
+
+function failureFacts(row: TableTimer, zone: DisplayZone): FailureFacts {
+  const { lastError, failedAtMs = 0 } = row;
+  const error = lastError === undefined ? "" : errorHead(lastError, noteLengthMax);
+  return { timer: timerFacts(row, zone), atMs: failedAtMs, error, lines: errorLines(lastError) };
+}
+
+/** All that is known of an error: its stack, or name and message where it has none, then its code and details. */
+function errorLines(error: ErrorInfo | undefined): string[] {
+  if (error === undefined) return [];
+  const { name, message, stack = `${name}: ${message}`, code, details = {} } = error;
+  const more = Object.entries(details).map(
+    ([member, value]) => `${member}: ${typeof value === "string" ? value : jsonText(value)}`,
+  );
+  return [stack, ...(code === undefined ? [] : [`code: ${code}`]), ...more]
+    .flatMap((text) => text.split("\n"))
+    .map(printable);
+}
+
+/** What there is to say about a timer besides its state. */
+function definitionLines(
+  { definition, anchorMs, timer }: TimerRow,
+  zone: DisplayZone,
+): (readonly [name: string, value: string])[] {
+  const { payload, lastError } = timer;
+  const counts = [
+    ...[`${timer.succeededCount} succeeded`, `${timer.deadCount} dead`, `${timer.missedCount} missed`],
+    ...[`${timer.skippedCount} skipped`, `${timer.retriesIn7Days} retries in 7 days`],
+  ];
+  return [
+    ["schedule", scheduleText(definition, anchorMs, zone)],
+    ["executes", targetText(definition.target) ?? "a callback of the application"],
+    ...(timer.tags.length === 0 ? [] : [["tags", printable(timer.tags.join(", "))] as const]),
+    ["so far", counts.join(", ")],
+    ...(lastError === undefined ? [] : [["last error", errorHead(lastError, noteLengthMax)] as const]),
+    ...policyText(definition)
+      .split("; ")
+      .map((part, at) => [at === 0 ? "policy" : "", part] as const),
+    ...(payload === null || payload === undefined
+      ? []
+      : [["payload", shortened(jsonText(payload), noteLengthMax)] as const]),
+  ];
+}
+
+/** An entry of the history. */
+function historyFacts(entry: HistoryEntry): HistoryFacts {
+  const { outcome, isManual, finishedAtMs, durationMs, attempts, count, failures } = entry;
+  return {
+    outcome,
+    isManual,
+    finishedAtMs,
+    tookMs: durationMs,
+    attempts,
+    count,
+    note: noteOf(entry),
+    failures: failures.map((failure) => ({
+      attempt: failure.attempt,
+      outcome: failure.outcome,
+      tookMs: failure.durationMs,
+      error: errorHead(failure.error, noteLengthMax) + (failure.ending === undefined ? "" : ` (${failure.ending})`),
+    })),
+  };
+}
+
+function noteOf({ outcome, reason, failures, result, resultNote }: HistoryEntry): string {
+  if (reason !== undefined) return reasonText(reason);
+  const last = failures.at(-1);
+  if (outcome === "DEAD" && last !== undefined) return errorHead(last.error, noteLengthMax);
+  if (result !== undefined) return resultText(result, noteLengthMax);
+  return resultNote === undefined ? "" : printable(resultNote);
+}
+
+/** Something that happened. */
+function eventFacts(item: EventOrGap): EventFacts {
+  if (item.kind === "dropped") {
+    const text = `${item.count} more came too fast to be shown`;
+    return { type: "DROPPED", atMs: undefined, timerId: undefined, runId: undefined, text };
+  }
+  const members = isPlainObject(item.event) ? item.event : {};
+  const { atMs, timerId, runId, fraction } = members;
+  return {
+    type: item.type,
+    atMs: typeof atMs === "number" ? atMs : undefined,
+    timerId: typeof timerId === "string" ? timerId : undefined,
+    runId: typeof runId === "string" ? runId : undefined,
+    // Which run it is stands in a column of its own.
+    text: eventDetail({ ...members, runId: undefined }),
+    ...(item.type === "PROGRESS" && typeof fraction === "number" && { fraction }),
+  };
+}

@@ -1,0 +1,208 @@
+/** `kron worker start`: a worker as a process of the command line, from its signals to its exit code. */
+
+import { readFileSync } from "node:fs";
+import { join, resolve } from "node:path";
+import { pathToFileURL } from "node:url";
+import { Worker } from "../../../src/client.ts";
+import { logLevels } from "../../../src/core/model/run-details.ts";
+import {
+  isPlainObject,
+  numberIn,
+  readChoice,
+  readCount,
+  readDrain,
+  readWorkerLease,
+} from "../../../src/core/options/option-parser.ts";
+import type { Clock, Logger } from "../../../src/ports.ts";
+import { describe } from "../../../src/primitives/describe.ts";
+import { isKronError, KronError, messageOf } from "../../../src/primitives/errors.ts";
+import type { Callback } from "../../../src/runners/callback-context.ts";
+import { clusterTokenName, httpFileName } from "../../../src/runtime/storage/service-files.ts";
+import { ServiceNotifier } from "../../../src/supervisor/service-notifier.ts";
+import { systemClock } from "../../../src/system/system.ts";
+import type { CommandContext, Options } from "../../context.ts";
+import { CommandError, ExitCode, type ExitCodeValue } from "../../exit-codes.ts";
+import { listenToCommandSignals, runtimeLogger } from "../../format/terminal.ts";
+import { displayZone } from "../../format/times.ts";
+
+type WorkerStartOptions = ServerOptions &
+  Options<"concurrency" | "id" | "lease" | "drain" | "tlsCa" | "tlsCert" | "tlsKey" | "logLevel">;
+type ServerOptions = Options<"tokenFile"> & { readonly server?: readonly string[] };
+
+/** Runs until it is stopped. */
+export async function workerStart(
+  context: CommandContext,
+  path: string,
+  options: WorkerStartOptions,
+): Promise<ExitCodeValue> {
+  const clock = systemClock();
+  const level = readChoice(...flagOrVariable(options.logLevel, "--log-level", "KRON_LOG_LEVEL", "info"), logLevels);
+  const zone = displayZone(context);
+  const logger = runtimeLogger(level, zone);
+  const drainMs = readDrain(...flagOrVariable(options.drain, "--drain", "KRON_DRAIN"));
+  const lease = readWorkerLease(options.lease, "--lease");
+  const concurrency = readCount(numberIn(options.concurrency) ?? 16, "--concurrency", 1, 10_000);
+  const { server, token } = findServer(options, process.env, context.dataDir, clock);
+  const worker = new Worker(server, {
+    token,
+    logger,
+    id: options.id,
+    lease,
+    tls: tlsOf(options),
+    concurrency,
+  });
+  const tasks = await loadTasks(path);
+  for (const [name, task] of tasks) worker.task(name, logged(task, logger));
+  const notifier = new ServiceNotifier({ environment: process.env, pid: process.pid, clock, logger });
+  let stopped: Promise<void> = Promise.resolve();
+  const silence = listenToCommandSignals({
+    stop: (signal) => {
+      logger.info({ signal, drainMs }, "The worker stops; running attempts may finish");
+      notifier.stopping("Stopping: waiting for runs");
+      stopped = worker.shutdown({ drain: drainMs });
+      // The caller that waits for the end gets the error.
+      stopped.catch(() => undefined);
+    },
+  });
+  try {
+    logger.info({ id: worker.id, server, tasks: [...tasks.keys()] }, "The worker begins");
+    notifier.ready(`Working for ${server.join(", ")}`);
+    notifier.watch(() => true);
+    await worker.run();
+    await stopped;
+    logger.info({}, "The worker has stopped");
+    return ExitCode.OK;
+  } catch (error) {
+    if (!isKronError(error, "KRON_SHUTDOWN_TIMEOUT")) throw error;
+    logger.warn({ ...error.details }, error.message);
+    return ExitCode.INCOMPLETE;
+  } finally {
+    silence();
+    notifier.close();
+  }
+}
+
+/** The server has the history of runs. This logs their results for the user of this process. */
+function logged(task: Callback, logger: Logger): Callback {
+  return async (context) => {
+    const { timerId, runId, attempt } = context;
+    try {
+      const result = await task(context);
+      logger.debug({ type: "RUN_SUCCEEDED", timerId, runId, attempt }, `${timerId}: attempt ${attempt} succeeded`);
+      return result;
+    } catch (error) {
+      logger.warn({ type: "RUN_FAILED", timerId, runId, attempt, err: error }, `${timerId}: attempt ${attempt} failed`);
+      throw error;
+    }
+  };
+}
+
+function tlsOf({ tlsCa, tlsCert, tlsKey }: WorkerStartOptions) {
+  const read = (path: string | undefined): Buffer | undefined => (path === undefined ? undefined : readFileSync(path));
+  return { ca: read(tlsCa), cert: read(tlsCert), key: read(tlsKey) };
+}
+
+/** A token file is read again after this time, as tokens are replaced before they expire. */
+const tokenAgeMsMax = 5_000;
+
+interface WorkerServer {
+  readonly server: readonly string[];
+  /** Undefined if there is none. */
+  readonly token: string | (() => string) | undefined;
+}
+
+/** The server of `options`, `KRON_SERVER`, or the one in `dataDir`. Throws a `CommandError` if there is none. */
+function findServer(
+  options: ServerOptions,
+  environment: Readonly<Record<string, string | undefined>>,
+  dataDir: string,
+  clock: Clock,
+): WorkerServer {
+  const { KRON_SERVER: servers = "", KRON_TOKEN: variable = "" } = environment;
+  const given = options.server ?? servers.split(/[\s,]+/).filter((address) => address !== "");
+  const found = given.length > 0 ? undefined : readWords(join(dataDir, httpFileName));
+  if (given.length === 0 && found === undefined) {
+    const hint = "Name it with --server https://kron.example.org:7379, or start one here with `kron server start`";
+    throw new CommandError(ExitCode.UNREACHABLE, `Expected the address of a server, as none runs for ${dataDir}`, hint);
+  }
+  const file = options.tokenFile;
+  const own = found === undefined ? undefined : readWords(join(dataDir, clusterTokenName));
+  return {
+    server: found === undefined ? given : [found],
+    token: file !== undefined ? tokenIn(file, clock) : variable !== "" ? variable : own,
+  };
+}
+
+/** The token in a file, which is read again regularly. */
+function tokenIn(path: string, clock: Clock): () => string {
+  let token = "";
+  let readAtMs = Number.NEGATIVE_INFINITY;
+  return () => {
+    if (clock.monotonicMs() - readAtMs < tokenAgeMsMax) return token;
+    const found = readWords(path);
+    if (found === undefined)
+      throw new KronError("KRON_TOKEN_INVALID", `Expected a token in ${path}, but the file is empty`);
+    token = found;
+    readAtMs = clock.monotonicMs();
+    return token;
+  };
+}
+
+function readWords(path: string): string | undefined {
+  try {
+    return readFileSync(path, "utf8").trim() || undefined;
+  } catch (error) {
+    if ((error as NodeJS.ErrnoException).code === "ENOENT") return undefined;
+    throw error;
+  }
+}
+
+/** The value of a flag, else of its variable, with the name of the one that counts. */
+function flagOrVariable(
+  text: string | undefined,
+  flag: string,
+  variable: string,
+  otherwise?: string,
+): [unknown, string] {
+  return text === undefined ? [process.env[variable] || otherwise, variable] : [text, flag];
+}
+
+const hint = 'Write export default { "send-mail": async ({ payload, signal }) => { … } }';
+
+/** Loads the module at `path` and returns its tasks. Rejects with `KRON_MODULE_UNUSABLE`. */
+export async function loadTasks(path: string): Promise<ReadonlyMap<string, Callback>> {
+  try {
+    return tasksOf((await import(pathToFileURL(resolve(path)).href)) as object, path);
+  } catch (cause) {
+    if (cause instanceof KronError) throw cause;
+    const why = messageOf(cause);
+    throw new KronError("KRON_MODULE_UNUSABLE", `Expected the module ${path} to load, but: ${why}`, { cause, hint });
+  }
+}
+
+/**
+ * The tasks among the exports of a module: the members of an object that it exports by default, and each function that it exports under a
+ * name. Throws `KRON_MODULE_UNUSABLE` when there are none, or something else is among them.
+ */
+export function tasksOf(exports: object, path: string): ReadonlyMap<string, Callback> {
+  const { default: main, ...named } = exports as Readonly<Record<string, unknown>>;
+  const tasks = new Map<string, Callback>();
+  // A CommonJS module always has an object as default export.
+  if (main !== undefined && !isPlainObject(main)) {
+    throw unusable(path, `its default export is ${describe(main)}, not an object of functions`);
+  }
+  for (const [name, task] of Object.entries(main ?? {})) {
+    if (typeof task !== "function") throw unusable(path, `its task "${name}" is ${describe(task)}, not a function`);
+    tasks.set(name, task as Callback);
+  }
+  for (const [name, task] of Object.entries(named)) {
+    // Other exports, for tests for instance, are ignored.
+    if (typeof task === "function" && name !== "module.exports") tasks.set(name, task as Callback);
+  }
+  if (tasks.size === 0) throw unusable(path, "it exports no function");
+  return tasks;
+}
+
+function unusable(path: string, why: string): KronError {
+  return new KronError("KRON_MODULE_UNUSABLE", `Expected ${path} to export tasks: ${why}`, { hint });
+}

@@ -1,0 +1,133 @@
+/** `kron audit verify`, `tail` and `query`: read the audit log of a server from its files, and check each record by the chain of hashes. */
+
+import { join } from "node:path";
+import { checkDirectory } from "../../../src/admin/presence.ts";
+import { parseInstant } from "../../../src/core/time/instant.ts";
+import { nodeDisk } from "../../../src/journal/fs/node-disk.ts";
+import { waitForChange } from "../../../src/logs/run-log-reader.ts";
+import type { Disk } from "../../../src/ports.ts";
+import {
+  type AuditRecord,
+  auditBytes,
+  auditFileName,
+  auditLine,
+  type ChainEnd,
+} from "../../../src/server/audit/audit-record.ts";
+import { besideWriter, readAudit, verifyAudit } from "../../../src/server/audit/read-audit.ts";
+import { systemClock } from "../../../src/system/system.ts";
+import { counted } from "../../../src/text/format.ts";
+import { type CommandContext, jsonVersion, type Options, readCount } from "../../context.ts";
+import { CommandError, ExitCode } from "../../exit-codes.ts";
+import type { Output } from "../../format/output.ts";
+import { answer } from "../../format/print-result.ts";
+import { printable, printableJson, shortened } from "../../format/printable.ts";
+import { readMoment } from "../../format/times.ts";
+
+const pollMs = 500;
+
+/** Checks that the log is unchanged, and prints its gaps. Rejects with `KRON_AUDIT_TAMPERED`. */
+export async function auditVerify(context: CommandContext, options: Options<"known">): Promise<void> {
+  const { dataDir, output, progress } = context;
+  checkDirectory(dataDir);
+  const known = options.known === undefined ? undefined : readKnown(options.known);
+  const { records, firstSeq, expiredSeq, end, unfinishedBytes, gaps, isBehind } = besideWriter(() => {
+    progress.begin("reading the audit log", "bytes", auditBytes(nodeDisk, dataDir));
+    return verifyAudit(nodeDisk, dataDir, { known, progress });
+  });
+  if (records === 0) throw noAuditLog(dataDir);
+  const last = { lastSeq: end?.seq ?? 0, lastHash: end?.hash ?? null };
+  answer(context, { records, firstSeq, expiredSeq, ...last, unfinishedBytes, gaps, isBehind }, () => {
+    output.line(`Audit chain verified: ${records} records OK`);
+    for (const { seq, ts, reason } of gaps) output.line(printable(`gap: record ${seq} of ${ts} says: ${reason}`));
+    if (isBehind) output.line(`gap: the disk has refused the records after record ${last.lastSeq}`);
+    const isExpired = firstSeq <= expiredSeq + 1;
+    const why = isExpired
+      ? "older ones were removed, to keep the size of --audit-size"
+      : "the earlier files are missing";
+    if (firstSeq > 1) output.message(`note: it begins with record ${firstSeq}; ${why}`);
+    if (unfinishedBytes > 0) {
+      const cut = counted(unfinishedBytes, "byte");
+      output.message(`note: ${cut} of an unfinished write follow; the next start moves them to another file`);
+    }
+  });
+}
+
+/** A missing log must not pass for an intact one: it may have been deleted, or the directory may be the wrong one. */
+function noAuditLog(dataDir: string): CommandError {
+  const hint = "A server writes one from its first request on. Check --data-dir, or find out who deleted the log";
+  return new CommandError(ExitCode.NOT_FOUND, `There is no audit log in ${printable(dataDir)}`, hint);
+}
+
+function readKnown(text: string): ChainEnd {
+  const [, seq, hash] = /^(\d{1,15}):([0-9a-f]{64})$/.exec(text) ?? [];
+  if (seq !== undefined && hash !== undefined) return { seq: Number(seq), hash };
+  const got = shortened(text, 100);
+  throw new CommandError(ExitCode.USAGE, `Expected --known to be a number and a hash, such as 4711:9f86…, got ${got}`);
+}
+
+/** Prints the records that match. Rejects with `KRON_AUDIT_TAMPERED`, after printing the records before the fault. */
+export async function auditQuery(
+  context: CommandContext,
+  { actor, action, since, before, to }: Options<"actor" | "action" | "since" | "before" | "to">,
+): Promise<void> {
+  const { dataDir, output, progress } = context;
+  checkDirectory(dataDir);
+  const sinceMs = since === undefined ? Number.NEGATIVE_INFINITY : readMoment(since, "--since", context);
+  let beforeMs = before === undefined ? Number.POSITIVE_INFINITY : readMoment(before, "--before", context);
+  // `--to` of Kron for Python includes the instant or day.
+  if (to !== undefined) beforeMs = readMoment(to, "--to", context, true);
+  const bytes = auditBytes(nodeDisk, dataDir);
+  if (bytes === 0) throw noAuditLog(dataDir);
+  progress.begin("reading the audit log", "bytes", bytes);
+  for (const record of readAudit(nodeDisk, dataDir, { progress })) {
+    const isAsked = (actor ?? record.actor) === record.actor && (action ?? record.action) === record.action;
+    const atMs = parseInstant(record.ts, "ts");
+    if (isAsked && atMs >= sinceMs && atMs < beforeMs) printRecord(output, record);
+  }
+}
+
+/** Prints the last records and, unless `follow` is false, new ones until the process is stopped. Rejects with `KRON_AUDIT_TAMPERED`. */
+export async function auditTail(context: CommandContext, options: Options<"limit", "follow">): Promise<void> {
+  const { dataDir, output } = context;
+  checkDirectory(dataDir);
+  const limit = readCount(options.limit, "--limit", 20, 0, 100_000);
+  // Reads at least the last record, as new ones must follow it.
+  const there = besideWriter(() => [...readAudit(nodeDisk, dataDir, { last: Math.max(1, limit) })]);
+  if (there.length === 0 && options.follow === false) throw noAuditLog(dataDir);
+  for (const record of limit === 0 ? [] : there) printRecord(output, record);
+  let seen: ChainEnd = there.at(-1) ?? { seq: 0, hash: "" };
+  const path = join(dataDir, auditFileName);
+  while (options.follow !== false) {
+    output.flush();
+    await waitForChange(nodeDisk.exists(path) ? path : undefined, systemClock(), pollMs);
+    for (const record of besideWriter(() => addedSince(nodeDisk, dataDir, seen))) {
+      printRecord(output, record);
+      seen = record;
+    }
+  }
+}
+
+/** The records after `seen`, also if new files have begun meanwhile. */
+export function addedSince(disk: Disk, dataDir: string, seen: ChainEnd): AuditRecord[] {
+  const added = readAdded(disk, dataDir, seen);
+  const isGap = added[0] !== undefined && added[0].seq > seen.seq + 1;
+  // A file that began after the listing hides the records before it. The next read has them.
+  return isGap ? readAdded(disk, dataDir, seen) : added;
+}
+
+function readAdded(disk: Disk, dataDir: string, seen: ChainEnd): AuditRecord[] {
+  const known = seen.seq === 0 ? undefined : seen;
+  for (let last = 16; ; last *= 4) {
+    const records = [...readAudit(disk, dataDir, { last, known })];
+    const first = records[0];
+    if (first === undefined || first.seq <= seen.seq || records.length < last) {
+      return records.filter(({ seq }) => seq > seen.seq);
+    }
+  }
+}
+
+/** Prints a record as it is in the file; with `--json` or `--jsonl` with the version of the format. */
+function printRecord(output: Output, record: AuditRecord): void {
+  if (output.options.isJson) output.jsonLine({ version: jsonVersion, ...record });
+  else output.line(printableJson(auditLine(record)));
+}

@@ -1,0 +1,115 @@
+/**
+ * `kron server status`, `nodes`, `transfer` and `leave`: commands about a server and its cluster. They use the socket, so no token is
+ * needed.
+ */
+
+import type { ClusterView, NodeView } from "../../../src/core/views/cluster-view.ts";
+import type { NodeStatus } from "../../../src/runtime/modes/server-node.ts";
+import { counted } from "../../../src/text/format.ts";
+import { withConnection } from "../../connect/connect.ts";
+import type { CommandContext } from "../../context.ts";
+import { CommandError, ExitCode } from "../../exit-codes.ts";
+import { answer } from "../../format/print-result.ts";
+import { printable } from "../../format/printable.ts";
+import { printLabelled, printTable } from "../../format/table.ts";
+import { displayZone, fullTime } from "../../format/times.ts";
+
+/** Prints the state of the server in the directory. Exits with 4 if there is none. */
+export function serverStatus(context: CommandContext): Promise<void> {
+  return withConnection(context, "runtime", async ({ client, status }) => {
+    if (status.mode !== "server") {
+      const found = `Expected a server, but the directory is locked by process ${status.pid}, ${status.mode}`;
+      throw new CommandError(ExitCode.UNREACHABLE, found, "`kron runtime status` shows its state");
+    }
+    const server = (await client.call("server.status")) as NodeStatus;
+    answer(context, { server }, () => printStatus(context, server));
+  });
+}
+
+function printStatus(context: CommandContext, status: NodeStatus): void {
+  const { output } = context;
+  const { state, reason, nodeId, role, url, raft, pid, version, startedAtMs, timers, workers, cluster } = status;
+  const lines = [
+    ["state:", reason === null ? state : `${state}: ${printable(reason)}`],
+    ["node:", `${printable(nodeId)}, ${role}`],
+    ["http:", printable(url)],
+    ["raft:", printable(raft)],
+    ["process:", `${pid}, Kron ${printable(version)}`],
+    ["started:", fullTime(startedAtMs, displayZone(context), context.nowMs())],
+    ["timers:", String(timers)],
+    ["runs:", `${status.running} running, ${status.waiting} waiting`],
+    ["workers:", String(workers)],
+  ] as const;
+  printLabelled(output, lines, 13);
+  if (cluster === null) return;
+  output.line();
+  printNodes(output, cluster);
+}
+
+/** Prints the members of the cluster, and how many entries each lacks. */
+export function serverNodes(context: CommandContext): Promise<void> {
+  return withConnection(context, "runtime", async ({ client }) => {
+    const { output } = context;
+    const cluster = await client.call("cluster.status");
+    const { nodes: missing } = await client.call("cluster.missing");
+    answer(context, { cluster, missing }, () => {
+      printNodes(output, cluster);
+      for (const { nodeId, count, timers } of missing) {
+        if (count === 0) continue;
+        output.line();
+        output.line(`Node ${nodeId} could not run ${counted(count, "timer")}:`);
+        for (const { timerId, missing } of timers) output.line(`  ${printable(timerId)}: ${printable(missing)}`);
+        if (count > timers.length) output.line(`  … and ${count - timers.length} more`);
+      }
+    });
+  });
+}
+
+const healthTones = { ok: "good", behind: "warn", silent: "bad" } as const satisfies Record<
+  NonNullable<NodeView["health"]>,
+  string
+>;
+
+/** Prints a line for each node. Facts that only the leader has are empty on other nodes. */
+function printNodes(output: CommandContext["output"], { nodeId, nodes }: ClusterView): void {
+  const headings = ["NODE", "ROLE", "HEALTH", "TERM", "MATCH", "LAG", "CLOCK", "ADDRESS", "HTTP"];
+  printTable(output, {
+    columns: headings.map((heading) => ({ heading })),
+    rows: nodes.map(({ id, role, health, term, match, lag, clockOffsetMs, address, http }) => [
+      id === nodeId ? `${id} (this one)` : String(id),
+      role,
+      health === null ? "" : [health, healthTones[health]],
+      ...[term, match, lag].map((count) => (count === null ? "" : String(count))),
+      clockOffsetMs === null ? "" : `${clockOffsetMs > 0 ? "+" : ""}${clockOffsetMs} ms`,
+      printable(address),
+      printable(http),
+    ]),
+  });
+}
+
+/** Makes another node the leader: the given one, or the one with the most entries. */
+export function serverTransfer(context: CommandContext, node?: string): Promise<void> {
+  const asked = node === undefined ? {} : { node: readNode(node) };
+  return withConnection(context, "runtime", async ({ client }) => {
+    const { leaderId: nodeId } = await client.call("cluster.transfer", asked);
+    answer(context, { nodeId }, () => context.output.line(`node ${nodeId} leads`));
+  });
+}
+
+/** Removes a node for good: the given one, or this one. */
+export function serverLeave(context: CommandContext, node?: string): Promise<void> {
+  const named = node === undefined ? undefined : readNode(node);
+  return withConnection(context, "runtime", async ({ client }) => {
+    const nodeId = named ?? (await client.call("cluster.status")).nodeId;
+    await client.call("cluster.remove", { node: nodeId });
+    const text = `node ${nodeId} has left the cluster; it can join again only as a new node, with an empty directory`;
+    answer(context, { nodeId }, () => context.output.line(text));
+  });
+}
+
+function readNode(text: string): number {
+  const node = Number(text);
+  if (Number.isSafeInteger(node) && node > 0) return node;
+  const message = `Expected the number of a node, got ${printable(text)}`;
+  throw new CommandError(ExitCode.USAGE, message, "`kron server nodes` lists them");
+}

@@ -1,0 +1,199 @@
+/** `kron explain "<cron>"`: explains an expression in words, with its fields, its next due times, and the effect of clock changes. */
+
+import { type ClockChange, effectOf, effectWords, zoneChanges } from "../../../src/core/time/clock-changes.ts";
+import { compileCron, type DayMatch, type DstPolicy } from "../../../src/core/time/cron.ts";
+import { type CronFields, parseCron, refuseOpenWeek, yearMax, yearMin } from "../../../src/core/time/cron-parse.ts";
+import { formatDuration, parseDuration } from "../../../src/core/time/duration.ts";
+import { formatInstant } from "../../../src/core/time/instant.ts";
+import type { Zone, Zones } from "../../../src/core/time/zone.ts";
+import type { BitSet } from "../../../src/primitives/bit-set.ts";
+import { isKronError } from "../../../src/primitives/errors.ts";
+import { stableHash } from "../../../src/primitives/hash.ts";
+import { systemZones } from "../../../src/system/zone-source.ts";
+import { type CommandContext, jsonVersion, type Options, readCount } from "../../context.ts";
+import { printable } from "../../format/printable.ts";
+import { type DisplayZone, fullTime, labelledZone, localTime, localTimeJson, noteUtc } from "../../format/times.ts";
+
+/** `timer` is the id that decides the value of `H`. */
+type ExplainOptions = Options<"limit" | "timer"> & { readonly dst?: DstPolicy; readonly dayMatch?: DayMatch };
+
+const yearMs = 366 * 86_400_000;
+
+/** Explains `expression` in the zone of `--tz`, UTC by default, as `schedule()` has it. */
+export async function explain(context: CommandContext, expression: string, options: ExplainOptions): Promise<void> {
+  const count = readCount(options.limit, "--limit", 10, 0, 100_000);
+  const zones = systemZones();
+  const zone = zones.get(context.zoneName ?? "UTC");
+  const asked = {
+    dst: options.dst ?? ("vixie" as const),
+    dayMatch: options.dayMatch ?? ("or" as const),
+    hashSeed: options.timer === undefined ? 0 : stableHash(options.timer),
+  };
+  const explained = explainWithPlace(context, expression, () => work(expression, zone, zones, asked, count, context));
+  if (context.output.options.isJson) printJson(context, explained);
+  else print(context, explained);
+  noteUtc(context, expression);
+}
+
+interface CronSettings {
+  readonly dst: DstPolicy;
+  readonly dayMatch: DayMatch;
+  readonly hashSeed: number;
+}
+
+interface Explained extends CronSettings {
+  readonly expression: string;
+  readonly zone: Zone;
+  readonly description: string;
+  readonly fields: Readonly<Record<string, string>> | undefined;
+  readonly next: readonly number[];
+  /** The time from which these were searched. */
+  readonly nowMs: number;
+  readonly changes: readonly ClockChange[];
+}
+
+function work(
+  expression: string,
+  zone: Zone,
+  zones: Zones,
+  asked: CronSettings,
+  count: number,
+  { nowMs: now }: CommandContext,
+): Explained {
+  if (interval.test(expression)) {
+    const description = intervalWords(parseDuration(expression, "every"));
+    return { ...asked, expression, zone, description, fields: undefined, next: [], nowMs: now(), changes: [] };
+  }
+  refuseOpenWeek(expression);
+  const cron = compileCron(expression, { zone, ...asked });
+  const next: number[] = [];
+  const nowMs = now();
+  for (let atMs = cron.next(nowMs); atMs !== undefined && next.length < count; atMs = cron.next(atMs)) next.push(atMs);
+  const parsed = parseCron(expression, asked.hashSeed);
+  const base = { ...asked, expression, zone, description: cron.describe(), next, nowMs };
+  if (parsed.kind === "reboot") return { ...base, fields: undefined, changes: [] };
+  const changes = zoneChanges(zone, nowMs, nowMs + yearMs).flatMap(
+    (change) => effectOf(change, expression, { ...asked, zone: zones.get("UTC") }) ?? [],
+  );
+  return { ...base, fields: cronFieldTexts(parsed.fields), changes };
+}
+
+/** An interval, as `every` accepts it. */
+const interval = /^(?:\d+(?:\.\d+)?(?:ms|[wdhms]))+$/;
+
+function intervalWords(everyMs: number): string {
+  const every = formatDuration(everyMs);
+  return `Every ${every}, counted from the end of each run; with overlap "skip", from the due time.`;
+}
+
+/** Runs `body`. For an error in the expression, first shows its place on standard error. */
+function explainWithPlace(context: CommandContext, expression: string, body: () => Explained): Explained {
+  try {
+    return body();
+  } catch (error) {
+    if (isKronError(error, "KRON_CRON_INVALID") && !context.output.options.isJson) {
+      const { offset, length } = error.details ?? {};
+      if (typeof offset === "number" && typeof length === "number") {
+        const [before, marked] = [expression.slice(0, offset), expression.slice(offset, offset + length)];
+        const carets = "^".repeat(Math.max(1, printable(marked).length));
+        context.output.message(`  ${printable(expression)}\n  ${" ".repeat(printable(before).length)}${carets}`);
+      }
+    }
+    throw error;
+  }
+}
+
+function print({ output }: CommandContext, explained: Explained): void {
+  const { zone, description, fields, next, changes } = explained;
+  const shown = labelledZone(zone);
+  output.line(output.toned("strong", description));
+  if (fields !== undefined) {
+    output.line();
+    for (const [name, text] of Object.entries(fields)) output.line(`${`${name}:`.padEnd(14)}${text}`);
+  }
+  if (next.length > 0) {
+    output.line();
+    output.line(`next ${next.length === 1 ? "time" : `${next.length} times`} in ${zone.name}:`);
+    for (const atMs of next) output.line(`  ${fullTime(atMs, shown, explained.nowMs)}`);
+  }
+  if (changes.length > 0) {
+    output.line();
+    output.line("clock changes in the next year that affect it:");
+    for (const change of changes) output.line(`  ${changeText(change, shown)}`);
+  }
+}
+
+function changeText(change: ClockChange, zone: DisplayZone): string {
+  const { atMs } = change;
+  return `${localTime(atMs, zone).slice(0, 10)}  ${zone.label(atMs - 1)} to ${zone.label(atMs)}: ${effectWords(change)}`;
+}
+
+function printJson({ output }: CommandContext, explained: Explained): void {
+  const { expression, zone, dst, dayMatch, description, fields, next, changes } = explained;
+  output.json({
+    version: jsonVersion,
+    command: "explain",
+    expression,
+    timezone: zone.name,
+    dst,
+    dayMatch,
+    description,
+    fields,
+    next: next.map((atMs) => ({ atMs, local: localTimeJson(atMs, zone), inMs: atMs - explained.nowMs })),
+    clockChanges: changes.map(({ firstLocalMs, ...change }) => ({
+      ...change,
+      local: localTimeJson(change.atMs, zone),
+      firstLocal: formatInstant(firstLocalMs).slice(0, 19),
+    })),
+  });
+}
+
+const weekdays = ["SUN", "MON", "TUE", "WED", "THU", "FRI", "SAT"];
+
+/** The names and values of the fields, in the order of a seven-field expression. */
+function cronFieldTexts(fields: CronFields): Readonly<Record<string, string>> {
+  const { monthDays, weekDays } = fields;
+  const days = [
+    rangesText(monthDays.days, 31, 1),
+    ...monthDays.fromLast.values().map((back) => (back === 0 ? "L" : `L-${back}`)),
+    ...monthDays.nearWeekdays.values().map((day) => `${day}W`),
+    ...(monthDays.lastWeekday ? ["LW"] : []),
+  ];
+  const name = (day: number): string => weekdays[day] ?? String(day);
+  const week = [
+    rangesText(weekDays.days, 7, 0, name),
+    ...weekDays.nth.values().map((value) => `${name(value % 7)}#${Math.floor(value / 7)}`),
+    ...weekDays.last.values().map((day) => `${name(day)}L`),
+  ];
+  const years = fields.years.map(({ from, to, step }) => {
+    if (from === yearMin && to === yearMax && step === 1) return "every";
+    return from === to ? `${from}` : `${from}-${to}${step === 1 ? "" : `/${step}`}`;
+  });
+  return {
+    second: rangesText(fields.seconds, 60, 0),
+    minute: rangesText(fields.minutes, 60, 0),
+    hour: rangesText(fields.hours, 24, 0),
+    "day of month": joined(days),
+    month: rangesText(fields.months, 12, 1),
+    "day of week": joined(week),
+    year: joined(years),
+  };
+}
+
+function joined(parts: readonly string[]): string {
+  return parts.filter((part) => part !== "").join(",");
+}
+
+/** `every`, or numbers and ranges: `0,15,30,45`, `9-17`. */
+function rangesText(set: BitSet, size: number, min: number, name: (value: number) => string = String): string {
+  if (set.size === size) return "every";
+  const parts: string[] = [];
+  for (let first = set.next(min); first >= 0; ) {
+    let end = first;
+    while (set.has(end + 1)) end += 1;
+    if (end > first + 1) parts.push(`${name(first)}-${name(end)}`);
+    else for (let value = first; value <= end; value += 1) parts.push(name(value));
+    first = set.next(end + 1);
+  }
+  return parts.join(",");
+}

@@ -1,0 +1,116 @@
+/** `kron pause --all` and `kron resume --all`: they print what happens to the due times of the pause. */
+
+import type { InputOf } from "../../../src/api/contract/operations.ts";
+import type { PauseResult } from "../../../src/api/contract/results.ts";
+import { lookupId } from "../../../src/core/model/ids.ts";
+import { pauseText } from "../../../src/core/state/pauses.ts";
+import { parseDuration } from "../../../src/core/time/duration.ts";
+import { parseInstant } from "../../../src/core/time/instant.ts";
+import { counted } from "../../../src/text/format.ts";
+import { withConnection } from "../../connect/connect.ts";
+import type { CommandContext, Options } from "../../context.ts";
+import { CommandError, ExitCode } from "../../exit-codes.ts";
+import { answer } from "../../format/print-result.ts";
+import { printable } from "../../format/printable.ts";
+import { type Column, type LabelledText, printLabelled, printTable } from "../../format/table.ts";
+import { displayZone, timeInText } from "../../format/times.ts";
+
+type ResumeOptions = Options<"tenant", "all" | "dryRun">;
+
+/** Pauses everything, also without a runtime. */
+export async function pauseAll(
+  context: CommandContext,
+  timers: readonly string[],
+  options: ResumeOptions & Options<"for" | "until" | "reason">,
+): Promise<void> {
+  requireAll("pause", timers, options);
+  const { tenant, reason, dryRun = false } = options;
+  const length = options.for === undefined ? undefined : parseDuration(options.for, "--for", { minMs: 1 });
+  const until = options.until === undefined ? undefined : parseInstant(options.until, "--until");
+  const result = await changePause(context, "all.pause", { tenant, reason, dryRun, for: length, until });
+  answer(context, { isDryRun: dryRun, ...result }, () => {
+    const { pause, timerCount, runningCount } = result;
+    const text = pause === undefined ? "" : printable(pauseText(pause, timeOf(context), dryRun ? "would be" : "is"));
+    context.output.line(dryRun ? `${text} (dry run)` : text);
+    printEffect(context, result, [
+      ["paused:", `${counted(timerCount, "timer")}, and new jobs`],
+      ["running:", `${counted(runningCount, "run")}, not stopped`],
+      [
+        "due times:",
+        dueText(result, pause?.untilMs === undefined ? "in the next hour" : "until the end", "afterwards"),
+      ],
+    ]);
+  });
+}
+
+/** Ends the pause, also without a runtime. */
+export async function resumeAll(
+  context: CommandContext,
+  timers: readonly string[],
+  options: ResumeOptions,
+): Promise<void> {
+  requireAll("resume", timers, options);
+  const { tenant, dryRun = false } = options;
+  const result = await changePause(context, "all.resume", { tenant, dryRun });
+  answer(context, { isDryRun: dryRun, ...result }, () => {
+    const { output } = context;
+    const { changed, pause, waitingCount, pausedCount } = result;
+    const what = tenant === undefined ? "everything" : `everything of the tenant "${printable(tenant)}"`;
+    if (!changed) output.line(`there is no pause of ${what}`);
+    else output.line(dryRun ? `${what} would be resumed (dry run)` : `${what} is resumed`);
+    if (pause !== undefined) output.message(`note: ${printable(pauseText(pause, timeOf(context)))}`);
+    if (!changed || pause !== undefined) return;
+    printEffect(context, result, [
+      ["due times:", dueText(result, "passed", "now")],
+      ["waited:", `${counted(waitingCount, "run")}, to begin now`],
+      ["stay paused:", `${counted(pausedCount, "timer")}, paused with \`kron timer pause\``],
+    ]);
+  });
+}
+
+function requireAll(verb: string, timers: readonly string[], { all }: ResumeOptions): void {
+  if (all === true && timers.length === 0) return;
+  const ids = printable(timers.join(" ")) || "<timer>";
+  const hint = `Write \`kron ${verb} --all\` for everything, or \`kron timer ${verb} ${ids}\``;
+  throw new CommandError(
+    ExitCode.USAGE,
+    `Expected --all and no timer, got ${timers.length > 0 ? ids : "neither"}`,
+    hint,
+  );
+}
+
+async function changePause(
+  context: CommandContext,
+  name: "all.pause" | "all.resume",
+  input: InputOf<"all.pause">,
+): Promise<PauseResult> {
+  return withConnection(context, input.dryRun === true ? "read" : "write", ({ client }) => client.call(name, input));
+}
+
+function timeOf(context: CommandContext): (ms: number) => string {
+  return (ms) => timeInText(ms, displayZone(context), context.nowMs());
+}
+
+function dueText({ passedCount, runCount, missedCount }: PauseResult, which: string, when: string): string {
+  return `${passedCount} ${which}: ${runCount} to run ${when}, ${missedCount} missed`;
+}
+
+const columns: readonly Column[] = [
+  { heading: "TIMER", widthMin: 24, isId: true },
+  { heading: "TO RUN", align: "right" },
+  { heading: "MISSED", align: "right" },
+];
+
+function printEffect({ output }: CommandContext, result: PauseResult, lines: readonly LabelledText[]): void {
+  printLabelled(output, lines, 13);
+  if (result.timers.length === 0) return;
+  const rows = result.timers.map(({ tenant, timerId, runCount, missedCount }) => [
+    lookupId(tenant, timerId) ?? "",
+    String(runCount),
+    String(missedCount),
+  ]);
+  output.line();
+  printTable(output, { columns, rows });
+  const namedCount = result.timers.reduce((sum, { runCount, missedCount }) => sum + runCount + missedCount, 0);
+  if (namedCount < result.passedCount) output.line(`… and ${result.passedCount - namedCount} of other timers`);
+}

@@ -1,0 +1,73 @@
+/** `kron timer pause`, `resume`, `cancel`, `trigger` and `retry`: for one timer, for several, or for a selection. */
+
+import type { InputOf } from "../../../src/api/contract/operations.ts";
+import type { SelectionAction, SelectionResult } from "../../../src/api/contract/params.ts";
+import { changedText, selectionText } from "../../../src/api/contract/selection-text.ts";
+import { numberIn } from "../../../src/core/options/option-parser.ts";
+import type { TimerState } from "../../../src/core/views/views.ts";
+import { userName } from "../../../src/system/process/process-name.ts";
+import { withConnection } from "../../connect/connect.ts";
+import type { CommandContext, Options } from "../../context.ts";
+import { CommandError, ExitCode, type ExitCodeValue } from "../../exit-codes.ts";
+import { answer } from "../../format/print-result.ts";
+import { printable, shellWord } from "../../format/printable.ts";
+import { timerChange, timerRetry, timerTrigger, type WaitOptions } from "./changes.ts";
+
+type SelectionFlags = Options<
+  "prefix" | "task" | "error" | "limit" | "cursor" | "payload",
+  "all" | "dryRun" | "abort" | "catchUp"
+> &
+  WaitOptions & { readonly state?: readonly TimerState[]; readonly tag?: readonly string[] };
+
+/** A large change waits for a long search. */
+const deadlineMs = 300_000;
+
+/** Makes the change. Exits with 1 if a timer that was named by its id could not be changed. */
+export async function changeTimers(
+  context: CommandContext,
+  action: SelectionAction,
+  ids: readonly string[],
+  options: SelectionFlags,
+): Promise<ExitCodeValue> {
+  const { all, prefix, tag, task, state, error, cursor, dryRun, abort, catchUp } = options;
+  const filter = { all, prefix, tags: tag?.flatMap((one) => one.split(",")), task, state, error };
+  const hasFilter = Object.values(filter).some((value) => value !== undefined);
+  const [id] = ids;
+  if (id === undefined && !hasFilter) {
+    const hint = `Write kron timer ${action} <id>, or one of --all, --prefix, --tag, --task, --state and --error`;
+    throw new CommandError(ExitCode.USAGE, "Expected a timer or a selection, got none", hint);
+  }
+  if (id !== undefined && ids.length === 1 && !hasFilter && dryRun !== true && cursor === undefined)
+    return changeOne(context, action, id, options);
+  if ((options.payload ?? options.wait ?? options.waitTimeout) !== undefined) {
+    throw new CommandError(ExitCode.USAGE, "Expected --payload and --wait only with one timer, got a selection");
+  }
+  const limit = numberIn(options.limit) as number | undefined;
+  const input = { action, ids: id === undefined ? undefined : ids, ...filter, limit, cursor, dryRun, abort, catchUp };
+  const result = await changeIn(context, input);
+  answer(context, result, () => {
+    for (const { timerId, changed, runId, reason } of result.timers) {
+      const what = changed ? [changedText(result), runId ?? []].flat().join(" ") : `not changed. ${reason}`;
+      context.output.line(printable(`${timerId}: ${what}`));
+    }
+    context.output.line(selectionText(result));
+    if (result.next !== undefined)
+      context.output.message(printable(`note: for the others, add --cursor ${shellWord(result.next)}`));
+  });
+  return id !== undefined && result.timers.some(({ code }) => code !== undefined) ? ExitCode.FAILURE : ExitCode.OK;
+}
+
+async function changeOne(context: CommandContext, action: SelectionAction, id: string, options: SelectionFlags) {
+  if (action === "trigger") return timerTrigger(context, id, options);
+  await (action === "retry" ? timerRetry(context, id) : timerChange(context, `timer.${action}`, id, options));
+  return ExitCode.OK;
+}
+
+/** Runs need a runtime. Dry runs only read the files, and the other changes are also made in the files. */
+async function changeIn(context: CommandContext, input: InputOf<"selection.change">): Promise<SelectionResult> {
+  const startsRuns = input.action === "trigger" || input.action === "retry";
+  const access = input.dryRun === true ? "read" : startsRuns ? "runtime" : "write";
+  return withConnection(context, access, ({ client }) =>
+    client.call("selection.change", { ...input, by: userName() }, { deadlineMs }),
+  );
+}

@@ -1,0 +1,75 @@
+/** `kron task list`: prints which process has each task, and how many runs wait, run and are dead. */
+
+import { askTimer } from "../../../src/api/contract/call-operation.ts";
+import type { TaskView } from "../../../src/api/contract/results.ts";
+import { quote } from "../../../src/primitives/describe.ts";
+import { didYouMean } from "../../../src/primitives/suggest.ts";
+import { type RuntimeConnection, sourceOf, withConnection } from "../../connect/connect.ts";
+import type { CommandContext } from "../../context.ts";
+import { answerList } from "../../format/print-result.ts";
+import type { Cell, Column } from "../../format/table.ts";
+
+const columns: readonly Column[] = [
+  { heading: "TASK", widthMin: 16, isId: true },
+  { heading: "PROCESSES", widthMin: 12 },
+  { heading: "WAITING", align: "right" },
+  { heading: "RUNNING", align: "right" },
+  { heading: "RETRYING", align: "right", priority: 1 },
+  { heading: "DEAD", align: "right" },
+];
+
+/** Prints the tasks, sorted by name, with the work of all tenants. Exits with 4 if there is no runtime. */
+export function taskList(context: CommandContext): Promise<void> {
+  return withConnection(context, "runtime", async (live) => {
+    const tasks = await live.client.call("task.list");
+    const isDelayed = tasks.some(({ delayedBy }) => delayedBy !== null);
+    const delay: readonly Column[] = isDelayed ? [{ heading: "DELAYED BY" }] : [];
+    const rows = tasks.map((task) => [...rowOf(task), ...delay.map(() => task.delayedBy ?? "-")]);
+    answerList(context, { runtime: sourceOf(live) }, ["tasks", tasks], "(no tasks)", () => ({
+      columns: [...columns, ...delay],
+      rows,
+    }));
+  });
+}
+
+/** What delays the new run of a timer, if anything. Prints it as a note, unless the output is JSON. */
+export async function findDelay(
+  { output }: CommandContext,
+  { client }: RuntimeConnection,
+  id: string,
+): Promise<string | undefined> {
+  const { nextRunAtMs, waitingCount, options, delayedBy } = (await askTimer(client, id)).timer;
+  // It has begun, or ended long ago.
+  if (nextRunAtMs === undefined && waitingCount === 0) return undefined;
+  const { task } = options;
+  // In a cluster, only the leader knows who has a task, and any node answers `timer.get`.
+  const tasks = task === undefined ? [] : await client.call("task.list");
+  const reason = (task && delayOf(task, tasks)) ?? delayedBy;
+  if (reason === undefined || output.options.isJson) return reason;
+  const known = tasks.filter(hasProcess).map((view) => view.task);
+  const hint = task === undefined || known.includes(task) ? undefined : didYouMean(task, known, quote);
+  output.message(`note: the run cannot start yet: ${reason}${hint === undefined ? "" : `. ${hint}`}`);
+  return reason;
+}
+
+/** That no process has the task, or the limit that its runs wait for; undefined for neither. In the words of `TimerView.delayedBy`. */
+export function delayOf(task: string, tasks: readonly TaskView[]): string | undefined {
+  const view = tasks.find((one) => one.task === task);
+  if (view === undefined || !hasProcess(view)) return `no process has the task ${quote(task)}`;
+  return view.delayedBy ?? undefined;
+}
+
+/** Whether a process or worker has the task. */
+function hasProcess({ pids, workers }: TaskView): boolean {
+  return pids.length + workers.length > 0;
+}
+
+function rowOf(view: TaskView): Cell[] {
+  const { task, pids, workers, waitingCount, runningCount, retryingCount, deadCount } = view;
+  const processes = [...pids.map((pid) => `pid ${pid ?? "?"}`), ...workers].join(", ");
+  return [
+    task,
+    hasProcess(view) ? processes : ["none", "bad"],
+    ...[waitingCount, runningCount, retryingCount, deadCount].map(String),
+  ];
+}

@@ -1,0 +1,178 @@
+/** `kron timer add` and `update`: create or change a timer. Their arguments become options of `schedule()`, which checks them. */
+
+import { resolve } from "node:path";
+import { pathToFileURL } from "node:url";
+import type { Caller } from "../../../src/api/contract/operations.ts";
+import type { CronSpec } from "../../../src/core/model/definition.ts";
+import type { RawOptions } from "../../../src/core/options/option-parser.ts";
+import { parseScheduleOptions, scheduleChoices } from "../../../src/core/options/options.ts";
+import { targetChoices } from "../../../src/core/options/target-options.ts";
+import { oldestToRunMs } from "../../../src/core/plan/misfire.ts";
+import { isKronError, KronError } from "../../../src/primitives/errors.ts";
+import { parseExactJson } from "../../../src/primitives/exact-json.ts";
+import { withConnection } from "../../connect/connect.ts";
+import { sayNoRuntime } from "../../connect/notes.ts";
+import { makeRecurrences } from "../../connect/recurrences.ts";
+import type { CommandContext, Options, SharedOptions } from "../../context.ts";
+import { CommandError, ExitCode } from "../../exit-codes.ts";
+import { answer } from "../../format/print-result.ts";
+import { printable } from "../../format/printable.ts";
+import { displayZone, noteUtc, timeInText } from "../../format/times.ts";
+import { type FlagValues, flagOf, optionsFromFlags } from "./option-flags.ts";
+
+const clusterNote =
+  "note: it starts in the working directory of the server that is the leader; use --cwd for a directory that all nodes have";
+
+/** Adds the timer. Rejects with errors in its options, and as the start of a runtime does. */
+export async function timerAdd(
+  context: CommandContext,
+  id: string,
+  words: readonly string[],
+  options: AddOptions,
+): Promise<void> {
+  const given = addedOptions(options, words, context.zoneName);
+  const { output } = context;
+  // Checked here first, so that errors are the same with and without a runtime.
+  const compile = (cron: CronSpec) => makeRecurrences().compile(id, cron);
+  const { atMs = Number.POSITIVE_INFINITY, definition } = parseScheduleOptions(id, given, compile, flagOf);
+  const isOver = (nextRunAtMs: number | undefined): boolean =>
+    (nextRunAtMs === undefined && given.cron !== undefined && given.cron !== "@reboot") ||
+    atMs < oldestToRunMs(definition, context.nowMs());
+  await send(
+    context,
+    id,
+    options,
+    given,
+    (client, asked) => client.call("timer.schedule", { id, options: asked }),
+    isOver,
+  );
+  if (output.options.isJson) return;
+  if (options.cron !== undefined) noteUtc(context, options.cron);
+  const { missingHere } = await import("../../../src/runners/preflight.ts");
+  const missing = missingHere(definition.target, { baseDir: ".", searchPath: process.env.PATH });
+  if (missing !== undefined) output.message(`note: ${printable(missing)}; the timer fails until it is there`);
+}
+
+/** Changes only the given options of a timer. Rejects with errors in them, and as the start of a runtime does. */
+export async function timerUpdate(
+  context: CommandContext,
+  id: string,
+  words: readonly string[],
+  options: AddOptions & SharedOptions & { readonly unset?: readonly string[] },
+): Promise<void> {
+  // `KRON_TZ` does not replace the zone that the timer has.
+  const zoneName = options.tz !== undefined || options.utc === true ? context.zoneName : undefined;
+  const unset = Object.fromEntries((options.unset ?? []).map((name) => [name, null]));
+  const given = { ...unset, ...givenOptions(options, words, zoneName) };
+  if (Object.keys(given).length === 0) {
+    const hint = "Write, for instance, --timeout 5m. To change the time zone, write --cron together with --tz";
+    throw new CommandError(ExitCode.USAGE, "Expected at least one option to change, got none", hint);
+  }
+  const timezone = context.zoneName;
+  const update = (client: Caller, asked: RawOptions) => client.call("timer.update", { id, options: asked, timezone });
+  await send(context, id, options, given, update).catch((error: unknown) => {
+    // Only the runtime has all options, and its errors name those of `schedule()`.
+    const option = isKronError(error) ? error.details?.option : undefined;
+    if (!isKronError(error) || typeof option !== "string") throw error;
+    const hint = [error.hint, `Here ${option} is ${flagOf(option)}`].filter(Boolean).join(". ");
+    throw new KronError(error.code, error.message, { hint, details: error.details });
+  });
+}
+
+/** Makes the change with `call`, and prints when the timer is due next. `isOver` says whether all its times have passed. */
+async function send(
+  context: CommandContext,
+  id: string,
+  options: AddOptions,
+  given: RawOptions,
+  call: (client: Caller, asked: RawOptions) => Promise<{ readonly action: string }>,
+  isOver: (nextRunAtMs: number | undefined) => boolean = () => false,
+): Promise<void> {
+  const { output } = context;
+  const schedule = async (client: Caller, asked: RawOptions) => {
+    const { action } = await call(client, asked);
+    const [nextRunAtMs] = await client.call("timer.next", { id, count: 1 });
+    return { action, nextRunAtMs };
+  };
+  const { action, nextRunAtMs, via } = await withConnection(context, "write", async ({ client, via }) => {
+    const isFromHere = given.command !== undefined && options.cwd === undefined;
+    const isClustered = isFromHere && via === "socket" && (await hasOtherNodes(client));
+    if (isClustered) output.message(clusterNote);
+    const { cwd: _, ...anywhere } = given;
+    return { ...(await schedule(client, isClustered ? anywhere : given)), via };
+  });
+  answer(context, { timerId: id, action, via, nextRunAtMs }, () => {
+    const due =
+      nextRunAtMs === undefined ? "" : `, due ${timeInText(nextRunAtMs, displayZone(context), context.nowMs())}`;
+    output.line(`${printable(id)}: ${action}${isOver(nextRunAtMs) ? ", but all of its times have passed" : due}`);
+    if (via === "files" && !isOver(nextRunAtMs)) sayNoRuntime(context, "the timer begins when one starts");
+  });
+}
+
+/** Whether the runtime is a node of a cluster with other nodes. */
+async function hasOtherNodes(client: Caller): Promise<boolean> {
+  try {
+    return (await client.call("cluster.status")).nodes.length > 1;
+  } catch (error) {
+    if (isKronError(error)) return false;
+    throw error;
+  }
+}
+
+/** Options of `kron timer add`, as commander returns them. */
+export type AddOptions = FlagValues & Options<"cron" | "cwd" | "module" | "http" | "body" | "success">;
+
+/** The options for `schedule()`; `zoneName` is that of `--tz`. Throws a `CommandError` for arguments that cannot become options. */
+export function addedOptions(options: AddOptions, words: readonly string[], zoneName?: string): RawOptions {
+  const given = givenOptions(options, words, zoneName);
+  if (scheduleChoices.filter((name) => given[name] !== undefined).length !== 1) {
+    const hint = 'Write, for instance, --every 1h, or --cron "0 9 * * 1-5" --tz Europe/Riga';
+    throw new CommandError(ExitCode.USAGE, "Expected exactly one of --cron, --every, --after and --at", hint);
+  }
+  if (targetChoices.filter((name) => given[name] !== undefined).length !== 1) {
+    throw new CommandError(
+      ExitCode.USAGE,
+      "Expected exactly one of --module, --http, --task and a command to say what is executed",
+      "Write the command last, after --: kron timer add backup --every 1h -- ./backup.sh",
+    );
+  }
+  return given;
+}
+
+function givenOptions(options: AddOptions, words: readonly string[], zoneName: string | undefined): RawOptions {
+  const given = { ...optionsFromFlags(options) };
+  const { cron, module: path, shell, cwd } = options;
+  if (cron !== undefined && zoneName !== undefined) given.timezone = zoneName;
+  // Paths are relative to this process's working directory, which the runtime doesn't know.
+  if (path !== undefined && !path.startsWith("file:")) given.module = pathToFileURL(resolve(path)).href;
+  if (words.length > 0 || shell === true) {
+    given.command = shell === true ? words.join(" ") : words;
+    given.cwd = resolve(cwd ?? ".");
+  }
+  if (given.http !== undefined) given.http = { ...given.http, ...requestOf(options) };
+  return given;
+}
+
+/** The request properties whose flags have a syntax of their own. */
+function requestOf({ http: url, body, success }: AddOptions): RawOptions {
+  if (url === undefined)
+    throw new CommandError(
+      ExitCode.USAGE,
+      "Expected --method, --header, --body and --success only together with --http",
+    );
+  return {
+    ...(body !== undefined && { body: bodyOf(body) }),
+    ...(success !== undefined && { success: success.split(",").map((code) => code.trim()) }),
+  };
+}
+
+/** Text that is a JSON object is sent as JSON, any other as it is. */
+function bodyOf(text: string): unknown {
+  try {
+    const value = parseExactJson(text);
+    return typeof value === "object" && value !== null ? value : text;
+  } catch {
+    // The text is not JSON.
+    return text;
+  }
+}

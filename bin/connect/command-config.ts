@@ -1,0 +1,52 @@
+/** Reads the configuration for commands, with their flags, and prints all problems line by line. */
+
+import type { ConfigProblem } from "../../src/config/config-timers.ts";
+import { ambientOptions, type Config, type ConfigRequest, readConfig } from "../../src/config/read-config.ts";
+import { isKronError } from "../../src/primitives/errors.ts";
+import { systemClock } from "../../src/system/system.ts";
+import { counted } from "../../src/text/format.ts";
+import type { CommandContext, Options } from "../context.ts";
+import { CommandError, ExitCode } from "../exit-codes.ts";
+import { printable } from "../format/printable.ts";
+
+/** The options of commands that read a configuration: `--config`, and a flag for each option. */
+export type ConfigOptions = Options<
+  "config" | "dataDir" | "tz" | "logLevel" | "concurrency" | "durability" | "profile" | "metrics" | "drain",
+  "utc"
+>;
+
+const problemsShown = 50;
+
+/** The request for the configuration with these options. It can be read several times. */
+export function configRequest(options: ConfigOptions): ConfigRequest {
+  const { config: path, utc, tz = utc === true ? "UTC" : undefined } = options;
+  const texts: Readonly<Record<string, unknown>> = { ...options, timezone: tz };
+  const flags = Object.fromEntries(ambientOptions.map(({ option }) => [option, texts[option] as string | undefined]));
+  return { path, flags, environment: process.env, directory: process.cwd(), clock: systemClock() };
+}
+
+/** Reads the configuration. Rejects with `KRON_CONFIG_INVALID`, or with a `CommandError` after printing all problems. */
+export async function commandConfig({ output }: CommandContext, options: ConfigOptions): Promise<Config> {
+  try {
+    return await readConfig(configRequest(options));
+  } catch (error) {
+    if (output.options.isJson || !isKronError(error, "KRON_CONFIG_INVALID")) throw error;
+    const { file, problems } = error.details as { file?: string; problems: readonly ConfigProblem[] };
+    const [first, ...others] = problems;
+    if (others.length === 0 && first?.path === "") throw error;
+    if (others.length === 0 && first !== undefined && isAmbient(first.path)) {
+      throw new CommandError(ExitCode.USAGE, first.message, first.hint);
+    }
+    for (const { path, message, hint } of problems.slice(0, problemsShown)) {
+      output.message(`${printable(path)}: ${printable(message)}${hint === undefined ? "" : ` (${printable(hint)})`}`);
+    }
+    if (problems.length > problemsShown) output.message(`… and ${problems.length - problemsShown} more`);
+    const where = file === undefined ? "what was given" : printable(file);
+    throw new CommandError(ExitCode.USAGE, `${counted(problems.length, "problem")} in ${where}`);
+  }
+}
+
+/** Whether the error is in a flag or a variable, not in a file. */
+function isAmbient(path: string): boolean {
+  return ambientOptions.some(({ flag, variable }) => path === flag || path === variable);
+}

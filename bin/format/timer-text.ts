@@ -1,0 +1,306 @@
+/** Short texts for timers, the ends of their runs, and events, without secrets: the same in commands and in the live view. */
+
+import { oneShotMisfire, type TargetSpec, type TimerDefinition } from "../../src/core/model/definition.ts";
+import { lookupId } from "../../src/core/model/ids.ts";
+import { type CancelReason, type MissReason, missReasons } from "../../src/core/model/record.ts";
+import { waitReasons } from "../../src/core/model/run-details.ts";
+import { formatPolicy } from "../../src/core/options/definition-options.ts";
+import { isPlainObject } from "../../src/core/options/option-parser.ts";
+import { optionalPolicies } from "../../src/core/options/option-table.ts";
+import { formatDuration } from "../../src/core/time/duration.ts";
+import { redacted } from "../../src/core/views/redact.ts";
+import {
+  type ErrorInfo,
+  type HistoryEntry,
+  type LogLine,
+  lateMsMin,
+  type ProcessName,
+  type RunFacts,
+  type SearchItem,
+} from "../../src/core/views/views.ts";
+import type { EventType } from "../../src/engine/events/event-types.ts";
+import { dependsOnZone } from "../../src/system/zone-source.ts";
+import { counted, tookText } from "../../src/text/format.ts";
+import { jsonVersion } from "../context.ts";
+import { jsonText, type Output } from "./output.ts";
+import { printable, shortened } from "./printable.ts";
+import type { LabelledText } from "./table.ts";
+import { type DisplayZone, localTime } from "./times.ts";
+
+/** `0 9 * * MON-FRI Europe/Rome`, `every 10s`, `after 1h`, `at once`, `at 2026-11-24 07:00:00 CET`. */
+export function scheduleText(
+  { schedule }: Pick<TimerDefinition, "schedule">,
+  anchorMs: number,
+  zone: DisplayZone,
+): string {
+  switch (schedule.kind) {
+    case "cron": {
+      const { expression, timezone } = schedule;
+      const isClear = timezone === "UTC" && (zone.name === "UTC" || !dependsOnZone(expression));
+      return printable(isClear ? expression : `${expression} ${timezone}`);
+    }
+    case "every":
+      return `every ${formatDuration(schedule.everyMs)}`;
+    case "after":
+      return schedule.afterMs === 0 ? "at once" : `after ${formatDuration(schedule.afterMs)}`;
+    default:
+      return `at ${localTime(anchorMs, zone, true)}`;
+  }
+}
+
+/** The policies in one line. */
+export function policyText(definition: TimerDefinition): string {
+  const { overlap, misfire, retry, timeoutMs, jitterMs, concurrency } = definition;
+  const parts = [
+    `overlap ${overlap}`,
+    `misfire ${misfire.mode}${misfire.mode === "skip" ? "" : withinText(misfire.withinMs)}`,
+    retry.maxAttempts === 1
+      ? "1 attempt"
+      : `${retry.maxAttempts} attempts, ${retry.backoff} from ${formatDuration(retry.baseMs)}`,
+  ];
+  if (timeoutMs > 0) parts.push(`timeout ${formatDuration(timeoutMs)}`);
+  if (jitterMs > 0) parts.push(`jitter ${formatDuration(jitterMs)}`);
+  if (concurrency > 0) parts.push(`concurrency ${concurrency}`);
+  for (const policy of optionalPolicies) {
+    const value = formatPolicy(definition, policy);
+    if (value === undefined) continue;
+    const words = isPlainObject(value) ? Object.entries(value).flat() : [value];
+    const label = policy.name.replaceAll(/[A-Z]/g, " $&").toLowerCase();
+    // The heartbeat URL is a secret.
+    parts.push(policy.name === "heartbeat" ? label : [label, ...words].join(" "));
+  }
+  return parts.join("; ");
+}
+
+function withinText(withinMs: number): string {
+  return withinMs < oneShotMisfire.withinMs ? ` within ${formatDuration(withinMs)}` : ", no time limit";
+}
+
+const reasons: Readonly<Record<string, string>> = {
+  ...missReasons,
+  overlap: "the run before had not ended",
+  "timer-cancelled": "the timer was cancelled",
+  requested: "by a user",
+  replaced: "a later run replaced it",
+} satisfies Record<MissReason | CancelReason | "overlap", string>;
+
+/** Why an occurrence did not run, or a run was cancelled. */
+export function reasonText(reason: string): string {
+  return reasons[reason] ?? printable(reason);
+}
+
+/** `module ./report.js (export run, process)`, `command pg_dump "a b"`, `POST https://…`; undefined for a callback. */
+export function targetText(target: TargetSpec): string | undefined {
+  switch (target.kind) {
+    case "module": {
+      const { path, export: exportName, isolate } = target;
+      const more = [exportName === "default" ? "" : `export ${exportName}`, isolate === "thread" ? "" : isolate];
+      const text = more.filter((part) => part !== "").join(", ");
+      return printable(`module ${path}${text === "" ? "" : ` (${text})`}`);
+    }
+    case "command":
+      return `command ${commandText(target)}`;
+    case "http":
+      return printable(`${target.method} ${target.url}`);
+    case "task":
+      return printable(`task ${target.task}`);
+    default:
+      return undefined;
+  }
+}
+
+/** The command of a timer as its user typed it; for a shell only that text. Undefined for other targets. */
+export function commandText(target: TargetSpec): string | undefined {
+  if (target.kind !== "command") return undefined;
+  const { command, shell } = target;
+  return printable(shell || command.at(-2) === "-c" ? (command.at(-1) ?? "") : command.map(word).join(" "));
+}
+
+/** Quoted if a shell would not read it as one word. */
+function word(text: string): string {
+  return /^[\w@%+=:,./-]+$/.test(text) ? text : JSON.stringify(text);
+}
+
+/** An event to print. `DROPPED`: the number of events that were not read fast enough. */
+export interface ShownEvent {
+  readonly type: EventType | "DROPPED";
+  readonly event: unknown;
+  /** The log entry of the event; undefined for events that are not in the log. */
+  readonly index?: number | undefined;
+}
+
+const eventCharactersMax = 200;
+const typeWidth = 19;
+/** The width of a time with milliseconds, in a zone whose name has three letters. */
+const timeWidth = 27;
+
+/** An event as JSON. */
+export function eventJson({ type, event, index }: ShownEvent): object {
+  return { version: jsonVersion, ...(index !== undefined && { index }), type, ...membersOf(event) };
+}
+
+/** `2026-11-24 07:00:00.250 UTC  RUN_FAILED  nightly  run_… attempt 1 in 25ms: Error: boom`. */
+export function eventLine({ type, event }: ShownEvent, zone: DisplayZone, output: Output): string {
+  const members = membersOf(event);
+  const { atMs, timerId } = members;
+  const time = typeof atMs === "number" ? localTime(atMs, zone, true) : "";
+  const tone = /FAILED|DEAD|LOST|TIMED_OUT|ERROR|WARNING|DROPPED/.test(type) ? "bad" : "strong";
+  const parts = [time.padEnd(timeWidth), output.toned(tone, type.padEnd(typeWidth))];
+  if (typeof timerId === "string") parts.push(printable(timerId));
+  parts.push(eventDetail(members));
+  return parts.join("  ").trimEnd();
+}
+
+function membersOf(event: unknown): Readonly<Record<string, unknown>> {
+  const { type: _type, ...members } = isPlainObject(event) ? event : {};
+  return members;
+}
+
+/** The details of an event, without its type, time and timer. */
+export function eventDetail(members: Readonly<Record<string, unknown>>): string {
+  const { runId, attempt, durationMs, error, reason, result, message, count, fraction, note, deltaMs } = members;
+  const parts: string[] = [];
+  const run = typeof runId === "string" ? [runId] : [];
+  if (typeof attempt === "number" && attempt > 0) run.push(`attempt ${attempt}`);
+  if (run.length > 0) parts.push(run.join(" "));
+  if (typeof durationMs === "number" && durationMs > 0) parts.push(`in ${tookText(durationMs)}`);
+  if (typeof count === "number") parts.push(counted(count, "timerId" in members ? "occurrence" : "event"));
+  if (typeof reason === "string") parts.push(`(${reasonText(reason)})`);
+  if (typeof deltaMs === "number") parts.push(`by ${deltaMs} ms`);
+  if (typeof fraction === "number") parts.push(`${Math.round(fraction * 100)} %`);
+  for (const text of [message, note]) if (typeof text === "string") parts.push(shortened(text, eventCharactersMax));
+  if (isPlainObject(error)) {
+    parts.push(shortened(`${String(error.name)}: ${String(error.message)}`, eventCharactersMax));
+  } else if (result !== undefined) parts.push(resultText(result, eventCharactersMax));
+  return parts.join(" ");
+}
+
+/** The result of a run: data as JSON, and for a command its exit code and last line, as in `exit code 0: 118 files copied`. */
+export function resultText(result: unknown, charactersMax: number): string {
+  if (!isPlainObject(result) || typeof result.exitCode !== "number" || typeof result.stdout !== "string") {
+    return shortened(jsonText(result), charactersMax);
+  }
+  const last = result.stdout.trimEnd().split("\n").at(-1)?.trim() ?? "";
+  return shortened(`exit code ${result.exitCode}${last === "" ? "" : `: ${last}`}`, charactersMax);
+}
+
+// Runs in words: the same in `kron search`, in histories and in the live view. Payloads are shown without members that may be secrets.
+
+const headCharactersMax = 80;
+const detailCharactersMax = 120;
+const valueCharactersMax = 2_000;
+
+/** The id of an item's timer with its tenant, as commands take it. */
+export function scopedIdOf({ tenant, timerId }: SearchItem): string {
+  return lookupId(tenant, timerId) ?? "";
+}
+
+/** The beginning of a payload as JSON; undefined for none. */
+export function payloadHead(payload: unknown, charactersMax = headCharactersMax): string | undefined {
+  return payload === undefined ? undefined : shortened(jsonText(redacted(payload)), charactersMax);
+}
+
+/** An error in one line. */
+export function errorHead({ name, message }: ErrorInfo, charactersMax = detailCharactersMax): string {
+  return shortened(`${name}: ${message}`, charactersMax);
+}
+
+/** What is worth saying about a finished occurrence in one line; empty if nothing is. */
+export function entryDetail(entry: HistoryEntry): string {
+  const parts: string[] = [];
+  if (entry.isManual) parts.push(byHand(entry));
+  if (entry.count > 1) parts.push(`${entry.count} occurrences`);
+  if (entry.missedCount > 0) parts.push(`after ${entry.missedCount} missed`);
+  if (entry.reason !== undefined) parts.push(reasonText(entry.reason));
+  const failure = entry.failures.at(-1);
+  if (failure !== undefined) {
+    const { outcome, error } = failure;
+    parts.push(shortened(`${outcome}: ${error.name}: ${error.message}`, detailCharactersMax));
+    if (error.details !== undefined) parts.push(shortened(membersText(error.details), detailCharactersMax));
+  }
+  const ending = entry.ending ?? failure?.ending;
+  if (ending !== undefined) parts.push(ending);
+  if (entry.resultNote !== undefined) parts.push(shortened(entry.resultNote, detailCharactersMax));
+  if (entry.waitedFor !== undefined) parts.push(lateText(entry));
+  return parts.join(", ");
+}
+
+/** The same for anything that a search has found. Its error comes first. */
+export function itemDetail({ entry, run, error, delayedBy }: SearchItem): string {
+  if (error !== undefined) return errorHead(error);
+  if (entry !== undefined) return entryDetail(entry);
+  return printable(delayedBy ?? progressText(run?.progress) ?? "");
+}
+
+/** Everything about an item, as lines with labels. `time` writes an instant. */
+export function itemLines(item: SearchItem, time: (ms: number) => string): LabelledText[] {
+  const { entry, run, task, tags, error, delayedBy } = item;
+  const known = entry ?? run;
+  const { startedAtMs, process, workerId, failures = [], log = [], droppedLineCount } = known ?? {};
+  const attempts = entry?.attempts ?? run?.attempt ?? 0;
+  const lines: readonly (readonly [label: string, text: string | undefined])[] = [
+    ["timer:", printable(scopedIdOf(item))],
+    ["state:", `${item.outcome ?? item.state}${attempts > 1 ? `, ${attempts} attempts` : ""}`],
+    ["error:", error && errorHead(error, valueCharactersMax)],
+    ["", error?.details && shortened(membersText(error.details), valueCharactersMax)],
+    ["reason:", entry?.reason && reasonText(entry.reason)],
+    ["count:", entry !== undefined && entry.count > 1 ? counted(entry.count, "occurrence") : undefined],
+    ["delayed:", delayedBy && printable(delayedBy)],
+    ["task:", task && printable(task)],
+    ["tags:", tags.length === 0 ? undefined : printable(tags.join(", "))],
+    ["payload:", payloadHead(item.payload, valueCharactersMax)],
+    ["run:", item.runId && `${item.runId}${known?.isManual ? `, ${byHand(known)}` : ""}`],
+    ["due:", time(known?.scheduledAtMs ?? item.atMs)],
+    ["began:", known?.lateMs === undefined ? undefined : lateText(known)],
+    ["running:", run?.state === "running" && startedAtMs !== undefined ? `since ${time(startedAtMs)}` : undefined],
+    ["retry:", run?.retryAtMs === undefined ? undefined : time(run.retryAtMs)],
+    ["finished:", entry && time(entry.finishedAtMs)],
+    ["took:", entry?.durationMs === undefined ? undefined : tookText(entry.durationMs)],
+    ["process:", process && processLine(process)],
+    ["worker:", workerId && printable(workerId)],
+    ["progress:", progressText(known?.progress)],
+    ["result:", entry?.result === undefined ? entry?.resultNote : resultText(entry.result, valueCharactersMax)],
+    ...failures.map(({ attempt, outcome, endedAtMs, process: own, error: failed }) => {
+      const where = own === undefined ? "" : ` in ${processLine(own)}`;
+      return [`attempt ${attempt}:`, `${outcome} at ${time(endedAtMs)}${where}: ${errorHead(failed)}`] as const;
+    }),
+    ...log.map((line, at) => [at === 0 ? "log:" : "", printable(logLineText(line, time))] as const),
+    [
+      "",
+      droppedLineCount === undefined ? undefined : `(${counted(droppedLineCount, "line")} after the first 10 not kept)`,
+    ],
+  ];
+  return lines.flatMap(([label, text]) => (text === undefined ? [] : [[label, text] as const]));
+}
+
+/** `2026-11-24 07:00:00 CET warn skipped a line customer="ada"`. It may have control characters. */
+export function logLineText({ atMs, level, message, fields }: LogLine, time: (ms: number) => string): string {
+  return `${time(atMs)} ${level} ${message} ${membersText(fields ?? {})}`.trimEnd();
+}
+
+/** Strings are quoted, so that they stay on one line: `exitCode=2 stderr="…"`. */
+function membersText(members: Readonly<Record<string, unknown>>): string {
+  return Object.entries(members)
+    .map(([name, value]) => `${name}=${jsonText(value)}`)
+    .join(" ");
+}
+
+function byHand({ startedBy }: RunFacts): string {
+  return startedBy === undefined ? "by hand" : `by hand (${printable(startedBy)})`;
+}
+
+function lateText({ lateMs = 0, waitedFor }: RunFacts): string {
+  if (lateMs < lateMsMin) return "on time";
+  return `${tookText(lateMs)} late${waitedFor === undefined ? "" : `: waited for ${waitReasons[waitedFor]}`}`;
+}
+
+function processLine({ name, host, pid }: ProcessName): string {
+  return printable(`${name} on ${host} (pid ${pid})`);
+}
+
+/** `50 %, half of the files`, or as JSON what a worker in another language has sent. */
+function progressText(progress: unknown): string | undefined {
+  const { fraction, note } = (progress ?? {}) as { readonly fraction?: unknown; readonly note?: unknown };
+  if (typeof fraction !== "number") return payloadHead(progress);
+  return shortened(`${Math.round(fraction * 100)} %${note === undefined ? "" : `, ${note}`}`, detailCharactersMax);
+}

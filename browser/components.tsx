@@ -1,0 +1,265 @@
+/** Small parts that all screens use. Preact writes each value as text, so nothing that a user has given can become markup. */
+
+import { type ComponentChildren, Fragment, type VNode } from "preact";
+import { useRef, useState } from "preact/hooks";
+import { groupedNumber } from "../src/text/format.ts";
+import type { Refusal } from "./connection.ts";
+import { useRedraw, useViewing } from "./live.ts";
+import { changedHref, readRoute, replaceQuery } from "./route.ts";
+import { sentence, sentences } from "./text.ts";
+
+/** What a screen shows. A screen is a function that asks the server and then gives this, so the former one stays until then. */
+export interface Shown {
+  readonly title: string;
+  /** Whether it uses the whole width of the window. */
+  readonly isWide?: boolean;
+  /** False while the server still counts. */
+  readonly isWhole?: boolean;
+  readonly content: VNode;
+}
+
+/** Props of a component that wraps others. */
+export interface Around {
+  readonly children?: ComponentChildren;
+}
+
+const circle = "M2.5 8a5.5 5.5 0 1 0 11 0a5.5 5.5 0 1 0-11 0";
+const signs = {
+  failed: ["bad", "M4 4l8 8m0-8l-8 8"],
+  missed: ["warn", "M2.5 6V4h2m2.5 0h2m2.5 0h2v2m0 4v2h-2M9 12H7m-2.5 0h-2v-2"],
+  waits: ["warn", `${circle}M5.5 8h5`],
+  running: ["live", "M5 3.5l7 4.5-7 4.5z"],
+  succeeded: ["", "M3 8.5l3.2 3.2L13 5"],
+  scheduled: ["faint", `${circle}M8 5v3l2 1.5`],
+  paused: ["faint", "M5.5 4v8m5-8v8"],
+  cancelled: ["faint", `${circle}M4.2 11.8l7.6-7.6`],
+  skipped: ["faint", "M3.5 4l4 4-4 4m5-8l4 4-4 4"],
+  started: ["faint", "M13 8a5 5 0 1 1-1.6-3.7M13 2v3h-3"],
+  theme: ["", `${circle}M8 3v10m1.5-9.5v9M11 4v8m1.25-6v4`],
+  none: ["", ""],
+} as const;
+
+/** The name of a sign. */
+export type SignName = keyof typeof signs;
+
+/** A sign has a shape and a colour, as colour alone says nothing to some viewers. The text beside it says the same. */
+export function Sign({ name }: { readonly name: SignName }): VNode {
+  const [tone, path] = signs[name];
+  return (
+    <svg class={`sign ${tone}`} viewBox="0 0 16 16" aria-hidden="true">
+      <path d={path} />
+    </svg>
+  );
+}
+
+/** The class with the colour of a sign. */
+export function toneOf(name: SignName): string {
+  return signs[name][0];
+}
+
+/** An instant. The pointer on it shows it to the second. */
+export function Time({ atMs, children }: Around & { readonly atMs: number }): VNode {
+  const { times } = useViewing();
+  return (
+    <time dateTime={new Date(atMs).toISOString()} title={times.exact(atMs)}>
+      {children ?? times.when(atMs)}
+    </time>
+  );
+}
+
+/** The heading of a screen, its answer in words, and its controls. */
+export function Title({
+  name,
+  says,
+  children,
+}: Around & { readonly name: string; readonly says: ComponentChildren }): VNode {
+  return (
+    <div class="title">
+      <div>
+        <h1>{name}</h1>
+        <p class="says">{says}</p>
+      </div>
+      {children}
+    </div>
+  );
+}
+
+/** The way to this screen. The last step has no address. */
+export function Crumbs({ steps }: { readonly steps: readonly (readonly [name: string, href?: string])[] }): VNode {
+  return (
+    <nav class="crumbs" aria-label="Way to this page">
+      <ol>
+        {steps.map(([name, href]) => (
+          <li key={href}>{href === undefined ? name : <a href={href}>{name}</a>}</li>
+        ))}
+      </ol>
+    </nav>
+  );
+}
+
+/** A part of a screen with a heading. `note` stands at the right of it. */
+export function Section({
+  name,
+  note,
+  children,
+}: Around & { readonly name: string; readonly note?: ComponentChildren }): VNode {
+  return (
+    <section>
+      <header>
+        <h2 class="cut">{name}</h2>
+        <span class="faint nowrap">{note}</span>
+      </header>
+      {children}
+    </section>
+  );
+}
+
+/** Names with their values. Those without a value are left out. */
+export function Facts({ facts }: { readonly facts: readonly (readonly [string, ComponentChildren])[] }): VNode {
+  return (
+    <dl class="facts">
+      {facts
+        .filter(([, value]) => value)
+        .map(([name, value]) => (
+          <Fragment key={name}>
+            <dt>{name}</dt>
+            <dd>{value}</dd>
+          </Fragment>
+        ))}
+    </dl>
+  );
+}
+
+/** Text with its own lines. It takes the focus, so that the keyboard can scroll it. */
+export function Code({ wraps = false, children }: Around & { readonly wraps?: boolean }): VNode {
+  return (
+    <pre class={wraps ? "box wraps" : "box"} tabIndex={0}>
+      {children}
+    </pre>
+  );
+}
+
+/** A payload or a result as JSON. */
+export function jsonText(value: unknown): string {
+  return JSON.stringify(value, undefined, 2) ?? "";
+}
+
+/** The command that does the same as the screen. `words` are quoted for a shell. */
+export function ShellCommand({ words }: { readonly words: readonly string[] }): VNode {
+  const command = words
+    .map((word) => (/^[\w@%+=:,./-]+$/.test(word) ? word : `'${word.replaceAll("'", "'\\''")}'`))
+    .join(" ");
+  const element = useRef<HTMLElement>(null);
+  const [copied, setCopied] = useState("");
+  const copy = (): void => {
+    if (element.current !== null) getSelection()?.selectAllChildren(element.current);
+    // Unlike navigator.clipboard, this also works without HTTPS.
+    if (document.execCommand("copy")) setCopied(command);
+  };
+  const button = (
+    <button type="button" class="bare" onClick={copy}>
+      {copied === command ? "Copied" : "Copy"}
+    </button>
+  );
+  return (
+    <Section name="The same in a shell" note={button}>
+      <Code wraps>
+        <span ref={element}>{command}</span>
+      </Code>
+    </Section>
+  );
+}
+
+/** Links that each give the member `name` of the query another value. */
+export function Choice(props: {
+  readonly label: string;
+  readonly name: string;
+  readonly chosen: string;
+  readonly choices: readonly (readonly [value: string, text: string])[];
+}): VNode {
+  return (
+    <nav class="choice" aria-label={props.label}>
+      {props.choices.map(([value, text]) => (
+        <a
+          key={value}
+          href={changedHref({ [props.name]: value, after: "" })}
+          aria-current={value === props.chosen || undefined}
+        >
+          {text}
+        </a>
+      ))}
+    </nav>
+  );
+}
+
+const typingMs = 150;
+
+/** The text of a field that is kept in the member `name` of the query, and the function that changes it. */
+export function useQueryText(name: string, otherwise = ""): readonly [string, (text: string) => void] {
+  const [typed, setTyped] = useState<string>();
+  const wait = useRef<ReturnType<typeof setTimeout> | undefined>(undefined);
+  const type = (text: string): void => {
+    const typedAt = location.hash;
+    setTyped(text);
+    clearTimeout(wait.current);
+    wait.current = setTimeout(() => {
+      if (location.hash === typedAt) replaceQuery({ [name]: text || (otherwise && " "), after: "" });
+      setTyped(undefined);
+    }, typingMs);
+  };
+  const kept = readRoute().query.get(name) ?? otherwise;
+  return [typed ?? (kept === " " ? "" : kept), type];
+}
+
+/** A field that narrows a list while somebody types. */
+export function Filter({ label }: { readonly label: string }): VNode {
+  const [text, type] = useQueryText("q");
+  return (
+    <input
+      type="search"
+      aria-label={label}
+      placeholder={label}
+      maxLength={200}
+      value={text}
+      onInput={({ currentTarget }) => type(currentTarget.value)}
+    />
+  );
+}
+
+/**
+ * A list whose rows keep their places while the pointer or the focus is in it. They still show new values. New rows wait behind a button,
+ * and rows that are gone stay. Give it a `key` that changes with the filters.
+ */
+export function Steady<Row>(props: {
+  readonly rows: readonly Row[];
+  readonly keyOf: (row: Row) => string;
+  readonly children: (rows: readonly Row[]) => ComponentChildren;
+}): VNode {
+  const { rows, keyOf } = props;
+  const element = useRef<HTMLDivElement>(null);
+  const shown = useRef<readonly Row[]>([]);
+  const redraw = useRedraw();
+  const latest = new Map(rows.map((row) => [keyOf(row), row]));
+  const isRead = shown.current.length > 0 && element.current?.matches(":hover, :focus-within") === true;
+  shown.current = isRead ? shown.current.map((row) => latest.get(keyOf(row)) ?? row) : rows;
+  const newCount = rows.length - shown.current.filter((row) => latest.has(keyOf(row))).length;
+  const showAll = (): void => {
+    shown.current = [];
+    redraw();
+  };
+  return (
+    <div class="steady" ref={element} onPointerLeave={redraw}>
+      {newCount > 0 && (
+        <button type="button" class="new" onClick={showAll}>
+          {groupedNumber(newCount)} new
+        </button>
+      )}
+      {props.children(shown.current)}
+    </div>
+  );
+}
+
+/** An error of the server with its hint. */
+export function refusalWords({ message, hint }: Pick<Refusal, "message" | "hint">): string {
+  return sentences(sentence(message), sentence(hint));
+}

@@ -1,0 +1,152 @@
+/** The head of each screen: the views, the search, and what applies to all of them. */
+
+import type { VNode } from "preact";
+import { useEffect, useState } from "preact/hooks";
+import { localZoneName } from "../src/system/zone-source.ts";
+import { Asks } from "./changes.tsx";
+import { Sign } from "./components.tsx";
+import { ask, connection } from "./connection.ts";
+import { useLive, useViewing } from "./live.ts";
+import { PauseQuestion } from "./pause-all.tsx";
+import { href, type Route, replaceQuery, searchHref } from "./route.ts";
+import { knownZone } from "./schedule-text.ts";
+import { keep, kept, mutedKeys } from "./storage.ts";
+import { cityOf } from "./text.ts";
+
+/** The views, in the order of their keys. */
+export const tabs = [
+  ["now", "Now"],
+  ["timeline", "Timeline"],
+  ["timers", "Timers"],
+  ["failures", "Failures"],
+  ["processes", "Processes"],
+  ["cron", "Cron"],
+] as const;
+
+/** The head. It asks for its own facts only when `mayAsk`, so that it does not delay the first screen. */
+export function Head({ route, mayAsk }: { readonly route: Route; readonly mayAsk: boolean }): VNode {
+  const { session, pulse, times, isLost } = useViewing();
+  const tenant = route.query.get("tenant") ?? "";
+  const overview = useLive(
+    mayAsk ? `${route.screen === "now"} ${tenant}` : undefined,
+    () => ask("overview", {}),
+    route.screen === "now" ? 0 : 5_000,
+  ).value;
+  const muted = mutedKeys();
+  const failureCount = overview?.failureKeys.filter((key) => !muted.includes(key)).length ?? 0;
+  const current = route.screen === "timer" || route.screen === "run" ? "timers" : route.screen;
+  const zoneNames = [
+    localZoneName(),
+    times.zone.name,
+    "UTC",
+    ...(overview?.zones ?? []).map(({ timezone }) => timezone),
+  ];
+  const state = isLost ? "Lost" : pulse.isLive ? "Live" : "Files";
+  return (
+    <div class="top">
+      <a class="brand" href={href("now")}>
+        Kron {session.title && <span class="wide cut">{session.title}</span>}
+      </a>
+      <nav class="tabs" aria-label="Views">
+        {tabs.map(([screen, name]) => (
+          <a key={screen} href={href(screen)} aria-current={screen === current ? "page" : undefined}>
+            {name}
+            {screen === "failures" && failureCount > 0 && (
+              <span class="count">
+                {failureCount}
+                <span class="spoken"> for somebody</span>
+              </span>
+            )}
+          </a>
+        ))}
+      </nav>
+      <SearchField words={route.screen === "search" ? (route.query.get("q") ?? "") : ""} />
+      <div class="tools">
+        {session.tenant === null && mayAsk && <TenantSwitch tenant={tenant} />}
+        <select
+          aria-label="Time zone"
+          value={times.zone.name}
+          onChange={({ currentTarget }) => replaceQuery({ zone: currentTarget.value })}
+        >
+          {[...new Set(zoneNames.flatMap((name) => knownZone(name)?.name ?? []))].map((name) => (
+            <option key={name} value={name}>
+              {cityOf(name)}
+            </option>
+          ))}
+        </select>
+        <button
+          type="button"
+          class="bare medium"
+          aria-label="Dark or light"
+          title="Dark or light"
+          onClick={switchTheme}
+        >
+          <Sign name="theme" />
+        </button>
+        {!pulse.pause && (
+          <Asks look="bare" question={(close) => <PauseQuestion close={close} />}>
+            Pause all…
+          </Asks>
+        )}
+        {session.login === "token" && (
+          <button type="button" class="bare" title={session.name ?? ""} onClick={() => connection.useToken("")}>
+            Log out
+          </button>
+        )}
+        <span class={state === "Live" ? "connection" : "connection off"}>
+          <span>{state}</span>
+        </span>
+      </div>
+    </div>
+  );
+}
+
+function SearchField({ words }: { readonly words: string }): VNode {
+  const [text, setText] = useState(words);
+  useEffect(() => setText(words), [words]);
+  const submit = (event: Event): void => {
+    event.preventDefault();
+    location.hash = searchHref(text.trim());
+    document.querySelector("main")?.focus({ preventScroll: true });
+  };
+  return (
+    <search class="find">
+      <form onSubmit={submit}>
+        <input
+          type="search"
+          aria-label="Search"
+          placeholder="Search"
+          maxLength={1_000}
+          value={text}
+          onInput={({ currentTarget }) => setText(currentTarget.value)}
+        />
+        <kbd>/</kbd>
+      </form>
+    </search>
+  );
+}
+
+/** It appears only if there are tenants. */
+function TenantSwitch({ tenant }: { readonly tenant: string }): VNode | null {
+  const tenants = new Set([...(useLive("", () => ask("tenant.list", {}), 60_000).value ?? []), tenant]);
+  tenants.delete("");
+  if (tenants.size === 0) return null;
+  return (
+    <select
+      aria-label="Tenant"
+      value={tenant}
+      onChange={({ currentTarget }) => location.assign(href("now", { tenant: currentTarget.value }))}
+    >
+      <option value="">No tenant</option>
+      {[...tenants].map((name) => (
+        <option key={name}>{name}</option>
+      ))}
+    </select>
+  );
+}
+
+/** The theme follows the system again as soon as the viewer chooses the same. */
+function switchTheme(): void {
+  const [ofSystem, other] = matchMedia("(prefers-color-scheme: dark)").matches ? ["dark", "light"] : ["light", "dark"];
+  keep("theme", (kept("theme") || ofSystem) === ofSystem ? other : "");
+}

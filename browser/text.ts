@@ -1,0 +1,198 @@
+/** Numbers, durations and times, as the dashboard writes them. */
+
+import type { Start, Subject } from "../src/api/dashboard/responses.ts";
+import type { RunOutcome } from "../src/core/model/outcome.ts";
+import { dateOfDay, weekdayOfDay } from "../src/core/time/instant.ts";
+import { dayMs, hourMs, minuteMs } from "../src/core/time/units.ts";
+import type { Zone } from "../src/core/time/zone.ts";
+import { systemZones } from "../src/system/zone-source.ts";
+import { groupedNumber } from "../src/text/format.ts";
+
+/** The time zones that this browser knows. */
+export const zones = systemZones();
+
+/** `1 timer`, `1,284 timers`. With `several`, `one` may also be a verb: `1 is running`, `2 are running`. */
+export function counted(count: number, one: string, several = `${one}s`): string {
+  return `${groupedNumber(count)} ${count === 1 ? one : several}`;
+}
+
+/** One unit, and two for hours: `310 ms`, `2.1 s`, `14 min`, `1 h 07`, `3 days`. */
+export function duration(ms: number): string {
+  if (ms < 999.5) return ms > 0 && ms < 0.5 ? "under 1 ms" : `${Math.max(0, Math.round(ms))} ms`;
+  if (ms < 59_500) return `${Number((ms / 1_000).toFixed(ms < 10_000 ? 1 : 0))} s`;
+  const minutes = Math.round(ms / minuteMs);
+  if (minutes < 60) return `${minutes} min`;
+  if (ms % dayMs === 0 || ms > 2 * dayMs) return counted(Math.round(ms / dayMs), "day");
+  return `${Math.floor(minutes / 60)} h${minutes % 60 === 0 ? "" : ` ${twoDigits(minutes % 60)}`}`;
+}
+
+/** A distance in time, in which smaller units would only flicker: `12 s`, `16 h`. */
+export function roughly(ms: number): string {
+  const unitMs = ms > 36 * hourMs ? dayMs : ms > 5 * hourMs ? hourMs : 1_000;
+  return duration(Math.max(1, Math.round(ms / unitMs)) * unitMs);
+}
+
+/** `a, b and c`. */
+export function listed(words: readonly string[]): string {
+  return words.length < 2 ? words.join("") : `${words.slice(0, -1).join(", ")} and ${words.at(-1)}`;
+}
+
+/** A part of a text, or a value that stands for none. */
+export type Part = string | false | undefined;
+
+/** The parts that exist, with commas between them and a full stop. Empty without any. */
+export function sentence(...parts: readonly Part[]): string {
+  const text = parts.filter(Boolean).join(", ");
+  return text === "" || /[.…!?]$/.test(text) ? text : `${text}.`;
+}
+
+/** The sentences that exist, as one text. */
+export function sentences(...parts: readonly Part[]): string {
+  return parts.filter(Boolean).join(" ");
+}
+
+/** `text` with a capital first letter. */
+export function capital(text: string): string {
+  return text.charAt(0).toUpperCase() + text.slice(1);
+}
+
+/** A text of a user, for use within a sentence. If it is written from right to left, it does not turn the words around it. */
+export function isolated(text: string): string {
+  return /[\u0590-\u08ff\u200e-\u202e\u2066-\u2069\ufb1d-\ufefc]/.test(text) ? `\u2068${text}\u2069` : text;
+}
+
+/** An id for a sentence. A long one loses its middle, as ids differ at their beginning or their end. */
+export function shortId(id: string): string {
+  const characters = [...id];
+  return isolated(
+    characters.length <= 64 ? id : `${characters.slice(0, 32).join("")}…${characters.slice(-16).join("")}`,
+  );
+}
+
+/** `New York` for `America/New_York`. */
+export function cityOf(zoneName: string): string {
+  return zoneName.slice(zoneName.lastIndexOf("/") + 1).replaceAll("_", " ");
+}
+
+/** The name of a row: `report`, `renew:*`. */
+export function subjectName({ kind, id }: Subject): string {
+  if (kind === "others") return "all others";
+  return shortId(kind === "prefix" ? `${id}*` : id);
+}
+
+/** `report`, or `4 jobs of mail`. */
+export function someOf(subject: Subject, count: number): string {
+  if (subject.kind === "timer") return subjectName(subject);
+  if (subject.kind === "others") return counted(count, "other timer");
+  return `${counted(count, subject.kind === "task" ? "job" : "timer")} of ${subjectName(subject)}`;
+}
+
+/** `shop-web started`. */
+export function startWords({ kind, name }: Start): string {
+  return `${kind === "runtime" ? "Kron" : isolated(name ?? "an application")} started`;
+}
+
+/** The dashboard says "failed" for what the API calls dead. */
+export const outcomeWords = {
+  SUCCEEDED: "succeeded",
+  DEAD: "failed",
+  CANCELLED: "cancelled",
+  MISSED: "missed",
+  SKIPPED_OVERLAP: "skipped",
+  RUNNING: "running",
+} as const satisfies Record<RunOutcome | "RUNNING", string>;
+
+const weekdays = ["Sunday", "Monday", "Tuesday", "Wednesday", "Thursday", "Friday", "Saturday"];
+const months = ["Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec"];
+const nearDays = ["yesterday", "today", "tomorrow"];
+
+/** Writes instants in one zone, as seen from one moment. */
+export class Times {
+  readonly zone: Zone;
+  readonly nowMs: number;
+
+  constructor(zone: Zone, nowMs: number) {
+    this.zone = zone;
+    this.nowMs = nowMs;
+  }
+
+  /** What the clocks of the zone show, as milliseconds since 1970. */
+  localMs(atMs: number): number {
+    return atMs + this.zone.offsetMs(atMs);
+  }
+
+  /** `02:00`, or `02:00:07`. */
+  clock(atMs: number, hasSeconds = false): string {
+    return clockOfLocal(this.localMs(atMs), hasSeconds);
+  }
+
+  /** `Monday`. */
+  weekday(atMs: number): string {
+    return weekdays[weekdayOfDay(this.#day(atMs))] ?? "";
+  }
+
+  /** `26 Oct`, and in another year `26 Oct 2027`. */
+  dayAndMonth(atMs: number): string {
+    const { year, month, day } = dateOfDay(this.#day(atMs));
+    return `${day} ${months[month - 1]}${this.#isThisYear(atMs) ? "" : ` ${year}`}`;
+  }
+
+  /** `Mon 26 Oct`. */
+  date(atMs: number): string {
+    return `${this.weekday(atMs).slice(0, 3)} ${this.dayAndMonth(atMs)}`;
+  }
+
+  /** `02:00`, `tomorrow 02:00`, `Mon 26 Oct, 02:00`. */
+  when(atMs: number, hasSeconds = false): string {
+    const near = this.#nearDay(atMs);
+    const clock = this.clock(atMs, hasSeconds);
+    if (near === "today") return clock;
+    if (near !== undefined) return `${near} ${clock}`;
+    return `${this.#isThisYear(atMs) ? this.date(atMs) : this.dayAndMonth(atMs)}, ${clock}`;
+  }
+
+  /** `at 02:00`, `tomorrow at 02:00`, `on Mon 26 Oct at 02:00`. */
+  at(atMs: number): string {
+    const near = this.#nearDay(atMs);
+    return `${near === "today" ? "" : `${near ?? `on ${this.date(atMs)}`} `}at ${this.clock(atMs)}`;
+  }
+
+  /** As `at`, but `last night` from 22:00 to 06:00, once that night is over. */
+  recently(atMs: number): string {
+    const midnightMs = this.#day(this.nowMs) * dayMs;
+    const sinceMidnightMs = this.localMs(atMs) - midnightMs;
+    const wasNight = sinceMidnightMs >= -2 * hourMs && sinceMidnightMs < 6 * hourMs;
+    return wasNight && this.localMs(this.nowMs) - midnightMs >= 6 * hourMs ? "last night" : this.at(atMs);
+  }
+
+  /** `in 16 h`, `3 min ago`. */
+  away(atMs: number): string {
+    return atMs < this.nowMs ? `${roughly(this.nowMs - atMs)} ago` : `in ${roughly(atMs - this.nowMs)}`;
+  }
+
+  /** `Mon 26 Oct, 02:00:07, Europe/Berlin`. */
+  exact(atMs: number): string {
+    return `${this.date(atMs)}, ${this.clock(atMs, true)}, ${this.zone.name}`;
+  }
+
+  #day(atMs: number): number {
+    return Math.floor(this.localMs(atMs) / dayMs);
+  }
+
+  #isThisYear(atMs: number): boolean {
+    return dateOfDay(this.#day(atMs)).year === dateOfDay(this.#day(this.nowMs)).year;
+  }
+
+  #nearDay(atMs: number): string | undefined {
+    return nearDays[this.#day(atMs) - this.#day(this.nowMs) + 1];
+  }
+}
+
+/** `02:00` for a time that includes its offset. */
+export function clockOfLocal(localMs: number, hasSeconds = false): string {
+  return new Date(localMs).toISOString().slice(-13, hasSeconds ? -5 : -8);
+}
+
+function twoDigits(value: number): string {
+  return String(value).padStart(2, "0");
+}

@@ -1,0 +1,81 @@
+/** The HTTP schemas for timer and job options, derived from the options table. */
+
+import type { JobOptions } from "../../core/options/job-options.ts";
+import { jobPolicies, timerOptions } from "../../core/options/option-table.ts";
+import type { OptionSpec, OptionType } from "../../core/options/option-types.ts";
+import type { TimerOptions } from "../../core/options/options.ts";
+import { ownTargets } from "../../core/options/target-options.ts";
+import { unreachable } from "../../primitives/assert.ts";
+import { snakeName } from "./json-codec.ts";
+import {
+  anything,
+  choice,
+  count,
+  duration,
+  either,
+  flag,
+  list,
+  nullable,
+  type Optional,
+  openObject,
+  optional,
+  type Schema,
+  text,
+} from "./schema.ts";
+
+type Schemas<Name extends string> = Readonly<Record<Name, Optional<unknown>>>;
+
+/** These run with the server's privileges, or make it send requests. */
+const privilegedNames: readonly string[] = [...ownTargets, "heartbeat"];
+
+/** The options in the body of a timer. */
+export const timerSchemas = Object.fromEntries(
+  Object.entries(timerOptions).map(([name, spec]) => [name, optionSchema(name, spec)]),
+) as Schemas<keyof TimerOptions>;
+
+/** The options in the body of a job, besides `task` and `id`. */
+export const jobSchemas = Object.fromEntries(
+  jobPolicies.map((policy) => [policy.name, optionSchema(policy.name, policy)]),
+) as Schemas<Exclude<keyof JobOptions, "id"> | "payload">;
+
+function optionSchema(name: string, { type, help, requires }: OptionSpec): Optional<unknown> {
+  const description = [
+    help.charAt(0).toUpperCase() + help.slice(1),
+    requires !== undefined && `Requires \`${requires}\``,
+    privilegedNames.includes(name) && "Needs an admin without a tenant",
+  ];
+  // Kron for Python sends null for missing values, and in a PATCH, null removes an option.
+  return optional(nullable(typeSchema(type, description.filter(Boolean).join(". "))));
+}
+
+function typeSchema(type: OptionType, description = ""): Schema<unknown> {
+  switch (type.kind) {
+    case "boolean":
+      return flag(description);
+    case "duration":
+      return duration(description);
+    case "size":
+      return either(text("Such as `512MB`", { max: 100 }), count("Bytes"), description);
+    case "json":
+      return anything(description);
+    case "integer":
+      return count(description, type.min, type.max);
+    case "string":
+      return text(description, { max: type.maxLength });
+    case "choice":
+      return choice(type.choices, description);
+    case "list":
+      return list(text("", { max: type.maxLength }), description, type.maxItems);
+    case "map":
+      return openObject(description);
+    case "object": {
+      // Left open, because the parser reports unknown and invalid properties better than a schema can.
+      const names = Object.keys(type.properties).map((name) => `\`${snakeName(name)}\``);
+      return openObject([description, `Properties: ${names.join(", ")}`].filter(Boolean).join(". "));
+    }
+    case "either":
+      return either(typeSchema(type.short), typeSchema(type.full), description);
+    default:
+      return unreachable(type);
+  }
+}

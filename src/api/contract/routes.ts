@@ -1,0 +1,176 @@
+/**
+ * The HTTP request and answer of each operation. Servers, clients and the OpenAPI document use this table.
+ *
+ * A route follows from its operation. `forms` has the requests and answers that differ from those of the socket: lists, workers, and what
+ * clients of Kron for Python expect.
+ */
+
+import { KronError } from "../../primitives/errors.ts";
+import { jsonSchemaOf, toJson } from "./json-codec.ts";
+import {
+  type InputOf,
+  type MethodName,
+  type Operation,
+  type OperationName,
+  type OutputOf,
+  operations,
+} from "./operations.ts";
+import { runForms } from "./run-schemas.ts";
+import {
+  choice,
+  flag,
+  type JsonSchema,
+  type ObjectSchema,
+  type Schema,
+  text,
+  type ValueOf,
+  without,
+} from "./schema.ts";
+import { serverForms } from "./server-schemas.ts";
+import { timerForms } from "./timer-schemas.ts";
+
+/** The parts of a request, and its answer. */
+interface Form {
+  /** The name in the OpenAPI document and in metrics. Default: `pauseTimer` for `timer.pause`. */
+  readonly id?: string;
+  /** The name in the audit log, if it is not that of the operation. Logs keep the names of Kron for Python. */
+  readonly action?: string;
+  /** Besides `tenantId`, `consistency` and `forward`, see `querySchema`. */
+  readonly query?: ObjectSchema<object>;
+  readonly body?: ObjectSchema<object>;
+  readonly answer?: Schema<unknown>;
+  /** The type of the answer, if it is not JSON. */
+  readonly mediaType?: "text/plain; version=0.0.4; charset=utf-8" | "text/event-stream";
+}
+
+const forms = { ...timerForms, ...runForms, ...serverForms } as const satisfies Partial<Record<HttpName, Form>>;
+
+/** An operation over HTTP. */
+export interface Route extends Operation, Form {
+  readonly id: string;
+  readonly action: string;
+  readonly method: "GET" | "POST" | "PUT" | "PATCH" | "DELETE";
+  /** With its parameters as `:name`. */
+  readonly path: string;
+  readonly answer: Schema<unknown>;
+}
+
+/** The operations that have a route. */
+export type HttpName = {
+  [Name in OperationName]: (typeof operations)[Name] extends { readonly http: string } ? Name : never;
+}[OperationName];
+
+type FormOf<Name extends HttpName> = Name extends keyof typeof forms ? (typeof forms)[Name] : object;
+type PathOf<Name extends HttpName> = (typeof operations)[Name]["http"] extends `${string} ${infer Path}` ? Path : never;
+type ParamsOf<Path extends string> = Path extends `${string}:${infer Name}/${infer Rest}`
+  ? { readonly [Key in ParamName<Name>]: string } & ParamsOf<`/${Rest}`>
+  : Path extends `${string}:${infer Name}`
+    ? { readonly [Key in ParamName<Name>]: string }
+    : object;
+type ParamName<Name extends string> = Name extends "run_id" ? "runId" : "id";
+type Part<F, Key extends string> = F extends { readonly [K in Key]: infer S } ? ValueOf<S> : object;
+
+/** The input of a route: the parameters of its path, query and body. */
+export type RouteInput<Name extends HttpName> =
+  FormOf<Name> extends { readonly answer: unknown }
+    ? ParamsOf<PathOf<Name>> & Part<FormOf<Name>, "query"> & Part<FormOf<Name>, "body">
+    : Name extends MethodName
+      ? InputOf<Name>
+      : never;
+
+/** The output of a route. */
+export type RouteOutput<Name extends HttpName> =
+  FormOf<Name> extends { readonly answer: infer S } ? ValueOf<S> : Name extends MethodName ? OutputOf<Name> : never;
+
+/** All routes. */
+export const routes: { readonly [Name in HttpName]: Route } = Object.fromEntries(
+  Object.entries<Operation>(operations).flatMap(([name, operation]) => {
+    const { http, input, output = text() } = operation;
+    if (http === undefined) return [];
+    const [method, path] = http.split(" ") as [Route["method"], string];
+    const [noun = "", verb] = name.split(".");
+    const id = `${verb}${noun.charAt(0).toUpperCase()}${noun.slice(1)}`;
+    const form: Form = forms[name as keyof typeof forms] ?? {};
+    const own = { ...operation, method, path, id, action: name };
+    if (form.answer !== undefined) return [[name, { ...own, ...form }]];
+    // These are in the path, or follow from the token.
+    const asked = input === undefined ? undefined : without(input, "id", "runId", "tenant", "targets");
+    const hasMembers = asked !== undefined && Object.keys(asked.json.properties).length > 0;
+    const given = hasMembers && (method === "DELETE" || method === "GET" ? { query: asked } : { body: asked });
+    return [[name, { ...own, ...given, answer: output, ...form }]];
+  }),
+) as { [Name in HttpName]: Route };
+
+/** The name in the input for a parameter of a path. */
+export function paramName(name: string): "id" | "runId" {
+  return name === "run_id" ? "runId" : "id";
+}
+
+/** A request for a route. */
+export interface RouteRequest {
+  readonly method: Route["method"];
+  /** With its query, encoded. */
+  readonly path: string;
+  readonly body: unknown;
+}
+
+/**
+ * The request for an operation, with the tenant to act for. Unknown members of `input` are sent, too, so that the server refuses them.
+ * Throws `KRON_ID_INVALID` if an id is not valid Unicode.
+ */
+export function requestOf<Name extends HttpName>(name: Name, input: RouteInput<Name>, tenant?: string): RouteRequest {
+  const { method, path, query, body } = routes[name];
+  const left = new Map(Object.entries(input));
+  const filled = path.replace(/:(\w+)/g, (_, param: string) => {
+    const id = left.get(paramName(param));
+    left.delete(paramName(param));
+    return encodedId(String(id));
+  });
+  const take = (schema: ObjectSchema<object> | undefined): object => {
+    if (schema === undefined) return {};
+    for (const member of Object.keys(schema.json.properties)) left.delete(member);
+    return toJson(schema, input) as object;
+  };
+  const parameters = new URLSearchParams();
+  for (const [member, value] of Object.entries(take(query))) {
+    for (const item of [value].flat()) parameters.append(member, String(item));
+  }
+  if (tenant !== undefined) parameters.set("tenant_id", tenant);
+  const sent = { ...take(body), ...Object.fromEntries(left) };
+  return {
+    method,
+    path: parameters.size === 0 ? filled : `${filled}?${parameters}`,
+    body: Object.keys(sent).length === 0 ? undefined : sent,
+  };
+}
+
+function encodedId(id: string): string {
+  try {
+    return encodeURIComponent(id);
+  } catch (cause) {
+    throw new KronError("KRON_ID_INVALID", "Expected an id of well-formed Unicode", { cause });
+  }
+}
+
+const tenantInQuery = text("The tenant to act for. A token with a tenant can only name its own", { max: 200 });
+
+const consistency = choice(
+  ["linearizable", "stale"],
+  "`linearizable` (default): the answer includes every change that any node has acknowledged before. `stale`: the state of this node",
+);
+
+const forward = flag("If the node does not lead, it forwards the request to the leader");
+
+/** The schema of the whole query of a route, as JSON. */
+export function querySchema({ query, isFresh, byLeader }: Route): JsonSchema {
+  return {
+    type: "object",
+    properties: {
+      ...(query !== undefined && (jsonSchemaOf(query.json).properties as JsonSchema)),
+      tenant_id: tenantInQuery.json,
+      ...(isFresh && { consistency: consistency.json }),
+      ...(byLeader && { forward: forward.json }),
+    },
+    additionalProperties: false,
+  };
+}

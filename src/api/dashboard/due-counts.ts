@@ -1,0 +1,215 @@
+/**
+ * Forecasts how many runs are due in each step of a time. It assumes that runs of fixed delays take as long as the last ones, and that all
+ * occurrences of a timer have the jitter of its next one.
+ *
+ * The cost does not grow with the number of occurrences: a short interval is counted as a rate, and cron timers with the same definition
+ * that are due in the same step are computed once.
+ */
+
+import { Status } from "../../core/model/outcome.ts";
+import { isFixedDelay, jitterMs, jitterOf, nextOccurrence, type Recurrence } from "../../core/plan/recurrence.ts";
+import type { State } from "../../core/state/state.ts";
+import type { Engine } from "../../engine/engine.ts";
+import { nextDueMs } from "../../engine/views.ts";
+import type { TimeSlice } from "../../system/time-slice.ts";
+import { entryOf, roundedDown } from "./aggregates.ts";
+import type { Peak } from "./responses.ts";
+
+/** The steps of a forecast. Nothing is counted before `nowMs`. */
+export interface ForecastSteps {
+  readonly fromMs: number;
+  readonly stepMs: number;
+  readonly steps: number;
+  readonly nowMs: number;
+}
+
+/** Cron timers that are due at the same times. */
+interface SameCron {
+  readonly recurrence: Recurrence;
+  readonly dueMs: number;
+  readonly jitter: number;
+  count: number;
+}
+
+const sharedMax = 10_000;
+const maxPeaks = 20;
+const maxPeakIds = 3;
+
+/** Finds the seconds in which the most timers are next due. */
+export class PeakFinder {
+  readonly #state: State;
+  readonly #fromMs: number;
+  readonly #untilMs: number;
+  readonly #bySecond = new Map<number, { readonly atMs: number; count: number; readonly ids: string[] }>();
+
+  constructor(state: State, { fromMs, stepMs, steps, nowMs }: ForecastSteps) {
+    this.#state = state;
+    this.#fromMs = Math.max(nowMs, fromMs);
+    this.#untilMs = fromMs + steps * stepMs;
+  }
+
+  add(timerIndex: number): void {
+    const dueMs = jitteredDueMs(this.#state, timerIndex);
+    if (dueMs === undefined || dueMs < this.#fromMs || dueMs >= this.#untilMs) return;
+    const atMs = roundedDown(dueMs, 1_000);
+    const second = entryOf(this.#bySecond, atMs, () => ({ atMs, count: 0, ids: [] }));
+    if (second.count++ < maxPeakIds) second.ids.push(this.#state.timers.idOf(timerIndex) ?? "");
+  }
+
+  /** Returns the 20 busiest seconds with at least two timers, in chronological order. */
+  finish(): Peak[] {
+    return [...this.#bySecond.values()]
+      .filter(({ count }) => count > 1)
+      .sort((a, b) => b.count - a.count || a.atMs - b.atMs)
+      .slice(0, maxPeaks)
+      .sort((a, b) => a.atMs - b.atMs);
+  }
+}
+
+/** Returns a timer's next due time including jitter, or undefined if it has none. */
+export function jitteredDueMs(state: State, timerIndex: number): number | undefined {
+  const dueMs = nextDueMs(state, timerIndex);
+  return dueMs === undefined ? undefined : dueMs + jitterOf(state, timerIndex, dueMs);
+}
+
+/** The forecast for some timers. */
+export class DueCounts {
+  /** By step, after `finish`. */
+  counts: readonly number[] = [];
+  #nextAtMs = Number.POSITIVE_INFINITY;
+  readonly #engine: Engine;
+  readonly #steps: ForecastSteps;
+  readonly #firstMs: number;
+  readonly #untilMs: number;
+  readonly #sums: Float64Array;
+  /** Runs a step that begin with each step, and continue in all later ones. */
+  readonly #rates: Float64Array;
+  readonly #crons = new Map<number, SameCron>();
+
+  constructor(engine: Engine, steps: ForecastSteps) {
+    this.#engine = engine;
+    this.#steps = steps;
+    this.#firstMs = Math.max(steps.nowMs, steps.fromMs);
+    this.#untilMs = steps.fromMs + steps.steps * steps.stepMs;
+    this.#sums = new Float64Array(steps.steps);
+    this.#rates = new Float64Array(steps.steps + 1);
+  }
+
+  /** The earliest due time of its timers, also before or after the steps. */
+  get nextAtMs(): number | undefined {
+    return Number.isFinite(this.#nextAtMs) ? this.#nextAtMs : undefined;
+  }
+
+  /** Counts the timer in `slot`. */
+  add(slot: number): void {
+    const { data, recurrences } = this.#engine;
+    const dueMs = expectedDueMs(data, slot);
+    if (dueMs === undefined) return;
+    const jitter = jitterOf(data, slot, dueMs);
+    this.#nextAtMs = Math.min(this.#nextAtMs, dueMs + jitter);
+    if (Math.max(this.#firstMs, dueMs + jitter) >= this.#untilMs) return;
+    const { schedule } = data.definitionOf(slot);
+    if (schedule.kind === "every") this.#addInterval(dueMs + jitter, periodOf(data, slot, schedule.everyMs));
+    else if (schedule.kind !== "cron") this.#note(dueMs + jitter, dueMs + jitter >= this.#firstMs ? 1 : 0);
+    else {
+      const key =
+        data.timers.definition.get(slot) * (this.#steps.steps + 1) + Math.max(-1, this.#stepOf(dueMs + jitter));
+      const same = this.#crons.get(key) ?? { recurrence: recurrences.of(data, slot), dueMs, jitter, count: 0 };
+      same.count += 1;
+      if (same.count > 1) return;
+      if (this.#crons.size < sharedMax) this.#crons.set(key, same);
+      else this.#addCron(same);
+    }
+  }
+
+  /** Makes `counts`. */
+  async finish(slices: TimeSlice): Promise<void> {
+    for (const same of this.#crons.values()) {
+      this.#addCron(same);
+      if (slices.isOver) await slices.next();
+    }
+    this.#crons.clear();
+    let rate = 0;
+    this.counts = Array.from(this.#sums, (sum, step) => {
+      rate += this.#rates[step] as number;
+      return Math.round(sum + rate);
+    });
+  }
+
+  #addInterval(dueMs: number, periodMs: number): void {
+    const { fromMs, stepMs } = this.#steps;
+    const firstMs = firstFrom(dueMs, periodMs, this.#firstMs);
+    if (periodMs >= stepMs) {
+      const [sums, lengthMs] = [this.#sums, this.#untilMs - fromMs];
+      for (let ms = firstMs - fromMs; ms < lengthMs; ms += periodMs) (sums[Math.floor(ms / stepMs)] as number) += 1;
+    } else if (firstMs < this.#untilMs) {
+      const next = this.#stepOf(firstMs) + 1;
+      this.#note(firstMs, Math.ceil((fromMs + next * stepMs - firstMs) / periodMs));
+      this.#rates[next] = (this.#rates[next] as number) + stepMs / periodMs;
+    }
+  }
+
+  #addCron({ recurrence, dueMs, jitter, count }: SameCron): void {
+    const { fromMs, stepMs } = this.#steps;
+    let atMs = dueMs + jitter >= this.#firstMs ? dueMs : nextOccurrence(recurrence, this.#firstMs - jitter - 1);
+    while (atMs !== undefined && atMs + jitter < this.#untilMs) {
+      const lastMs = fromMs + (this.#stepOf(atMs + jitter) + 1) * stepMs - jitter - 1;
+      const nextMs = nextOccurrence(recurrence, atMs);
+      const isAlone = nextMs === undefined || nextMs > lastMs;
+      this.#note(atMs + jitter, count * (isAlone ? 1 : 1 + (recurrence.cron?.count(atMs, lastMs) ?? 0)));
+      atMs = isAlone ? nextMs : nextOccurrence(recurrence, lastMs);
+    }
+  }
+
+  #note(atMs: number, count: number): void {
+    const step = this.#stepOf(atMs);
+    if (count > 0) this.#sums[step] = (this.#sums[step] as number) + count;
+  }
+
+  #stepOf(atMs: number): number {
+    return Math.floor((atMs - this.#steps.fromMs) / this.#steps.stepMs);
+  }
+}
+
+/** The due times of a timer from `fromMs` on and before `untilMs`, with their jitter; undefined if there are more than `max`. */
+export function dueTimes(
+  { data, recurrences }: Engine,
+  slot: number,
+  fromMs: number,
+  untilMs: number,
+  max: number,
+): number[] | undefined {
+  const recurrence = recurrences.of(data, slot);
+  const { definition } = recurrence;
+  const { schedule } = definition;
+  const id = data.timers.idOf(slot) ?? "";
+  const periodMs = schedule.kind === "every" ? periodOf(data, slot, schedule.everyMs) : undefined;
+  const after = (atMs: number, lastMs: number): number | undefined =>
+    periodMs === undefined ? nextOccurrence(recurrence, lastMs) : firstFrom(atMs, periodMs, lastMs + 1);
+  const times: number[] = [];
+  let atMs = expectedDueMs(data, slot);
+  if (atMs !== undefined && atMs + jitterMs(definition, id, atMs) < fromMs) atMs = after(atMs, fromMs - 1);
+  for (; atMs !== undefined && atMs < untilMs; atMs = after(atMs, atMs)) {
+    if (times.push(atMs + jitterMs(definition, id, atMs)) > max) return undefined;
+  }
+  return times;
+}
+
+/** A timer with a fixed delay has no next due time while it runs. It will get one. */
+function expectedDueMs(state: State, slot: number): number | undefined {
+  const dueMs = nextDueMs(state, slot);
+  if (dueMs !== undefined || state.timers.status.get(slot) !== Status.ACTIVE) return dueMs;
+  const definition = state.definitionOf(slot);
+  const { schedule } = definition;
+  if (schedule.kind !== "every" || !isFixedDelay(definition)) return undefined;
+  return state.timers.lastDueAtMs.get(slot) + periodOf(state, slot, schedule.everyMs);
+}
+
+function periodOf(state: State, slot: number, everyMs: number): number {
+  return everyMs + (isFixedDelay(state.definitionOf(slot)) ? Math.round(state.timers.lastTookUs.get(slot) / 1_000) : 0);
+}
+
+/** The first of `atMs`, `atMs + periodMs` and so on that is not before `fromMs`. */
+function firstFrom(atMs: number, periodMs: number, fromMs: number): number {
+  return atMs + Math.max(0, Math.ceil((fromMs - atMs) / periodMs)) * periodMs;
+}

@@ -1,0 +1,63 @@
+/** A timer's most recent runs, for sparklines and typical durations. */
+
+import type { Asked } from "../handlers/reads.ts";
+import { kept } from "./aggregates.ts";
+import { median } from "./median.ts";
+import type { LastRun } from "./responses.ts";
+
+const maxLastRuns = 20;
+const maxCachedTimers = 2_000;
+
+interface CachedRuns {
+  /** The sequence number of the newest history row in `runs`. */
+  readonly seq: number;
+  readonly runs: readonly LastRun[];
+}
+
+/** Returns a timer's last 20 runs, oldest first. They're cached, so the next call reads only new history rows. */
+export async function lastRunsOf(context: Asked, timerId: string): Promise<readonly LastRun[]> {
+  const { rowCount, lastRow } = historyOf(context, timerId);
+  if (rowCount === 0) return [];
+  const cache = cacheOf(context);
+  const cached = cache.get(timerId) ?? { seq: 0, runs: [] };
+  if (cached.seq === lastRow) return cached.runs;
+  const wanted = Math.min(maxLastRuns, rowCount);
+  const newer: LastRun[] = [];
+  for await (const { rows } of context.history.read({ timerId, above: cached.seq, below: lastRow + 1 })) {
+    for (const { outcome, startedAtMs, tookUs } of rows.slice(0, maxLastRuns)) {
+      newer.unshift({ outcome, durationMs: startedAtMs === 0 ? undefined : tookUs / 1_000 });
+    }
+    if (newer.length >= wanted) break;
+  }
+  const runs = [...cached.runs, ...newer].slice(-wanted);
+  if (cache.size >= maxCachedTimers) cache.clear();
+  cache.set(timerId, { seq: lastRow, runs });
+  return runs;
+}
+
+/** Returns what's known without reading the history. `runs` is undefined if the timer has runs, but none are cached. */
+export function peekLastRuns(
+  context: Asked,
+  timerId: string,
+): { readonly runs: readonly LastRun[] | undefined; readonly isCurrent: boolean } {
+  const { rowCount, lastRow } = historyOf(context, timerId);
+  if (rowCount === 0) return { runs: [], isCurrent: true };
+  const cached = cacheOf(context).get(timerId);
+  return { runs: cached?.runs, isCurrent: cached?.seq === lastRow };
+}
+
+/** Returns the median duration of the runs that succeeded. */
+export function usualOf(runs: readonly LastRun[]): number | undefined {
+  return median(runs.flatMap(({ outcome, durationMs }) => (outcome === "SUCCEEDED" ? (durationMs ?? []) : [])));
+}
+
+function historyOf({ engine }: Asked, timerId: string): { readonly rowCount: number; readonly lastRow: number } {
+  const { timers, endedIds } = engine.data;
+  const timerIndex = timers.slotOf(timerId);
+  if (timerIndex === undefined) return endedIds.get(timerId) ?? { rowCount: 0, lastRow: 0 };
+  return { rowCount: timers.historyCount.get(timerIndex), lastRow: timers.lastRow.get(timerIndex) };
+}
+
+function cacheOf({ engine }: Asked): Map<string, CachedRuns> {
+  return kept(engine, null, ["last runs"], () => new Map());
+}

@@ -1,0 +1,124 @@
+/** `process.list`: who executes runs, who has gone silent, and when processes started. */
+
+import { basename } from "node:path";
+import { splitScopedId, type Tenant } from "../../core/model/ids.ts";
+import { parseProcess } from "../../core/model/run-details.ts";
+import type { State } from "../../core/state/state.ts";
+import { dayMs } from "../../core/time/units.ts";
+import type { ProcessName } from "../../core/views/views.ts";
+import { processName } from "../../system/process/process-name.ts";
+import type { ProcessView } from "../contract/results.ts";
+import type { Asked } from "../handlers/reads.ts";
+import type { ServedRuntime } from "../handlers/served-runtime.ts";
+import type { OffTime, ProcessList, ProcessRow, Start } from "./responses.ts";
+
+/** A runtime, or a copy of its files, which has no processes. */
+export type Watched = Asked &
+  Partial<Pick<ServedRuntime, "dataDir" | "phase" | "startedAtMs" | "apps" | "hosts" | "taskHolders" | "cluster">>;
+
+const listedMax = 200;
+/** A shorter time without a runtime is only a restart. */
+const offMsMin = 10_000;
+
+/** The processes of a tenant. */
+export async function processList(watched: Watched, tenant: Tenant): Promise<ProcessList> {
+  const all = processesOf(watched, tenant);
+  return {
+    processes: all.slice(0, listedMax),
+    processCount: all.length,
+    cluster: (tenant === null && (await watched.cluster?.()?.wholeView())) || undefined,
+    starts: startsOf(watched.engine.data, tenant).slice(0, 20),
+  };
+}
+
+/** Whether a runtime answers, and not its files. */
+export function isLive({ phase }: Watched): boolean {
+  return phase !== undefined && !["new", "stopped"].includes(phase());
+}
+
+/** All processes, the silent ones first. With a tenant, only its workers. None while no runtime is running. */
+export function processesOf(watched: Watched, tenant: Tenant): ProcessRow[] {
+  if (!isLive(watched)) return [];
+  const all = [...(tenant === null ? localProcesses(watched) : []), ...workersOf(watched, tenant)];
+  return all.sort((a, b) => Number(b.state === "silent") - Number(a.state === "silent"));
+}
+
+function localProcesses({ engine, phase, startedAtMs, apps, hosts, taskHolders }: Watched): ProcessRow[] {
+  const rowOf = (kind: ProcessRow["kind"], view: ProcessView): ProcessRow => ({
+    kind,
+    name: nameOf(view.process) ?? otherName(kind, view),
+    state: view.silentSinceMs === undefined ? view.state : "silent",
+    pid: view.pid ?? undefined,
+    tasks: view.tasks ?? [],
+    runningCount: view.running ?? 0,
+    startedAtMs: view.startedAtMs ?? view.attachedAtMs,
+    silentSinceMs: view.silentSinceMs,
+  });
+  const state = phase?.() ?? "running";
+  const own = {
+    pid: process.pid,
+    process: processName(),
+    tasks: taskHolders?.()[0]?.tasks ?? [],
+    state: state === "running" ? "ready" : state,
+    running: engine.ownRunCount,
+    startedAtMs: startedAtMs ?? null,
+  };
+  return [
+    rowOf("runtime", own),
+    ...(apps?.() ?? []).map((view) => rowOf("application", view)),
+    ...(hosts?.() ?? []).map((view) => rowOf("host", view)),
+  ];
+}
+
+/** With its host, if that is another machine. */
+function nameOf(named: ProcessName | null | undefined): string | undefined {
+  if (named === undefined || named === null) return undefined;
+  return named.host === processName().host ? named.name : `${named.name} on ${named.host}`;
+}
+
+/** For a process that has not said its name: a host, whose key ends with its module if it has only one, or an application that starts. */
+function otherName(kind: ProcessRow["kind"], { key = "", instance }: ProcessView): string {
+  if (kind === "host") return basename(key.replace(/^\S+ ?/, "")) || "modules";
+  return typeof instance === "number" ? `instance ${instance}` : "application";
+}
+
+/** Workers that end are lost too. So a lost one counts as silent only for a day, and only if no other worker has taken over its tasks. */
+function workersOf({ engine }: Watched, tenant: Tenant): ProcessRow[] {
+  const { workers } = engine.data;
+  const all = [...workers.values()].filter(({ number }) => !workers.isApp(number));
+  const served = new Set(
+    all.flatMap(({ id, isLost, tasks }) => (isLost || ![null, tenant].includes(splitScopedId(id).tenant) ? [] : tasks)),
+  );
+  return all.flatMap(({ id, number, isLost, tasks, runningCount, registeredAtMs, seenAtMs }): ProcessRow[] => {
+    const { name, tenant: own } = splitScopedId(id);
+    const row = { kind: "worker", name, tasks, runningCount, startedAtMs: registeredAtMs } as const;
+    if (own !== tenant) return [];
+    if (!isLost) return [{ ...row, state: "ready" }];
+    const silentSinceMs = engine.workforce.watch.lastSeenAtMs(number) ?? seenAtMs;
+    const isMissed = silentSinceMs > engine.clock.nowMs() - dayMs && tasks.some((task) => !served.has(task));
+    return isMissed ? [{ ...row, state: "silent", silentSinceMs }] : [];
+  });
+}
+
+/** The starts that are on record, newest first. The very first start of a log is no restart, and is left out. */
+export function startsOf({ restarts, workers }: State, tenant: Tenant): Start[] {
+  const starts = restarts.all.flatMap(([kind, , atMs, lastMs, process]): Start[] => {
+    const name = tenant === null ? nameOf(parseProcess(process)) : undefined;
+    if (kind === "application") return [{ kind, atMs, name }];
+    return lastMs === 0 ? [] : [{ kind: "runtime", atMs, name }];
+  });
+  for (const { id, number, registeredAtMs } of workers.values()) {
+    const { name, tenant: own } = splitScopedId(id);
+    if (!workers.isApp(number) && own === tenant) starts.push({ kind: "application", atMs: registeredAtMs, name });
+  }
+  return starts.sort((a, b) => b.atMs - a.atMs);
+}
+
+/** The times without a runtime that are on record, oldest first. If the last runtime has stopped, the last one ends now. */
+export function offTimes(watched: Watched): OffTime[] {
+  const { data, clock } = watched.engine;
+  const { all, stoppedAtMs } = data.restarts;
+  const times = all.map(([kind, , toMs, fromMs]) => ({ fromMs, toMs, isExact: kind === "after-stop" }));
+  if (!isLive(watched)) times.push({ fromMs: stoppedAtMs, toMs: clock.nowMs(), isExact: true });
+  return times.filter(({ fromMs, toMs }) => fromMs > 0 && toMs - fromMs >= offMsMin);
+}

@@ -1,0 +1,213 @@
+/**
+ * `timer.table`: one page of the sorted, filtered list of timers, for the dashboard and the terminal UI. A single time-sliced scan picks the
+ * page, and only its rows are built.
+ */
+
+import type { TimerDefinition } from "../../core/model/definition.ts";
+import { Status } from "../../core/model/outcome.ts";
+import type { State } from "../../core/state/state.ts";
+import type { TimerState } from "../../core/views/views.ts";
+import type { Engine } from "../../engine/engine.ts";
+import { stateOf, timerViewer } from "../../engine/views.ts";
+import { systemClock } from "../../system/system.ts";
+import { TimeSlice } from "../../system/time-slice.ts";
+import type { InputOf } from "../contract/operations.ts";
+import type { Asked } from "../handlers/reads.ts";
+import { entryOf, type WaitLimit } from "./aggregates.ts";
+import { jitteredDueMs } from "./due-counts.ts";
+import { isAlive, isDead, type Scope } from "./groups.ts";
+import { lastRunsOf, peekLastRuns, usualOf } from "./last-runs.ts";
+import type { LastRun, Subject, TableCounts, TableSummary, TableTimer, TimerTable } from "./responses.ts";
+import { formatCursor, PageCollector, type TablePage } from "./table-page.ts";
+
+type Query = InputOf<"timer.table">;
+
+const maxGroups = 100;
+/** Even past its deadline, a request reads the last runs of this many uncached timers, so that polling makes progress. */
+const minHistoryReads = 10;
+/** The sort key of a timer that has no value to sort by. These come last in either direction. */
+const noKey = Number.MAX_SAFE_INTEGER;
+
+/** @throws `KRON_OPTION_INVALID` for a malformed cursor. */
+export async function timerTable(context: Asked, scope: Scope, input: Query, deadline: WaitLimit): Promise<TimerTable> {
+  const { wait: _, lastRuns: hasLastRuns = false, ...query } = input;
+  const { data, scheduler } = context.engine;
+  const { page, ...scanned } = await scope.share(context, ["table", query], () => scan(context, scope, query));
+  const history = hasLastRuns ? await readLastRuns(context, scope, page, deadline) : undefined;
+  const view = timerViewer(data);
+  const rows = page.positions.flatMap((position): TableTimer | [] => {
+    const timerIndex = data.timers.slotOf(scope.idOf(position.id));
+    // The timer was removed after the scan.
+    if (timerIndex === undefined) return [];
+    const { definition, anchorMs, timer } = view(timerIndex, scheduler.prospectOf(timerIndex));
+    const lastRuns = history?.runs.get(position.id) ?? [];
+    return {
+      id: position.id,
+      cursor: formatCursor(position),
+      state: timer.state,
+      schedule: definition.schedule,
+      anchorMs,
+      nextRunAtMs: timer.nextRunAtMs,
+      nextRetryAtMs: timer.nextRetryAtMs,
+      lastFinishedAtMs: timer.lastFinishedAtMs,
+      lastOutcome: timer.lastOutcome,
+      lastDurationMs: timer.lastDurationMs,
+      runningCount: timer.runningCount,
+      isDead: isDead(data, timerIndex),
+      lastRuns,
+      usualMs: usualOf(lastRuns),
+      ...(query.sort === "failed" && { failedAtMs: Math.abs(position.key), lastError: timer.lastError }),
+    };
+  });
+  const { offset, total, next } = page;
+  return { ...scanned, isWhole: history?.isComplete ?? true, rows, offset, total, next };
+}
+
+async function scan(context: Asked, scope: Scope, query: Query) {
+  const { engine } = context;
+  const { sort = "id", descending = false, cursor, before = 0, limit = 50, state, show, task } = query;
+  const match = query.match?.toLowerCase();
+  const atMs = engine.clock.nowMs();
+  const collector = new PageCollector({ cursor, before, limit, hasDescendingIds: descending && sort === "id" });
+  const summary = query.summary === true ? new SummaryCollector(engine.data, query) : undefined;
+  const keyOf = sortKeys[sort];
+  const nameOf = (timerIndex: number): string => scope.nameOf(engine.data.timers.idOf(timerIndex) ?? "");
+  const visit = (timerIndex: number, group?: Subject): void => {
+    if (summary?.add(timerIndex, group) === false) return;
+    if (show !== undefined && !conditions[show](engine.data, timerIndex)) return;
+    if (task !== undefined && engine.scheduler.tasks.taskOf(timerIndex) !== task) return;
+    if (match !== undefined && !nameOf(timerIndex).toLowerCase().includes(match)) return;
+    if (state?.includes(timerStateOf(engine, timerIndex)) === false) return;
+    const key = keyOf(engine, timerIndex);
+    if (key !== undefined) collector.add(descending ? -key : key, timerIndex, nameOf);
+    else if (sort !== "failed") collector.add(noKey, timerIndex, nameOf);
+  };
+  for (const name of new Set(query.ids)) {
+    const timerIndex = engine.data.timers.slotOf(scope.idOf(name));
+    if (timerIndex !== undefined) visit(timerIndex);
+  }
+  const scanMs = query.ids === undefined ? await scope.walk(context, visit) : 0;
+  return { atMs, scanMs, page: collector.finish(), summary: summary?.finish() };
+}
+
+/** Past the deadline, this falls back on cached runs, so that rows already on screen don't hold up the others. */
+async function readLastRuns(context: Asked, scope: Scope, { positions }: TablePage, deadline: WaitLimit) {
+  const timeSlice = new TimeSlice(systemClock());
+  const runs = new Map<string, readonly LastRun[] | undefined>();
+  let isComplete = true;
+  let lateReads = 0;
+  for (const { id } of positions) {
+    const cached = peekLastRuns(context, scope.idOf(id));
+    const canRead = !deadline.isOver || (cached.runs === undefined && lateReads++ < minHistoryReads);
+    runs.set(id, canRead ? await lastRunsOf(context, scope.idOf(id)) : cached.runs);
+    isComplete &&= canRead || cached.isCurrent;
+    if (timeSlice.isOver) await timeSlice.next();
+  }
+  return { runs, isComplete };
+}
+
+const conditions = {
+  dead: isDead,
+  running: ({ timers }: State, timerIndex: number) => timers.runningRuns.get(timerIndex) > 0,
+  paused: ({ timers }: State, timerIndex: number) => timers.status.get(timerIndex) === Status.PAUSED,
+};
+
+/** States that need attention come first. */
+const stateOrder: readonly TimerState[] = [
+  ...(["running", "retrying", "waiting", "dead", "missed", "orphaned", "paused"] as const),
+  ...(["scheduled", "completed", "cancelled"] as const),
+];
+
+const sortKeys: Record<NonNullable<Query["sort"]>, (engine: Engine, timerIndex: number) => number | undefined> = {
+  id: () => 0,
+  next: ({ data }, timerIndex) => data.timers.nextAtMs.get(timerIndex) || undefined,
+  last: ({ data }, timerIndex) => data.timers.lastFinishedAtMs.get(timerIndex) || undefined,
+  duration: ({ data: { timers } }, timerIndex) =>
+    timers.lastFinishedAtMs.get(timerIndex) === 0 ? undefined : timers.lastTookUs.get(timerIndex),
+  state: (engine, timerIndex) => stateOrder.indexOf(timerStateOf(engine, timerIndex)),
+  failed: ({ data }, timerIndex) => lastErrorAtMs(data, timerIndex),
+  attention({ data }, timerIndex) {
+    if (conditions.dead(data, timerIndex)) return -2;
+    return conditions.running(data, timerIndex) ? -1 : jitteredDueMs(data, timerIndex);
+  },
+};
+
+function timerStateOf({ data, scheduler }: Engine, timerIndex: number): TimerState {
+  return stateOf(data, timerIndex, scheduler.prospectOf(timerIndex));
+}
+
+/** When the timer's latest attempt failed. For a finished run, that's when the run finished. */
+function lastErrorAtMs({ timers, runs }: State, timerIndex: number): number | undefined {
+  if (timers.liveRuns.get(timerIndex) > 0) {
+    const failedAtMs = Math.max(0, ...runs.ofSlot(timerIndex).map(({ failures }) => failures?.at(-1)?.endedAtMs ?? 0));
+    if (failedAtMs > 0) return failedAtMs;
+  }
+  return timers.lastErrors.has(timerIndex) ? timers.lastFinishedAtMs.get(timerIndex) : undefined;
+}
+
+type Counts = { -readonly [Name in keyof TableCounts]: number };
+
+interface Group {
+  readonly counts: Counts;
+  nextAtMs: number;
+  /** Undefined once two of its timers differ. */
+  schedule: TimerDefinition["schedule"] | undefined;
+}
+
+/** Counts the timers that are active or dead. Without a filter, it also collapses each prefix and task into one row. */
+class SummaryCollector {
+  readonly #state: State;
+  readonly #isFirstPage: boolean;
+  readonly #listsJobs: boolean;
+  readonly #isGrouped: boolean;
+  readonly #counts = zeroCounts();
+  readonly #groups = new Map<Subject, Group>();
+  #jobCount = 0;
+
+  constructor(state: State, query: Query) {
+    this.#state = state;
+    this.#isFirstPage = query.cursor === undefined;
+    this.#listsJobs = query.match !== undefined || query.task !== undefined;
+    this.#isGrouped = !this.#listsJobs && query.show === undefined && query.state === undefined;
+  }
+
+  /** Returns whether the timer may have a row of its own. */
+  add(timerIndex: number, subject: Subject | undefined): boolean {
+    const state = this.#state;
+    if (!isDead(state, timerIndex) && !isAlive(state, timerIndex)) return false;
+    const isJob = subject?.kind === "task";
+    if (isJob) this.#jobCount += 1;
+    else this.#count(this.#counts, timerIndex);
+    if (!this.#isGrouped || subject === undefined) return !isJob || this.#listsJobs;
+    const { schedule } = state.definitionOf(timerIndex);
+    const group = entryOf(this.#groups, subject, (): Group => ({ counts: zeroCounts(), nextAtMs: noKey, schedule }));
+    this.#count(group.counts, timerIndex);
+    group.nextAtMs = Math.min(group.nextAtMs, jitteredDueMs(state, timerIndex) ?? noKey);
+    if (group.schedule !== undefined && group.schedule !== schedule)
+      group.schedule = JSON.stringify(group.schedule) === JSON.stringify(schedule) ? schedule : undefined;
+    return false;
+  }
+
+  finish(): TableSummary {
+    const groups = (this.#isFirstPage ? [...this.#groups] : [])
+      .sort(([, a], [, b]) => b.counts.all - a.counts.all)
+      .slice(0, maxGroups)
+      .map(([subject, group]) => ({
+        ...subject,
+        ...group,
+        nextAtMs: group.nextAtMs === noKey ? undefined : group.nextAtMs,
+      }));
+    return { counts: this.#counts, jobCount: this.#jobCount, groups };
+  }
+
+  #count(counts: Counts, timerIndex: number): void {
+    counts.all += 1;
+    if (conditions.dead(this.#state, timerIndex)) counts.dead += 1;
+    if (conditions.running(this.#state, timerIndex)) counts.running += 1;
+    if (conditions.paused(this.#state, timerIndex)) counts.paused += 1;
+  }
+}
+
+function zeroCounts(): Counts {
+  return { all: 0, dead: 0, running: 0, paused: 0 };
+}

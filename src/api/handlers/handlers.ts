@@ -1,0 +1,320 @@
+/** Implements the operations on timers and runs, over an engine or over a state that was read from files. */
+
+import type { TargetSpec } from "../../core/model/definition.ts";
+import { decodeDefinition, definitionKey } from "../../core/model/definition-codec.ts";
+import { ofTenant, splitScopedId, type Tenant, tenantSeparator } from "../../core/model/ids.ts";
+import { type NotificationFacts, notificationPrefix } from "../../core/model/notification.ts";
+import { Status } from "../../core/model/outcome.ts";
+import { givenPayload, loggedBytes, loggedPayload } from "../../core/model/payload.ts";
+import { Kind, type NotifyRule } from "../../core/model/record.ts";
+import { noRetry } from "../../core/model/retry.ts";
+import { parseRunId } from "../../core/model/run.ts";
+import { scheduleOptionsOf } from "../../core/options/definition-options.ts";
+import { readJobs } from "../../core/options/job-options.ts";
+import { isPlainObject, optionError, type RawOptions, readCount } from "../../core/options/option-parser.ts";
+import { cronOnlyNames } from "../../core/options/option-table.ts";
+import { scheduleChoices } from "../../core/options/options.ts";
+import { targetChoices, targetOptionNames } from "../../core/options/target-options.ts";
+import { jitterMs, nextOccurrence } from "../../core/plan/recurrence.ts";
+import { checkMayDefine } from "../../core/policy/privileges.ts";
+import type { TimerState } from "../../core/views/views.ts";
+import type { ScheduleResult } from "../../engine/commands/commands.ts";
+import { findTimer, isForgotten } from "../../engine/commands/find-timer.ts";
+import { Jobs, readJobTimer } from "../../engine/commands/jobs.ts";
+import { readRegistration } from "../../engine/commands/registration.ts";
+import { RunCommands } from "../../engine/commands/run-commands.ts";
+import type { Engine } from "../../engine/engine.ts";
+import { readTraceparent } from "../../engine/execution/tracing.ts";
+import { nextDueMs, stateOf } from "../../engine/views.ts";
+import { utf8Length } from "../../primitives/bytes.ts";
+import { quote } from "../../primitives/describe.ts";
+import { isKronError, KronError } from "../../primitives/errors.ts";
+import { lazily } from "../../system/process/package-files.ts";
+import { randomId, systemClock, systemRandom } from "../../system/system.ts";
+import { TimeSlice } from "../../system/time-slice.ts";
+import type { AnswerOf, InputOf, MethodName, OutputOf, TimerChange } from "../contract/operations.ts";
+import { isList, type ListName } from "../contract/operations.ts";
+import type { TestNotification } from "../contract/results.ts";
+import type { InsightName } from "../dashboard/queries.ts";
+import { listPauses, pauseAll, resumeAll } from "./pause-all.ts";
+import { type Asked, getRun, getTimer, wholeList } from "./reads.ts";
+import { runEnd } from "./run-result.ts";
+
+type Implementations = {
+  readonly [Name in MethodName]?: (
+    asked: Asked,
+    input: InputOf<Name>,
+    signal: AbortSignal,
+  ) => OutputOf<Name> | Promise<OutputOf<Name>>;
+};
+
+/** A function for each operation. They reject with errors such as `KRON_TIMER_NOT_FOUND`. */
+export const implementations = {
+  "timer.schedule": scheduleTimer,
+  "timer.update": updateTimer,
+  "timer.pause": ({ commands }, { id }) => commands.pause(id),
+  "timer.resume": ({ commands }, { id, catchUp }) => commands.resume(id, catchUp),
+  "timer.cancel": ({ commands }, { id, abort = false }) => commands.cancel(id, abort),
+  "timer.trigger"({ commands }, { id, payload, by, requestId, targets, traceparent }) {
+    const bytes = loggedBytes(payload);
+    const request = requestOn("trigger", id, requestId);
+    return commands.trigger(id, loggedPayload(payload), bytes, request, by, readTraceparent(traceparent), targets);
+  },
+  "timer.retry": (asked, { id, by, requestId }) => runCommands(asked).retry(id, requestOn("retry", id, requestId), by),
+  async "selection.change"(asked, input) {
+    const { changeSelection } = await selectionCode();
+    return changeSelection(asked, input, requestKey(`${input.action} selection`, input.tenant, input.requestId));
+  },
+  "timer.get": getTimer,
+  "timer.next": ({ engine }, { id, count }) =>
+    isForgotten(engine.data, id) ? [] : nextRunsInSlices(engine, findTimer(engine.data, id), count),
+  "job.enqueue": ({ engine }, input) => enqueueJobs(engine, input),
+  "all.pause": pauseAll,
+  "all.resume": resumeAll,
+  "pause.list": listPauses,
+  search: async (asked, input, signal) => (await searchCode()).search(asked, input, signal),
+  "run.status": getRun,
+  "run.cancel": (asked, input) => onOwnRun(asked, input, (runs) => runs.cancel(input.runId)),
+  "run.retry"(asked, input) {
+    const requestId = requestKey(`retry ${input.runId}`, input.tenant, input.requestId);
+    return onOwnRun(asked, input, (runs) => runs.retryRun(input.runId, requestId));
+  },
+  "run.wait": runEnd,
+  "notify.test": ({ engine }) => testNotifications(engine),
+  async "clock.trust"({ engine }) {
+    engine.requireOpen();
+    return { changed: await engine.clockMonitor.trust() };
+  },
+  overview: insight("overview"),
+  timeline: insight("timeline"),
+  "timer.table": insight("timer.table"),
+  "failure.list": insight("failure.list"),
+  "run.explain": insight("run.explain"),
+  "process.list": insight("process.list"),
+  "tenant.list": insight("tenant.list"),
+  pulse: insight("pulse"),
+  "runtime.metrics": async (asked, input) => (await metricsCode()).readMetrics(asked, input),
+} satisfies Implementations & Record<TimerChange, unknown>;
+
+/** The name of an operation in this table, or of a list in `reads.ts`. */
+export type ImplementedName = keyof typeof implementations | ListName;
+
+const never = new AbortController().signal;
+
+/** Carries out an operation. A list is answered as a whole. `signal` ends a wait. It is not async, as thousands of calls may wait. */
+export function carryOut<Name extends ImplementedName>(
+  asked: Asked,
+  name: Name,
+  input: InputOf<Name>,
+  signal: AbortSignal = never,
+): Promise<AnswerOf<Name>> {
+  // The types follow from the name, but the compiler cannot follow them for a name that is a parameter.
+  if (isList(name)) return wholeList<ListName>(asked, name, input as InputOf<ListName>) as Promise<AnswerOf<Name>>;
+  const implementation = implementations[name as keyof typeof implementations] as (...given: unknown[]) => unknown;
+  try {
+    return Promise.resolve(implementation(asked, input, signal) as AnswerOf<Name>);
+  } catch (error) {
+    return Promise.reject(error);
+  }
+}
+
+const selectionCode = lazily(() => import("./selection.ts"));
+const searchCode = lazily(() => import("./search.ts"));
+const metricsCode = lazily(() => import("../telemetry/metrics.ts"));
+const insightCode = lazily(() => import("../dashboard/queries.ts"));
+
+function insight<Name extends InsightName>(name: Name) {
+  return async (asked: Asked, input: InputOf<Name>, signal: AbortSignal): Promise<OutputOf<Name>> =>
+    (await insightCode()).answerInsight(name, asked, input, signal);
+}
+
+function runCommands({ engine, commands, history }: Asked): RunCommands {
+  return new RunCommands(engine, commands, history);
+}
+
+/** Makes a change of a run, if it belongs to the tenant that asks. */
+async function onOwnRun<Result>(
+  asked: Asked,
+  { runId, tenant }: InputOf<"run.status">,
+  change: (runs: RunCommands) => Promise<Result>,
+): Promise<Result> {
+  if (tenant === undefined) return change(runCommands(asked));
+  // The hint of the usual error names runs of other tenants.
+  const hint = "The list of runs shows those that have not ended";
+  const unknown = new KronError("KRON_RUN_NOT_FOUND", `Run "${runId}" is not known, or has ended`, { hint });
+  const isLive = asked.engine.data.runs.get(parseRunId(runId) ?? 0) !== undefined;
+  if (isLive && getRun(asked, { runId, tenant }) === null) throw unknown;
+  return change(runCommands(asked)).catch((error: unknown) => {
+    throw isKronError(error, "KRON_RUN_NOT_FOUND") ? unknown : error;
+  });
+}
+
+/** Makes jobs of a tenant, all or none. Rejects if one of them is invalid. */
+async function enqueueJobs(engine: Engine, input: InputOf<"job.enqueue">): Promise<readonly ScheduleResult[]> {
+  const { recurrences, clock } = engine;
+  const read = readJobs(input.jobs, systemRandom()).map(({ id, options }) =>
+    readJobTimer(id, options, recurrences, clock.nowMs()),
+  );
+  const traceparent = readTraceparent(input.traceparent);
+  return new Jobs(engine).enqueue(
+    read.map((job) => ofTenant(input.tenant || null, traceparent ? { ...job, traceparent } : job)),
+  );
+}
+
+/** The id of a request about a timer in the log. The ids of different tenants never collide. */
+function requestOn(what: string, id: string, requestId: string | undefined): string | undefined {
+  const { tenant, name } = splitScopedId(id);
+  return requestKey(`${what} ${name}`, tenant, requestId);
+}
+
+const nextRunsMax = 10_000;
+
+/**
+ * The next `count` (0 to 10,000) due times of a timer, with jitter. Pauses for other work, because a cron that is rarely due takes a while.
+ * Rejects with `KRON_OPTION_INVALID`.
+ */
+async function nextRunsInSlices(engine: Engine, slot: number, count = 10): Promise<number[]> {
+  const wanted = readCount(count, "count", 0, nextRunsMax);
+  const { data, recurrences } = engine;
+  const id = data.timers.idOf(slot) ?? "";
+  const recurrence = recurrences.of(data, slot);
+  const slices = new TimeSlice(systemClock());
+  const runs: number[] = [];
+  let atMs = nextDueMs(data, slot);
+  while (atMs !== undefined && runs.length < wanted) {
+    runs.push(atMs + jitterMs(recurrence.definition, id, atMs));
+    atMs = nextOccurrence(recurrence, atMs);
+    if (slices.isOver) await slices.next();
+  }
+  return runs;
+}
+
+const lengthMax = 200;
+
+/** Undefined without a request id. Throws `KRON_OPTION_INVALID` unless it is a string of 1 to 200 characters. */
+export function requestKey(method: string, scope: Tenant | undefined, id: string | undefined): string | undefined {
+  if (id === undefined) return undefined;
+  if (id === "" || id.length > lengthMax || utf8Length(id) < 0) {
+    throw optionError("requestId", `Expected requestId to be a string of 1 to ${lengthMax} characters`);
+  }
+  return [method, scope ?? "", id].join(tenantSeparator);
+}
+
+/** Schedules a timer. One with a callback can only be imported, or scheduled by the application that has the callback. */
+function scheduleTimer({ engine, commands }: Asked, input: InputOf<"timer.schedule">): Promise<ScheduleResult> {
+  const { id, options, isDeclared, ifAbsent, imported, requestId } = input;
+  const { tenant, name } = splitScopedId(id);
+  const askedAtMs = imported?.fromMs ?? engine.clock.nowMs();
+  const registration = {
+    ...ofTenant(tenant, readRegistration(name, options, engine.recurrences, askedAtMs)),
+    requestId,
+  };
+  if (registration.definition.target.kind === "callback" && imported === undefined) {
+    const hint = 'Only an application can schedule its own functions: write task: "remind" to name one';
+    throw optionError("options", "Expected the option task, module, command or http, got none", hint);
+  }
+  checkMayDefine(registration.definition, input.targets);
+  return commands.scheduleInTurn(id, (slot) => {
+    if (ifAbsent === true && slot !== undefined && engine.data.timers.status.get(slot) !== Status.CANCELLED) {
+      throw new KronError("KRON_CONFLICT", `Timer ${quote(name)} exists already`);
+    }
+    return { ...registration, isDeclared, imported, traceparent: readTraceparent(input.traceparent) };
+  });
+}
+
+const endedStates: readonly TimerState[] = ["cancelled", "completed", "dead", "missed"];
+
+/** Changes the given options of a timer. Its other options stay, also its secrets and its callback. */
+function updateTimer({ engine, commands }: Asked, input: InputOf<"timer.update">): Promise<ScheduleResult> {
+  const { data, clock } = engine;
+  const { id, options: given, requestId } = input;
+  const hasSchedule = hasOneOf(given, scheduleChoices);
+  return commands.scheduleInTurn(id, () => {
+    const slot = findTimer(data, id);
+    const state = stateOf(data, slot, undefined);
+    // The old schedule would be due at once.
+    if (!hasSchedule && endedStates.includes(state)) {
+      const message = `Timer ${quote(splitScopedId(id).name)} is ${state}, so it needs a new schedule`;
+      throw new KronError("KRON_TIMER_STATE", message, { hint: "Add one of cron, every, after and at" });
+    }
+    const definition = data.definitionOf(slot);
+    if (definition.notification !== undefined) {
+      const hint = "Change the option notify; cancel this notification if it is not to be sent";
+      throw new KronError("KRON_TIMER_STATE", `Timer ${quote(id)} is a notification, which cannot be changed`, {
+        hint,
+      });
+    }
+    const payload = givenPayload(data.timers.payload(slot));
+    const tags = data.timers.ownTags(slot);
+    const before = { ...scheduleOptionsOf(definition, data.timers.anchorMs.get(slot)), payload, tags };
+    // An `onDead` job can be updated even though its ID is reserved, so the options are validated under a placeholder ID.
+    const options = changedOptions(before, given, input.timezone);
+    const registration = { ...readRegistration("update", options, engine.recurrences, clock.nowMs()), id, requestId };
+    if (registration.definition.target.kind === "callback" && definition.target.kind !== "callback") {
+      throw optionError("options", "Expected a timer to keep a target, got none", "Give it a function with schedule()");
+    }
+    checkMayDefine(registration.definition, input.targets);
+    // A change of other options does not ask for a run.
+    return { ...registration, isDeclared: !hasSchedule };
+  });
+}
+
+/** `before` with the options `given`, and without those that are null there. Another kind of schedule, or a target, replaces the old one. */
+function changedOptions(before: RawOptions, given: RawOptions, timezone: string | undefined): RawOptions {
+  const dropped = [
+    ...(hasOneOf(given, scheduleChoices)
+      ? [...scheduleChoices, ...(hasOneOf(given, ["cron"]) ? [] : cronOnlyNames)]
+      : []),
+    ...(hasOneOf(given, targetChoices) ? targetOptionNames : []),
+  ];
+  const kept = Object.fromEntries(Object.entries(before).filter(([name]) => !dropped.includes(name)));
+  const options: Record<string, unknown> = { ...kept, ...given };
+  // The number of attempts and the delays between them can be changed separately.
+  if (isPlainObject(before.retry) && (given.retry === undefined || isPlainObject(given.retry))) {
+    const replaced = given.maxAttempts === undefined ? {} : { maxAttempts: undefined };
+    const retry = Object.entries({ ...before.retry, ...replaced, ...given.retry });
+    options.retry = Object.fromEntries(retry.filter(([, value]) => value !== null));
+  }
+  for (const name of ["misfire", "jitter", "history"]) {
+    const [old, changes] = [before[name], given[name]];
+    if (!isPlainObject(old) || !isPlainObject(changes)) continue;
+    // The limits of one misfire mode may not be allowed with another.
+    if (name !== "misfire" || (changes.mode ?? old.mode) === old.mode) options[name] = { ...old, ...changes };
+  }
+  const left = Object.entries(options).filter(([name, value]) => value !== null || name === "payload");
+  const result = Object.fromEntries(left) as RawOptions;
+  return result.cron !== undefined && result.timezone === undefined ? { ...result, timezone } : result;
+}
+
+function hasOneOf(options: RawOptions, names: readonly string[]): boolean {
+  return names.some((name) => options[name] !== undefined && options[name] !== null);
+}
+
+/** Makes a notification with one attempt for each rule, and resolves when they are durable. */
+async function testNotifications(engine: Engine): Promise<TestNotification[]> {
+  engine.requireOpen();
+  // A process that has just started may have proposed its rules, which come before this record.
+  await engine.ledger.ask([Kind.DEADLINES_PASSED, [], []]);
+  return Promise.all(engine.data.alerts.rules.map(([, rule], at) => test(engine, rule, at + 1)));
+}
+
+async function test(engine: Engine, { 0: encoded, 5: name }: NotifyRule, rule: number): Promise<TestNotification> {
+  const definition = { ...decodeDefinition(encoded), retry: noRetry };
+  const { target } = definition;
+  const id = `${notificationPrefix}test-${randomId(systemRandom(), 6)}`;
+  const made = { rule, channel: channelText(target), timerId: id };
+  if (target.kind === "task" && !engine.scheduler.tasks.hasProcessFor(target.task, null)) {
+    return { ...made, error: "No process has this task now" };
+  }
+  const atMs = engine.clock.nowMs();
+  const times = { firstAtMs: atMs, lastAtMs: atMs };
+  const payload: NotificationFacts = { event: "test", ...(name !== "" && { name }), count: 1, ...times, timers: [] };
+  const key = definitionKey(definition);
+  await new Jobs(engine).enqueue([{ id, definition, key, atMs, payload, payloadBytes: 512, askedAtMs: atMs }]);
+  return made;
+}
+
+function channelText(target: TargetSpec): string {
+  if (target.kind === "task") return `task ${target.task}`;
+  return target.kind === "command" ? `command ${target.command[0]}` : "web hook";
+}

@@ -1,0 +1,82 @@
+/** Calls the methods of a runtime in its own process, as a client of its socket would. */
+
+import type { IpcClient } from "../../ipc/client.ts";
+import type { IpcMethod, IpcPeer, IpcStream } from "../../ipc/methods.ts";
+import type { KronError } from "../../primitives/errors.ts";
+import type { Caller } from "../contract/operations.ts";
+
+const peer: IpcPeer = { id: 0, pid: undefined, close: () => undefined };
+const never = new AbortController().signal;
+
+/** A caller of the methods that `find` gives. `find` throws for a method that must not be called. */
+export function localCaller(find: (name: string, params: unknown) => IpcMethod): Caller {
+  const client: Pick<IpcClient, keyof Caller> = {
+    async call(name, params = null, { signal = never } = {}) {
+      const method = find(name, params);
+      return method.kind === "unary" ? await method.call(params, { peer, signal }) : undefined;
+    },
+    stream(name, params = null, { signal = never } = {}) {
+      const method = find(name, params);
+      const items = new Items(signal);
+      if (method.kind === "stream") void items.fill(() => method.open(params, items));
+      return items.read();
+    },
+  };
+  return client as Caller;
+}
+
+/** The items of one stream. It is always ready for more, as they come from this process. */
+class Items implements IpcStream {
+  readonly signal: AbortSignal;
+  readonly #over = new AbortController();
+  readonly #items: unknown[] = [];
+  #error: KronError | undefined;
+  #wake: () => void = () => undefined;
+
+  constructor(signal: AbortSignal) {
+    this.signal = AbortSignal.any([signal, this.#over.signal]);
+    this.signal.addEventListener("abort", () => this.#wake(), { once: true });
+  }
+
+  async fill(open: () => void | Promise<void>): Promise<void> {
+    try {
+      await open();
+    } catch (error) {
+      this.#error = error as KronError;
+      this.end();
+    }
+  }
+
+  push(item: unknown): boolean {
+    this.#items.push(item);
+    this.#wake();
+    return true;
+  }
+
+  onCredit(): void {
+    // There is always credit.
+  }
+
+  ready(): Promise<void> {
+    return Promise.resolve();
+  }
+
+  end(): void {
+    this.#over.abort();
+  }
+
+  async *read(): AsyncGenerator<unknown> {
+    try {
+      for (;;) {
+        while (this.#items.length > 0) yield this.#items.shift();
+        if (this.#error !== undefined) throw this.#error;
+        if (this.signal.aborted) return;
+        await new Promise<void>((resolve) => {
+          this.#wake = resolve;
+        });
+      }
+    } finally {
+      this.end();
+    }
+  }
+}

@@ -1,0 +1,227 @@
+/** The methods on the socket of a runtime: a function for each operation. Each input is checked by the entry of the operation. */
+
+import { splitScopedId } from "../../core/model/ids.ts";
+import { endStateOf, isDone, outcomeOf, Status } from "../../core/model/outcome.ts";
+import { formatRunId, parseRunId } from "../../core/model/run.ts";
+import { isOneShot } from "../../core/plan/recurrence.ts";
+import { pauseText } from "../../core/state/pauses.ts";
+import type { State } from "../../core/state/state.ts";
+import type { ClusterView } from "../../core/views/cluster-view.ts";
+import { lastRowsOf } from "../../engine/maintenance/evicted-timers.ts";
+import type { IpcMethod, IpcStream } from "../../ipc/methods.ts";
+import { runLogPath } from "../../logs/run-log-paths.ts";
+import { followLog, listRunLogs, readRunLog } from "../../logs/run-log-reader.ts";
+import { describe } from "../../primitives/describe.ts";
+import { KronError } from "../../primitives/errors.ts";
+import { missingOfSlots } from "../../runners/preflight.ts";
+import {
+  type InputOf,
+  isList,
+  type ListName,
+  type MethodName,
+  methodNames,
+  type Operation,
+  type OutputOf,
+  operations,
+} from "../contract/operations.ts";
+import { readInput } from "../contract/params.ts";
+import type { MissingOnNode, MissingOnNodes, TaskView } from "../contract/results.ts";
+import { sendEvents } from "../telemetry/send-events.ts";
+import { sendStats } from "../telemetry/stats-feed.ts";
+import { type ImplementedName, implementations } from "./handlers.ts";
+import { type LeaderAnswers, leaderAnswers } from "./leader-handlers.ts";
+import { pagesOf, walkTimers } from "./reads.ts";
+import { clusterOf, compact, runtimeStatus, type ServedRuntime, shutdown } from "./served-runtime.ts";
+
+type Calls = {
+  readonly [Name in Exclude<MethodName<"read" | "change">, ImplementedName>]: (
+    runtime: ServedRuntime,
+    input: InputOf<Name>,
+    signal: AbortSignal,
+  ) => OutputOf<Name> | Promise<OutputOf<Name>>;
+};
+
+type Streams = {
+  readonly [Name in Exclude<MethodName<"stream">, ImplementedName>]: (
+    runtime: ServedRuntime,
+    input: InputOf<Name>,
+    stream: IpcStream,
+  ) => void | Promise<void>;
+};
+
+/** The operations that are not in `handlers.ts`. */
+const calls: Calls = {
+  "task.list": listTasks,
+  "output.list": ({ dataDir }, { timerId }) => listRunLogs(dataDir, timerId).map(({ runId }) => runId),
+  "runtime.status": runtimeStatus,
+  "runtime.shutdown": shutdown,
+  "journal.compact": compact,
+  "cluster.status": clusterStatus,
+  "cluster.missing": missingOnNodes,
+  "cluster.transfer": transferLead,
+  "cluster.remove": removeNode,
+};
+
+const streams: Streams = {
+  "run.output": sendOutput,
+  events: sendEvents,
+  stats: sendStats,
+};
+
+/** The methods of `runtime` by name. The caller may add others to the map. */
+export function serviceMethods(runtime: ServedRuntime): Map<string, IpcMethod> {
+  const leader = leaderAnswers(runtime);
+  return new Map(methodNames.map((name) => [name, methodOf(runtime, leader, name)]));
+}
+
+// The types follow from the name, but the compiler cannot follow them for a name that is a parameter.
+function methodOf(runtime: ServedRuntime, leader: LeaderAnswers, name: MethodName): IpcMethod {
+  const { kind, byLeader }: Operation = operations[name];
+  if (isList(name)) return { kind: "stream", open: (params, stream) => sendList(runtime, name, params, stream) };
+  if (kind === "stream") {
+    const send = streams[name as keyof Streams] as Streams["stats"];
+    return { kind, open: (params, stream) => send(runtime, readInput(name, params), stream) };
+  }
+  const answer = { ...calls, ...implementations }[name as keyof Calls] as (...given: unknown[]) => unknown;
+  return {
+    kind: "unary",
+    async call(params, { signal }) {
+      const input = readInput(name, params);
+      const carry = async () => answer(runtime, input, signal);
+      return byLeader ? leader.of(carry) : carry();
+    },
+  };
+}
+
+/** Sends a list in pages of at most 500 items or 256 KiB, as fast as the client reads them. */
+async function sendList(runtime: ServedRuntime, name: ListName, params: unknown, stream: IpcStream): Promise<void> {
+  const form = { itemsMax: 500, bytesMax: 256 * 1024, write: (item: unknown) => item };
+  if (await sendAll(pagesOf(runtime, name, readInput(name, params), form, stream.signal), stream)) stream.end();
+}
+
+/** Sends what a run has printed, and with `follow` what it prints until it ends. */
+async function sendOutput(
+  runtime: ServedRuntime,
+  { timerId, runId, follow = false }: InputOf<"run.output">,
+  stream: IpcStream,
+): Promise<void> {
+  const run = readRunId(runId);
+  const path = runLogPath(runtime.dataDir, timerId, formatRunId(run));
+  // The output of an attempt is in the file before its end is on record.
+  const isOver = (): boolean => stream.signal.aborted || runtime.engine.data.runs.get(run) === undefined;
+  const pieces = follow ? followLog(path, { clock: runtime.realClock, isOver }) : readRunLog(path);
+  if (await sendAll(pieces, stream)) stream.end();
+}
+
+function readRunId(name: string): number {
+  const run = parseRunId(name);
+  if (run !== undefined) return run;
+  throw new KronError("KRON_RUN_NOT_FOUND", `Expected an id such as ${formatRunId(1)}, got ${describe(name)}`);
+}
+
+/** Whether the client received everything. */
+async function sendAll(items: Iterable<unknown> | AsyncIterable<unknown>, stream: IpcStream): Promise<boolean> {
+  for await (const item of items) {
+    while (!stream.signal.aborted && !stream.push(item)) await stream.ready();
+    if (stream.signal.aborted) return false;
+  }
+  return !stream.signal.aborted;
+}
+
+const listedMax = 10;
+
+/** The cluster, including figures that only its leader has. */
+function clusterStatus(runtime: ServedRuntime): Promise<ClusterView> {
+  return clusterOf(runtime).wholeView();
+}
+
+/** What is missing on all nodes, or with `here` only on this one. */
+async function missingOnNodes(runtime: ServedRuntime, { here }: InputOf<"cluster.missing">): Promise<MissingOnNodes> {
+  const cluster = runtime.cluster?.();
+  if (here === true || cluster === undefined) return { nodes: [await missingOnNode(runtime)] };
+  const answers = await cluster.askNodes("cluster.missing", { here: true });
+  return { nodes: [...answers.values()].flatMap((answer) => (answer as MissingOnNodes).nodes) };
+}
+
+/** Makes another node the leader. */
+async function transferLead(
+  runtime: ServedRuntime,
+  { node }: InputOf<"cluster.transfer">,
+): Promise<OutputOf<"cluster.transfer">> {
+  return { leaderId: await clusterOf(runtime).handOver(node) };
+}
+
+/** Removes a node from the cluster permanently. */
+export async function removeNode(
+  runtime: ServedRuntime,
+  { node }: InputOf<"cluster.remove">,
+): Promise<OutputOf<"cluster.remove">> {
+  await clusterOf(runtime).remove(node);
+  return { nodeId: node };
+}
+
+async function missingOnNode(runtime: ServedRuntime): Promise<MissingOnNode> {
+  const { data } = runtime.engine;
+  const missingOf = missingOfSlots(data, { baseDir: process.cwd(), searchPath: process.env.PATH });
+  const timers: { timerId: string; missing: string }[] = [];
+  let count = 0;
+  await walkTimers(runtime, (slot) => {
+    const missing = missingOf(slot);
+    if (missing === undefined) return;
+    count += 1;
+    if (timers.length < listedMax) timers.push({ timerId: data.timers.idOf(slot) ?? "", missing });
+  });
+  return { nodeId: runtime.cluster?.()?.view().nodeId ?? 1, count, timers };
+}
+
+/** All tasks, sorted by name. */
+async function listTasks(runtime: ServedRuntime, _input: object, signal: AbortSignal): Promise<readonly TaskView[]> {
+  const { data, scheduler } = runtime.engine;
+  const { timers, workers } = data;
+  const found = new Map<string, ReturnType<typeof emptyView>>();
+  const viewOf = (task: string): ReturnType<typeof emptyView> => {
+    const view = found.get(task) ?? emptyView(task);
+    found.set(task, view);
+    return view;
+  };
+  for (const { pid, tasks } of runtime.taskHolders()) for (const task of tasks) viewOf(task).pids.push(pid);
+  for (const { id, isLost, tasks } of workers.values()) {
+    if (!isLost) for (const task of tasks) viewOf(task).workers.push(splitScopedId(id).name);
+  }
+  const add = (slot: number): void => {
+    const task = scheduler.tasks.taskOf(slot);
+    if (task === undefined) return;
+    const view = viewOf(task);
+    const [waiting, running] = [timers.waitingRuns.get(slot), timers.runningRuns.get(slot)];
+    const isDue = timers.status.get(slot) === Status.ACTIVE && scheduler.prospectOf(slot) === "unclaimed";
+    view.waitingCount += waiting + (isDue || scheduler.tasks.waiting.hasTimer(slot) ? 1 : 0);
+    view.runningCount += running;
+    view.retryingCount += timers.liveRuns.get(slot) - waiting - running;
+    if (isDead(data, slot)) view.deadCount += 1;
+  };
+  await walkTimers(runtime, add, signal);
+  for await (const rows of lastRowsOf(data, runtime.history, ["dead"], {})) {
+    for (const [{ task }] of rows) if (task !== undefined) viewOf(task).deadCount += 1;
+  }
+  const pause = data.pauses.get(null);
+  for (const view of found.values()) {
+    if (pause !== undefined) view.delayedBy = pauseText(pause);
+    const isDue = scheduler.tasks.waiting.has({ tasks: [view.task], scope: undefined });
+    if (isDue) view.delayedBy = scheduler.tasks.limits.delayedBy(view.task, null) ?? null;
+  }
+  return [...found.values()].sort((a, b) => (a.task < b.task ? -1 : 1));
+}
+
+/** Whether a one-shot is dead, or the last run of a recurring timer has died. Forgotten jobs are counted in the same way. */
+function isDead(state: State, slot: number): boolean {
+  const { timers } = state;
+  if (timers.deadCount.get(slot) === 0 || timers.liveRuns.get(slot) > 0) return false;
+  const [status, lastOutcome] = [timers.status.get(slot), timers.lastOutcome.get(slot)];
+  if (isDone(status)) return endStateOf(status, lastOutcome) === "dead";
+  return outcomeOf(lastOutcome) === "DEAD" && !isOneShot(state.definitionOf(slot));
+}
+
+function emptyView(task: string) {
+  const counts = { waitingCount: 0, runningCount: 0, retryingCount: 0, deadCount: 0 };
+  return { task, pids: [] as (number | null)[], workers: [] as string[], ...counts, delayedBy: null as string | null };
+}

@@ -1,0 +1,248 @@
+/**
+ * The buffer between a runtime and its remote event subscribers, on the socket and over HTTP.
+ *
+ * Each event is stored once, and each subscriber has a cursor. The ring holds an event only until every cursor that wants it has moved past
+ * it, so it's empty while subscribers keep up. When it's full, it evicts the oldest event and reports that to each cursor that still
+ * wanted it. A slow subscriber therefore never delays the engine or another subscriber.
+ */
+
+import { wellFormed } from "../../core/model/logged-error.ts";
+import { checkPayload, copyPayload } from "../../core/model/payload.ts";
+import { type EventName, typeOfEvent } from "../../engine/events/event-hub.ts";
+import { type EventPosition, endOfEntry, nextPosition } from "../../engine/events/event-position.ts";
+import type { EventType } from "../../engine/events/event-types.ts";
+import type { KronEvents, OutputEvent, ProgressEvent } from "../../engine/events/events.ts";
+import type { KronError } from "../../primitives/errors.ts";
+import { roughBytes } from "../contract/rough-bytes.ts";
+import type { ServedRuntime } from "../handlers/served-runtime.ts";
+
+/** The capacity of the ring, unless its events reach `maxRingBytes` first. */
+export const maxRingEvents = 8_192;
+const maxRingBytes = 16 * 1024 * 1024;
+const maxLogFieldsBytes = 16 * 1024;
+
+/** The events that have a `position`, which are the ones served over HTTP. */
+export const positionedNames: readonly EventName[] = ["run", "missed", "timer", "worker", "pause"];
+
+/** A buffered event, shared by all cursors. */
+export interface RingEvent {
+  readonly name: EventName;
+  readonly type: EventType;
+  /** The event as plain data. */
+  readonly event: unknown;
+  /** The log entry that produced the event, if any. */
+  readonly index: number | undefined;
+  /** The position after the event. It's only accurate while the cursors cover all of `positionedNames`. */
+  readonly position: EventPosition | undefined;
+  readonly bytes: number;
+}
+
+/** Selects the events of a cursor and receives its notifications. */
+export interface Subscriber {
+  /** The engine creates events only for names that somebody subscribes to. */
+  readonly names: readonly EventName[];
+  /** Narrows `names` down. Must always return the same result for the same event. */
+  readonly accepts?: (event: RingEvent) => boolean;
+  /** Drop the oldest unread event when there are more than this many, even if the ring has room. */
+  readonly maxBacklog?: number;
+  /** Called when there are events to read, possibly while the engine is in the middle of a log entry. Must not throw. */
+  readonly onEvent?: () => void;
+  /** Called, in order, for each event that's dropped unread. */
+  readonly onDrop: (event: RingEvent) => void;
+}
+
+/** A subscriber's place in the ring. */
+export interface EventCursor {
+  /** Returns the oldest unread event without consuming it. */
+  peek(): RingEvent | undefined;
+  /** Consumes the event that `peek` returned. */
+  advance(): void;
+  /** Opens a cursor that starts at this one's oldest unread event. */
+  fork(subscriber: Subscriber): EventCursor;
+  /** Stops adding new events. The unread ones can still be read. */
+  seal(): void;
+  /** Safe to call more than once. */
+  close(): void;
+}
+
+interface CursorState {
+  readonly subscriber: Subscriber;
+  /** The sequence number of the oldest unread event, or the end of the ring if `backlog` is zero. */
+  next: number;
+  backlog: number;
+  isSealed: boolean;
+}
+
+type RingSource = Pick<ServedRuntime, "engine" | "events">;
+
+const rings = new WeakMap<RingSource, EventRing>();
+
+/** Subscribes to the runtime's events from now on. */
+export function openCursor(runtime: RingSource, subscriber: Subscriber): EventCursor {
+  const ring = rings.get(runtime) ?? new EventRing(runtime);
+  rings.set(runtime, ring);
+  return ring.open(subscriber);
+}
+
+class EventRing {
+  readonly #runtime: RingSource;
+  readonly #cursors = new Set<CursorState>();
+  readonly #subscriptions = new Map<EventName, { cursorCount: number; readonly unsubscribe: () => void }>();
+  readonly #slots: (RingEvent | undefined)[] = [];
+  /** The ring holds the sequence numbers from `#start` up to, but not including, `#end`. */
+  #start = 0;
+  #end = 0;
+  #bytes = 0;
+  #position = endOfEntry(0);
+
+  constructor(runtime: RingSource) {
+    this.#runtime = runtime;
+  }
+
+  open(subscriber: Subscriber, from = this.#end): EventCursor {
+    const cursor: CursorState = { subscriber, next: from, backlog: 0, isSealed: false };
+    for (let seq = from; seq < this.#end; seq++) this.#offer(cursor, seq);
+    this.#cursors.add(cursor);
+    for (const name of subscriber.names) this.#retain(name);
+    return {
+      peek: () => (cursor.backlog === 0 ? undefined : this.#at(cursor.next)),
+      advance: () => this.#advance(cursor),
+      fork: (other) => this.open(other, cursor.next),
+      seal: () => {
+        cursor.isSealed = true;
+      },
+      close: () => {
+        if (!this.#cursors.delete(cursor)) return;
+        cursor.backlog = 0;
+        for (const name of subscriber.names) this.#release(name);
+        this.#trim();
+      },
+    };
+  }
+
+  #retain(name: EventName): void {
+    const subscription = this.#subscriptions.get(name) ?? {
+      cursorCount: 0,
+      unsubscribe: this.#runtime.events.subscribe(new Set([name]), (_, event) => this.#append(name, event)),
+    };
+    subscription.cursorCount += 1;
+    this.#subscriptions.set(name, subscription);
+  }
+
+  #release(name: EventName): void {
+    const subscription = this.#subscriptions.get(name);
+    if (subscription === undefined || --subscription.cursorCount > 0) return;
+    subscription.unsubscribe();
+    this.#subscriptions.delete(name);
+  }
+
+  #append(name: EventName, emitted: KronEvents[EventName][0]): void {
+    const added = this.#createEvent(name, emitted);
+    // Don't evict anything for an event that nobody wants.
+    if (!this.#isWanted(added)) return;
+    while (this.#end - this.#start === maxRingEvents || (this.#bytes > 0 && this.#bytes + added.bytes > maxRingBytes)) {
+      for (const cursor of this.#cursors) if (cursor.next === this.#start) this.#drop(cursor);
+      this.#removeOldest();
+    }
+    const seq = this.#end++;
+    this.#slots[seq % maxRingEvents] = added;
+    this.#bytes += added.bytes;
+    for (const cursor of this.#cursors) this.#offer(cursor, seq);
+    for (const { backlog, subscriber } of this.#cursors) if (backlog > 0) subscriber.onEvent?.();
+    this.#trim();
+  }
+
+  #createEvent(name: EventName, emitted: KronEvents[EventName][0]): RingEvent {
+    const { data, clock } = this.#runtime.engine;
+    const hasPosition = positionedNames.includes(name);
+    if (hasPosition) this.#position = nextPosition(this.#position, data.appliedIndex);
+    const event = toPlainData(name, emitted, clock.nowMs());
+    return {
+      name,
+      type: typeOfEvent(name, emitted),
+      event,
+      index: hasPosition || name === "clock" ? data.appliedIndex : undefined,
+      position: hasPosition ? this.#position : undefined,
+      bytes: roughBytes(event),
+    };
+  }
+
+  #isWanted(event: RingEvent): boolean {
+    for (const { subscriber } of this.#cursors) if (wants(subscriber, event)) return true;
+    return false;
+  }
+
+  /** Adds an event to the cursor's backlog if the subscriber wants it. */
+  #offer(cursor: CursorState, seq: number): void {
+    if (cursor.isSealed || !wants(cursor.subscriber, this.#at(seq))) {
+      if (cursor.backlog === 0) cursor.next = seq + 1;
+      return;
+    }
+    cursor.backlog += 1;
+    if (cursor.backlog > (cursor.subscriber.maxBacklog ?? maxRingEvents)) this.#drop(cursor);
+  }
+
+  #drop(cursor: CursorState): void {
+    cursor.subscriber.onDrop(this.#at(cursor.next));
+    this.#advance(cursor);
+  }
+
+  #advance(cursor: CursorState): void {
+    if (cursor.backlog === 0) return;
+    cursor.backlog -= 1;
+    cursor.next = cursor.backlog === 0 ? this.#end : cursor.next + 1;
+    while (cursor.backlog > 0 && !wants(cursor.subscriber, this.#at(cursor.next))) cursor.next += 1;
+  }
+
+  /** Frees the events that every cursor has passed. */
+  #trim(): void {
+    let oldestUnread = this.#end;
+    for (const { next } of this.#cursors) oldestUnread = Math.min(oldestUnread, next);
+    while (this.#start < oldestUnread) this.#removeOldest();
+  }
+
+  #removeOldest(): void {
+    this.#bytes -= this.#at(this.#start).bytes;
+    this.#slots[this.#start++ % maxRingEvents] = undefined;
+  }
+
+  #at(seq: number): RingEvent {
+    return this.#slots[seq % maxRingEvents] as RingEvent;
+  }
+}
+
+function wants({ names, accepts }: Subscriber, event: RingEvent): boolean {
+  return names.includes(event.name) && accepts?.(event) !== false;
+}
+
+/** Converts errors to plain objects, and sanitizes the arbitrary values that handlers can pass to `log` and `progress`. */
+function toPlainData(name: EventName, event: KronEvents[EventName][0], atMs: number): unknown {
+  switch (name) {
+    case "log":
+      return toPlainLine(event as OutputEvent);
+    case "progress": {
+      const { note, ...progress } = event as ProgressEvent;
+      return note === undefined ? progress : { ...progress, note: wellFormed(String(note)) };
+    }
+    case "writable":
+      return { atMs, isWritable: event };
+    case "error":
+    case "warning": {
+      const { code, message, hint } = event as KronError;
+      return { atMs, code, message: wellFormed(message), hint: hint === undefined ? null : wellFormed(hint) };
+    }
+    default:
+      return event;
+  }
+}
+
+function toPlainLine({ fields, message, ...line }: OutputEvent): object {
+  const text = { ...line, message: wellFormed(String(message)) };
+  if (fields === undefined) return text;
+  try {
+    checkPayload(fields, "fields", maxLogFieldsBytes);
+    return { ...text, fields: copyPayload(fields) };
+  } catch (error) {
+    return { ...text, fieldsNote: error instanceof Error ? error.message : "The fields could not be read" };
+  }
+}

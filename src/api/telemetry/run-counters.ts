@@ -1,0 +1,131 @@
+/** Counts runs for figures and metrics. It receives records, not events, which costs some tens of nanoseconds each. */
+
+import type { Outcome } from "../../core/apply/applied.ts";
+import { beginsAttempt, countOf, Kind, type LogRecord, tookUsOf } from "../../core/model/record.ts";
+import type { Run } from "../../core/model/run.ts";
+import { jitterOf } from "../../core/plan/recurrence.ts";
+import type { State } from "../../core/state/state.ts";
+import type { ClockSteps, Lateness } from "../contract/results.ts";
+
+/** Receives the times of runs. */
+interface RunTimes {
+  /** How late a scheduled run started its first attempt, in milliseconds. Jitter is no delay. */
+  readonly onStart: (lateMs: number) => void;
+  /** How long an attempt took, in microseconds. */
+  readonly onEnd?: (tookUs: number) => void;
+}
+
+/** The counts since its creation. */
+export class RunTally {
+  readonly totals = { started: 0, succeeded: 0, failed: 0, dead: 0, cancelled: 0, missed: 0, skipped: 0 };
+  clockSteps: ClockSteps = { count: 0, lastAtMs: null, lastDeltaMs: null };
+  readonly #state: State;
+  readonly #times: RunTimes;
+
+  constructor(state: State, times: RunTimes) {
+    this.#state = state;
+    this.#times = times;
+  }
+
+  /** Takes a record that was applied. */
+  take(atMs: number, record: LogRecord, outcome: Outcome): void {
+    const { totals } = this;
+    switch (record[0]) {
+      case Kind.RUN_DUE:
+        if (outcome.kind === "run" && beginsAttempt(record)) this.#began(outcome, atMs);
+        break;
+      case Kind.RUN_STARTED:
+      case Kind.RUN_CLAIMED:
+        if (outcome.kind === "run" && outcome.attempt === 1) this.#began(outcome, atMs);
+        break;
+      case Kind.RUN_TRIGGERED:
+        if (outcome.kind === "run" && beginsAttempt(record)) totals.started += 1;
+        break;
+      case Kind.RUN_SUCCEEDED:
+        if (outcome.kind !== "run") break;
+        totals.succeeded += 1;
+        this.#times.onEnd?.(tookUsOf(record));
+        break;
+      case Kind.RUN_FAILED:
+      case Kind.RUN_TIMED_OUT:
+      case Kind.RUN_LOST:
+      case Kind.RUN_LEASE_EXPIRED:
+        if (outcome.kind !== "run") break;
+        totals.failed += 1;
+        if (outcome.state === "finished") totals.dead += 1;
+        this.#times.onEnd?.(tookUsOf(record));
+        break;
+      case Kind.RUN_CANCELLED:
+        if (outcome.kind === "run") totals.cancelled += 1;
+        break;
+      case Kind.RUN_MISSED:
+        if (outcome.kind === "timer") totals.missed += countOf(record);
+        break;
+      case Kind.RUN_SKIPPED_OVERLAP:
+        if (outcome.kind === "timer") totals.skipped += countOf(record);
+        break;
+      case Kind.CLOCK_STEPPED: {
+        const [, deltaMs] = record;
+        if (deltaMs !== 0) this.clockSteps = { count: this.clockSteps.count + 1, lastAtMs: atMs, lastDeltaMs: deltaMs };
+        break;
+      }
+      default:
+    }
+  }
+
+  #began(run: Run, atMs: number): void {
+    this.totals.started += 1;
+    if (run.isManual) return;
+    this.#times.onStart(atMs - run.scheduledAtMs - jitterOf(this.#state, run.slot, run.scheduledAtMs));
+  }
+}
+
+/** Up to this value each millisecond has a bucket; above it, each doubling has four. */
+const exactMs = 16;
+const bucketCount = exactMs + 4 * 28;
+
+/** The delays of some runs. */
+export class Delays {
+  readonly #counts = new Uint32Array(bucketCount);
+
+  add(ms: number): void {
+    const at = bucketOf(ms);
+    this.#counts[at] = (this.#counts[at] ?? 0) + 1;
+  }
+
+  /** The percentiles of all `parts` together. */
+  static lateness(parts: readonly Delays[]): Lateness {
+    const sums = new Float64Array(bucketCount);
+    let count = 0;
+    for (const part of parts) {
+      for (let at = 0; at < bucketCount; at++) {
+        const here = part.#counts[at] ?? 0;
+        sums[at] = (sums[at] ?? 0) + here;
+        count += here;
+      }
+    }
+    return { count, p50Ms: percentile(sums, count, 0.5), p99Ms: percentile(sums, count, 0.99) };
+  }
+}
+
+/** The bucket of a delay. An early run counts as punctual. */
+function bucketOf(ms: number): number {
+  if (!(ms >= 1)) return 0;
+  if (ms < exactMs) return Math.floor(ms);
+  return Math.min(bucketCount - 1, exactMs + Math.floor(4 * Math.log2(ms / exactMs)));
+}
+
+/** The longest delay of a bucket, in whole milliseconds. */
+function bucketEndMs(at: number): number {
+  return at < exactMs ? at : Math.ceil(exactMs * 2 ** ((at - exactMs + 1) / 4)) - 1;
+}
+
+function percentile(sums: Float64Array, count: number, share: number): number | null {
+  if (count === 0) return null;
+  let left = Math.ceil(count * share);
+  for (let at = 0; at < bucketCount; at++) {
+    left -= sums[at] ?? 0;
+    if (left <= 0) return bucketEndMs(at);
+  }
+  return bucketEndMs(bucketCount - 1);
+}

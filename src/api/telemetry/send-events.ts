@@ -1,0 +1,99 @@
+/** The `events` stream on the socket: feeds a cursor on the event ring to the client as fast as it grants credit. See docs/ipc-methods.md. */
+
+import { endOfEntry, nextPosition } from "../../engine/events/event-position.ts";
+import { eventTypeNames, eventTypes } from "../../engine/events/event-types.ts";
+import type { IpcStream } from "../../ipc/methods.ts";
+import type { InputOf } from "../contract/operations.ts";
+import type { FeedItem } from "../contract/results.ts";
+import type { ServedRuntime } from "../handlers/served-runtime.ts";
+import { openCursor, type RingEvent } from "./event-ring.ts";
+
+const defaultBacklog = 4_096;
+
+/** For each open stream with a `streamId`, the function that ends it once its backlog is sent. */
+const finishers = new Map<string, () => void>();
+
+/** Sends events until the client disconnects. */
+export function sendEvents(
+  runtime: ServedRuntime,
+  { types = eventTypeNames, timerId, keep = defaultBacklog, begin = false, streamId }: InputOf<"events">,
+  stream: IpcStream,
+): void {
+  // If the client is already gone, no abort event would ever close the cursor.
+  if (stream.signal.aborted) return;
+  const wantedTypes = new Set(types);
+  /** The position after the last event that was sent or dropped. */
+  let position = endOfEntry(runtime.engine.data.appliedIndex);
+  let firstItem: FeedItem | undefined = begin ? { kind: "begin", index: position.index } : undefined;
+  let droppedCount = 0;
+  let isCheckpointPending = false;
+  let isReplaced = false;
+
+  const pass = ({ index }: RingEvent): void => {
+    if (index !== undefined) position = nextPosition(position, index);
+  };
+  const onDrop = (event: RingEvent): void => {
+    droppedCount += 1;
+    pass(event);
+  };
+  /** Returns whether the client has been sent everything. */
+  const flush = (): boolean => {
+    if (firstItem !== undefined && !stream.push(firstItem)) return false;
+    firstItem = undefined;
+    for (;;) {
+      if (droppedCount > 0 && !stream.push({ kind: "dropped", count: droppedCount, position })) return false;
+      droppedCount = 0;
+      const next = cursor.peek();
+      if (next === undefined) break;
+      const { name, type, event, index } = next;
+      try {
+        if (!stream.push({ kind: "event", name, type, event, ...(index !== undefined && { index }) })) return false;
+        pass(next);
+      } catch {
+        // The event can't be encoded.
+        onDrop(next);
+      }
+      cursor.advance();
+    }
+    if (isReplaced) stream.end();
+    return true;
+  };
+  /** Must not run in the middle of a log entry, because `begin` promises that the entry has no more events. */
+  const flushBetweenEntries = (): void => {
+    if (!flush() || !isCheckpointPending) return;
+    const index = runtime.engine.data.appliedIndex;
+    if (!stream.push({ kind: "begin", index })) return;
+    isCheckpointPending = false;
+    position = endOfEntry(index);
+  };
+
+  const cursor = openCursor(runtime, {
+    names: [...new Set(types.map((type) => eventTypes[type]))],
+    accepts: ({ type, event }) =>
+      wantedTypes.has(type) && (timerId === undefined || (event as { timerId?: unknown }).timerId === timerId),
+    maxBacklog: keep,
+    onEvent: flush,
+    onDrop,
+  });
+  // Moving an idle client's position forward spares it from replaying entries that the checkpoint is about to prune.
+  const stopWatching = runtime.snapshots.onWritten(() => {
+    isCheckpointPending = begin;
+    flushBetweenEntries();
+  });
+  const finish = (): void => {
+    isReplaced = true;
+    cursor.seal();
+    flush();
+  };
+  if (streamId !== undefined) {
+    finishers.get(streamId)?.();
+    finishers.set(streamId, finish);
+  }
+  stream.signal.addEventListener("abort", () => {
+    if (streamId !== undefined && finishers.get(streamId) === finish) finishers.delete(streamId);
+    cursor.close();
+    stopWatching();
+  });
+  stream.onCredit(flushBetweenEntries);
+  flush();
+}

@@ -1,0 +1,253 @@
+/** What a server says about its state, and the figures for the metrics of any runtime. */
+
+import type { Outcome } from "../../core/apply/applied.ts";
+import type { Tenant } from "../../core/model/ids.ts";
+import { Status } from "../../core/model/outcome.ts";
+import { Kind, type KindName, kindName, type LogRecord } from "../../core/model/record.ts";
+import { TenantQuota } from "../../core/policy/fair-share.ts";
+import type { ClusterView } from "../../core/views/cluster-view.ts";
+import type { Engine } from "../../engine/engine.ts";
+import type { WorkerInfo } from "../contract/work-api.ts";
+import { walkTimers } from "../handlers/reads.ts";
+import type { ServedRuntime } from "../handlers/served-runtime.ts";
+import { RunTally } from "./run-counters.ts";
+
+/** An overview of a server. */
+export interface ApiStatus {
+  /** `ready`: accepts changes. */
+  readonly state: "starting" | "ready" | "read-only" | "draining" | "failed";
+  /** Why it accepts no changes, as text for people; undefined if it does. */
+  readonly reason: string | undefined;
+  readonly role: "leader" | "follower" | "learner";
+  readonly leaderId: number | null;
+  readonly leaderHttp: string | null;
+  /** Undefined for a server without a cluster. */
+  readonly cluster: ClusterView | undefined;
+  readonly startedAtMs: number;
+  readonly timers: number;
+  readonly workers: number;
+  /** The index and term of the last entry that has taken effect. */
+  readonly appliedIndex: number;
+  readonly appliedTerm: number;
+}
+
+/** Counters since the start of this process, and current figures. */
+export interface ApiMetrics {
+  readonly timers: number;
+  /** Attempts under way: in this process, and with workers. */
+  readonly runningHere: number;
+  readonly runningWithWorkers: number;
+  /** What is due and waits for a worker or a slot. */
+  readonly waiting: number;
+  readonly workersAlive: number;
+  readonly workersWaiting: number;
+  /** Records since the start by their event names, such as `RUN_SUCCEEDED`. */
+  readonly events: Readonly<Record<string, number>>;
+  /** Occurrences that were missed or skipped. */
+  readonly missedOccurrences: number;
+  /** Time from the scheduled instant to the start of the first attempt, in seconds. */
+  readonly latenessSeconds: Histogram;
+  /** Durations of attempts, in seconds. */
+  readonly attemptSeconds: Histogram;
+  readonly journal: {
+    readonly entries: number;
+    readonly pendingEntries: number;
+    readonly pendingBytes: number;
+    readonly isWritable: boolean;
+  };
+}
+
+/** The current figures of one tenant. */
+export interface TenantFigures {
+  readonly timers: number;
+  /** Attempts under way. */
+  readonly running: number;
+  /** Due runs that wait for a worker or a slot. */
+  readonly waiting: number;
+  readonly workersAlive: number;
+  readonly workersWaiting: number;
+}
+
+/** A histogram. Each count is for the values up to its bound that exceed the bound before; the last is for all larger values. */
+export interface Histogram {
+  readonly bounds: readonly number[];
+  readonly counts: readonly number[];
+  readonly sum: number;
+}
+
+/** The state of a server. */
+export function statusOf(runtime: ServedRuntime): ApiStatus {
+  const { data, ledger } = runtime.engine;
+  const phase = runtime.phase();
+  const isReady = phase === "running" && ledger.isWritable;
+  const cluster = runtime.cluster?.()?.view();
+  const own = cluster?.nodes.find(({ id }) => id === cluster.nodeId);
+  const leader = cluster?.nodes.find(({ role }) => role === "leader");
+  return {
+    state: isReady ? "ready" : phase === "running" ? "read-only" : phaseStates[phase],
+    reason: isReady ? undefined : (ledger.whyNot()?.message ?? (ledger.isWritable ? phase : "The disk is full")),
+    role: cluster === undefined || own?.role === "leader" ? "leader" : own?.role === "learner" ? "learner" : "follower",
+    leaderId: leader?.id ?? null,
+    leaderHttp: leader?.http ?? null,
+    cluster,
+    startedAtMs: runtime.startedAtMs,
+    timers: data.timers.size,
+    workers: data.workers.aliveCount,
+    appliedIndex: data.appliedIndex,
+    appliedTerm: data.appliedTerm,
+  };
+}
+
+const phaseStates = {
+  new: "starting",
+  starting: "starting",
+  draining: "draining",
+  stopped: "draining",
+  failed: "failed",
+} as const satisfies Readonly<Record<string, ApiStatus["state"]>>;
+
+const latenessBounds = [0.001, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10, 30, 60, 300, 3_600];
+const attemptBounds = [0.001, 0.005, 0.01, 0.05, 0.1, 0.5, 1, 5, 10, 30, 60, 300, 900, 3_600, 14_400];
+
+/** The counts of one task. */
+interface TaskTally {
+  readonly ended: { succeeded: number; dead: number };
+  succeededAtMs: number;
+  diedAtMs: number;
+}
+
+const tasksMax = 10_000;
+const allFigures = new WeakMap<Engine, Figures>();
+
+/** The figures of an engine. They count from the first call on, so an engine whose figures nobody reads counts nothing. */
+export function figuresOf(runtime: Pick<ServedRuntime, "engine" | "events">): Figures {
+  const figures = allFigures.get(runtime.engine) ?? new Figures(runtime);
+  allFigures.set(runtime.engine, figures);
+  return figures;
+}
+
+/** Counts from its creation until its engine has ended. */
+export class Figures {
+  readonly #runtime: Pick<ServedRuntime, "engine">;
+  readonly #tasks = new Map<string, TaskTally>();
+  /** Each entry of `#tasks` counts against the tenant that first finished a run of that task. */
+  readonly #taskQuota = new TenantQuota(tasksMax);
+  /** Counts by kind number. */
+  readonly #records: number[] = [];
+  readonly #lateness = new Buckets(latenessBounds);
+  readonly #attempts = new Buckets(attemptBounds);
+  readonly #tally: RunTally;
+  readonly #stop: () => void;
+
+  constructor(runtime: Pick<ServedRuntime, "engine" | "events">) {
+    this.#runtime = runtime;
+    this.#tally = new RunTally(runtime.engine.data, {
+      onStart: (lateMs) => this.#lateness.add(Math.max(0, lateMs) / 1_000),
+      onEnd: (tookUs) => this.#attempts.add(tookUs / 1_000_000),
+    });
+    this.#stop = runtime.events.tapRecords((atMs, record, outcome) => this.#take(atMs, record, outcome));
+  }
+
+  /** The counts of a task, of all tenants together. */
+  ofTask(task: string): TaskTally {
+    return this.#tasks.get(task) ?? { ended: { succeeded: 0, dead: 0 }, succeededAtMs: 0, diedAtMs: 0 };
+  }
+
+  /** Current figures, and counts since the start. */
+  read(): ApiMetrics {
+    const { data, scheduler, workforce, ledger, clock } = this.#runtime.engine;
+    const { dead, missed, skipped } = this.#tally.totals;
+    const events: Record<string, number> = {};
+    this.#records.forEach((count, kind) => {
+      events[kindName(kind) as KindName] = count;
+    });
+    return {
+      timers: data.timers.size,
+      runningHere: data.runningCount - data.workers.runningCount,
+      runningWithWorkers: data.workers.runningCount,
+      waiting: scheduler.waitingCount + scheduler.dueCount(clock.nowMs()),
+      workersAlive: data.workers.aliveCount,
+      workersWaiting: workforce.watch.waitingCount,
+      events: { ...events, RUN_DEAD: dead },
+      missedOccurrences: missed + skipped,
+      latenessSeconds: this.#lateness.read(),
+      attemptSeconds: this.#attempts.read(),
+      journal: {
+        entries: data.appliedIndex,
+        pendingEntries: ledger.pending.entries,
+        pendingBytes: ledger.pending.bytes,
+        isWritable: ledger.isWritable,
+      },
+    };
+  }
+
+  #take(atMs: number, record: LogRecord, outcome: Outcome): void {
+    const { state, scheduler, data } = this.#runtime.engine;
+    // The next engine of this process has the same events, and another state.
+    if (state === "stopped" || state === "failed") this.#stop();
+    if (outcome.kind === "refused" || state === "stopped" || state === "failed") return;
+    this.#records[record[0]] = (this.#records[record[0]] ?? 0) + 1;
+    // A worker's first attempt may begin with the record that makes the run.
+    const isDue = record[0] === Kind.RUN_DUE && outcome.kind === "run" && outcome.worker !== 0;
+    if (isDue && !this.#runtime.engine.data.workers.isApp(outcome.worker)) {
+      this.#records[Kind.RUN_CLAIMED] = (this.#records[Kind.RUN_CLAIMED] ?? 0) + 1;
+    }
+    this.#tally.take(atMs, record, outcome);
+    const isEnd = outcome.kind === "run" && outcome.state === "finished" && record[0] !== Kind.RUN_CANCELLED;
+    if (!isEnd) return;
+    const task = scheduler.tasks.taskOf(outcome.slot);
+    if (task === undefined) return;
+    const tally = this.ofTask(task);
+    if (!this.#tasks.has(task) && this.#taskQuota.tryAcquire(data.timers.tenantOf(outcome.slot)))
+      this.#tasks.set(task, tally);
+    tally.ended[record[0] === Kind.RUN_SUCCEEDED ? "succeeded" : "dead"] += 1;
+    tally[record[0] === Kind.RUN_SUCCEEDED ? "succeededAtMs" : "diedAtMs"] = atMs;
+  }
+}
+
+/** Counts what belongs to one tenant, with pauses for other work. */
+export async function tenantFigures(
+  runtime: ServedRuntime,
+  tenant: Tenant,
+  workers: readonly WorkerInfo[],
+): Promise<TenantFigures> {
+  const { data, clock } = runtime.engine;
+  const { timers } = data;
+  const nowMs = clock.nowMs();
+  const found = { timers: 0, running: 0, waiting: 0 };
+  await walkTimers(runtime, (slot) => {
+    if (timers.tenantOf(slot) !== tenant) return;
+    const isDue = timers.status.get(slot) === Status.ACTIVE && timers.nextAtMs.get(slot) <= nowMs;
+    found.timers += 1;
+    found.running += timers.runningRuns.get(slot);
+    found.waiting += timers.waitingRuns.get(slot) + (isDue && timers.liveRuns.get(slot) === 0 ? 1 : 0);
+  });
+  return {
+    ...found,
+    workersAlive: workers.filter(({ state }) => state === "alive").length,
+    workersWaiting: workers.filter(({ isWaiting }) => isWaiting).length,
+  };
+}
+
+/** A histogram being filled. */
+export class Buckets {
+  readonly #bounds: readonly number[];
+  readonly #counts: number[];
+  #sum = 0;
+
+  constructor(bounds: readonly number[]) {
+    this.#bounds = bounds;
+    this.#counts = new Array<number>(bounds.length + 1).fill(0);
+  }
+
+  add(value: number): void {
+    let at = 0;
+    while (at < this.#bounds.length && value > (this.#bounds[at] as number)) at += 1;
+    this.#counts[at] = (this.#counts[at] as number) + 1;
+    this.#sum += value;
+  }
+
+  read(): Histogram {
+    return { bounds: this.#bounds, counts: [...this.#counts], sum: this.#sum };
+  }
+}

@@ -1,0 +1,255 @@
+/**
+ * The requests of attached applications, which execute callbacks and tasks for this runtime. An application opens one
+ * link, registers its timers and tasks, reports that it is ready, and then gets runs.
+ *
+ * | method         | parameters                   | effect                                                       |
+ * | -------------- | ---------------------------- | ------------------------------------------------------------ |
+ * | `app.attach`   | `{ id, tokens, format, … }`  | opens the link for attempts (see `engine/execution/app-protocol.ts`)   |
+ * | `app.schedule` | a registration, as a tuple   | schedules a timer whose callback this application has        |
+ * | `app.register` | `{ ids }`                    | adds callbacks of this application to existing timers        |
+ * | `app.tasks`    | `{ tasks, limits, options }` | adds tasks that this application can execute                 |
+ * | `app.notify`   | `{ source, rules }`          | replaces rules for notifications                             |
+ * | `app.enqueue`  | `{ jobs }`, as registrations | creates jobs as one change                                   |
+ * | `app.ready`    | `{ concurrency }`            | sends it runs from now on                                    |
+ * | `app.drain`    | null                         | sends it no more runs                                        |
+ * | `app.alive`    | `{ id }`, from its thread    | renews its lease while it computes; needs no `app.attach`    |
+ */
+
+import { Status } from "../../core/model/outcome.ts";
+import { parseProcess } from "../../core/model/run-details.ts";
+import type { ProcessName } from "../../core/views/views.ts";
+import type { Commands, ScheduleResult } from "../../engine/commands/commands.ts";
+import { Jobs } from "../../engine/commands/jobs.ts";
+import { GivenCallbacks } from "../../engine/commands/registration.ts";
+import type { Engine } from "../../engine/engine.ts";
+import type { App } from "../../engine/execution/apps.ts";
+import { declareRules } from "../../engine/maintenance/alert-scheduler.ts";
+import type { IpcCall, IpcMethod, IpcPeer } from "../../ipc/methods.ts";
+import type { Link, Logger } from "../../ports.ts";
+import { KronError } from "../../primitives/errors.ts";
+import type { OutputSink } from "../../runners/callback-context.ts";
+import {
+  type AppRequest,
+  passOutput,
+  readAttach,
+  readConcurrency,
+  readId,
+  readJobs,
+  readLimits,
+  readNames,
+  readOptionsOf,
+  readRegistration,
+  readRules,
+} from "./app-requests.ts";
+
+/** What the service needs. */
+export interface AppServiceOptions {
+  readonly engine: Engine;
+  readonly commands: Commands;
+  readonly output: OutputSink;
+  readonly logger: Logger;
+  /** Whether this runtime has started the application with this key. That of an earlier supervisor ends soon, so it gets no new runs. */
+  readonly isOwn?: ((key: string) => boolean) | undefined;
+  /** Called when an application that this runtime started is ready. `key` is the one that it was started with. */
+  readonly onReady?: ((key: string) => void) | undefined;
+  /** Called when such an application no longer reacts. Connections of other applications are just closed. */
+  readonly onBlocked?: ((key: string) => void) | undefined;
+}
+
+interface Connection {
+  readonly app: App;
+  readonly peer: IpcPeer;
+  readonly request: AppRequest;
+  readonly sinceMs: number;
+  readonly scheduled: GivenCallbacks;
+}
+
+/** An application that is attached, as plain data. */
+export interface AppView {
+  readonly pid: number | null;
+  readonly instance: number | null;
+  readonly state: "starting" | "ready" | "draining";
+  readonly callbacks: number;
+  readonly running: number;
+  readonly attachedAtMs: number;
+  readonly process: ProcessName | null;
+  readonly tasks: readonly string[];
+  readonly silentSinceMs?: number;
+}
+
+/** A process with the tasks that it can execute now. */
+export interface TaskHolder {
+  /** Null if unknown. */
+  readonly pid: number | null;
+  readonly tasks: readonly string[];
+}
+
+/** The applications that are attached. */
+export class AppService {
+  readonly #options: AppServiceOptions;
+  readonly #connections = new Map<number, Connection>();
+  readonly #jobs: Jobs;
+
+  constructor(options: AppServiceOptions) {
+    this.#options = options;
+    this.#jobs = new Jobs(options.engine);
+    options.engine.readerFormats.push(() =>
+      Math.min(...[...this.#connections.values()].map(({ request }) => request.format)),
+    );
+  }
+
+  /** The methods, by name. */
+  methods(): [name: string, method: IpcMethod][] {
+    const unary = (name: string, call: (params: unknown, connection: Connection) => unknown): [string, IpcMethod] => {
+      return [name, { kind: "unary", call: (params, { peer }: IpcCall) => call(params, this.#of(peer)) }];
+    };
+    return [
+      ["app.attach", { kind: "link", open: (params, link, peer) => this.#attach(readAttach(params), link, peer) }],
+      unary("app.schedule", (params, connection) => this.#schedule(params, connection)),
+      unary("app.register", (params, connection) => this.#register(readNames(params, "ids"), connection)),
+      unary("app.tasks", (params, connection) => {
+        const { engine } = this.#options;
+        const tasks = readNames(params, "tasks");
+        for (const [task, options] of readOptionsOf(tasks, params)) engine.taskDefaults.set(task, options);
+        engine.apps.addTasks(connection.app, tasks, readLimits(params));
+        return null;
+      }),
+      unary("app.notify", (params) => {
+        const { engine } = this.#options;
+        engine.requireOpen();
+        declareRules(engine.ledger, ...readRules(params));
+        return null;
+      }),
+      unary("app.enqueue", (params) => this.#jobs.enqueue(readJobs(params, this.#options.engine.clock.nowMs()))),
+      unary("app.ready", (params, connection) => this.#ready(readConcurrency(params), connection)),
+      unary("app.drain", (_params, { app }) => {
+        // The application itself waits for its attempts to end.
+        void this.#options.engine.apps.drain(app);
+        return null;
+      }),
+      ["app.alive", { kind: "unary", call: (params) => this.#alive(readId(params)) }],
+    ];
+  }
+
+  /** The applications, as plain data. */
+  apps(): AppView[] {
+    return [...this.#connections.values()].map(({ peer, request, app, sinceMs }) => ({
+      pid: peer.pid ?? null,
+      instance: request.instance ?? null,
+      state: app.state === "absent" ? "draining" : app.state,
+      callbacks: this.#options.engine.apps.callbackCountOf(app),
+      running: app.runCount,
+      attachedAtMs: sinceMs,
+      process: parseProcess(request.process ?? "") ?? null,
+      tasks: [...app.tasks.keys()],
+      ...(app.silentMs > 0 && { silentSinceMs: this.#options.engine.clock.nowMs() - app.silentMs }),
+    }));
+  }
+
+  /** The applications that accept runs, with their tasks. */
+  taskHolders(): TaskHolder[] {
+    return [...this.#connections.values()]
+      .filter(({ app }) => app.state === "ready")
+      .map(({ peer, app }) => ({ pid: peer.pid ?? null, tasks: [...app.tasks.keys()] }));
+  }
+
+  /** Gives no more runs to the processes of this key. Resolves when their current runs have ended. */
+  async drain(key: string): Promise<void> {
+    await Promise.all(this.#withKey(key).map(({ app }) => this.#options.engine.apps.drain(app)));
+  }
+
+  /** The process of this key has ended, so its runs are lost, even if its connection is still open. */
+  gone(key: string): void {
+    for (const { app } of this.#withKey(key)) this.#options.engine.apps.lose(app, "ended before the attempt did");
+  }
+
+  #withKey(key: string): Connection[] {
+    return [...this.#connections.values()].filter(({ request }) => request.key === key);
+  }
+
+  #of(peer: IpcPeer): Connection {
+    const connection = this.#connections.get(peer.id);
+    if (connection !== undefined) return connection;
+    throw new KronError("KRON_IPC_PROTOCOL", "Expected app.attach before any other request about callbacks");
+  }
+
+  #attach(request: AppRequest, link: Link, peer: IpcPeer): object {
+    if (this.#connections.has(peer.id)) {
+      throw new KronError("KRON_IPC_PROTOCOL", "Expected one app.attach of a connection, got another");
+    }
+    const { output, engine, isOwn } = this.#options;
+    const { id, tokens, key } = request;
+    const app = engine.apps.connect(id, tokens, {
+      link,
+      pid: peer.pid,
+      process: request.process,
+      isOwn: key !== undefined && isOwn?.(key) === true,
+      output: (order, message) => passOutput(output, order, message),
+      close: (error, isBlocked) => {
+        this.#connections.delete(peer.id);
+        peer.close(error);
+        if (isBlocked) this.#noteBlocked(request, peer);
+      },
+    });
+    this.#connections.set(peer.id, {
+      app,
+      peer,
+      request,
+      sinceMs: engine.clock.nowMs(),
+      scheduled: new GivenCallbacks(),
+    });
+    link.onClose(() => this.#connections.delete(peer.id));
+    return { isRemote: engine.apps.isRemote(app) };
+  }
+
+  async #ready(concurrency: number, { app, request: { key }, scheduled }: Connection): Promise<null> {
+    const { engine, onReady } = this.#options;
+    if (key !== undefined && !app.isOwn) return null;
+    scheduled.endStart(engine.clock.monotonicMs());
+    await engine.apps.makeReady(app, concurrency);
+    if (key !== undefined) onReady?.(key);
+    return null;
+  }
+
+  #alive(id: string): null {
+    this.#options.engine.apps.noteComputing(id);
+    return null;
+  }
+
+  /** It is blocked in a callback that should have ended, so none of its runs will end by itself. */
+  #noteBlocked({ instance, key }: AppRequest, { pid }: IpcPeer): void {
+    const { logger, onBlocked } = this.#options;
+    logger.error({ pid, instance }, "An app does not react, so its runs count as lost");
+    if (key !== undefined) onBlocked?.(key);
+  }
+
+  #schedule(params: unknown, connection: Connection): Promise<ScheduleResult> {
+    const { engine, commands } = this.#options;
+    const registration = readRegistration(params, engine.clock.nowMs());
+    const { id, definition } = registration;
+    // Compiled here first, so that an invalid definition is refused before it is in the log.
+    if (definition.schedule.kind === "cron") engine.recurrences.compile(id, definition.schedule);
+    const attach = (slot: number): void => {
+      if (definition.target.kind === "callback") engine.apps.addCallback(connection.app, slot);
+    };
+    return commands.schedule(registration, attach, connection.scheduled);
+  }
+
+  /** Returns the ids that no longer exist. */
+  #register(ids: readonly string[], connection: Connection): object {
+    const { engine } = this.#options;
+    const { timers } = engine.data;
+    const unknown: string[] = [];
+    for (const id of ids) {
+      const slot = timers.slotOf(id);
+      if (slot === undefined || timers.status.get(slot) === Status.CANCELLED) unknown.push(id);
+      else {
+        engine.apps.addCallback(connection.app, slot);
+        // It had scheduled them before its connection broke.
+        connection.scheduled.add(slot, timers.reference(slot));
+        if (engine.canRun(slot)) engine.noteCallback(slot);
+      }
+    }
+    return { unknown };
+  }
+}

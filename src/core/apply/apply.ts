@@ -1,0 +1,410 @@
+/**
+ * `apply`: the one function that changes the state.
+ *
+ * It is total and deterministic: no clock, cron, zone or randomness; the record says what was decided. A record that
+ * comes too late (a second claim, a stale token, a duplicate) is refused with a typed outcome, and changes nothing.
+ */
+
+import { assert, unreachable } from "../../primitives/assert.ts";
+import { requireFormat } from "../model/format.ts";
+import { isHoldableId } from "../model/ids.ts";
+import { Status } from "../model/outcome.ts";
+import {
+  type AllPaused,
+  type AllResumed,
+  atomicBatch,
+  type Entry,
+  isMissedByChange,
+  Kind,
+  type LogRecord,
+  nextAtMsOf,
+  type RequestNoted,
+  type RunClaimed,
+  type RunHastened,
+  type RunLogged,
+  type RunReleased,
+  runOf,
+  skippedNumberMax,
+  type WorkerHeartbeat,
+  type WorkerLost,
+  type WorkerRegistered,
+} from "../model/record.ts";
+import type { Run } from "../model/run.ts";
+import { joinLogs } from "../model/run-details.ts";
+import { countedAs } from "../policy/task-limit.ts";
+import { isReboot } from "../state/definition-table.ts";
+import { pauseOf } from "../state/pauses.ts";
+import type { State } from "../state/state.ts";
+import { appLeaseMs, isAppId } from "../state/worker-table.ts";
+import { type Applied, type Noted, type Outcome, type Refusal, refused } from "./applied.ts";
+import { hasAlerts, noteRecord, passDeadlines } from "./apply-alerts.ts";
+import { applyClock, trackProvisional } from "./apply-clock.ts";
+import { applyRun, beginAttempt, endAttempt, giveToWorker, unknownWorker } from "./apply-run.ts";
+import { applyTimer, checkCreations, forgetRetired } from "./apply-timer.ts";
+
+const noted: Noted = { kind: "noted" };
+
+/** Called with each record after it was applied, before the next one is. */
+export type AfterRecord = (record: LogRecord, outcome: Outcome) => void;
+
+/**
+ * Applies the entry of `index` and returns the outcome of each record.
+ *
+ * Throws `KRON_JOURNAL_CORRUPT` or `KRON_DATA_VERSION`, before anything has changed, if a definition or the format cannot be read;
+ * `checkEntry` finds that earlier.
+ */
+export function apply(state: State, index: number, term: number, entry: Entry, after?: AfterRecord): Applied {
+  const applied: Applied = { outcomes: [], slots: [], runs: [], retired: [] };
+  const atMs = entry[0];
+  const beforeMs = state.atMs;
+  assert(index === state.appliedIndex + 1, "entries are applied in order, without gaps");
+  assert(term >= state.appliedTerm, "terms never decrease along the log");
+  // An entry is applied as a whole or not at all.
+  for (let i = 1; i < entry.length; i++) readAhead(state, entry[i] as LogRecord);
+  state.appliedIndex = index;
+  state.appliedTerm = term;
+  // An entry without records is a position in the log, such as the beginning of a leader's term, and has no time.
+  if (entry.length > 1) state.atMs = atMs;
+  for (let i = 1; i < entry.length; i++) {
+    const record = entry[i] as LogRecord;
+    state.recordCount += 1;
+    if (record[0] === Kind.RUNTIME_STARTED) {
+      const { 1: boot, 3: process = "" } = record;
+      state.lived.leap(beforeMs, atMs);
+      state.restarts.recordRuntime(boot, process, atMs, beforeMs, state.isRunning);
+    }
+    const outcome = applyRecord(state, atMs, record, applied);
+    applied.outcomes.push(outcome);
+    after?.(record, outcome);
+    if (record[0] === Kind.REQUEST_NOTED) i = applyRequest(state, entry, i, applied, after);
+  }
+  return applied;
+}
+
+/**
+ * Applies the records of a request, or refuses them if that was done before. Returns the position of the last one. A
+ * request that changed nothing is not remembered, so it can be made again.
+ */
+function applyRequest(state: State, entry: Entry, at: number, applied: Applied, after?: AfterRecord): number {
+  const [, id, count] = entry[at] as RequestNoted;
+  const atMs = entry[0];
+  const last = Math.min(at + count, entry.length - 1);
+  const refusal =
+    id === atomicBatch ? checkBatch(state, entry.slice(at + 1, last + 1) as LogRecord[]) : checkRepeat(state, id);
+  const runs: number[] = [];
+  let hasChanged = false;
+  for (let i = at + 1; i <= last; i++) {
+    const record = entry[i] as LogRecord;
+    state.recordCount += 1;
+    const outcome = refusal ?? applyRecord(state, atMs, record, applied);
+    applied.outcomes.push(outcome);
+    after?.(record, outcome);
+    hasChanged ||= outcome.kind === "run" || (outcome.kind === "timer" && isScheduling(record));
+    if (outcome.kind !== "run") continue;
+    // A run that was made and claimed at once is one.
+    if (runs.at(-2) === outcome.id) runs.pop();
+    else runs.push(outcome.id);
+    // A run that was hastened has no new attempt, and its last one may have the number of the run.
+    runs.push(record[0] === Kind.RUN_HASTENED ? state.recordCount : outcome.token);
+  }
+  if (hasChanged && id !== atomicBatch) state.requests.note(id, { atMs, runs });
+  return last;
+}
+
+function checkBatch(state: State, records: readonly LogRecord[]): Refusal | undefined {
+  return checkCreations(
+    state,
+    records.filter((record) => record[0] === Kind.TIMER_CREATED),
+  );
+}
+
+function checkRepeat(state: State, requestId: string): Refusal | undefined {
+  const earlier = state.requests.get(requestId)?.runs;
+  return earlier && { ...carriedOut, earlier };
+}
+
+/** A claim may also give a timer the options of its task, which is not what it was made for. */
+function isScheduling(record: LogRecord): boolean {
+  if (record[0] === Kind.RUN_MISSED) return isMissedByChange(record);
+  return record[0] === Kind.TIMER_CREATED || (record[0] === Kind.TIMER_UPDATED && nextAtMsOf(record) !== -1);
+}
+
+const carriedOut = refused("KRON_CONFLICT", "the request has been carried out already");
+
+function readAhead(state: State, record: LogRecord): void {
+  if (record[0] === Kind.FORMAT_RAISED) {
+    const [, format] = record;
+    requireFormat(format, "the log");
+  } else if (
+    record[0] === Kind.TIMER_CREATED ||
+    record[0] === Kind.TIMER_UPDATED ||
+    record[0] === Kind.TIMER_RESTORED
+  ) {
+    const { 2: definition } = record;
+    state.definitions.read(definition);
+  }
+}
+
+function applyRecord(state: State, atMs: number, record: LogRecord, applied: Applied): Outcome {
+  const outcome = changeState(state, atMs, record, applied);
+  if (state.distrust !== undefined) trackProvisional(state, state.distrust, atMs, record, outcome);
+  if (hasAlerts(state)) noteRecord({ state, atMs, applied }, record, outcome);
+  return outcome;
+}
+
+function changeState(state: State, atMs: number, record: LogRecord, applied: Applied): Outcome {
+  switch (record[0]) {
+    case Kind.RUN_DUE:
+    case Kind.RUN_TRIGGERED:
+    case Kind.RUN_STARTED:
+    case Kind.RUN_SUCCEEDED:
+    case Kind.RUN_FAILED:
+    case Kind.RUN_TIMED_OUT:
+    case Kind.RUN_LOST:
+    case Kind.RUN_LEASE_EXPIRED:
+    case Kind.RUN_CANCELLED:
+      return touch(applied, applyRun(state, atMs, record, applied));
+    case Kind.RUN_CLAIMED:
+      return touch(applied, claim(state, atMs, record));
+    case Kind.RUN_RELEASED:
+      return touch(applied, release(state, atMs, record));
+    case Kind.RUN_HASTENED:
+      return touch(applied, hasten(state, atMs, record));
+    case Kind.RUN_LOGGED:
+      return addLines(state, record);
+    case Kind.WORKER_REGISTERED:
+    case Kind.WORKER_HEARTBEAT:
+    case Kind.WORKER_LOST:
+      return applyWorker(state, atMs, record);
+    case Kind.TIMER_CREATED:
+    case Kind.TIMER_UPDATED:
+    case Kind.TIMER_PAUSED:
+    case Kind.TIMER_RESUMED:
+    case Kind.TIMER_CANCELLED:
+    case Kind.TIMER_REWOUND:
+    case Kind.TIMER_RESTORED:
+    case Kind.RUN_MISSED:
+    case Kind.RUN_SKIPPED_OVERLAP:
+      return touch(applied, applyTimer(state, atMs, record, applied));
+    case Kind.TIMERS_FORGOTTEN: {
+      const [, timers] = record;
+      forgetRetired(state, timers);
+      return noted;
+    }
+    case Kind.IDS_DROPPED: {
+      const [, jobsThrough, deadThrough] = record;
+      state.endedIds.drop(jobsThrough, deadThrough);
+      return noted;
+    }
+    case Kind.RUNTIME_STARTED: {
+      const [, boot, skipped = 0, process = ""] = record;
+      keepAttemptsOfFormer(state, atMs);
+      state.boot = boot;
+      state.process = process;
+      state.recordCount += Math.min(skipped, Math.max(0, skippedNumberMax - state.recordCount));
+      state.isRunning = true;
+      makeRebootTimersDue(state, atMs, applied);
+      return noted;
+    }
+    case Kind.RUNTIME_STOPPED:
+      state.isRunning = false;
+      state.restarts.stoppedAtMs = atMs;
+      return noted;
+    case Kind.CLOCK_STEPPED: {
+      const [, deltaMs] = record;
+      state.lived.leap(atMs - deltaMs, atMs);
+      return noted;
+    }
+    case Kind.CLOCK_DISTRUSTED:
+    case Kind.CLOCK_TRUSTED:
+      applyClock(state, atMs, record, applied);
+      return noted;
+    case Kind.FORMAT_RAISED: {
+      const [, format] = record;
+      state.format = Math.max(state.format, format);
+      return noted;
+    }
+    case Kind.ALL_PAUSED:
+      return pauseAll(state, atMs, record);
+    case Kind.ALL_RESUMED:
+      return resumeAll(state, record);
+    case Kind.RULES_DECLARED: {
+      const [, source, rules] = record;
+      state.alerts.declare(source, rules);
+      return noted;
+    }
+    case Kind.DEADLINES_PASSED:
+      passDeadlines({ state, atMs, applied }, record);
+      return noted;
+    // `applyRequest` applies the records that it covers. A request within another one covers none.
+    case Kind.REQUEST_NOTED:
+      return noted;
+    default:
+      return unreachable(record);
+  }
+}
+
+function touch(applied: Applied, outcome: Outcome): Outcome {
+  if (outcome.kind === "run") {
+    applied.runs.push(outcome);
+    applied.slots.push(outcome.slot);
+  } else if (outcome.kind === "timer") {
+    applied.slots.push(outcome.slot);
+  }
+  return outcome;
+}
+
+function pauseAll({ pauses }: State, atMs: number, [, tenant, untilMs, reason]: AllPaused): Noted {
+  pauses.set(pauseOf(tenant, pauses.get(tenant || null)?.sinceMs ?? atMs, untilMs, reason));
+  return noted;
+}
+
+function resumeAll({ pauses }: State, [, tenant, untilMs]: AllResumed): Noted | Refusal {
+  const pause = pauses.get(tenant || null);
+  if (pause === undefined || (untilMs !== 0 && untilMs !== pause.untilMs)) {
+    return refused("KRON_CONFLICT", "the pause has ended, or has another end");
+  }
+  pauses.delete(pause.tenant);
+  return noted;
+}
+
+/** Whether a run continues in the process of the previous runtime when another one starts, see `RuntimeStarted`. */
+export function outlivesRuntime(state: State, run: Run): boolean {
+  const isOwn = run.state === "running" && run.worker === 0;
+  return isOwn && state.isRunning && isAppId(state.boot);
+}
+
+function keepAttemptsOfFormer(state: State, atMs: number): void {
+  const runs = [...state.runs.values()].filter((run) => outlivesRuntime(state, run));
+  if (runs.length === 0) return;
+  register(state, atMs, [Kind.WORKER_REGISTERED, state.boot, [], appLeaseMs, [], state.process]);
+  const worker = state.workers.withId(state.boot);
+  if (worker === undefined) return;
+  for (const run of runs) {
+    state.changes.touch(run.slot, run);
+    giveToWorker(state, run, worker.number);
+  }
+}
+
+/** `@reboot` timers are due when the runtime starts. An occurrence that still waits stays the same one. */
+function makeRebootTimersDue(state: State, atMs: number, applied: Applied): void {
+  const { timers, definitions } = state;
+  if (!definitions.hasReboot) return;
+  for (let slot = 0; slot < timers.slotCount; slot++) {
+    if (!timers.has(slot) || timers.nextAtMs.get(slot) !== 0) continue;
+    if (timers.status.get(slot) === Status.CANCELLED) continue;
+    if (!isReboot(state.definitionOf(slot))) continue;
+    state.changes.touch(slot);
+    // A clock that was set back brings no occurrence back.
+    timers.nextAtMs.set(slot, Math.max(atMs, timers.lastScheduledAtMs.get(slot) + 1));
+    applied.slots.push(slot);
+  }
+}
+
+/** Applies one record about a worker; see `apply`. A refused record has changed nothing. */
+function applyWorker(
+  state: State,
+  atMs: number,
+  record: WorkerRegistered | WorkerHeartbeat | WorkerLost,
+): Noted | Refusal {
+  if (record[0] === Kind.WORKER_REGISTERED) return register(state, atMs, record);
+  const [, number] = record;
+  const worker = state.workers.get(number);
+  if (worker === undefined || worker.isLost) return unknownWorker();
+  switch (record[0]) {
+    case Kind.WORKER_HEARTBEAT:
+      worker.seenAtMs = atMs;
+      return noted;
+    case Kind.WORKER_LOST:
+      state.workers.lose(worker);
+      return noted;
+    /* c8 ignore next 2 */
+    default:
+      return unreachable(record);
+  }
+}
+
+function register(state: State, atMs: number, record: WorkerRegistered): Noted | Refusal {
+  const [, id, tasks, leaseMs, given, named, tags] = record;
+  const process = named ?? undefined;
+  const limits = given?.length === 0 ? undefined : given;
+  if (!isHoldableId(id)) return refused("KRON_ID_INVALID", "an id has 1 to 200 bytes of well-formed text");
+  if (isAppId(id) && state.workers.withId(id) === undefined) state.restarts.recordApplication(id, process ?? "", atMs);
+  const number = state.recordCount;
+  const worker = state.workers.register({
+    number,
+    id,
+    tasks,
+    limits,
+    process,
+    tags,
+    leaseMs,
+    registeredAtMs: atMs,
+    seenAtMs: atMs,
+  });
+  return worker === undefined ? refused("KRON_WORKERS_FULL", "there is no room for another worker") : noted;
+}
+
+/** A worker, or the runtime itself (0), begins an attempt. The number of this record is its fencing token. */
+function claim(state: State, atMs: number, record: RunClaimed): Run | Refusal {
+  const [, id, attempt, number, countsMs = 0, waitedFor] = record;
+  const worker = state.workers.get(number);
+  if (number !== 0 && (worker === undefined || worker.isLost)) return unknownWorker();
+  // A run is named by the record that made it, so the record before this one made the run of its number.
+  const run = state.runs.get(id === 0 ? state.recordCount - 1 : id);
+  if (run === undefined) return refused("KRON_CONFLICT", "the run is finished");
+  const { target } = state.definitionOf(run.slot);
+  const outcome = beginAttempt(state, atMs, run, { attempt, worker: number, waitedFor });
+  if (countsMs > 0 && outcome === run && target.kind === "task") {
+    state.taskStarts.note(countedAs(target.task, worker), atMs, countsMs);
+  }
+  return outcome;
+}
+
+/** An attempt that its worker never began does not count, but its token is used up. */
+function release(state: State, atMs: number, record: RunReleased): Run | Refusal {
+  const [, id, token] = record;
+  const run = state.runs.get(id);
+  if (run === undefined || run.state !== "running" || run.token !== token) {
+    return refused("KRON_CONFLICT", "the attempt is not the current one");
+  }
+  state.changes.touch(run.slot, run);
+  endAttempt(state, run);
+  run.attempt -= 1;
+  if (run.attempt === 0) {
+    state.timers.waitingRuns.add(run.slot, 1);
+    Object.assign(run, { state: "waiting", token: 0, startedAtMs: 0, worker: 0, process: "", waitedFor: 0 });
+  } else {
+    // 0 says that there is no other attempt.
+    Object.assign(run, { state: "retrying", retryAtMs: Math.max(1, atMs) });
+  }
+  return run;
+}
+
+/** Keeps log lines and progress with their run. Nothing else changes, so the engine is not told about the run. */
+function addLines(state: State, record: RunLogged): Noted | Refusal {
+  const [, id, lines, droppedCount, progress = null] = record;
+  const run = state.runs.get(id);
+  if (run === undefined) return refused("KRON_CONFLICT", "the run is finished");
+  state.changes.touch(run.slot, run);
+  run.notes = {
+    ...run.notes,
+    ...(lines.length > 0 && { log: joinLogs(run.notes?.log, { lines, droppedCount }) }),
+    ...(progress !== null && { progress }),
+  };
+  return noted;
+}
+
+/** Moves a run's next attempt forward to now, or to the given time after a clock that was ahead. */
+function hasten(state: State, atMs: number, record: RunHastened): Run | Refusal {
+  const run = state.runs.get(runOf(record));
+  if (run?.state !== "retrying") return refused("KRON_CONFLICT", "the run does not wait for a retry");
+  state.changes.touch(run.slot, run);
+  const { 2: retryAtMs } = record;
+  run.retryAtMs = Math.max(1, Math.min(retryAtMs ?? atMs, run.retryAtMs));
+  if (retryAtMs === undefined) return run;
+  // Times in the future are how `rewindRecords` recognizes a run that still needs correcting.
+  run.startedAtMs = Math.min(atMs, run.startedAtMs);
+  run.failures &&= run.failures.map((failure) => ({ ...failure, endedAtMs: Math.min(atMs, failure.endedAtMs) }));
+  return run;
+}

@@ -1,0 +1,257 @@
+/** Encodes timer definitions for the log and compares them. docs/journal-format.md describes the layout. */
+
+import { unreachable } from "../../primitives/assert.ts";
+import { isInherited, optionalPolicies, policyOptions } from "../options/option-table.ts";
+import {
+  asArray,
+  asChoice,
+  asCount,
+  asText,
+  asTuple,
+  backoffs,
+  corrupt,
+  dayMatches,
+  decodeTarget,
+  defaultMisfire,
+  dstPolicies,
+  encodeTarget,
+  type HistoryPolicy,
+  jitterModes,
+  type MisfirePolicy,
+  misfireModes,
+  notificationFormats,
+  overlapPolicies,
+  type ScheduleSpec,
+  type TimerDefinition,
+  targetKey,
+} from "./definition.ts";
+import { refuseUnreleased } from "./format.ts";
+import { defaultRetry, type RetryPolicy } from "./retry.ts";
+
+const scheduleKinds: readonly ScheduleSpec["kind"][] = ["cron", "every", "after", "at"];
+
+const fieldCount = 16;
+/** The position of `notification` among the optional fields. The list always extends at least this far. */
+const notificationIndex = 3;
+const maxOptionalFields = 1 + Math.max(notificationIndex, ...optionalPolicies.map(({ logIndex }) => logIndex));
+
+/** A text that is equal for two definitions exactly when they are equal; for interning, not for storing. */
+export function definitionKey(definition: TimerDefinition): string {
+  const { schedule, target, overlap, retry, misfire, timeoutMs, graceMs, jitterMs, concurrency } = definition;
+  const decides = definition.taskDecides === undefined ? "" : ` ${definition.taskDecides}`;
+  const timing = `${timeoutMs},${graceMs},${jitterMs} ${definition.jitterMode},${concurrency}${decides}`;
+  const optional = encodeOptionalFields(definition);
+  // User text comes last, and as JSON where there are several, so that it cannot look like another field.
+  return `${target.kind},${overlap},${retryKey(retry)},${misfireKey(misfire)},${timing},${historyKey(definition.history)},${optional === undefined ? "" : JSON.stringify(optional)}${targetKey(target)}${scheduleKey(schedule)}`;
+}
+
+/** The definition without the options that its task decides, as these may change at each start of a process. */
+export function ownDefinition(definition: TimerDefinition): TimerDefinition {
+  const { target } = definition;
+  if (target.kind !== "task") return definition;
+  const own = {
+    ...definition,
+    target: { kind: target.kind, task: target.task },
+    ...(isInherited(definition, policyOptions.retry) && { retry: defaultRetry }),
+    ...(isInherited(definition, policyOptions.timeout) && { timeoutMs: 0 }),
+    ...(isInherited(definition, policyOptions.grace) && { graceMs: 0 }),
+  };
+  for (const policy of optionalPolicies) {
+    if (isInherited(definition, policy)) delete own[policy.field];
+  }
+  return own;
+}
+
+/** Defaults, which nearly all timers have, are left out: a key is built for every call of `schedule`. */
+function retryKey(retry: RetryPolicy): string {
+  const { maxAttempts, maxInterruptions, backoff, baseMs, maxDelayMs, jitter } = retry;
+  const isDefault =
+    maxInterruptions === undefined &&
+    maxAttempts === defaultRetry.maxAttempts &&
+    backoff === defaultRetry.backoff &&
+    baseMs === defaultRetry.baseMs &&
+    maxDelayMs === defaultRetry.maxDelayMs &&
+    jitter === defaultRetry.jitter;
+  return isDefault
+    ? ""
+    : `${maxAttempts} ${backoff} ${baseMs} ${maxDelayMs} ${jitter}${interruptionsKey(maxInterruptions)}`;
+}
+
+function interruptionsKey(maxInterruptions: number | undefined): string {
+  return maxInterruptions === undefined ? "" : ` ${maxInterruptions}`;
+}
+
+function misfireKey({ mode, withinMs, max }: MisfirePolicy): string {
+  const isDefault = mode === defaultMisfire.mode && withinMs === defaultMisfire.withinMs && max === defaultMisfire.max;
+  return isDefault ? "" : `${mode} ${withinMs} ${max}`;
+}
+
+function historyKey(history: HistoryPolicy | undefined): string {
+  return history === undefined ? "" : `${history.count} ${history.ageMs}`;
+}
+
+function scheduleKey(schedule: ScheduleSpec): string {
+  switch (schedule.kind) {
+    case "cron":
+      return `cron,${schedule.dst},${schedule.dayMatch},${schedule.timezone},${schedule.expression}`;
+    case "every":
+      return `every,${schedule.everyMs}`;
+    case "after":
+      return `after,${schedule.afterMs}`;
+    default:
+      return schedule.kind;
+  }
+}
+
+/**
+ * The definition for the log: `[schedule, target, overlap, maxAttempts, backoff, baseMs, maxDelayMs, jittered (0 or 1), [misfire mode,
+ * withinMs, max], timeoutMs, graceMs, [jitterMs, jitterMode], concurrency, [count, ageMs], maxInterruptions, taskDecides,
+ * optional fields]`.
+ *
+ * The history, its elements, `maxInterruptions` and `taskDecides` are null if unset. The schedule is `[0, expression, timezone, dst,
+ * dayMatch]`, `[1, everyMs]`, `[2, afterMs]` or `[3]`. See also `encodeTarget` and `encodeOptionalFields`.
+ */
+export function encodeDefinition(definition: TimerDefinition): unknown {
+  const { schedule, target, overlap, retry, misfire, history } = definition;
+  const optional = encodeOptionalFields(definition);
+  return [
+    encodeSchedule(schedule),
+    encodeTarget(target),
+    overlapPolicies.indexOf(overlap),
+    retry.maxAttempts,
+    backoffs.indexOf(retry.backoff),
+    retry.baseMs,
+    retry.maxDelayMs,
+    retry.jitter ? 1 : 0,
+    [misfireModes.indexOf(misfire.mode), misfire.withinMs, misfire.max],
+    definition.timeoutMs,
+    definition.graceMs,
+    [definition.jitterMs, jitterModes.indexOf(definition.jitterMode)],
+    definition.concurrency,
+    history === undefined ? null : [history.count ?? null, history.ageMs ?? null],
+    retry.maxInterruptions ?? null,
+    definition.taskDecides ?? null,
+    ...(optional === undefined ? [] : [optional]),
+  ];
+}
+
+/**
+ * Lists the optional fields by `logIndex`, with null for unset ones, or returns undefined if none is set. Trailing nulls after
+ * `notification` are omitted, so a definition that doesn't use a new option keeps its encoding.
+ */
+function encodeOptionalFields(definition: TimerDefinition): unknown[] | undefined {
+  const { notification } = definition;
+  const values: unknown[] = [];
+  if (notification !== undefined) values[notificationIndex] = notificationFormats.indexOf(notification);
+  for (const { field, logIndex } of optionalPolicies) {
+    if (definition[field] !== undefined) values[logIndex] = definition[field];
+  }
+  if (values.length === 0) return undefined;
+  return Array.from({ length: Math.max(values.length, notificationIndex + 1) }, (_, index) => values[index] ?? null);
+}
+
+function decodeOptionalFields(value: unknown): Partial<TimerDefinition> {
+  const values = asArray(value, "optional fields");
+  if (values.length <= notificationIndex || values.length > maxOptionalFields)
+    throw corrupt("optional fields", `${notificationIndex + 1} to ${maxOptionalFields} values`, values.length);
+  const fields: Record<string, unknown> = {};
+  for (const { field, logIndex, type } of optionalPolicies) {
+    if (logIndex < values.length && values[logIndex] !== null) fields[field] = type.decode(values[logIndex], field);
+  }
+  const format = values[notificationIndex];
+  if (format !== null) fields.notification = asChoice(format, notificationFormats, "notification");
+  return fields;
+}
+
+/** Reverses `encodeDefinition`. Throws `KRON_JOURNAL_CORRUPT` for a wrong shape, and as `refuseUnreleased` does. */
+export function decodeDefinition(value: unknown): TimerDefinition {
+  refuseUnreleased(value);
+  const fields = asTuple(
+    value,
+    Array.isArray(value) && value.length > fieldCount ? fieldCount + 1 : fieldCount,
+    "definition",
+  );
+  const [schedule, target, overlap, maxAttempts, backoff, baseMs, maxDelayMs, jittered] = fields;
+  const [misfire, timeoutMs, graceMs, jitter, concurrency, history, maxInterruptions, decided, optional] =
+    fields.slice(8);
+  const [mode, withinMs, max] = asTuple(misfire, 3, "misfire");
+  const [jitterMs, jitterMode] = asTuple(jitter, 2, "jitter");
+  return {
+    schedule: decodeSchedule(schedule),
+    target: decodeTarget(target),
+    overlap: asChoice(overlap, overlapPolicies, "overlap"),
+    retry: {
+      maxAttempts: asCount(maxAttempts, "maxAttempts", 1),
+      backoff: asChoice(backoff, backoffs, "backoff"),
+      baseMs: asCount(baseMs, "baseMs"),
+      maxDelayMs: asCount(maxDelayMs, "maxDelayMs"),
+      jitter: asChoice(jittered, [false, true], "retry jitter"),
+      ...(maxInterruptions !== null && { maxInterruptions: asCount(maxInterruptions, "maxInterruptions") }),
+    },
+    misfire: {
+      mode: asChoice(mode, misfireModes, "misfire mode"),
+      withinMs: asCount(withinMs, "withinMs"),
+      max: asCount(max, "misfire max", 1),
+    },
+    timeoutMs: asCount(timeoutMs, "timeoutMs"),
+    graceMs: asCount(graceMs, "graceMs"),
+    jitterMs: asCount(jitterMs, "jitterMs"),
+    jitterMode: asChoice(jitterMode, jitterModes, "jitter mode"),
+    concurrency: asCount(concurrency, "concurrency"),
+    ...(history !== null && { history: decodeHistory(history) }),
+    ...(decided !== null && { taskDecides: asCount(decided, "taskDecides", 1) }),
+    ...(optional !== undefined && decodeOptionalFields(optional)),
+  };
+}
+
+function decodeHistory(value: unknown): HistoryPolicy {
+  const [count, ageMs] = asTuple(value, 2, "history");
+  return {
+    ...(count !== null && { count: asCount(count, "history count", 1) }),
+    ...(ageMs !== null && { ageMs: asCount(ageMs, "history age", 1) }),
+  };
+}
+
+function encodeSchedule(schedule: ScheduleSpec): unknown[] {
+  const kind = scheduleKinds.indexOf(schedule.kind);
+  switch (schedule.kind) {
+    case "cron": {
+      const { expression, timezone, dst, dayMatch } = schedule;
+      return [kind, expression, timezone, dstPolicies.indexOf(dst), dayMatches.indexOf(dayMatch)];
+    }
+    case "every":
+      return [kind, schedule.everyMs];
+    case "after":
+      return [kind, schedule.afterMs];
+    case "at":
+      return [kind];
+    default:
+      return unreachable(schedule);
+  }
+}
+
+function decodeSchedule(value: unknown): ScheduleSpec {
+  const fields = asArray(value, "schedule");
+  const kind = asChoice(fields[0], scheduleKinds, "schedule");
+  switch (kind) {
+    case "cron":
+      asTuple(fields, 5, "cron schedule");
+      return {
+        kind,
+        expression: asText(fields[1], "expression"),
+        timezone: asText(fields[2], "timezone"),
+        dst: asChoice(fields[3], dstPolicies, "dst"),
+        dayMatch: asChoice(fields[4], dayMatches, "dayMatch"),
+      };
+    case "every":
+      return { kind, everyMs: asCount(asTuple(fields, 2, "every schedule")[1], "everyMs", 1) };
+    case "after":
+      return { kind, afterMs: asCount(asTuple(fields, 2, "after schedule")[1], "afterMs") };
+    case "at":
+      asTuple(fields, 1, "at schedule");
+      return { kind };
+    /* c8 ignore next 2 */
+    default:
+      return unreachable(kind);
+  }
+}

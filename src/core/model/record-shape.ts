@@ -1,0 +1,300 @@
+/**
+ * The fields of records: their names and types. Entries from files and other nodes are checked before `apply` sees
+ * them.
+ */
+
+import { describe } from "../../primitives/describe.ts";
+import { isKronError, KronError } from "../../primitives/errors.ts";
+import { isWhole } from "../options/option-parser.ts";
+import { isTaskLimit } from "../policy/task-limit.ts";
+import { instantMsMax } from "../time/instant.ts";
+import { decodeDefinition } from "./definition-codec.ts";
+import { formatMax, laterVersionError, requireFormat } from "./format.ts";
+import { isLoggedDetails } from "./logged-error.ts";
+import { isEnding } from "./outcome.ts";
+import {
+  type Entry,
+  Kind,
+  type KindName,
+  kindName,
+  type LogRecord,
+  type NotifyRule,
+  type RecordOf,
+  timerBefore,
+} from "./record.ts";
+import { isKeptLine } from "./run-details.ts";
+
+/** What a field may hold. `expected` is for the message about a wrong value. */
+interface FieldRule {
+  readonly expected: string;
+  readonly fits: (value: unknown) => boolean;
+}
+
+function rule(expected: string, fits: FieldRule["fits"]): FieldRule {
+  return { expected, fits };
+}
+
+// A lone surrogate wouldn't survive encoding, so the state would differ after a replay.
+const isText = (value: unknown): boolean => typeof value === "string" && value.isWellFormed();
+const isNote = (value: unknown): boolean => value === null || isText(value);
+const listOf = (fits: FieldRule["fits"]) => (value: unknown) => Array.isArray(value) && value.every(fits);
+
+const fieldTypes = {
+  count: rule("a whole number from 0", isWhole),
+  counts: rule("whole numbers from 0", listOf(isWhole)),
+  time: rule("milliseconds from 1970 to 9999", isTime),
+  keepable: rule("milliseconds from 1970 to 9999, or -1", (value) => value === -1 || isTime(value)),
+  timer: rule("a whole number from -1", (value) => value === timerBefore || isWhole(value)),
+  delta: rule("a whole number", Number.isSafeInteger),
+  format: rule("a whole number from 1", isFormat),
+  text: rule("a well-formed string", isText),
+  texts: rule("texts", listOf(isText)),
+  flag: rule("0 or 1", (value) => value === 0 || value === 1),
+  start: rule("0, 1 or 2", (value) => value === 0 || value === 1 || value === 2),
+  definition: rule("a timer definition or the number of one", (value) => isWhole(value) || isDefinition(value)),
+  value: rule("any value", () => true),
+  error: rule("[name, message, stack, code] and perhaps details", isLoggedError),
+  "maybe-error": rule("an error or null", (value) => value === null || isLoggedError(value)),
+  note: rule("a string or null", isNote),
+  ending: rule("how an attempt was ended by force", isEndingOrLater),
+  "maybe-ending": rule(
+    "how an attempt was ended by force, or null",
+    (value) => value === null || isEndingOrLater(value),
+  ),
+  lines: rule("log lines, each [atMs, attempt, level, message] and perhaps fields", listOf(isKeptLine)),
+  limits: rule("limits of tasks, each [task, concurrency, count, withinMs]", listOf(isTaskLimit)),
+  tags: rule("tags of tasks, each [task, tag, …]", listOf(listOf(isText))),
+  rules: rule("rules for notifications, each [definition, on, gatherMs, repeatMs, match, name]", listOf(isNotifyRule)),
+};
+
+/** The name of what a field may hold. */
+export type FieldType = keyof typeof fieldTypes;
+
+/** One field of a record: its name, its type, and whether it may be absent. Optional fields come last. */
+export type Field = readonly [name: string, type: FieldType, isOptional?: true];
+
+/** One text for each field of a record after its kind, so that the compiler counts them. */
+type FieldTexts<Tuple> = Tuple extends readonly [unknown, ...infer Fields]
+  ? { readonly [At in keyof Fields]-?: `${string}: ${FieldType}` }
+  : never;
+
+const failure = [
+  "run: count",
+  "token: count",
+  "tookUs: count",
+  "retryAtMs: time",
+  "nextAtMs: time",
+  "error: error",
+  "ending?: maybe-ending",
+  "interrupted?: flag",
+] as const;
+
+const firstShapes = readShapes({
+  RUNTIME_STARTED: ["boot: text", "skipped?: count", "process?: text"],
+  RUNTIME_STOPPED: [],
+  CLOCK_STEPPED: ["deltaMs: delta"],
+  FORMAT_RAISED: ["format: format"],
+  CLOCK_DISTRUSTED: ["shiftMs: delta", "untilMs: time"],
+  CLOCK_TRUSTED: ["shiftMs: delta"],
+  ALL_PAUSED: ["tenant: text", "untilMs: time", "reason: text"],
+  ALL_RESUMED: ["tenant: text", "untilMs: time"],
+  TIMER_CREATED: [
+    "id: text",
+    "definition: definition",
+    "anchorMs: time",
+    "nextAtMs: time",
+    "payload: value",
+    "tags?: texts",
+    "traceparent?: text",
+  ],
+  TIMER_UPDATED: [
+    "timer: count",
+    "definition: definition",
+    "anchorMs: time",
+    "nextAtMs: keepable",
+    "payload: value",
+    "another?: flag",
+    "tags?: texts",
+    "traceparent?: text",
+  ],
+  TIMER_PAUSED: ["timer: timer"],
+  TIMER_RESUMED: ["timer: count"],
+  TIMER_CANCELLED: ["timer: count"],
+  TIMER_REWOUND: ["timer: count", "anchorMs: time", "nextAtMs: time", "aheadFromMs: time"],
+  TIMERS_FORGOTTEN: ["timers: counts"],
+  TIMER_RESTORED: [
+    "id: text",
+    "definition: definition",
+    "lastRow: count",
+    "payload: value",
+    "tags: texts",
+    "lastError: maybe-error",
+    "createdAtMs: time",
+    "anchorMs: time",
+    "lastScheduledAtMs: time",
+    "lastFinishedAtMs: time",
+    "lastTookUs: count",
+    "lastToken: count",
+    "succeededCount: count",
+    "deadCount: count",
+    "missedCount: count",
+  ],
+  IDS_DROPPED: ["jobsThrough: count", "deadThrough: count"],
+  RUN_DUE: [
+    "timer: timer",
+    "scheduledAtMs: time",
+    "nextAtMs: time",
+    "missedCount: count",
+    "start: start",
+    "worker?: count",
+    "waitedFor?: count",
+  ],
+  RUN_TRIGGERED: ["timer: count", "start: flag", "payload: value", "worker?: count", "by?: text", "traceparent?: text"],
+  RUN_STARTED: ["run: count", "attempt: count", "ahead?: flag", "waitedFor?: count"],
+  RUN_SUCCEEDED: ["run: count", "token: count", "tookUs: count", "nextAtMs: time", "result: value", "resultNote: note"],
+  RUN_FAILED: failure,
+  RUN_TIMED_OUT: failure,
+  RUN_LOST: failure,
+  RUN_CANCELLED: ["run: count", "reason: text", "nextAtMs: time", "ending?: ending"],
+  RUN_MISSED: ["timer: timer", "firstAtMs: time", "lastAtMs: time", "count: count", "nextAtMs: time", "reason: text"],
+  RUN_SKIPPED_OVERLAP: ["timer: count", "firstAtMs: time", "lastAtMs: time", "count: count", "nextAtMs: time"],
+  RUN_CLAIMED: ["run: count", "attempt: count", "worker: count", "countsMs?: count", "waitedFor?: count"],
+  RUN_RELEASED: ["run: count", "token: count"],
+  RUN_LEASE_EXPIRED: failure,
+  RUN_HASTENED: ["run: count", "retryAtMs?: time"],
+  RUN_LOGGED: ["run: count", "lines: lines", "droppedCount: count", "progress?: value"],
+  WORKER_REGISTERED: ["id: text", "tasks: texts", "leaseMs: count", "limits?: limits", "process?: note", "tags?: tags"],
+  WORKER_HEARTBEAT: ["worker: count"],
+  WORKER_LOST: ["worker: count"],
+  REQUEST_NOTED: ["id: text", "count: count"],
+  RULES_DECLARED: ["source: text", "rules: rules"],
+  DEADLINES_PASSED: ["timers: counts", "runs: counts"],
+});
+
+/** The fields of one kind, and the test of each. Every record is checked, and to find a test by its name takes longer than the test. */
+interface Shape {
+  readonly fields: readonly Field[];
+  readonly tests: readonly FieldRule["fits"][];
+}
+
+/** By kind. */
+type Shapes = readonly (Shape | undefined)[];
+
+function readShapes(table: { readonly [Name in KindName]: FieldTexts<RecordOf<Name>> }): Shapes {
+  const read = (text: string): Field => {
+    const [name = "", type] = text.split(": ") as [string, FieldType];
+    return name.endsWith("?") ? [name.slice(0, -1), type, true] : [name, type];
+  };
+  const shapeOf = (fields: readonly Field[]): Shape => ({
+    fields,
+    tests: fields.map(([, type]) => fieldTypes[type].fits),
+  });
+  const shapes: Shape[] = [];
+  for (const [name, texts] of Object.entries(table)) shapes[Kind[name as KindName]] = shapeOf(texts.map(read));
+  return shapes;
+}
+
+/** The records of each format, from 1. A released table never changes: a new format gets a changed copy. */
+const shapesOfFormats: readonly Shapes[] = [firstShapes];
+
+function shapesOf(format: number): Shapes {
+  // The latest formats need no table if they have changed no record.
+  return shapesOfFormats[Math.min(format, shapesOfFormats.length) - 1] as Shapes;
+}
+
+/** The fields of a record kind in order, or undefined for a number that is no kind. */
+export function recordFields(kind: number, format = formatMax): readonly Field[] | undefined {
+  return shapesOf(format)[kind]?.fields;
+}
+
+/**
+ * Returns decoded data as an entry, or throws `KRON_JOURNAL_CORRUPT` with the wrong field. `where`: its origin, for the
+ * message. Throws `KRON_DATA_VERSION` for a kind or a field that `format` does not have.
+ */
+export function checkEntry(data: unknown, where: string, format = formatMax): Entry {
+  const shapes = shapesOf(format);
+  if (!Array.isArray(data) || !isTime(data[0])) throw corrupt(where, "expected [atMs, record, …]");
+  for (let i = 1; i < data.length; i++) checkRecord(data[i], shapes, where, i - 1);
+  // Every element was checked just above.
+  return data as unknown as Entry;
+}
+
+/** Throws `KRON_DATA_VERSION` if a later version wrote the entry at `index`. For readers that do not apply entries. */
+export function refuseLater(index: number, _term: number, entry: Entry): void {
+  try {
+    checkEntry(entry, `index ${index}`);
+  } catch (error) {
+    if (!isKronError(error, "KRON_JOURNAL_CORRUPT")) throw error;
+  }
+}
+
+function checkRecord(data: unknown, shapes: Shapes, where: string, position: number): asserts data is LogRecord {
+  if (!Array.isArray(data)) throw corrupt(where, `record ${position} is not a tuple`);
+  const kind: unknown = data[0];
+  const shape = typeof kind === "number" ? shapes[kind] : undefined;
+  if (shape === undefined) throw laterVersionError(`a record of kind ${describe(data[0])} at ${where}`);
+  const { fields, tests } = shape;
+  const count = data.length - 1;
+  if (count > fields.length) throw laterVersionError(`${kindName(data[0] as number)} with ${count} fields at ${where}`);
+  if (count < fields.length && fields[count]?.[2] !== true) {
+    throw corrupt(where, `record ${position} has ${count} fields, expected ${fields.length}`);
+  }
+  for (let i = 0; i < count; i++) {
+    if ((tests[i] as FieldRule["fits"])(data[i + 1])) continue;
+    const [field, type] = fields[i] as Field;
+    const name = `record ${position} (${kindName(data[0] as number)})`;
+    throw corrupt(
+      where,
+      `${name} has a bad ${field}: expected ${fieldTypes[type].expected}, got ${describe(data[i + 1])}`,
+    );
+  }
+}
+
+/** Whether a value from a file or another process is a rule for notifications. */
+export function isNotifyRule(value: unknown): value is NotifyRule {
+  const types = ["definition", "texts", "count", "count", "texts", "text"] as const;
+  const hasShape =
+    Array.isArray(value) &&
+    value.length === types.length &&
+    types.every((type, at) => fieldTypes[type].fits(value[at]));
+  return hasShape && !isWhole(value[0]) && decodeDefinition(value[0]).notification !== undefined;
+}
+
+/** Throws for the format of a later version: that is not damage. */
+function isFormat(value: unknown): boolean {
+  if (!isWhole(value)) return false;
+  requireFormat(value, "the log");
+  return value > 0;
+}
+
+function isTime(value: unknown): boolean {
+  return isWhole(value) && (value as number) <= instantMsMax;
+}
+
+/** False, or the error itself when the definition is of a later version: that is not damage. */
+function isDefinition(value: unknown): boolean {
+  try {
+    decodeDefinition(value);
+    return true;
+  } catch (error) {
+    if (isKronError(error, "KRON_JOURNAL_CORRUPT")) return false;
+    throw error;
+  }
+}
+
+function isLoggedError(value: unknown): boolean {
+  if (!Array.isArray(value) || value.length < 4 || value.length > 5) return false;
+  const [name, message, stack, code, details] = value as unknown[];
+  const isError = isText(name) && isText(message) && isNote(stack) && isNote(code);
+  return isError && (value.length === 4 || isLoggedDetails(details));
+}
+
+/** One that this version does not know was written by a later one: that is not damage. */
+function isEndingOrLater(value: unknown): boolean {
+  if (typeof value !== "string" || isEnding(value)) return typeof value === "string";
+  throw laterVersionError(`an attempt that ended as ${describe(value)}`);
+}
+
+function corrupt(where: string, what: string): KronError {
+  return new KronError("KRON_JOURNAL_CORRUPT", `Bad entry at ${where}: ${what}`, { hint: "Run `kron doctor`" });
+}

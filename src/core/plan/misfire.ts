@@ -1,0 +1,126 @@
+/**
+ * The misfire policy: what happens to occurrences that passed while nothing ran, all slots were taken, or the timer was
+ * paused.
+ *
+ * If several have passed, `skip` and `once` run the latest and count the others as missed; `all` runs each of the last
+ * `max`. Nothing older than `withinMs` (a minute for `skip`) runs.
+ */
+
+import type { MisfirePolicy, TimerDefinition } from "../model/definition.ts";
+import { Kind, type MissReason, type RunMissed, type RunSkippedOverlap } from "../model/record.ts";
+import { countOccurrences, isFixedDelay, nextOccurrence, previousOccurrence, type Recurrence } from "./recurrence.ts";
+
+/** How late an occurrence may be under `skip` before it counts as missed. */
+export const lateGraceMs = 60_000;
+
+/** Occurrences that passed without running: the first, the last, and how many. */
+export interface Passed {
+  readonly firstAtMs: number;
+  readonly lastAtMs: number;
+  readonly count: number;
+}
+
+/** What to do about what is due: account for `missed` first, then run `runAtMs` if there is one. */
+export interface MisfirePlan {
+  readonly missed: Passed | undefined;
+  readonly runAtMs: number | undefined;
+  /** The next occurrence after these; 0 for none. Under `all` it may be in the past. */
+  readonly nextAtMs: number;
+}
+
+/** Judges the occurrences from `firstMs` (the timer's next one, at or before `nowMs`) up to `nowMs`. */
+export function planMisfires(recurrence: Recurrence, firstMs: number, nowMs: number): MisfirePlan {
+  const oldestMs = oldestToRunMs(recurrence.definition, nowMs);
+  const secondMs = nextOccurrence(recurrence, firstMs) ?? 0;
+  if (secondMs === 0 || secondMs > nowMs) {
+    if (firstMs >= oldestMs) return { missed: undefined, runAtMs: firstMs, nextAtMs: secondMs };
+    return { missed: { firstAtMs: firstMs, lastAtMs: firstMs, count: 1 }, runAtMs: undefined, nextAtMs: secondMs };
+  }
+  const lastMs = previousOccurrence(recurrence, nowMs + 1, firstMs);
+  const runAtMs = firstToRunMs(recurrence, firstMs, nowMs, lastMs);
+  if (runAtMs === undefined) {
+    return { missed: passed(recurrence, firstMs, lastMs), runAtMs, nextAtMs: after(recurrence, lastMs) };
+  }
+  const missed = runAtMs > firstMs ? passedBefore(recurrence, firstMs, runAtMs) : undefined;
+  return { missed, runAtMs, nextAtMs: after(recurrence, runAtMs) };
+}
+
+/** Of the occurrences from `firstMs` up to `nowMs`, all of which have passed, the first that is run; undefined when none is. */
+export function firstToRunMs(
+  recurrence: Recurrence,
+  firstMs: number,
+  nowMs: number,
+  lastMs: number = previousOccurrence(recurrence, nowMs + 1, firstMs),
+): number | undefined {
+  const policy = recurrence.definition.misfire;
+  const oldestMs = oldestToRunMs(recurrence.definition, nowMs);
+  if (lastMs < oldestMs) return undefined;
+  return policy.mode === "all" ? firstOfAll(recurrence, policy, firstMs, lastMs, oldestMs) : lastMs;
+}
+
+/** Occurrences before this instant are too old to run. */
+export function oldestToRunMs({ misfire }: TimerDefinition, nowMs: number): number {
+  return nowMs - (misfire.mode === "skip" ? lateGraceMs : misfire.withinMs);
+}
+
+/** All occurrences from `firstMs` up to `untilMs`, to record what passed during a run or a pause. */
+export function passedUntil(recurrence: Recurrence, firstMs: number, untilMs: number): Passed {
+  return passed(recurrence, firstMs, previousOccurrence(recurrence, untilMs + 1, firstMs));
+}
+
+/** Occurrences from `firstMs`, the timer's next one, up to and including `untilMs`. */
+export interface DueSpan {
+  readonly firstMs: number;
+  readonly untilMs: number;
+  readonly nowMs: number;
+}
+
+/** The record for a span in which nothing ran: skipped because of `overlap`, or missed for another reason. */
+export function passedRecord(
+  timer: number,
+  recurrence: Recurrence,
+  { firstMs, untilMs, nowMs }: DueSpan,
+  reason: MissReason | "overlap",
+): RunMissed | RunSkippedOverlap {
+  const { firstAtMs, lastAtMs, count } = passedUntil(recurrence, firstMs, untilMs);
+  const nextAtMs = nextOccurrence(recurrence, lastAtMs) ?? restartMs(recurrence.definition, nowMs);
+  if (reason === "overlap") return [Kind.RUN_SKIPPED_OVERLAP, timer, firstAtMs, lastAtMs, count, nextAtMs];
+  return [Kind.RUN_MISSED, timer, firstAtMs, lastAtMs, count, nextAtMs, reason];
+}
+
+/** When a fixed delay is due next after its only due occurrence did not run: one period from now; 0 for other schedules. */
+export function restartMs(definition: TimerDefinition, nowMs: number): number {
+  const { schedule } = definition;
+  return schedule.kind === "every" && isFixedDelay(definition) ? nowMs + schedule.everyMs : 0;
+}
+
+/** The first of the latest `max` that are not older than `oldestMs`, counted from the nearer end. */
+function firstOfAll(
+  recurrence: Recurrence,
+  policy: MisfirePolicy,
+  firstMs: number,
+  lastMs: number,
+  oldestMs: number,
+): number {
+  let atMs = firstMs >= oldestMs ? firstMs : after(recurrence, oldestMs - 1);
+  const surplus = countOccurrences(recurrence, atMs, lastMs) - policy.max;
+  if (surplus < policy.max) {
+    for (let i = 0; i < surplus; i++) atMs = after(recurrence, atMs);
+    return atMs;
+  }
+  atMs = lastMs;
+  for (let i = 1; i < policy.max; i++) atMs = previousOccurrence(recurrence, atMs, firstMs);
+  return atMs;
+}
+
+function passedBefore(recurrence: Recurrence, firstMs: number, beforeMs: number): Passed {
+  return passed(recurrence, firstMs, previousOccurrence(recurrence, beforeMs, firstMs));
+}
+
+function passed(recurrence: Recurrence, firstAtMs: number, lastAtMs: number): Passed {
+  return { firstAtMs, lastAtMs, count: countOccurrences(recurrence, firstAtMs, lastAtMs) };
+}
+
+function after(recurrence: Recurrence, atMs: number): number {
+  return nextOccurrence(recurrence, atMs) ?? 0;
+}

@@ -1,0 +1,42 @@
+/**
+ * Decides who may make the runtime execute something with its own rights: a module, a command or an HTTP request.
+ *
+ * The operations call these checks. An entry point (HTTP, the dashboard, MCP) only states what its caller was granted, in the `targets`
+ * input. Without `targets` the caller owns the data directory, and may do anything.
+ */
+
+import { KronError } from "../../primitives/errors.ts";
+import type { TimerDefinition } from "../model/definition.ts";
+
+/** The kinds of target that a caller may use, or undefined for all of them. */
+export type AllowedTargets = readonly string[] | undefined;
+
+/** These run the application's own code, which decides what to do with a payload. */
+export const applicationTargets: readonly string[] = ["task", "callback"];
+
+/** Throws `KRON_FORBIDDEN` unless the caller may create a timer with this definition, or change a timer to it. */
+export function checkMayDefine({ target, heartbeat }: TimerDefinition, allowed: AllowedTargets): void {
+  // The runtime sends a heartbeat from its own network, just like an `http` target.
+  if (heartbeat !== undefined) requireTarget("http", allowed, "define a timer with a heartbeat");
+  requireTarget(target.kind, allowed, `define a timer with a ${target.kind} target`);
+}
+
+/** Throws `KRON_FORBIDDEN` unless the caller may run this timer with its own payload, which can decide what a command does. */
+export function checkMayPassPayload({ target: { kind } }: TimerDefinition, allowed: AllowedTargets): void {
+  if (!applicationTargets.includes(kind)) requireTarget(kind, allowed, `pass a payload to a ${kind} target`);
+}
+
+/** Whether changing a timer's target gives its payloads to a kind of target that their senders may not be allowed to use. */
+export function isPrivilegeChange(from: string, to: string): boolean {
+  // Only the application defines callbacks, so nobody else can set up a change from one.
+  return from !== to && from !== "callback" && !applicationTargets.includes(to);
+}
+
+function requireTarget(kind: string, allowed: AllowedTargets, action: string): void {
+  if (allowed === undefined || allowed.includes(kind)) return;
+  const hint =
+    kind === "callback"
+      ? "Only the application can change its own callback timers"
+      : `This needs --allow ${kind} on kron mcp, or on kron server start along with the token of an admin without a tenant`;
+  throw new KronError("KRON_FORBIDDEN", `Not allowed to ${action}`, { hint, details: { target: kind } });
+}

@@ -1,0 +1,452 @@
+/**
+ * The ids of one-shots that have ended and left the table of timers. An id stays here until history has dropped its last row, so it
+ * protects from repeats for as long. Everything else about such a timer is in its rows.
+ * A new timer with such an id, as after a cancellation, comes first. The old entry stays until that timer is forgotten, which saves each new job a search.
+ *
+ * An id is kept as its keyed hash of 64 bits, in 16 bytes. With 10 million ids here and as many new ones each month, a new id is taken for
+ * an ended one once in 15,000 years. The first 12 bits of the hash choose one of the parts, which are sorted arrays:
+ *
+ *     0          4                               8            14                    15
+ *     | hash: 32 | hash: 20, hash of the task: 12 | lastRow: 48 | status: 4, outcome: 4 | rows: 8 |      little-endian
+ *
+ * So equal logs give equal bytes, and no change moves more than a part.
+ *
+ * New ids change all parts. So a snapshot has the entries in _groups_ by their last row, and a checkpoint writes only the newest groups. In a
+ * group, bytes 12 and 13 of an entry are the number of its part.
+ */
+
+import { keyedHash, stableHash } from "../../primitives/hash.ts";
+import { type EndState, endStateOf, outcomeCode } from "../model/outcome.ts";
+
+/** What is known of a timer that was forgotten. */
+export interface EndedId {
+  /** The `n` of its newest row. */
+  readonly lastRow: number;
+  /** Its `Status`, and the `outcomeCode` of that row. */
+  readonly status: number;
+  readonly lastOutcome: number;
+  /** How many rows it had; 255 stands for any greater number. */
+  readonly rowCount: number;
+  /** See `taskCheckOf`. */
+  readonly taskCheck: number;
+}
+
+/** An `EndedId` with the id itself. */
+export interface NamedEnd extends EndedId {
+  readonly id: string;
+}
+
+/** The values of `EndedIds` besides its parts: the key of the hash, the limits of `drop`, and the number of ids. */
+export type EndedIdsHead = readonly [
+  key0: number,
+  key1: number,
+  jobsThrough: number,
+  deadThrough: number,
+  size: number,
+];
+
+/** A part or a group, with its number. */
+export type NumberedBytes = readonly [number: number, bytes: Uint8Array];
+
+/** The numbers of the groups that have changed, and all parts as they were then. */
+export interface IdChanges {
+  readonly groups: readonly number[];
+  readonly parts: readonly (Entries | undefined)[];
+}
+
+/** The most rows that `EndedId.rowCount` counts. */
+export const countedRowsMax = 255;
+
+const entryBytes = 16;
+const cacheLineBytes = 64;
+/** Up to this size, a loop moves entries faster than `copyWithin`. */
+const movedBytesMax = 24 * entryBytes;
+const checkBits = 12;
+const partCount = 1 << checkBits;
+const rowsPerGroup = 4_096;
+const checkMask = (1 << checkBits) - 1;
+const noBytes = new Uint8Array(0);
+const deadCode = outcomeCode("DEAD");
+const addedTogether = 64;
+/** The parts and hashes of the ids that are being added. Nothing reads `fetched`, but V8 would leave out a loop without a result. */
+const added = {
+  numbers: new Uint32Array(addedTogether),
+  firstWords: new Uint32Array(addedTogether),
+  secondWords: new Uint32Array(addedTogether),
+  fetched: new Uint8Array(addedTogether),
+};
+
+/** The state of an ended id, as users see it. */
+export function stateOfEnded({ status, lastOutcome }: EndedId): EndState {
+  return endStateOf(status, lastOutcome);
+}
+
+/** Ended ids by their hashes. Changed by `apply` alone. */
+export class EndedIds {
+  /** How many ids are in each state. */
+  readonly counts: Record<EndState, number> = { completed: 0, dead: 0, missed: 0, cancelled: 0 };
+  /** By their numbers; empty until the first id is added. */
+  #parts: (Entries | undefined)[] = [];
+  readonly #changedGroups = new Set<number>();
+  /** 0 and 0 until the first id is added. */
+  readonly #key = new Uint32Array(2);
+  readonly #hash = new Uint32Array(2);
+  #jobsThrough = 0;
+  #deadThrough = 0;
+  #size = 0;
+
+  get size(): number {
+    return this.#size;
+  }
+
+  get head(): EndedIdsHead {
+    return [this.#key[0] as number, this.#key[1] as number, this.#jobsThrough, this.#deadThrough, this.#size];
+  }
+
+  get(id: string): EndedId | undefined {
+    if (this.#size === 0) return undefined;
+    const part = this.#parts[this.#numberOf(id)];
+    const at = part?.find(this.#hash) ?? -1;
+    return at < 0 ? undefined : part?.read(at);
+  }
+
+  /**
+   * Adds or replaces ids, except those whose row was dropped already. An empty table takes its key from `secret`, so that a tenant cannot
+   * choose ids with the hashes of others.
+   */
+  add(all: readonly NamedEnd[], secret: string): void {
+    const kept: NamedEnd[] = [];
+    for (const ended of all) {
+      if (this.#isDropped(ended)) this.delete(ended.id);
+      else kept.push(ended);
+    }
+    if (this.#size === 0 && kept.length > 0) this.#key.set([stableHash(secret, 1), stableHash(secret, 2)]);
+    for (let from = 0; from < kept.length; from += addedTogether) this.#addSome(kept.slice(from, from + addedTogether));
+  }
+
+  /** Most of the time of a change is the wait for memory. In a loop that only reads, the processor waits for many places at once. */
+  #addSome(some: readonly NamedEnd[]): void {
+    const hash = this.#hash;
+    for (let i = 0; i < some.length; i++) {
+      added.numbers[i] = this.#numberOf((some[i] as NamedEnd).id);
+      added.firstWords[i] = hash[0] as number;
+      added.secondWords[i] = hash[1] as number;
+    }
+    for (let i = 0; i < some.length; i++) {
+      added.fetched[i] = this.#parts[added.numbers[i] as number]?.fetch(added.firstWords[i] as number) ?? 0;
+    }
+    for (let i = 0; i < some.length; i++) {
+      hash[0] = added.firstWords[i] as number;
+      hash[1] = added.secondWords[i] as number;
+      this.#put(this.#toChange(added.numbers[i] as number), some[i] as NamedEnd);
+    }
+  }
+
+  #put(part: Entries, ended: EndedId): void {
+    const at = part.find(this.#hash);
+    if (at >= 0) this.#count(part.read(at), -1);
+    else part.insert(~at);
+    part.write(at < 0 ? ~at : at, this.#hash, ended);
+    this.#count(ended, 1);
+  }
+
+  delete(id: string): void {
+    const ended = this.get(id);
+    if (ended === undefined) return;
+    const part = this.#toChange(this.#numberOf(id));
+    part.remove(part.find(this.#hash));
+    this.#count(ended, -1);
+  }
+
+  /** Whether `drop` with these limits would move one of them. */
+  isBehind(jobsThrough: number, deadThrough: number): boolean {
+    return jobsThrough > this.#jobsThrough || deadThrough > this.#deadThrough;
+  }
+
+  /** Removes the ids whose last row is at most `jobsThrough`, or for dead ones `deadThrough`. It looks at all ids. */
+  drop(jobsThrough: number, deadThrough: number): void {
+    this.#jobsThrough = Math.max(this.#jobsThrough, jobsThrough);
+    this.#deadThrough = Math.max(this.#deadThrough, deadThrough);
+    const through = Math.max(this.#jobsThrough, this.#deadThrough);
+    const isDropped = (part: Entries, at: number): boolean =>
+      part.lastRowAt(at) <= through && this.#isDropped(part.read(at));
+    for (const [number, present] of this.#parts.entries()) {
+      if (present === undefined) continue;
+      let kept = 0;
+      while (kept < present.length && !isDropped(present, kept)) kept += entryBytes;
+      if (kept === present.length) continue;
+      const part = this.#toChange(number);
+      for (let at = kept; at < part.length; at += entryBytes) {
+        if (isDropped(part, at)) this.#count(part.read(at), -1);
+        else {
+          part.copy(part.view, at, kept);
+          kept += entryBytes;
+        }
+      }
+      part.cut(kept);
+    }
+  }
+
+  /** All parts that have ids, by their numbers. */
+  parts(): NumberedBytes[] {
+    return this.#parts.flatMap((part, number): NumberedBytes[] =>
+      part?.length ? [[number, part.sorted().bytes]] : [],
+    );
+  }
+
+  /** What has changed since the last call. Later changes leave the result as it is. */
+  takeChanges(): IdChanges {
+    const groups = [...this.#changedGroups].sort((one, other) => one - other);
+    this.#changedGroups.clear();
+    for (const part of this.#parts) if (part !== undefined) part.isTaken = true;
+    return { groups, parts: [...this.#parts] };
+  }
+
+  /** Gives back what `takeChanges` returned, after a failed write. */
+  returnChanges({ groups }: IdChanges): void {
+    for (const group of groups) this.#changedGroups.add(group);
+  }
+
+  /** Fills an empty table. `visitGroups` passes each group to its argument. The size follows from the groups, not from the head. */
+  restore(head: EndedIdsHead, visitGroups: (take: (...group: NumberedBytes) => void) => void): void {
+    const [key0, key1, jobsThrough, deadThrough, size] = head;
+    this.#key.set([key0, key1]);
+    this.#jobsThrough = jobsThrough;
+    this.#deadThrough = deadThrough;
+    if (size > 0) this.#parts = Array.from({ length: partCount });
+    // Few parts have more entries than two standard deviations above the mean.
+    const room = Math.ceil(size / partCount + 2 * Math.sqrt(size / partCount)) * entryBytes;
+    const ends = new Uint32Array(256);
+    visitGroups((group, bytes) => {
+      const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength);
+      const highRow = Math.floor((group * rowsPerGroup) / 2 ** 32);
+      for (let at = 0; at < bytes.length; at += entryBytes) {
+        const number = view.getUint16(at + 12, true);
+        this.#parts[number] ??= new Entries(noBytes, room);
+        this.#parts[number].append(view, at, highRow);
+        (ends[view.getUint8(at + 14)] as number) += 1;
+      }
+    });
+    for (const [end, count] of ends.entries()) {
+      if (count > 0) this.counts[endStateOf(end >> 4, end & 15)] += count;
+      this.#size += count;
+    }
+  }
+
+  /** The number of the part of an id. The rest of its hash is in `#hash` afterwards, as in an entry. */
+  #numberOf(id: string): number {
+    const hash = this.#hash;
+    keyedHash(id, this.#key, hash);
+    const number = (hash[1] as number) & checkMask;
+    hash[1] = (hash[1] as number) >>> checkBits;
+    return number;
+  }
+
+  /** A part that may be changed. A checkpoint may still be writing the bytes that it has taken, so the first change after it copies them. */
+  #toChange(number: number): Entries {
+    const present = this.#parts[number];
+    if (present !== undefined && !present.isTaken) return present;
+    const bytes = present?.bytes ?? noBytes;
+    const part = new Entries(bytes, roomFor(bytes.length));
+    part.isSorted = present?.isSorted ?? true;
+    if (this.#parts.length === 0) this.#parts = Array.from({ length: partCount });
+    this.#parts[number] = part;
+    return part;
+  }
+
+  #isDropped(ended: EndedId): boolean {
+    if (ended.lastRow > this.#jobsThrough && ended.lastRow > this.#deadThrough) return false;
+    const isDead = ended.lastOutcome === deadCode || stateOfEnded(ended) === "dead";
+    return ended.lastRow <= (isDead ? this.#deadThrough : this.#jobsThrough);
+  }
+
+  #count(ended: EndedId, by: 1 | -1): void {
+    this.#changedGroups.add(groupOf(ended.lastRow));
+    this.counts[stateOfEnded(ended)] += by;
+    this.#size += by;
+  }
+}
+
+/** Yields the bytes that it has read, after each part. Returns the groups that have changed, also empty ones. */
+export function* gatherGroups({ groups, parts }: IdChanges): Generator<number, NumberedBytes[]> {
+  const gathered = new Map(groups.map((group) => [group, new Entries(noBytes, 0)]));
+  const leastRow = groups.reduce((one, other) => Math.min(one, other), Number.POSITIVE_INFINITY) * rowsPerGroup;
+  for (const [number, part] of groups.length === 0 ? [] : parts.entries()) {
+    if (part === undefined) continue;
+    part.sorted();
+    for (let at = 0; at < part.length; at += entryBytes) {
+      const row = part.lastRowAt(at);
+      if (row >= leastRow) gathered.get(groupOf(row))?.append(part.view, at, number);
+    }
+    yield part.length;
+  }
+  return Array.from(gathered, ([group, { bytes }]) => [group, bytes]);
+}
+
+function groupOf(row: number): number {
+  return Math.floor(row / rowsPerGroup);
+}
+
+/** The bytes for a part that grows: an eighth more. A small part gets 24 entries more, as it takes long to get new memory. */
+function roomFor(length: number): number {
+  return length + Math.max(length >> 3, 24 * entryBytes);
+}
+
+/** A part or a group. Positions count bytes. */
+class Entries {
+  length: number;
+  /** A restored part is sorted when it is first used, as sorting takes most of the time of a start. */
+  isSorted = true;
+  /** Whether a checkpoint has taken it. Then it must not change. */
+  isTaken = false;
+  #bytes: Uint8Array;
+  #view: DataView;
+
+  /** Copies `bytes`. */
+  constructor(bytes: Uint8Array, room: number) {
+    this.length = bytes.length;
+    this.#bytes = new Uint8Array(room);
+    this.#bytes.set(bytes);
+    this.#view = new DataView(this.#bytes.buffer, 0, room);
+  }
+
+  get bytes(): Uint8Array {
+    return this.#bytes.subarray(0, this.length);
+  }
+
+  get view(): DataView {
+    return this.#view;
+  }
+
+  /** Where a hash with this first word is expected. Hashes are spread evenly. */
+  #placeOf(word: number): number {
+    return Math.floor((word / 2 ** 32) * (this.length / entryBytes));
+  }
+
+  /** Reads bytes around the place of a hash with this first word, which brings them into the processor's cache. */
+  fetch(word: number): number {
+    if (this.length === 0) return 0;
+    const at = this.#placeOf(word) * entryBytes;
+    const view = this.#view;
+    const before = Math.max(0, at - cacheLineBytes);
+    const after = Math.min(this.length - 1, at + cacheLineBytes);
+    return view.getUint8(before) ^ view.getUint8(at) ^ view.getUint8(after) ^ view.getUint8(this.length - 1);
+  }
+
+  /** The position of a hash. If it is missing, the bitwise complement of the position at which it belongs. */
+  find(hash: Uint32Array): number {
+    this.sorted();
+    let at = this.#placeOf(hash[0] as number) * entryBytes;
+    while (at > 0 && this.#compare(at - entryBytes, hash) >= 0) at -= entryBytes;
+    while (at < this.length && this.#compare(at, hash) < 0) at += entryBytes;
+    return at < this.length && this.#compare(at, hash) === 0 ? at : ~at;
+  }
+
+  #compare(at: number, hash: Uint32Array): number {
+    const view = this.#view;
+    const first = view.getUint32(at, true) - (hash[0] as number);
+    return first === 0 ? (view.getUint32(at + 4, true) >>> checkBits) - (hash[1] as number) : first;
+  }
+
+  lastRowAt(at: number): number {
+    return this.#view.getUint32(at + 8, true) + this.#view.getUint16(at + 12, true) * 2 ** 32;
+  }
+
+  read(at: number): EndedId {
+    const view = this.#view;
+    const end = view.getUint8(at + 14);
+    return {
+      lastRow: this.lastRowAt(at),
+      status: end >> 4,
+      lastOutcome: end & 15,
+      rowCount: view.getUint8(at + 15),
+      taskCheck: view.getUint32(at + 4, true) & checkMask,
+    };
+  }
+
+  write(at: number, hash: Uint32Array, { lastRow, status, lastOutcome, rowCount, taskCheck }: EndedId): void {
+    const view = this.#view;
+    view.setUint32(at, hash[0] as number, true);
+    view.setUint32(at + 4, ((hash[1] as number) << checkBits) | taskCheck, true);
+    view.setUint32(at + 8, lastRow, true);
+    view.setUint16(at + 12, Math.floor(lastRow / 2 ** 32), true);
+    view.setUint8(at + 14, (status << 4) | lastOutcome);
+    view.setUint8(at + 15, Math.min(rowCount, countedRowsMax));
+  }
+
+  /** Makes room for an entry. */
+  insert(at: number): void {
+    if (this.length + entryBytes > this.#bytes.length) this.#resize(roomFor(this.length));
+    const view = this.#view;
+    if (this.length - at > movedBytesMax) this.#bytes.copyWithin(at + entryBytes, at, this.length);
+    else {
+      for (let from = this.length - 4; from >= at; from -= 4) {
+        view.setInt32(from + entryBytes, view.getInt32(from, true), true);
+      }
+    }
+    this.length += entryBytes;
+  }
+
+  remove(at: number): void {
+    this.#bytes.copyWithin(at, at + entryBytes, this.length);
+    this.length -= entryBytes;
+  }
+
+  /** Copies one entry. For 16 bytes this is faster than `copyWithin`. */
+  copy(source: DataView, from: number, to: number): void {
+    const view = this.#view;
+    for (let at = 0; at < entryBytes; at += 4) view.setInt32(to + at, source.getInt32(from + at, true), true);
+  }
+
+  /** Adds an entry at the end, with `value` in its bytes 12 and 13. */
+  append(source: DataView, from: number, value: number): void {
+    const at = this.length;
+    if (at + entryBytes > this.#bytes.length) this.#resize(roomFor(this.length));
+    this.copy(source, from, at);
+    this.#view.setUint16(at + 12, value, true);
+    this.length += entryBytes;
+    this.isSorted = false;
+  }
+
+  sorted(): this {
+    if (!this.isSorted) this.#sort();
+    this.isSorted = true;
+    return this;
+  }
+
+  /** Sorts by hash: a counting sort by the expected places, and an insertion sort among entries with the same place. */
+  #sort(): void {
+    const source = new DataView(this.bytes.slice().buffer, 0, this.length);
+    const ends = new Uint32Array(this.length / entryBytes + 1);
+    for (let at = 0; at < this.length; at += entryBytes) {
+      (ends[this.#placeOf(source.getUint32(at, true)) + 1] as number) += entryBytes;
+    }
+    for (let place = 1; place < ends.length; place++) (ends[place] as number) += ends[place - 1] as number;
+    // An unused entry then comes before every hash.
+    this.#bytes.fill(0);
+    const hash = new Uint32Array(2);
+    for (let at = 0; at < this.length; at += entryBytes) {
+      hash[0] = source.getUint32(at, true);
+      hash[1] = source.getUint32(at + 4, true) >>> checkBits;
+      const place = this.#placeOf(hash[0]);
+      let to = ends[place] as number;
+      ends[place] = to + entryBytes;
+      for (; to > 0 && this.#compare(to - entryBytes, hash) > 0; to -= entryBytes) {
+        this.copy(this.#view, to - entryBytes, to);
+      }
+      this.copy(source, at, to);
+    }
+  }
+
+  /** Keeps only the first `length` bytes, and frees the memory if that is less than half of it. */
+  cut(length: number): void {
+    this.length = length;
+    if (2 * length < this.#bytes.length) this.#resize(length);
+  }
+
+  #resize(room: number): void {
+    const resized = new Entries(this.bytes, room);
+    this.#bytes = resized.#bytes;
+    this.#view = resized.#view;
+  }
+}

@@ -1,0 +1,140 @@
+/**
+ * Removes secrets from definitions and options before they're shown. Runners use the stored definition instead.
+ *
+ * Environment variables, headers and query parameters are always hidden, whatever their names. Command arguments and payloads are
+ * free-form, so they only get the best-effort treatment in `redact-text.ts`.
+ */
+
+import type { CommandTarget, HttpTarget, TargetSpec, TimerDefinition } from "../model/definition.ts";
+import { copyPayload } from "../model/payload.ts";
+import { isPlainObject, optionError } from "../options/option-parser.ts";
+import { isSecretName, redactCommandLine, redactedInText, redactedText, withoutUrls } from "./redact-text.ts";
+
+/** Redacts the target, and hides webhook and heartbeat URLs. Returns `definition` itself if it can't hold a secret. */
+export function redactDefinition(definition: TimerDefinition): TimerDefinition {
+  const { heartbeat, notification } = definition;
+  const target = redactTarget(definition.target);
+  if (notification !== undefined) return { ...definition, target: mapStrings(target, withoutUrls) };
+  if (heartbeat !== undefined) return { ...definition, target, heartbeat: withoutUrls(heartbeat) };
+  return target === definition.target ? definition : { ...definition, target };
+}
+
+/** Whether `text` is exactly one variable reference, such as `${env:HOOK}`. */
+export function isReference(text: string): boolean {
+  return /^\$\{env:[A-Za-z_]\w*\}$/.test(text);
+}
+
+/** Hides environment, header and query values, and arguments that look like secrets. Variable references stay visible. */
+export function redactTarget(target: TargetSpec): TargetSpec {
+  const args = target.kind === "command" ? redactArguments(target) : [];
+  return mapStrings(target, (text, place, index) => {
+    if (index !== undefined) return args[index] as string;
+    return place === "http.url" ? redactUrl(text) : hide(text);
+  });
+}
+
+/** Lists the options that contain `[redacted]`, such as `env.TOKEN`, `command[2]`, `http.url` or `heartbeat`. */
+export function redactedPlaces(target: TargetSpec, heartbeat = ""): string[] {
+  const places = heartbeat.includes(redactedText) ? ["heartbeat"] : [];
+  mapStrings(target, (text, place) => {
+    if (text.includes(redactedText)) places.push(place);
+    return text;
+  });
+  return places;
+}
+
+/** Throws `KRON_OPTION_INVALID` if a target has `[redacted]` in place of a secret. `hint` says where to get the secret. */
+export function refuseRedacted(target: TargetSpec, hint: string): void {
+  const [place] = redactedPlaces(target);
+  if (place === undefined) return;
+  throw optionError(place, `Expected the secret of ${place}, got ${redactedText} in its place`, hint);
+}
+
+/** Redacts free-form data, such as a payload or a runtime option called `name`, on a best-effort basis. */
+export function redacted(value: unknown, name = ""): unknown {
+  if ((name === "notify" || name === "heartbeat") && value !== undefined) return redacted(withoutHooks(value));
+  if (isSecretName(name) && value !== undefined && value !== null) {
+    return typeof value === "string" ? hide(value) : redactedText;
+  }
+  if (typeof value === "string") return redactedInText(value);
+  if (Array.isArray(value)) return value.map((item, index) => redacted(item, flagBefore(value, index)));
+  if (!isPlainObject(value)) return value;
+  return Object.fromEntries(Object.entries(value).map(([key, member]) => [key, redacted(member, key)]));
+}
+
+function hide(value: string): string {
+  return value === "" || isReference(value.replace(/^(?:Bearer|Basic) /, "")) ? value : redactedText;
+}
+
+function redactUrl(url: string): string {
+  const at = url.indexOf("?");
+  if (at < 0) return url;
+  // A parameter without `=` is all value.
+  const hideValue = (parameter: string): string => {
+    const start = parameter.indexOf("=") + 1;
+    return start === parameter.length ? parameter : parameter.slice(0, start) + redactedText;
+  };
+  return `${url.slice(0, at)}?${url
+    .slice(at + 1)
+    .split("&")
+    .map(hideValue)
+    .join("&")}`;
+}
+
+function redactArguments({ command, shell }: CommandTarget): string[] {
+  return command.map((argument, index) => {
+    const flag = flagBefore(command, index);
+    if (isSecretName(flag)) return hide(argument);
+    // Without a shell, as in `env NAME=value`, the value is the whole rest of the argument.
+    const [prefix] = shell || /^-\w*c$/.test(flag) ? [] : (/^[A-Z_][A-Z\d_]*=/.exec(argument) ?? []);
+    if (prefix !== undefined) return prefix + hide(argument.slice(prefix.length));
+    return redactCommandLine(argument).replace(/(:\/\/)[^\s/?#]{1,4096}@/g, `$1${redactedText}@`);
+  });
+}
+
+/** The flag that the argument at `index` is the value of, or "" if there is none. */
+function flagBefore(values: readonly unknown[], index: number): string {
+  const [before, value] = [values[index - 1], values[index]];
+  const isValue = typeof value === "string" && !value.startsWith("-");
+  return isValue && typeof before === "string" && /^--?[A-Za-z][\w-]*$/.test(before) ? before : "";
+}
+
+function withoutHooks(value: unknown): unknown {
+  if (typeof value === "string") return redactCommandLine(withoutUrls(value));
+  if (Array.isArray(value)) return value.map(withoutHooks);
+  if (!isPlainObject(value)) return value;
+  const members = Object.entries(value).map(([key, member]) => [
+    key,
+    key === "headers" ? redactedText : withoutHooks(member),
+  ]);
+  return Object.fromEntries(members);
+}
+
+/** `place` is the option that holds `text`. `index` is set for a command's arguments. */
+type MapString = (text: string, place: string, index?: number) => string;
+
+/** Returns a frozen copy of `target`, with `map` applied to each string that can hold a secret. */
+function mapStrings(target: TargetSpec, map: MapString): TargetSpec {
+  if (target.kind === "command") return mapCommand(target, map);
+  return target.kind === "http" ? mapRequest(target, map) : target;
+}
+
+function mapCommand(target: CommandTarget, map: MapString): CommandTarget {
+  const { command, env, shell } = target;
+  return Object.freeze({
+    ...target,
+    command: Object.freeze(command.map((text, index) => map(text, shell ? "command" : `command[${index}]`, index))),
+    env: Object.freeze(Object.fromEntries(Object.entries(env).map(([name, text]) => [name, map(text, `env.${name}`)]))),
+  });
+}
+
+function mapRequest(target: HttpTarget, map: MapString): HttpTarget {
+  const { url, headers, body, success } = target;
+  return Object.freeze({
+    ...target,
+    url: map(url, "http.url"),
+    headers: headers.map(([name, text]) => Object.freeze([name, map(text, `http.headers.${name}`)] as const)),
+    body: copyPayload(body),
+    success: success.map(([from, to]) => [from, to] as const),
+  });
+}

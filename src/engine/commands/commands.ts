@@ -1,0 +1,609 @@
+/** Turns requests of users into records: schedule, pause, resume, cancel, trigger. */
+
+import { type Outcome, type Refusal, refused } from "../../core/apply/applied.ts";
+import { wouldCarryPayload } from "../../core/apply/apply-timer.ts";
+import { encodeDefinition } from "../../core/model/definition-codec.ts";
+import { tenantOf } from "../../core/model/ids.ts";
+import { wellFormed } from "../../core/model/logged-error.ts";
+import { isDone, Status } from "../../core/model/outcome.ts";
+import { loggedBytes } from "../../core/model/payload.ts";
+import { Kind, type LogRecord, nextAtMsOf, timerBefore, timerOf } from "../../core/model/record.ts";
+import { formatRunId } from "../../core/model/run.ts";
+import { isOneShot } from "../../core/plan/recurrence.ts";
+import {
+  asksForRun,
+  type ChangePlan,
+  type Planning,
+  planCancel,
+  planPause,
+  planResume,
+  planSchedule,
+} from "../../core/plan/schedule-plan.ts";
+import { type AllowedTargets, checkMayPassPayload } from "../../core/policy/privileges.ts";
+import { isReboot } from "../../core/state/definition-table.ts";
+import { BusyMap } from "../../primitives/churn-map.ts";
+import { isKronError, KronError } from "../../primitives/errors.ts";
+import type { Engine } from "../engine.ts";
+import { findTimer } from "./find-timer.ts";
+import { KeyedMutex } from "./keyed-mutex.ts";
+import {
+  type GivenCallbacks,
+  type Registration,
+  taskOf,
+  weightOf,
+  whyRowMayNotChange,
+  whyTaken,
+  withCurrentClock,
+} from "./registration.ts";
+
+/** The result of `schedule`. `queued`: kept in memory until `start`. `replaced`: a later call for the timer took its place. */
+export interface ScheduleResult {
+  readonly timerId: string;
+  readonly action: "created" | "updated" | "unchanged" | "queued" | "replaced";
+}
+
+/** The result of `trigger`: the new run, and whether its first attempt began at once or waits. */
+export interface TriggerResult {
+  readonly timerId: string;
+  readonly runId: string;
+  readonly state: "running" | "waiting";
+}
+
+/** The result of `pause`, `resume` and `cancel`; `changed` is false if there was nothing to change. */
+export interface ChangeResult {
+  readonly timerId: string;
+  readonly changed: boolean;
+}
+
+/** A `ChangePlan` for one timer, which it finds itself. */
+export type TimerPlan = (planning: Planning) => readonly LogRecord[];
+
+/** The arguments of `schedule`. */
+interface ScheduleCall {
+  readonly registration: Registration;
+  readonly attach: ((slot: number) => void) | undefined;
+  readonly caller: GivenCallbacks | undefined;
+}
+
+/** A `schedule` call that waits. A later one replaces it. */
+interface NextSchedule {
+  call: ScheduleCall;
+  readonly result: Promise<ScheduleResult>;
+}
+
+/** How often a change is tried if others come first. */
+const conflictsMax = 16;
+
+/** With fewer waiting runs, a new one is never refused for lack of memory. */
+const freeRuns = 10_000;
+const triggersPerCheck = 100;
+
+/** For records that are refused only together with their change, whose caller gets the error. */
+const goesWithChange = (): void => undefined;
+
+/** Changes to timers. Each promise resolves when the change is durable. */
+export class Commands {
+  readonly #engine: Engine;
+  readonly #maxWaiting: number;
+  readonly #isHeapFull: () => boolean;
+  #isFull = false;
+  #triggerCount = 0;
+  readonly #locks = new KeyedMutex();
+  /** The waiting `schedule` call of each timer, if no other call for the timer came after it. */
+  readonly #next = new BusyMap<string, NextSchedule>();
+
+  /** Slots of scheduled timers that do not run yet, because another change of them comes first. */
+  readonly #beforeChange = new Map<string, number>();
+
+  /** `maxWaiting`: how many runs of one timer may wait. `isHeapFull`: whether memory is nearly used up. */
+  constructor(engine: Engine, maxWaiting: number, isHeapFull = () => false) {
+    this.#engine = engine;
+    this.#maxWaiting = maxWaiting;
+    this.#isHeapFull = isHeapFull;
+  }
+
+  /**
+   * Creates or updates the timer, if its definition is new. `attach` gets its slot before any run can start. Of several waiting calls, only
+   * the last is carried out, as a timer may be postponed with each request. `caller`: the callbacks that the calling process has given
+   * before. Rejects with `KRON_ID_TAKEN`.
+   */
+  schedule(
+    registration: Registration,
+    attach?: ScheduleCall["attach"],
+    caller?: GivenCallbacks,
+  ): Promise<ScheduleResult> {
+    const { id } = registration;
+    const call: ScheduleCall = { registration, attach, caller };
+    const next = this.#next.get(id);
+    if (next !== undefined && mayReplace(registration, next.call.registration)) {
+      next.call = call;
+      return resultOf(next, registration);
+    }
+    if (this.#locks.whenUnlocked(id) !== undefined) return this.#scheduleNext(call);
+    let isChange = false;
+    const result = new Promise<ScheduleResult>((resolve, reject) => {
+      isChange = this.#schedule(call, resolve, reject);
+    });
+    // After a start most timers are unchanged, and their calls are settled by now.
+    if (isChange) this.#locks.hold(id, result);
+    return result;
+  }
+
+  /**
+   * As `schedule`, for a registration that depends on the timer. `read` gets its slot when the earlier changes of the timer are made, and may
+   * throw. No later call replaces this one.
+   */
+  async scheduleInTurn(id: string, read: (slot: number | undefined) => Registration): Promise<ScheduleResult> {
+    const change = (): Promise<ScheduleResult> =>
+      new Promise((resolve, reject) => {
+        const registration = read(this.#timers.slotOf(id));
+        this.#schedule({ registration, attach: undefined, caller: undefined }, resolve, reject);
+      });
+    return this.#withLock(id, change);
+  }
+
+  async #scheduleNext(call: ScheduleCall): Promise<ScheduleResult> {
+    const { id } = call.registration;
+    const result = this.#withLock(id, () => {
+      if (this.#next.get(id) === next) this.#next.delete(id);
+      return new Promise<ScheduleResult>((resolve, reject) => {
+        this.#schedule(next.call, resolve, reject);
+      });
+    });
+    const next: NextSchedule = { call, result };
+    this.#next.set(id, next);
+    return resultOf(next, call.registration);
+  }
+
+  /** Whether a change was proposed; otherwise the call is settled. `tries`: how many times another change came first. */
+  #schedule(
+    call: ScheduleCall,
+    resolve: (result: ScheduleResult) => void,
+    reject: (error: KronError | undefined) => void,
+    tries = 0,
+  ): boolean {
+    const restoring = this.#engine.ended.restore(call.registration.id);
+    if (restoring === undefined) return this.#scheduleNow(call, resolve, reject, tries);
+    const next = (isRestored: boolean): boolean =>
+      isRestored ? this.#schedule(call, resolve, reject, tries) : this.#scheduleNow(call, resolve, reject, tries);
+    restoring.then(next).catch(reject);
+    return true;
+  }
+
+  /** The same for a timer that is in the state, or new. */
+  #scheduleNow(
+    call: ScheduleCall,
+    resolve: (result: ScheduleResult) => void,
+    reject: (error: KronError | undefined) => void,
+    tries: number,
+  ): boolean {
+    const { caller } = call;
+    const registration = withCurrentClock(call.registration, this.#engine.clock);
+    const { id } = registration;
+    const attach = (at: number): void => {
+      call.attach?.(at);
+      caller?.add(at, this.#timers.reference(at));
+      if (registration.isDeclared === true) this.#engine.ended.noteDeclared(at);
+    };
+    const { data, taskDefaults } = this.#engine;
+    const slot = this.#timers.slotOf(id);
+    const isNew = slot === undefined || this.#timers.status.get(slot) === Status.CANCELLED;
+    const declaresLate = registration.isDeclared !== true && this.#givesCallback(call, slot);
+    const asked = declaresLate ? { ...registration, isDeclared: true } : registration;
+    const requestId = requestOf(asked);
+    const isRepeated = requestId !== undefined && data.requests.get(requestId) !== undefined;
+    const taken = isNew || isRepeated ? undefined : whyTaken(data.definitionOf(slot), asked, "schedule");
+    if (taken !== undefined) {
+      reject(taken);
+      return false;
+    }
+    const filled = taskDefaults.fill(registration, tenantOf(id));
+    const number = data.definitions.numberOf(filled.key);
+    // A shared definition's number is shorter than the definition.
+    const definition = number === 0 ? encodeDefinition(filled.definition) : number;
+    const plan = isRepeated ? undefined : planSchedule(this.#planning(), asked, definition);
+    if (plan === undefined) {
+      // The timer of a repeated request may have been cancelled since.
+      if (!isNew) {
+        attach(slot);
+        this.#engine.noteCallback(slot);
+      }
+      resolve({ timerId: id, action: "unchanged" });
+      return false;
+    }
+    const isChecked = !isNew && registration.isRow === true;
+    const carriesPayload = slot !== undefined && wouldCarryPayload(data, slot, registration.definition, plan.change);
+    const obstacle =
+      (isChecked ? whyRowMayNotChange(id, data.definitionOf(slot), registration.definition) : undefined) ??
+      (carriesPayload ? payloadInUse(registration) : undefined) ??
+      (tries < conflictsMax ? this.#engine.whyNoChange() : tooManyConflicts(id));
+    if (obstacle !== undefined) {
+      reject(obstacle);
+      return false;
+    }
+    const { missed, change, late } = plan;
+    this.#warnIfOver(registration, nextAtMsOf(change));
+    if (!isNew) this.#engine.scheduler.beginChange(slot);
+    const settle = (outcome: Outcome | undefined, error: KronError | undefined): void => {
+      if (!isNew) this.#engine.scheduler.endChange(slot);
+      if (outcome === undefined) {
+        // A due occurrence is still due.
+        if (!isNew) this.#engine.noteCallback(slot);
+        reject(error);
+      } else if (outcome.kind === "timer") {
+        attach(outcome.slot);
+        // The timer itself is checked next in any case, but not the runs of an earlier process.
+        if (this.#timers.liveRuns.get(outcome.slot) > 0) this.#engine.noteCallback(outcome.slot);
+        // A pause that was requested right after this call must take effect before the first run.
+        if (this.#locks.hasWaiters(id) && !this.#beforeChange.has(id)) {
+          this.#beforeChange.set(id, outcome.slot);
+          this.#engine.scheduler.beginChange(outcome.slot);
+        }
+        resolve({ timerId: id, action: isNew ? "created" : "updated" });
+      } else if (outcome.kind === "refused" && outcome.code === "KRON_TIMERS_FULL") {
+        reject(refusal(id, outcome));
+      } else {
+        this.#schedule(call, resolve, reject, tries + 1);
+      }
+    };
+    const { ledger } = this.#engine;
+    const startsPaused = isNew && registration.imported?.isPaused === true;
+    const propose = (): void => {
+      ledger.propose(change, settle, weightOf(registration));
+      if (late !== undefined) ledger.propose(late, goesWithChange);
+      if (startsPaused) ledger.propose([Kind.TIMER_PAUSED, timerBefore], goesWithChange);
+    };
+    ledger.together(undefined, () => {
+      // Occurrences that are already due are recorded before their schedule changes. If more become due meanwhile, the change is retried.
+      if (missed !== undefined) ledger.propose(missed);
+      ledger.together(requestId, propose);
+    });
+    return true;
+  }
+
+  /** Whether the process only gives a one-shot its callback: it does so for the first time, and is starting or the one-shot waits for it. */
+  #givesCallback({ registration: { definition }, caller }: ScheduleCall, slot: number | undefined): boolean {
+    if (caller === undefined || definition.target.kind !== "callback" || !isOneShot(definition)) return false;
+    if (slot !== undefined && caller.has(slot, this.#timers.reference(slot))) return false;
+    if (caller.isStarting(this.#engine.clock.monotonicMs())) return true;
+    return slot !== undefined && !isDone(this.#timers.status.get(slot)) && !this.#engine.canRun(slot);
+  }
+
+  /** Warns about a timer that will never run. `nextAtMs` is 0 if it is not due again. */
+  #warnIfOver({ id, definition }: Registration, nextAtMs: number): void {
+    const { schedule } = definition;
+    if (nextAtMs !== 0 || schedule.kind !== "cron" || isReboot(definition)) return;
+    this.#engine.logger.warn({ timerId: id, schedule }, "All times of this schedule have passed; it never runs");
+  }
+
+  async pause(id: string): Promise<ChangeResult> {
+    return this.#withLock(id, () => this.#changeStatus(id, planPause));
+  }
+
+  /** Occurrences of the pause are recorded as missed, or with `catchUp` left to the misfire policy. A one-shot runs in any case. */
+  async resume(id: string, catchUp = false): Promise<ChangeResult> {
+    return this.#withLock(id, () => this.#changeStatus(id, planResume(catchUp)));
+  }
+
+  /** Ends a timer for good. Waiting and retrying runs are cancelled. A running one can finish, unless `abort` is true. */
+  async cancel(id: string, abort: boolean): Promise<ChangeResult> {
+    return this.#withLock(id, async () => {
+      const timer = this.#timers.reference(findTimer(this.#engine.data, id));
+      const result = await this.#change(id, planCancel, undefined);
+      if (abort && result.changed) this.abortRuns(timer);
+      return result;
+    });
+  }
+
+  /**
+   * Changes the due times of a timer with the records of `plan`, after its earlier changes. No occurrence begins meanwhile. If one came
+   * first, `plan` is called again. Callers repeat a request that got no answer, so a change that must not be made twice needs a
+   * `requestId`. Rejects with `KRON_TIMER_NOT_FOUND`, and with what `plan` throws.
+   */
+  async change(id: string, plan: ChangePlan, requestId: string | undefined): Promise<ChangeResult> {
+    return this.#withLock(id, () => this.#change(id, plan, requestId));
+  }
+
+  async #change(id: string, plan: ChangePlan, requestId: string | undefined): Promise<ChangeResult> {
+    const { data } = this.#engine;
+    for (let tries = 0; ; tries++) {
+      if (requestId !== undefined && data.requests.get(requestId) !== undefined) return { timerId: id, changed: true };
+      const slot = findTimer(data, id);
+      const records = plan(this.#planning(), slot);
+      if (records.length === 0) return { timerId: id, changed: false };
+      this.#engine.requireOpen();
+      const settled = this.#propose(records, requestId);
+      // Otherwise a timer with a backlog would always begin its next occurrence first.
+      this.#engine.scheduler.beginChange(slot);
+      const outcome = await settled.finally(() => {
+        this.#engine.scheduler.endChange(slot);
+        this.#engine.rearm();
+      });
+      if (outcome.kind === "timer") return { timerId: id, changed: true };
+      // Another occurrence became due, or another call came first.
+      if (tries === conflictsMax) throw refusal(id, outcome);
+    }
+  }
+
+  /** Asks the running attempts of a cancelled timer to stop. `timer` is its reference. */
+  abortRuns(timer: number): void {
+    const slot = this.#timers.resolve(timer);
+    if (slot === undefined) return;
+    for (const run of this.#engine.data.runs.ofSlot(slot)) this.#engine.abort(run, "timer-cancelled");
+  }
+
+  /** Makes a run now, within the overlap policy. It uses no occurrence. The same `requestId` gives the same run again. */
+  async trigger(
+    id: string,
+    payload: unknown,
+    payloadBytes: number,
+    requestId?: string,
+    by?: string,
+    traceparent?: string,
+    allowed?: AllowedTargets,
+  ): Promise<TriggerResult> {
+    const earlier = requestId === undefined ? undefined : this.#engine.data.requests.get(requestId)?.runs[0];
+    if (earlier !== undefined) return this.#triggered(id, earlier);
+    // Yielding when there's nothing to wait for would let later calls overtake this one.
+    const unlocked = this.#locks.whenUnlocked(id);
+    if (unlocked !== undefined) await unlocked;
+    const restored = this.#engine.ended.restore(id);
+    if (restored !== undefined) await restored;
+    return this.#trigger(id, payload, payloadBytes, requestId, by, traceparent, allowed);
+  }
+
+  /**
+   * As `trigger`, if `isWanted` holds after the earlier changes of the timer; otherwise it resolves with undefined. Later changes wait for
+   * it, so they see its run.
+   */
+  async triggerIf(
+    id: string,
+    isWanted: () => boolean,
+    payload: unknown,
+    requestId?: string,
+    by?: string,
+  ): Promise<TriggerResult | undefined> {
+    return this.#withLock(id, async () =>
+      isWanted() ? this.#trigger(id, payload, loggedBytes(payload), requestId, by) : undefined,
+    );
+  }
+
+  async #trigger(
+    id: string,
+    payload: unknown,
+    payloadBytes: number,
+    requestId?: string,
+    by?: string,
+    traceparent?: string,
+    allowed?: AllowedTargets,
+  ): Promise<TriggerResult> {
+    for (let tries = 0; ; tries++) {
+      const slot = findTimer(this.#engine.data, id);
+      this.#engine.requireOpen();
+      if (payload !== undefined) checkMayPassPayload(this.#engine.data.definitionOf(slot), allowed);
+      this.#refuseTrigger(id, slot);
+      const worker = this.#engine.scheduler.takerOfNewRun(slot)?.worker;
+      const startsNow = worker !== undefined;
+      const timer = this.#timers.reference(slot);
+      const record = triggerRecord(timer, payload, worker, by, traceparent);
+      if (startsNow) this.#engine.scheduler.noteStartProposed(worker);
+      else if (this.#engine.data.definitionOf(slot).overlap === "replace") this.#engine.scheduler.makeRoom(slot);
+      const outcome = await this.#engine.ledger.ask(record, 64 + payloadBytes, requestId);
+      if (outcome.kind === "refused" && outcome.earlier?.[0] !== undefined) {
+        return this.#triggered(id, outcome.earlier[0]);
+      }
+      if (outcome.kind === "run") {
+        return { timerId: id, runId: formatRunId(outcome.id), state: startsNow ? "running" : "waiting" };
+      }
+      // Another run began in the meantime, but this one may still wait.
+      const mayWait = outcome.kind === "refused" && outcome.code === "KRON_CONFLICT" && tries < conflictsMax;
+      if (!mayWait) throw refusal(id, outcome);
+    }
+  }
+
+  /** The answer for a request that was carried out before. */
+  #triggered(timerId: string, run: number): TriggerResult {
+    const state = this.#engine.data.runs.get(run)?.state === "waiting" ? "waiting" : "running";
+    return { timerId, runId: formatRunId(run), state };
+  }
+
+  #refuseTrigger(id: string, slot: number): void {
+    const { data } = this.#engine;
+    if (data.definitionOf(slot).overlap === "skip" && this.#timers.liveRuns.get(slot) > 0) {
+      throw new KronError("KRON_TIMER_STATE", `A run of timer "${id}" has not ended, and its overlap policy is skip`);
+    }
+    if (this.#timers.liveRuns.get(slot) - this.#timers.runningRuns.get(slot) >= this.#maxWaiting) {
+      throw new KronError("KRON_QUEUE_FULL", `${this.#maxWaiting} runs of timer "${id}" are waiting already`, {
+        hint: "Raise maxWaiting or concurrency, or trigger fewer runs",
+      });
+    }
+    const waitingCount = data.runs.size - data.runningCount;
+    if (waitingCount >= freeRuns && this.#hasNoMemory()) {
+      throw new KronError("KRON_QUEUE_FULL", `${waitingCount} runs are waiting, and memory is nearly used up`, {
+        hint: "Trigger fewer runs, raise concurrency, or give Node more memory with --max-old-space-size",
+      });
+    }
+  }
+
+  /** Checked once for many calls while enough memory is free. */
+  #hasNoMemory(): boolean {
+    this.#triggerCount += 1;
+    if (this.#isFull || this.#triggerCount % triggersPerCheck === 0) this.#isFull = this.#isHeapFull();
+    return this.#isFull;
+  }
+
+  async #changeStatus(id: string, plan: ChangePlan): Promise<ChangeResult> {
+    const slot = findTimer(this.#engine.data, id);
+    const records = plan(this.#planning(), slot);
+    if (records.length === 0) return { timerId: id, changed: false };
+    this.#engine.requireOpen();
+    const outcome = await this.#propose(records);
+    if (outcome.kind === "timer") return { timerId: id, changed: true };
+    // Another call has made the same change, which is no error.
+    if (this.#timers.has(slot) && plan(this.#planning(), slot).length === 0) return { timerId: id, changed: false };
+    throw refusal(id, outcome);
+  }
+
+  /** Proposes the records of a `ChangePlan`, and resolves with the outcome of its change. */
+  #propose(records: readonly LogRecord[], requestId?: string): Promise<Outcome> {
+    const { ledger } = this.#engine;
+    const at = records.findLastIndex(([kind]) => kind !== Kind.RUN_DUE);
+    return ledger.together(undefined, () => {
+      for (const record of records.slice(0, at)) ledger.propose(record, goesWithChange);
+      const settled = ledger.ask(records[at] as LogRecord, undefined, requestId);
+      for (const record of records.slice(at + 1)) ledger.propose(record, goesWithChange);
+      return settled;
+    });
+  }
+
+  /**
+   * Changes many timers with one entry of the log, after their earlier changes. `plans` has the plan for each id. A plan may throw a
+   * `KronError`; then its timer stays as it is. Resolves with the outcome for each id, in their order; undefined where nothing had to change.
+   */
+  async changeMany(plans: ReadonlyMap<string, TimerPlan>, requestId?: string): Promise<(Outcome | undefined)[]> {
+    const ids = [...plans.keys()];
+    const result = Promise.all(ids.map((id) => this.#locks.whenUnlocked(id))).then(() =>
+      this.#changeMany(plans, requestId),
+    );
+    for (const id of ids) {
+      this.#next.delete(id);
+      this.#locks.hold(id, result);
+    }
+    return result;
+  }
+
+  async #changeMany(plans: ReadonlyMap<string, TimerPlan>, requestId?: string): Promise<(Outcome | undefined)[]> {
+    const { ledger, scheduler } = this.#engine;
+    this.#engine.requireOpen();
+    const slots = [...plans.keys()].flatMap((id) => this.#timers.slotOf(id) ?? []);
+    for (const slot of slots) scheduler.beginChange(slot);
+    try {
+      // No occurrence begins from now on. Those that are on their way to the disk would make plans out of date.
+      await ledger.caughtUp();
+      this.#engine.requireOpen();
+      const outcomes: (Promise<Outcome> | Outcome | undefined)[] = [];
+      ledger.atOnce(requestId, (nowMs) => {
+        for (const plan of plans.values()) outcomes.push(this.#proposePlan(plan, nowMs));
+      });
+      return await Promise.all(outcomes);
+    } finally {
+      for (const slot of slots) scheduler.endChange(slot);
+      this.#engine.rearm();
+    }
+  }
+
+  #proposePlan(plan: TimerPlan, nowMs: number): Promise<Outcome> | Outcome | undefined {
+    const { data, scheduler } = this.#engine;
+    const records = this.tryPlan(plan, nowMs);
+    if ("kind" in records) return records;
+    const [first] = records;
+    const slot = first?.[0] === Kind.RUN_TRIGGERED ? this.#timers.resolve(timerOf(first)) : undefined;
+    if (slot !== undefined && data.definitionOf(slot).overlap === "replace") scheduler.makeRoom(slot);
+    return first === undefined ? undefined : this.#propose(records);
+  }
+
+  /** The records that `plan` would write now, or why it is refused. Changes nothing. */
+  tryPlan(plan: TimerPlan, nowMs = this.#engine.clock.nowMs()): readonly LogRecord[] | Refusal {
+    try {
+      return plan({ ...this.#planning(), nowMs });
+    } catch (error) {
+      if (!isKronError(error)) throw error;
+      return refused(error.code, error.message);
+    }
+  }
+
+  /** The plan of a trigger whose run begins with a later entry. Throws as `trigger` does. */
+  planTrigger(payload: unknown, by?: string): ChangePlan {
+    return ({ state }, slot) => {
+      const id = this.#timers.idOf(slot) ?? "";
+      const { overlap } = state.definitionOf(slot);
+      this.#refuseTrigger(id, slot);
+      if (this.#timers.status.get(slot) === Status.CANCELLED) {
+        throw new KronError("KRON_TIMER_STATE", `Timer "${id}" is cancelled`);
+      }
+      if (overlap !== "allow" && overlap !== "replace" && this.#timers.waitingRuns.get(slot) > 0) {
+        throw new KronError("KRON_QUEUE_FULL", `A run of timer "${id}" is waiting already`);
+      }
+      return [triggerRecord(this.#timers.reference(slot), payload, undefined, by)];
+    };
+  }
+
+  /** Resolves when the changes that were requested so far are made or refused, including those that wait for others. */
+  settled(): Promise<void> {
+    return this.#locks.settled();
+  }
+
+  /** Calls `change` once the changes of the timer before it are settled: now, if there are none. */
+  #withLock<Result>(id: string, change: () => Promise<Result>): Promise<Result> {
+    // Later changes must not overtake earlier ones.
+    this.#next.delete(id);
+    return this.#locks.run(id, () => {
+      const slot = this.#beforeChange.get(id);
+      if (slot !== undefined) {
+        this.#beforeChange.delete(id);
+        this.#engine.scheduler.endChange(slot);
+      }
+      return this.#engine.ended.restore(id)?.then(change) ?? change();
+    });
+  }
+
+  #planning(): Planning {
+    const { data, clock, recurrences } = this.#engine;
+    return { state: data, recurrences, nowMs: clock.nowMs() };
+  }
+
+  get #timers() {
+    return this.#engine.data.timers;
+  }
+}
+
+/** `worker` begins the first attempt at once; undefined: the run waits. */
+function triggerRecord(
+  timer: number,
+  payload: unknown,
+  worker: number | undefined,
+  by: string | undefined,
+  traceparent?: string,
+): LogRecord {
+  const record = [Kind.RUN_TRIGGERED, timer, worker === undefined ? 0 : 1, payload ?? null] as const;
+  if (traceparent !== undefined) return [...record, worker ?? 0, wellFormed(by ?? ""), traceparent];
+  if (by !== undefined) return [...record, worker ?? 0, wellFormed(by)];
+  return worker ? [...record, worker] : record;
+}
+
+/** The id of the request in the log; undefined if a repetition does no harm. It includes the id of the timer, and with it the tenant. */
+function requestOf(registration: Registration): string | undefined {
+  const { id, requestId } = registration;
+  return requestId !== undefined && asksForRun(registration) ? `schedule ${id}\n${requestId}` : undefined;
+}
+
+/**
+ * Whether a later call makes an earlier one needless. Declarations are all carried out, in their order. A row of the outbox, or a call
+ * for another task, may be refused.
+ */
+function mayReplace(later: Registration, earlier: Registration): boolean {
+  if (later.isRow === true || later.isDeclared === true || earlier.isDeclared === true) return false;
+  return earlier.requestId === undefined && taskOf(later.definition) === taskOf(earlier.definition);
+}
+
+/** The result for the call that made `registration`. */
+async function resultOf(next: NextSchedule, registration: Registration): Promise<ScheduleResult> {
+  const result = await next.result;
+  return next.call.registration === registration ? result : { timerId: registration.id, action: "replaced" };
+}
+
+function payloadInUse({ id, definition: { target } }: Registration): KronError {
+  const message = `Timer "${id}" can't change its target to ${target.kind} while an unfinished run has a payload for the current target`;
+  return new KronError("KRON_TIMER_STATE", message, {
+    hint: "Wait for its runs to finish or cancel them, then try again",
+  });
+}
+
+function tooManyConflicts(id: string): KronError {
+  return new KronError("KRON_CONFLICT", `Timer "${id}" kept changing while it was to be scheduled`);
+}
+
+function refusal(id: string, outcome: Outcome): KronError {
+  if (outcome.kind !== "refused") return new KronError("KRON_CONFLICT", `Timer "${id}" was not changed`);
+  return new KronError(outcome.code, `Timer "${id}" was not changed: ${outcome.reason}`);
+}

@@ -1,0 +1,178 @@
+/** Jobs: one-shots of tasks that are due at once. */
+
+import type { TimerDefinition } from "../../core/model/definition.ts";
+import { encodeDefinition } from "../../core/model/definition-codec.ts";
+import { parseNewTimerId, tenantOf } from "../../core/model/ids.ts";
+import { Status } from "../../core/model/outcome.ts";
+import { checkPayload, loggedPayload } from "../../core/model/payload.ts";
+import { atomicBatch, Kind, type TimerCreated } from "../../core/model/record.ts";
+import { readTags } from "../../core/model/tags.ts";
+import { isPlainObject, type RawOptions } from "../../core/options/option-parser.ts";
+import { planSchedule } from "../../core/plan/schedule-plan.ts";
+import { assert } from "../../primitives/assert.ts";
+import { KronError } from "../../primitives/errors.ts";
+import type { Engine } from "../engine.ts";
+import type { Settle } from "../log-writer.ts";
+import type { Recurrences } from "../scheduling/recurrences.ts";
+import type { ScheduleResult } from "./commands.ts";
+import { type Registration, readRegistration, refuseTakenIds, weightOf, whyEndedIdTaken } from "./registration.ts";
+
+/** The most bytes of payloads in one call; they must fit into one entry of the log. */
+const payloadBytesMax = 8 * 1024 * 1024;
+
+/** Reads the timer for a job. Throws as `readRegistration` does. */
+export function readJobTimer(id: unknown, options: object, recurrences: Recurrences, nowMs: number): Registration {
+  const { task, payload, tags } = options as RawOptions;
+  const others = textOf(options);
+  const text = others === undefined ? undefined : `${task}${others}`;
+  const known = text === undefined ? undefined : definitions.get(text);
+  if (known === undefined) {
+    const registration = readRegistration(id, { ...options, after: 0 }, recurrences, nowMs);
+    if (definitions.size >= definitionsMax) definitions.clear();
+    const { definition, key } = registration;
+    if (text !== undefined) definitions.set(text, { definition, key });
+    return registration;
+  }
+  const { definition, key } = known;
+  const timerId = parseNewTimerId(id);
+  const payloadBytes = payload === undefined ? 0 : checkPayload(payload, "payload");
+  return {
+    id: timerId,
+    definition,
+    key,
+    atMs: undefined,
+    payload: loggedPayload(payload),
+    payloadBytes,
+    tags: tags === undefined ? undefined : readTags(tags),
+    askedAtMs: nowMs,
+    askedMonotonicMs: undefined,
+    isDeclared: false,
+  };
+}
+
+const definitionsMax = 1_000;
+const simpleTypes: ReadonlySet<string> = new Set(["number", "string", "boolean", "undefined"]);
+/** The definitions of earlier jobs by their options. Reading options is slow, and most jobs differ only in id and payload. */
+const definitions = new Map<string, Pick<Registration, "definition" | "key">>();
+
+/** The options besides task, payload and tags as a text that no others have; undefined if they are not simple values, or objects of these. */
+function textOf(options: object, isInner = false): string | undefined {
+  let text = "";
+  for (const name of Object.keys(options)) {
+    if (!isInner && (name === "task" || name === "payload" || name === "tags")) continue;
+    const value = (options as RawOptions)[name];
+    const members = isInner || !isPlainObject(value) ? undefined : textOf(value, true);
+    if (members === undefined && !simpleTypes.has(typeof value)) return undefined;
+    // Unlike JSON, this tells NaN from Infinity.
+    const simple = typeof value === "string" ? JSON.stringify(value) : String(value);
+    text += `\n${JSON.stringify(name)}: ${members === undefined ? simple : `{${members}}`}`;
+  }
+  return text;
+}
+
+interface PlannedJob {
+  readonly record: TimerCreated;
+  readonly definition: TimerDefinition;
+  readonly nowMs: number;
+  readonly weight: number;
+}
+
+/** Makes jobs. */
+export class Jobs {
+  readonly #engine: Engine;
+
+  constructor(engine: Engine) {
+    this.#engine = engine;
+  }
+
+  /**
+   * Makes jobs with one entry of the log. Resolves when they are durable. A job whose id exists is `unchanged`. Rejects with
+   * `KRON_ID_TAKEN`, and `KRON_PAYLOAD_INVALID` if the payloads are too large together. `areIdsNew`: see `Runtime.enqueue`.
+   */
+  enqueue(jobs: readonly Registration[], areIdsNew = false): Promise<ScheduleResult[]> {
+    return new Promise((resolve, reject) => this.#enqueue(jobs, areIdsNew, resolve, reject));
+  }
+
+  #enqueue(
+    jobs: readonly Registration[],
+    areIdsNew: boolean,
+    resolve: (results: ScheduleResult[]) => void,
+    reject: (error: unknown) => void,
+  ): void {
+    const bytes = jobs.reduce((sum, { payloadBytes }) => sum + payloadBytes, 0);
+    if (bytes > payloadBytesMax) {
+      throw new KronError(
+        "KRON_PAYLOAD_INVALID",
+        `Expected payloads of at most ${payloadBytesMax} bytes in one call, got ${bytes}`,
+        { hint: "Make several calls; each creates all of its jobs or none" },
+      );
+    }
+    this.#engine.requireOpen();
+    refuseTakenIds(jobs, (id) => this.#definitionOf(id));
+    const planned = new Map<string, PlannedJob>();
+    const results = jobs.map((job): ScheduleResult => {
+      const { id } = job;
+      const exists = planned.has(id) || this.#definitionOf(id) !== undefined || (!areIdsNew && this.#hasEnded(job));
+      if (!exists) planned.set(id, this.#plan(job));
+      return { timerId: id, action: exists ? "unchanged" : "created" };
+    });
+    if (planned.size === 0) {
+      resolve(results);
+      return;
+    }
+    this.#propose([...planned.values()], (outcome, error) => {
+      if (outcome === undefined) reject(error);
+      else if (outcome.kind !== "refused") resolve(results);
+      else if (outcome.code !== "KRON_CONFLICT")
+        reject(new KronError(outcome.code, `Cannot enqueue: ${outcome.reason}`));
+      else {
+        // A concurrent call took one of the IDs, or a shared definition is gone. Nothing was created, so start over with the new state.
+        try {
+          this.#enqueue(jobs, areIdsNew, resolve, reject);
+        } catch (thrown) {
+          reject(thrown);
+        }
+      }
+    });
+  }
+
+  #plan(job: Registration): PlannedJob {
+    const { data, recurrences, clock, taskDefaults } = this.#engine;
+    const { definition, key } = taskDefaults.fill(job, tenantOf(job.id));
+    const field = data.definitions.numberOf(key) || encodeDefinition(definition);
+    const nowMs = clock.nowMs();
+    const record = planSchedule({ state: data, recurrences, nowMs }, job, field)?.change;
+    assert(record?.[0] === Kind.TIMER_CREATED, "a job with a free ID is created");
+    return { record, definition, nowMs, weight: weightOf(job) };
+  }
+
+  /** The jobs are either all created or all refused, so `settle` is only called for the first. */
+  #propose(jobs: readonly PlannedJob[], settle: Settle): void {
+    const { ledger, scheduler } = this.#engine;
+    ledger.together(jobs.length > 1 ? atomicBatch : undefined, () => {
+      for (const [at, { record, definition, nowMs, weight }] of jobs.entries()) {
+        ledger.propose(record, at === 0 ? settle : undefined, weight);
+        scheduler.noteNewJob(definition, record, nowMs);
+      }
+    });
+  }
+
+  /** Whether a forgotten timer has done this job. Throws `KRON_ID_TAKEN` if that was of another task. */
+  #hasEnded(job: Registration): boolean {
+    const { endedIds, timers } = this.#engine.data;
+    const ended = endedIds.get(job.id);
+    if (ended === undefined || ended.status === Status.CANCELLED || timers.slotOf(job.id) !== undefined) return false;
+    const taken = whyEndedIdTaken(ended, job);
+    if (taken !== undefined) throw taken;
+    return true;
+  }
+
+  /** The definition of the timer with this id; undefined if the id is free. */
+  #definitionOf(id: string): TimerDefinition | undefined {
+    const { data } = this.#engine;
+    const slot = data.timers.slotOf(id);
+    return slot === undefined || data.timers.status.get(slot) === Status.CANCELLED
+      ? undefined
+      : data.definitionOf(slot);
+  }
+}

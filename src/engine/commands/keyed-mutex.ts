@@ -1,0 +1,61 @@
+import { BusyMap } from "../../primitives/churn-map.ts";
+import { KronError } from "../../primitives/errors.ts";
+
+/** Across all timers. */
+const maxWaiters = 100_000;
+
+/** Serializes changes per timer ID, in call order, because each change is planned against the state that the previous one left. */
+export class KeyedMutex {
+  /** The last unsettled change for each ID. These promises never reject. */
+  readonly #tails = new BusyMap<string, Promise<unknown>>();
+  /** IDs without waiters have no entry. */
+  readonly #waiters = new BusyMap<string, number>();
+  #totalWaiters = 0;
+
+  /** Resolves when every change queued for `id` so far has settled. Returns undefined if `id` isn't locked. */
+  whenUnlocked(id: string): Promise<unknown> | undefined {
+    return this.#tails.get(id);
+  }
+
+  hasWaiters(id: string): boolean {
+    return this.#waiters.get(id) !== undefined;
+  }
+
+  /** Calls `change` with the lock held, synchronously if it's free. Throws `KRON_BACKLOG_FULL`. */
+  run<Result>(id: string, change: () => Promise<Result>): Promise<Result> {
+    const previous = this.#tails.get(id);
+    const result = previous === undefined ? change() : this.#enqueue(id, previous, change);
+    this.hold(id, result);
+    return result;
+  }
+
+  /** Makes later changes to `id` wait for `result`. */
+  hold(id: string, result: Promise<unknown>): void {
+    const release = (): void => {
+      if (this.#tails.get(id) === tail) this.#tails.delete(id);
+    };
+    const tail: Promise<unknown> = result.then(release, release);
+    this.#tails.set(id, tail);
+  }
+
+  /** Resolves when every change queued so far has settled. */
+  async settled(): Promise<void> {
+    await Promise.all(this.#tails.values());
+  }
+
+  #enqueue<Result>(id: string, previous: Promise<unknown>, change: () => Promise<Result>): Promise<Result> {
+    if (this.#totalWaiters >= maxWaiters) {
+      const message = `Too many changes are waiting for earlier changes to the same timers (limit: ${maxWaiters})`;
+      throw new KronError("KRON_BACKLOG_FULL", message, { hint: "Await earlier calls before making more" });
+    }
+    this.#totalWaiters += 1;
+    this.#waiters.set(id, (this.#waiters.get(id) ?? 0) + 1);
+    return previous.then(() => {
+      this.#totalWaiters -= 1;
+      const count = (this.#waiters.get(id) ?? 1) - 1;
+      if (count === 0) this.#waiters.delete(id);
+      else this.#waiters.set(id, count);
+      return change();
+    });
+  }
+}

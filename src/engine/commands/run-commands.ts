@@ -1,0 +1,277 @@
+/** Requests of users for single runs: to cancel one, or to repeat a failed one. */
+
+import type { Outcome } from "../../core/apply/applied.ts";
+import { type HistorySource, newestRun } from "../../core/model/history.ts";
+import { outcomeOf } from "../../core/model/outcome.ts";
+import { noPayload } from "../../core/model/payload.ts";
+import { Kind, type LogRecord } from "../../core/model/record.ts";
+import { formatRunId, parseRunId, type Run } from "../../core/model/run.ts";
+import { isOneShot } from "../../core/plan/recurrence.ts";
+import type { ChangePlan } from "../../core/plan/schedule-plan.ts";
+import { isPrivilegeChange } from "../../core/policy/privileges.ts";
+import { KronError } from "../../primitives/errors.ts";
+import { didYouMeanRun } from "../../primitives/suggest.ts";
+import type { Engine } from "../engine.ts";
+import { mayBegin } from "../scheduling/occurrences.ts";
+import { hasDied } from "../views.ts";
+import type { Commands } from "./commands.ts";
+import { findTimer } from "./find-timer.ts";
+
+/** With more runs, no similar name is searched. */
+const comparedMax = 1_000;
+
+/** The result of cancelling a run: it has ended, or its attempt was asked to stop and its end will be recorded. */
+export interface RunCancelResult {
+  readonly timerId: string;
+  readonly runId: string;
+  readonly state: "cancelled" | "stopping";
+}
+
+/**
+ * The result of `retry`: the next attempt of a run began early, or there is a new run because the last one died. The new run has the same
+ * payload.
+ */
+export interface RetryResult {
+  readonly timerId: string;
+  readonly runId: string;
+  readonly state: "running" | "waiting";
+  readonly isNewRun: boolean;
+}
+
+/** The payload that a retry passes to the new run, and the task that the dead run executed, if any. */
+interface DeadPayload {
+  readonly payload: unknown;
+  readonly task: string | undefined;
+}
+
+/** Changes to runs. Each promise resolves when the change is durable. */
+export class RunCommands {
+  readonly #engine: Engine;
+  readonly #commands: Commands;
+  readonly #history: HistorySource;
+  /** The rows of history that `planRetry` has read, by their numbers. */
+  #deadRuns: { first: number; readonly last: number; readonly withOwnPayload: Set<number> } | undefined;
+
+  constructor(engine: Engine, commands: Commands, history: HistorySource) {
+    this.#engine = engine;
+    this.#commands = commands;
+    this.#history = history;
+  }
+
+  /** The live run with this name. Throws `KRON_RUN_NOT_FOUND`. */
+  find(runId: string): Run {
+    const id = parseRunId(runId);
+    const run = id === undefined ? undefined : this.#engine.data.runs.get(id);
+    if (run !== undefined) return run;
+    throw new KronError("KRON_RUN_NOT_FOUND", `Run "${runId}" is not known, or has ended`, {
+      hint:
+        didYouMeanRun(runId, this.#liveIds()) ??
+        "`kron run list` shows the runs that have not ended, `kron timer history` those that have",
+    });
+  }
+
+  /** The runs among which a similar name is searched. */
+  *#liveIds(): Generator<string> {
+    let count = 0;
+    for (const { id } of this.#engine.data.runs.values()) {
+      if (count >= comparedMax) return;
+      count += 1;
+      yield formatRunId(id);
+    }
+  }
+
+  /** Ends a run that waits or is between two attempts. Asks a running attempt to stop. */
+  async cancel(runId: string): Promise<RunCancelResult> {
+    const run = this.find(runId);
+    const timerId = this.#engine.data.timers.idOf(run.slot) ?? "";
+    if (run.state !== "running") {
+      const outcome = await this.#propose([Kind.RUN_CANCELLED, run.id, "requested", 0]);
+      if (outcome.kind === "refused")
+        throw new KronError(outcome.code, `Run "${runId}" was not cancelled: ${outcome.reason}`);
+      return { timerId, runId, state: "cancelled" };
+    }
+    this.#engine.abort(run, "requested");
+    return { timerId, runId, state: "stopping" };
+  }
+
+  /**
+   * Begins the next attempt of the timer's run now or, if its last run died, makes a new run. Throws `KRON_TIMER_STATE`
+   * when there is nothing to retry. The same `requestId` has an effect only once.
+   */
+  retry(timerId: string, requestId?: string, by?: string): Promise<RetryResult> {
+    const { ended } = this.#engine;
+    return ended.keeping(new Set([timerId]), async () => {
+      const restoring = ended.restore(timerId);
+      if (restoring !== undefined) await restoring;
+      return this.#retry(timerId, requestId, by);
+    });
+  }
+
+  async #retry(timerId: string, requestId?: string, by?: string): Promise<RetryResult> {
+    const { data } = this.#engine;
+    const slot = findTimer(data, timerId);
+    const earlier = this.#retried(timerId, requestId);
+    if (earlier !== undefined) return earlier;
+    const run = data.runs.ofSlot(slot).find(({ state }) => state === "retrying");
+    if (run !== undefined) return this.#hasten(timerId, run, requestId);
+    this.#requireDead(timerId, slot);
+    const lastRow = data.timers.lastRow.get(slot);
+    const dead = await this.#payloadThatDied(timerId);
+    const isStillDead = (): boolean => {
+      // Another retry may have come first.
+      if (data.timers.lastRow.get(slot) !== lastRow || data.timers.liveRuns.get(slot) > 0) return false;
+      this.#checkTarget(timerId, slot, dead);
+      return true;
+    };
+    const triggered = await this.#commands.triggerIf(timerId, isStillDead, dead?.payload, requestId, by);
+    return triggered === undefined ? this.#retry(timerId, requestId, by) : { ...triggered, isNewRun: true };
+  }
+
+  /** The plan of `retry` for the timer in `slot`. It reads the history now, so that the plan itself is quick. Both fail as `retry` does. */
+  async planRetry(timerId: string, slot: number, by?: string): Promise<ChangePlan> {
+    const { runs } = this.#engine.data;
+    if (runs.ofSlot(slot).some(({ state }) => state === "retrying")) {
+      return (_, at) =>
+        runs.ofSlot(at).flatMap(({ id, state }) => (state === "retrying" ? [[Kind.RUN_HASTENED, id] as const] : []));
+    }
+    this.#requireDead(timerId, slot);
+    const dead = (await this.#mayHaveOwnPayload(slot)) ? await this.#payloadThatDied(timerId) : undefined;
+    const trigger = this.#commands.planTrigger(dead?.payload, by);
+    return (planning, at) => {
+      this.#requireDead(timerId, at);
+      this.#checkTarget(timerId, at, dead);
+      return trigger(planning, at);
+    };
+  }
+
+  /**
+   * False if the last run of the timer died with the payload of the timer, as nearly all jobs do. It reads each dead run only once for all
+   * timers, which is much faster than a search for each.
+   */
+  async #mayHaveOwnPayload(slot: number): Promise<boolean> {
+    const { timers } = this.#engine.data;
+    const { count } = this.#history;
+    const n = timers.lastRow.get(slot);
+    this.#deadRuns ??= { first: count + 1, last: count, withOwnPayload: new Set() };
+    const read = this.#deadRuns;
+    if (n > read.last || outcomeOf(timers.lastOutcome.get(slot)) !== "DEAD" || this.#isDueAgain(slot)) return true;
+    if (n < read.first) {
+      for await (const { rows } of this.#history.read({ outcomes: ["DEAD"], below: read.first, above: n - 1 })) {
+        for (const row of rows) if (row.hasOwnPayload) read.withOwnPayload.add(row.n);
+      }
+      read.first = n;
+    }
+    return read.withOwnPayload.has(n) || (await this.#history.gaps()).isDamaged === true;
+  }
+
+  /** Whether a one-shot has work that has not begun. Its payload belongs to that work, which a retry must not do as well. */
+  #isDueAgain(slot: number): boolean {
+    const { data } = this.#engine;
+    return data.timers.nextAtMs.get(slot) !== 0 && isOneShot(data.definitionOf(slot));
+  }
+
+  /** Throws `KRON_TIMER_STATE` if a retry would pass a task's payload to a command, module or request. */
+  #checkTarget(timerId: string, slot: number, dead: DeadPayload | undefined): void {
+    const { kind } = this.#engine.data.definitionOf(slot).target;
+    if (dead?.task === undefined || dead.payload === noPayload || !isPrivilegeChange("task", kind)) return;
+    const message = `The dead run of timer "${timerId}" has a payload for task "${dead.task}", but the target is now ${kind}`;
+    throw new KronError("KRON_TIMER_STATE", message, { hint: "Use `kron timer trigger` to start a new run" });
+  }
+
+  #requireDead(timerId: string, slot: number): void {
+    const { timers } = this.#engine.data;
+    const isDead = hasDied(timers, slot) || outcomeOf(timers.lastOutcome.get(slot)) === "DEAD";
+    if (isDead && timers.liveRuns.get(slot) === 0) return;
+    throw new KronError("KRON_TIMER_STATE", `Timer "${timerId}" has no dead run and none that waits for a retry`, {
+      hint: "Use `kron timer trigger` to run it besides its schedule",
+    });
+  }
+
+  /**
+   * The payload of the last run that died; undefined if it was that of the timer, or the run is no longer in the history. Throws
+   * `KRON_SNAPSHOT_CORRUPT`, as another payload would be worse than no run.
+   */
+  async #payloadThatDied(timerId: string): Promise<DeadPayload | undefined> {
+    const history = this.#history;
+    const { timers } = this.#engine.data;
+    const slot = findTimer(this.#engine.data, timerId);
+    const finishedAtMs = timers.lastFinishedAtMs.get(slot);
+    const row = await newestRun(history, { timerId, outcomes: ["DEAD"] });
+    if (row?.finishedAtMs !== finishedAtMs && (await history.gaps()).isDamaged) {
+      throw new KronError(
+        "KRON_SNAPSHOT_CORRUPT",
+        `The history of timer "${timerId}" is damaged, so the payload is unknown`,
+        {
+          hint: "Run the timer with `kron timer trigger --payload …`, or `kron.trigger(id, { payload })`",
+        },
+      );
+    }
+    if (row === undefined || !(row.hasOwnPayload || this.#isDueAgain(slot))) return undefined;
+    return { payload: row.payload ?? noPayload, task: row.task };
+  }
+
+  /** Begins the next attempt of a run now. Throws `KRON_TIMER_STATE` for one that is not between two attempts. */
+  async retryRun(runId: string, requestId?: string): Promise<RetryResult> {
+    const earlier = this.#retried("", requestId);
+    if (earlier !== undefined) return earlier;
+    const run = this.find(runId);
+    if (run.state === "retrying") return this.#hasten(this.#engine.data.timers.idOf(run.slot) ?? "", run, requestId);
+    throw new KronError("KRON_TIMER_STATE", `Run "${runId}" does not wait for a retry`);
+  }
+
+  /** The result of a request that was carried out before; undefined when it was not. */
+  #retried(timerId: string, requestId: string | undefined): RetryResult | undefined {
+    const { runs, timers, requests } = this.#engine.data;
+    const earlier = requestId === undefined ? undefined : requests.get(requestId);
+    if (earlier === undefined) return undefined;
+    const [id = 0, token = 0] = earlier.runs;
+    const run = runs.get(id);
+    const now = run?.state;
+    const state = now === "waiting" || now === "retrying" ? "waiting" : "running";
+    // If a run and its first attempt began together, the attempt has the number of the run.
+    const ownId = (run && timers.idOf(run.slot)) ?? timerId;
+    return { timerId: ownId, runId: formatRunId(id), state, isNewRun: token === 0 || token === id };
+  }
+
+  /** Begins the next attempt of a run now. During a shutdown or a pause, and for a task, the run waits until a process can begin it. */
+  async #hasten(timerId: string, run: Run, requestId?: string): Promise<RetryResult> {
+    const { scheduler, isEnding } = this.#engine;
+    if (!isEnding && !scheduler.isInPause(run.slot) && scheduler.tasks.taskOf(run.slot) === undefined)
+      return await this.#startNow(timerId, run, requestId);
+    const runId = formatRunId(run.id);
+    const outcome = await this.#propose([Kind.RUN_HASTENED, run.id], requestId);
+    if (outcome.kind === "refused" && outcome.earlier === undefined) {
+      throw new KronError("KRON_TIMER_STATE", `Run "${runId}" was not tried again: ${outcome.reason}`);
+    }
+    return { timerId, runId, state: "waiting", isNewRun: false };
+  }
+
+  async #startNow(timerId: string, run: Run, requestId: string | undefined): Promise<RetryResult> {
+    const { scheduler, data } = this.#engine;
+    const runId = formatRunId(run.id);
+    // Checked before a slot is reserved, as the slot would not be released.
+    this.#engine.requireOpen();
+    if (!this.#engine.canRun(run.slot)) {
+      throw new KronError("KRON_TIMER_STATE", `No running process can execute timer "${timerId}"`);
+    }
+    const worker = scheduler.takerOf(run.slot)?.worker;
+    if (worker === undefined || !mayBegin(data, run, 0)) {
+      throw new KronError("KRON_TIMER_STATE", `Run "${runId}" has to wait, as other runs use all slots`, {
+        hint: "It starts when it is due and a slot is free",
+      });
+    }
+    const attempt = run.attempt + 1;
+    const record: LogRecord =
+      worker === 0 ? [Kind.RUN_STARTED, run.id, attempt] : [Kind.RUN_CLAIMED, run.id, attempt, worker];
+    scheduler.noteStartProposed(worker);
+    const outcome = await this.#propose(record, requestId);
+    if (outcome.kind === "refused" && outcome.earlier === undefined)
+      throw new KronError(outcome.code, `Run "${runId}" was not started: ${outcome.reason}`);
+    return { timerId, runId, state: "running", isNewRun: false };
+  }
+
+  async #propose(record: LogRecord, requestId?: string): Promise<Outcome> {
+    this.#engine.requireOpen();
+    return this.#engine.ledger.ask(record, undefined, requestId);
+  }
+}

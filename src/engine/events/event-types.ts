@@ -1,0 +1,67 @@
+/** The types of events, which are in capitals, with the names for `kron.on()`. */
+
+import { describe } from "../../primitives/describe.ts";
+import { KronError } from "../../primitives/errors.ts";
+import { didYouMean } from "../../primitives/suggest.ts";
+/** Every type of event, with its name for `kron.on()`. CONTRIBUTING.md lists the steps to add one. */
+export const eventTypes = {
+  RUN_DUE: "run",
+  RUN_STARTED: "run",
+  RUN_CLAIMED: "run",
+  RUN_RELEASED: "run",
+  RUN_SUCCEEDED: "run",
+  RUN_FAILED: "run",
+  RUN_TIMED_OUT: "run",
+  RUN_LOST: "run",
+  RUN_LEASE_EXPIRED: "run",
+  RUN_RETRYING: "run",
+  RUN_DEAD: "run",
+  RUN_CANCELLED: "run",
+  RUN_MISSED: "missed",
+  RUN_SKIPPED_OVERLAP: "missed",
+  TIMER_CREATED: "timer",
+  TIMER_UPDATED: "timer",
+  TIMER_PAUSED: "timer",
+  TIMER_RESUMED: "timer",
+  TIMER_CANCELLED: "timer",
+  WORKER_REGISTERED: "worker",
+  WORKER_HEARTBEAT: "worker",
+  WORKER_LOST: "worker",
+  ALL_PAUSED: "pause",
+  ALL_RESUMED: "pause",
+  CLOCK_STEPPED: "clock",
+  LOG: "log",
+  PROGRESS: "progress",
+  WRITABLE: "writable",
+  ERROR: "error",
+  WARNING: "warning",
+  SHUTDOWN: "shutdown",
+} as const;
+
+/** The type of an event, in capitals. */
+export type EventType = keyof typeof eventTypes;
+
+/** The types of the events with these names. */
+export type TypesOf<Name> = { [Type in EventType]: (typeof eventTypes)[Type] extends Name ? Type : never }[EventType];
+
+/** All event types. */
+export const eventTypeNames = Object.keys(eventTypes) as EventType[];
+
+// Checks names of events for `kron.on()`. Node accepts any name, and the listener would never be called.
+
+const names: readonly string[] = [...new Set(Object.values(eventTypes))];
+/** Events of Node itself, which every emitter has. */
+const ownNames: ReadonlySet<string> = new Set(["newListener", "removeListener"]);
+
+/** Throws `KRON_OPTION_INVALID` for an unknown name, and suggests the right one. */
+export function checkEventName(name: string | symbol): void {
+  // A symbol is only known to the code that emits it.
+  if (typeof name === "symbol" || names.includes(name) || ownNames.has(name)) return;
+  const group = Object.entries(eventTypes).find(([type]) => type === name.toUpperCase())?.[1];
+  throw new KronError("KRON_OPTION_INVALID", `Expected one of the events ${names.join(", ")}, got ${describe(name)}`, {
+    hint:
+      group === undefined
+        ? (didYouMean(name, names) ?? "docs/events.md describes them")
+        : `Listen to "${group}" and check the type of each event`,
+  });
+}

@@ -1,0 +1,394 @@
+/** Creates events from applied records, so an event never reports something that can still be lost. */
+
+import type { Applied, Outcome } from "../../core/apply/applied.ts";
+import type { Ending } from "../../core/model/outcome.ts";
+import { copyPayload, givenPayload } from "../../core/model/payload.ts";
+import {
+  beginsAttempt,
+  type Entry,
+  Kind,
+  kindName,
+  type LoggedDetails,
+  type LoggedError,
+  type LogRecord,
+  type RecordOf,
+  type RecordsOf,
+  tookUsOf,
+} from "../../core/model/record.ts";
+import { formatRunId, type Run } from "../../core/model/run.ts";
+import type { State } from "../../core/state/state.ts";
+import { isAppId } from "../../core/state/worker-table.ts";
+import type { ErrorInfo } from "../../core/views/views.ts";
+import type { KronError } from "../../primitives/errors.ts";
+import type { TypesOf } from "./event-types.ts";
+
+/**
+ * What happened to a run, and which optional fields of `RunEvent` come with it.
+ *
+ * - `RUN_DUE`: An occurrence became due, or the timer was triggered.
+ * - `RUN_STARTED`: An attempt is starting. Its start is already on disk.
+ * - `RUN_CLAIMED`: A worker started an attempt. Emitted instead of `RUN_STARTED`, with `workerId` and `fencingToken`.
+ * - `RUN_RELEASED`: An attempt was released before it started. The run is waiting for a free slot or worker.
+ * - `RUN_SUCCEEDED`: The attempt succeeded, and the run is finished. Has `durationMs` and `result`.
+ * - `RUN_FAILED`: The attempt threw, rejected, or ended with a failing exit code or status. Has `durationMs` and
+ *   `error`.
+ * - `RUN_TIMED_OUT`: The attempt exceeded its `timeout`. Has `durationMs`, `error` and `ending`.
+ * - `RUN_LOST`: The attempt's process or thread exited, or the runtime was killed. Has `durationMs` and `error`.
+ * - `RUN_LEASE_EXPIRED`: The attempt's worker sent no heartbeat for a whole lease. Has `durationMs` and `error`.
+ * - `RUN_RETRYING`: Follows a failure if there will be another attempt. Has `retryAtMs`.
+ * - `RUN_DEAD`: Follows a failure if no attempts are left. The run is finished. Has `error`.
+ * - `RUN_CANCELLED`: The run was cancelled, manually or by `overlap: "replace"`, and is finished. Has `reason` and
+ *   `ending`.
+ */
+export type RunEventType = TypesOf<"run">;
+
+/** Something happened to a run. Times are epoch milliseconds. */
+export interface RunEvent {
+  readonly type: RunEventType;
+  readonly timerId: string;
+  /** The tenant of the timer, if it has one. */
+  readonly tenant?: string;
+  readonly runId: string;
+  /** The attempt number: 0 for `RUN_DUE`, and the upcoming attempt for `RUN_RETRYING`. */
+  readonly attempt: number;
+  /** When the event was recorded. */
+  readonly atMs: number;
+  /** The scheduled time of the occurrence. */
+  readonly scheduledAtMs: number;
+  /** How many occurrences were missed just before this one. */
+  readonly missedCount: number;
+  /** With RUN_SUCCEEDED and the failures. */
+  readonly durationMs?: number;
+  /** The handler's return value, for `RUN_SUCCEEDED`. */
+  readonly result?: unknown;
+  /** Set for failures and `RUN_DEAD`. */
+  readonly error?: ErrorInfo;
+  /** How the attempt was ended by force, with the failures and RUN_CANCELLED; absent if it ended by itself. */
+  readonly ending?: Ending;
+  /** With the failures: attempts that may fail. */
+  readonly maxAttempts?: number;
+  /** With RUN_RETRYING, and with the failure before it. */
+  readonly retryAtMs?: number;
+  /** With RUN_CANCELLED. */
+  readonly reason?: string;
+  /** The worker that has, or had, the attempt, and its fencing token; only of timers with `task`. */
+  readonly workerId?: string;
+  readonly fencingToken?: number;
+}
+
+/** Occurrences that did not run: missed for `reason`, or skipped because the run before had not ended (`overlap`). */
+export interface MissedEvent {
+  readonly type: TypesOf<"missed">;
+  readonly timerId: string;
+  /** The tenant of the timer, if it has one. */
+  readonly tenant?: string;
+  readonly atMs: number;
+  /** The scheduled time of the first occurrence. */
+  readonly firstAtMs: number;
+  /** The scheduled time of the last one. */
+  readonly lastAtMs: number;
+  /** The number of occurrences. */
+  readonly count: number;
+  /**
+   * `"overlap"` if they were skipped. Otherwise `"late"` (too late to run), `"orphaned"` (no process could run them),
+   * or `"cancelled"`, `"updated"` or `"paused"` for what happened to the timer.
+   */
+  readonly reason: string;
+}
+
+/** A timer was created, updated, paused, resumed or cancelled. */
+export interface TimerEvent {
+  readonly type: TypesOf<"timer">;
+  readonly timerId: string;
+  /** The tenant of the timer, if it has one. */
+  readonly tenant?: string;
+  readonly atMs: number;
+}
+
+/** A worker registered, sent a heartbeat, or was lost. */
+export interface WorkerEvent {
+  /** Only some heartbeats produce an event. */
+  readonly type: TypesOf<"worker">;
+  readonly workerId: string;
+  readonly atMs: number;
+}
+
+/** Everything was paused or resumed, or everything of `tenant`. */
+export interface PauseEvent {
+  readonly type: TypesOf<"pause">;
+  readonly tenant?: string;
+  readonly atMs: number;
+  /** With ALL_PAUSED, if the pause has them. */
+  readonly untilMs?: number;
+  readonly reason?: string;
+}
+
+/** The wall clock moved against the monotonic one by `deltaMs`: it was set, or the machine slept. */
+export interface ClockEvent {
+  /** When the change was noticed, by the new clock. */
+  readonly atMs: number;
+  /** How far the wall clock moved; negative if it was set back. */
+  readonly deltaMs: number;
+}
+
+/** A line that a target wrote with `log`. */
+export interface OutputEvent {
+  readonly timerId: string;
+  /** The tenant of the timer, if it has one. */
+  readonly tenant?: string;
+  readonly runId: string;
+  readonly attempt: number;
+  readonly atMs: number;
+  readonly level: "debug" | "info" | "warn" | "error";
+  readonly message: string;
+  readonly fields?: object;
+}
+
+/** The progress that a target reported, from 0 to 1. */
+export interface ProgressEvent {
+  readonly timerId: string;
+  /** The tenant of the timer, if it has one. */
+  readonly tenant?: string;
+  readonly runId: string;
+  readonly attempt: number;
+  readonly atMs: number;
+  readonly fraction: number;
+  readonly note?: string;
+}
+
+/** A request to shut down; running attempts have `drainMs` to finish. */
+export interface ShutdownEvent {
+  readonly atMs: number;
+  readonly drainMs: number;
+}
+
+/** All events of a runtime, by name, with the arguments of their listeners. */
+export interface KronEvents {
+  /** A run changed state. */
+  run: [event: RunEvent];
+  /** Occurrences were missed or skipped. */
+  missed: [event: MissedEvent];
+  /** A timer was created, updated, paused, resumed or cancelled. */
+  timer: [event: TimerEvent];
+  /** A worker registered, sent a heartbeat, or was lost. */
+  worker: [event: WorkerEvent];
+  /** Everything, or a whole tenant, was paused or resumed. */
+  pause: [event: PauseEvent];
+  /** The wall clock was changed, or the machine slept. */
+  clock: [event: ClockEvent];
+  /** A callback or module wrote a line with `log`. */
+  log: [event: OutputEvent];
+  /** A callback or module called `progress()`. */
+  progress: [event: ProgressEvent];
+  /** The disk is full (`false`), or accepts writes again (`true`). */
+  writable: [isWritable: boolean];
+  /** The runtime has failed and accepts no more changes. Without a listener, the error is logged rather than thrown. */
+  error: [error: KronError];
+  /** Something failed, such as the socket for commands, but the runtime continues. */
+  warning: [error: KronError];
+  /** A client has requested a shutdown, which begins now. The application can close its own resources. */
+  shutdown: [event: ShutdownEvent];
+}
+
+/** Receives each applied record and its outcome. Must not throw, and must be fast. */
+export type RecordTap = (atMs: number, record: LogRecord, outcome: Outcome) => void;
+
+/** Receives events. `has` is called first, so that events without a listener cost nothing. */
+export interface EventSink {
+  /** Receives the records themselves, without creating events. */
+  readonly tap?: RecordTap | undefined;
+  /** `isUsual`: for events of runs without problems, of which there may be thousands a second. */
+  has(name: keyof KronEvents, isUsual?: boolean): boolean;
+  emit<Name extends keyof KronEvents>(name: Name, event: KronEvents[Name][0]): void;
+}
+
+/** The events of a run without problems. */
+const usualKinds: ReadonlySet<number> = new Set([
+  Kind.RUN_DUE,
+  Kind.RUN_TRIGGERED,
+  Kind.RUN_STARTED,
+  Kind.RUN_CLAIMED,
+  Kind.RUN_SUCCEEDED,
+]);
+
+/** Sends the events of all records in an applied entry to the sink. */
+export function emitEntry(sink: EventSink, state: State, entry: Entry, { outcomes }: Applied): void {
+  for (const [at, outcome] of outcomes.entries())
+    emitRecord(sink, state, entry[0], entry[at + 1] as LogRecord, outcome);
+}
+
+/** Sends the events of one applied record to the sink. */
+export function emitRecord(sink: EventSink, state: State, atMs: number, record: LogRecord, outcome: Outcome): void {
+  sink.tap?.(atMs, record, outcome);
+  if (outcome.kind === "refused") return;
+  if (outcome.kind !== "run") emitOther(sink, state, atMs, record, outcome);
+  else if (sink.has("run", usualKinds.has(record[0]))) emitRun(sink, state, atMs, record, outcome);
+}
+
+function emitOther(sink: EventSink, state: State, atMs: number, record: LogRecord, outcome: Outcome): void {
+  switch (record[0]) {
+    case Kind.TIMER_CREATED:
+    case Kind.TIMER_UPDATED:
+    case Kind.TIMER_PAUSED:
+    case Kind.TIMER_RESUMED:
+    case Kind.TIMER_CANCELLED:
+      if (sink.has("timer"))
+        sink.emit("timer", { type: kindName(record[0]), timerId: timerIdOf(state, outcome), atMs });
+      break;
+    case Kind.RUN_MISSED:
+    case Kind.RUN_SKIPPED_OVERLAP: {
+      if (!sink.has("missed")) break;
+      const [kind, , firstAtMs, lastAtMs, count, , reason = "overlap"] = record;
+      sink.emit("missed", {
+        type: kindName(kind),
+        timerId: timerIdOf(state, outcome),
+        atMs,
+        firstAtMs,
+        lastAtMs,
+        count,
+        reason,
+      });
+      break;
+    }
+    case Kind.WORKER_REGISTERED:
+    case Kind.WORKER_HEARTBEAT:
+    case Kind.WORKER_LOST: {
+      if (!sink.has("worker")) break;
+      const [kind, worker] = record;
+      const workerId = typeof worker === "string" ? worker : state.workers.get(worker)?.id;
+      if (workerId !== undefined && !isAppId(workerId)) sink.emit("worker", { type: kindName(kind), workerId, atMs });
+      break;
+    }
+    case Kind.ALL_PAUSED:
+    case Kind.ALL_RESUMED: {
+      const [kind, tenant, untilMs, reason] = record;
+      const terms = kind === Kind.ALL_PAUSED && { ...(untilMs !== 0 && { untilMs }), ...(reason !== "" && { reason }) };
+      sink.emit("pause", { type: kindName(kind), ...(tenant !== "" && { tenant }), atMs, ...terms });
+      break;
+    }
+    case Kind.CLOCK_STEPPED: {
+      const [, deltaMs] = record;
+      if (deltaMs !== 0) sink.emit("clock", { atMs, deltaMs });
+      break;
+    }
+    default:
+      record satisfies RecordsOf<"RUN_"> | WithoutEvent;
+  }
+}
+
+function timerIdOf({ timers }: State, outcome: Outcome): string {
+  return (outcome.kind === "timer" && timers.idOf(outcome.slot)) || "";
+}
+
+/** Records that cause no event. A correction of the clock, which rewinds timers, has its own. */
+type WithoutEvent =
+  | RecordsOf<"RUNTIME_">
+  | RecordOf<
+      | "FORMAT_RAISED"
+      | "CLOCK_DISTRUSTED"
+      | "CLOCK_TRUSTED"
+      | "TIMER_REWOUND"
+      | "TIMERS_FORGOTTEN"
+      | "TIMER_RESTORED"
+      | "IDS_DROPPED"
+      | "REQUEST_NOTED"
+      | "RULES_DECLARED"
+      | "DEADLINES_PASSED"
+    >;
+
+type Writable<Item> = { -readonly [Name in keyof Item]: Item[Name] };
+
+/** An event with the members that all types have. It is one literal, as each run has three events, and joining objects is slow. */
+function runEvent(state: State, atMs: number, run: Run, type: RunEventType, attempt: number): Writable<RunEvent> {
+  const timerId = state.timers.idOf(run.slot) ?? "";
+  const { scheduledAtMs, missedCount } = run;
+  const event = { type, timerId, runId: formatRunId(run.id), attempt, atMs, scheduledAtMs, missedCount };
+  const workerId = state.workers.shownIdOf(run.worker);
+  return workerId === undefined ? event : Object.assign(event, { workerId, fencingToken: run.token });
+}
+
+function emitRun(sink: EventSink, state: State, atMs: number, record: LogRecord, run: Run): void {
+  const started = state.workers.shownIdOf(run.worker) === undefined ? "RUN_STARTED" : "RUN_CLAIMED";
+  switch (record[0]) {
+    case Kind.RUN_DUE:
+    case Kind.RUN_TRIGGERED:
+      sink.emit("run", runEvent(state, atMs, run, "RUN_DUE", 0));
+      if (beginsAttempt(record)) sink.emit("run", runEvent(state, atMs, run, started, run.attempt));
+      break;
+    case Kind.RUN_STARTED:
+    case Kind.RUN_RELEASED:
+      sink.emit("run", runEvent(state, atMs, run, kindName(record[0]), run.attempt));
+      break;
+    case Kind.RUN_CLAIMED:
+      sink.emit("run", runEvent(state, atMs, run, started, run.attempt));
+      break;
+    case Kind.RUN_SUCCEEDED: {
+      const event = runEvent(state, atMs, run, "RUN_SUCCEEDED", run.attempt);
+      event.durationMs = tookUsOf(record) / 1_000;
+      const { 5: result } = record;
+      if (result !== null) event.result = givenPayload(result);
+      sink.emit("run", event);
+      break;
+    }
+    default:
+      emitTrouble(sink, state, atMs, record, run);
+  }
+}
+
+/** The records that `emitRun` leaves to `emitTrouble`. */
+type Unusual = Exclude<
+  LogRecord,
+  RecordOf<"RUN_DUE" | "RUN_TRIGGERED" | "RUN_STARTED" | "RUN_RELEASED" | "RUN_CLAIMED" | "RUN_SUCCEEDED">
+>;
+
+function emitTrouble(sink: EventSink, state: State, atMs: number, record: Unusual, run: Run): void {
+  const emit = (type: RunEventType, attempt: number, more: Partial<RunEvent>): void => {
+    sink.emit("run", Object.assign(runEvent(state, atMs, run, type, attempt), more));
+  };
+  switch (record[0]) {
+    case Kind.RUN_HASTENED:
+      emit("RUN_RETRYING", run.attempt + 1, { retryAtMs: run.retryAtMs });
+      break;
+    case Kind.RUN_FAILED:
+    case Kind.RUN_TIMED_OUT:
+    case Kind.RUN_LOST:
+    case Kind.RUN_LEASE_EXPIRED: {
+      const { 6: logged, 7: ending } = record;
+      const error = errorInfo(logged);
+      const { maxAttempts } = state.definitionOf(run.slot).retry;
+      emit(kindName(record[0]), run.attempt, {
+        durationMs: tookUsOf(record) / 1_000,
+        error,
+        maxAttempts,
+        ...endingOf(ending),
+        ...(run.state === "retrying" && { retryAtMs: run.retryAtMs }),
+      });
+      if (run.state === "retrying") emit("RUN_RETRYING", run.attempt + 1, { retryAtMs: run.retryAtMs });
+      else emit("RUN_DEAD", run.attempt, { error });
+      break;
+    }
+    case Kind.RUN_CANCELLED: {
+      const [, , reason, , ending] = record;
+      emit("RUN_CANCELLED", run.attempt, { reason, ...endingOf(ending) });
+      break;
+    }
+    default:
+      record satisfies Exclude<LogRecord, RecordsOf<"RUN_">> | RecordOf<MissedEvent["type"] | "RUN_LOGGED">;
+  }
+}
+
+/** A logged error in the form that users see. */
+export function errorInfo(error: LoggedError): ErrorInfo {
+  const [name, message, stack, code, details] = error;
+  return {
+    name,
+    message,
+    ...(stack !== null && { stack }),
+    ...(code !== null && { code }),
+    ...(details !== undefined && { details: copyPayload(details) as LoggedDetails }),
+  };
+}
+
+function endingOf(ending: Ending | null | undefined): Pick<RunEvent, "ending"> {
+  return ending === undefined || ending === null ? {} : { ending };
+}

@@ -1,0 +1,34 @@
+import { Kind, type LoggedError, type LogRecord } from "../../core/model/record.ts";
+import { instantMsMax } from "../../core/time/instant.ts";
+
+const unstorableError: LoggedError = ["Error", "The error could not be stored", null, null];
+
+/**
+ * Reduces an attempt's result record to something the log always accepts: the same outcome, without the handler's data and with its numbers
+ * in range. Dropping the record instead would leave the run hanging until a restart repeats it. Other records are returned unchanged.
+ */
+export function fallbackResult(record: LogRecord): LogRecord {
+  switch (record[0]) {
+    case Kind.RUN_SUCCEEDED: {
+      const [kind, run, token, tookUs, nextAtMs] = record;
+      return [kind, run, token, clamp(tookUs), clamp(nextAtMs), null, "The result could not be stored"];
+    }
+    case Kind.RUN_FAILED:
+    case Kind.RUN_TIMED_OUT:
+    case Kind.RUN_LOST:
+    case Kind.RUN_LEASE_EXPIRED: {
+      const [kind, run, token, tookUs, retryAtMs, nextAtMs, , ...rest] = record;
+      return [kind, run, token, clamp(tookUs), clamp(retryAtMs), clamp(nextAtMs), unstorableError, ...rest];
+    }
+    case Kind.RUN_CANCELLED: {
+      const [kind, run, reason, nextAtMs, ...rest] = record;
+      return [kind, run, reason, clamp(nextAtMs), ...rest];
+    }
+    default:
+      return record;
+  }
+}
+
+function clamp(value: number): number {
+  return Math.min(Math.max(Math.round(value) || 0, 0), instantMsMax);
+}

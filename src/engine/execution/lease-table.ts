@@ -1,0 +1,229 @@
+/**
+ * Tracks the attempts that other processes are executing: HTTP workers (`worker-registry.ts`) and attached applications (`apps.ts`).
+ *
+ * The log decides who holds a run. A lease is granted once the attempt's start has committed, and removed once the log shows that the
+ * attempt is over. In between, the table guarantees that:
+ *
+ * - a run has at most one lease, and `verify` accepts only its holder and fencing token;
+ * - it proposes at most one result per lease, so a late result can't race with an expiry.
+ *
+ * Deciding when a holder is dead is up to the caller, because the two transports have different evidence. A worker offers nothing but
+ * heartbeats, so each of its leases expires on its own deadline. An application has a connection and often a process we can inspect, so it
+ * keeps or loses all of its leases together.
+ */
+
+import { toLoggedError } from "../../core/model/logged-error.ts";
+import type { Ending } from "../../core/model/outcome.ts";
+import { Kind } from "../../core/model/record.ts";
+import type { Run } from "../../core/model/run.ts";
+import { TimedSet } from "../../core/plan/due-queue.ts";
+import type { State } from "../../core/state/state.ts";
+import type { Clock } from "../../ports.ts";
+import { BusyMap, BusySet } from "../../primitives/churn-map.ts";
+import type { Ledger } from "../log-writer.ts";
+import { Order } from "./attempt.ts";
+import type { AbortReason, EndReport, LostKind, RunEnds } from "./result-recorder.ts";
+
+/** A holder's right to execute one attempt. Times are monotonic. */
+export interface Lease<Holder, Reason extends AbortReason = AbortReason> {
+  readonly holder: Holder;
+  /** A snapshot of the attempt's options, so updating the timer doesn't change the timeout of an attempt that is already running. */
+  readonly order: Order;
+  readonly startedMs: number;
+  renewedMs: number;
+  /** `overdue`: it outlived its grace period and no longer uses a slot. `ending`: its result is proposed but not yet committed. */
+  phase: "executing" | "overdue" | "ending";
+  /** Why the attempt was first asked to stop. */
+  stopReason: Reason | undefined;
+  /** When the attempt must have stopped, or Infinity. */
+  stopByMs: number;
+  /** Its handle in the deadline queue, or -1. */
+  deadline: number;
+}
+
+/** Why `verify` rejected a message about an attempt. */
+export type LeaseRejection = "not-active" | "not-owner" | "stale-token";
+
+/** What a `LeaseTable` needs from its transport. */
+export interface LeaseTableDeps<Holder> {
+  readonly ledger: Pick<Ledger, "state" | "propose">;
+  readonly ends: RunEnds;
+  readonly clock: Pick<Clock, "monotonicMs">;
+  /** The record for an attempt that is revoked without having been asked to stop. */
+  readonly lostKind: LostKind;
+  /** Called exactly once per lease, just before its phase becomes `ending`. */
+  readonly onEnding?: (lease: Lease<Holder>) => void;
+  /** Called when `reconcile` has removed a lease. */
+  readonly onRemoved?: (lease: Lease<Holder>) => void;
+}
+
+const noLeases: Iterable<never> = [];
+
+/** The leases of one transport, indexed by run and by holder. */
+export class LeaseTable<Holder, Reason extends AbortReason = AbortReason> {
+  readonly #deps: LeaseTableDeps<Holder>;
+  readonly #byRun = new BusyMap<number, Lease<Holder, Reason>>();
+  readonly #byHolder = new BusyMap<Holder, BusySet<Lease<Holder, Reason>>>();
+  #deadlines = new TimedSet<Lease<Holder, Reason>>();
+  #endingCount = 0;
+
+  constructor(deps: LeaseTableDeps<Holder>) {
+    this.#deps = deps;
+  }
+
+  /** Includes leases that are ending, as do `get`, `values` and `heldBy`. */
+  get size(): number {
+    return this.#byRun.size;
+  }
+
+  get endingCount(): number {
+    return this.#endingCount;
+  }
+
+  get(runNumber: number): Lease<Holder, Reason> | undefined {
+    return this.#byRun.get(runNumber);
+  }
+
+  /** Oldest first. */
+  values(): Iterable<Lease<Holder, Reason>> {
+    return this.#byRun.values();
+  }
+
+  /** Oldest first. */
+  heldBy(holder: Holder): Iterable<Lease<Holder, Reason>> {
+    return this.#byHolder.get(holder) ?? noLeases;
+  }
+
+  /** Returns the lease if `holder` may still report on the attempt with this fencing token. */
+  verify(holder: Holder, runNumber: number, token: number): Lease<Holder, Reason> | LeaseRejection {
+    const lease = this.#byRun.get(runNumber);
+    if (lease === undefined || lease.phase === "ending") return "not-active";
+    if (lease.holder !== holder) return "not-owner";
+    return lease.order.fencingToken === token ? lease : "stale-token";
+  }
+
+  /** Call for every run that changed. Removes the lease of an attempt that is over, and returns whether the run is running without one. */
+  reconcile(run: Run): boolean {
+    const lease = this.#byRun.get(run.id);
+    const isRunning = run.state === "running";
+    if (isRunning && lease?.order.fencingToken === run.token) return false;
+    if (lease !== undefined) this.#remove(lease);
+    return isRunning;
+  }
+
+  /** Leases the current attempt of a run that has no lease. `ageMs` is how long the attempt has been running already. */
+  grant(run: Run, holder: Holder, ageMs: number): Lease<Holder, Reason> {
+    const nowMs = this.#deps.clock.monotonicMs();
+    const lease: Lease<Holder, Reason> = {
+      holder,
+      order: new Order(this.#deps.ledger.state, run, run.startedAtMs),
+      startedMs: nowMs - ageMs,
+      renewedMs: nowMs,
+      phase: "executing",
+      stopReason: undefined,
+      stopByMs: Number.POSITIVE_INFINITY,
+      deadline: -1,
+    };
+    this.#byRun.set(run.id, lease);
+    const held = this.#byHolder.get(holder) ?? new BusySet();
+    held.add(lease);
+    this.#byHolder.set(holder, held);
+    return lease;
+  }
+
+  /** Renews all of a holder's leases, or only those in `runNumbers`. */
+  renew(holder: Holder, runNumbers?: ReadonlySet<number>): void {
+    const nowMs = this.#deps.clock.monotonicMs();
+    for (const lease of this.heldBy(holder)) {
+      if (runNumbers === undefined || runNumbers.has(lease.order.runNumber)) lease.renewedMs = nowMs;
+    }
+  }
+
+  /** Gives the attempt at most `withinMs` to stop. The first reason and the earliest deadline win. The caller notifies the holder. */
+  stop(lease: Lease<Holder, Reason>, reason: Reason, withinMs: number): void {
+    lease.stopReason ??= reason;
+    lease.stopByMs = Math.min(lease.stopByMs, this.#deps.clock.monotonicMs() + withinMs);
+  }
+
+  /** Proposes the attempt's result. Does nothing if the lease is already ending, and neither do `revoke` and `release`. */
+  complete(lease: Lease<Holder, Reason>, report: EndReport): void {
+    if (!this.#markEnding(lease)) return;
+    const { ends, ledger, lostKind } = this.#deps;
+    const { record, weight } = ends.of(lease.order.run, lease.order.fencingToken, report, lostKind);
+    ledger.propose(record, undefined, weight);
+  }
+
+  /** Ends an attempt without its holder: as cancelled or timed out if it was asked to stop for that reason, otherwise as interrupted. */
+  revoke(lease: Lease<Holder, Reason>, error: Error, ending?: Ending): void {
+    const tookUs = this.elapsedUs(lease);
+    this.complete(lease, { kind: "lost", tookUs, error: toLoggedError(error), abortReason: lease.stopReason, ending });
+  }
+
+  /** Requeues a run that its holder never started. This doesn't use up an attempt, so it works even with `retry: false`. */
+  release(lease: Lease<Holder, Reason>): void {
+    const { runNumber, fencingToken } = lease.order;
+    if (this.#markEnding(lease)) this.#deps.ledger.propose([Kind.RUN_RELEASED, runNumber, fencingToken]);
+  }
+
+  elapsedUs({ startedMs }: Lease<Holder, Reason>): number {
+    return Math.max(0, Math.round((this.#deps.clock.monotonicMs() - startedMs) * 1_000));
+  }
+
+  /** Sets when `takeDue` returns the lease, replacing any earlier deadline. A lease that is ending never comes due. */
+  setDeadline(lease: Lease<Holder, Reason>, monotonicMs: number): void {
+    this.#clearDeadline(lease);
+    if (lease.phase !== "ending") lease.deadline = this.#deadlines.add(lease, monotonicMs);
+  }
+
+  /** Infinity if no lease has a deadline. */
+  nextDeadlineMs(): number {
+    return this.#deadlines.peekDueMs();
+  }
+
+  /** Returns the lease with the earliest deadline up to `monotonicMs`, and clears that deadline. */
+  takeDue(monotonicMs: number): Lease<Holder, Reason> | undefined {
+    const lease = this.#deadlines.takeDue(monotonicMs);
+    if (lease !== undefined) lease.deadline = -1;
+    return lease;
+  }
+
+  /** Discards all leases without callbacks or log writes. The next leader rebuilds them from the log. */
+  clear(): void {
+    this.#byRun.clear();
+    this.#byHolder.clear();
+    this.#deadlines = new TimedSet();
+    this.#endingCount = 0;
+  }
+
+  #markEnding(lease: Lease<Holder, Reason>): boolean {
+    if (lease.phase === "ending") return false;
+    this.#deps.onEnding?.(lease);
+    this.#clearDeadline(lease);
+    lease.phase = "ending";
+    this.#endingCount += 1;
+    return true;
+  }
+
+  #remove(lease: Lease<Holder, Reason>): void {
+    this.#markEnding(lease);
+    this.#endingCount -= 1;
+    this.#byRun.delete(lease.order.runNumber);
+    const held = this.#byHolder.get(lease.holder);
+    held?.delete(lease);
+    if (held?.size === 0) this.#byHolder.delete(lease.holder);
+    this.#deps.onRemoved?.(lease);
+  }
+
+  #clearDeadline(lease: Lease<Holder, Reason>): void {
+    if (lease.deadline !== -1) this.#deadlines.remove(lease.deadline);
+    lease.deadline = -1;
+  }
+}
+
+/**
+ * How long a run's current attempt has been running, according to the log. A recent forward clock step is ignored, so that a new leader
+ * with a wrong clock doesn't time out every attempt it inherits.
+ */
+export function attemptAgeMs({ lived, atMs }: State, run: Run, nowMs: number): number {
+  return Math.max(0, lived.settledMs(atMs, nowMs) - run.startedAtMs);
+}

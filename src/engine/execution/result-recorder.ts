@@ -1,0 +1,173 @@
+/** Creates the records that end attempts: with the next attempt, the next due time, and the result or error for the history. */
+
+import { detailsBytesMax } from "../../core/model/logged-error.ts";
+import type { Ending } from "../../core/model/outcome.ts";
+import { keptResult, loggedPayload } from "../../core/model/payload.ts";
+import {
+  type CancelReason,
+  Kind,
+  type LoggedError,
+  type LogRecord,
+  type RunCancelled,
+  type RunFailed,
+  type RunSucceeded,
+} from "../../core/model/record.ts";
+import {
+  delayMs,
+  interruptionDelayMs,
+  interruptionsMaxOf,
+  isNonRetriable,
+  retryDelayMs,
+} from "../../core/model/retry.ts";
+import { lastAttemptOf, type Run } from "../../core/model/run.ts";
+import { isFixedDelay } from "../../core/plan/recurrence.ts";
+import type { State } from "../../core/state/state.ts";
+import type { Clock } from "../../ports.ts";
+import type { RunOutput } from "./run-output.ts";
+
+/** Why an attempt was asked to stop. `lost`: its process has no engine, or the engine counts the attempt as lost. */
+export type AbortReason = "timeout" | CancelReason | "shutdown" | "lost";
+
+/** How an attempt has ended, in any process. `lost`: what executed it has died, or it was abandoned. */
+export type EndReport =
+  /** `note`: why there is no result although there was one. */
+  | { readonly kind: "succeeded"; readonly tookUs: number; readonly result: unknown; readonly note: string | undefined }
+  | {
+      readonly kind: "failed" | "lost";
+      readonly tookUs: number;
+      readonly error: LoggedError;
+      readonly ending?: Ending | undefined;
+      readonly abortReason: AbortReason | undefined;
+      /** Another attempt cannot succeed. */
+      readonly isFinal?: boolean;
+    };
+
+/** The records for an interrupted attempt. */
+export type LostKind = typeof Kind.RUN_LOST | typeof Kind.RUN_LEASE_EXPIRED;
+
+/** Why an attempt did not succeed. */
+export interface Failure {
+  readonly kind: RunFailed[0];
+  readonly token: number;
+  readonly tookUs: number;
+  readonly error: LoggedError;
+  readonly ending?: Ending | undefined;
+  /** Another attempt cannot succeed. */
+  readonly isFinal?: boolean | undefined;
+  /** Whether the runtime stopped it. Then it cannot have crashed its process. */
+  readonly wasStopped?: boolean | undefined;
+}
+
+/** Creates the records that end attempts. It first proposes the last log lines of the attempt, which the end must follow. */
+export class RunEnds {
+  readonly #state: State;
+  readonly #clock: Clock;
+  readonly #output: RunOutput;
+
+  constructor(state: State, clock: Clock, output: RunOutput) {
+    this.#output = output;
+    this.#state = state;
+    this.#clock = clock;
+  }
+
+  /** The record for the end of the attempt with this fencing token, and its approximate size. */
+  of(
+    run: Run,
+    token: number,
+    report: EndReport,
+    lostKind: LostKind = Kind.RUN_LOST,
+  ): { record: LogRecord; weight: number } {
+    if (report.kind === "succeeded") return this.#success(run, token, report.tookUs, report.result, report.note);
+    const { tookUs, error, ending, abortReason, isFinal } = report;
+    if (abortReason === "replaced" || abortReason === "requested" || abortReason === "timer-cancelled") {
+      return { record: this.cancellation(run, abortReason, ending), weight: 64 };
+    }
+    const isLost = report.kind === "lost" || abortReason !== undefined;
+    const kind = abortReason === "timeout" ? Kind.RUN_TIMED_OUT : isLost ? lostKind : Kind.RUN_FAILED;
+    const record = this.failure(run, {
+      kind,
+      token,
+      tookUs,
+      error,
+      ending,
+      isFinal,
+      wasStopped: abortReason === "shutdown",
+    });
+    return { record, weight: failureWeight(record) };
+  }
+
+  /** `noteOfRunner`: why there is no result although there was one. Also returns the approximate size. */
+  #success(
+    run: Run,
+    token: number,
+    tookUs: number,
+    result: unknown,
+    noteOfRunner?: string,
+  ): { record: RunSucceeded; weight: number } {
+    this.#output.write(run);
+    const kept = noteOfRunner === undefined ? keptResult(result) : { note: noteOfRunner };
+    const note = kept !== undefined && "note" in kept ? kept.note : null;
+    const hasValue = kept !== undefined && "value" in kept;
+    const value = hasValue ? (kept.value ?? loggedPayload(null)) : null;
+    return {
+      record: [Kind.RUN_SUCCEEDED, run.id, token, tookUs, this.#fixedDelayMs(run), value, note],
+      weight: 64 + (hasValue ? kept.bytes : (note?.length ?? 0)),
+    };
+  }
+
+  /** Retried by the policy while attempts are left, dead otherwise. A lost attempt counts as interrupted. */
+  failure(run: Run, failure: Failure): RunFailed {
+    const { kind, token, tookUs, error, ending, isFinal } = failure;
+    this.#output.write(run);
+    const isInterrupted = kind === Kind.RUN_LOST || kind === Kind.RUN_LEASE_EXPIRED;
+    const waitMs = isInterrupted ? this.#interruptionMs(run, failure) : this.#retryMs(run, error);
+    const isLast = isFinal === true || waitMs === undefined;
+    const retryAtMs = isLast ? 0 : this.#clock.nowMs() + waitMs;
+    const nextAtMs = isLast ? this.#fixedDelayMs(run) : 0;
+    if (isInterrupted) return [kind, run.id, token, tookUs, retryAtMs, nextAtMs, error, ending ?? null, 1];
+    if (ending === undefined) return [kind, run.id, token, tookUs, retryAtMs, nextAtMs, error];
+    return [kind, run.id, token, tookUs, retryAtMs, nextAtMs, error, ending];
+  }
+
+  /** How long to wait after a failure; undefined after the last attempt. */
+  #retryMs(run: Run, error: LoggedError): number | undefined {
+    const { retry } = this.#state.definitionOf(run.slot);
+    if (run.attempt >= lastAttemptOf(run, retry) || isNonRetriable(error)) return undefined;
+    return retryDelayMs(error, delayMs(retry, run.attempt - run.interruptions + 1, run.id));
+  }
+
+  /** The same after an interruption. */
+  #interruptionMs(run: Run, { wasStopped }: Failure): number | undefined {
+    const { retry } = this.#state.definitionOf(run.slot);
+    const count = run.interruptions + 1;
+    if (count > interruptionsMaxOf(retry)) return undefined;
+    return wasStopped === true ? 0 : interruptionDelayMs(retry, count, run.id);
+  }
+
+  cancellation(run: Run, reason: CancelReason, ending?: Ending): RunCancelled {
+    this.#output.write(run);
+    const nextAtMs = this.#fixedDelayMs(run);
+    if (ending === undefined) return [Kind.RUN_CANCELLED, run.id, reason, nextAtMs];
+    return [Kind.RUN_CANCELLED, run.id, reason, nextAtMs, ending];
+  }
+
+  /** When a fixed delay is due next; 0 for other schedules. */
+  #fixedDelayMs(run: Run): number {
+    const definition = this.#state.definitionOf(run.slot);
+    const { schedule } = definition;
+    if (schedule.kind !== "every" || !isFixedDelay(definition)) return 0;
+    // Due times only grow, even if the wall clock was set back during the run.
+    const { distrust, timers } = this.#state;
+    // Only a provisional due time follows the clock when it's corrected, so any other counts from the last trusted time.
+    const earliestMs = distrust === undefined || distrust.timers.has(run.slot) ? 0 : distrust.untilMs;
+    const endedAtMs = Math.max(earliestMs, this.#clock.nowMs());
+    return Math.max(endedAtMs + schedule.everyMs, timers.lastScheduledAtMs.get(run.slot) + 1);
+  }
+}
+
+/**
+ * The approximate largest size of a failure's record: an error can have a long message, and a stack that repeats it.
+ */
+function failureWeight({ 6: [, message, stack, , details] }: RunFailed): number {
+  return 256 + 3 * (message.length + (stack?.length ?? 0)) + (details === undefined ? 0 : detailsBytesMax);
+}

@@ -1,0 +1,256 @@
+/**
+ * Liveness for HTTP workers. Heartbeats renew a worker's leases, and each lease expires separately, because a worker can be alive and still
+ * never have received a claim. Only this process's monotonic clock counts, so every lease starts afresh after a restart or failover.
+ *
+ * Unlike applications, workers aren't trusted to enforce timeouts. A worker learns from its next heartbeat that it must stop an attempt, and
+ * once the grace period has passed, the attempt ends without it.
+ */
+
+import { splitScopedId } from "../../core/model/ids.ts";
+import { Kind, type LogRecord } from "../../core/model/record.ts";
+import type { Run } from "../../core/model/run.ts";
+import { TimedSet } from "../../core/plan/due-queue.ts";
+import type { State } from "../../core/state/state.ts";
+import { isAppId, type Worker } from "../../core/state/worker-table.ts";
+import type { Clock } from "../../ports.ts";
+import { KronError } from "../../primitives/errors.ts";
+import { ReadingTime } from "../../primitives/event-loop-stall.ts";
+import type { Ledger } from "../log-writer.ts";
+import type { TaskSignals } from "../scheduling/task-router.ts";
+import { abortError } from "./attempt.ts";
+import { attemptAgeMs, type Lease, LeaseTable } from "./lease-table.ts";
+import type { AbortReason, RunEnds } from "./result-recorder.ts";
+
+/** Why a worker must stop an attempt. */
+export type StopReason = Exclude<AbortReason, "shutdown" | "lost">;
+
+/** The holder is the worker's number. */
+export type WorkerLease = Lease<number, StopReason>;
+
+/** The workers of an engine. */
+export class Workforce {
+  readonly leases: LeaseTable<number, StopReason>;
+  readonly watch: WorkerWatch;
+  readonly #state: State;
+  readonly #clock: Clock;
+  readonly #signals: TaskSignals;
+  readonly #reading = new ReadingTime();
+
+  constructor(ledger: Ledger, clock: Clock, ends: RunEnds, signals: TaskSignals) {
+    this.#state = ledger.state;
+    this.#clock = clock;
+    this.#signals = signals;
+    this.leases = new LeaseTable({ ledger, ends, clock, lostKind: Kind.RUN_LEASE_EXPIRED });
+    this.watch = new WorkerWatch(ledger, clock);
+  }
+
+  /** Begins to watch all workers that the log says are alive, and gives each lease its full length. */
+  start(): void {
+    const { workers, runs } = this.#state;
+    for (const worker of workers.values())
+      if (!worker.isLost && !workers.isApp(worker.number)) this.watch.begin(worker);
+    for (const run of runs.values()) this.reconcile(run);
+  }
+
+  /** Handles an applied record about a worker. */
+  applied(record: LogRecord): void {
+    if (record[0] !== Kind.WORKER_REGISTERED) return;
+    const [, id] = record;
+    const worker = isAppId(id) ? undefined : this.#state.workers.withId(id);
+    if (worker === undefined) return;
+    this.watch.begin(worker);
+    // The new registration may have changed the lease duration.
+    this.leases.renew(worker.number);
+    for (const lease of this.leases.heldBy(worker.number)) this.#arm(lease);
+  }
+
+  /** Handles a changed run. */
+  reconcile(run: Run): void {
+    if (!this.leases.reconcile(run) || run.worker === 0 || this.#state.workers.isApp(run.worker)) return;
+    this.#arm(this.leases.grant(run, run.worker, attemptAgeMs(this.#state, run, this.#clock.nowMs())));
+  }
+
+  /** The worker has sent a message. With `runs`, it has only these attempts. */
+  hear(worker: number, runs?: ReadonlySet<number>): void {
+    this.leases.renew(worker, runs);
+    this.watch.hear(worker);
+  }
+
+  /** Asks a worker to stop an attempt. It has one lease duration to pick up the request, plus the grace period. */
+  stop(run: Run, reason: StopReason): void {
+    const lease = this.leases.get(run.id);
+    if (lease === undefined || lease.stopReason !== undefined) return;
+    this.leases.stop(lease, reason, this.#leaseMs(lease) + lease.order.graceMs);
+    this.#arm(lease);
+  }
+
+  /** Returns the leases whose attempts the worker must stop. The caller is about to notify it, so their grace periods start now. */
+  deliverStops(worker: number): WorkerLease[] {
+    const stopping: WorkerLease[] = [];
+    for (const lease of this.leases.heldBy(worker)) {
+      if (lease.stopReason === undefined || lease.phase === "ending") continue;
+      this.leases.stop(lease, lease.stopReason, lease.order.graceMs);
+      this.#arm(lease);
+      stopping.push(lease);
+    }
+    return stopping;
+  }
+
+  nextDeadlineMs(): number {
+    return this.#reading.nextMs(this.#dueMs());
+  }
+
+  /** Ends expired leases, then marks their workers as lost. */
+  expire(monotonicMs: number): void {
+    const untilMs = this.#reading.dueUntilMs(this.#dueMs(), monotonicMs);
+    for (let lease = this.leases.takeDue(untilMs); lease !== undefined; lease = this.leases.takeDue(untilMs)) {
+      // Heartbeats don't touch the deadline queue, so most leases have been renewed by now.
+      if (this.#deadlineMs(lease) > untilMs) this.#arm(lease);
+      else if (lease.renewedMs + this.#leaseMs(lease) <= untilMs) {
+        this.#revoke(lease);
+        this.#signals.silent(lease.holder);
+      } else if (lease.stopReason !== undefined) this.#revoke(lease, "given-up");
+      else this.stop(lease.order.run, "timeout");
+    }
+    this.watch.expire(untilMs);
+  }
+
+  #dueMs(): number {
+    return Math.min(this.leases.nextDeadlineMs(), this.watch.nextDeadlineMs());
+  }
+
+  #revoke(lease: WorkerLease, ending?: "given-up"): void {
+    const { name } = splitScopedId(this.#state.workers.get(lease.holder)?.id ?? "");
+    const error =
+      lease.stopReason === undefined
+        ? new KronError("KRON_LEASE_LOST", `Worker "${name}" sent no heartbeat for ${this.#leaseMs(lease)} ms`)
+        : abortError(lease.order, lease.stopReason);
+    this.leases.revoke(lease, error, ending);
+  }
+
+  #arm(lease: WorkerLease): void {
+    this.leases.setDeadline(lease, this.#deadlineMs(lease));
+  }
+
+  /** When the lease expires, the attempt times out, or its time to stop runs out, whichever comes first. */
+  #deadlineMs(lease: WorkerLease): number {
+    const expiresMs = lease.renewedMs + this.#leaseMs(lease);
+    if (lease.stopReason !== undefined) return Math.min(expiresMs, lease.stopByMs);
+    const { timeoutMs } = lease.order;
+    return timeoutMs === 0 ? expiresMs : Math.min(expiresMs, lease.startedMs + timeoutMs);
+  }
+
+  #leaseMs({ holder }: WorkerLease): number {
+    return this.#state.workers.get(holder)?.leaseMs ?? 0;
+  }
+}
+
+/** The shortest time between two heartbeats of a worker in the log. */
+const notedMsMin = 5_000;
+
+interface Watched {
+  readonly number: number;
+  /** When the worker sent its last message, on the monotonic clock. */
+  heardMs: number;
+  /** Open requests for work. A waiting worker counts as alive. */
+  waits: number;
+  /** When its last heartbeat was written to the log, on the monotonic clock. */
+  notedMs: number;
+  deadline: number;
+}
+
+class WorkerWatch {
+  readonly #ledger: Ledger;
+  readonly #state: State;
+  readonly #clock: Clock;
+  readonly #byNumber = new Map<number, Watched>();
+  readonly #deadlines = new TimedSet<Watched>();
+
+  constructor(ledger: Ledger, clock: Clock) {
+    this.#ledger = ledger;
+    this.#state = ledger.state;
+    this.#clock = clock;
+  }
+
+  /** Begins to watch a worker, also after it has registered again. */
+  begin(worker: Worker): void {
+    const nowMs = this.#clock.monotonicMs();
+    const known = this.#byNumber.get(worker.number);
+    if (known !== undefined) this.#deadlines.remove(known.deadline);
+    const watched = known ?? { number: worker.number, heardMs: nowMs, waits: 0, notedMs: nowMs, deadline: -1 };
+    watched.heardMs = nowMs;
+    watched.notedMs = nowMs;
+    watched.deadline = this.#deadlines.add(watched, nowMs + worker.leaseMs);
+    this.#byNumber.set(worker.number, watched);
+  }
+
+  /** Handles a message of a worker. Only some heartbeats are written to the log. */
+  hear(number: number): void {
+    const watched = this.#byNumber.get(number);
+    const leaseMs = this.#state.workers.get(number)?.leaseMs;
+    if (watched === undefined || leaseMs === undefined) return;
+    watched.heardMs = this.#clock.monotonicMs();
+    if (watched.heardMs - watched.notedMs < Math.max(notedMsMin, leaseMs / 2)) return;
+    watched.notedMs = watched.heardMs;
+    this.#ledger.propose([Kind.WORKER_HEARTBEAT, number]);
+  }
+
+  /** A worker begins to wait for work (`by` 1), or stops waiting (-1). */
+  wait(number: number, by: 1 | -1): void {
+    const watched = this.#byNumber.get(number);
+    if (watched !== undefined) watched.waits += by;
+    this.hear(number);
+  }
+
+  /** When a worker sent its last message, as wall-clock time; undefined for an unknown worker. */
+  lastSeenAtMs(number: number): number | undefined {
+    const watched = this.#byNumber.get(number);
+    if (watched === undefined) return undefined;
+    return this.#clock.nowMs() - Math.round(this.#clock.monotonicMs() - watched.heardMs);
+  }
+
+  isWaiting(number: number): boolean {
+    return (this.#byNumber.get(number)?.waits ?? 0) > 0;
+  }
+
+  /** The number of workers that wait for work. */
+  get waitingCount(): number {
+    let sum = 0;
+    for (const { waits } of this.#byNumber.values()) if (waits > 0) sum += 1;
+    return sum;
+  }
+
+  nextDeadlineMs(): number {
+    return this.#deadlines.peekDueMs();
+  }
+
+  /** Marks workers as lost that have sent nothing for too long at `monotonicMs`. */
+  expire(monotonicMs: number): void {
+    for (let watched = this.#deadlines.takeDue(monotonicMs); watched !== undefined; ) {
+      this.#judge(watched, monotonicMs);
+      watched = this.#deadlines.takeDue(monotonicMs);
+    }
+  }
+
+  #judge(watched: Watched, monotonicMs: number): void {
+    const worker = this.#state.workers.get(watched.number);
+    if (watched.waits > 0) this.hear(watched.number);
+    const dueMs = watched.heardMs + (worker?.leaseMs ?? 0);
+    if (worker !== undefined && dueMs > monotonicMs) {
+      watched.deadline = this.#deadlines.add(watched, dueMs);
+      return;
+    }
+    this.#byNumber.delete(watched.number);
+    if (worker === undefined) return;
+    this.#ledger.propose([Kind.WORKER_LOST, watched.number], (outcome) => {
+      if (outcome === undefined) this.#watchAgain(watched);
+    });
+  }
+
+  /** The disk was full, so the log does not say that the worker is lost. It is checked again later. */
+  #watchAgain(watched: Watched): void {
+    if (this.#byNumber.has(watched.number)) return;
+    this.#byNumber.set(watched.number, watched);
+    watched.deadline = this.#deadlines.add(watched, this.#clock.monotonicMs() + notedMsMin);
+  }
+}

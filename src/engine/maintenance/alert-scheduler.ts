@@ -1,0 +1,197 @@
+/**
+ * The leader's part of notifications: it writes the rules of its process to the log, wakes up at the deadlines of `core/apply/apply-alerts.ts`, and
+ * says when a heartbeat is due. It decides nothing: `apply` checks each deadline again.
+ */
+
+import type { Applied } from "../../core/apply/applied.ts";
+import { hasAlerts, lateAtMs, slowAtMs } from "../../core/apply/apply-alerts.ts";
+import { decodeDefinition } from "../../core/model/definition-codec.ts";
+import type { RuleSource } from "../../core/model/notification.ts";
+import { isEqualPayload } from "../../core/model/payload.ts";
+import { beginsAttempt, type Entry, Kind, type LogRecord, type NotifyRule } from "../../core/model/record.ts";
+import type { Run } from "../../core/model/run.ts";
+import { DueQueue } from "../../core/plan/due-queue.ts";
+import type { State } from "../../core/state/state.ts";
+import type { Clock, Heartbeat, Logger } from "../../ports.ts";
+import type { Ledger } from "../log-writer.ts";
+import type { Recurrences } from "../scheduling/recurrences.ts";
+import { RunRetries } from "../scheduling/run-lists.ts";
+import { type DataOrigin, removeInheritedHooks } from "./inherited-hooks.ts";
+
+/** The option `notify` of a process. `rules` is undefined if it has none. */
+export interface DeclaredRules {
+  readonly source: RuleSource;
+  readonly rules: readonly NotifyRule[] | undefined;
+}
+
+/** The parts that `AlertWatch` needs besides the ledger. */
+export interface AlertWatchParts {
+  readonly clock: Clock;
+  readonly logger: Logger;
+  readonly recurrences: Recurrences;
+  readonly notify?: DeclaredRules | undefined;
+  /** Undefined if copies can't be detected. */
+  readonly origin?: DataOrigin | undefined;
+  /** Returns the variables that a text refers to with `${env:NAME}`, but that this process lacks. */
+  readonly missingVariables?: ((text: string) => string[]) | undefined;
+  /** Sends a heartbeat. Must not throw or wait. */
+  readonly sendHeartbeat?: ((heartbeat: Heartbeat) => void) | undefined;
+}
+
+/** The most timers, and the most runs, in one record. */
+const perRecordMax = 1_000;
+/** After a start no run is slow for this time: its process may be gone, which shows when its lease ends. */
+const settlingMs = 60_000;
+/** The most late timers of one entry that are logged. */
+const loggedMax = 10;
+
+/** Makes these rules those of their source, unless they are already. */
+export function declareRules(ledger: Ledger, source: RuleSource, rules: readonly NotifyRule[]): void {
+  if (!isEqualPayload(ledger.state.alerts.rulesOf(source), rules)) ledger.propose([Kind.RULES_DECLARED, source, rules]);
+}
+
+/** Watches the deadlines of timers and runs. An engine makes one each time it begins to lead. */
+export class AlertWatch {
+  readonly #ledger: Ledger;
+  readonly #state: State;
+  readonly #parts: AlertWatchParts;
+  readonly #late = new DueQueue();
+  readonly #slow = new RunRetries();
+  readonly #slowFromMs: number;
+  readonly #warnedVariables = new Set<string>();
+  #proposedCount = 0;
+
+  constructor(ledger: Ledger, parts: AlertWatchParts) {
+    this.#ledger = ledger;
+    this.#state = ledger.state;
+    this.#parts = parts;
+    this.#slowFromMs = parts.clock.nowMs() + settlingMs;
+    // Replace the rules first: a cancelled notification gets a follow-up as long as its rule exists.
+    if (parts.notify !== undefined) this.#declare(parts.notify);
+    if (parts.origin?.isCopy() === true) removeInheritedHooks(ledger, parts.origin, parts);
+    if (hasAlerts(this.#state)) this.#armAll();
+    // Rules that this process is about to replace are checked once their record is applied.
+    const { notify } = parts;
+    const isCurrent =
+      notify?.rules === undefined || isEqualPayload(this.#state.alerts.rulesOf(notify.source), notify.rules);
+    if (isCurrent) this.#checkVariables();
+  }
+
+  /** The leader sends the notifications, so it needs their variables no matter which process declared the rules. */
+  #checkVariables(): void {
+    for (const [at, [, [definition]]] of this.#state.alerts.rules.entries()) {
+      const { target } = decodeDefinition(definition);
+      if (target.kind !== "http") continue;
+      for (const variable of this.#parts.missingVariables?.([target.url, ...target.headers.flat()].join(" ")) ?? []) {
+        if (this.#warnedVariables.has(variable)) continue;
+        this.#warnedVariables.add(variable);
+        const rule = at + 1;
+        this.#parts.logger.warn(
+          { rule, variable },
+          `Notifications for rule ${rule} can't be sent because ${variable} isn't set`,
+        );
+      }
+    }
+  }
+
+  #declare({ source, rules }: DeclaredRules): void {
+    if (rules !== undefined) declareRules(this.#ledger, source, rules);
+    else if (this.#state.alerts.rulesOf(source).length > 0 && this.#parts.origin?.isCopy() !== true) {
+      this.#parts.logger.warn(
+        { hint: "Give all processes the same option; notify: [] removes the rules" },
+        "This process has no option notify, so the rules of an earlier start stay in use",
+      );
+    }
+  }
+
+  /** Call it with each applied entry. */
+  applied(entry: Entry, applied: Applied): void {
+    const state = this.#state;
+    if (!hasAlerts(state)) return;
+    const { origin } = this.#parts;
+    if (origin?.isCopy() === false) origin.claim();
+    for (const [at, outcome] of applied.outcomes.entries()) {
+      const record = entry[at + 1] as LogRecord;
+      if (outcome.kind === "run") this.#beat(record, outcome);
+      else if (record[0] === Kind.RULES_DECLARED || record[0] === Kind.ALL_RESUMED) this.#armAll();
+      if (record[0] === Kind.RULES_DECLARED) this.#checkVariables();
+    }
+    for (const slot of applied.slots) this.#armTimer(slot);
+    for (const run of applied.runs) this.#armRun(run);
+    for (const { timerId, tenant } of applied.late?.slice(0, loggedMax) ?? []) {
+      this.#parts.logger.warn(
+        { timerId, tenant },
+        `${timerId}: it is late, and has not succeeded when it was expected to`,
+      );
+    }
+  }
+
+  /** When `pump` has work next, by the wall clock. */
+  nextWakeMs(): number {
+    if (!this.#ledger.isWritable) return Number.POSITIVE_INFINITY;
+    const wellMs = this.#proposedCount > 0 ? Number.POSITIVE_INFINITY : this.#state.alerts.nextWellMs;
+    return Math.min(this.#late.peekDueMs(), this.#slow.peekDueMs(), wellMs);
+  }
+
+  /** Proposes the deadlines that have passed. Call it before runs begin, as a run that has begun may no longer be late. */
+  pump(nowMs: number): void {
+    while (this.nextWakeMs() <= nowMs) {
+      const slots: number[] = [];
+      const runs: Run[] = [];
+      while (slots.length < perRecordMax && this.#late.peekDueMs() <= nowMs) slots.push(this.#late.pop());
+      while (runs.length < perRecordMax && this.#slow.peekDueMs() <= nowMs) runs.push(this.#slow.takeDue(nowMs) as Run);
+      const references = slots.map((slot) => this.#state.timers.reference(slot));
+      const settle = (): void => {
+        this.#proposedCount -= 1;
+        // The log may have refused the record, or a deadline may have moved.
+        for (const slot of slots) this.#armTimer(slot);
+        for (const run of runs) this.#armRun(run);
+      };
+      this.#proposedCount += 1;
+      const weight = 64 + 9 * (slots.length + runs.length);
+      this.#ledger.propose([Kind.DEADLINES_PASSED, references, runs.map(({ id }) => id)], settle, weight);
+    }
+  }
+
+  #armAll(): void {
+    for (let slot = 0; slot < this.#state.timers.slotCount; slot++) this.#armTimer(slot);
+    for (const run of this.#state.runs.values()) this.#armRun(run);
+  }
+
+  #armTimer(slot: number): void {
+    const atMs = lateAtMs(this.#state, slot);
+    if (atMs === Number.POSITIVE_INFINITY) this.#late.remove(slot);
+    else this.#late.set(slot, atMs);
+  }
+
+  #armRun(run: Run): void {
+    const atMs = slowAtMs(this.#state, run);
+    if (atMs === Number.POSITIVE_INFINITY) this.#slow.drop(run);
+    else this.#slow.add(run, Math.max(atMs, this.#slowFromMs));
+  }
+
+  /** A run has two heartbeats, however many attempts it has. */
+  #beat(record: LogRecord, run: Run): void {
+    const url =
+      this.#state.timers.resolve(run.timer) === undefined ? undefined : this.#state.definitionOf(run.slot).heartbeat;
+    const step = url === undefined ? undefined : stepOf(record, run);
+    if (url === undefined || step === undefined) return;
+    const timerId = this.#state.timers.idOf(run.slot) ?? "";
+    this.#parts.sendHeartbeat?.({ url, step, timerId, runKey: `${timerId} ${run.id} ${run.dueAtMs}` });
+  }
+}
+
+function stepOf(record: LogRecord, { state, attempt }: Run): Heartbeat["step"] | undefined {
+  switch (record[0]) {
+    case Kind.RUN_DUE:
+    case Kind.RUN_TRIGGERED:
+      return beginsAttempt(record) ? "start" : undefined;
+    case Kind.RUN_STARTED:
+    case Kind.RUN_CLAIMED:
+      return attempt === 1 ? "start" : undefined;
+    case Kind.RUN_SUCCEEDED:
+      return "success";
+    default:
+      return state === "finished" && attempt > 0 ? "failure" : undefined;
+  }
+}

@@ -1,0 +1,96 @@
+/** Moves timers back after the clock was ahead. Otherwise they would wait until it really is that late. */
+
+import { Kind, type LogRecord } from "../../core/model/record.ts";
+import { firstToRunMs } from "../../core/plan/misfire.ts";
+import { isFixedDelay, nextOccurrence, type Recurrence } from "../../core/plan/recurrence.ts";
+import { clockToleranceMs, type Span } from "../../core/state/clock-history.ts";
+import type { State } from "../../core/state/state.ts";
+import type { Recurrences } from "../scheduling/recurrences.ts";
+
+/** Where a timer continues; `aheadFromMs` as in `TimerRewound`. */
+interface Return {
+  readonly anchorMs: number;
+  readonly nextAtMs: number;
+  readonly aheadFromMs: number;
+}
+
+/**
+ * Returns the records that correct whatever was scheduled during `mistaken`, the latest span in which the clock was ahead. Recurring timers
+ * continue with their first occurrence that hasn't run, and delays keep their remaining time. Safe to call again.
+ */
+export function* rewindRecords(
+  state: State,
+  recurrences: Recurrences,
+  mistaken: Span,
+  nowMs: number,
+): Iterable<LogRecord> {
+  const { timers, runs } = state;
+  for (let slot = 0; slot < timers.slotCount; slot++) {
+    if (!timers.has(slot)) continue;
+    const back = returnOf(state, recurrences.of(state, slot), slot, mistaken, nowMs);
+    if (back === undefined) continue;
+    yield [Kind.TIMER_REWOUND, timers.reference(slot), back.anchorMs, back.nextAtMs, back.aheadFromMs];
+  }
+  for (const run of runs.values()) {
+    const delayedAtMs = Math.max(run.startedAtMs, run.failures?.at(-1)?.endedAtMs ?? 0);
+    if (run.state !== "retrying" || delayedAtMs <= nowMs + clockToleranceMs) continue;
+    yield [Kind.RUN_HASTENED, run.id, nowMs + Math.max(0, run.retryAtMs - mistaken.toMs)];
+  }
+}
+
+function returnOf(
+  state: State,
+  recurrence: Recurrence,
+  slot: number,
+  mistaken: Span,
+  nowMs: number,
+): Return | undefined {
+  const { timers } = state;
+  const { schedule } = recurrence.definition;
+  const nextMs = timers.nextAtMs.get(slot);
+  const anchorMs = timers.anchorMs.get(slot);
+  const lastMs = timers.lastScheduledAtMs.get(slot);
+  // The remaining wait does not depend on the clock.
+  const leftMs = Math.max(0, nextMs - mistaken.toMs);
+  if (schedule.kind === "after") {
+    if (nextMs === 0 || anchorMs <= nowMs + clockToleranceMs) return undefined;
+    const nextAtMs = nowMs + Math.min(leftMs, schedule.afterMs);
+    return { anchorMs: Math.max(0, nextAtMs - schedule.afterMs), nextAtMs, aheadFromMs: 0 };
+  }
+  if (schedule.kind === "every" && isFixedDelay(recurrence.definition)) {
+    if (Math.max(nextMs - schedule.everyMs, lastMs) <= nowMs + clockToleranceMs) return undefined;
+    // One millisecond off the earlier times, so that no run gets a due time that was used.
+    const nextAtMs = nextMs === 0 ? 0 : nowMs + 1 + Math.min(leftMs, schedule.everyMs - 1);
+    return { anchorMs: Math.min(anchorMs, nowMs), nextAtMs, aheadFromMs: 0 };
+  }
+  // Timers that existed before the correction have an outcome for all occurrences until then, or continue from there.
+  const { spans } = state.lived;
+  const doneMs = Math.max(...[spans.at(-1)?.fromMs ?? 0, anchorMs, lastMs].filter((ms) => ms <= nowMs));
+  const periodMs = schedule.kind === "every" ? schedule.everyMs : 1;
+  const periodsAhead = Math.max(0, Math.ceil((anchorMs - nowMs) / periodMs));
+  const rule = { ...recurrence, anchorMs: Math.max(0, anchorMs - periodsAhead * periodMs) };
+  const first = firstUntaken(rule, spans, doneMs);
+  return first !== undefined && first.nextAtMs < nextMs ? { anchorMs: rule.anchorMs, ...first } : undefined;
+}
+
+/** The first occurrence after `doneMs` that the clock jumped over, and the first one after it that it did not. */
+function firstUntaken(
+  recurrence: Recurrence,
+  spans: readonly Span[],
+  doneMs: number,
+): Pick<Return, "nextAtMs" | "aheadFromMs"> | undefined {
+  let atMs = nextOccurrence(recurrence, doneMs) ?? Number.POSITIVE_INFINITY;
+  for (;;) {
+    const ahead = spans
+      .filter(({ toMs }) => toMs >= atMs)
+      .reduce<Span | undefined>(
+        (one, other) => (one === undefined || other.fromMs < one.fromMs ? other : one),
+        undefined,
+      );
+    if (ahead === undefined) return undefined;
+    // The start, or the first check of the clock, has already made up for the latest missed occurrence.
+    const aheadFromMs = ahead.fromMs <= atMs ? atMs : (firstToRunMs(recurrence, atMs, ahead.fromMs) ?? ahead.fromMs);
+    if (aheadFromMs > atMs) return { nextAtMs: atMs, aheadFromMs };
+    atMs = nextOccurrence(recurrence, ahead.toMs) ?? Number.POSITIVE_INFINITY;
+  }
+}

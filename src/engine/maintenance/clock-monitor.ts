@@ -1,0 +1,200 @@
+/**
+ * Watches the wall clock, and decides whether to trust it.
+ *
+ * A clock that is earlier than the log has two explanations: it's behind now (a board without an RTC, before NTP answers), or it was ahead
+ * when the log was written. We assume the first, because waiting can be undone and running a job can't. While the clock is distrusted,
+ * existing due times stay as they are, and new relative deadlines are provisional (see `core/apply/apply-clock.ts`).
+ *
+ * Trust returns in one of three ways:
+ *
+ * - The clock reaches the log's time, by a step or by running.
+ * - This process saw the mistake happen, and the clock is back where it would have been without it. The time a process starts with is
+ *   never such evidence, since a board starts with the same wrong time on every boot.
+ * - An operator runs `kron runtime trust-clock`.
+ *
+ * After the last two, timers that were scheduled in the future are moved back (see `clock-correction.ts`).
+ */
+
+import { Kind, type LogRecord } from "../../core/model/record.ts";
+import {
+  clockToleranceMs,
+  distrustedUntilMs,
+  distrustHint,
+  distrustText,
+  leapLastsMs,
+  type Span,
+} from "../../core/state/clock-history.ts";
+import type { Clock, Logger } from "../../ports.ts";
+import type { Ledger } from "../log-writer.ts";
+import type { Recurrences } from "../scheduling/recurrences.ts";
+import type { Scheduler } from "../scheduling/scheduler.ts";
+import { rewindRecords } from "./clock-correction.ts";
+
+/** Smaller differences are normal corrections of a clock. */
+const stepMsMin = 1_000;
+
+/** One per engine, across all of its terms as leader. */
+export class ClockMonitor {
+  readonly #clock: Clock;
+  readonly #ledger: Ledger;
+  readonly #recurrences: Recurrences;
+  readonly #logger: Logger;
+  readonly #createdAtMs: number;
+  /** Wall time minus monotonic time, as last read. */
+  #offsetMs: number;
+  /** Steps that `check` hasn't recorded yet. */
+  #pendingStepMs = 0;
+  /** False until this engine first writes to the log. */
+  #hasAssessed = false;
+  /** Our view of `State.distrust`, which the log follows one write later. `#untilMs` is undefined while the clock is trusted. */
+  #untilMs: number | undefined;
+  #shiftMs = 0;
+  #isWriteQueued = false;
+  /** Whether this process has seen its clock step, or agree with another leader's. */
+  #isWitness = false;
+  /** The latest span of wall time. */
+  #span: Span | undefined;
+  #needsRewind = false;
+  #rewindAtMonotonicMs = Number.POSITIVE_INFINITY;
+
+  constructor(clock: Clock, ledger: Ledger, recurrences: Recurrences, logger: Logger) {
+    this.#clock = clock;
+    this.#ledger = ledger;
+    this.#recurrences = recurrences;
+    this.#logger = logger;
+    this.#createdAtMs = clock.nowMs();
+    this.#offsetMs = this.#createdAtMs - clock.monotonicMs();
+  }
+
+  /** Whether the log reflects the current clock. Until it does, provisional deadlines may look overdue, so nothing may start. */
+  get isInSync(): boolean {
+    const { distrust } = this.#ledger.state;
+    return distrust?.untilMs === this.#untilMs && (distrust === undefined || distrust.shiftMs === this.#shiftMs);
+  }
+
+  /** When the next call of `check` is needed, on the monotonic clock. */
+  get nextDeadlineMs(): number {
+    return Math.min(this.#rewindAtMonotonicMs, (this.#untilMs ?? Number.POSITIVE_INFINITY) - this.#offsetMs);
+  }
+
+  /** Call when the engine becomes the leader, before the scheduler has looked at any timer. */
+  begin(scheduler: Scheduler): void {
+    this.#assess();
+    const { lived, atMs } = this.#ledger.state;
+    scheduler.noteLeap(lived.settledMs(atMs, this.#createdAtMs), this.#createdAtMs);
+  }
+
+  /** Call before any decision that depends on the wall clock. Returns whether the clock has stepped. */
+  check(scheduler: Scheduler): boolean {
+    this.#observe();
+    if (this.#clock.monotonicMs() >= this.#rewindAtMonotonicMs) {
+      this.#rewindAtMonotonicMs = Number.POSITIVE_INFINITY;
+      if (this.#untilMs === undefined) this.#rewind();
+    }
+    const stepMs = this.#pendingStepMs;
+    this.#pendingStepMs = 0;
+    const ledger = this.#ledger;
+    // Any entry will do to carry `leadingRecord`.
+    const needsEntry = !this.isInSync && !this.#isWriteQueued && ledger.isWritable && ledger.pending.entries === 0;
+    if (stepMs !== 0 || needsEntry) {
+      this.#isWriteQueued = true;
+      ledger.propose([Kind.CLOCK_STEPPED, stepMs]);
+    }
+    if (stepMs === 0) return false;
+    const nowMs = this.#clock.nowMs();
+    scheduler.noteLeap(nowMs - stepMs, nowMs);
+    return true;
+  }
+
+  /** Returns the record that must open the next entry, so that `apply` knows which clock computed the deadlines in it. */
+  leadingRecord(): LogRecord | undefined {
+    this.#isWriteQueued = false;
+    // A command that changes the files without a runtime never calls `begin`.
+    if (this.#hasAssessed) this.#observe();
+    else this.#assess();
+    if (this.isInSync) return undefined;
+    if (this.#untilMs === undefined) return [Kind.CLOCK_TRUSTED, this.#shiftMs];
+    return [Kind.CLOCK_DISTRUSTED, this.#shiftMs, this.#untilMs];
+  }
+
+  /** Call after each entry that another leader wrote. */
+  onFollowed(): void {
+    const { distrust, atMs } = this.#ledger.state;
+    this.#isWitness ||= distrust === undefined && Math.abs(this.#clock.nowMs() - atMs) <= clockToleranceMs;
+  }
+
+  /** Call after each entry while leading. */
+  onApplied(): void {
+    const { lived } = this.#ledger.state;
+    const span = lived.spans.at(-1);
+    if (span !== this.#span) {
+      this.#span = span;
+      this.#needsRewind = true;
+      if (this.#untilMs !== undefined && this.#isWitness && lived.hasReturned) this.#setUntil(undefined);
+    }
+    if (!this.#needsRewind || this.#untilMs !== undefined || !this.isInSync) return;
+    this.#needsRewind = false;
+    // A second pass picks up timers whose records were still in flight.
+    if (this.#rewind()) this.#rewindAtMonotonicMs = this.#clock.monotonicMs() + leapLastsMs;
+  }
+
+  /** Accepts the clock on an operator's word. Resolves once timers have been moved back, or with false if it was already trusted. */
+  async trust(): Promise<boolean> {
+    this.#observe();
+    if (this.#untilMs === undefined && this.isInSync) return false;
+    this.#setUntil(undefined);
+    await this.#ledger.ask([Kind.CLOCK_STEPPED, 0]);
+    await this.#ledger.caughtUp();
+    return true;
+  }
+
+  /** Compares the clock with the log. We can't tell how long ago the last entry was written, so that time doesn't count as waited. */
+  #assess(): void {
+    const { state } = this.#ledger;
+    // The previous leader recorded its own steps.
+    this.#readStepMs();
+    this.#pendingStepMs = 0;
+    this.#hasAssessed = true;
+    const nowMs = this.#clock.nowMs();
+    this.#shiftMs = state.distrust === undefined ? 0 : state.distrust.shiftMs + nowMs - state.atMs;
+    this.#setUntil(distrustedUntilMs(state, nowMs));
+  }
+
+  #observe(): void {
+    const stepMs = this.#readStepMs();
+    this.#pendingStepMs += stepMs;
+    if (this.#untilMs !== undefined) {
+      this.#shiftMs += stepMs;
+      if (this.#clock.nowMs() >= this.#untilMs) this.#setUntil(undefined);
+    } else if (stepMs < -clockToleranceMs) this.#setUntil(this.#clock.nowMs() - stepMs);
+  }
+
+  #setUntil(untilMs: number | undefined): void {
+    if (untilMs === this.#untilMs) return;
+    this.#untilMs = untilMs;
+    if (untilMs === undefined) this.#logger.info({}, "The clock is trusted again");
+    else this.#logger.warn({ untilMs, hint: distrustHint }, distrustText(untilMs));
+  }
+
+  /** Returns whether the log has entries from the future. */
+  #rewind(): boolean {
+    const { state } = this.#ledger;
+    const nowMs = this.#clock.nowMs();
+    const ahead = state.lived.latestAheadOf(nowMs);
+    if (ahead === undefined) return false;
+    // The log refuses a record if its timer has changed meanwhile.
+    for (const record of rewindRecords(state, this.#recurrences, ahead, nowMs)) {
+      this.#ledger.propose(record, () => undefined);
+    }
+    return true;
+  }
+
+  /** Returns how far the wall clock has stepped against the monotonic clock since the last call. */
+  #readStepMs(): number {
+    const offsetMs = this.#clock.nowMs() - this.#clock.monotonicMs();
+    const stepMs = Math.round(offsetMs - this.#offsetMs);
+    this.#offsetMs = offsetMs;
+    this.#isWitness ||= Math.abs(stepMs) > clockToleranceMs;
+    return Math.abs(stepMs) < stepMsMin ? 0 : stepMs;
+  }
+}

@@ -1,0 +1,135 @@
+/**
+ * Decides which segments to drop, and records what was dropped.
+ *
+ * A segment is dropped once all of its rows are older than `history.age`. Above `history.size`, the oldest segment of one series goes: busy
+ * timers while they take more than an eighth of the space, then the largest series, and dead runs last.
+ *
+ * Dropped rows can come back, because replaying the log recreates every row after the snapshot. The drop note therefore records which row
+ * numbers it has counted, and a row in one of those ranges is never counted again, either as dropped or as retained.
+ */
+
+import type { Retention } from "../core/model/history.ts";
+import type { Archive } from "./archive.ts";
+import { type Series, type Summary, seriesNames } from "./summary.ts";
+
+/** The option that a segment was dropped for. */
+export type DropReason = "age" | "size";
+
+/** All rows of a series that were dropped for one reason. */
+export interface Dropped {
+  readonly series: Series;
+  readonly reason: DropReason;
+  readonly rows: number;
+  readonly bytes: number;
+  /** When the latest of them had finished. */
+  readonly untilMs: number;
+}
+
+/** Every row of the series from `firstN` through `lastN` has been counted as dropped. */
+export type DroppedRange = Pick<Summary, "series" | "firstN" | "lastN">;
+
+/** Accounts for the rows that an archive no longer has. */
+export interface DropNote {
+  readonly dropped: readonly Dropped[];
+  /** Ranges of the same series neither overlap nor touch. A series has several only if a longer `history.age` retains a segment. */
+  readonly ranges: readonly DroppedRange[];
+  /** Missing rows that `kron journal compact` has written off. */
+  readonly lostRows: number;
+}
+
+/** The note of an archive that has never dropped anything. */
+export const emptyDropNote: DropNote = { dropped: [], ranges: [], lostRows: 0 };
+
+const busyShare = 1 / 8;
+
+/** The segments to drop, with the reason. Those of a series are given, and returned, oldest first. */
+export function chooseDropped(
+  segments: readonly Summary[],
+  retention: Retention,
+  nowMs: number,
+): (readonly [Summary, DropReason])[] {
+  const isOld = (segment: Summary): boolean => expiryOf(segment, retention) < nowMs;
+  const chosen = segments.filter(isOld).map((segment): readonly [Summary, DropReason] => [segment, "age"]);
+  const kept = (series: Series): Summary[] => segments.filter((one) => one.series === series && !isOld(one));
+  const [busy, dead] = [kept("busy"), kept("dead")];
+  const others = [busy, kept("jobs"), kept("timers")];
+  // The newest segment of a series stays, because callers may still be waiting for the results in it.
+  const canShrink = ({ length }: readonly Summary[]): boolean => length > 1;
+  while (bytesOf([...others.flat(), ...dead]) > retention.bytes) {
+    const first = bytesOf(busy) > retention.bytes * busyShare ? [busy] : [];
+    const largestFirst = others.toSorted((one, other) => bytesOf(other) - bytesOf(one));
+    const segment = [...first, ...largestFirst, dead].find(canShrink)?.shift();
+    if (segment === undefined) break;
+    chosen.push([segment, "size"]);
+  }
+  return chosen;
+}
+
+/** The time after which every row of a segment is past its `history.age`. */
+export function expiryOf({ maxMs, ageMs }: Summary, retention: Retention): number {
+  return maxMs + Math.max(ageMs, retention.ageMs);
+}
+
+/** The total size of these segments. */
+export function bytesOf(segments: readonly Summary[]): number {
+  return segments.reduce((sum, { bytes }) => sum + bytes, 0);
+}
+
+/**
+ * Adds a dropped segment to the note. `rows` excludes any that the note has already counted. `above` is the last row of the previous
+ * segment that is retained, or 0.
+ */
+export function withDropped(
+  note: DropNote,
+  { series, bytes, maxMs, lastN }: Summary,
+  { reason, rows, above }: { readonly reason: DropReason; readonly rows: number; readonly above: number },
+): DropNote {
+  const touching = note.ranges.filter((one) => one.series === series && one.lastN >= above && one.firstN <= lastN + 1);
+  const range: DroppedRange = {
+    series,
+    firstN: Math.min(above + 1, ...touching.map((one) => one.firstN)),
+    lastN: Math.max(lastN, ...touching.map((one) => one.lastN)),
+  };
+  const ranges = [...note.ranges.filter((one) => !touching.includes(one)), range];
+  if (rows === 0) return { ...note, ranges };
+  const before = note.dropped.find((one) => one.series === series && one.reason === reason);
+  const sum: Dropped = {
+    series,
+    reason,
+    rows: rows + (before?.rows ?? 0),
+    bytes: bytes + (before?.bytes ?? 0),
+    untilMs: Math.max(maxMs, before?.untilMs ?? 0),
+  };
+  return { ...note, ranges, dropped: [...note.dropped.filter((one) => one !== before), sum] };
+}
+
+/** Whether the note has counted any row of the series from `firstN` through `lastN`. */
+export function isDropped({ ranges }: DropNote, series: Series, firstN: number, lastN = firstN): boolean {
+  return ranges.some((one) => one.series === series && one.firstN <= lastN && firstN <= one.lastN);
+}
+
+/** The number of rows that were dropped or written off. */
+export function goneRowsOf({ dropped, lostRows }: DropNote): number {
+  return dropped.reduce((sum, { rows }) => sum + rows, lostRows);
+}
+
+/** Reads the note of an archive. A damaged note counts as empty, so its rows are reported as missing. Rejects as the archive does. */
+export async function readDropNote(archive: Archive): Promise<DropNote> {
+  const text = await archive.readDropped();
+  if (text === undefined) return emptyDropNote;
+  const isValid = (series: Series, ...numbers: number[]): boolean =>
+    seriesNames.includes(series) && numbers.every(Number.isSafeInteger);
+  try {
+    const { dropped, ranges, lostRows } = JSON.parse(text) as DropNote;
+    return {
+      dropped: dropped.filter(
+        ({ series, reason, rows, bytes, untilMs }) =>
+          (reason === "age" || reason === "size") && isValid(series, rows, bytes, untilMs),
+      ),
+      ranges: ranges.filter(({ series, firstN, lastN }) => isValid(series, firstN, lastN)),
+      lostRows: Number.isSafeInteger(lostRows) ? lostRows : 0,
+    };
+  } catch {
+    return emptyDropNote;
+  }
+}

@@ -1,0 +1,360 @@
+/**
+ * Writes for a replica: one write and one sync at a time, each with a hard state and its entries. Meanwhile the node collects the next
+ * batch.
+ *
+ * If the disk refuses a write, it is repeated until it succeeds, as a node cannot take back an entry that it has accepted. A failed sync is
+ * final, as in `group-commit.ts`.
+ */
+
+import type { CancelWait, ReplicaEntry, ReplicaState } from "../../ports.ts";
+import { assert } from "../../primitives/assert.ts";
+import type { KronError } from "../../primitives/errors.ts";
+import { blankBody, packValue } from "../format/codec.ts";
+import { syncFailure, writeRefusal } from "../format/errors.ts";
+import {
+  bodyChecksum,
+  emptyHeader,
+  FRAME_FLAG,
+  FRAME_KIND,
+  frameBytes,
+  frameHeaderBytes,
+  paddedBytes,
+  readFields,
+  writeHeader,
+} from "../format/frame.ts";
+import { activeName, roundToSectors, sectorBytes } from "../fs/files.ts";
+import type { JournalParts } from "../segments.ts";
+import type { EntryIndex, EntryReader } from "./entry-index.ts";
+import type { VoteFile } from "./vote-file.ts";
+
+/** The parts that a replica writes with. */
+export interface ReplicaWriterContext extends JournalParts {
+  readonly vote: VoteFile;
+  readonly index: EntryIndex;
+  readonly reader: EntryReader;
+  /** Called once, when a sync has failed and nothing more can be confirmed. */
+  readonly onFailed: (error: KronError) => void;
+}
+
+interface Write {
+  readonly state: ReplicaState;
+  readonly entries: readonly ReplicaEntry[];
+  readonly done: () => void;
+}
+
+/** The wait before a refused write is repeated. */
+const refusedPauseMs = 100;
+
+/** Writes and syncs. */
+export class ReplicaWriter {
+  readonly #context: ReplicaWriterContext;
+  readonly #stamp: ReplicaStamp;
+  readonly #batch = new ReplicaBatch();
+  #write: Write | undefined;
+  #syncsInFlight = 0;
+  #cancelRetry: CancelWait | undefined;
+  #onIdle: (() => void) | undefined;
+  #failure: KronError | undefined;
+  #writtenBytes = 0;
+  #isRefused = false;
+
+  constructor(context: ReplicaWriterContext, stamp: ReplicaStamp) {
+    this.#context = context;
+    this.#stamp = stamp;
+  }
+
+  /** The highest index that is synced here and committed. */
+  get durableIndex(): number {
+    return this.#stamp.durable;
+  }
+
+  get writtenBytes(): number {
+    return this.#writtenBytes;
+  }
+
+  get failure(): KronError | undefined {
+    return this.#failure;
+  }
+
+  get isRefused(): boolean {
+    return this.#isRefused;
+  }
+
+  /** As `ReplicaJournal.write`. */
+  write(state: ReplicaState, entries: readonly ReplicaEntry[], done: () => void): void {
+    // The node may not have ended yet.
+    if (this.#failure !== undefined) return;
+    assert(this.#write === undefined, "a replica has one write under way at a time");
+    this.#write = { state, entries, done };
+    this.#attempt(this.#write);
+  }
+
+  /** Abandons a refused write, and calls `done` when no sync is running. */
+  stop(done: () => void): void {
+    this.#cancelRetry?.();
+    this.#onIdle = done;
+    this.#checkIdle();
+  }
+
+  /** Ends everything after a failed sync, also one of another file. */
+  fail(cause: unknown): void {
+    if (this.#failure !== undefined) return;
+    const error = syncFailure(cause);
+    this.#failure = error;
+    this.#cancelRetry?.();
+    this.#context.keeper.noteFailure(this.#stamp.durable);
+    this.#context.onFailed(error);
+  }
+
+  #attempt(write: Write): void {
+    const { segment } = this.#context;
+    if (!this.#makeRoom(write)) return;
+    const before = { ...this.#stamp };
+    const at = segment.end;
+    const placed: [offset: number, entry: ReplicaEntry][] = [];
+    const lastTerm = this.#termBefore(write.entries);
+    const bytes = this.#batch.build(write.state, write.entries, lastTerm, this.#stamp, (offset, entry) =>
+      placed.push([at + offset, entry]),
+    );
+    try {
+      segment.write(bytes);
+    } catch (cause) {
+      Object.assign(this.#stamp, before);
+      this.#refuse(write, cause);
+      return;
+    }
+    this.#isRefused = false;
+    this.#writtenBytes += bytes.length;
+    this.#noteEntries(placed);
+    this.#sync(write);
+    this.#context.maker.prepareBehind(this.#context.segment, this.#context.limits.segmentBytesMax);
+  }
+
+  /** The term of the entry before `entries`, if they replace others. */
+  #termBefore(entries: readonly ReplicaEntry[]): number {
+    const first = entries[0];
+    if (first === undefined || first.index > this.#stamp.lastIndex) return 0;
+    assert(first.index > this.#stamp.durable, "what is committed is never replaced");
+    return this.#context.index.term(first.index - 1);
+  }
+
+  #noteEntries(placed: readonly (readonly [offset: number, entry: ReplicaEntry])[]): void {
+    const { index, reader } = this.#context;
+    for (const [offset, { index: seq, term, type }] of placed) {
+      if (seq <= index.lastIndex) {
+        index.truncate(seq - 1);
+        reader.reset();
+      }
+      index.add(activeName, offset, {
+        seq,
+        term,
+        kind: type === "EntryNormal" ? FRAME_KIND.entry : FRAME_KIND.membership,
+      });
+    }
+  }
+
+  #sync(write: Write): void {
+    const { disk, segment, vote } = this.#context;
+    const { term, vote: votedFor } = write.state;
+    const onSynced = (error: Error | null): void => {
+      this.#syncsInFlight -= 1;
+      if (error !== null) this.fail(error);
+      if (this.#syncsInFlight === 0) this.#finish(write);
+    };
+    this.#syncsInFlight = 1;
+    if (!vote.says(term, votedFor)) {
+      this.#syncsInFlight = 2;
+      try {
+        vote.note(term, votedFor, onSynced);
+      } catch (cause) {
+        // The space is allocated already, so a disk that refuses this write is broken.
+        this.#syncsInFlight = 1;
+        this.fail(cause);
+      }
+    }
+    disk.syncData(segment.file, onSynced);
+  }
+
+  #finish(write: Write): void {
+    this.#write = undefined;
+    if (this.#failure === undefined) {
+      const stamp = this.#stamp;
+      stamp.durable = Math.max(stamp.durable, Math.min(write.state.commit, stamp.lastIndex));
+      const { durable, writes } = stamp;
+      // The cluster waits for this write, and nothing waits for the sidecar.
+      if (this.#onIdle === undefined) write.done();
+      if (this.failure === undefined) this.#context.keeper.note(durable, writes);
+    }
+    this.#checkIdle();
+  }
+
+  #checkIdle(): void {
+    if (this.#syncsInFlight > 0) return;
+    const onIdle = this.#onIdle;
+    this.#onIdle = undefined;
+    onIdle?.();
+  }
+
+  /** Changes to the next segment if the write does not fit. Returns false if the disk refuses. */
+  #makeRoom(write: Write): boolean {
+    const { segment, sealed, maker, index } = this.#context;
+    if (segment.hasRoom(ReplicaBatch.bytesMax(write.entries))) return true;
+    let refusal: unknown;
+    try {
+      refusal = segment.replaceBy(maker, this.#stamp.lastIndex + 1);
+    } catch (cause) {
+      this.fail(cause);
+      return false;
+    }
+    if (refusal !== undefined) {
+      this.#refuse(write, refusal);
+      return false;
+    }
+    const { newest } = sealed;
+    assert(newest !== undefined, "the segment before was sealed");
+    index.seal(newest.name);
+    this.#stamp.salt = segment.salt;
+    return true;
+  }
+
+  #refuse(write: Write, cause: unknown): void {
+    const { segment, clock, report } = this.#context;
+    try {
+      segment.cutBack();
+    } catch (second) {
+      this.fail(second);
+      return;
+    }
+    const error = writeRefusal("a write", cause);
+    if (!this.#isRefused) report({ kind: "write-refused", entries: write.entries.length, error });
+    this.#isRefused = true;
+    this.#cancelRetry = clock.wakeAfter(refusedPauseMs, () => {
+      this.#cancelRetry = undefined;
+      this.#attempt(write);
+    });
+  }
+}
+
+/** The state after the last write, which the next one follows. */
+interface ReplicaStamp {
+  /** The number of the last write. */
+  writes: number;
+  lastIndex: number;
+  /** The header checksum of the last frame. */
+  prev: number;
+  /** The highest index that is synced here and committed. */
+  durable: number;
+  salt: number;
+}
+
+/** Called with the position of each entry, from the beginning of its write. */
+type OnWritten = (offset: number, entry: ReplicaEntry) => void;
+
+const bytesAtFirst = 64 * 1024;
+/** The maximum size of the first two frames. */
+const leadBytesMax = 128;
+
+/**
+ * The frames of one write: a hard state, a truncation if entries are replaced, then the entries. They have sectors of
+ * their own.
+ */
+class ReplicaBatch {
+  readonly #header = emptyHeader();
+  #bytes = Buffer.allocUnsafeSlow(bytesAtFirst);
+  #at = 0;
+  #lastAt = 0;
+
+  /** The maximum size of a write of `entries`. */
+  static bytesMax(entries: readonly ReplicaEntry[]): number {
+    let bytes = leadBytesMax;
+    for (const { data } of entries) bytes += frameBytes(Math.max(data.length, blankBody.length) + 5);
+    return roundToSectors(bytes);
+  }
+
+  /**
+   * The bytes of a write, valid until the next call. `stamp` is updated. `lastTerm` is the term of the entry before
+   * `entries`.
+   */
+  build(
+    state: ReplicaState,
+    entries: readonly ReplicaEntry[],
+    lastTerm: number,
+    stamp: ReplicaStamp,
+    onWritten: OnWritten,
+  ): Uint8Array {
+    this.#makeRoom(ReplicaBatch.bytesMax(entries));
+    this.#at = 0;
+    stamp.writes += 1;
+    this.#begin(FRAME_KIND.hardState, stamp.writes, state.term);
+    this.#header.stream = 1;
+    this.#header.durable = stamp.writes - 1;
+    const before = (entries[0]?.index ?? stamp.lastIndex + 1) - 1;
+    // If the rest of the write is lost, the replaced entries must not count as committed.
+    const commit = Math.min(state.commit, before);
+    const { bytes, start, end } = packValue([state.vote, commit, stamp.lastIndex]);
+    this.#finish(bytes, start, end, stamp);
+    if (before < stamp.lastIndex) {
+      this.#begin(FRAME_KIND.truncate, before, lastTerm);
+      this.#header.durable = stamp.durable;
+      this.#finish(blankBody, 0, 0, stamp);
+    }
+    for (const entry of entries) {
+      onWritten(this.#at, entry);
+      this.#add(entry, stamp);
+    }
+    stamp.lastIndex = before + entries.length;
+    return this.#close(stamp);
+  }
+
+  #add({ index, term, type, data }: ReplicaEntry, stamp: ReplicaStamp): void {
+    this.#begin(type === "EntryNormal" ? FRAME_KIND.entry : FRAME_KIND.membership, index, term);
+    this.#header.durable = stamp.durable;
+    if (type === "EntryConfChange") {
+      const packed = packValue(data);
+      this.#finish(packed.bytes, packed.start, packed.end, stamp);
+    } else if (data.length === 0) this.#finish(blankBody, 0, blankBody.length, stamp);
+    else this.#finish(data, 0, data.length, stamp);
+  }
+
+  #begin(kind: number, seq: number, term: number): void {
+    const header = this.#header;
+    header.kind = kind;
+    header.seq = seq;
+    header.term = term;
+    header.flags = 0;
+    header.stream = 0;
+  }
+
+  /** Appends the body, and completes the header. */
+  #finish(body: Uint8Array, start: number, end: number, stamp: ReplicaStamp): void {
+    const bytes = this.#bytes;
+    const header = this.#header;
+    const bodyBytes = end - start;
+    const bodyAt = this.#at + frameHeaderBytes;
+    bytes.set(start === 0 && end === body.length ? body : body.subarray(start, end), bodyAt);
+    bytes.fill(0, bodyAt + bodyBytes, bodyAt + paddedBytes(bodyBytes));
+    header.bodyBytes = bodyBytes;
+    header.bodyCrc = bodyChecksum(bytes, bodyAt, bodyBytes);
+    header.prev = stamp.prev;
+    stamp.prev = writeHeader(bytes, this.#at, header, stamp.salt);
+    this.#lastAt = this.#at;
+    this.#at += frameBytes(bodyBytes);
+  }
+
+  #close(stamp: ReplicaStamp): Uint8Array {
+    const header = this.#header;
+    readFields(this.#bytes, this.#lastAt, header);
+    header.flags = FRAME_FLAG.lastOfBatch;
+    stamp.prev = writeHeader(this.#bytes, this.#lastAt, header, stamp.salt);
+    const end = roundToSectors(this.#at);
+    this.#bytes.fill(0, this.#at, end);
+    return this.#bytes.subarray(0, end);
+  }
+
+  #makeRoom(bytes: number): void {
+    const needed = bytes + sectorBytes;
+    const isTooLarge = this.#bytes.length > 16 * bytesAtFirst && needed < bytesAtFirst;
+    if (needed <= this.#bytes.length && !isTooLarge) return;
+    this.#bytes = Buffer.allocUnsafeSlow(Math.max(bytesAtFirst, needed));
+  }
+}

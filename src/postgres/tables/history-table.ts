@@ -1,0 +1,165 @@
+/**
+ * The archive in PostgreSQL: each block of history is a row of the table `history`, with its summary and its terms in columns.
+ *
+ * The terms are a Bloom filter, and have no index. A GIN index would keep the term of each job for ever, also after its block was dropped.
+ *
+ * A block is inserted after its entries were committed, and before the copy of the state that replaces them. So every snapshot of the
+ * database has all history, in blocks or in entries. A new owner reads no block before it starts.
+ */
+
+import type { Archive, Passed } from "../../history/archive.ts";
+import { type Block, termsOf } from "../../history/block.ts";
+import { type BlockFilter, overlapBit, type Series, type Summary, seriesNames } from "../../history/summary.ts";
+import type { PgResult } from "../../ports.ts";
+import { KronError } from "../../primitives/errors.ts";
+import { throwStoreError } from "../database.ts";
+import type { LogTable } from "./log-table.ts";
+
+/** A search first asks for few blocks, as it may need only one. */
+const firstBlocks = 2;
+const blocksMax = 64;
+/** The blocks of a series are dropped in this many groups. */
+const groups = 32;
+/** With these, a search fetches about one block in 800 that lacks its term. */
+const bitsPerTerm = 14;
+const probes = [0, 1, 2, 3, 4, 5, 6, 7];
+
+/** The history blocks, as the leader reads and writes them. */
+export class HistoryTable implements Archive {
+  readonly #table: LogTable;
+  readonly #epoch: number;
+  readonly #rows: string;
+  readonly #isOwner: string;
+  readonly #waiting = new Set<() => void>();
+  #isClosed = false;
+
+  constructor(table: LogTable, epoch: number) {
+    this.#table = table;
+    this.#epoch = epoch;
+    this.#rows = rowsOf(table);
+    this.#isOwner = `exists (select from "${table.schema}".head where epoch = ${epoch})`;
+  }
+
+  async *find(series: Series, filter: BlockFilter): AsyncGenerator<Passed, void> {
+    const { terms, outcomes, run = null, sinceMs, beforeMs, below, above } = filter;
+    const text = `select first_n, last_n, min_ms, block ${this.#rows} where series = $1 and last_n < $2 and last_n > $3
+      and first_n < $4 and max_ms >= $5 and min_ms < $6 and outcomes & $7 <> 0 and ($8::bigint is null or $8 between min_run and max_run)
+      ${terms.map(mayHaveTerm).join(" ")} order by last_n desc limit $9`;
+    const numbers = [above, below, sinceMs, beforeMs].map(asBigint);
+    for (let [before, limit] = [Number.MAX_SAFE_INTEGER, firstBlocks]; ; limit = Math.min(4 * limit, blocksMax)) {
+      const { rows } = await this.#query(text, [series, before, ...numbers, outcomes, run, limit]);
+      for (const row of rows)
+        yield { firstN: Number(row.first_n), minMs: Number(row.min_ms), bytes: row.block as Buffer };
+      if (rows.length < limit) return;
+      before = Number(rows.at(-1)?.last_n);
+    }
+  }
+
+  async append({ header, bytes }: Block): Promise<void> {
+    const { schema, confirmedSeq } = this.#table;
+    const { series, firstN, lastN, rows, outcomes, minMs, maxMs, minRun, maxRun, ageMs } = header;
+    // A standby that has taken over may lack the entries of these rows.
+    const text = `insert into "${schema}".history
+        (series, first_n, last_n, rows, outcomes, min_ms, max_ms, min_run, max_run, age_ms, terms, block)
+      select $1::text, $2, $3::bigint, $4, $5, $6, $7, $8, $9, $10, $11, $12
+      where ${this.#isOwner} and not exists (select ${this.#rows} where series = $1 and last_n >= $3)
+        and (select last from "${schema}".log order by position desc limit 1) >= $13
+      on conflict do nothing`;
+    const terms = bloomFilterOf(termsOf(bytes, header));
+    const summary = [series, firstN, lastN, rows, outcomes, minMs, maxMs, minRun, maxRun, ageMs];
+    await this.#query(text, [...summary, terms, bytes, confirmedSeq]);
+  }
+
+  /** A later commit, which is synced, also syncs these. */
+  sync(): Promise<void> {
+    return Promise.resolve();
+  }
+
+  async segments(): Promise<readonly Summary[]> {
+    const text = `select series, sum(rows) as rows, bit_or(outcomes) as outcomes, min(first_n) as "firstN", max(last_n) as "lastN",
+        min(min_ms) as "minMs", max(max_ms) as "maxMs", min(min_run) as "minRun", max(max_run) as "maxRun", max(age_ms) as "ageMs",
+        sum(bytes) as bytes
+      from (select series, rows, first_n, last_n, min_ms, max_ms, min_run, max_run, age_ms, length(block) as bytes,
+        outcomes | case when first_n <= lag(last_n) over ordered then ${overlapBit} else 0 end as outcomes,
+        ntile(${groups}) over ordered as part ${this.#rows} window ordered as (partition by series order by last_n)) blocks
+      group by series, part order by series, part`;
+    return (await this.#query(text)).rows.map(({ series, ...numbers }) => {
+      const read = Object.entries(numbers).map(([name, value]) => [name, Number(value)]);
+      return { series, ...Object.fromEntries(read) } as Summary;
+    });
+  }
+
+  async drop({ series, firstN, lastN }: Summary): Promise<void> {
+    const text = `delete ${this.#rows} where series = $1 and first_n >= $2 and last_n <= $3 and ${this.#isOwner}`;
+    await this.#query(text, [series, firstN, lastN]);
+  }
+
+  async readDropped(): Promise<string | undefined> {
+    const [row] = (await this.#query(`select dropped from "${this.#table.schema}".head`)).rows;
+    return typeof row?.dropped === "string" ? row.dropped : undefined;
+  }
+
+  async writeDropped(dropped: string): Promise<void> {
+    const { schema } = this.#table;
+    await this.#query(`update "${schema}".head set dropped = $1 where epoch = $2`, [dropped, this.#epoch]);
+  }
+
+  /** Calls that wait reject with `KRON_STOPPED`, as a shutdown does not wait for the database. */
+  close(): void {
+    this.#isClosed = true;
+    for (const stop of this.#waiting) stop();
+  }
+
+  #query(text: string, values?: unknown[]): Promise<PgResult> {
+    const { database } = this.#table;
+    return new Promise((resolve, reject) => {
+      const stop = (): void => reject(new KronError("KRON_STOPPED", "The log was closed"));
+      if (this.#isClosed) return stop();
+      this.#waiting.add(stop);
+      const send = (): Promise<PgResult> => database.query(text, values).catch(throwStoreError);
+      database
+        .whenThere(() => (this.#isClosed ? Promise.reject(new Error("Closed")) : send()))
+        .then(resolve, reject)
+        .finally(() => this.#waiting.delete(stop));
+    });
+  }
+}
+
+/** The `n` of the last row that the database has of each series. Rejects with the error of the driver. */
+export async function storedCounts(table: LogTable): Promise<ReadonlyMap<Series, number>> {
+  const counts = seriesNames.map(
+    (series) => `(select max(last_n) ${rowsOf(table)} where series = '${series}') as ${series}`,
+  );
+  const [row] = (await table.database.query(`select ${counts.join()}`)).rows;
+  return new Map(seriesNames.map((series) => [series, Number(row?.[series] ?? 0)]));
+}
+
+function bloomFilterOf(terms: Int32Array): Buffer {
+  const filter = Buffer.alloc(8 + Math.ceil((terms.length * bitsPerTerm) / 8));
+  for (const term of terms) {
+    for (const probe of probes) {
+      const bit = hashOf(term, probe) % (8 * filter.length);
+      filter[bit >> 3] = (filter[bit >> 3] as number) | (1 << (bit & 7));
+    }
+  }
+  return filter;
+}
+
+function mayHaveTerm(term: number): string {
+  return probes.map((probe) => `and get_bit(terms, ${hashOf(term, probe)} % (8 * length(terms))) = 1`).join(" ");
+}
+
+/** A number of 31 bits. */
+function hashOf(term: number, probe: number): number {
+  const mixed = Math.imul(term + Math.imul(probe, 0x9e3779b9), 0x85ebca6b);
+  return Math.imul(mixed ^ (mixed >>> 15), 0xc2b2ae35) >>> 1;
+}
+
+function rowsOf({ schema }: LogTable): string {
+  return `from "${schema}".history`;
+}
+
+/** A limit of a filter may be infinite, or have a fraction. */
+function asBigint(limit: number): number {
+  return Math.ceil(Math.max(-Number.MAX_SAFE_INTEGER, Math.min(Number.MAX_SAFE_INTEGER, limit)));
+}

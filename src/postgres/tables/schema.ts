@@ -1,0 +1,182 @@
+/**
+ * The tables of a store. Their document is docs/postgres-format.md.
+ *
+ *     store       one row: version of the tables, and the secret that nodes know each other by
+ *     head        one row: the ID of the log, and which node may write to it
+ *     log         batches of entries, and a row for each new owner
+ *     snapshot    copies of the state, in parts
+ *     history     blocks of finished runs: see `history-table.ts`
+ *     lease       a sequence: when the leader's lease expires
+ *     witness     shows whether the database has crashed or was replaced
+ *     outbox      jobs of the transactions of applications: see `outbox-table.ts`
+ *
+ * No row is updated often, as its old versions would slow every reader while somebody's transaction is open. No table is truncated, as it
+ * would be empty for a dump that began earlier.
+ */
+
+import { type OutboxSettings, ownSchemaHint } from "../../config/store-options.ts";
+import { laterVersionError } from "../../core/model/format.ts";
+import type { Clock, Random } from "../../ports.ts";
+import { codeOf, isKronError, KronError } from "../../primitives/errors.ts";
+import { pause } from "../../system/waiting.ts";
+import { type Database, isRowHidden, type Query, throwStoreError } from "../database.ts";
+import { incomplete } from "./log-table.ts";
+
+/** The version of the tables. */
+export const schemaVersion = 1;
+
+/** The schema for Kron's tables. */
+export type SchemaPlace = Pick<OutboxSettings, "schema" | "mayShareSchema">;
+
+const ownTables = "^(store|head|log|snapshot|history|witness|outbox)$";
+const outboxColumns = ["id", "made", "job", "error"];
+const secretBytes = 32;
+const uuidBytes = 16;
+const triesMax = 10;
+const pauseMs = 100;
+
+/**
+ * The secret of the store in `schema`: 32 bytes by which its nodes know each other. Undefined if there are no tables. Rejects with
+ * `KRON_DATA_VERSION` for another version.
+ */
+export async function readSecret(database: Database, schema: string): Promise<Uint8Array | undefined> {
+  try {
+    const { rows } = await database.query(`select version, secret from "${schema}".store`);
+    const [row] = rows;
+    if (row === undefined) return undefined;
+    if (row.version !== schemaVersion)
+      throw laterVersionError(`tables of version ${row.version} in the schema ${schema}`);
+    return new Uint8Array(row.secret as Buffer);
+  } catch (error) {
+    // No such schema, no such table.
+    if (codeOf(error) === "3F000" || codeOf(error) === "42P01") return undefined;
+    // No such column.
+    if (codeOf(error) === "42703") throw foreignTable(schema, "store");
+    if (isKronError(error)) throw error;
+    throwStoreError(error);
+  }
+}
+
+/** Creates missing tables, or fills empty ones, and returns the secret. Several nodes may do this at the same time. */
+export async function migrate(
+  database: Database,
+  place: SchemaPlace,
+  { clock, random }: { readonly clock: Clock; readonly random: Random },
+): Promise<Uint8Array> {
+  const { schema } = place;
+  const make = async (query: Query): Promise<void> => {
+    await makeSchema(query, place);
+    // With less memory, `pg_settings` needs a temporary file, which may be forbidden.
+    await query("set local work_mem = '4MB'");
+    const { rows } = await query(
+      `select to_regclass($1) is null as missing,
+        exists (select from pg_settings where name = 'default_toast_compression' and 'lz4' = any(enumvals)) as lz4`,
+      [`"${schema}".store`],
+    );
+    // A dump of the schema alone has the tables without rows, and tests of applications empty them.
+    if (rows[0]?.missing) for (const statement of storeStatements(schema, rows[0].lz4 === true)) await query(statement);
+    const secret = Buffer.from(random.bytes(secretBytes));
+    await query(`insert into "${schema}".store (version, secret) values ($1, $2)`, [schemaVersion, secret]);
+    if ((await query(`select from "${schema}".head`)).rowCount !== 0)
+      throw incomplete("a row in the table store", "none");
+    await query(`insert into "${schema}".head (uuid) values ($1)`, [Buffer.from(random.bytes(uuidBytes))]);
+    await query(`insert into "${schema}".log (position, last, epoch) values (0, 0, 0)`);
+  };
+  return untilMade(database, schema, clock, () => readSecret(database, schema), make);
+}
+
+/** Creates the table of the outbox, unless it exists. Rejects with `KRON_STORE_FAILED` and `KRON_STORE_UNUSABLE`. */
+export async function makeOutbox(database: Database, place: SchemaPlace, clock: Clock): Promise<void> {
+  const { schema } = place;
+  const find = async (): Promise<true | undefined> => {
+    const text = "select attname from pg_attribute where attrelid = to_regclass($1)";
+    const { rows } = await database.query(text, [`"${schema}".outbox`]).catch(throwStoreError);
+    if (rows.length === 0) return undefined;
+    if (outboxColumns.every((name) => rows.some(({ attname }) => attname === name))) return true;
+    throw foreignTable(schema, "outbox");
+  };
+  const make = async (query: Query): Promise<void> => {
+    await makeSchema(query, place);
+    await query(`create table "${schema}".outbox (
+      id bigint generated always as identity primary key, made timestamptz not null default clock_timestamp(),
+      job json not null, error text)`);
+  };
+  await untilMade(database, schema, clock, find, make);
+}
+
+/** Creates the schema, unless it exists. Rejects with `KRON_STORE_UNUSABLE` if it has other tables, and Kron may not share it. */
+async function makeSchema(query: Query, { schema, mayShareSchema }: SchemaPlace): Promise<void> {
+  const { rows } = await query(
+    `select (select min(relname::text) from pg_class where relnamespace = s.oid and relkind in ('r', 'p') and relname !~ $2) as other
+       from pg_namespace s where nspname = $1`,
+    [schema, ownTables],
+  );
+  const [found] = rows;
+  // `if not exists` would need the right to create a schema, also if it is there.
+  if (found === undefined) await query(`create schema "${schema}"`);
+  else if (found.other !== null && !mayShareSchema) throw foreignTable(schema, String(found.other));
+}
+
+/** The error for a schema with a table that Kron has not made. */
+function foreignTable(schema: string, table: string): KronError {
+  const message = `Expected only tables of Kron in the schema ${schema}, found a table ${table} of another program`;
+  return new KronError("KRON_STORE_UNUSABLE", message, { hint: ownSchemaHint });
+}
+
+/** Returns the result of `find`. Calls `make` in a transaction until there is one. */
+async function untilMade<Found>(
+  database: Database,
+  schema: string,
+  clock: Clock,
+  find: () => Promise<Found | undefined>,
+  make: (query: Query) => Promise<void>,
+): Promise<Found> {
+  for (let tries = triesMax; ; tries -= 1) {
+    const found = await find();
+    if (found !== undefined) return found;
+    try {
+      await database.transaction(make);
+    } catch (error) {
+      if (isKronError(error)) throw error;
+      if (isRowHidden(error)) throwStoreError(error);
+      if (codeOf(error) === "42501") throw forbidden(schema, error);
+      // Another node may have created them.
+      if (tries === 1) throwStoreError(error);
+      await pause(clock, pauseMs);
+    }
+  }
+}
+
+function forbidden(schema: string, cause: unknown): KronError {
+  return new KronError("KRON_STORE_UNUSABLE", `The database user has no right to create the tables of ${schema}`, {
+    cause,
+    hint: "Run `kron store migrate` once, with a user who has that right",
+  });
+}
+
+function storeStatements(schema: string, hasLz4: boolean): readonly string[] {
+  // To shrink a file, vacuum takes a lock that ends dumps from a standby.
+  const unshrunk = "with (vacuum_truncate = false, toast.vacuum_truncate = false)";
+  const singleRow = "id int primary key default 0 check (id = 0)";
+  return [
+    `create table "${schema}".store (version int not null, secret bytea not null)`,
+    `create unique index on "${schema}".store ((true))`,
+    `create table "${schema}".head (${singleRow}, uuid bytea not null, epoch bigint not null default 0,
+      seq bigint not null default 0, address text, reader text, dropped text, declared text)`,
+    `create table "${schema}".log (position bigint not null, last bigint not null, epoch bigint not null,
+      made timestamptz not null default clock_timestamp(), frames bytea, primary key (position)) ${unshrunk}`,
+    `create index on "${schema}".log (epoch) where frames is null`,
+    `create table "${schema}".snapshot (epoch bigint not null, number int not null, part int not null,
+      bytes bytea not null, primary key (epoch, number, part)) ${unshrunk}`,
+    `create table "${schema}".history (series text collate "C" not null, first_n bigint not null, last_n bigint not null,
+      rows int not null, outcomes int not null, min_ms bigint not null, max_ms bigint not null, min_run bigint not null,
+      max_run bigint not null, age_ms bigint not null, terms bytea not null, block bytea not null,
+      primary key (series, last_n)) ${unshrunk}`,
+    // The usual compression would cost the server more time than it saves. LZ4 does not, but an older server lacks it.
+    `alter table "${schema}".log alter column frames set storage ${hasLz4 ? "extended, alter column frames set compression lz4" : "external"}`,
+    `alter table "${schema}".snapshot alter column bytes set storage external`,
+    `alter table "${schema}".history alter column block set storage external, alter column terms set storage main`,
+    `create sequence "${schema}".lease minvalue 0`,
+    `create unlogged table "${schema}".witness (${singleRow}, xact bigint not null default txid_current())`,
+  ];
+}

@@ -1,0 +1,242 @@
+/** Executes modules in worker threads. Each attempt is one piscina task, and each heap limit has its own piscina pool. */
+
+import { EventEmitter } from "node:events";
+import { MessageChannel, type MessagePort, receiveMessageOnPort } from "node:worker_threads";
+import { Piscina } from "piscina";
+import { toLoggedError } from "../../core/model/logged-error.ts";
+import type { Clock } from "../../ports.ts";
+import { KronError } from "../../primitives/errors.ts";
+import { Silence, within } from "../../system/waiting.ts";
+import {
+  entryPath,
+  notLoaded,
+  type PoolMessage,
+  type PoolRequest,
+  type Task,
+  type TaskPool,
+  type TaskResult,
+  type ThreadMessage,
+  type ThreadOutput,
+} from "./module-protocol.ts";
+
+/** What `ModulePool` needs from its owner. */
+export interface PoolParts {
+  /** The system's clock, even if timers follow a virtual one: threads run in real time. */
+  readonly clock: Clock;
+  /** The most tasks that the owner sends concurrently. */
+  readonly threads: number;
+  /** How long a module may take to be loaded; default 10 s. */
+  readonly loadTimeoutMs?: number;
+}
+
+/** Receives the messages of a pool. It must call `read` for output when it has passed that on. */
+export type PoolListener = (message: PoolMessage, read?: () => void) => void;
+
+const loadTimeoutMsDefault = 10_000;
+/** Idle threads end after this time, except one of each pool. */
+const idleMsMax = 30_000;
+/**
+ * Time for a thread to end. A thread inside a system call ends when the call returns. Longer than the owner of its attempt waits before it
+ * gives the attempt up or kills the process: otherwise the attempt would count as ended while the call continues.
+ */
+const endMsMax = 10_000;
+/** How long `close` waits for a thread, from the time when it was told to end. */
+const closeMsMax = 2_000;
+
+/** A task that has been submitted to piscina. */
+interface Submission {
+  readonly task: Task;
+  readonly piscina: Piscina;
+  readonly port: MessagePort;
+  /** On `abort`, piscina terminates the task's thread. An emitter is much cheaper than an `AbortController`. */
+  readonly signal: EventEmitter;
+  state: "sent" | "loading" | "executing";
+  /** What the thread reported. It wins over anything that happens to the thread afterwards. */
+  result?: TaskResult;
+  /** Set when this pool terminates the thread: the result to use if the thread hasn't reported one. */
+  termination?: Promise<TaskResult>;
+}
+
+/** The threads for modules in one process. */
+export class ModulePool implements TaskPool {
+  readonly isReady = true;
+  readonly #parts: PoolParts;
+  readonly #listener: PoolListener;
+  readonly #entry = entryPath("./module-thread-entry.cjs");
+  readonly #piscinas = new Map<string, Piscina>();
+  readonly #submissions = new Map<number, Submission>();
+  /** The waits of `close` for threads that were told to end. */
+  readonly #endings = new Set<Promise<unknown>>();
+
+  constructor(parts: PoolParts, listener: PoolListener) {
+    this.#parts = parts;
+    this.#listener = listener;
+  }
+
+  get threadCount(): number {
+    return [...this.#piscinas.values()].reduce((sum, { threads }) => sum + threads.length, 0);
+  }
+
+  get isIdle(): boolean {
+    return this.#submissions.size === 0;
+  }
+
+  send(request: PoolRequest): void {
+    const { id } = request;
+    const submission = this.#submissions.get(id);
+    if (request.kind === "task") {
+      // `#run` rejects if Node.js can't create a thread.
+      void this.#run(request)
+        .catch(threadLost)
+        .then((result) => this.#listener({ kind: "result", id, result }));
+    } else if (request.kind === "abort") submission?.port.postMessage(request);
+    else if (submission !== undefined) this.#terminate(submission, threadLost("it was terminated"), endMsMax);
+  }
+
+  /** Asks all attempts to stop. */
+  abortAll(reason: Error): void {
+    for (const id of this.#submissions.keys()) this.send({ kind: "abort", id, reason: toLoggedError(reason) });
+  }
+
+  async close(): Promise<void> {
+    for (const [id, submission] of this.#submissions) {
+      this.#drain(submission);
+      if (submission.result !== undefined) this.#listener({ kind: "result", id, result: submission.result });
+    }
+    for (const key of this.#piscinas.keys()) this.#destroy(key);
+    await Promise.all(this.#endings);
+  }
+
+  async #run(task: Task): Promise<TaskResult> {
+    const { clock, loadTimeoutMs = loadTimeoutMsDefault } = this.#parts;
+    const piscina = this.#piscinaFor(task);
+    const { port1: port, port2: threadPort } = new MessageChannel();
+    // A new thread needs the main thread in order to start, so time that the main thread spends blocked must not count.
+    const loadWait = new Silence(clock, loadTimeoutMs, () => this.#giveUpLoad(submission, loadTimeoutMs));
+    const submission: Submission = { task, piscina, port, signal: new EventEmitter(), state: "sent" };
+    this.#submissions.set(task.id, submission);
+    port.on("message", (message: ThreadMessage) => this.#onMessage(message, submission)).unref();
+    let failure: TaskResult | undefined;
+    try {
+      await piscina.run({ task, port: threadPort }, { signal: submission.signal, transferList: [threadPort] });
+    } catch (error) {
+      this.#drain(submission);
+      const crash = notLoaded(task, `ended its thread: ${toLoggedError(error)[1]}`);
+      failure = await (submission.termination ?? (submission.state === "loading" ? crash : threadLost(error)));
+    }
+    // piscina has its own channel, so it can settle before the task's messages are emitted.
+    this.#drain(submission);
+    port.close();
+    loadWait.stop();
+    this.#submissions.delete(task.id);
+    return submission.result ?? failure ?? threadLost("it sent no result");
+  }
+
+  /** Threads for one run have a pool of their own, so that they do not replace threads with loaded modules. */
+  #piscinaFor({ maxHeapMb, maxRuns }: Task): Piscina {
+    const key = `${maxHeapMb} ${maxRuns === 1}`;
+    const piscina = this.#piscinas.get(key) ?? this.#makePiscina(maxHeapMb, maxRuns === 1 ? 0 : 1);
+    this.#piscinas.set(key, piscina);
+    if (this.#piscinas.size === 1) return piscina;
+    // Pools without work end while there are too many threads.
+    const busy = [piscina, ...Array.from(this.#submissions.values(), (submission) => submission.piscina)];
+    for (const [otherKey, other] of this.#piscinas) {
+      if (!busy.includes(other) && this.threadCount > this.#parts.threads) this.#destroy(otherKey);
+    }
+    return piscina;
+  }
+
+  #makePiscina(maxHeapMb: number, minThreads: number): Piscina {
+    const piscina = new Piscina({
+      filename: this.#entry,
+      name: "run",
+      minThreads,
+      maxThreads: this.#parts.threads,
+      idleTimeout: idleMsMax,
+      // With atomics, the thread would block between tasks. Timers left by one attempt would then fire during another.
+      atomics: "disabled",
+      recordTiming: false,
+      ...(maxHeapMb > 0 && { resourceLimits: { maxOldGenerationSizeMb: maxHeapMb } }),
+    });
+    piscina.on("message", (sent: { readonly kronMessage?: ThreadOutput } | null | undefined) => {
+      if (sent?.kronMessage !== undefined) this.#passOutput(sent.kronMessage);
+    });
+    // A thread without a task has died. If it was starting, piscina starts no other for the task that waits for it.
+    piscina.on("error", (error: unknown) => {
+      for (const submission of this.#submissions.values()) {
+        this.#drain(submission);
+        if (submission.piscina === piscina && submission.state === "sent")
+          this.#terminate(submission, threadLost(error));
+      }
+    });
+    return piscina;
+  }
+
+  #destroy(key: string): void {
+    const piscina = this.#piscinas.get(key) as Piscina;
+    this.#piscinas.delete(key);
+    // Otherwise piscina replaces threads that end later.
+    piscina.options.minThreads = 0;
+    this.#noteEnding(piscina.destroy());
+  }
+
+  #noteEnding(exited: Promise<unknown>): void {
+    const ending = within(this.#parts.clock, exited, closeMsMax);
+    this.#endings.add(ending);
+    void ending.then(() => this.#endings.delete(ending));
+  }
+
+  #giveUpLoad(submission: Submission, afterMs: number): void {
+    this.#drain(submission);
+    const { task, state } = submission;
+    const hint = "Its top level must end: check for an await that never settles, or an endless loop";
+    if (state === "sent") this.#terminate(submission, threadLost(`it did not answer within ${afterMs} ms`));
+    if (state === "loading") this.#terminate(submission, notLoaded(task, `took longer than ${afterMs} ms`, hint));
+  }
+
+  /** Kills a task's thread, which can be replaced immediately. With `waitMs`, the result waits up to that long for the thread to exit. */
+  #terminate(submission: Submission, result: TaskResult, waitMs?: number): void {
+    if (submission.termination !== undefined) return;
+    const { piscina, signal } = submission;
+    const before = piscina.threads;
+    signal.emit("abort");
+    const thread = before.find((one) => !piscina.threads.includes(one));
+    const exited = new Promise((resolve) => (thread === undefined ? resolve(undefined) : thread.once("exit", resolve)));
+    submission.termination =
+      waitMs === undefined ? Promise.resolve(result) : within(this.#parts.clock, exited, waitMs).then(() => result);
+    this.#noteEnding(exited);
+  }
+
+  /** Handles the messages that the thread has sent but the port hasn't emitted yet. */
+  #drain(submission: Submission): void {
+    const { port } = submission;
+    for (let next = receiveMessageOnPort(port); next !== undefined; next = receiveMessageOnPort(port)) {
+      this.#onMessage(next.message as ThreadMessage, submission);
+    }
+  }
+
+  #onMessage(message: ThreadMessage, submission: Submission): void {
+    if (message.kind === "output") this.#passOutput(message);
+    else if (message.kind === "loading") submission.state = "loading";
+    else if (message.kind === "started") {
+      submission.state = "executing";
+      this.#listener({ ...message, id: submission.task.id });
+    } else {
+      submission.result = message.result;
+      if (!message.isReusable) this.#terminate(submission, message.result);
+    }
+  }
+
+  #passOutput({ output, unread }: ThreadOutput): void {
+    this.#listener(output, () => Atomics.sub(unread, 0, 1));
+  }
+}
+
+function threadLost(error: unknown): TaskResult {
+  const [, why, , code] = toLoggedError(error);
+  const message =
+    code === "ERR_WORKER_OUT_OF_MEMORY"
+      ? `The thread ran out of memory: ${code} (Raise maxHeap, or keep less in memory at a time)`
+      : `The thread ended during the attempt: ${why}`;
+  return { kind: "lost", error: toLoggedError(new KronError("KRON_RUNNER_LOST", message)) };
+}

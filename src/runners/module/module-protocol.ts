@@ -1,0 +1,106 @@
+/**
+ * The messages between a `ModuleRunner` and a thread pool, which is either in the same process or in a host process.
+ *
+ * Each attempt is one `Task`. The thread reports `started` just before it calls the module's function, and every task gets exactly one
+ * `TaskResult`. A task whose thread died before `started` is therefore safe to send again.
+ */
+
+import { toLoggedError } from "../../core/model/logged-error.ts";
+import type { LoggedError } from "../../core/model/record.ts";
+import type { OutputFile } from "../../ports.ts";
+import { KronError } from "../../primitives/errors.ts";
+import { pathOf } from "../../system/file-path.ts";
+import { ownFile } from "../../system/process/package-files.ts";
+import type { ContextOrder, LogLevel } from "../callback-context.ts";
+
+/** Executes tasks. Never delivers a task's result synchronously from `send`. */
+export interface TaskPool {
+  readonly isReady: boolean;
+  send(request: PoolRequest): void;
+  /** Delivers the results that threads have already sent, then stops all threads. Doesn't wait long for a thread that's stuck. */
+  close(): Promise<void>;
+}
+
+/** A message to a pool. `terminate` kills the task's thread. */
+export type PoolRequest = Task | Abort | { readonly kind: "terminate"; readonly id: number };
+
+/** One attempt of a module. */
+export interface Task {
+  readonly kind: "task";
+  readonly id: number;
+  readonly url: string;
+  readonly exportName: string;
+  /** Changes when the file does. A thread that has loaded another version declines the task and is replaced. */
+  readonly version: string;
+  readonly maxHeapMb: number;
+  /** The thread is replaced after this many attempts. */
+  readonly maxRuns: number;
+  readonly order: ContextOrder;
+  readonly outputFile: OutputFile | undefined;
+}
+
+/** Aborts the attempt's signal, or keeps the attempt from starting. */
+export interface Abort {
+  readonly kind: "abort";
+  readonly id: number;
+  readonly reason: LoggedError;
+}
+
+/** A message from a pool. `atMs` is on the machine's monotonic clock. */
+export type PoolMessage =
+  | { readonly kind: "started"; readonly id: number; readonly atMs: number }
+  | { readonly kind: "result"; readonly id: number; readonly result: TaskResult }
+  | Output;
+
+/** How a task ended. */
+export type TaskResult =
+  /** `note` explains why the return value couldn't be stored. */
+  | { readonly kind: "succeeded"; readonly result: unknown; readonly note?: string }
+  | { readonly kind: "failed"; readonly error: LoggedError }
+  /** The thread died. */
+  | { readonly kind: "lost"; readonly error: LoggedError }
+  /** The module couldn't be loaded. */
+  | { readonly kind: "unusable"; readonly error: LoggedError }
+  /** The attempt never started, because it was aborted first or its thread has to be replaced. */
+  | { readonly kind: "declined" };
+
+/** What the attempt under way reports. `outside` is other text, and `trouble` an error that an attempt has caused after its end. */
+export type Output =
+  | { kind: "line"; id: number; atMs: number; level: LogLevel; text: string; fields: object | undefined }
+  | { kind: "progress"; id: number; atMs: number; fraction: number; note: string | undefined }
+  | { kind: "outside"; runId: string | undefined; text: string }
+  | { kind: "trouble"; runId: string | undefined; error: LoggedError };
+
+/** A thread sends its output to the pool in this message. `unread` counts the messages that wait; the pool subtracts 1 for each. */
+export type ThreadOutput = { readonly kind: "output"; readonly output: Output; readonly unread: Int32Array };
+
+/**
+ * What a thread sends over its task's port. Between tasks, it sends output over `parentPort`.
+ *
+ * The result comes this way too, rather than as piscina's return value. piscina discards an unread return value when the thread exits,
+ * which would turn finished work into a lost attempt.
+ */
+export type ThreadMessage =
+  | { readonly kind: "loading" }
+  | { readonly kind: "started"; readonly atMs: number }
+  | { readonly kind: "result"; readonly result: TaskResult; readonly isReusable: boolean }
+  | ThreadOutput;
+
+/** The error for a module that cannot be used. The hint is also in the message, as the history keeps no hints. */
+export function unusable(message: string, hint?: string): KronError {
+  return new KronError("KRON_MODULE_UNUSABLE", hint === undefined ? message : `${message} (${hint})`, { hint });
+}
+
+/** The result for a task whose module didn't finish loading. `how` continues the sentence "Loading the file …". */
+export function notLoaded({ url }: Task, how: string, hint?: string): TaskResult {
+  return { kind: "unusable", error: toLoggedError(unusable(`Loading ${pathOf(url)} ${how}`, hint)) };
+}
+
+/** The path of the built file that a thread or a host starts with, or `otherwise`. Throws `KRON_MODULE_UNUSABLE` when a bundler left it out. */
+export function entryPath(name: string, otherwise?: string): string {
+  const path = ownFile(name, () => import.meta.url) ?? otherwise;
+  if (path !== undefined) return path;
+  throw new KronError("KRON_MODULE_UNUSABLE", "Modules cannot be executed: this application was bundled with Kron", {
+    hint: "Leave kron-scheduler out of the bundle, for instance by esbuild --external:kron-scheduler",
+  });
+}

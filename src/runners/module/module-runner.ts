@@ -1,0 +1,302 @@
+/**
+ * Runs module attempts on a thread pool, which is either in this process (`module-pool.ts`) or in a host (`module-hosts.ts`).
+ *
+ * Attempts wait here until a thread is free, rather than in piscina's queue. That queue reorders abortable tasks, and doesn't replace a
+ * terminated thread for the tasks behind it. Modules take turns, so one module's backlog doesn't starve the others.
+ */
+
+import type { ModuleTarget } from "../../core/model/definition.ts";
+import { fromLoggedError, toLoggedError } from "../../core/model/logged-error.ts";
+import type { Ending } from "../../core/model/outcome.ts";
+import type { AttemptEnd, AttemptHandle, AttemptOrder, Clock, Logger, OutputFile, TargetRunner } from "../../ports.ts";
+import { KronError } from "../../primitives/errors.ts";
+import type { ContextOrder, OutputSink } from "../callback-context.ts";
+import { ModuleFile, missingVersion } from "./module-file.ts";
+import { type PoolMessage, type TaskPool, type TaskResult, unusable } from "./module-protocol.ts";
+
+/** What `ModuleRunner` needs from its owner. */
+export interface RunnerParts {
+  /** The system's clock, even if timers follow a virtual one: threads run in real time. */
+  readonly clock: Clock;
+  readonly logger: Logger;
+  readonly output: OutputSink;
+  /** The directory that relative paths of modules start from. */
+  readonly baseDir: string;
+  /** How many attempts run concurrently. At least 1. */
+  readonly threads: number;
+  /** Where the output of an attempt goes; undefined: nowhere. */
+  readonly outputOf: (order: AttemptOrder) => OutputFile | undefined;
+}
+
+const filesKeptMax = 1_000;
+
+interface Attempt {
+  readonly order: AttemptOrder;
+  readonly file: ModuleFile;
+  /** Undefined once the attempt has finished. */
+  done: ((end: AttemptEnd) => void) | undefined;
+  /** Undefined while the attempt is waiting for a thread. */
+  task: SentTask | undefined;
+  abortReason?: Error;
+  isTerminated?: boolean;
+  /** How many threads died before they could start this attempt. */
+  dropCount: number;
+}
+
+/** A task that the pool hasn't reported a result for. */
+interface SentTask {
+  readonly id: number;
+  readonly attempt: Attempt;
+  readonly version: string;
+  /** When the module's function was called, on the monotonic clock. */
+  startedAtMs: number | undefined;
+}
+
+/** Executes modules in a pool. Its owner passes the pool's messages to `receive`. */
+export class ModuleRunner implements TargetRunner {
+  /** Attempts that have not ended. */
+  activeCount = 0;
+  readonly #parts: RunnerParts;
+  readonly #pool: TaskPool;
+  readonly #onIdle: (() => void) | undefined;
+  readonly #files = new Map<string, ModuleFile>();
+  readonly #fileByTarget = new WeakMap<ModuleTarget, ModuleFile>();
+  /** In the order of the modules' turns, and the oldest attempt first. The limit on concurrent attempts bounds their number. */
+  readonly #waiting = new Map<ModuleFile, Set<Attempt>>();
+  readonly #tasks = new Map<number, SentTask>();
+  /** The tasks that occupy a thread. A terminated thread is replaced immediately, so its task doesn't count. */
+  readonly #running = new Set<SentTask>();
+  #lastId = 0;
+  #isClosed = false;
+
+  /** `onIdle` is called each time the last attempt has ended. */
+  constructor(parts: RunnerParts, pool: TaskPool, onIdle?: () => void) {
+    this.#parts = parts;
+    this.#pool = pool;
+    this.#onIdle = onIdle;
+  }
+
+  start(order: AttemptOrder, done: (end: AttemptEnd) => void): AttemptHandle {
+    const file = this.#fileOf(order.target as ModuleTarget);
+    const attempt: Attempt = { order, file, done, task: undefined, dropCount: 0 };
+    this.activeCount += 1;
+    const refusal = this.#isClosed ? attemptStopped() : file.refusal(this.#parts.clock);
+    if (refusal !== undefined) this.#end(attempt, { kind: "failed", error: refusal });
+    else {
+      this.#waiting.set(file, (this.#waiting.get(file) ?? new Set<Attempt>()).add(attempt));
+      this.#sendSoon();
+    }
+    return {
+      abort: (reason) => this.#abort(attempt, reason),
+      terminate: () => this.#terminate(attempt),
+      executingMs: () => this.#executingMs(attempt),
+    };
+  }
+
+  close(): Promise<void> {
+    this.#isClosed = true;
+    const closed = this.#pool.close();
+    this.lose(attemptStopped(), "thread-terminated");
+    return closed;
+  }
+
+  /** The pool has ended. Attempts that were told to end by force get `ending`; all others are interrupted with `error`. */
+  lose(error: Error, ending: Ending): void {
+    this.#isClosed = true;
+    const sent = Array.from(this.#tasks.values(), ({ attempt }) => attempt);
+    const attempts = [...sent, ...[...this.#waiting.values()].flatMap((waiting) => [...waiting])];
+    for (const all of [this.#tasks, this.#running, this.#waiting]) all.clear();
+    for (const attempt of attempts) this.#interrupt(attempt, error, ending);
+  }
+
+  /** Sends waiting attempts while there are free threads. */
+  sendWaiting(): void {
+    for (const [file, waiting] of this.#waiting) {
+      if (this.#isClosed || !this.#pool.isReady || this.#running.size >= this.#parts.threads) return;
+      if (this.#isLoadingFirstTime(file)) continue;
+      const [attempt] = waiting;
+      if (attempt !== undefined) waiting.delete(attempt);
+      // Move the module behind the others, where this loop finds it again.
+      this.#waiting.delete(file);
+      if (waiting.size > 0) this.#waiting.set(file, waiting);
+      if (attempt !== undefined) this.#send(attempt);
+    }
+  }
+
+  /** Handles a message from the pool. */
+  receive(message: PoolMessage): void {
+    const { logger } = this.#parts;
+    if (message.kind === "outside") {
+      logger.info({ runId: message.runId, output: message.text }, "Output of a thread outside of attempts");
+    } else if (message.kind === "trouble") {
+      const fields = { runId: message.runId, error: fromLoggedError(message.error) };
+      logger.warn(fields, "An attempt caused an error after its end, so its thread was replaced");
+    } else this.#onTaskMessage(message);
+  }
+
+  #onTaskMessage(message: Extract<PoolMessage, { id: number }>): void {
+    const task = this.#tasks.get(message.id);
+    if (task === undefined) return;
+    const { output } = this.#parts;
+    const { order } = task.attempt;
+    if (message.kind === "started") this.#onStarted(task, message.atMs);
+    else if (message.kind === "result") this.#onResult(task, message.result);
+    else if (message.kind === "line") output.line(order, message.level, message.text, message.fields, message.atMs);
+    else output.progress(order, message.fraction, message.note, message.atMs);
+  }
+
+  #fileOf(target: ModuleTarget): ModuleFile {
+    const known = this.#fileByTarget.get(target);
+    if (known !== undefined) return known;
+    if (this.#files.size >= filesKeptMax) this.#files.clear();
+    const { path, export: exportName, isolate, maxHeapMb, maxRunsPerThread } = target;
+    const key = JSON.stringify([path, exportName, isolate, maxHeapMb, maxRunsPerThread]);
+    const file = this.#files.get(key) ?? new ModuleFile(target, this.#parts.baseDir);
+    this.#files.set(key, file);
+    this.#fileByTarget.set(target, file);
+    return file;
+  }
+
+  /** Only one thread loads a new version of a module at first, so a module that hangs while loading can't block them all. */
+  #isLoadingFirstTime(file: ModuleFile): boolean {
+    for (const { attempt, startedAtMs, version } of this.#running) {
+      if (attempt.file === file && startedAtMs === undefined && version !== file.loadedVersion) return true;
+    }
+    return false;
+  }
+
+  #send(attempt: Attempt): void {
+    const { clock, baseDir, outputOf } = this.#parts;
+    const { file, order } = attempt;
+    const version = file.version(clock.monotonicMs());
+    if (version === missingVersion) {
+      const hint = `Relative paths begin at ${baseDir}; if the application has moved, start it in its folder, or set baseDir to that`;
+      this.#rejectModule(attempt, version, unusable(`Expected a module at ${file.path}, there is no such file`, hint));
+      return;
+    }
+    this.#lastId += 1;
+    const id = this.#lastId;
+    attempt.task = { id, attempt, version, startedAtMs: undefined };
+    this.#tasks.set(id, attempt.task);
+    this.#running.add(attempt.task);
+    const { url, maxRuns, target } = file;
+    this.#pool.send({
+      kind: "task",
+      id,
+      url,
+      exportName: target.export,
+      version,
+      maxHeapMb: target.maxHeapMb,
+      maxRuns,
+      order: toPlainOrder(order),
+      outputFile: outputOf(order),
+    });
+  }
+
+  #abort(attempt: Attempt, reason: Error): void {
+    const { task, file } = attempt;
+    if (attempt.done === undefined || attempt.abortReason !== undefined) return;
+    attempt.abortReason = reason;
+    if (task !== undefined) {
+      this.#pool.send({ kind: "abort", id: task.id, reason: toLoggedError(reason) });
+      return;
+    }
+    this.#waiting.get(file)?.delete(attempt);
+    this.#end(attempt, { kind: "failed", error: reason });
+  }
+
+  #terminate(attempt: Attempt): void {
+    this.#abort(attempt, attemptStopped());
+    const { task } = attempt;
+    if (task === undefined || !this.#running.delete(task)) return;
+    attempt.isTerminated = true;
+    this.#pool.send({ kind: "terminate", id: task.id });
+    this.#sendSoon();
+  }
+
+  #executingMs({ task }: Attempt): number | undefined {
+    return task?.startedAtMs === undefined
+      ? undefined
+      : Math.max(0, this.#parts.clock.monotonicMs() - task.startedAtMs);
+  }
+
+  #onStarted(task: SentTask, atMs: number): void {
+    task.startedAtMs = atMs;
+    task.attempt.file.noteLoaded(task.version);
+    this.#sendSoon();
+  }
+
+  #onResult(task: SentTask, result: TaskResult): void {
+    const { attempt } = task;
+    this.#tasks.delete(task.id);
+    this.#running.delete(task);
+    attempt.task = undefined;
+    if (result.kind === "succeeded") this.#end(attempt, result);
+    else if (result.kind === "failed") this.#end(attempt, { kind: "failed", error: fromLoggedError(result.error) });
+    else if (result.kind === "unusable") this.#rejectModule(attempt, task.version, fromLoggedError(result.error));
+    else if (result.kind === "declined") this.#requeue(attempt);
+    else this.#onThreadLost(task, fromLoggedError(result.error));
+    this.#sendSoon();
+  }
+
+  /** Every idle thread could be about to die of a leftover error, so an attempt that never started gets one more chance per thread. */
+  #onThreadLost({ attempt, startedAtMs }: SentTask, error: Error): void {
+    attempt.dropCount += 1;
+    const canRetry = startedAtMs === undefined && !attempt.isTerminated && attempt.dropCount <= this.#parts.threads;
+    if (canRetry) this.#requeue(attempt);
+    else this.#interrupt(attempt, error, "thread-terminated");
+  }
+
+  /** Puts an attempt that never started at the front of its module's queue. */
+  #requeue(attempt: Attempt): void {
+    const { file, abortReason } = attempt;
+    if (abortReason !== undefined) this.#end(attempt, { kind: "failed", error: abortReason });
+    else this.#waiting.set(file, new Set([attempt, ...(this.#waiting.get(file) ?? [])]));
+  }
+
+  /** Fails `attempt` and those waiting for the same module. New ones fail too, until the file changes or a backoff has passed. */
+  #rejectModule(attempt: Attempt, version: string, error: Error): void {
+    const { clock, logger } = this.#parts;
+    const { file } = attempt;
+    const waitMs = file.noteFailure(error, version, clock.monotonicMs());
+    logger.warn({ module: file.path, waitMs, reason: error.message }, "A module cannot be used");
+    const waiting = this.#waiting.get(file) ?? [];
+    this.#waiting.delete(file);
+    for (const failed of [attempt, ...waiting]) this.#end(failed, { kind: "failed", error });
+  }
+
+  /** Defers `sendWaiting`, so that it never re-enters the pool or the engine. */
+  #sendSoon(): void {
+    if (this.#waiting.size > 0) queueMicrotask(() => this.sendWaiting());
+  }
+
+  #interrupt(attempt: Attempt, error: Error, ending: Ending): void {
+    this.#end(
+      attempt,
+      attempt.isTerminated ? { kind: "failed", error: attempt.abortReason, ending } : { kind: "lost", error },
+    );
+  }
+
+  /** Reports how an attempt ended. Later calls have no effect. */
+  #end(attempt: Attempt, end: AttemptEnd): void {
+    const { done } = attempt;
+    if (done === undefined) return;
+    attempt.done = undefined;
+    this.activeCount -= 1;
+    done(end);
+    if (this.activeCount === 0) this.#onIdle?.();
+  }
+}
+
+/** An order's fields may be getters, which don't survive structured cloning. */
+function toPlainOrder(order: AttemptOrder): ContextOrder {
+  const { timerId, runId, attempt, maxAttempts, isManual, missedCount, fencingToken, idempotencyKey } = order;
+  const { scheduledAtMs, dueAtMs, startedAtMs, payload } = order;
+  const identity = { timerId, runId, attempt, maxAttempts, isManual, missedCount, fencingToken, idempotencyKey };
+  return { ...identity, scheduledAtMs, dueAtMs, startedAtMs, payload };
+}
+
+/** The error of attempts that end with their runtime. */
+function attemptStopped(): KronError {
+  return new KronError("KRON_STOPPED", "The runtime was shut down before the attempt ended");
+}

@@ -1,0 +1,380 @@
+/**
+ * The attempts that this process executes for an engine elsewhere, see `engine/execution/apps.ts`. They do not depend on a connection: they continue
+ * without one, with their timeouts, and each end is kept until an engine says that the log has it. So finished work is not done again.
+ */
+
+import { passOutput } from "../../api/workers/app-requests.ts";
+import { processText } from "../../core/model/run-details.ts";
+import { appLeaseMs } from "../../core/state/worker-table.ts";
+import {
+  endMessage,
+  FromApp,
+  faultyMessage,
+  type Message,
+  MessageSender,
+  ReceivedOrder,
+  readAbortReason,
+  readText,
+  readWhole,
+  ToApp,
+} from "../../engine/execution/app-protocol.ts";
+import type { Apps } from "../../engine/execution/apps.ts";
+import { type Attempt, AttemptWatch, nameOf, type StoppableOrder } from "../../engine/execution/attempt.ts";
+import type { AbortReason, EndReport } from "../../engine/execution/result-recorder.ts";
+import type { CancelWait, Clock, Link, Logger, Runner } from "../../ports.ts";
+import { BusyMap } from "../../primitives/churn-map.ts";
+import { executeCallback } from "../../runners/callback.ts";
+import {
+  type Callback,
+  CallbackContext,
+  type ContextOrder,
+  type OutputSink,
+  plainFields,
+  plainText,
+} from "../../runners/callback-context.ts";
+import { processName } from "../../system/process/process-name.ts";
+import { systemClock, toDate } from "../../system/system.ts";
+import { Conditions, within } from "../../system/waiting.ts";
+import { newAppId } from "./app-processes.ts";
+
+/** Time for a callback to end after its signal was aborted at shutdown. Then it is abandoned. */
+export const abortGraceMs = 2_000;
+
+/** The longest wait of a shutdown for an engine that records the last ends. */
+const recordMsMax = 10_000;
+/** The longest wait of a clock. */
+const waitMsMax = 2 ** 31 - 1;
+
+/** What the attempts need from a connection. */
+export interface AttemptSource {
+  /** The function that executes an order; undefined if this process has none. */
+  callbackOf(order: StoppableOrder): Callback | undefined;
+  /** Called when timers have ended, so that their callbacks can be dropped. */
+  free(timerIds: readonly string[]): void;
+}
+
+/** The parts that `AppAttempts` needs. */
+interface AppAttemptsParts {
+  /** That of timers, which may be virtual. */
+  readonly clock: Clock;
+  readonly logger: Logger;
+}
+
+/** A link to an engine. */
+interface Line {
+  readonly sender: MessageSender;
+  readonly source: AttemptSource;
+  readonly runner: Pick<Runner, "start">;
+  /** When the last messages were read, on the monotonic clock. */
+  readMs: number;
+  /** Messages that wait until the engine has confirmed the lease. */
+  unconfirmed: Message[] | undefined;
+}
+
+/** The attempts of this process, over all its connections. */
+export class AppAttempts {
+  /** The id of this process in the log. */
+  readonly id: string;
+  /** Called with ends when they begin to wait for a connection. */
+  onWaiting: (ends: readonly Message[]) => void = () => undefined;
+  readonly #clock: Clock;
+  readonly #realClock: Clock;
+  readonly #watch: AttemptWatch;
+  /** By fencing token. */
+  readonly #executing = new BusyMap<number, Attempt>();
+  /** The ends that the log does not have yet, by fencing token. */
+  readonly #ends = new BusyMap<number, Message>();
+  /** Abandoned attempts that still execute. They count for the limits of their tasks. */
+  readonly #abandoned = new Set<Attempt>();
+  /** The runners of earlier engines of this process, with the attempts that still need them. */
+  readonly #runners = new Map<() => void, readonly Attempt[]>();
+  #line: Line | undefined;
+  #droppedLineCount = 0;
+  #cancelWake: CancelWait | undefined;
+  #wakeAtMs = Number.POSITIVE_INFINITY;
+  readonly #conditions = new Conditions();
+
+  constructor({ clock, logger }: AppAttemptsParts, realClock = systemClock()) {
+    this.id = newAppId();
+    this.#clock = clock;
+    this.#realClock = realClock;
+    this.#watch = new AttemptWatch({
+      clock,
+      logger,
+      onEnd: (attempt, report) => this.#noteEnd(attempt, report),
+      onOverdue: (attempt) => this.#tellOverdue(attempt),
+      onLateEnd: (attempt) => {
+        if (this.#abandoned.delete(attempt)) this.#tellAbandoned(attempt, false);
+      },
+    });
+  }
+
+  /** The fencing tokens of the attempts that execute, or whose end is not recorded. */
+  get tokens(): number[] {
+    return [...this.#executing.keys(), ...this.#ends.keys()];
+  }
+
+  get isExecuting(): boolean {
+    return this.#executing.size > 0;
+  }
+
+  /** The ends that are not recorded. */
+  get ends(): Message[] {
+    return [...this.#ends.values()];
+  }
+
+  /** Executes the orders that arrive over `link`, and reports there. The engine must have received `tokens`. */
+  connect(link: Link, source: AttemptSource): void {
+    const start: Runner["start"] = (order, done) => {
+      const context = new CallbackContext(order, this.#clock, this.#output);
+      executeCallback(source.callbackOf(order as StoppableOrder), context, done, order.span);
+      return context;
+    };
+    const sender = new MessageSender(link, this.#realClock);
+    const readMs = this.#realClock.monotonicMs();
+    const line: Line = { sender, source, runner: { start }, readMs, unconfirmed: undefined };
+    this.#line = line;
+    for (const attempt of this.#abandoned) this.#tellAbandoned(attempt, true);
+    for (const end of this.#ends.values()) sender.send(end);
+    for (const attempt of this.#executing.values()) if (attempt.phase === "overdue") this.#tellOverdue(attempt);
+    link.onMessages((messages) => this.#read(line, messages));
+    link.onClose(() => {
+      if (this.#line !== line) return;
+      this.#line = undefined;
+      this.onWaiting(this.ends);
+      this.#noteProgress();
+    });
+  }
+
+  /** Reports to the engine of this process, which has taken over. New runs begin there directly. */
+  connectHere(apps: Apps, output: OutputSink): void {
+    const [near, far] = linkPair();
+    apps.connect(this.id, this.tokens, {
+      link: far,
+      pid: process.pid,
+      process: processText(processName()),
+      isOwn: true,
+      output: (order, message) => passOutput(output, order, message),
+      close: () => far.close(),
+    });
+    this.connect(near, { callbackOf: () => undefined, free: () => undefined });
+  }
+
+  /** Continues attempts that the engine of this process has begun, after another process has taken its log. */
+  adopt(attempts: readonly Attempt[]): void {
+    for (const attempt of attempts) {
+      this.#watch.adopt(attempt);
+      if (attempt.report === undefined) this.#executing.set(attempt.order.fencingToken, attempt);
+      else this.#noteEnd(attempt, attempt.report);
+    }
+    this.#arm();
+  }
+
+  /** Calls `close` when none of these adopted attempts executes any more. */
+  closeAfter(attempts: readonly Attempt[], close: () => void): void {
+    this.#runners.set(close, attempts);
+    this.#noteProgress();
+  }
+
+  /** Asks all attempts to stop. If one succeeds nevertheless, its end counts. */
+  abortAll(reason: AbortReason): void {
+    for (const attempt of [...this.#executing.values()]) this.#watch.abort(attempt, reason);
+    this.#arm();
+  }
+
+  /**
+   * Gives the attempts `timeoutMs`, then asks them to stop. Abandons those that do not, and returns the names of their runs. Then waits a
+   * while for the log, if `mayBeRecorded`: work whose end is not recorded would be done again.
+   */
+  async finish(timeoutMs: number, mayBeRecorded: () => boolean): Promise<readonly string[]> {
+    const endMs = this.#realClock.monotonicMs() + timeoutMs;
+    const abandoned = await this.#stopAfter(timeoutMs);
+    const waitMs = Math.min(Math.max(endMs - this.#realClock.monotonicMs(), abortGraceMs), recordMsMax);
+    if (mayBeRecorded()) await within(this.#realClock, this.whenRecorded(), waitMs);
+    return abandoned;
+  }
+
+  async #stopAfter(timeoutMs: number): Promise<readonly string[]> {
+    if (await within(this.#realClock, this.whenIdle(), timeoutMs)) return [];
+    const asked = [...this.#executing.values()];
+    this.abortAll("shutdown");
+    await within(this.#realClock, this.whenIdle(), abortGraceMs);
+    for (const attempt of [...this.#executing.values()]) this.#watch.abandon(attempt);
+    return asked.filter(({ phase }) => phase === "abandoned").map(nameOf);
+  }
+
+  /** Abandons the remaining attempts, and tells the engine that no more reports follow. Later orders are ignored. */
+  leave(): void {
+    this.abortAll("shutdown");
+    for (const attempt of [...this.#executing.values()]) this.#watch.abandon(attempt);
+    this.#line?.sender.send([FromApp.LEAVE]);
+    this.#line = undefined;
+    this.#cancelWake?.();
+  }
+
+  /** Drops all attempts and ends, as no engine will ask for them. */
+  dropAll(): void {
+    for (const token of this.tokens) this.#drop(token);
+    this.#noteProgress();
+  }
+
+  /** Resolves when no attempt executes, except abandoned ones. */
+  whenIdle(): Promise<void> {
+    return this.#conditions.when(() => this.#executing.size === 0 && this.#line?.unconfirmed === undefined);
+  }
+
+  /** Resolves when all ends so far are recorded, or dropped. */
+  whenRecorded(): Promise<void> {
+    return this.#conditions.when(() => this.#ends.size === 0);
+  }
+
+  /**
+   * A process that was frozen finds orders in its socket that other processes may have now. So after a long time without messages, it asks
+   * the engine first. The time counts from the last read, as a process that wakes up runs its timers before it reads.
+   */
+  #read(line: Line, messages: readonly Message[]): void {
+    const nowMs = this.#realClock.monotonicMs();
+    if (nowMs - line.readMs > appLeaseMs / 2 && line.unconfirmed === undefined) {
+      line.unconfirmed = [];
+      line.sender.send([FromApp.CONFIRM]);
+    }
+    line.readMs = nowMs;
+    for (const message of messages) {
+      const { unconfirmed } = line;
+      if (unconfirmed === undefined) this.#receive(line, message);
+      else if (message[0] !== ToApp.CONFIRMED) unconfirmed.push(message);
+      else {
+        line.unconfirmed = undefined;
+        for (const earlier of unconfirmed) this.#receive(line, earlier);
+      }
+    }
+    this.#arm();
+    this.#noteProgress();
+  }
+
+  #receive(line: Line, message: Message): void {
+    if (this.#line !== line) return;
+    switch (message[0]) {
+      case ToApp.START: {
+        const attempt = this.#watch.create(new ReceivedOrder(message));
+        this.#executing.set(attempt.order.fencingToken, attempt);
+        this.#watch.execute(attempt, line.runner);
+        break;
+      }
+      case ToApp.STOP: {
+        const [, token, reason] = message;
+        const attempt = this.#executing.get(readWhole(token));
+        if (attempt !== undefined) this.#watch.abort(attempt, readAbortReason(reason));
+        break;
+      }
+      case ToApp.OVER:
+        for (let at = 1; at < message.length; at++) this.#drop(readWhole(message[at]));
+        break;
+      case ToApp.FREE:
+        line.source.free(message.slice(1).map(readText));
+        break;
+      case ToApp.PING:
+        line.sender.send([FromApp.PONG]);
+        break;
+      default:
+        throw faultyMessage("a known kind");
+    }
+  }
+
+  #drop(token: number): void {
+    const attempt = this.#ends.delete(token) ? undefined : this.#executing.get(token);
+    if (attempt === undefined) return;
+    this.#executing.delete(token);
+    this.#watch.drop(attempt, "lost");
+  }
+
+  #noteEnd(attempt: Attempt, report: EndReport): void {
+    const { order } = attempt;
+    if (attempt.phase === "abandoned") {
+      this.#abandoned.add(attempt);
+      this.#tellAbandoned(attempt, true);
+    }
+    const end = endMessage(order, report);
+    this.#executing.delete(order.fencingToken);
+    this.#ends.set(order.fencingToken, end);
+    if (this.#line === undefined) this.onWaiting([end]);
+    else this.#line.sender.send(end);
+    this.#noteProgress();
+  }
+
+  #tellOverdue({ order }: Attempt): void {
+    this.#line?.sender.send([FromApp.OVERDUE, order.runNumber, order.fencingToken]);
+  }
+
+  #tellAbandoned({ order: { target } }: Attempt, isExecuting: boolean): void {
+    this.#line?.sender.send([FromApp.ABANDONED, target.kind === "task" ? target.task : null, isExecuting]);
+  }
+
+  #noteProgress(): void {
+    for (const [close, attempts] of this.#runners) {
+      if (attempts.some(({ order }) => this.#executing.has(order.fencingToken))) continue;
+      this.#runners.delete(close);
+      close();
+    }
+    this.#conditions.check();
+  }
+
+  #arm(): void {
+    const atMs = this.#watch.nextDeadlineMs();
+    // Waking too early is harmless: nothing is due, and the next wake-up is set.
+    if (atMs >= this.#wakeAtMs) return;
+    this.#cancelWake?.();
+    this.#wakeAtMs = atMs;
+    const wake = (): void => {
+      this.#wakeAtMs = Number.POSITIVE_INFINITY;
+      this.#watch.expire(this.#clock.monotonicMs());
+      this.#arm();
+    };
+    const delayMs = Math.min(waitMsMax, Math.max(0, Math.ceil(atMs - this.#clock.monotonicMs())));
+    this.#cancelWake = this.#clock.wakeAfter(delayMs, wake, false);
+  }
+
+  /** Sends lines and progress to the engine. Without a connection they are dropped. */
+  readonly #output: OutputSink = {
+    toDate,
+    line: (order, level, text, fields, atMs) => {
+      const dropped = this.#droppedLineCount;
+      const notice = ["warn", `${dropped} lines were dropped, as they came too fast`, null];
+      if (dropped > 0 && this.#sendOutput(FromApp.LINE, order, atMs, notice)) this.#droppedLineCount = 0;
+      const more = fields === undefined ? null : plainFields(fields);
+      if (!this.#sendOutput(FromApp.LINE, order, atMs, [level, plainText(String(text)), more]) && this.#line) {
+        this.#droppedLineCount += 1;
+      }
+    },
+    progress: (order, fraction, note, atMs) => {
+      this.#sendOutput(FromApp.PROGRESS, order, atMs, [fraction, note === undefined ? null : plainText(String(note))]);
+    },
+  };
+
+  #sendOutput(kind: number, order: ContextOrder, atMs: number, fields: Message): boolean {
+    const sender = this.#line?.sender;
+    if (sender === undefined || sender.isCongested || !(order instanceof ReceivedOrder)) return false;
+    sender.send([kind, order.runNumber, order.fencingToken, atMs, ...fields]);
+    return true;
+  }
+}
+
+/** The two ends of a link within this process. Messages arrive in their order, after the current work. */
+function linkPair(): [Link, Link] {
+  const readers: ((messages: readonly Message[]) => void)[] = [];
+  const closeListeners: ((error: undefined) => void)[] = [];
+  const end = (side: 0 | 1): Link => ({
+    queuedBytes: 0,
+    send: (message) => queueMicrotask(() => readers[1 - side]?.([message])),
+    onMessages: (listener) => {
+      readers[side] = listener;
+    },
+    onClose: (listener) => void closeListeners.push(listener),
+    close: () =>
+      queueMicrotask(() => {
+        readers.length = 0;
+        for (const listener of closeListeners.splice(0)) listener(undefined);
+      }),
+  });
+  return [end(0), end(1)];
+}

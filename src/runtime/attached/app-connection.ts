@@ -1,0 +1,208 @@
+/** One connection of an application to its runtime: it makes calls, and receives runs of callbacks and tasks. */
+
+import type { Socket } from "node:net";
+import { ask } from "../../api/contract/call-operation.ts";
+import { type FinishedOptions, type RunResult, resultOf } from "../../api/contract/finished.ts";
+import type { AnswerOf, InputOf, RuntimeClient } from "../../api/contract/operations.ts";
+import type { ImplementedName } from "../../api/handlers/handlers.ts";
+import { idsMax, packRegistration } from "../../api/workers/app-requests.ts";
+import type { KronSettings } from "../../config/kron-options.ts";
+import { formatMax } from "../../core/model/format.ts";
+import { processText } from "../../core/model/run-details.ts";
+import { isPlainObject } from "../../core/options/option-parser.ts";
+import type { ScheduleResult } from "../../engine/commands/commands.ts";
+import { type Registration, withCurrentClock } from "../../engine/commands/registration.ts";
+import type { StoppableOrder } from "../../engine/execution/attempt.ts";
+import { IpcClient, type IpcClientOptions } from "../../ipc/client.ts";
+import { BusyMap } from "../../primitives/churn-map.ts";
+import { KronError } from "../../primitives/errors.ts";
+import type { Callback } from "../../runners/callback-context.ts";
+import type { Supervision } from "../../supervisor/supervision.ts";
+import { processName } from "../../system/process/process-name.ts";
+import { systemClock } from "../../system/system.ts";
+import { type Route, startAppHeartbeat } from "../heartbeat.ts";
+import type { NamedFunction, Runtime, RuntimeFigures } from "../runtime.ts";
+import type { AppAttempts } from "./app-attempts.ts";
+
+/** A socket to a runtime, and how a thread gets another one. */
+export interface Dialled {
+  readonly socket: Socket;
+  readonly route: Route;
+}
+
+/** The parts that a connection needs. */
+export interface AppConnectionOptions {
+  readonly dataDir: string;
+  /** Connects to the owner of a store instead of the runtime of `dataDir`. */
+  readonly dial?: (() => Promise<Dialled>) | undefined;
+  readonly supervision: Supervision | undefined;
+  readonly settings: KronSettings;
+  /** These two outlast the connection. */
+  readonly functions: AppFunctions;
+  readonly attempts: AppAttempts;
+}
+
+/** The calls that go to the runtime with the engine, in whichever process that is. */
+export type AppCalls = Pick<Runtime, "schedule" | "ask" | "enqueue" | "finished" | "checkpoint" | "figures">;
+
+/** The functions of an application. */
+export class AppFunctions {
+  /** By timer. `isAsked`: its `schedule` call waits for an answer. */
+  readonly callbacks = new BusyMap<string, { readonly callback: Callback; isAsked: boolean }>();
+  readonly tasks = new Map<string, NamedFunction>();
+
+  /** The function that executes an order. */
+  of({ timerId, target }: StoppableOrder): Callback | undefined {
+    return (target.kind === "task" ? this.tasks.get(target.task) : this.callbacks.get(timerId))?.callback;
+  }
+
+  /** Drops the callbacks of timers that have ended. One that is being scheduled again keeps its callback. */
+  free(timerIds: readonly string[]): void {
+    for (const id of timerIds) if (this.callbacks.get(id)?.isAsked === false) this.callbacks.delete(id);
+  }
+}
+
+/** A connection, from its handshake to its end. */
+export class AppConnection implements AppCalls {
+  readonly client: IpcClient;
+  readonly #options: AppConnectionOptions;
+
+  private constructor(client: IpcClient, options: AppConnectionOptions) {
+    this.client = client;
+    this.#options = options;
+  }
+
+  /** Connects, and tells the runtime which attempts this process has. Rejects as `IpcClient.connect` does. */
+  static async open(options: AppConnectionOptions): Promise<AppConnection> {
+    const { dataDir, dial, supervision, settings, functions, attempts } = options;
+    const { logger, keepAlive } = settings;
+    const session: IpcClientOptions = {
+      clock: systemClock(),
+      keepAlive,
+      report: (err, message) => logger.error({ err }, message),
+    };
+    const { socket, route = { kind: "directory", dataDir } }: Partial<Dialled> = (await dial?.()) ?? {};
+    const client = await (socket === undefined ? IpcClient.connect(dataDir, session) : IpcClient.over(socket, session));
+    try {
+      const { id, tokens } = attempts;
+      const params = {
+        id,
+        tokens,
+        format: formatMax,
+        process: processText(processName()),
+        ...(supervision && { key: supervision.key, instance: supervision.instance }),
+      };
+      const { link, reply } = await client.link("app.attach", params);
+      const isRemote = isPlainObject(reply) && reply.isRemote === true;
+      let stopHeartbeat: (() => void) | undefined;
+      const ensureHeartbeat = (): void => {
+        if (isRemote) stopHeartbeat ??= startAppHeartbeat(id, route, logger);
+      };
+      client.onClose(() => stopHeartbeat?.());
+      if (attempts.isExecuting) ensureHeartbeat();
+      attempts.connect(link, {
+        callbackOf: (order) => {
+          ensureHeartbeat();
+          return functions.of(order);
+        },
+        free: (timerIds) => functions.free(timerIds),
+      });
+      return new AppConnection(client, options);
+    } catch (error) {
+      await client.close();
+      throw error;
+    }
+  }
+
+  async schedule(registration: Registration, callback: Callback | undefined): Promise<ScheduleResult> {
+    const { callbacks } = this.#options.functions;
+    const { id } = registration;
+    const before = callbacks.get(id);
+    // Stored before the call, as the first run may arrive before the answer.
+    const given = callback === undefined ? undefined : { callback, isAsked: true };
+    if (given !== undefined) callbacks.set(id, given);
+    try {
+      return (await this.client.call("app.schedule", this.#pack(registration))) as ScheduleResult;
+    } catch (error) {
+      if (given === undefined || callbacks.get(id) !== given) throw error;
+      if (before === undefined) callbacks.delete(id);
+      else callbacks.set(id, before);
+      throw error;
+    } finally {
+      if (given !== undefined) given.isAsked = false;
+    }
+  }
+
+  ask<Name extends ImplementedName>(name: Name, input: InputOf<Name>): Promise<AnswerOf<Name>> {
+    return ask(this.client as RuntimeClient, name, input);
+  }
+
+  enqueue(jobs: readonly Registration[]): Promise<readonly ScheduleResult[]> {
+    return this.client.call("app.enqueue", { jobs: jobs.map((job) => this.#pack(job)) }) as Promise<ScheduleResult[]>;
+  }
+
+  async finished(id: string, { runId, signal }: FinishedOptions): Promise<RunResult> {
+    const terms = { deadlineMs: 0, ...(signal && { signal }) };
+    return resultOf(await ask(this.client as RuntimeClient, "run.wait", { id, runId }, terms));
+  }
+
+  async checkpoint(): Promise<void> {
+    await this.client.call("journal.compact", null);
+  }
+
+  async figures(): Promise<RuntimeFigures> {
+    const status = await (this.client as RuntimeClient).call("runtime.status");
+    const { timers, running, concurrency, waiting, due, abandoned, isWritable } = status;
+    return { timers, running, concurrency, waiting, due, abandoned, isWritable };
+  }
+
+  /** Tells the runtime to run recorded timers here. Drops the callbacks of those that do not exist, and returns their ids. */
+  async register(ids: readonly string[]): Promise<readonly string[]> {
+    const unknown: string[] = [];
+    for (let from = 0; from < ids.length; from += idsMax) {
+      const reply = await this.client.call("app.register", { ids: ids.slice(from, from + idsMax) });
+      unknown.push(...readUnknown(reply));
+    }
+    for (const id of unknown) this.#options.functions.callbacks.delete(id);
+    return unknown;
+  }
+
+  /** Tells the runtime to execute runs of these tasks here; by default of all. */
+  async registerTasks(tasks = [...this.#options.functions.tasks]): Promise<void> {
+    if (tasks.length === 0) return;
+    const limits = tasks.flatMap(([, { limit }]) => (limit === undefined ? [] : [limit]));
+    const options = tasks.map(([, { attempts }]) => attempts);
+    await this.client.call("app.tasks", { tasks: tasks.map(([name]) => name), limits, options });
+  }
+
+  /** Gives the runtime the option `notify` of this process, if it has one. */
+  async declareRules(): Promise<void> {
+    const { notify } = this.#options.settings;
+    if (notify.rules !== undefined) await this.client.call("app.notify", notify);
+  }
+
+  /** Accepts runs from now on. */
+  async ready(): Promise<void> {
+    await this.client.call("app.ready", { concurrency: this.#options.settings.concurrency });
+  }
+
+  /** Accepts no more runs. Never rejects: a runtime that does not answer sends none. */
+  async drain(): Promise<void> {
+    await this.client.call("app.drain", null, { deadlineMs: 2_000 }).catch(() => undefined);
+  }
+
+  close(): Promise<void> {
+    return this.client.close();
+  }
+
+  #pack(registration: Registration): readonly unknown[] {
+    const { clock } = this.#options.settings;
+    return packRegistration(withCurrentClock(registration, clock), clock.nowMs());
+  }
+}
+
+function readUnknown(reply: unknown): readonly string[] {
+  const { unknown } = (reply ?? {}) as { unknown?: unknown };
+  if (Array.isArray(unknown)) return unknown.filter((id) => typeof id === "string");
+  throw new KronError("KRON_IPC_PROTOCOL", "Expected the ids that are not known");
+}

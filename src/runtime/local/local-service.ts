@@ -1,0 +1,84 @@
+/** Offers an engine of this process to the service of its socket. */
+
+import type { ProcessView } from "../../api/contract/results.ts";
+import type { AppListener, Attaching, RuntimePhase, ServedRuntime } from "../../api/handlers/served-runtime.ts";
+import type { AppService } from "../../api/workers/app-service.ts";
+import type { EventHub } from "../../engine/events/event-hub.ts";
+import type { EventSink } from "../../engine/events/events.ts";
+import { nodeDisk } from "../../journal/fs/node-disk.ts";
+import type { Disk, Logger } from "../../ports.ts";
+import type { OutputSink } from "../../runners/callback-context.ts";
+import { systemClock, toDate } from "../../system/system.ts";
+import type { Embedded } from "./engine-host.ts";
+
+/** What the owner of the engine provides. */
+export interface EmbeddedOwner extends Pick<Attaching, AppListener> {
+  readonly dataDir: string;
+  readonly mode: ServedRuntime["mode"];
+  readonly events: EventHub;
+  readonly disk: Disk | undefined;
+  phase(): RuntimePhase;
+  drainMs(): number;
+  /** Shuts down at the request of a client. */
+  shutdown(timeoutMs: number): void;
+  /** The attached applications, if the owner knows more about them. */
+  readonly apps?: () => readonly ProcessView[];
+  /** Receives the service for attached applications. */
+  readonly onServing?: (apps: AppService) => void;
+}
+
+/** The service for `embedded`. */
+export function embeddedService(embedded: Embedded, owner: EmbeddedOwner): Required<ServedRuntime> {
+  const { engine, commands, history, snapshots, uuid, output } = embedded;
+  const { dataDir, mode, events, isOwn, onReady, onBlocked } = owner;
+  let appService: AppService | undefined;
+  return {
+    dataDir,
+    uuid,
+    mode,
+    startedAtMs: engine.clock.nowMs(),
+    engine,
+    commands,
+    history,
+    snapshots,
+    events,
+    disk: owner.disk ?? nodeDisk,
+    realClock: systemClock(),
+    phase: () => owner.phase(),
+    drainMs: () => owner.drainMs(),
+    shutdown: (timeoutMs) => {
+      const drained = embedded.whenDrained();
+      owner.shutdown(timeoutMs);
+      return drained;
+    },
+    apps: owner.apps ?? (() => appService?.apps() ?? []),
+    taskHolders: () => [{ pid: process.pid, tasks: embedded.tasks }, ...(appService?.taskHolders() ?? [])],
+    hosts: () => embedded.hosts?.views() ?? [],
+    cluster: () => embedded.cluster,
+    attaching: {
+      output,
+      isOwn,
+      onReady,
+      onBlocked,
+      begin: (apps) => {
+        appService = apps;
+        owner.onServing?.(apps);
+      },
+    },
+  };
+}
+
+/** Makes the sink of callbacks' output. */
+export function outputEvents(events: EventSink, logger: Logger): OutputSink {
+  return {
+    toDate,
+    line: ({ timerId, runId, attempt }, level, message, fields, atMs) => {
+      const more = fields === undefined ? undefined : { fields };
+      events.emit("log", { timerId, runId, attempt, atMs, level, message, ...more });
+      logger[level]({ timerId, runId, attempt, ...fields }, message);
+    },
+    progress: ({ timerId, runId, attempt }, fraction, note, atMs) => {
+      events.emit("progress", { timerId, runId, attempt, atMs, fraction, ...(note !== undefined && { note }) });
+    },
+  };
+}

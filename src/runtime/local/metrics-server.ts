@@ -1,0 +1,106 @@
+/** Serves the metrics of a runtime at an address of their own, for the option `metrics`. It needs no token, and offers nothing else. */
+
+import { once } from "node:events";
+import type { IncomingMessage } from "node:http";
+import { Socket } from "node:net";
+import { hostname } from "node:os";
+import { readInput } from "../../api/contract/params.ts";
+import { carryOut } from "../../api/handlers/handlers.ts";
+import type { ServedRuntime } from "../../api/handlers/served-runtime.ts";
+import { metricsText, processMetrics, roleMetrics } from "../../api/telemetry/metrics.ts";
+import { figuresOf } from "../../api/telemetry/server-stats.ts";
+import { addressText, type NetworkAddress, numberIn } from "../../core/options/option-parser.ts";
+import type { Logger } from "../../ports.ts";
+import { isKronError, KronError, messageOf } from "../../primitives/errors.ts";
+import { isOurHost } from "../../server/http/gate.ts";
+import { httpLimits, makeServer } from "../../server/http/node-server.ts";
+import { systemClock } from "../../system/system.ts";
+
+/** Gives the text of `kron.metrics()`. */
+export type MetricsSource = (options: { readonly maxTimers?: number | undefined }) => Promise<string>;
+
+/** Each scrape scans all timers, and keeps going if its client disconnects. */
+const maxConcurrentScrapes = 16;
+const limits = { ...httpLimits, unauthenticated: { maxConnections: 64, timeoutMs: 60_000 } };
+/** Names that public DNS can't resolve, so a website can't rebind them: `app`, `app.local`, `host.docker.internal`. */
+const privateHost = /^([\w-]+|[\w.-]+\.(local|internal))(:\d+)?$/i;
+
+/**
+ * Listens, without keeping the process running. Resolves with a function that ends this. Rejects with `KRON_LISTEN_FAILED`.
+ * `extraHostNames` are accepted in the `Host` header, along with this machine's own names.
+ */
+export async function serveMetrics(
+  address: NetworkAddress,
+  source: MetricsSource,
+  logger: Pick<Logger, "info" | "warn">,
+  extraHostNames: readonly string[] = [],
+): Promise<() => void> {
+  const startedAtMs = systemClock().nowMs();
+  const hostNames = new Set([address.host, hostname(), ...extraHostNames].map((name) => name.toLowerCase()));
+  let scrapes = 0;
+  const answer = async ({
+    method,
+    url = "",
+    headers: { host },
+  }: IncomingMessage): Promise<readonly [status: number, text: string]> => {
+    if (!isOurHost(host, hostNames) && !privateHost.test(host ?? "")) {
+      return [421, "Unknown host name. Scrape by IP address, or use this name in the metrics address.\n"];
+    }
+    const [path, query] = url.split("?", 2);
+    if (path !== "/metrics" || (method !== "GET" && method !== "HEAD")) return [404, "Expected GET /metrics\n"];
+    if (scrapes >= maxConcurrentScrapes) return [503, `Too many concurrent scrapes (limit: ${maxConcurrentScrapes})\n`];
+    scrapes += 1;
+    try {
+      const maxTimers = numberIn(new URLSearchParams(query).get("max_timers") ?? undefined);
+      return [
+        200,
+        (await source(readInput("runtime.metrics", { maxTimers }))) + metricsText(processMetrics(startedAtMs)),
+      ];
+    } catch (error) {
+      return [isKronError(error, "KRON_OPTION_INVALID") ? 400 : 503, `${messageOf(error)}\n`];
+    } finally {
+      scrapes -= 1;
+    }
+  };
+  const headers = {
+    "content-type": "text/plain; version=0.0.4; charset=utf-8",
+    "x-content-type-options": "nosniff",
+    connection: "close",
+  };
+  const server = makeServer(
+    (request, response) => void answer(request).then(([status, text]) => response.writeHead(status, headers).end(text)),
+    undefined,
+    limits,
+  );
+  // A replayed request arrives on a plain stream, see `makeServer`.
+  server.on("connection", (socket) => socket instanceof Socket && socket.unref());
+  try {
+    await once(server.listen(address.port, address.host), "listening");
+  } catch (cause) {
+    const message = `Cannot listen on ${addressText(address)} for metrics: ${messageOf(cause)}`;
+    throw new KronError("KRON_LISTEN_FAILED", message, { cause, hint: "Give each process a port of its own" });
+  }
+  server.unref().on("error", (err) => logger.warn({ err }, "A request for metrics failed"));
+  const { port } = server.address() as { readonly port: number };
+  logger.info({ url: `http://${addressText({ ...address, port })}/metrics` }, "Metrics are served");
+  return () => server.close().closeAllConnections();
+}
+
+/** As `serveMetrics`, for a supervisor or a server. */
+export function serveOwnMetrics(
+  address: NetworkAddress,
+  runtime: ServedRuntime,
+  logger: Pick<Logger, "info" | "warn">,
+  extraHostNames: readonly string[] = [],
+): Promise<() => void> {
+  figuresOf(runtime);
+  const source: MetricsSource = async (options) => {
+    const metrics = await carryOut(runtime, "runtime.metrics", options);
+    const { ledger, state } = runtime.engine;
+    return metricsText([
+      ...roleMetrics(runtime.phase() === "running" && ledger.isWritable, state !== "following"),
+      ...metrics,
+    ]);
+  };
+  return serveMetrics(address, source, logger, extraHostNames);
+}

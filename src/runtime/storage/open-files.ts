@@ -1,0 +1,239 @@
+/**
+ * Keeps the files of journal, snapshot and history open, also those that nothing reads or writes now. The system keeps the bytes of a deleted file
+ * while it is open, so such a file can be copied back to its name. `guarded-directory.ts` decides when.
+ *
+ * All handles of a kept file share one descriptor. After a copy they lead to the new file, and their users notice nothing.
+ */
+
+import { fstatSync, lstatSync, type Stats } from "node:fs";
+import { basename, dirname, join, relative } from "node:path";
+import { historyPath, isHistoryName, listHistory } from "../../history/history-files.ts";
+import { FileWindow } from "../../journal/fs/file-window.ts";
+import { quietly, removeIfThere, sidecarName } from "../../journal/fs/files.ts";
+import { nodeDisk } from "../../journal/fs/node-disk.ts";
+import { changedDisk } from "../../journal/reader.ts";
+import { copyAside } from "../../journal/recovery.ts";
+import type { Disk, FileHandle } from "../../ports.ts";
+import { reservationName } from "./service-files.ts";
+
+/** The files that a running journal and its snapshot depend on. */
+const neededName = /^kron\.(sync|aof(\.[0-9a-f]{16})?|snapshot(\.pages)?(\.1)?)(\.next)?$/;
+/** Files that other code writes, or that may be removed. They are copied only together with a directory that is gone. */
+const spareNames = ["kron.snapshot.1", "kron.snapshot.pages.1", "kron.declared.json", reservationName];
+/** Above all descriptors. */
+const firstHandle = 2 ** 30;
+
+interface KeptFile {
+  descriptor: FileHandle;
+  isWritable: boolean;
+  /** Its handles, and its name while it has one. */
+  users: number;
+}
+
+/** The open files of one directory on the real disk. */
+export class KeptFiles {
+  /** The real disk. It notes which files the directory has. */
+  readonly disk: Disk;
+  readonly #directory: string;
+  readonly #named = new Map<string, KeptFile>();
+  readonly #handles = new Map<FileHandle, KeptFile>();
+  /** The lock files of LMDB. While there is one, a thread may write to a snapshot by its path. */
+  readonly #lmdbLocks = new Set<string>();
+  #nextHandle = firstHandle;
+
+  constructor(directory: string) {
+    this.#directory = directory;
+    const real = (file: FileHandle): FileHandle => this.#handles.get(file)?.descriptor ?? file;
+    this.disk = changedDisk(nodeDisk, {
+      openRead: (path) => this.#handleOf(this.#named.get(path)) ?? nodeDisk.openRead(path),
+      openWrite: (path, options) => this.#openWrite(path, options),
+      close: (file) => this.#close(file),
+      read: (file, into, position) => nodeDisk.read(real(file), into, position),
+      write: (file, from, position) => nodeDisk.write(real(file), from, position),
+      size: (file) => nodeDisk.size(real(file)),
+      truncate: (file, bytes) => nodeDisk.truncate(real(file), bytes),
+      syncDataNow: (file) => nodeDisk.syncDataNow(real(file)),
+      syncData: (file, done) => this.#syncData(file, done),
+      exists: (path) => this.#named.has(path) || this.#lmdbLocks.has(path) || nodeDisk.exists(path),
+      rename: (from, to) => this.#rename(from, to),
+      remove: (path) => this.#remove(path),
+    });
+  }
+
+  /** Whether a snapshot may be changing in another thread, so that a copy could lack that change. */
+  get isBusy(): boolean {
+    return this.#lmdbLocks.size > 0;
+  }
+
+  /** Opens the files that are there. Call it with the lock of the directory. */
+  keepAll(): void {
+    // The start reports a file that it needs and cannot open.
+    const directory = this.#directory;
+    for (const name of nodeDisk.list(directory)) quietly(() => this.#keep(join(directory, name)));
+    for (const name of listHistory(directory, nodeDisk)) quietly(() => this.#keep(historyPath(directory, name)));
+  }
+
+  /** Follows the files that are not needed, as they are created, replaced and removed. */
+  keepSpares(): void {
+    for (const path of spareNames.map((name) => join(this.#directory, name))) {
+      if (this.#isInPlace(path)) continue;
+      this.#forget(path);
+      if (nodeDisk.exists(path)) quietly(() => this.#keep(path));
+    }
+  }
+
+  /** Whether each needed file still has its name. */
+  isComplete(): boolean {
+    return [...this.#named.keys()].every((path) => spareNames.includes(basename(path)) || this.#isInPlace(path));
+  }
+
+  /** Whether the directory has a file of another journal or snapshot. */
+  hasForeign(): boolean {
+    if (!nodeDisk.exists(this.#directory)) return false;
+    const isFinal = (name: string): boolean => neededName.test(name) && !name.endsWith(".next");
+    const names = nodeDisk.list(this.#directory).filter(isFinal);
+    return names
+      .map((name) => join(this.#directory, name))
+      .some((path) => !this.#isInPlace(path) && nodeDisk.exists(path));
+  }
+
+  /** Copies each missing file back to its name. Throws errors of the disk; the next call continues. */
+  putBack(): void {
+    for (const [path, file] of this.#inOrder()) {
+      const isThere = spareNames.includes(basename(path)) ? nodeDisk.exists(path) : this.#isInPlace(path);
+      if (isThere) continue;
+      const copy = copyFile(file.descriptor, path);
+      quietly(() => nodeDisk.close(file.descriptor));
+      file.descriptor = copy;
+      file.isWritable = true;
+    }
+  }
+
+  /** Copies all files to another directory. Throws errors of the disk. */
+  copyTo(directory: string): void {
+    for (const [path, { descriptor }] of this.#inOrder()) {
+      nodeDisk.close(copyFile(descriptor, join(directory, relative(this.#directory, path))));
+    }
+  }
+
+  /** Closes the files that have no handle. */
+  close(): void {
+    for (const path of [...this.#named.keys()]) this.#forget(path);
+  }
+
+  /** The sidecar comes first. After a crash it shows which entries are missing, so that no start takes the directory for a new one. */
+  #inOrder(): [path: string, file: KeptFile][] {
+    const rank = (path: string): number => (basename(path) === sidecarName ? 0 : 1);
+    return [...this.#named].sort(([one], [other]) => rank(one) - rank(other));
+  }
+
+  #isInPlace(path: string): boolean {
+    const file = this.#named.get(path);
+    return file !== undefined && isAt(path, fstatSync(file.descriptor));
+  }
+
+  #isKeptName(path: string): boolean {
+    const name = basename(path);
+    if (dirname(path) === historyPath(this.#directory)) return isHistoryName(name);
+    return dirname(path) === this.#directory && (neededName.test(name) || spareNames.includes(name));
+  }
+
+  #keep(path: string): void {
+    if (this.#isKeptName(path))
+      this.#named.set(path, { descriptor: nodeDisk.openRead(path), isWritable: false, users: 1 });
+  }
+
+  #forget(path: string): void {
+    this.#leave(this.#named.get(path));
+    this.#named.delete(path);
+  }
+
+  #leave(file: KeptFile | undefined): void {
+    if (file === undefined) return;
+    file.users -= 1;
+    if (file.users === 0) quietly(() => nodeDisk.close(file.descriptor));
+  }
+
+  #handleOf(file: KeptFile | undefined): FileHandle | undefined {
+    if (file === undefined) return undefined;
+    file.users += 1;
+    this.#nextHandle += 1;
+    this.#handles.set(this.#nextHandle, file);
+    return this.#nextHandle;
+  }
+
+  #openWrite(path: string, options: Parameters<Disk["openWrite"]>[1]): FileHandle {
+    const descriptor = nodeDisk.openWrite(path, options);
+    if (path.endsWith("-lock")) this.#lmdbLocks.add(path);
+    if (!this.#isKeptName(path)) return descriptor;
+    const file = this.#isInPlace(path) ? this.#named.get(path) : undefined;
+    if (file === undefined) {
+      this.#forget(path);
+      this.#named.set(path, { descriptor, isWritable: true, users: 1 });
+    } else if (file.isWritable) nodeDisk.close(descriptor);
+    else {
+      nodeDisk.close(file.descriptor);
+      file.descriptor = descriptor;
+      file.isWritable = true;
+    }
+    return this.#handleOf(this.#named.get(path)) ?? descriptor;
+  }
+
+  #close(handle: FileHandle): void {
+    const file = this.#handles.get(handle);
+    if (file === undefined) nodeDisk.close(handle);
+    this.#handles.delete(handle);
+    this.#leave(file);
+  }
+
+  #syncData(handle: FileHandle, done: (error: Error | null) => void): void {
+    const file = this.#handles.get(handle);
+    const descriptor = file?.descriptor ?? handle;
+    // A copy that was made meanwhile is synced, and has all earlier writes. The old descriptor is closed.
+    nodeDisk.syncData(descriptor, (error) => done(file === undefined || file.descriptor === descriptor ? error : null));
+  }
+
+  #rename(from: string, to: string): void {
+    nodeDisk.rename(from, to);
+    const file = this.#named.get(from);
+    this.#named.delete(from);
+    this.#forget(to);
+    if (file === undefined) this.#keep(to);
+    else if (this.#isKeptName(to)) this.#named.set(to, file);
+    else this.#leave(file);
+  }
+
+  #remove(path: string): void {
+    if (this.#lmdbLocks.delete(path)) removeIfThere(nodeDisk, path);
+    else if (!this.#named.has(path) || this.#isInPlace(path)) nodeDisk.remove(path);
+    this.#forget(path);
+  }
+}
+
+/** Whether `path` leads to `file`. Throws if the path cannot be searched. */
+export function isAt(path: string, file: Pick<Stats, "dev" | "ino">): boolean {
+  const found = lstatSync(path, { throwIfNoEntry: false });
+  return found?.ino === file.ino && found.dev === file.dev;
+}
+
+/** Copies an open file to `path`, durably, and opens the copy. The file at `path` is complete or missing. */
+function copyFile(from: FileHandle, path: string): FileHandle {
+  const unfinished = join(dirname(path), "kron.copy");
+  let copy: FileHandle | undefined;
+  try {
+    if (isHistoryName(basename(path))) nodeDisk.makeDirectory(dirname(path));
+    removeIfThere(nodeDisk, unfinished);
+    const window = new FileWindow(nodeDisk, from);
+    copyAside(nodeDisk, window, 0, window.size, unfinished);
+    copy = nodeDisk.openWrite(unfinished, { create: false });
+    nodeDisk.rename(unfinished, path);
+    nodeDisk.syncDirectory(dirname(path));
+    return copy;
+  } catch (error) {
+    const opened = copy;
+    if (opened !== undefined) quietly(() => nodeDisk.close(opened));
+    // The copy must not look like the file of another journal.
+    quietly(() => nodeDisk.remove(opened !== undefined && !nodeDisk.exists(unfinished) ? path : unfinished));
+    throw error;
+  }
+}

@@ -1,0 +1,39 @@
+/**
+ * Detects a copied or restored data directory. `kron.origin` contains its own inode number, which a copy doesn't preserve but a rename or
+ * a different mount point does. A directory without the file counts as an original.
+ */
+
+import { readFileSync, statSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import type { DataOrigin } from "../../engine/maintenance/inherited-hooks.ts";
+import { quietly } from "../../journal/fs/files.ts";
+
+const originName = "kron.origin";
+
+/** Marks a directory that was built from a backup. */
+export function markAsCopy(directory: string): void {
+  writeFileSync(join(directory, originName), "restored\n", { mode: 0o600, flush: true });
+}
+
+/** `isReplica`: whether other nodes share the log. The cluster is then the original, even if this node's files were moved. */
+export function directoryOrigin(directory: string, isReplica: () => boolean): DataOrigin {
+  const path = join(directory, originName);
+  const inode = (): string => `${statSync(path, { bigint: true }).ino}\n`;
+  let state: "unmarked" | "copy" | "original" = "unmarked";
+  quietly(() => {
+    const content = readFileSync(path, "utf8");
+    // A crash while claiming leaves the file empty.
+    if (content !== "") state = content === inode() ? "original" : "copy";
+  });
+  return {
+    isCopy: () => state === "copy" && !isReplica(),
+    claim() {
+      if (state === "original") return;
+      state = "original";
+      quietly(() => {
+        writeFileSync(path, "", { mode: 0o600 });
+        writeFileSync(path, inode(), { flush: true });
+      });
+    },
+  };
+}

@@ -1,0 +1,30 @@
+/** The log of a runtime that has its data directory to itself. */
+
+import { lostNumbersMax } from "../../core/model/record.ts";
+import type { State } from "../../core/state/state.ts";
+import type { Beginning, LockRuntimeJournal } from "../../history/runtime-journal.ts";
+import { type JournalOptions, lockJournal } from "../../journal/journal.ts";
+
+/** Whether entries of runs that had begun may be lost: by a crash with `everysec`, or by a repair. */
+function mayLackEntries({ directory, disk, durability }: JournalOptions, { atMs, isRunning }: State): boolean {
+  if (isRunning && durability.kind === "everysec") return true;
+  return disk.list(directory).some((name) => Number(/^kron\.aof\.torn-(\d+)/.exec(name)?.[1]) > atMs);
+}
+
+/** The log of a single process. */
+export const lockOwnJournal: LockRuntimeJournal = (options) => {
+  const locked = lockJournal(options);
+  return {
+    ...locked,
+    recover: (base, replay) => {
+      const journal = locked.recover(base, replay);
+      const begin = async ({ engine, boot, lead }: Beginning): Promise<void> => {
+        const skipped = mayLackEntries(options, engine.data) ? lostNumbersMax : 0;
+        journal.start(engine.ledger);
+        engine.open({ log: journal, boot, skipped });
+        lead();
+      };
+      return Object.assign(journal, { begin });
+    },
+  };
+};

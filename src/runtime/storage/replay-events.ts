@@ -1,0 +1,150 @@
+/**
+ * Recreates past events from the journal: the same events, in the same order, that the runtime emitted.
+ *
+ * A replay needs its own copy of the state, which takes memory and time. `kron events` does it in process. Servers and applications run that
+ * command in a child process instead, so their jobs aren't delayed.
+ */
+
+import { spawn } from "node:child_process";
+import { setPriority } from "node:os";
+import { createInterface } from "node:readline";
+import type { JournalEvent, Replay } from "../../api/telemetry/event-feeds.ts";
+import { typeOfEvent } from "../../engine/events/event-hub.ts";
+import { countPositions, type EventPosition, isAfter } from "../../engine/events/event-position.ts";
+import type { EventType } from "../../engine/events/event-types.ts";
+import { type EventSink, emitEntry } from "../../engine/events/events.ts";
+import { quietly } from "../../journal/fs/files.ts";
+import { KronError } from "../../primitives/errors.ts";
+import { visibleTo } from "../../runners/environment.ts";
+import { ownFile } from "../../system/process/package-files.ts";
+import type { DirectoryReading, OnApplied, ReadingWatch } from "./read-directory.ts";
+
+/** Selects the events to replay. An undefined filter matches everything. */
+export interface ReplayQuery {
+  readonly types: ReadonlySet<EventType> | undefined;
+  readonly timerId: string | undefined;
+  readonly after: EventPosition;
+  /** The last entry to replay, or Infinity. */
+  readonly untilIndex: number;
+  readonly sinceMs: number;
+  /** Report only this many of the latest events, once the whole journal is read. Without a limit, events are reported as they're found. */
+  readonly limit: number | undefined;
+}
+
+/** An event, with the index of the log entry that produced it. */
+export interface ReplayedEvent {
+  readonly type: EventType;
+  readonly event: unknown;
+  readonly index: number;
+}
+
+/** What a replay learned besides the events. */
+export interface ReplayResult<Reading> {
+  /** The caller must close its snapshot. */
+  readonly reading: Reading;
+  /** Entries that might have had matching events, but are no longer in the journal. */
+  readonly pruned: Readonly<Record<"firstIndex" | "lastIndex" | "prunedUntilMs", number>> | undefined;
+}
+
+/** Reports each matching event once, oldest first. `read` passes the entries of a directory or store to its watch. */
+export async function replayEvents<Reading extends DirectoryReading>(
+  read: (watch: ReadingWatch) => Promise<Reading>,
+  { types, timerId, after, untilIndex, sinceMs, limit }: ReplayQuery,
+  onEvent: (event: ReplayedEvent) => void,
+): Promise<ReplayResult<Reading>> {
+  let reportedUntil = after;
+  let latest: ReplayedEvent[] = [];
+  let firstIndex: number | undefined;
+  // Reading starts over if the runtime prunes a segment in the meantime.
+  const begin = (): OnApplied => {
+    latest = [];
+    firstIndex = undefined;
+    const nextPosition = countPositions();
+    let index = 0;
+    const sink: EventSink = {
+      has: () => true,
+      emit(name, event) {
+        const type = typeOfEvent(name, event);
+        if (types?.has(type) === false) return;
+        if (timerId !== undefined && (event as { timerId?: unknown }).timerId !== timerId) return;
+        const position = nextPosition(index);
+        if (!isAfter(position, reportedUntil)) return;
+        if (limit === undefined) {
+          reportedUntil = position;
+          onEvent({ type, event, index });
+        } else if (latest.push({ type, event, index }) >= 2 * limit) latest = latest.slice(-limit);
+      },
+    };
+    return (state, entry, applied) => {
+      index = state.appliedIndex;
+      firstIndex ??= index;
+      if (index >= after.index && index <= untilIndex && entry[0] >= sinceMs) emitEntry(sink, state, entry, applied);
+    };
+  };
+  // `untilIndex` names an entry that a runtime has applied, so it's committed even if a cluster node's journal doesn't say so yet.
+  const reading = await read({ begin, withUncommitted: Number.isFinite(untilIndex) });
+  for (const event of latest.slice(-(limit ?? 0))) onEvent(event);
+
+  const lastIndex = Math.min(firstIndex === undefined ? reading.state.appliedIndex : firstIndex - 1, untilIndex);
+  const prunedUntilMs = reading.snapshot.file?.meta.atMs ?? 0;
+  const isPruned =
+    lastIndex > after.index && prunedUntilMs >= sinceMs && (limit === undefined || latest.length < limit);
+  return { reading, pruned: isPruned ? { firstIndex: after.index + 1, lastIndex, prunedUntilMs } : undefined };
+}
+
+/** A log in a data directory, or in a schema of the database at `url`. */
+export type LogLocation = { readonly dataDir: string } | { readonly url: string; readonly schema: string };
+
+const childPriority = 10;
+
+/** Returns a `Replay` that runs `kron events`. It rejects if the command fails, or is missing because Kron was bundled. */
+export function replayInChildProcess(log: LogLocation): Replay {
+  const { flags, variables } = commandOptions(log);
+  return async ({ types, firstIndex, lastIndex }, onEvent, signal) => {
+    const range = ["--after", String(firstIndex - 1), "--to", String(lastIndex), "--type", types.join()];
+    const child = spawn(process.execPath, [programPath(), "events", "--jsonl", ...flags, ...range], {
+      env: { ...visibleTo(process.env), ...variables },
+      stdio: ["ignore", "pipe", "ignore"],
+      signal,
+    });
+    // Jobs matter more than the replay.
+    const { pid } = child;
+    if (pid !== undefined) quietly(() => setPriority(pid, childPriority));
+    const exited = new Promise<number | null>((resolve) => {
+      child.once("error", () => resolve(null)).once("close", resolve);
+    });
+    for await (const line of createInterface({ input: child.stdout })) onEvent(parseLine(line));
+    const exitCode = await exited;
+    if (exitCode !== 0) throw new KronError("KRON_STOPPED", `Replaying past events failed with exit code ${exitCode}`);
+  };
+}
+
+function commandOptions(log: LogLocation): {
+  readonly flags: readonly string[];
+  readonly variables: NodeJS.ProcessEnv;
+} {
+  if ("dataDir" in log) return { flags: ["--data-dir", log.dataDir], variables: {} };
+  const url = new URL(log.url);
+  const { password } = url;
+  url.searchParams.set("schema", log.schema);
+  // Other users on the machine can see a process's arguments.
+  url.password = "";
+  return {
+    flags: ["--store", url.href],
+    variables: password === "" ? {} : { PGPASSWORD: decodeURIComponent(password) },
+  };
+}
+
+/** Finds the `kron` program, in the package or next to the sources. */
+function programPath(): string {
+  const here = (): string => import.meta.url;
+  const path = ownFile("./kron.js", here) ?? ownFile("../../../bin/kron.js", here);
+  if (path !== undefined) return path;
+  throw new KronError("KRON_STOPPED", "Cannot replay past events, because Kron is bundled into this application");
+}
+
+function parseLine(line: string): JournalEvent {
+  const { version: _, index, ...event } = JSON.parse(line);
+  const { firstIndex, lastIndex } = event;
+  return event.type === "DROPPED" ? { kind: "dropped", firstIndex, lastIndex } : { kind: "event", index, event };
+}

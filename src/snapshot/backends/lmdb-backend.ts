@@ -1,0 +1,223 @@
+/**
+ * The snapshot in an LMDB file. A child process verifies the file (lmdb-verify.ts), the calling thread reads it, and a worker thread
+ * writes it (lmdb-write.ts). Only the holder of the directory lock may write.
+ *
+ * The verifier only sees what a read sees. Damage elsewhere, such as in the list of free pages, could make a write crash or overwrite live
+ * data. So we only update files that this store created: its first write copies the entries into a new file.
+ *
+ * A write's changes are collected in memory first, since LMDB would hold them until the commit anyway.
+ */
+
+import { constants as copying } from "node:fs";
+import { copyFile } from "node:fs/promises";
+import { quietly, synced } from "../../journal/fs/files.ts";
+import type { Disk, SnapshotBatch, SnapshotRange, SnapshotStore } from "../../ports.ts";
+import { isKronError, KronError } from "../../primitives/errors.ts";
+import { atEndOfTurn } from "../../system/system.ts";
+import { openSealed } from "../codec/keys.ts";
+import { corruptError, writeError } from "../errors.ts";
+import { type Mapping, mapPrivateCopy } from "./lmdb-copy.ts";
+import type { Database } from "./lmdb-database.ts";
+import { type Header, readHeader } from "./lmdb-header.ts";
+import { appendPut, appendRemoval, type BatchChunk } from "./lmdb-job.ts";
+import { openVerified, verifyLmdb } from "./lmdb-verify.ts";
+import { makeEmptyFile, writeLmdb } from "./lmdb-write.ts";
+import { discard, nextPath, OneAtATime, placeFile } from "./snapshot-files.ts";
+
+/** How to open an LMDB file. */
+export interface LmdbStoreOptions {
+  /** LMDB itself bypasses this, so it must be backed by the real file system. */
+  readonly disk: Disk;
+  /** For readers without the directory lock. They see the content as of opening, and write nothing to the directory. */
+  readonly readOnly?: boolean;
+}
+
+/**
+ * Verifies and opens the LMDB file at `path`. If there is none, the first write creates it. Rejects with `KRON_SNAPSHOT_CORRUPT` or
+ * `KRON_SNAPSHOT_FAILED`.
+ */
+export async function openLmdbStore(path: string, options: LmdbStoreOptions): Promise<SnapshotStore> {
+  const { disk, readOnly = false } = options;
+  if (!disk.exists(path)) return new LmdbStore(path, options, "missing");
+  if (!readOnly) {
+    try {
+      await verifyLmdb(disk, path);
+      return new LmdbStore(path, options, "verified");
+    } catch (error) {
+      // There's no room for LMDB's lock file, but there may be in the temporary directory.
+      if (!isKronError(error, "KRON_DISK_FULL")) throw error;
+    }
+  }
+  return new LmdbStore(path, options, "verified", await mapPrivateCopy(disk, path));
+}
+
+/** `verified` is safe to read, and `own` also to update. A failed update leaves the file `suspect` until it's verified again. */
+type FileState = "missing" | "verified" | "own" | "suspect";
+
+class LmdbStore implements SnapshotStore {
+  readonly kind = "lmdb";
+  readonly #path: string;
+  readonly #options: LmdbStoreOptions;
+  readonly #disk: Disk;
+  readonly #turn: OneAtATime;
+  #state: FileState;
+  #mapping: Mapping | undefined;
+  #isCommitting = false;
+  #bytes = 0;
+
+  constructor(path: string, options: LmdbStoreOptions, state: FileState, copy?: Mapping) {
+    this.#path = path;
+    this.#options = options;
+    this.#disk = options.disk;
+    this.#turn = new OneAtATime(path);
+    this.#state = state;
+    this.#mapping = copy;
+    this.#updateSize();
+  }
+
+  get bytes(): number {
+    return this.#bytes;
+  }
+
+  get(key: Uint8Array): Uint8Array | undefined {
+    const sealed = this.#database()?.getBinary(key);
+    return sealed && new Uint8Array(this.#unseal(key, sealed));
+  }
+
+  visit({ from, to }: SnapshotRange, visit: (key: Uint8Array, value: Uint8Array) => boolean): void {
+    // LMDB rejects an empty key.
+    const range = from.length === 0 ? { end: to } : { start: from, end: to };
+    for (const { key, value } of this.#database()?.getRange(range) ?? []) {
+      if (!visit(key, this.#unseal(key, value))) return;
+    }
+  }
+
+  write(fill: (batch: SnapshotBatch) => Promise<void>): Promise<void> {
+    return this.#turn.run(async () => {
+      this.#requireWritable();
+      const chunks: BatchChunk[] = [];
+      const batch = { put: appendPut.bind(undefined, chunks), remove: appendRemoval.bind(undefined, chunks) };
+      await fill(this.#turn.guard(batch));
+      this.#turn.requireOpen();
+      if (chunks.length === 0 && this.#state !== "missing") return;
+      this.#unmap();
+      this.#isCommitting = true;
+      try {
+        await (this.#state === "own" ? this.#update(chunks) : this.#replace(chunks));
+      } finally {
+        this.#isCommitting = false;
+        this.#updateSize();
+      }
+    });
+  }
+
+  copyTo(path: string): Promise<void> {
+    return this.#turn.run(async () => {
+      this.#requireWritable();
+      const next = nextPath(path);
+      try {
+        if (this.#state === "missing") throw new Error("There is nothing to copy yet");
+        await copyFile(this.#path, next, copying.COPYFILE_FICLONE);
+        await verifyLmdb(this.#disk, next, this.#path);
+        await this.#place(next, path);
+      } catch (error) {
+        discard(this.#disk, undefined, next);
+        throw writeError(path, error);
+      }
+    });
+  }
+
+  async close(): Promise<void> {
+    await this.#turn.close();
+    this.#unmap();
+  }
+
+  /** Maps the file until the end of this event loop iteration, so that its pages don't stay in our resident memory. */
+  #database(): Database | undefined {
+    this.#turn.requireOpen();
+    if (this.#state === "missing") return undefined;
+    if (this.#isCommitting) throw new KronError("KRON_SNAPSHOT_FAILED", `Cannot read ${this.#path} during a commit`);
+    if (this.#mapping === undefined) {
+      const database = openVerified(this.#disk, this.#path);
+      const cancelUnmap = atEndOfTurn(() => this.#unmap());
+      const close = (): void => {
+        cancelUnmap();
+        void database.close();
+      };
+      this.#mapping = { database, close };
+    }
+    return this.#mapping.database;
+  }
+
+  #unmap(): void {
+    this.#mapping?.close();
+    this.#mapping = undefined;
+  }
+
+  #unseal(key: Uint8Array, sealed: Uint8Array): Uint8Array {
+    const value = openSealed(key, sealed);
+    if (value === undefined) throw corruptError(this.#path, "Checksum mismatch");
+    return value;
+  }
+
+  #updateSize(): void {
+    quietly(() => {
+      this.#bytes = this.#disk.stat(this.#path)?.bytes ?? this.#bytes;
+    });
+  }
+
+  /** Writes the current entries and the changes under a temporary name, so that the file at our path is always complete. */
+  async #replace(chunks: readonly BatchChunk[]): Promise<void> {
+    if (this.#state === "suspect") await verifyLmdb(this.#disk, this.#path);
+    const next = nextPath(this.#path);
+    try {
+      makeEmptyFile(this.#disk, next);
+      await writeLmdb(this.#disk, { path: next, source: this.#state === "missing" ? undefined : this.#path, chunks });
+      await this.#place(next, this.#path);
+      this.#state = "own";
+    } catch (error) {
+      discard(this.#disk, undefined, next);
+      throw writeError(this.#path, error);
+    }
+  }
+
+  async #update(chunks: readonly BatchChunk[]): Promise<void> {
+    const before = readHeader(this.#disk, this.#path);
+    try {
+      await writeLmdb(this.#disk, { path: this.#path, chunks });
+    } catch (error) {
+      // Replacing the file takes more space than updating it, which is the last thing a full disk needs.
+      if (!isKronError(error, "KRON_DISK_FULL")) this.#state = "suspect";
+      quietly(() => this.#truncate(before));
+      throw writeError(this.#path, error);
+    }
+  }
+
+  /** Frees the space that a failed transaction appended, unless it got as far as its commit. */
+  #truncate(before: Header): void {
+    const { pages, fileBytes } = readHeader(this.#disk, this.#path);
+    if (!pages.equals(before.pages) || fileBytes <= before.fileBytes) return;
+    const handle = this.#disk.openWrite(this.#path, { create: false });
+    try {
+      this.#disk.truncate(handle, before.fileBytes);
+    } finally {
+      this.#disk.close(handle);
+    }
+  }
+
+  /** Syncs `next` and gives it its name. */
+  async #place(next: string, path: string): Promise<void> {
+    const handle = this.#disk.openWrite(next, { create: false });
+    try {
+      await synced(this.#disk, handle);
+    } finally {
+      this.#disk.close(handle);
+    }
+    placeFile(this.#disk, path);
+  }
+
+  #requireWritable(): void {
+    if (this.#options.readOnly !== true) return;
+    throw new KronError("KRON_SNAPSHOT_FAILED", `Expected a writer, got ${this.#path} opened for reading only`);
+  }
+}

@@ -1,0 +1,194 @@
+/** Starts the thread in which LMDB writes, and delays the exit of the process until LMDB has finished. */
+
+import { execFile } from "node:child_process";
+import { Worker } from "node:worker_threads";
+import { createFile, quietly, removeIfThere } from "../../journal/fs/files.ts";
+import type { Disk } from "../../ports.ts";
+import { messageOf } from "../../primitives/errors.ts";
+import { leaveDeletedFolder, ownFile } from "../../system/process/package-files.ts";
+import { isDiskTrouble, lmdbFailure, writeError } from "../errors.ts";
+import { emptyLmdbFile } from "./lmdb-header.ts";
+import {
+  appendPut,
+  type BatchChunk,
+  gateBusy,
+  gateEnding,
+  gateOpen,
+  gateShut,
+  type LmdbJob,
+  type LmdbResult,
+  type LmdbWrite,
+} from "./lmdb-job.ts";
+import { lmdbLockPath, nextPath, snapshotPath } from "./snapshot-files.ts";
+
+/** The longest time that an exiting process waits for a transaction. */
+const exitWaitMsMax = 30_000;
+
+/** Enough for LMDB's lock file on every platform. */
+const lockBytes = 16_384;
+
+/**
+ * Commits the changes in one transaction, and transfers their memory to the thread. The file must be empty, or have been written only by
+ * this process. Rejects with `KRON_DISK_FULL` or `KRON_SNAPSHOT_FAILED`.
+ */
+export async function writeLmdb(disk: Disk, write: LmdbWrite): Promise<void> {
+  const { path, source } = write;
+  const run = (): Promise<LmdbResult> => withLockFile(disk, path, () => runLmdb(write));
+  const result = await (source === undefined ? run() : withLockFile(disk, source, run));
+  if (result.kind !== "done") throw lmdbFailure(path, result);
+}
+
+/** Runs `work` while the LMDB file at `path` has a lock file. */
+export async function withLockFile<T>(disk: Disk, path: string, work: () => Promise<T>): Promise<T> {
+  const removeLockFile = createLockFile(disk, path);
+  try {
+    return await work();
+  } finally {
+    removeLockFile();
+  }
+}
+
+/**
+ * Creates a fresh lock file, since we never share one, and returns a function that removes it. Every byte is written up front: LMDB maps
+ * the file, and would crash on a full disk. Throws a `writeError`.
+ */
+export function createLockFile(disk: Disk, path: string): () => void {
+  const lock = lmdbLockPath(path);
+  const remove = (): void => quietly(() => removeIfThere(disk, lock));
+  try {
+    writeFile(disk, lock, new Uint8Array(lockBytes));
+  } catch (error) {
+    remove();
+    throw writeError(lock, error);
+  }
+  return remove;
+}
+
+/** Creates an empty LMDB file, as LMDB itself would. If LMDB fails to create one, it ends the process. */
+export function makeEmptyFile(disk: Disk, path: string): void {
+  writeFile(disk, path, emptyLmdbFile());
+}
+
+function writeFile(disk: Disk, path: string, bytes: Uint8Array): void {
+  removeIfThere(disk, path);
+  createFile(disk, path, bytes);
+}
+
+/** As `writeLmdb`, if the lock file already exists. Never rejects. */
+async function runLmdb(write: LmdbWrite): Promise<LmdbResult> {
+  const gate = new Int32Array(new SharedArrayBuffer(4));
+  const job: LmdbJob = { ...write, gate };
+  const onExit = (): void => {
+    if (Atomics.compareExchange(gate, 0, gateOpen, gateShut) !== gateBusy) return;
+    Atomics.compareExchange(gate, 0, gateBusy, gateEnding);
+    Atomics.wait(gate, 0, gateEnding, exitWaitMsMax);
+  };
+  process.on("exit", onExit);
+  try {
+    return await resultOf(job);
+  } finally {
+    process.off("exit", onExit);
+  }
+}
+
+/** Why LMDB is unavailable when the entry points of our threads and processes are missing. */
+export const bundledReason = "this application was bundled with Kron";
+const bundled: LmdbResult = { kind: "unavailable", reason: bundledReason };
+
+async function resultOf(job: LmdbJob): Promise<LmdbResult> {
+  const entry = ownFile("./lmdb-thread.js", () => import.meta.url);
+  if (entry === undefined) return bundled;
+  leaveDeletedFolder();
+  return new Promise((resolve) => {
+    let result: LmdbResult = { kind: "failed", message: "The thread ended without a result", code: undefined };
+    const worker = new Worker(entry, {
+      name: "kron-snapshot",
+      workerData: job,
+      transferList: job.chunks.map(({ bytes }) => bytes.buffer as ArrayBuffer),
+      // Without the application's `--import` and `--require` options.
+      execArgv: [],
+    });
+    worker.on("message", (message: LmdbResult) => {
+      result = message;
+    });
+    worker.on("error", (error) => {
+      result = { kind: "failed", message: error.message, code: undefined };
+    });
+    // The memory and map of the thread are released only after it has ended.
+    worker.on("exit", () => resolve(result));
+  });
+}
+
+// Finds out whether LMDB works here, by writing a small file with it. The platform's name is not enough.
+
+/** Maximum time of a probe. On the slowest machines a process takes a few seconds to start. */
+const probeMsMax = 60_000;
+
+/**
+ * Why LMDB does not work in `directory`; undefined if it does. Its binary must load, the file system must let it map a
+ * file, and it must accept our header. 32-bit builds don't, because they use another layout.
+ *
+ * If LMDB cannot map a file, it ends the process with a segmentation fault. So the first trial in a directory has a
+ * process of its own.
+ *
+ * Rejects with `KRON_DISK_FULL` or `KRON_SNAPSHOT_FAILED` if the disk prevents the trial.
+ */
+export async function probeLmdb(directory: string, disk: Disk): Promise<string | undefined> {
+  const target = snapshotPath(directory, "lmdb");
+  const path = nextPath(target);
+  try {
+    makeEmptyFile(disk, path);
+    const result = await withLockFile(disk, path, () => (disk.exists(target) ? runProbe(path) : spawnProbe(path)));
+    if (result.kind === "unavailable") return result.reason;
+    if (result.kind === "done") return undefined;
+    if (isDiskTrouble(result)) throw lmdbFailure(path, result);
+    return result.message;
+  } catch (error) {
+    throw writeError(path, error);
+  } finally {
+    quietly(() => removeIfThere(disk, path));
+  }
+}
+
+/** Writes one value to the empty LMDB file at `path`, whose lock file is there. */
+export function runProbe(path: string): Promise<LmdbResult> {
+  const chunks: BatchChunk[] = [];
+  appendPut(chunks, Uint8Array.of(1), Uint8Array.of(1));
+  return runLmdb({ path, chunks });
+}
+
+/** Runs the probe in a process of its own. If that crashes, LMDB does not work. */
+async function spawnProbe(path: string): Promise<LmdbResult> {
+  const script = ownFile("./lmdb-probe-process.js", () => import.meta.url);
+  if (script === undefined) return bundled;
+  const { report, exit } = await runChild<LmdbResult>(script, path, probeMsMax);
+  return report !== undefined && exit === 0
+    ? report
+    : { kind: "unavailable", reason: `a trial of it ended with ${exit || "no result"}` };
+}
+
+interface ChildResult<Report> {
+  /** The last report that the child printed, as a line of JSON. */
+  readonly report: Report | undefined;
+  /** A signal name, an exit code, or the error that kept it from starting. */
+  readonly exit: string | number;
+}
+
+/** Runs one of our scripts on the file at `path`. Never rejects. */
+export async function runChild<Report>(script: string, path: string, timeoutMs: number): Promise<ChildResult<Report>> {
+  try {
+    leaveDeletedFolder();
+    return await new Promise((resolve) => {
+      execFile(process.execPath, [script, path], { timeout: timeoutMs, killSignal: "SIGKILL" }, (error, stdout) => {
+        // Code that NODE_OPTIONS preloads may print too.
+        const line = stdout.match(/^\{"kind":.*\}$/gm)?.at(-1);
+        resolve({
+          report: line && JSON.parse(line),
+          exit: error === null ? 0 : (error.signal ?? error.code ?? "an error"),
+        });
+      });
+    });
+  } catch (error) {
+    return { report: undefined, exit: messageOf(error) };
+  }
+}

@@ -1,0 +1,429 @@
+/**
+ * The plain file: all values, an index of them, and a SHA-256 over everything. docs/snapshot-format.md shows it.
+ *
+ *     header   8 bytes "KRONPAGE", u32 version, u32 zero
+ *     values   sealed values, one after another, in any order
+ *     index    for each key, in order: u8 key size, key, u64 position and u32 size of its sealed value
+ *     footer   u64 position of the index, u64 number of entries, 32 bytes SHA-256 of all before it
+ *
+ * All numbers are little-endian. Any version begins with the magic and its number and ends with the SHA-256.
+ */
+
+import { createHash, type Hash } from "node:crypto";
+import { laterVersionError } from "../../core/model/format.ts";
+import { removeIfThere, synced, writeFully } from "../../journal/fs/files.ts";
+import type { Clock, Disk, FileHandle, SnapshotRange } from "../../ports.ts";
+import type { KronError } from "../../primitives/errors.ts";
+import { TimeSlice } from "../../system/time-slice.ts";
+import { keyBytesMax, openSealed, requireKey, sealBytes, sealValue } from "../codec/keys.ts";
+import { corruptError, readError, writeError } from "../errors.ts";
+import { discard, nextPath, openToRead, ReadWindow, readUpTo } from "./snapshot-files.ts";
+
+/** Bytes of the header. */
+const headerBytes = 16;
+/** Bytes of the SHA-256. */
+export const hashBytes = 32;
+/** Bytes of the footer. */
+export const footerBytes = 16 + hashBytes;
+
+const magic = Buffer.from("KRONPAGE", "latin1");
+const version = 1;
+const entryBytes = 13;
+
+/** The place of a sealed value. */
+interface ValuePlace {
+  readonly position: number;
+  readonly bytes: number;
+}
+
+/** The index in memory: keys in order, as texts of one character a byte, which compare as the bytes do. */
+interface PagesIndex {
+  readonly keys: readonly string[];
+  readonly places: readonly ValuePlace[];
+}
+
+/** The end of a range may be longer than any key. One byte more than the longest key is enough to compare it. */
+const keyBuffer = Buffer.alloc(keyBytesMax + 1);
+
+/** The key as a string of one character a byte. */
+export function textOfKey(key: Uint8Array): string {
+  // Faster than a new `Buffer` for each key.
+  for (let at = 0; at < key.length; at += 1) keyBuffer[at] = key[at] as number;
+  return keyBuffer.toString("latin1", 0, key.length);
+}
+
+/** The key that `textOfKey` was given. */
+function keyOfText(text: string): Uint8Array {
+  return Buffer.from(text, "latin1");
+}
+
+/** The bytes a file begins with. */
+export function packHeader(): Uint8Array {
+  const bytes = Buffer.alloc(headerBytes);
+  magic.copy(bytes);
+  bytes.writeUInt32LE(version, 8);
+  return bytes;
+}
+
+/** The size of the entry of a key in the index. */
+export function entryBytesOf(text: string): number {
+  return entryBytes + text.length;
+}
+
+/** Writes one entry of the index into `into` from `at` on. */
+export function writeEntry(into: Buffer, at: number, text: string, { position, bytes }: ValuePlace): void {
+  into[at] = text.length;
+  for (let i = 0; i < text.length; i += 1) into[at + 1 + i] = text.charCodeAt(i);
+  writeU64(into, at + 1 + text.length, position);
+  into.writeUInt32LE(bytes, at + 9 + text.length);
+}
+
+/** The footer, without its SHA-256. */
+export function packFooter(indexAt: number, entries: number): Uint8Array {
+  const bytes = Buffer.alloc(footerBytes - hashBytes);
+  writeU64(bytes, 0, indexAt);
+  writeU64(bytes, 8, entries);
+  return bytes;
+}
+
+/** The result of reading a header: "ours", another version, or "foreign" if it is no such file. */
+function judgeHeader(bytes: Uint8Array): "ours" | { readonly version: number } | "foreign" {
+  const header = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength);
+  if (header.length < headerBytes || !header.subarray(0, 8).equals(magic)) return "foreign";
+  const found = header.readUInt32LE(8);
+  return found === version ? "ours" : { version: found };
+}
+
+/** The position of the index and the number of entries, from the footer; NaN if they are not valid. */
+function readFooter(bytes: Uint8Array): { readonly indexAt: number; readonly entries: number } {
+  const footer = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength);
+  return { indexAt: readU64(footer, 0), entries: readU64(footer, 8) };
+}
+
+/** The index in `bytes`, which was at `indexAt`; or its fault. */
+export function readIndex(bytes: Buffer, indexAt: number, entries: number): PagesIndex | string {
+  const keys: string[] = [];
+  const places: ValuePlace[] = [];
+  let at = 0;
+  for (let left = entries; left > 0; left -= 1) {
+    const keyBytes = bytes[at] ?? 0;
+    const end = at + entryBytes + keyBytes;
+    if (keyBytes === 0 || keyBytes > keyBytesMax || end > bytes.length) return "an entry of a wrong size";
+    const text = bytes.toString("latin1", at + 1, at + 1 + keyBytes);
+    const last = keys.at(-1);
+    if (last !== undefined && last >= text) return "keys out of order";
+    const position = readU64(bytes, at + 1 + keyBytes);
+    const size = bytes.readUInt32LE(at + 9 + keyBytes);
+    if (!(position >= headerBytes && size >= sealBytes && position + size <= indexAt)) return "a value out of place";
+    keys.push(text);
+    places.push({ position, bytes: size });
+    at = end;
+  }
+  return at === bytes.length ? { keys, places } : "bytes behind the last entry";
+}
+
+/** The first index in `keys` that is not below `text`. */
+function firstNotBelow(keys: readonly string[], text: string): number {
+  let low = 0;
+  let high = keys.length;
+  while (low < high) {
+    const middle = (low + high) >>> 1;
+    if ((keys[middle] as string) < text) low = middle + 1;
+    else high = middle;
+  }
+  return low;
+}
+
+function writeU64(into: Buffer, at: number, value: number): void {
+  into.writeUInt32LE(value % 0x1_0000_0000, at);
+  into.writeUInt32LE(Math.floor(value / 0x1_0000_0000), at + 4);
+}
+
+function readU64(from: Buffer, at: number): number {
+  const high = from.readUInt32LE(at + 4);
+  return high < 0x20_0000 ? high * 0x1_0000_0000 + from.readUInt32LE(at) : Number.NaN;
+}
+
+// Reads and writes a plain file. It is checked as a whole when it is opened, and then read value by value.
+
+const sliceBytes = 256 * 1024;
+
+/** An open plain file and its index. */
+export class PagesFile {
+  readonly path: string;
+  readonly bytes: number;
+  /** The keys in order, as texts of one character a byte. */
+  readonly keys: readonly string[];
+  readonly #places: readonly ValuePlace[];
+  readonly #disk: Disk;
+  #file: FileHandle;
+
+  /** `index` must come from a file that was checked, or was just written. */
+  constructor(disk: Disk, path: string, file: FileHandle, bytes: number, index: PagesIndex) {
+    this.#disk = disk;
+    this.path = path;
+    this.#file = file;
+    this.bytes = bytes;
+    this.keys = index.keys;
+    this.#places = index.places;
+  }
+
+  /** A copy of the value at `key`, or undefined. Throws `KRON_SNAPSHOT_CORRUPT`. */
+  get(key: Uint8Array): Uint8Array | undefined {
+    const text = textOfKey(key);
+    const index = firstNotBelow(this.keys, text);
+    if (this.keys[index] !== text) return undefined;
+    const value = openSealed(key, this.reader()(index));
+    if (value === undefined) throw this.#fault();
+    return value;
+  }
+
+  /** As `SnapshotStore.visit`. */
+  visit(range: SnapshotRange, visit: (key: Uint8Array, value: Uint8Array) => boolean): void {
+    const first = firstNotBelow(this.keys, textOfKey(range.from));
+    const end = firstNotBelow(this.keys, textOfKey(range.to));
+    const read = this.reader();
+    for (let index = first; index < end; index += 1) {
+      const key = keyOfText(this.keys[index] as string);
+      const value = openSealed(key, read(index));
+      if (value === undefined) throw this.#fault();
+      if (!visit(key, value)) return;
+    }
+  }
+
+  /** Returns a function that reads the sealed value at an index of `keys`, not checked, and valid until the next call. */
+  reader(): (index: number) => Uint8Array {
+    const window = new ReadWindow((into, position) => readUpTo(this.#disk, this.path, this.#file, into, position));
+    return (index) => {
+      const { position, bytes } = this.#places[index] as ValuePlace;
+      const sealed = window.bytes(position, bytes);
+      if (sealed === undefined) throw endsEarly(this.path, position, bytes);
+      return sealed;
+    };
+  }
+
+  /** Calls `take` with all bytes of the file, in order. */
+  async stream(slice: TimeSlice, take: (bytes: Uint8Array) => void): Promise<void> {
+    await streamBytes(this.#disk, this.path, this.#file, this.bytes, slice, take);
+  }
+
+  /** Runs `work` while the file is closed, and opens it again if that fails. */
+  whileClosed(work: () => void): void {
+    this.close();
+    try {
+      work();
+    } catch (error) {
+      this.#file = this.#disk.openRead(this.path);
+      throw error;
+    }
+  }
+
+  close(): void {
+    this.#disk.close(this.#file);
+  }
+
+  #fault(): KronError {
+    return corruptError(this.path, "Bad checksum of a value");
+  }
+}
+
+/**
+ * Opens the plain file at `path` after checking all of it.
+ *
+ * Rejects with `KRON_SNAPSHOT_CORRUPT`, `KRON_DATA_VERSION`, or `KRON_SNAPSHOT_FAILED`.
+ */
+export async function openPagesFile(disk: Disk, clock: Clock, path: string): Promise<PagesFile> {
+  const file = openToRead(disk, path);
+  try {
+    const bytes = disk.size(file);
+    return new PagesFile(disk, path, file, bytes, await judgeFile(disk, clock, path, file, bytes));
+  } catch (error) {
+    disk.close(file);
+    throw readError(path, error);
+  }
+}
+
+async function judgeFile(disk: Disk, clock: Clock, path: string, file: FileHandle, bytes: number): Promise<PagesIndex> {
+  if (bytes < headerBytes + footerBytes) throw corruptError(path, `Expected a whole file, got ${bytes} bytes`);
+  const hash = createHash("sha256");
+  await streamBytes(disk, path, file, bytes - hashBytes, new TimeSlice(clock), (slice) => hash.update(slice));
+  const footer = Buffer.alloc(footerBytes);
+  readExactly(disk, path, file, footer, bytes - footerBytes);
+  const isWhole = hash.digest().equals(footer.subarray(footerBytes - hashBytes));
+  if (!isWhole) throw corruptError(path, "Bad SHA-256");
+  const header = new Uint8Array(headerBytes);
+  readExactly(disk, path, file, header, 0);
+  const judgement = judgeHeader(header);
+  if (judgement === "foreign") throw corruptError(path, "Expected a snapshot, got another file");
+  if (judgement !== "ours") {
+    throw laterVersionError(`a file of version ${judgement.version} at ${path}`);
+  }
+  const { indexAt, entries } = readFooter(footer);
+  const indexBytes = bytes - footerBytes - indexAt;
+  if (!(indexAt >= headerBytes && indexBytes >= 0)) throw corruptError(path, "Expected an index");
+  const packed = Buffer.alloc(indexBytes);
+  readExactly(disk, path, file, packed, indexAt);
+  const index = readIndex(packed, indexAt, entries);
+  if (typeof index === "string") throw corruptError(path, `Expected an index, got ${index}`);
+  return index;
+}
+
+async function streamBytes(
+  disk: Disk,
+  path: string,
+  file: FileHandle,
+  bytes: number,
+  slice: TimeSlice,
+  take: (bytes: Uint8Array) => void,
+): Promise<void> {
+  const buffer = new Uint8Array(Math.min(sliceBytes, bytes));
+  for (let at = 0; at < bytes; at += buffer.length) {
+    const chunk = buffer.subarray(0, Math.min(buffer.length, bytes - at));
+    readExactly(disk, path, file, chunk, at);
+    take(chunk);
+    if (slice.spend(chunk.length)) await slice.next();
+  }
+}
+
+function readExactly(disk: Disk, path: string, file: FileHandle, into: Uint8Array, position: number): void {
+  const got = readUpTo(disk, path, file, into, position);
+  if (got < into.length) throw endsEarly(path, position, into.length);
+}
+
+function endsEarly(path: string, position: number, bytes: number): KronError {
+  return corruptError(path, `Expected ${bytes} bytes at ${position}, got the end of the file`);
+}
+
+// Writes a plain file from its beginning to its end, beside its final path. Values are written as they come, in any order, so only the
+// index is in memory.
+
+const bufferBytes = 256 * 1024;
+
+/** A file being written under `nextPath(path)`. */
+export class PagesWriter {
+  readonly #disk: Disk;
+  readonly #path: string;
+  readonly #file: FileHandle;
+  readonly #hash: Hash = createHash("sha256");
+  readonly #buffer = Buffer.alloc(bufferBytes);
+  /** By key; undefined where a value was removed. */
+  readonly #places = new Map<string, ValuePlace | undefined>();
+  #buffered = 0;
+  #written = 0;
+  /** The error of a failed write. The caller of `put` may have continued after it. */
+  #failure: Error | undefined;
+
+  /** Begins the file. Throws `KRON_DISK_FULL` or `KRON_SNAPSHOT_FAILED`, as all methods do. */
+  constructor(disk: Disk, path: string) {
+    this.#disk = disk;
+    this.#path = path;
+    try {
+      removeIfThere(disk, nextPath(path));
+      this.#file = disk.openWrite(nextPath(path), { create: true, exclusive: true });
+    } catch (error) {
+      throw writeError(path, error);
+    }
+    this.#append(packHeader());
+  }
+
+  /** Sets `key` to `value`, and replaces an earlier value. */
+  put(key: Uint8Array, value: Uint8Array): void {
+    requireKey(key);
+    const bytes = sealBytes + value.length;
+    const at = this.#reserve(bytes);
+    if (at !== undefined) sealValue(this.#buffer, at, key, value);
+    else {
+      const sealed = new Uint8Array(bytes);
+      sealValue(sealed, 0, key, value);
+      this.#append(sealed);
+    }
+    this.#places.set(textOfKey(key), { position: this.#position - bytes, bytes });
+  }
+
+  /** Adds the sealed value of the key with this text, unchanged. */
+  putSealed(text: string, sealed: Uint8Array): void {
+    this.#append(sealed);
+    this.#places.set(text, { position: this.#position - sealed.length, bytes: sealed.length });
+  }
+
+  /** Removes `key` and its value. */
+  remove(key: Uint8Array): void {
+    requireKey(key);
+    this.#places.set(textOfKey(key), undefined);
+  }
+
+  /** Whether `put` or `remove` was called for the key with this text. */
+  decides(text: string): boolean {
+    return this.#places.has(text);
+  }
+
+  /** Completes and syncs the file, which keeps its temporary name. Returns it for reading. */
+  async finish(slice: TimeSlice): Promise<PagesFile> {
+    if (this.#failure !== undefined) throw this.#failure;
+    try {
+      const keys: string[] = [];
+      for (const [text, place] of this.#places) if (place !== undefined) keys.push(text);
+      keys.sort();
+      const places: ValuePlace[] = [];
+      const indexAt = this.#position;
+      for (const text of keys) {
+        const place = this.#places.get(text) as ValuePlace;
+        const bytes = entryBytesOf(text);
+        writeEntry(this.#buffer, this.#reserve(bytes) as number, text, place);
+        places.push(place);
+        if (slice.spend(bytes)) await slice.next();
+      }
+      this.#append(packFooter(indexAt, keys.length));
+      this.#flush();
+      writeFully(this.#disk, this.#file, this.#hash.digest(), this.#written);
+      await synced(this.#disk, this.#file);
+      return new PagesFile(this.#disk, this.#path, this.#file, this.#written + hashBytes, { keys, places });
+    } catch (error) {
+      throw writeError(this.#path, error);
+    }
+  }
+
+  /** Removes the unfinished file. */
+  discard(): void {
+    discard(this.#disk, this.#file, nextPath(this.#path));
+  }
+
+  get #position(): number {
+    return this.#written + this.#buffered;
+  }
+
+  /** Reserves `bytes` bytes in the buffer and returns their position; undefined if they are too many. */
+  #reserve(bytes: number): number | undefined {
+    if (bytes > bufferBytes) return undefined;
+    if (this.#buffered + bytes > bufferBytes) this.#flush();
+    const at = this.#buffered;
+    this.#buffered += bytes;
+    return at;
+  }
+
+  #append(bytes: Uint8Array): void {
+    const at = this.#reserve(bytes.length);
+    if (at !== undefined) this.#buffer.set(bytes, at);
+    else {
+      this.#flush();
+      this.#write(bytes);
+    }
+  }
+
+  #flush(): void {
+    this.#write(this.#buffer.subarray(0, this.#buffered));
+    this.#buffered = 0;
+  }
+
+  #write(bytes: Uint8Array): void {
+    if (bytes.length === 0) return;
+    try {
+      writeFully(this.#disk, this.#file, bytes, this.#written);
+    } catch (error) {
+      this.#failure = writeError(this.#path, error);
+      throw this.#failure;
+    }
+    this.#hash.update(bytes);
+    this.#written += bytes.length;
+  }
+}

@@ -1,0 +1,331 @@
+/**
+ * Decides when to write a checkpoint: after a number of changes, bytes of journal or minutes, on request,
+ * and at the end. After a checkpoint it copies the older generation, and drops segments of the journal that no generation needs.
+ *
+ *     journal    ├── sealed ──┼── sealed ──┼── sealed ──┼── active ──▶
+ *     snapshot                        ▲ older generation      ▲ newest
+ *                dropped ─────────────┘
+ *
+ * The older generation is a copy of the snapshot with the segments after it. So no single damaged file loses acknowledged data.
+ */
+
+import { doubledMs } from "../core/model/retry.ts";
+import type { State } from "../core/state/state.ts";
+import type { CancelWait, CheckpointTriggers, Clock, Logger, Progress, SnapshotStore } from "../ports.ts";
+import { assert } from "../primitives/assert.ts";
+import { isKronError, KronError } from "../primitives/errors.ts";
+import { lazily } from "../system/process/package-files.ts";
+import { waitMsMax } from "../system/system.ts";
+import type { CheckpointedHistory } from "./checkpoint.ts";
+import type { ReportSnapshot } from "./errors.ts";
+
+const checkpointCode = lazily(() => import("./checkpoint.ts"));
+
+/** The journal, as checkpoints use it. */
+export interface CheckpointedJournal {
+  readonly uuid: Uint8Array;
+  /** Bytes written since it was opened. */
+  readonly writtenBytes: number;
+  /** Bytes of sealed segments on the disk. */
+  readonly sealedBytes: number;
+  synced(index: number): Promise<void>;
+  /** `writtenBytes`: as of the entry before `index`. */
+  dropBefore(index: number, writtenBytes: number): Promise<unknown>;
+  /** Whether a copy of the snapshot should replace the entries now, because the next start reads all entries after the copy. */
+  isCopyDue?(): boolean;
+}
+
+/** The parts that `CheckpointKeeper` needs. */
+export interface KeeperContext {
+  readonly state: State;
+  readonly store: SnapshotStore;
+  readonly journal: CheckpointedJournal;
+  readonly clock: Clock;
+  readonly history?: CheckpointedHistory | undefined;
+  readonly triggers: CheckpointTriggers;
+  /** The path of the older generation for a kind of store. */
+  olderPath(kind: SnapshotStore["kind"]): string;
+  readonly report: ReportSnapshot;
+  /** As in `CheckpointContext`. */
+  readonly members?: (() => Uint8Array) | undefined;
+  readonly progress?: Progress | undefined;
+  /** Is told of checkpoints, at the level `debug`. */
+  readonly logger?: Pick<Logger, "debug"> | undefined;
+  /** Whether the start has skipped damage in the journal. The older generation may need those entries, so a new one is made. */
+  readonly isJournalDamaged?: boolean;
+}
+
+interface CheckpointBeginning {
+  /** The number of checkpoints so far. */
+  readonly serial: number;
+  readonly index: number;
+  readonly recordCount: number;
+}
+
+const pauseMsMin = 5_000;
+const pauseMsMax = 600_000;
+/** The shortest wait before pruning by age again, and the delay after a failure. */
+const minPruneDelayMs = 60_000;
+
+/** Writes checkpoints, one at a time. */
+export class CheckpointKeeper {
+  readonly #context: KeeperContext;
+  #serial: number;
+  #lastIndex: number;
+  #lastRecords: number;
+  #lastBytes = 0;
+  #running: Promise<void> | undefined;
+  #cancelWake: CancelWait | undefined;
+  #cancelRetry: CancelWait | undefined;
+  #cancelPrune: CancelWait | undefined;
+  #isPruneWanted = false;
+  /** The time that the last pruning trusted, and when that was on the monotonic clock. */
+  #lastPrune: { readonly nowMs: number; readonly monotonicMs: number } | undefined;
+  #isMakingRoom = false;
+  #needsOlder: boolean;
+  #failures = 0;
+  #notBeforeMs = Number.NEGATIVE_INFINITY;
+  #isClosed = false;
+  readonly #listeners = new Set<() => void>();
+
+  constructor(context: KeeperContext, begin: CheckpointBeginning) {
+    this.#context = context;
+    this.#needsOlder = context.isJournalDamaged === true;
+    this.#serial = begin.serial;
+    this.#lastIndex = begin.index;
+    this.#lastRecords = begin.recordCount;
+    if (context.history !== undefined) context.history.onFull = () => this.pruneHistory();
+  }
+
+  /** Whether a checkpoint is being written or the history is being pruned. */
+  get isBusy(): boolean {
+    return this.#running !== undefined;
+  }
+
+  /** The index of the newest snapshot; 0 for none. */
+  get snapshotIndex(): number {
+    return this.#lastIndex;
+  }
+
+  /** Calls `listener` after each checkpoint, before older entries are removed. Returns a function that ends this. */
+  onWritten(listener: () => void): () => void {
+    this.#listeners.add(listener);
+    return () => {
+      this.#listeners.delete(listener);
+    };
+  }
+
+  /** A start skips `count` record numbers, which do not count as changes. */
+  noteSkipped(count: number): void {
+    this.#lastRecords += count;
+  }
+
+  /** Call it after each batch of entries; it costs almost nothing. */
+  note(): void {
+    const { state, journal, clock, triggers } = this.#context;
+    const isCopyDue = journal.isCopyDue?.() === true;
+    if (this.#isClosed || this.#running !== undefined || (state.appliedIndex === this.#lastIndex && !isCopyDue)) return;
+    if (isCopyDue || this.#isDue()) {
+      if (clock.monotonicMs() >= this.#notBeforeMs) void this.#runReported(false);
+    } else {
+      this.#cancelWake ??= clock.wakeAfter(Math.min(triggers.everyMs, waitMsMax), () => this.#onWake(), false);
+    }
+  }
+
+  /** Writes a checkpoint with at least everything that is applied now. Rejects if it cannot be written. */
+  async checkpoint(): Promise<void> {
+    const wanted = this.#context.state.appliedIndex;
+    // A running checkpoint may have started before the latest change.
+    await this.#whenIdle(async () => {
+      if (this.#lastIndex < wanted) await this.#write(false);
+    });
+  }
+
+  /**
+   * Writes a checkpoint and a new older generation, so that all earlier segments can be dropped. Rejects as `checkpoint` does. Missing
+   * history can't be rebuilt from the journal afterward, and `writeOffMissing` records it as lost.
+   */
+  async compact({ writeOffMissing = false } = {}): Promise<void> {
+    await this.#whenIdle(async () => {
+      await this.#write(true);
+      if (writeOffMissing) await this.#context.history?.writeOffMissing();
+    });
+  }
+
+  /** Verifies the history and enforces its limits, as soon as no checkpoint is running. Failures are reported. */
+  pruneHistory(): void {
+    if (this.#isPruneWanted) return;
+    this.#isPruneWanted = true;
+    const prune = async (): Promise<void> => {
+      this.#isPruneWanted = false;
+      await this.#dropHistory();
+    };
+    // It only rejects after a shutdown. `note` does nothing while we're busy, so a checkpoint may be due by then.
+    this.#whenIdle(prune).then(
+      () => this.note(),
+      () => undefined,
+    );
+  }
+
+  /**
+   * Call it when the disk is full, or soon will be. Writes a checkpoint and drops all segments that it replaces.
+   * Repeats this until it works. Failures are reported.
+   */
+  makeRoom(): void {
+    if (this.#isMakingRoom) return;
+    this.#isMakingRoom = true;
+    void this.#makeRoom();
+  }
+
+  async #makeRoom(): Promise<void> {
+    while (this.#running !== undefined) await this.#running.catch(() => undefined);
+    if (!this.#isClosed) await this.#runReported(true);
+    this.#isMakingRoom = false;
+    if (this.#isClosed || this.#failures === 0) return;
+    const { clock } = this.#context;
+    const waitMs = Math.max(0, this.#notBeforeMs - clock.monotonicMs());
+    this.#cancelRetry = clock.wakeAfter(waitMs, () => this.makeRoom(), false);
+  }
+
+  /** Writes a last checkpoint. A failure is reported. */
+  async close(): Promise<void> {
+    this.#stop();
+    await this.#running?.catch(() => undefined);
+    if (this.#context.state.appliedIndex > this.#lastIndex) await this.#runReported(false);
+    await this.#context.history?.close();
+  }
+
+  /** Ends without a last checkpoint. */
+  async abandon(): Promise<void> {
+    this.#stop();
+    await this.#running?.catch(() => undefined);
+    await this.#context.history?.close();
+  }
+
+  /** The longest waiting caller continues first. The others find another checkpoint running and wait again. */
+  async #whenIdle(work: () => Promise<void>): Promise<void> {
+    while (this.#running !== undefined) await this.#running.catch(() => undefined);
+    if (this.#isClosed) throw new KronError("KRON_STOPPED", "The runtime has been shut down");
+    await this.#run(work);
+  }
+
+  #stop(): void {
+    this.#isClosed = true;
+    this.#cancelRetry?.();
+    this.#cancelPrune?.();
+    this.#cancelWake?.();
+    this.#cancelWake = undefined;
+  }
+
+  #isDue(): boolean {
+    const { state, journal, triggers } = this.#context;
+    return (
+      this.#needsOlder ||
+      state.recordCount - this.#lastRecords >= triggers.records ||
+      journal.writtenBytes - this.#lastBytes >= triggers.bytes
+    );
+  }
+
+  #onWake(): void {
+    this.#cancelWake = undefined;
+    if (this.#running === undefined && this.#context.clock.monotonicMs() >= this.#notBeforeMs)
+      void this.#runReported(false);
+  }
+
+  async #runReported(isCompacting: boolean): Promise<void> {
+    try {
+      await this.#run(() => this.#write(isCompacting));
+    } catch (cause) {
+      if (isKronError(cause, "KRON_STOPPED")) return;
+      const { clock, report } = this.#context;
+      this.#notBeforeMs = clock.monotonicMs() + doubledMs(pauseMsMin, this.#failures, pauseMsMax);
+      this.#failures += 1;
+      if (this.#failures === 1) report({ kind: "checkpoint-failed", cause });
+    }
+  }
+
+  #run(work: () => Promise<void>): Promise<void> {
+    assert(this.#running === undefined, "one checkpoint runs at a time");
+    const running = work().finally(() => {
+      this.#running = undefined;
+    });
+    this.#running = running;
+    return running;
+  }
+
+  async #write(isCompacting: boolean): Promise<void> {
+    this.#cancelWake?.();
+    this.#cancelWake = undefined;
+    const { state, store, journal, clock, history, triggers, progress, logger } = this.#context;
+    const beganMs = clock.monotonicMs();
+    const bytes = journal.writtenBytes;
+    const context = {
+      state,
+      store,
+      clock,
+      history,
+      uuid: journal.uuid,
+      synced: (index: number) => journal.synced(index),
+      members: this.#context.members,
+      progress,
+    };
+    // Loaded by the first checkpoint, as a start should not have to wait for it.
+    const { writeCheckpoint } = await checkpointCode();
+    // History is dropped also if the checkpoint fails, as that may be for lack of space.
+    const meta = await writeCheckpoint(context, this.#serial).finally(() => this.#dropHistory());
+    const tookMs = Math.round(clock.monotonicMs() - beganMs);
+    const entries = meta.appliedIndex - this.#lastIndex;
+    logger?.debug(
+      { snapshotIndex: meta.appliedIndex, entries, bytes: store.bytes, tookMs },
+      "A checkpoint was written",
+    );
+    this.#serial = meta.serial;
+    this.#lastIndex = meta.appliedIndex;
+    this.#lastRecords = meta.recordCount;
+    this.#lastBytes = bytes;
+    this.#failures = 0;
+    this.#notBeforeMs = Number.NEGATIVE_INFINITY;
+    for (const listener of this.#listeners) listener();
+    const needsOlder = this.#needsOlder;
+    this.#needsOlder = false;
+    const isWanted = isCompacting || needsOlder || journal.isCopyDue?.() === true;
+    // Otherwise a copy should free at least as much space as it takes.
+    if (!isWanted && journal.sealedBytes < Math.max(triggers.bytes, store.bytes)) return;
+    progress?.begin("copying the snapshot", "bytes");
+    await store.copyTo(this.#context.olderPath(store.kind));
+    logger?.debug({ snapshotIndex: meta.appliedIndex }, "The snapshot was copied, so older entries can be removed");
+    await journal.dropBefore(meta.appliedIndex + 1, bytes);
+  }
+
+  /** A failure is reported, and must not keep the journal from being dropped. */
+  async #dropHistory(): Promise<void> {
+    const { state, history, journal, clock, report } = this.#context;
+    if (history === undefined) return;
+    const nowMs = this.#trustedNowMs();
+    let delayMs = 0;
+    try {
+      delayMs = (await history.dropOld(nowMs, () => journal.synced(state.appliedIndex))) - nowMs;
+    } catch (cause) {
+      if (!isKronError(cause, "KRON_STOPPED")) report({ kind: "history-not-dropped", cause });
+    }
+    this.#cancelPrune?.();
+    if (this.#isClosed || delayMs === Number.POSITIVE_INFINITY) return;
+    // An idle runtime writes no checkpoints, but its history still expires.
+    const waitMs = Math.min(Math.max(delayMs + 1, minPruneDelayMs), waitMsMax);
+    this.#cancelPrune = clock.wakeAfter(waitMs, () => this.pruneHistory(), false);
+  }
+
+  /**
+   * Pruning can't be undone, so it ignores a clock step until that has settled. The log can't vouch for time that passed without entries,
+   * but the monotonic clock can.
+   */
+  #trustedNowMs(): number {
+    const { state, clock } = this.#context;
+    const monotonicMs = clock.monotonicMs();
+    const last = this.#lastPrune;
+    const measuredMs = last === undefined ? 0 : Math.min(clock.nowMs(), last.nowMs + monotonicMs - last.monotonicMs);
+    const nowMs = Math.max(state.lived.settledMs(state.atMs, clock.nowMs()), measuredMs);
+    this.#lastPrune = { nowMs, monotonicMs };
+    return nowMs;
+  }
+}

@@ -1,0 +1,341 @@
+/**
+ * A page: the timers of 32 neighbouring slots as one value. docs/snapshot-format.md has the bytes.
+ *
+ *     page   version, then a row per slot up to the last one in use
+ *     row    0, generation, position in the free list                     an empty slot
+ *            1, bits:4, id, a number per bit set, [retiredBy], [tags], [extras]   a timer
+ *     extras [payload or null, retries or null, last error?], count of live runs, each run as a block
+ *
+ * Most numbers of most timers are 0 and cost a bit; times take six bytes.
+ */
+
+import { attemptOutcomeCode, attemptOutcomeOf, isEnding } from "../../core/model/outcome.ts";
+import type { LoggedError } from "../../core/model/record.ts";
+import type { AttemptRecord, Run, RunState } from "../../core/model/run.ts";
+import { slotsPerPage } from "../../core/state/changes.ts";
+import { slabEntryBytesMax } from "../../core/state/id-slab.ts";
+import { copiedBytesMax } from "../../core/state/payload-table.ts";
+import type { State } from "../../core/state/state.ts";
+import { packCopy, packValue } from "../../journal/format/codec.ts";
+import { assert } from "../../primitives/assert.ts";
+import { lowestBit } from "../../primitives/bit-set.ts";
+import { copyBytes } from "../../primitives/bytes.ts";
+import type { ByteReader, ByteWriter } from "./byte-codec.ts";
+
+const pageVersion = 1;
+
+/** Bits of a row above those of its numbers. */
+const bit = { retired: 1 << 28, extras: 1 << 29, payload: 1 << 30, tags: 1 << 31 } as const;
+const numbersMax = 28;
+const msgpack = { twoItems: 0x92, none: 0xc0 } as const;
+const payloadView = new DataView(new ArrayBuffer(copiedBytesMax));
+const runStates: readonly RunState[] = ["waiting", "running", "retrying"];
+
+/** Receives the live runs of timers that have more than `runsMax`. They are missing in the page at `at`. */
+export interface BacklogTaker {
+  readonly runsMax: number;
+  add(slot: number, runs: readonly Run[], at: number): void;
+}
+
+/** Writes pages of a state. */
+export class PageEncoder {
+  readonly #state: State;
+  readonly #writer: ByteWriter;
+  readonly #numbers: Float64Array;
+  readonly #backlogs: BacklogTaker;
+
+  constructor(state: State, writer: ByteWriter, backlogs: BacklogTaker) {
+    this.#state = state;
+    this.#writer = writer;
+    this.#backlogs = backlogs;
+    this.#numbers = new Float64Array(state.timers.numberCount);
+    assert(this.#numbers.length <= numbersMax, "every number has a bit");
+  }
+
+  /**
+   * Appends a page. `onLargePayload` is called with payloads that need a key of their own, so that they are not written each time their
+   * timer runs.
+   */
+  encode(page: number, onLargePayload: (slot: number, bytes: Uint8Array) => void): void {
+    const { timers } = this.#state;
+    this.#writer.byte(pageVersion);
+    const end = Math.min((page + 1) * slotsPerPage, timers.slotCount);
+    for (let slot = page * slotsPerPage; slot < end; slot++) {
+      if (timers.has(slot)) this.#encodeTimer(slot, onLargePayload);
+      else this.#encodeEmpty(slot);
+    }
+  }
+
+  #encodeEmpty(slot: number): void {
+    const { timers } = this.#state;
+    this.#writer.byte(0);
+    this.#writer.number(timers.generationOf(slot));
+    this.#writer.number(timers.freePosition(slot));
+  }
+
+  #encodeTimer(slot: number, onLargePayload: (slot: number, bytes: Uint8Array) => void): void {
+    const { timers, retired, runs } = this.#state;
+    const writer = this.#writer;
+    const numbers = this.#numbers;
+    timers.copyNumbers(slot, numbers);
+    const isLarge = timers.payloads.hasLarge(slot);
+    if (isLarge) onLargePayload(slot, packCopy(timers.payload(slot)));
+    const hasSmall = !isLarge && timers.payloads.has(slot);
+    const retries = timers.retryNumbers(slot);
+    const error = timers.lastErrors.get(slot);
+    const traceparent = timers.traceparents.get(slot);
+    const live = runs.ofSlot(slot);
+    const retiredBy = retired.get(slot);
+    const hasMore = retries.length > 0 || (error ?? traceparent) !== undefined;
+    const hasExtras = hasSmall || hasMore || live.length > 0;
+    let bits = (retiredBy === undefined ? 0 : bit.retired) | (hasExtras ? bit.extras : 0) | (isLarge ? bit.payload : 0);
+    if (timers.tags.has(slot)) bits |= bit.tags;
+    for (let i = 0; i < numbers.length; i++) if (numbers[i] !== 0) bits |= 1 << i;
+    writer.byte(1);
+    for (let shift = 0; shift < 32; shift += 8) writer.byte((bits >>> shift) & 0xff);
+    writer.filled(timers.ids.byteLengthOf(slot), (target, at) => timers.ids.copyInto(slot, target, at));
+    for (let i = 0; i < numbers.length; i++) if (numbers[i] !== 0) writer.number(numbers[i] as number);
+    if (retiredBy !== undefined) writer.number(retiredBy);
+    if (timers.tags.has(slot)) this.#block(timers.ownTags(slot));
+    if (!hasExtras) return;
+    if (hasSmall && !hasMore) this.#onlyPayload(slot);
+    else {
+      const extras = [hasSmall ? timers.payload(slot) : null, retries.length === 0 ? null : retries];
+      if (traceparent !== undefined) this.#block([...extras, error ?? null, traceparent]);
+      else this.#block(error === undefined ? extras : [...extras, error]);
+    }
+    writer.number(live.length);
+    if (live.length > this.#backlogs.runsMax) this.#backlogs.add(slot, live, writer.length);
+    else for (const run of live) writer.block(packRun(run));
+  }
+
+  /** The extras of most jobs, `[payload, null]`. The payload is copied, as reading and packing it would take most of the time of a page. */
+  #onlyPayload(slot: number): void {
+    const size = this.#state.timers.payloads.copyInto(slot, payloadView);
+    this.#writer.filled(size + 2, (target, at) => {
+      target.setUint8(at, msgpack.twoItems);
+      copyBytes(payloadView, 0, target, at + 1, size);
+      target.setUint8(at + 1 + size, msgpack.none);
+    });
+  }
+
+  #block(value: unknown): void {
+    const { bytes, start, end } = packValue(value);
+    this.#writer.block(bytes, start, end);
+  }
+}
+
+interface PageTaker {
+  /** The timer in `slot` has a payload under a key of its own. */
+  largePayload(slot: number): void;
+  retired(slot: number, retiredBy: number): void;
+  run(run: Run): void;
+}
+
+/** Restores pages into a state. */
+export class PageDecoder {
+  readonly #state: State;
+  readonly #taker: PageTaker;
+  /** The numbers of a page's slots, grouped by column. */
+  readonly #numbers: Float64Array;
+  readonly #numberBits: number;
+
+  constructor(state: State, taker: PageTaker) {
+    const { numberCount } = state.timers;
+    this.#state = state;
+    this.#taker = taker;
+    this.#numbers = new Float64Array(numberCount * slotsPerPage);
+    this.#numberBits = 2 ** numberCount - 1;
+  }
+
+  /** Decodes a page into the state, which has all slots before it. Throws `KRON_SNAPSHOT_CORRUPT`. */
+  decode(page: number, reader: ByteReader): void {
+    if (reader.byte() !== pageVersion) throw reader.corrupt("is of an unknown version");
+    const { timers } = this.#state;
+    const first = page * slotsPerPage;
+    this.#numbers.fill(0);
+    let seen = 0;
+    let row = 0;
+    for (; !reader.isAtEnd; row++) {
+      if (row === slotsPerPage) throw reader.corrupt("has too many rows");
+      const form = reader.byte();
+      if (form === 0) timers.restoreEmpty(first + row, reader.number(), reader.number());
+      else if (form === 1) seen |= this.#decodeTimer(first + row, row, reader);
+      else throw reader.corrupt("has a row of an unknown form");
+    }
+    for (let left = seen & this.#numberBits & ~1; left !== 0; left &= left - 1) {
+      const place = lowestBit(left);
+      timers.restoreNumbers(place, first, this.#numbers, place * slotsPerPage, place * slotsPerPage + row);
+    }
+  }
+
+  /** Decodes a timer. Its numbers are collected for the whole page. Returns the bits of its row. */
+  #decodeTimer(slot: number, row: number, reader: ByteReader): number {
+    const { timers } = this.#state;
+    const numbers = this.#numbers;
+    const bits = reader.bits();
+    const idBytes = reader.number();
+    const idAt = reader.skip(idBytes);
+    if (idBytes === 0 || idBytes > slabEntryBytesMax) throw reader.corrupt("has an id of an impossible length");
+    const generation = (bits & 1) === 0 ? 0 : reader.number();
+    timers.restore(slot, generation, reader.view, idAt, idAt + idBytes);
+    for (let left = bits & this.#numberBits & ~1; left !== 0; left &= left - 1) {
+      numbers[lowestBit(left) * slotsPerPage + row] = reader.number();
+    }
+    if ((bits & bit.retired) !== 0) this.#taker.retired(slot, reader.number());
+    if ((bits & bit.tags) !== 0) this.#decodeTags(slot, reader);
+    if ((bits & bit.payload) !== 0) this.#taker.largePayload(slot);
+    if ((bits & bit.extras) !== 0) this.#decodeExtras(slot, reader);
+    return bits;
+  }
+
+  #decodeTags(slot: number, reader: ByteReader): void {
+    const { timers } = this.#state;
+    const length = reader.number();
+    const start = reader.skip(length);
+    if (timers.tags.restore(slot, reader.view, start, start + length)) return;
+    timers.setTags(slot, asArray(reader.unpack(start, length), undefined, reader) as string[]);
+  }
+
+  #decodeExtras(slot: number, reader: ByteReader): void {
+    const { timers } = this.#state;
+    const { bytes } = reader;
+    const length = reader.number();
+    const start = reader.skip(length);
+    const end = start + length;
+    // A small payload of a timer without retries is stored without decoding it.
+    const mayBePlain = bytes[start] === msgpack.twoItems && bytes[end - 1] === msgpack.none;
+    if (!mayBePlain || !timers.payloads.restore(slot, reader.view, start + 1, end - 1)) {
+      const [payload, retries, error = null, traceparent] = asArray(reader.unpack(start, length), 2, reader, 4);
+      if (typeof traceparent === "string") timers.setTraceparent(slot, traceparent);
+      if (error !== null) timers.lastErrors.set(slot, asArray(error, 4, reader, 5) as unknown as LoggedError);
+      if (payload !== null) restorePayload(this.#state, slot, payload, false);
+      if (retries !== null) timers.restoreRetries(slot, asArray(retries, undefined, reader) as number[]);
+    }
+    for (let left = reader.number(); left > 0; left--) {
+      const fields = asArray(reader.packed(), runFields, reader, runFieldsMax);
+      this.#taker.run(decodeRun(slot, timers.reference(slot), fields, reader));
+    }
+  }
+}
+
+/**
+ * Restores a payload. Its size depends on the names that its process knows, so it may belong in the other place now; then the next
+ * checkpoint moves it.
+ */
+export function restorePayload(state: State, slot: number, payload: unknown, hasOwnKey: boolean): void {
+  state.timers.payloads.set(slot, payload);
+  if (state.timers.payloads.hasLarge(slot) === hasOwnKey) return;
+  state.changes.touch(slot);
+  state.changes.touchLargePayload(slot);
+}
+
+const runFields = 12;
+/** A run of a worker has its number as a 13th field, and an interrupted run the number of interruptions as a 14th. Process, wait and notes follow. */
+const runFieldsMax = 17;
+
+/** The bytes of a live run, valid until the next one. */
+export function packRun(run: Run): Uint8Array {
+  const { bytes, start, end } = packValue(encodeRun(run));
+  return bytes.subarray(start, end);
+}
+
+function encodeRun(run: Run): unknown[] {
+  const fields = [
+    run.id,
+    run.isManual,
+    run.scheduledAtMs,
+    run.dueAtMs,
+    run.missedCount,
+    run.payload,
+    runStates.indexOf(run.state),
+    run.attempt,
+    run.token,
+    run.startedAtMs,
+    run.retryAtMs,
+    run.failures === null ? null : encodeFailures(run.failures),
+  ];
+  const { process, waitedFor, notes } = run;
+  if (process !== "" || waitedFor !== 0 || notes !== undefined) {
+    return [...fields, run.worker, run.interruptions, process, waitedFor, notes ?? null];
+  }
+  if (run.interruptions !== 0) return [...fields, run.worker, run.interruptions];
+  return run.worker === 0 ? fields : [...fields, run.worker];
+}
+
+function decodeRun(slot: number, timer: number, fields: readonly unknown[], reader: ByteReader): Run {
+  const state = runStates[fields[6] as number];
+  if (state === undefined) throw reader.corrupt("has a run in an unknown state");
+  return {
+    kind: "run",
+    id: fields[0] as number,
+    slot,
+    timer,
+    isManual: fields[1] as boolean,
+    scheduledAtMs: fields[2] as number,
+    dueAtMs: fields[3] as number,
+    missedCount: fields[4] as number,
+    payload: fields[5],
+    state,
+    attempt: fields[7] as number,
+    token: fields[8] as number,
+    worker: (fields[12] as number | undefined) ?? 0,
+    startedAtMs: fields[9] as number,
+    retryAtMs: fields[10] as number,
+    interruptions: (fields[13] as number | undefined) ?? 0,
+    failures: fields[11] === null ? null : decodeFailures(fields[11], reader),
+    process: (fields[14] as string | undefined) ?? "",
+    waitedFor: (fields[15] as number | undefined) ?? 0,
+    notes: (fields[16] as Run["notes"] | null) ?? undefined,
+  };
+}
+
+/** Attempts that ended badly, as arrays for msgpack. */
+function encodeFailures(failures: readonly AttemptRecord[]): unknown[] {
+  return failures.map(({ attempt, outcome, endedAtMs, tookUs, error, worker, ending, token, process }) => {
+    const fields = [attempt, attemptOutcomeCode(outcome), endedAtMs, tookUs, error];
+    if (process !== undefined) return [...fields, ending, worker, token, process];
+    if (token !== 0) return [...fields, ending, worker, token];
+    if (worker !== null) return [...fields, ending, worker];
+    return ending === null ? fields : [...fields, ending];
+  });
+}
+
+/** Reverses `encodeFailures`. Throws `KRON_SNAPSHOT_CORRUPT`. */
+function decodeFailures(value: unknown, reader: ByteReader): AttemptRecord[] {
+  return asArray(value, undefined, reader).map((failure) => {
+    const [attempt, code, endedAtMs, tookUs, error, ending = null, worker = null, token = 0, process] = asArray(
+      failure,
+      5,
+      reader,
+      9,
+    );
+    const outcome = attemptOutcomeOf(code as number);
+    if (outcome === undefined) throw reader.corrupt("has an attempt of an unknown outcome");
+    if (ending !== null && !isEnding(ending)) throw reader.corrupt("has an attempt of an unknown ending");
+    return {
+      attempt: attempt as number,
+      outcome,
+      endedAtMs: endedAtMs as number,
+      tookUs: tookUs as number,
+      error: asArray(error, 4, reader, 5) as unknown as LoggedError,
+      worker: worker as string | null,
+      ending,
+      token: token as number,
+      ...(process !== undefined && { process: process as string }),
+    };
+  });
+}
+
+/** `value` if it is an array (of `length` to `lengthMax` elements). Throws `KRON_SNAPSHOT_CORRUPT`. */
+function asArray(
+  value: unknown,
+  length: number | undefined,
+  reader: ByteReader,
+  lengthMax: number | undefined = length,
+): readonly unknown[] {
+  if (!Array.isArray(value)) throw reader.corrupt("has fields of another shape");
+  const count = value.length;
+  if (count < (length ?? count) || count > (lengthMax ?? count)) throw reader.corrupt("has fields of another shape");
+  return value;
+}

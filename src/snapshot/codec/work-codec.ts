@@ -1,0 +1,181 @@
+/**
+ * The data of a snapshot besides timers and runs, as one value of msgpack:
+ *
+ *     [worker, …]   [number, id, tasks, leaseMs, registeredAtMs, seenAtMs, isLost (0 or 1), limits or null?, process or null?, tags?]
+ *     [request, …]  [id, atMs, [run, token, …]]
+ *     [span, …]     [fromMs, toMs], the wall time in which the log was written
+ *     [starts, …]   [task, withinMs, [atMs, …]], when runs of tasks with a rate have begun
+ *     [pause, …]    [tenant, sinceMs, untilMs, reason], as in `ALL_PAUSED`
+ *     alerts        what `Alerts.lists` gives, or null
+ *     [stoppedAtMs, restart, …]   see `Restarts`
+ *
+ * The order of each list decides which item is forgotten next. The value is missing if all lists are empty.
+ */
+
+import type { TaskTags } from "../../core/model/tags.ts";
+import type { TaskLimit } from "../../core/policy/task-limit.ts";
+import type { AlertLists } from "../../core/state/alerts.ts";
+import { type DistrustFields, distrustFields, type Span } from "../../core/state/clock-history.ts";
+import { type Pause, pauseOf } from "../../core/state/pauses.ts";
+import type { Restart } from "../../core/state/restarts.ts";
+import type { NotedRequest, Starts, State } from "../../core/state/state.ts";
+import { type EndedIds, type EndedIdsHead, gatherGroups, type IdChanges } from "../../core/state/tombstones.ts";
+import type { Worker } from "../../core/state/worker-table.ts";
+import { packCopy, unpackValue } from "../../journal/format/codec.ts";
+import type { SnapshotBatch, SnapshotStore } from "../../ports.ts";
+import type { TimeSlice } from "../../system/time-slice.ts";
+import { missing } from "../errors.ts";
+import { allOf, idsGroupKeyOf, idsHeadKey, numberOfKey } from "./keys.ts";
+import type { SnapshotMeta } from "./meta.ts";
+
+/** Workers, requests and limits at one instant. */
+export interface FrozenWork {
+  readonly workers: readonly Readonly<Worker>[];
+  readonly requests: readonly (readonly [id: string, request: NotedRequest])[];
+  readonly spans: readonly Span[];
+  readonly starts: readonly (readonly [task: string, starts: Starts])[];
+  readonly pauses: readonly Pause[];
+  readonly alerts: AlertLists | undefined;
+  readonly restarts: readonly [stoppedAtMs: number, ...all: Restart[]];
+  readonly distrust: DistrustFields | undefined;
+}
+
+/** The current lists, which may be encoded later. */
+export function freezeWork(state: State): FrozenWork {
+  const { workers, requests, lived, taskStarts, pauses, alerts, restarts, distrust } = state;
+  return {
+    workers: Array.from(workers.values(), (worker) => ({ ...worker })),
+    requests: [...requests.entries()],
+    spans: [...lived.spans],
+    pauses: pauses.all,
+    alerts: alerts.lists(),
+    restarts: [restarts.stoppedAtMs, ...restarts.all],
+    distrust: distrust && distrustFields(distrust),
+    starts: Array.from(taskStarts.entries(), ([task, { withinMs, timesMs }]) => {
+      return [task, { withinMs, timesMs: [...timesMs] }];
+    }),
+  };
+}
+
+/** The value, or undefined if all lists are empty. */
+export function encodeWork({
+  workers,
+  requests,
+  spans,
+  starts,
+  pauses,
+  alerts,
+  restarts,
+  distrust,
+}: FrozenWork): Uint8Array | undefined {
+  const listedCount = workers.length + requests.length + spans.length + starts.length + pauses.length;
+  if (listedCount === 0 && alerts === undefined && distrust === undefined) return undefined;
+  return packCopy([
+    workers.map(({ number, id, tasks, leaseMs, registeredAtMs, seenAtMs, isLost, limits, process, tags }) => {
+      const fields = [number, id, tasks, leaseMs, registeredAtMs, seenAtMs, isLost ? 1 : 0];
+      if (tags !== undefined) return [...fields, limits ?? null, process ?? null, tags];
+      if (process !== undefined) return [...fields, limits ?? null, process];
+      return limits === undefined ? fields : [...fields, limits];
+    }),
+    requests.map(([id, { atMs, runs }]) => [id, atMs, runs]),
+    spans.map(({ fromMs, toMs }) => [fromMs, toMs]),
+    starts.map(([task, { withinMs, timesMs }]) => [task, withinMs, timesMs]),
+    pauses.map(({ tenant, sinceMs, untilMs = 0, reason = "" }) => [tenant ?? "", sinceMs, untilMs, reason]),
+    alerts ?? null,
+    restarts,
+    ...(distrust === undefined ? [] : [distrust]),
+  ]);
+}
+
+type WorkerFields = [
+  number,
+  string,
+  readonly string[],
+  number,
+  number,
+  number,
+  0 | 1,
+  (readonly TaskLimit[] | null)?,
+  (string | null)?,
+  (readonly TaskTags[])?,
+];
+type RequestFields = [string, number, readonly number[]];
+
+/** Restores the result of `encodeWork`. Throws `KRON_SNAPSHOT_CORRUPT` if it is not complete. */
+export function restoreWork(state: State, meta: SnapshotMeta, bytes: Uint8Array | undefined): void {
+  // The checksum was good, so the value is as it was written.
+  const [workers, requests, spans = [], starts = [], pauses = [], alerts, restarts = [0], distrust] = (
+    bytes === undefined ? [[], []] : unpackValue(bytes, 0, bytes.length)
+  ) as [
+    WorkerFields[],
+    RequestFields[],
+    [number, number][]?,
+    [string, number, number[]][]?,
+    Parameters<typeof pauseOf>[]?,
+    (AlertLists | null)?,
+    [number, ...Restart[]]?,
+    DistrustFields?,
+  ];
+  if (workers.length !== meta.workerCount || requests.length !== meta.requestCount) throw missing("its workers");
+  state.workers.restore(
+    workers.map(([number, id, tasks, leaseMs, registeredAtMs, seenAtMs, isLost, limits, process, tags]) => {
+      return {
+        number,
+        id,
+        tasks,
+        limits: limits ?? undefined,
+        process: process ?? undefined,
+        tags,
+        leaseMs,
+        registeredAtMs,
+        seenAtMs,
+        isLost: isLost === 1,
+        runningCount: 0,
+      };
+    }),
+  );
+  for (const [id, atMs, runs] of requests) state.requests.note(id, { atMs, runs });
+  for (const [task, withinMs, timesMs] of starts) state.taskStarts.restore(task, { withinMs, timesMs });
+  for (const fields of pauses) state.pauses.set(pauseOf(...fields));
+  if (alerts) state.alerts.restore(alerts);
+  [state.restarts.stoppedAtMs, ...state.restarts.all] = restarts;
+  state.lived.restore(spans.map(([fromMs, toMs]) => ({ fromMs, toMs })));
+  if (distrust === undefined) return;
+  const [untilMs, shiftMs, timers, runs] = distrust;
+  state.distrust = { untilMs, shiftMs, timers: new Set(timers), runs: new Set(runs) };
+}
+
+// Ended ids in a snapshot: their head as msgpack, and their groups (`core/state/tombstones.ts`).
+
+/** The head at one instant, and the changes until then. */
+export interface FrozenIds extends IdChanges {
+  readonly head: EndedIdsHead;
+}
+
+/** Writes the changes. A snapshot that never had an ended id gets no value. */
+export async function writeEndedIds(batch: SnapshotBatch, ids: FrozenIds, slice: TimeSlice): Promise<void> {
+  if (ids.head.some((value) => value !== 0)) batch.put(idsHeadKey, packCopy(ids.head));
+  const gathering = gatherGroups(ids);
+  let step = gathering.next();
+  for (; step.done !== true; step = gathering.next()) if (slice.spend(step.value)) await slice.next();
+  for (const [number, bytes] of step.value) {
+    if (bytes.length === 0) batch.remove(idsGroupKeyOf(number));
+    else batch.put(idsGroupKeyOf(number), bytes);
+    if (slice.spend(bytes.length)) await slice.next();
+  }
+}
+
+/** Fills the empty `ids`. Throws `KRON_SNAPSHOT_CORRUPT` if some are missing. */
+export function loadEndedIds(store: SnapshotStore, ids: EndedIds): void {
+  const bytes = store.get(idsHeadKey);
+  // The checksum was good, so the value is as it was written.
+  const head = bytes === undefined ? ids.head : (unpackValue(bytes, 0, bytes.length) as EndedIdsHead);
+  ids.restore(head, (take) =>
+    store.visit(allOf("idsGroup"), (key, value) => {
+      take(numberOfKey(key), value);
+      return true;
+    }),
+  );
+  const { 4: size } = head;
+  if (ids.size !== size) throw missing("an ended id");
+}

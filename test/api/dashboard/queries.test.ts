@@ -1,0 +1,535 @@
+/** The operations for screens, over an engine with virtual time. */
+
+import { EventEmitter, once } from "node:events";
+import * as assert from "uvu/assert";
+import type { AnswerOf, InputOf } from "../../../src/api/contract/operations.ts";
+import { FollowedSum, kept, unlessFirstIsLate, WaitLimit, walked } from "../../../src/api/dashboard/aggregates.ts";
+import { Subjects } from "../../../src/api/dashboard/groups.ts";
+import { Prefixes } from "../../../src/api/dashboard/prefixes.ts";
+import type { Watched } from "../../../src/api/dashboard/processes.ts";
+import type { InsightName } from "../../../src/api/dashboard/queries.ts";
+import type { FailureGroup, StepCounts } from "../../../src/api/dashboard/responses.ts";
+import { carryOut } from "../../../src/api/handlers/handlers.ts";
+import { EngineWorkApi } from "../../../src/api/workers/engine-work-api.ts";
+import type { FinishedRun, HistorySource } from "../../../src/core/model/history.ts";
+import type { ScheduleOptions } from "../../../src/core/options/options.ts";
+import type { Engine } from "../../../src/engine/engine.ts";
+import { type EngineRig, rigStart } from "../../support/engine-rig.ts";
+import { codeOf } from "../../support/runtimes.ts";
+import { ServiceRig } from "../../support/service-rig.ts";
+import { suite } from "../../support/suite.ts";
+
+const test = suite("insight");
+
+const [minute, hour, day] = [60_000, 3_600_000, 86_400_000];
+const startMs = Date.parse(rigStart);
+
+/** A runtime whose timers and jobs fail while `errors` has a message for them. */
+class Shop {
+  readonly #service = new ServiceRig({ quietTurns: 1 });
+  readonly rig: EngineRig = this.#service.rig;
+  readonly errors = new Map<string, string>();
+  #jobCount = 0;
+
+  constructor() {
+    this.#giveTask();
+  }
+
+  get watched(): Watched {
+    const { engine, commands, source: history } = this.rig;
+    return { ...this.#service.runtime, engine, commands, history };
+  }
+
+  ask<Name extends InsightName>(name: Name, input = {} as InputOf<Name>): Promise<AnswerOf<Name>> {
+    // As the dashboard does.
+    return carryOut(this.watched, name, { tenant: "", ...input });
+  }
+
+  add(id: string, options: ScheduleOptions): Promise<unknown> {
+    return this.rig.add(id, { maxAttempts: 1, ...options }, () => {
+      const message = this.errors.get(id);
+      if (message !== undefined) throw new Error(message);
+    });
+  }
+
+  /** Runs a job of the task `mail`, which fails with `message`. */
+  async mail(message?: string): Promise<string> {
+    const id = `job-${++this.#jobCount}`;
+    await this.rig.add(id, { task: "mail", after: 0, payload: message ?? "", maxAttempts: 1 });
+    await this.rig.clock.settle();
+    return id;
+  }
+
+  async restart(offMs = 0): Promise<void> {
+    this.rig.crash();
+    await this.rig.clock.advance(offMs);
+    this.rig.start();
+    this.#giveTask();
+    await this.rig.clock.settle();
+  }
+
+  async group(): Promise<FailureGroup> {
+    return (await this.ask("failure.list")).groups[0] as FailureGroup;
+  }
+
+  #giveTask(): void {
+    this.rig.task("mail", ({ payload }) => {
+      if (payload !== "") throw new Error(String(payload));
+    });
+  }
+}
+
+function sums(counts: StepCounts): Record<string, number> {
+  return Object.fromEntries(
+    Object.entries(counts).map(([name, list]) => [name, (list as number[]).reduce((a, b) => a + b)]),
+  );
+}
+
+test("without timers the overview is empty, and all that is well needs nobody", async () => {
+  const shop = new Shop();
+  assert.is((await shop.ask("overview")).isEmpty, true);
+  await shop.add("report", { cron: "*/20 * * * *", timezone: "Europe/Rome" });
+  await shop.rig.clock.advance("125m");
+  const { isEmpty, timerCount, troubledCount, needs, lastHour, zones } = await shop.ask("overview");
+  assert.equal([isEmpty, timerCount, troubledCount, needs], [false, 1, 0, []]);
+  assert.equal(lastHour, { count: 3, p50Ms: 0, p99Ms: 0 });
+  assert.equal(
+    zones.map(({ timezone, timers }) => [timezone, timers[0]?.id]),
+    [["Europe/Rome", "report"]],
+  );
+});
+
+test("a failed timer needs somebody until it has succeeded, also after a day", async () => {
+  const shop = new Shop();
+  await shop.add("weekly", { cron: "0 2 * * THU" });
+  shop.errors.set("weekly", "no space");
+  for (const wait of ["3h", "3d"]) {
+    await shop.rig.clock.advance(wait);
+    const { needs, troubledCount, failureKeys } = await shop.ask("overview");
+    assert.equal(
+      [needs.map((need) => need.kind === "dead" && need.subject.id), troubledCount, failureKeys.length],
+      [["weekly"], 1, 1],
+    );
+  }
+  assert.is((await shop.ask("failure.list")).count, 0);
+  shop.errors.clear();
+  await shop.rig.settle(shop.rig.commands.trigger("weekly", null, 0, undefined));
+  await shop.rig.clock.settle();
+  assert.equal((await shop.ask("overview")).needs, []);
+});
+
+test("failures are grouped by their error, and a timer that succeeds again says since when", async () => {
+  const shop = new Shop();
+  await shop.add("import", { cron: "0 2 * * *" });
+  await shop.add("sync", { cron: "*/30 * * * *" });
+  await shop.rig.clock.advance("100m");
+  shop.errors.set("import", "connect ETIMEDOUT 10.0.0.1:22 twice").set("sync", "connect ETIMEDOUT 10.0.0.2:22 twice");
+  await shop.rig.clock.advance("1h");
+  assert.equal(
+    (await shop.group()).subjects.map(({ succeedsSinceMs }) => succeedsSinceMs),
+    [undefined, undefined],
+  );
+  shop.errors.clear();
+  await shop.rig.clock.advance("3h");
+  await shop.mail("mailbox is full");
+  const { count, groups } = await shop.ask("failure.list");
+  const [group] = groups as [FailureGroup];
+  assert.equal([count, groups.length, group.count, group.openIds], [4, 2, 3, ["import"]]);
+  assert.equal(group.parts, ["connect ETIMEDOUT ", "10.0.0.2:22", " twice"]);
+  assert.equal(
+    group.subjects.map(({ id, count, succeedsSinceMs }) => [id, count, succeedsSinceMs]),
+    [
+      ["import", 1, undefined],
+      ["sync", 2, startMs + 3 * hour],
+    ],
+  );
+  shop.errors.set("sync", "another error");
+  await shop.rig.clock.advance("30m");
+  shop.errors.clear();
+  await shop.rig.clock.advance("30m");
+  assert.is((await shop.group()).subjects[1]?.succeedsSinceMs, undefined, "it has failed since");
+});
+
+test("a job that has succeeded since does not stand for those that are still failed", async () => {
+  const shop = new Shop();
+  const first = await shop.mail("mailbox 1 is full");
+  await shop.rig.clock.advance("1m");
+  const second = await shop.mail("mailbox 2 is full");
+  await shop.rig.settle(shop.rig.commands.trigger(second, "", 0, undefined));
+  await shop.rig.clock.settle();
+  const [subject] = (await shop.group()).subjects;
+  assert.equal([subject?.openCount, subject?.last.timerId, subject?.lastOpen?.timerId], [1, second, first]);
+});
+
+test("an error is usual after five days, unless it comes more than twice as often", async () => {
+  const shop = new Shop();
+  const usual: boolean[] = [];
+  for (let days = 0; days < 6; days++) {
+    await shop.rig.clock.advance(day + 2 * hour);
+    await shop.mail(`550 <user${days}@example.org> is unknown`);
+    usual.push((await shop.group()).isUsual);
+  }
+  assert.equal(usual, [false, false, false, false, false, true]);
+  await shop.mail("550 <a@example.org> is unknown");
+  assert.equal([(await shop.ask("overview")).needs, sums((await shop.ask("timeline")).all)], [[], { usual: 2 }]);
+  await shop.mail("550 <b@example.org> is unknown");
+  const { isUsual, needsSomebody, subjects } = await shop.group();
+  assert.equal(
+    [isUsual, needsSomebody, subjects.map(({ kind, id, openCount }) => [kind, id, openCount])],
+    [false, true, [["task", "mail", 3]]],
+  );
+});
+
+test("jobs that wait for a silent worker name it, until another one has its task", async () => {
+  const shop = new Shop();
+  const work = new EngineWorkApi(shop.rig.engine, 30_000);
+  const register = (id: string) => shop.rig.settle(work.registerWorker({ id, tenant: null, tasks: ["erp"] }));
+  await register("worker-2");
+  await shop.rig.add("order", { task: "erp", after: "1m" });
+  await shop.rig.clock.advance("5m");
+  const [need] = (await shop.ask("overview")).needs;
+  assert.equal(need?.kind === "waiting" && need.silent.map(({ name, silentSinceMs }) => [name, silentSinceMs]), [
+    ["worker-2", startMs],
+  ]);
+  await register("worker-3");
+  const { processes, starts } = await shop.ask("process.list");
+  assert.equal(
+    [processes.map(({ kind }) => kind), processes[1]?.name, starts[0]?.name],
+    [["runtime", "worker"], "worker-3", "worker-3"],
+  );
+  work.close();
+});
+
+test("with very many timers, requests at the same time share one walk", async () => {
+  const counts = async (size: number): Promise<number> => {
+    const engine = { data: { timers: { size } } } as Engine;
+    let count = 0;
+    await Promise.all([1, 2].map(() => walked(engine, null, [], async () => ++count)));
+    return count;
+  };
+  assert.equal([await counts(19_999), await counts(20_000)], [2, 1]);
+});
+
+test("with very many timers, only 64 different walks are under way at a time", async () => {
+  const engine = { data: { timers: { size: 20_000 } } } as Engine;
+  const ask = async (key: number): Promise<number> => walked(engine, null, [key], async () => key);
+  const first = Array.from({ length: 64 }, (_, key) => ask(key));
+  const [shared, refused] = [ask(63), codeOf(() => ask(64))];
+  await Promise.all(first);
+  assert.equal([await shared, await refused, await ask(64)], [63, "KRON_QUEUE_FULL", 64]);
+});
+
+test("one tenant can neither take all scans nor evict another tenant's cache", async () => {
+  const engine = { data: { timers: { size: 20_000 } } } as Engine;
+  const cached = kept(engine, "b", [], () => ({}));
+  const scan = (tenant: string, key: number) => codeOf(async () => walked(engine, tenant, [key], async () => key));
+  const codes = await Promise.all([...Array.from({ length: 64 }, (_, key) => scan("a", key)), scan("b", 0)]);
+  assert.equal([codes[31], codes[32], codes[64]], ["none", "KRON_QUEUE_FULL", "none"]);
+  assert.is(
+    kept(engine, "b", [], () => ({})),
+    cached,
+  );
+});
+
+test("of very many timers, only the first request gives up a walk", async () => {
+  const engine = { data: { timers: { size: 20_000 } } } as Engine;
+  const walk = new EventEmitter();
+  const walking = once(walk, "end");
+  const ask = () => unlessFirstIsLate(engine, null, [], walking, new WaitLimit(-1_000));
+  const [first, second] = [ask(), ask()];
+  assert.is(await first, undefined);
+  walk.emit("end", 1);
+  assert.equal(await second, [1]);
+});
+
+test("a request does not wait for a walk beyond its time", async () => {
+  const endless = new Promise(() => undefined);
+  assert.is(await new WaitLimit(0).within(endless, 0), undefined);
+  assert.is(await new WaitLimit(2_000).within(Promise.resolve(1), 0), 1);
+});
+
+test("a timer that fails each night needs somebody all the same", async () => {
+  const shop = new Shop();
+  await shop.add("backup", { cron: "0 2 * * *" });
+  shop.errors.set("backup", "no space");
+  await shop.rig.clock.advance(7 * day + 3 * hour);
+  const { isUsual, needsSomebody } = await shop.group();
+  assert.equal([isUsual, needsSomebody], [true, true]);
+});
+
+test("a restart is named only if the error came first soon after it, and the work had succeeded before", async () => {
+  const causeAfter = async (before: readonly (string | undefined)[], waitMs: number): Promise<number | undefined> => {
+    const shop = new Shop();
+    for (const message of before) await shop.mail(message);
+    await shop.rig.clock.advance(2 * day);
+    await shop.restart();
+    await shop.rig.clock.advance(waitMs);
+    await shop.mail("vatId is missing");
+    return (await shop.group()).afterStart?.atMs;
+  };
+  assert.is(await causeAfter([undefined], hour), startMs + 2 * day);
+  assert.is(await causeAfter([undefined], hour + 1), undefined);
+  assert.is(await causeAfter([undefined, "vatId is missing"], minute), undefined);
+  assert.is(await causeAfter([], minute), undefined);
+});
+
+test("a time without a runtime is shown with what was missed in it", async () => {
+  const shop = new Shop();
+  await shop.add("feed", { cron: "0 * * * *", misfire: "skip" });
+  await shop.rig.clock.advance("90m");
+  await shop.restart(2 * hour);
+  await shop.add("feed", { cron: "0 * * * *", misfire: "skip" });
+  await shop.rig.clock.advance("1m");
+  const { off, starts, rows } = await shop.ask("timeline");
+  assert.equal(off, [{ fromMs: startMs + hour, toMs: startMs + 210 * minute, isExact: false }]);
+  assert.equal(starts, [{ kind: "runtime", atMs: startMs + 210 * minute }]);
+  assert.equal(
+    rows[0]?.marks.map(({ outcome, count }) => [outcome, count]),
+    [
+      ["SUCCEEDED", 1],
+      ["MISSED", 2],
+    ],
+  );
+  assert.equal((await shop.ask("overview")).needs, [
+    { kind: "missed", subject: { kind: "timer", id: "feed" }, count: 1, atMs: startMs + 3 * hour },
+  ]);
+  assert.equal((await shop.ask("run.explain", { id: "feed" })).off, off[0]);
+});
+
+test("what a pause has left out needs nobody", async () => {
+  const shop = new Shop();
+  await shop.add("feed", { cron: "0 * * * *" });
+  await shop.rig.settle(shop.rig.commands.pause("feed"));
+  await shop.rig.clock.advance("150m");
+  await shop.rig.settle(shop.rig.commands.resume("feed"));
+  assert.equal([(await shop.ask("overview")).needs, (await shop.ask("timeline")).all.missed], [[], undefined]);
+});
+
+test("jobs that wait for more than a minute need somebody, with the reason", async () => {
+  const shop = new Shop();
+  for (const id of ["a", "b"]) await shop.rig.add(id, { task: "erp", after: 0 });
+  await shop.rig.clock.advance(minute);
+  assert.equal((await shop.ask("overview")).needs, []);
+  await shop.rig.clock.advance(1);
+  const { needs, jobCount } = await shop.ask("overview");
+  const why = { delayedBy: 'no process has the task "erp"', isOrphaned: false, silent: [] };
+  assert.equal(
+    [jobCount, needs],
+    [2, [{ kind: "waiting", subject: { kind: "task", id: "erp" }, count: 2, sinceMs: startMs, ...why }]],
+  );
+  const [row] = (await shop.ask("timeline")).rows;
+  assert.equal([row?.waitingCount, row?.needsSomebody], [2, true]);
+});
+
+test("the timeline counts each run and each due time once, by row and step", async () => {
+  const shop = new Shop();
+  for (let n = 0; n < 50; n++) await shop.add(`renew:${n}`, { cron: "0 3 * * *", tags: ["billing"] });
+  await shop.add("hourly", { cron: "30 * * * *" });
+  await shop.rig.clock.advance("2h");
+  await shop.add("often", { every: "10s", overlap: "skip" });
+  await shop.add("dense", { cron: "* * * * * *" });
+  await shop.mail();
+  await shop.mail("boom");
+  const picture = { since: startMs, span: 4 * hour - 10 * minute, steps: 23 };
+  for (const time of ["first", "again"]) {
+    const { rows, stepMs, steps, all } = await shop.ask("timeline", picture);
+    assert.equal([stepMs, steps], [10 * minute, 24]);
+    assert.equal(
+      rows.map(({ id, counts }) => [id, sums(counts)]),
+      [
+        ["mail", { succeeded: 1, dead: 1 }],
+        ["renew:", { due: 50 }],
+        ["dense", { due: 7_199 }],
+        ["hourly", { succeeded: 2, due: 2 }],
+        ["often", { due: 719 }],
+      ],
+      time,
+    );
+    assert.equal(
+      [all.due?.[18], rows[2]?.dueTimes, rows[3]?.dueTimes],
+      [50 + 600 + 60, undefined, [startMs + 150 * minute, startMs + 210 * minute]],
+    );
+  }
+  await shop.mail();
+  assert.equal(
+    (await shop.ask("timeline", { ...picture, match: "MAI" })).rows.map(({ runCount }) => runCount),
+    [3],
+  );
+  assert.is(sums((await shop.ask("timeline", picture)).all).succeeded, 4);
+  assert.equal((await shop.ask("overview")).crowd, { atMs: startMs + 3 * hour, count: 50, prefix: "renew:" });
+});
+
+test("a timeline of the past has each of its runs, however many came after it", async () => {
+  const shop = new Shop();
+  await shop.add("often", { every: "10s" });
+  await shop.rig.clock.advance("70m");
+  const [row] = (await shop.ask("timeline", { since: startMs, span: "1m", steps: 6 })).rows;
+  assert.equal([row?.runCount, row?.hasAllMarks, row?.marks.length], [6, true, 6]);
+  assert.equal((await shop.ask("timeline", { since: "70m", span: "1m", steps: 6 })).rows, [row]);
+});
+
+test("timers beyond the rows of the timeline share one, but not those that need somebody", async () => {
+  const shop = new Shop();
+  await Promise.all(Array.from({ length: 300 }, (_, n) => shop.rig.schedule(`t${n}`, { cron: "0 1 * * *" })));
+  await shop.add("last", { cron: "0 1 * * *" });
+  shop.errors.set("last", "boom");
+  await shop.rig.clock.advance("2h");
+  const { rows, all } = await shop.ask("timeline");
+  assert.equal([rows.length, rows[0]?.id, rows.at(-1)?.kind], [121, "last", "others"]);
+  assert.equal(sums(all), { succeeded: 300, dead: 1, due: 301 });
+});
+
+test("the table has failed timers first, groups, filters and pages", async () => {
+  const shop = new Shop();
+  for (let n = 0; n < 20; n++) await shop.add(`renew-${n}`, { cron: "0 9 * * *" });
+  for (const [id, cron] of [
+    ["late", "0 8 * * *"],
+    ["early", "0 * * * *"],
+    ["broken", "0 1 * * *"],
+  ] as const)
+    await shop.add(id, { cron });
+  shop.errors.set("broken", "boom");
+  await shop.rig.settle(shop.rig.commands.pause("renew-3"));
+  const table = (input: InputOf<"timer.table">) =>
+    shop.ask("timer.table", { sort: "attention", summary: true, lastRuns: true, ...input });
+  const idsOf = async (input: InputOf<"timer.table">) => (await table(input)).rows.map(({ id }) => id);
+  for (const runCount of [2, 4]) {
+    await shop.rig.clock.advance("2h");
+    assert.is((await table({ match: "early" })).rows[0]?.lastRuns.length, runCount);
+  }
+  const { summary, next, total } = await table({ limit: 2 });
+  assert.equal([summary?.counts, total], [{ all: 23, dead: 1, running: 0, paused: 1 }, 3]);
+  assert.equal(
+    summary?.groups.map(({ id, counts, nextAtMs }) => [id, counts.all, nextAtMs]),
+    [["renew-", 20, startMs + 9 * hour]],
+  );
+  assert.equal([await idsOf({ limit: 2 }), await idsOf({ cursor: next })], [["broken", "early"], ["late"]]);
+  assert.equal([await idsOf({ show: "paused" }), await idsOf({ match: "W-19" })], [["renew-3"], ["renew-19"]]);
+});
+
+test("a table that has no time left reads the last runs of some more timers with each request", async () => {
+  const shop = new Shop();
+  for (const letter of "abcdefghijklmno") await shop.add(letter, { cron: "0 1 * * *" });
+  await shop.rig.add("job", { task: "mail", after: "1d" });
+  await shop.rig.clock.advance("2h");
+  const readCount = async () => {
+    const { isWhole, summary, rows } = await shop.ask("timer.table", { summary: true, lastRuns: true, wait: 0 });
+    return [isWhole, summary?.jobCount, rows.filter(({ lastRuns }) => lastRuns.length > 0).length];
+  };
+  assert.equal(
+    [await readCount(), await readCount()],
+    [
+      [false, 1, 10],
+      [true, 1, 15],
+    ],
+  );
+});
+
+test("subjects that were found earlier do not take a new timer for the one that had its slot", async () => {
+  const { rig, watched: asked } = new Shop();
+  await rig.add("first", { task: "mail", cron: "0 1 * * *" });
+  const subjects = await Subjects.of(asked, null);
+  const { timers } = rig.engine.data;
+  const walk = async (): Promise<number> => {
+    let count = 0;
+    await subjects.walk(asked, () => count++);
+    return count;
+  };
+  await rig.add("later", { task: "mail", cron: "0 1 * * *" });
+  assert.is(await walk(), 2);
+  const slot = timers.slotOf("first") as number;
+  timers.remove([slot]);
+  assert.equal([timers.insert("acme\u241fother"), await walk()], [slot, 1]);
+});
+
+test("a process that has not said its name is named by what it is", async () => {
+  const view = { pid: 7, state: "ready" };
+  const apps = () => [{ ...view, instance: 2 }];
+  const hosts = () => ["0 /jobs/send mail.js", "0"].map((key) => ({ ...view, key }));
+  const watched = { ...new Shop().watched, apps, hosts };
+  const { processes } = await carryOut(watched, "process.list", {});
+  assert.equal(
+    processes.slice(1).map(({ name }) => name),
+    ["instance 2", "send mail.js", "modules"],
+  );
+});
+
+test("prefixes are found within a tenant, whatever its name has", () => {
+  const prefixOf = (tenant: string | null, id: string): string | undefined => {
+    const prefixes = new Prefixes(tenant);
+    prefixes.readText(id);
+    prefixes.count();
+    return prefixes.found()?.text;
+  };
+  const names = ["a:b:1", "größe/1:2", "daily-report-17", "report17", "-1", "a1-2", "plain"];
+  const expected = ["a:", "größe/", "daily-report-", undefined, undefined, undefined, undefined];
+  assert.equal(
+    names.map((name) => prefixOf(null, name)),
+    expected,
+  );
+  assert.equal(
+    names.map((name) => prefixOf("t:1", `t:1\u241f${name}`)),
+    expected,
+  );
+  assert.equal([prefixOf(null, "t:1\u241fa:b"), prefixOf("t:", "t:1\u241fa:b")], [undefined, undefined]);
+});
+
+test("a run is explained with what came before and after it", async () => {
+  const shop = new Shop();
+  await shop.add("import", { cron: "0 2 * * *", payload: { mode: "full" } });
+  await shop.rig.clock.advance("3d");
+  shop.errors.set("import", "boom");
+  await shop.rig.clock.advance("3h");
+  const { entry, payload, succeededBefore, group, latest } = await shop.ask("run.explain", { id: "import" });
+  assert.equal(
+    [entry?.outcome, payload, succeededBefore, group?.parts, latest],
+    ["DEAD", { mode: "full" }, 3, ["boom"], undefined],
+  );
+  shop.errors.clear();
+  await shop.rig.clock.advance("5d");
+  const later = await shop.ask("run.explain", { id: "import", runId: entry?.runId });
+  assert.equal(
+    [later.latest?.outcome, later.group?.subjects[0]?.succeedsSinceMs],
+    ["SUCCEEDED", startMs + 4 * day + 2 * hour],
+  );
+  assert.is(await codeOf(() => shop.ask("run.explain", { id: "import", runId: "run_x" })), "KRON_RUN_NOT_FOUND");
+});
+
+test("a running attempt is in the overview, the timeline and its explanation", async () => {
+  const shop = new Shop();
+  await shop.rig.add("slow", { after: "1m" }, () => new Promise(() => undefined));
+  await shop.rig.clock.advance("5m");
+  const { running, needs } = await shop.ask("overview");
+  assert.equal([needs, running.map(({ id, startedAtMs }) => [id, startedAtMs])], [[], [["slow", startMs + minute]]]);
+  assert.equal(
+    (await shop.ask("timeline")).rows[0]?.marks.map(({ outcome, toMs }) => [outcome, toMs]),
+    [["RUNNING", startMs + 5 * minute]],
+  );
+  assert.is((await shop.ask("run.explain", { id: "slow" })).run?.runId, running[0]?.runId);
+});
+
+test("a sum reads a long history in several requests, newest first, and each row once", async () => {
+  const history = {
+    count: 50_000,
+    async *read({ above = 0, below = 0 }) {
+      for (let top = below; top > above + 1; top -= 1_000) {
+        const rows = Array.from({ length: Math.min(1_000, top - above - 1) }, (_, at) => ({
+          n: top - 1 - at,
+          outcome: "DEAD",
+        }));
+        yield { rows, below: top - rows.length };
+      }
+    },
+  };
+  const seen: number[] = [];
+  const followed = new FollowedSum({ add: ({ n }: FinishedRun) => void seen.push(n) }, {});
+  const catchUp = (): Promise<boolean> =>
+    followed.catchUp({ history: history as unknown as HistorySource }, new WaitLimit(0));
+  assert.equal([await catchUp(), seen.length, seen[0]], [false, 1_000, 50_000]);
+  history.count += 7;
+  assert.is((await Promise.all([catchUp(), catchUp()]))[0], false);
+  while (!(await catchUp()));
+  assert.equal([seen.length, new Set(seen).size], [50_007, 50_007]);
+});
+
+test.run();

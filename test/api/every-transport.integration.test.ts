@@ -1,0 +1,263 @@
+/** The same questions and changes in the process, on the socket, over HTTP, of the files and on the command line. */
+
+import { cpSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { equal, is, match } from "uvu/assert";
+import { type Callback, Client, Worker } from "../../src/client.ts";
+import { processName } from "../../src/system/process/process-name.ts";
+import { kronBeside } from "../bin/kron-process.ts";
+import { adminToken, ServerRig } from "../client/server-rig.ts";
+import { until } from "../support/deadline.ts";
+import { quiet } from "../support/quiet.ts";
+import { codeOf, freshDirectory, make } from "../support/runtimes.ts";
+import type { Kron, TenantTimers } from "../support/shipped.ts";
+import { suite } from "../support/suite.ts";
+
+const test = suite("api/every-way");
+const rig = new ServerRig();
+const dataDir = join(rig.directory, "data");
+let attached: Kron;
+
+/** More than the table of tags keeps as bytes. */
+const manyTags = ["a", ...["x", "y", "z"].map((letter) => letter.repeat(99))];
+
+type Way = Pick<TenantTimers, "list" | "status" | "history" | "runs" | "run" | "nextRuns" | "search">;
+
+test.before(async () => {
+  await rig.start();
+  attached = make({ dataDir });
+  await attached.start({ attach: true });
+});
+test.after(async () => {
+  await attached.shutdown();
+  await rig.end();
+});
+
+async function answersOf(way: Way) {
+  const timers = await way.list();
+  const runs = await way.runs();
+  const each = timers.map(async ({ id }) => [await way.status(id), await way.history(id), await way.nextRuns(id, 2)]);
+  return {
+    timers,
+    runs,
+    each: await Promise.all(each),
+    run: await way.run(runs[0]?.runId ?? ""),
+    filtered: [await way.list({ state: "retrying", prefix: "f", task: "fail" }), await way.runs({ timerId: "null" })],
+    tagged: [await way.list({ tags: ["a"] }), await way.list({ tags: ["a", "b:1"] })].map((found) => found.length),
+    found: [
+      (await way.search("scheduled retrying tag:a")).items,
+      (await way.search("tag:a tag:b:1 error:no ab:1")).items,
+      (await way.search("succeeded")).items,
+    ],
+    ranges: [await way.history("null", { limit: 1, since: 0 }), await way.history("null", { before: new Date(0) })],
+    missing: [
+      await way.status("none"),
+      await codeOf(() => way.history("none")),
+      await codeOf(() => way.runs({ timerId: "none" })),
+    ],
+    wrong: [await codeOf(() => way.list({ stat: "dead" } as object)), await codeOf(() => way.runs("null" as never))],
+  };
+}
+
+test("timers, runs and history are the same by every way in", async () => {
+  const worker = new Worker(rig.address, { token: adminToken, id: "w", logger: quiet });
+  worker.task("echo", () => null).task("fail", () => Promise.reject(new Error("no")));
+  const working = worker.run();
+  for (const timers of [attached, attached.tenant("acme")]) {
+    await timers.schedule("null", { task: "echo", cron: "0 9 1 1 *", timezone: "Europe/Rome", payload: null });
+    await timers.schedule("fails", {
+      task: "fail",
+      after: 0,
+      retry: { base: "90m" },
+      payload: { aB: [1] },
+      tags: ["a", "b:1"],
+    });
+    await timers.schedule("later", { task: "echo", at: "2090-01-01T00:00:00Z", jitter: "1m", tags: manyTags });
+    await (await timers.trigger("null")).finished();
+    await until(async () => (await timers.status("fails"))?.state === "retrying", "the first attempt has failed");
+  }
+  await Promise.all([worker.shutdown(), working]);
+  const printed = async (...words: string[]) =>
+    JSON.parse((await kronBeside([...words, "--json", "--data-dir", dataDir])).stdout);
+  const { timers: listed } = await printed("timer", "list");
+  using root = new Client(rig.address, { token: adminToken });
+  using acme = new Client(rig.address, { token: adminToken, tenant: "acme" });
+  const expected = [await answersOf(attached), await answersOf(attached.tenant("acme"))] as const;
+  const [own, { timers, runs, each }] = expected;
+  equal(
+    timers.map(({ id, tenant, state, payload }) => [id, tenant, state, payload]),
+    [
+      ["fails", "acme", "retrying", { aB: [1] }],
+      ["later", "acme", "scheduled", undefined],
+      ["null", "acme", "scheduled", null],
+    ],
+  );
+  equal(
+    own.found.map((items) => items.map(({ timerId }) => timerId).join()),
+    ["later,fails", "fails", "null"],
+  );
+  equal(own.tagged, [2, 1]);
+  equal([runs[0]?.failures[0]?.workerId, (timers[0]?.options.retry || undefined)?.base], ["w", "1h 30m"]);
+  is(JSON.stringify(each).includes('"result":null,"workerId":"w"'), true);
+  equal([await answersOf(root), await answersOf(acme)], expected, "over HTTP");
+  const all = [...timers, ...own.timers];
+  equal(await root.list({ allTenants: true }), all, "of all tenants");
+  equal(listed, JSON.parse(JSON.stringify(all, (_, value) => value ?? null)), "on the command line");
+
+  const copy = freshDirectory();
+  await attached.checkpoint();
+  cpSync(dataDir, copy, { recursive: true, filter: (path) => !/\.(sock|lock|service)$/.test(path) });
+  const kron = make({ dataDir: copy });
+  equal([await answersOf(kron), await answersOf(kron.tenant("acme"))], expected, "of the files");
+  await kron.start();
+  equal([await answersOf(kron), await answersOf(kron.tenant("acme"))], expected, "in the process");
+  await kron.shutdown();
+});
+
+test("a run has its process, its lines, its progress and who started it, wherever it executes", async () => {
+  const work: Callback = ({ log, progress }) => {
+    log.info("skipped line 17", { token: "hidden", at: new Date(0) });
+    progress(1, "all");
+  };
+  const embedded = make();
+  await embedded.start();
+  const worker = new Worker(rig.address, { token: adminToken, logger: quiet }).task("remote", work);
+  const working = worker.run();
+  using client = new Client(rig.address, { token: adminToken, tenant: "facts" });
+  for (const kron of [embedded, attached]) kron.task("local", work);
+  const ways = [
+    [embedded, "local", /^ada$/],
+    [attached.tenant("facts"), "local", /^ada$/],
+    [client, "remote", /^token \S+ for ada$/],
+  ] as const;
+  for (const [way, task, by] of ways) {
+    await (way as Client).schedule(task, { task, every: "1h" });
+    await (await (way as Client).trigger(task, { by: "ada" })).finished();
+    const { entry } = (await way.search({ task, text: "LINE 17" })).items[0] ?? {};
+    equal(entry?.process, processName());
+    equal(
+      [entry?.log?.map(({ message }) => message), entry?.progress],
+      [["skipped line 17"], { fraction: 1, note: "all" }],
+    );
+    match(entry?.startedBy ?? "", by);
+    match(JSON.stringify(entry?.log), /1970/);
+    is(JSON.stringify(entry).includes("hidden"), false);
+  }
+  await Promise.all([worker.shutdown(), working, embedded.shutdown()]);
+});
+
+test("update() changes only the given options, by every way in", async () => {
+  const embedded = make();
+  await embedded.start();
+  using client = new Client(rig.address, { token: adminToken, tenant: "client" });
+  const ways = [embedded, embedded.tenant("own"), attached.tenant("socket"), client];
+  for (const way of ways) {
+    const first = { task: "mail", cron: "0 9 1 1 *", timezone: "Asia/Tokyo", timeout: "5s", payload: 1 };
+    await (way as Client).schedule("t", { ...first, retry: { base: "2s" } });
+    await way.update("t", { cron: "0 10 1 1 *", timeout: null, maxAttempts: 7, grace: undefined });
+    const { options, payload } = await way.update("t", { retry: { backoff: "fixed" } });
+    const { maxAttempts, base, backoff } = options.retry || {};
+    equal([options.cron, options.timezone, options.timeout, payload], ["0 10 1 1 *", "Asia/Tokyo", undefined, 1]);
+    equal([maxAttempts, base, backoff], [7, "2s", "fixed"]);
+    const once = await way.update("t", { at: new Date("2090-01-01"), jitter: "1h", payload: null });
+    const again = await way.update("t", { timeout: "1m" });
+    equal([again.options.at, again.nextRunAtMs, again.payload], ["2090-01-01T00:00:00.000Z", once.nextRunAtMs, null]);
+    const refusals = [await codeOf(() => way.update("t", { task: null })), await codeOf(() => way.update("none", {}))];
+    is(await codeOf(() => way.update("t", { http: { url: "http://a/", body: new Date() } })), "KRON_PAYLOAD_INVALID");
+    await way.cancel("t");
+    is(
+      await codeOf(() => (way as Client).schedule("t", { task: "t", after: 0, tags: "a" as never })),
+      "KRON_OPTION_INVALID",
+    );
+    refusals.push(await codeOf(() => way.update("t", { timeout: "1s" })));
+    equal(refusals, ["KRON_OPTION_INVALID", "KRON_TIMER_NOT_FOUND", "KRON_TIMER_STATE"]);
+  }
+  await embedded.shutdown();
+});
+
+test("changeSelection() changes only the timers of its tenant, by every way in", async () => {
+  const embedded = make();
+  await embedded.start();
+  using client = new Client(rig.address, { token: adminToken, tenant: "many" });
+  using root = new Client(rig.address, { token: adminToken });
+  const ways = [embedded, embedded.tenant("own"), attached.tenant("more"), client, root];
+  for (const way of ways)
+    for (const id of ["s:1", "s:2"]) await (way as Client).schedule(id, { task: "t", every: "1h" });
+  for (const way of ways) {
+    await way.pause("s:2");
+    equal(await way.changeSelection("pause", { prefix: "s:" }), {
+      action: "pause",
+      isDryRun: false,
+      matchedCount: 2,
+      changedCount: 1,
+      leftCount: 0,
+      timers: [
+        { timerId: "s:1", changed: true },
+        { timerId: "s:2", changed: false, reason: "It was paused already" },
+      ],
+    });
+    is(await codeOf(() => way.changeSelection("cancel", { ids: ["many␟s:1"] })), "KRON_TIMER_NOT_FOUND");
+    for (const selection of [{}, { all: false }, { prefix: "" }, { prefix: "", all: true }, { tags: [], prefix: "s:" }])
+      is(await codeOf(() => way.changeSelection("cancel", selection)), "KRON_OPTION_INVALID");
+    is(await codeOf(() => way.changeSelection("cancel", { prefix: "s:", task: null as never })), "KRON_OPTION_INVALID");
+  }
+  await embedded.shutdown();
+  const resume = (...words: string[]) => kronBeside(["timer", "resume", ...words, "--data-dir", dataDir]);
+  is((await resume("--prefix", "")).exitCode, 2);
+  equal((await resume("s:1", "many␟s:1")).stdout, "s:1: resumed\nmany␟s:1: resumed\n2 timers resumed\n");
+  const { stdout } = await resume("--state", "paused", "--limit", "1", "--dry-run");
+  equal(stdout, "many␟s:2: would be resumed\n1 of 4 timers would be resumed; 3 more are beyond the limit\n");
+});
+
+test("update() keeps the callback and the secrets of a timer", async () => {
+  const embedded = make({ timezone: "Europe/Rome" });
+  await embedded.start();
+  for (const kron of [embedded, attached]) {
+    await kron.schedule("own", { every: "1h" }, ({ payload }) => payload);
+    await kron.update("own", { after: 0, payload: "new" });
+    is((await kron.finished("own")).result, "new");
+  }
+  const command = [process.execPath, "--eval", "process.exit(process.env.TOKEN.length === 6 ? 0 : 1)"];
+  await embedded.schedule("secret", { every: "1h", command, env: { TOKEN: "hidden" }, retry: false });
+  const { options } = await embedded.update("secret", { cron: "0 0 1 1 *" });
+  equal([options.env, options.timezone], [{ TOKEN: "[redacted]" }, "Europe/Rome"]);
+  is((await (await embedded.trigger("secret")).finished()).outcome, "SUCCEEDED");
+  await embedded.shutdown();
+});
+
+test("the kron: ID prefix is reserved on every way in", async () => {
+  const embedded = make();
+  const id = "kron:dead:run_0000000100";
+  is(await codeOf(() => embedded.schedule(id, { task: "t", after: "1h" })), "KRON_ID_INVALID");
+  await embedded.start();
+  using client = new Client(rig.address, { token: adminToken, tenant: "reserved" });
+  for (const way of [embedded, attached.tenant("reserved"), client] as Client[]) {
+    // Generated IDs begin with the task's name where they can.
+    for (const task of ["kron", "kron:x", "a␟b"]) match((await way.enqueue(task)).timerId, /^job:/);
+    is(await codeOf(() => way.enqueue("kron", null, { id })), "KRON_ID_INVALID");
+    is(await codeOf(() => way.enqueue([{ task: "other", id }])), "KRON_ID_INVALID");
+    is(await codeOf(() => way.schedule(id, { task: "t", after: "1h" })), "KRON_ID_INVALID");
+  }
+  is((await kronBeside(["timer", "add", id, "--after", "1h", "--task", "t", "--data-dir", dataDir])).exitCode, 2);
+
+  embedded.task("fail", { retry: false, onDead: "refund" }, () => Promise.reject(new Error("declined")));
+  await (await embedded.enqueue("fail")).finished();
+  const [refund] = await embedded.list({ prefix: "kron:dead:" });
+  is((await embedded.update(refund?.id ?? "", { payload: 1 })).payload, 1);
+  const stateDir = freshDirectory();
+  const exported = join(rig.directory, "reserved.jsonl");
+  const line = { kind: "timer", id, options: { task: "refund", after: "1h" } };
+  writeFileSync(exported, `{"kind":"export","format":1}\n${JSON.stringify(line)}\n`);
+  is((await kronBeside(["import", exported, "--data-dir", stateDir])).exitCode, 0);
+  match((await kronBeside(["timer", "list", "--data-dir", stateDir])).stdout, `imported:${id}`);
+  await embedded.shutdown();
+});
+
+test("an attached process can log fields that aren't an object", async () => {
+  attached.task("log-array", ({ log }) => log.info("ids", [1, 2]));
+  const job = await attached.enqueue("log-array");
+  is((await job.finished()).outcome, "SUCCEEDED");
+  equal((await attached.history(job.timerId))[0]?.log?.[0]?.fields, { value: [1, 2] });
+});
+
+test.run();

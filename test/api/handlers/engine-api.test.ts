@@ -1,0 +1,373 @@
+import * as assert from "uvu/assert";
+import type { EventFeed, EventsQuery, MissingOnNodes } from "../../../src/api/contract/results.ts";
+import { openApi, type ServerApi } from "../../../src/api/handlers/engine-api.ts";
+import { type JournalEvent, type Replay, reconnectWindowMs } from "../../../src/api/telemetry/event-feeds.ts";
+import { scopedId } from "../../../src/core/model/ids.ts";
+import type { TimerRow, TimerView } from "../../../src/core/views/views.ts";
+import type { ScheduleResult } from "../../../src/engine/commands/commands.ts";
+import { isKronError, type KronErrorCode } from "../../../src/primitives/errors.ts";
+import { historyEvents } from "../../../src/server/http/kron-python.ts";
+import { EventStream } from "../../../src/server/http/server-handlers.ts";
+import type { EngineRig } from "../../support/engine-rig.ts";
+import { ServiceRig } from "../../support/service-rig.ts";
+import { suite } from "../../support/suite.ts";
+
+const test = suite("api/engine-api");
+const signal = new AbortController().signal;
+const timerEvent = { type: "TIMER_UPDATED", timerId: "a", atMs: 0 } as const;
+const mail = { every: "10s", task: "mail" };
+
+function open(): { api: ServerApi; rig: EngineRig } {
+  const served = new ServiceRig();
+  return { api: openApi(served.runtime), rig: served.rig };
+}
+
+function schedule(
+  api: ServerApi,
+  id: string,
+  options: Record<string, unknown>,
+  more: object = {},
+): Promise<ScheduleResult> {
+  return api.ask("timer.schedule", { id, options, targets: api.targets, ...more });
+}
+
+async function timerOf(api: ServerApi, id: string): Promise<TimerView | undefined> {
+  return (await api.ask("timer.get", { id, orNull: true }))?.timer;
+}
+
+async function refuses(promise: Promise<unknown>, code: KronErrorCode): Promise<void> {
+  const error: unknown = await promise.then(
+    () => "nothing was refused",
+    (thrown: unknown) => thrown,
+  );
+  assert.ok(isKronError(error, code), String(error));
+}
+
+test("schedule() returns its action, accepts only tasks, and with ifAbsent no existing id", async () => {
+  const { api, rig } = open();
+  assert.equal(await rig.settle(schedule(api, "a", mail)), { timerId: "a", action: "created" });
+  assert.is((await rig.settle(schedule(api, "a", mail))).action, "unchanged");
+  assert.is((await rig.settle(schedule(api, "a", { ...mail, payload: 1 }))).action, "updated");
+  await refuses(rig.settle(schedule(api, "a", mail, { ifAbsent: true })), "KRON_CONFLICT");
+  await refuses(rig.settle(schedule(api, "b", { every: "1s" })), "KRON_OPTION_INVALID");
+  await refuses(rig.settle(schedule(api, "b", { every: "1s", command: ["rm", "-rf", "/"] })), "KRON_FORBIDDEN");
+  assert.is(await timerOf(api, "b"), undefined);
+});
+
+test("tenants can use the same names, and cannot reach the timers of others", async () => {
+  const { api, rig } = open();
+  for (const tenant of [null, "acme", "other"]) {
+    await rig.settle(schedule(api, scopedId(tenant, "report"), { ...mail, payload: tenant }));
+  }
+  assert.is((await timerOf(api, "acme␟report"))?.payload, "acme");
+  assert.is((await rig.settle(api.ask("timer.cancel", { id: "other␟report" }))).changed, true);
+  assert.is((await timerOf(api, "report"))?.state, "scheduled");
+  await rig.clock.advance("10s");
+  const claim = { workerId: "w", tasks: ["mail"], max: 9, waitMs: 0, signal };
+  const own = await rig.settle(api.claim({ ...claim, tenant: "acme" }));
+  assert.equal(
+    own.map(({ tenantId, payload }) => [tenantId, payload]),
+    [["acme", "acme"]],
+  );
+  const [run] = own;
+  assert.ok(run !== undefined);
+  assert.is(await api.ask("run.status", { runId: run.runId, tenant: "other" }), null);
+  await refuses(api.ask("run.cancel", { runId: run.runId, tenant: "other" }), "KRON_RUN_NOT_FOUND");
+  const report = { runId: run.runId, fencingToken: run.fencingToken, outcome: "succeeded" } as const;
+  assert.equal(await rig.settle(api.report("w", "other", [report])), [{ ok: false, reason: "other-tenant" }]);
+  // A worker with the same name but without a tenant is another worker, and may get runs of all tenants.
+  assert.equal(await rig.settle(api.report("w", undefined, [report])), [{ ok: false, reason: "not-owner" }]);
+  assert.equal(await rig.settle(api.report("w", "acme", [report])), [{ ok: true }]);
+  const all = await rig.settle(api.claim(claim));
+  assert.equal(
+    all.map(({ tenantId }) => tenantId),
+    [null],
+  );
+  assert.equal(
+    (await api.workers("acme")).map(({ id, tenant }) => [id, tenant]),
+    [["w", "acme"]],
+  );
+});
+
+test("pages() gives timers in the order of their ids, with filters", async () => {
+  const { api, rig } = open();
+  for (const [name, tenant] of [
+    ["c", null],
+    ["a", "z"],
+    ["b", null],
+    ["b", "a"],
+    ["a", null],
+  ] as const) {
+    await rig.settle(schedule(api, scopedId(tenant, name), name === "b" ? { ...mail, task: "print" } : mail));
+  }
+  const form = { itemsMax: 2, bytesMax: 1_000, write: ({ id }: TimerRow) => id };
+  const pages: string[] = [];
+  for await (const { items, next } of api.pages("timer.list", {}, form)) pages.push(`${items.join(" ")}, ${next}`);
+  assert.equal(pages, ["a a␟b, a␟b", "b c, c", "z␟a, undefined"]);
+  const found = async (query: object) => (await api.ask("timer.list", query)).map(({ timer }) => timer.id);
+  assert.equal(await found({ tenant: "" }), ["a", "b", "c"]);
+  assert.equal(await found({ task: "print" }), ["b", "b"]);
+  assert.equal(await found({ prefix: "a" }), ["a", "a"]);
+  assert.equal(await found({ state: ["waiting"] }), []);
+  await rig.clock.advance("10s");
+  assert.is((await found({ state: ["waiting"] })).length, 5);
+});
+
+test("trigger() under the same request id gives the same run, also when both are on their way", async () => {
+  const { api, rig } = open();
+  await rig.settle(schedule(api, "a", { ...mail, overlap: "allow" }));
+  const both = await rig.settle(
+    Promise.all([
+      api.ask("timer.trigger", { id: "a", payload: 1, requestId: "r" }),
+      api.ask("timer.trigger", { id: "a", payload: 1, requestId: "r" }),
+    ]),
+  );
+  assert.equal(both[0], both[1]);
+  assert.equal(await rig.settle(api.ask("timer.trigger", { id: "a", payload: 1, requestId: "r" })), both[0]);
+  assert.is.not(
+    (await rig.settle(api.ask("timer.trigger", { id: "a", payload: 1, requestId: "s" }))).runId,
+    both[0]?.runId,
+  );
+  const items = await api.ask("run.list", {});
+  assert.equal(
+    items.map(({ state, task }) => [state, task]),
+    [
+      ["waiting", "mail"],
+      ["waiting", "mail"],
+    ],
+  );
+  await refuses(api.ask("timer.trigger", { id: "a", payload: 1, requestId: "" }), "KRON_OPTION_INVALID");
+  await rig.settle(schedule(api, "b", mail));
+  const other = await rig.settle(api.ask("timer.trigger", { id: "b", payload: 1, requestId: "r" }));
+  assert.is((await api.ask("run.status", { runId: other.runId }))?.timerId, "b", "another timer is another request");
+});
+
+test("a run that waits for its next attempt can start at once", async () => {
+  const { api, rig } = open();
+  await rig.settle(schedule(api, "a", { after: 0, task: "mail", retry: { base: "1h" } }));
+  const claim = { workerId: "w", tasks: ["mail"], max: 1, signal };
+  const [first] = await rig.settle(api.claim({ ...claim, waitMs: 0 }));
+  assert.ok(first !== undefined);
+  const own = { runId: first.runId, tenant: undefined };
+  await refuses(api.ask("run.retry", own), "KRON_TIMER_STATE");
+  const error = { name: "Error", message: "boom" };
+  await rig.settle(api.report("w", undefined, [{ ...first, outcome: "failed", error }]));
+  const next = api.claim({ ...claim, waitMs: 60_000 });
+  const answer = { timerId: "a", runId: first.runId, state: "waiting", isNewRun: false };
+  assert.equal(await rig.settle(api.ask("run.retry", { ...own, requestId: "r" })), answer);
+  assert.is((await rig.settle(next))[0]?.attempt, 2);
+  assert.equal(await api.ask("run.retry", { ...own, requestId: "r" }), { ...answer, state: "running" });
+});
+
+test("the history of Kron for Python has the fencing token of each attempt", async () => {
+  const { api, rig } = open();
+  await rig.settle(schedule(api, "a", { after: 0, task: "mail", retry: { maxAttempts: 3, base: 1, jitter: false } }));
+  const tokens: number[] = [];
+  for (const kind of ["failed", "failed", "succeeded"] as const) {
+    const [run] = await rig.settle(api.claim({ workerId: "w", tasks: ["mail"], max: 1, waitMs: 0, signal }));
+    assert.ok(run !== undefined);
+    tokens.push(run.fencingToken);
+    const error = { name: "Error", message: "boom" };
+    await rig.settle(api.report("w", undefined, [{ ...run, outcome: kind, ...(kind === "failed" && { error }) }]));
+    await rig.clock.advance("1s");
+  }
+  const timer = await timerOf(api, "a");
+  assert.ok(timer !== undefined);
+  const told = historyEvents(timer, await api.ask("timer.history", { id: "a" }), []);
+  const ofEach = (type: string) => told.filter((event) => event.type === type).map((event) => event.fencingToken);
+  assert.equal([ofEach("RUN_CLAIMED"), ofEach("RUN_FAILED")], [tokens, tokens.slice(0, 2)]);
+  api.close();
+});
+
+test("events() gives readers the events they requested, and slow or late readers the number of lost ones", async () => {
+  const { api, rig } = open();
+  let notified = 0;
+  const all = api.events({}, () => {
+    notified += 1;
+  });
+  const own = api.events({ tenant: "acme", types: ["TIMER_CREATED"] }, () => undefined);
+  await rig.settle(schedule(api, "a", mail));
+  await rig.settle(schedule(api, "acme␟b", mail));
+  assert.is(notified, 1);
+  const { events } = all.take();
+  assert.equal(
+    events.map(({ type, tenant, timerId }) => `${type} ${tenant} ${timerId}`),
+    ["TIMER_CREATED null a", "TIMER_CREATED acme b"],
+  );
+  assert.equal(
+    own.take().events.map(({ timerId }) => timerId),
+    ["b"],
+  );
+  const later = api.events({ since: events[0]?.id }, () => undefined);
+  assert.equal([later.take().events.length, later.take().events.length], [1, 0]);
+  const stranger = api.events({ since: "0000-5" }, () => undefined);
+  assert.equal([stranger.take().lostCount, stranger.take().lostCount], [1, 0]);
+  for (let n = 0; n < 5_000; n++)
+    void api.ask("timer.pause", { id: "a" }).then(() => api.ask("timer.resume", { id: "a" }));
+  await rig.clock.settle();
+  for (let n = 0; n < 9_000; n++)
+    rig.engine.ledger.propose([n % 2 === 0 ? 12 : 13, rig.engine.data.timers.reference(0)]);
+  await rig.clock.settle();
+  const slow = all.take();
+  assert.ok(slow.lostCount > 0 && slow.events.length === 1_000);
+  assert.equal(own.take(), { events: [], lostCount: 0, isExact: true }, "nothing of what it asked for was lost");
+  all.close();
+  api.close();
+});
+
+test("events() stops buffering once no client has been connected for the reconnect window", async () => {
+  const { rig, runtime } = new ServiceRig();
+  const api = openApi(runtime);
+  const first = api.events({}, () => undefined);
+  const since = first.position();
+  first.close();
+  await rig.settle(schedule(api, "a", mail));
+  await rig.clock.advance(reconnectWindowMs - 1);
+  const second = api.events({ since }, () => undefined);
+  await rig.clock.advance(reconnectWindowMs);
+  assert.equal(second.take().events.map(({ type }) => type)[0], "TIMER_CREATED");
+  assert.is(runtime.events.has("timer"), true);
+  second.close();
+  await rig.clock.advance(reconnectWindowMs);
+  assert.is(runtime.events.has("timer"), false);
+  const late = api.events({ since }, () => undefined);
+  await rig.clock.settle();
+  assert.equal(late.take(), { events: [], lostCount: 1, isExact: false });
+  api.close();
+  assert.is(runtime.events.has("timer"), false);
+});
+
+test("a client gets the way in which an attempt was ended by force", async () => {
+  const { api, rig } = open();
+  const stream = new EventStream({ api, clock: rig.clock, pass: { refusal: () => undefined } }, {});
+  await rig.settle(schedule(api, "a", { ...mail, timeout: "10s", grace: "5s" }));
+  await rig.clock.advance("10s");
+  await rig.settle(api.claim({ workerId: "w", tasks: ["mail"], max: 1, waitMs: 0, signal }));
+  await rig.clock.advance("10s");
+  await rig.settle(api.heartbeat("w", null));
+  await rig.clock.advance("5s");
+  assert.match(String(stream.read()), /RUN_TIMED_OUT.*"ending":"given-up"/);
+  stream.destroy();
+  api.close();
+});
+
+test("events() gives missed events after a reconnect to another process, or the number of lost ones", async () => {
+  const served = new ServiceRig();
+  const { rig, runtime } = served;
+  const journal: JournalEvent[] = [];
+  runtime.events.subscribe(new Set(["run", "missed", "timer", "worker"]), (_, event) => {
+    journal.push({ kind: "event", index: rig.engine.data.appliedIndex, event: event as never });
+  });
+  let readings = 0;
+  const replay: Replay = async ({ firstIndex, lastIndex }, tell) => {
+    readings += 1;
+    for (const told of journal) {
+      if (told.kind === "dropped" || (told.index >= firstIndex && told.index <= lastIndex)) tell(told);
+    }
+  };
+  const first = openApi(runtime, { replay });
+  const reader = first.events({}, () => undefined);
+  const place = reader.position();
+  await rig.settle(schedule(first, "a", mail));
+  assert.is(reader.position(), undefined, "it has not taken all there is");
+  const [seen] = reader.take().events;
+  first.close();
+
+  await rig.settle(first.ask("timer.pause", { id: "a" }));
+  await rig.settle(schedule(first, "acme␟b", mail));
+  const second = openApi(runtime, { replay });
+  const notified: string[] = [];
+  const open = (query: EventsQuery) => second.events(query, () => notified.push(JSON.stringify(query)));
+  const readers = [{ since: place }, { since: seen?.id }, { since: place, tenant: "acme" }].map(open);
+  assert.equal(readers[0]?.take(), { events: [], lostCount: 0, isExact: true });
+  await rig.settle(second.ask("timer.resume", { id: "a" }));
+  await rig.clock.settle();
+  assert.is(readings, 1, "once for all who come back together");
+  assert.is(notified.length, 3);
+  const allOf = (feed: EventFeed): string[] => {
+    const taken = [...feed.take().events, ...feed.take().events];
+    return taken.map(({ type, timerId }) => `${type} ${timerId}`);
+  };
+  const missed = ["TIMER_PAUSED a", "TIMER_CREATED b", "TIMER_RESUMED a"];
+  assert.equal(readers.map(allOf), [["TIMER_CREATED a", ...missed], missed, ["TIMER_CREATED b"]]);
+
+  for (let n = 0; n < 20_000; n++) journal.push({ kind: "event", index: 2, event: timerEvent });
+  journal.sort((one, other) => ("index" in one && "index" in other ? one.index - other.index : 0));
+  const late = open({ since: place });
+  await rig.clock.settle();
+  const { lostCount, isExact } = late.take();
+  assert.equal([lostCount > 8_000, isExact], [true, true]);
+  journal.push({ kind: "dropped", firstIndex: 1, lastIndex: 9 });
+  const tooLate = open({ since: place });
+  await rig.clock.settle();
+  assert.is(tooLate.take().isExact, false);
+  second.close();
+});
+
+test("cluster.missing names the missing parts for timers of a cluster", async () => {
+  const served = new ServiceRig();
+  const api = openApi(served.runtime, { targets: ["task", "command"] });
+  for (let n = 0; n < 12; n++) {
+    await served.rig.settle(schedule(api, `backup ${n}`, { every: "1h", command: ["/no/such/program"] }));
+  }
+  await served.rig.settle(schedule(api, "mail", mail));
+  const [node] = ((await served.call("cluster.missing")) as MissingOnNodes).nodes;
+  assert.ok(node !== undefined);
+  const { count, timers } = node;
+  assert.equal([count, timers.length], [12, 10]);
+  assert.equal(timers[0], { timerId: "backup 0", missing: "there is no program /no/such/program" });
+  api.close();
+});
+
+test("metrics() does not count jitter as lateness", async () => {
+  const { api, rig } = open();
+  await rig.settle(schedule(api, "spread", { every: "1h", jitter: "30m", task: "mail" }));
+  const timer = rig.view("spread");
+  const jitter = ((timer.nextRunAtMs ?? 0) - timer.createdAtMs) % 3_600_000;
+  assert.ok(jitter > 1_000, "its first run is spread");
+  await rig.clock.advance((timer.nextRunAtMs ?? 0) - rig.clock.nowMs());
+  const claims = await rig.settle(api.claim({ workerId: "w", tasks: ["mail"], max: 1, waitMs: 0, signal }));
+  assert.is(claims.length, 1);
+  assert.is(api.metrics().latenessSeconds.sum, 0);
+  api.close();
+});
+
+test("metrics() and status() count past and current runs", async () => {
+  const { api, rig } = open();
+  await rig.settle(schedule(api, "a", mail));
+  await rig.clock.advance("12s");
+  const [claim] = await rig.settle(api.claim({ workerId: "w", tasks: ["mail"], max: 1, waitMs: 0, signal }));
+  assert.ok(claim !== undefined);
+  assert.equal([api.metrics().runningWithWorkers, api.metrics().runningHere], [1, 0]);
+  await rig.clock.advance("3s");
+  await rig.settle(api.report("w", undefined, [{ ...claim, outcome: "succeeded" }]));
+  const { events, latenessSeconds, attemptSeconds, workersAlive } = api.metrics();
+  assert.equal([events.RUN_CLAIMED, events.RUN_SUCCEEDED, workersAlive], [1, 1, 1]);
+  assert.equal([latenessSeconds.sum, attemptSeconds.sum], [2, 3]);
+  assert.equal([api.status().state, api.status().timers, api.status().workers], ["ready", 1, 1]);
+  const items = await api.ask("timer.history", { id: "a" });
+  assert.equal(
+    items.map(({ outcome, workerId, fencingToken }) => [outcome, workerId, fencingToken]),
+    [["SUCCEEDED", "w", claim.fencingToken]],
+  );
+  await rig.clock.advance("12s");
+  const [last] = await rig.settle(api.claim({ workerId: "w", tasks: ["mail"], max: 1, waitMs: 0, signal }));
+  assert.ok(last !== undefined);
+  await rig.settle(api.ask("timer.cancel", { id: "a" }));
+  await rig.settle(
+    api.report("w", undefined, [{ ...last, outcome: "failed", error: { name: "Error", message: "no" } }]),
+  );
+  // It would have been tried again, but for the end of its timer.
+  assert.equal([api.metrics().events.RUN_FAILED, api.metrics().events.RUN_DEAD], [1, 1]);
+});
+
+test("rejects a time filter that is neither a string nor a number", async () => {
+  const { api, rig } = open();
+  await rig.settle(schedule(api, "a", mail));
+  for (const since of [{ toString: 1, valueOf: 1 }, [], true] as never[]) {
+    await refuses(api.ask("timer.list", { since }), "KRON_OPTION_INVALID");
+    await refuses(api.ask("timer.history", { id: "a", since }), "KRON_OPTION_INVALID");
+  }
+});
+
+test.run();

@@ -1,0 +1,71 @@
+/** A pause of everything over HTTP, in an attached process, on the command line and in the files. */
+
+import { join } from "node:path";
+import { equal, is, match } from "uvu/assert";
+import { Client, Worker } from "../../../src/client.ts";
+import { kronBeside } from "../../bin/kron-process.ts";
+import { adminToken, ServerRig } from "../../client/server-rig.ts";
+import { until } from "../../support/deadline.ts";
+import { quiet } from "../../support/quiet.ts";
+import { codeOf, make } from "../../support/runtimes.ts";
+import { suite } from "../../support/suite.ts";
+
+const test = suite("api/pause-all");
+const rig = new ServerRig();
+const dataDir = join(rig.directory, "data");
+const kron = (...words: string[]) => kronBeside([...words, "--data-dir", dataDir, "--utc"]);
+
+test.after(() => rig.end());
+
+test("a pause is seen by every way in, holds workers, and can be ended without a runtime", async () => {
+  await rig.start();
+  using root = new Client(rig.address, { token: adminToken });
+  using acme = new Client(rig.address, { token: adminToken, tenant: "acme" });
+  const attached = make({ dataDir });
+  await attached.start({ attach: true });
+  const { pause } = await root.pauseAll({ until: new Date("2090-01-01T00:00Z"), reason: "move" });
+  const own = (await attached.tenant("acme").pauseAll()).pause;
+  equal(await attached.pauses(), [pause, own]);
+  equal(await acme.pauses(), [pause, own]);
+  equal(await attached.tenant("globex").pauses(), [pause]);
+  equal((await acme.resumeAll()).pause, pause);
+  is(await codeOf(() => root.pauseAll({ reasons: "" } as object)), "KRON_OPTION_INVALID");
+  await acme.enqueue("mail", null, { id: "job" });
+  is((await acme.list())[0]?.delayedBy, "everything is paused until 2090-01-01T00:00:00.000Z: move");
+  const shown = /everything is paused until 2090-01-01 .*: move/;
+  match((await kron("timer", "list")).stderr, shown);
+  match((await kron("runtime", "status")).stdout, shown);
+  await attached.shutdown();
+  await rig.stop();
+  match((await kron("doctor")).stdout, shown);
+  match((await kron("resume", "--all", "--dry-run")).stdout, /would be resumed.*\n.*1 passed: 1 to run now, 0 missed/);
+  match((await kron("resume", "--all")).stdout, /^everything is resumed\n/);
+  const wrong = await kron("pause", "job");
+  equal([wrong.exitCode, wrong.stderr.includes("kron timer pause job")], [2, true]);
+  await rig.start();
+  await root.pauseAll();
+  const next = new Worker(rig.address, { token: adminToken, id: "next", logger: quiet }).task("mail", () => "sent");
+  const polling = next.run();
+  await until(async () => (await root.workers()).some(({ isWaiting }) => isWaiting), "the worker waits");
+  is((await root.resumeAll()).runCount, 1);
+  is((await acme.finished("job")).result, "sent");
+  await Promise.all([next.shutdown(), polling]);
+});
+
+test("a pause can't end more than 100 years from now", async () => {
+  const embedded = make();
+  await embedded.start();
+  await embedded.schedule("daily", { task: "t", cron: "0 3 * * *", timezone: "Europe/Berlin" });
+  is((await embedded.pauseAll({ for: "36500d", dryRun: true })).timerCount, 1);
+  is(await codeOf(() => embedded.pauseAll({ until: "9999-12-31T00:00:00Z", dryRun: true })), "KRON_OPTION_INVALID");
+  await embedded.shutdown();
+});
+
+test("a lone surrogate in a pause's reason is replaced", async () => {
+  const embedded = make();
+  await embedded.start();
+  is((await embedded.pauseAll({ reason: "move \ud83d" })).pause?.reason, "move \ufffd");
+  await embedded.shutdown();
+});
+
+test.run();

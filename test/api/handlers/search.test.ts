@@ -1,0 +1,244 @@
+import * as assert from "uvu/assert";
+import type { InputOf } from "../../../src/api/contract/operations.ts";
+import { fillPage, readSearchQuery, type SearchQuery } from "../../../src/api/contract/search-query.ts";
+import { search } from "../../../src/api/handlers/search.ts";
+import { ofTenant } from "../../../src/core/model/ids.ts";
+import type { ScheduleOptions } from "../../../src/core/options/options.ts";
+import type { SearchPage } from "../../../src/core/views/views.ts";
+import { systemClock } from "../../../src/system/system.ts";
+import type { RigOptions } from "../../support/engine-rig.ts";
+import { ServiceRig } from "../../support/service-rig.ts";
+import { suite } from "../../support/suite.ts";
+
+const test = suite("api/search");
+const never = new AbortController().signal;
+
+/** A shop whose mails fail if their address says so. */
+class Shop extends ServiceRig {
+  constructor(options: RigOptions = {}) {
+    super(options);
+    this.rig.task("mail", ({ payload }) => {
+      const { to = "" } = (payload ?? {}) as { readonly to?: string };
+      if (to.startsWith("gone")) throw new Error(`550 <${to}> Mailbox unavailable`);
+    });
+    this.rig.task("slow", () => this.rig.sleep(86_400_000));
+  }
+
+  async job(id: string, options: object = {}, tenant: string | null = null): Promise<void> {
+    const given = { task: "mail", after: 0, retry: false, ...options } as ScheduleOptions;
+    await this.rig.settle(this.rig.commands.schedule(ofTenant(tenant, this.rig.registrationOf(id, given))));
+    await this.rig.clock.advance("1ms");
+  }
+
+  async page(input: InputOf<"search">): Promise<SearchPage> {
+    const members = Object.entries(input).filter(([, value]) => value !== undefined);
+    return (await this.call("search", Object.fromEntries(members))) as SearchPage;
+  }
+
+  async ids(query: string | SearchQuery, tenant?: string): Promise<string> {
+    const { items } = await fillPage((input) => this.page(input), { ...readSearchQuery(query), tenant });
+    return items.map(({ timerId }) => timerId).join(" ");
+  }
+}
+
+/** Lets so many jobs finish that earlier ones are in closed blocks. */
+async function fill({ rig }: Shop): Promise<void> {
+  const job = (n: number) => rig.schedule(`f${n}`, { task: "mail", after: 0, payload: "f".repeat(200) });
+  await rig.settle(Promise.all(Array.from({ length: 400 }, (_, n) => job(n))));
+  await rig.clock.advance("1s");
+}
+
+test("one search finds the job of a customer from three weeks ago, with the reason why it failed", async () => {
+  const shop = new Shop({ limits: { retiredMax: 2 } });
+  const payload = { customer: 4711, to: "gone@example.org" };
+  await shop.job("mail:1", { payload, tags: ["shop"] });
+  await shop.rig.clock.advance("21d");
+  for (let n = 2; n < 9; n++) await shop.job(`mail:${n}`, { payload: { customer: 47_110 + n } });
+  const { items, next } = await shop.page({ words: "4711" });
+  const [{ entry, runId, atMs, error, ...item }] = items as [(typeof items)[number]];
+  assert.equal(item, {
+    timerId: "mail:1",
+    tenant: null,
+    state: "finished",
+    outcome: "DEAD",
+    task: "mail",
+    tags: ["shop"],
+    payload,
+  });
+  assert.equal([items.length, next, error?.message], [1, undefined, "550 <gone@example.org> Mailbox unavailable"]);
+  assert.equal([entry?.runId, entry?.finishedAtMs], [runId, atMs]);
+  assert.is(await shop.ids(runId ?? ""), "mail:1");
+});
+
+test("each member of a query narrows the search", async () => {
+  const shop = new Shop();
+  await shop.job("a:1", { payload: { to: "gone@a", lines: [{ sku: "Größe-7", paid: true }] }, tags: ["x", "y"] });
+  await shop.rig.clock.advance("2d");
+  await shop.job("a:2", { payload: { to: "Mailbox", bytes: Uint8Array.of(77) }, tags: ["x"] });
+  await shop.rig.add("b", { after: 0 });
+  await shop.rig.clock.advance("1ms");
+  const cases: readonly (readonly [query: string | SearchQuery, ids: string])[] = [
+    ["", "b a:2 a:1"],
+    ["dead", "a:1"],
+    ["succeeded task:mail", "a:2"],
+    ["tag:x", "a:2 a:1"],
+    ["tag:x tag:y", "a:1"],
+    ["id:a:2", "a:2"],
+    ["id:a:*", "a:2 a:1"],
+    ["mailbox", "a:2 a:1"],
+    ["error:mailbox", "a:1"],
+    ['"mailbox unavailable" GRÖßE', "a:1"],
+    ["paid:true sku:gr", "a:1"],
+    ["paid:false", ""],
+    ["77", ""],
+    ["since:today", "b a:2"],
+    ["until:yesterday", "a:1"],
+    ["late", ""],
+    [{ words: "mail", outcome: ["DEAD", "MISSED"], text: "a:1" }, "a:1"],
+    [{ since: new Date("2026-01-02"), state: "finished", limit: 1 }, "b"],
+    [{ until: "2025-12-31", timezone: "America/New_York" }, "a:1"],
+  ];
+  for (const [query, ids] of cases) assert.is(await shop.ids(query), ids, JSON.stringify(query));
+});
+
+test("a search finds jobs that are scheduled, wait, run or retry, before those that have finished", async () => {
+  const shop = new Shop({ concurrency: 2 });
+  const tags = ["t"];
+  await shop.job("done", { tags });
+  await shop.job("retries", { tags, payload: { to: "gone" }, retry: { base: "1h" } });
+  await shop.job("later", { tags, after: "1d" });
+  await shop.job("runs", { tags, task: "slow" });
+  await shop.job("waits", { tags, task: "unknown" });
+  await shop.job("hourly", { tags, after: undefined, every: "1h" });
+  await shop.rig.settle(shop.rig.commands.pause("later"));
+  await shop.rig.clock.advance("10s");
+  const { items } = await shop.page({ tags });
+  assert.equal(
+    items.map(({ timerId, state, run, error, delayedBy }) => [timerId, state, run?.attempt, error?.name ?? delayedBy]),
+    [
+      ["waits", "waiting", undefined, 'no process has the task "unknown"'],
+      ["runs", "running", 1, undefined],
+      ["later", "paused", undefined, undefined],
+      ["retries", "retrying", 1, "Error"],
+      ["done", "finished", undefined, undefined],
+    ],
+  );
+  const found = [
+    "scheduled",
+    "running succeeded",
+    "late",
+    "error:550",
+    "id:runs",
+    items[1]?.runId ?? "",
+    "task:slow",
+    "tag:u",
+  ];
+  const ids: string[] = [];
+  for (const words of found) ids.push(await shop.ids(words));
+  assert.equal(ids, ["hourly", "runs done", "waits", "retries", "runs", "runs", "runs", ""]);
+});
+
+test("pages with a cursor give each item once", async () => {
+  const shop = new Shop();
+  for (let n = 0; n < 9; n++) await shop.job(`j${n}`, { after: n % 3 === 0 ? 0 : "1h" });
+  await shop.rig.add("many", { every: "1h", overlap: "allow" }, () => shop.rig.sleep(60_000));
+  for (let n = 0; n < 3; n++) await shop.rig.settle(shop.rig.commands.trigger("many", undefined, 0));
+  const { items: all } = await shop.page({});
+  assert.is(all.map(({ timerId }) => timerId).join(" "), "many many many j8 j7 j5 j4 j2 j1 j6 j3 j0");
+  for (const limit of [1, 2, 5]) {
+    const paged = [];
+    for (let page = await shop.page({ limit }); ; page = await shop.page({ limit, cursor: page.next })) {
+      paged.push(...page.items);
+      if (page.next === undefined) break;
+    }
+    assert.equal(paged, all);
+  }
+});
+
+test("a search of a tenant finds nothing of others", async () => {
+  const shop = new Shop();
+  for (const tenant of [null, "acme", "other"]) {
+    await shop.job("done", { tags: ["t"] }, tenant);
+    await shop.job("runs", { tags: ["t"], task: "slow" }, tenant);
+  }
+  const { items } = await shop.page({ tenant: "other" });
+  const hidden = [
+    ...items.map(({ runId }) => runId ?? ""),
+    "id:other␟done",
+    "id:other␟runs",
+    "other",
+    "id:other*",
+    "id:other␟*",
+  ];
+  for (const tenant of ["", "acme"]) {
+    const own = await shop.page({ tenant, tags: ["t"] });
+    assert.equal(
+      own.items.map((item) => item.tenant),
+      [tenant || null, tenant || null],
+    );
+    assert.is(await shop.ids("id:done", tenant), "done");
+    for (const words of hidden) assert.is(await shop.ids(words, tenant), "", words);
+  }
+  assert.is(await shop.ids("tag:t"), "runs runs runs done done done");
+  assert.is(await shop.ids("id:acme␟*"), "runs done");
+  assert.is(await shop.ids("id:acme␟d*"), "done");
+});
+
+test("a search neither shows nor finds the secrets of a timer", async () => {
+  const shop = new Shop();
+  await shop.job("ping", {
+    task: undefined,
+    http: { url: "https://a/?token=hidden1", headers: { authorization: "hidden2" } },
+  });
+  await shop.rig.clock.advance("1s");
+  const { items } = await shop.page({});
+  assert.equal([items.length, JSON.stringify(items).includes("hidden"), await shop.ids("hidden")], [1, false, ""]);
+});
+
+test("text is found in blocks that the search skips by their bytes, also as a number", async () => {
+  const shop = new Shop();
+  const numbers = [4_711, 70_000, 505_889_732, 2 ** 40, -5_000, 1_234.5];
+  for (const number of numbers) await shop.job(`j${numbers.indexOf(number)}`, { payload: { orderNumber: number } });
+  await shop.job("text", { payload: "Order 4711x" });
+  await fill(shop);
+  for (const [at, number] of numbers.entries()) assert.is(await shop.ids(`ordernumber:${number}`), `j${at}`);
+  assert.equal(
+    [await shop.ids("4711"), await shop.ids("ORDERNUM"), await shop.ids("5058897")],
+    ["text j0", "j5 j4 j3 j2 j1 j0", ""],
+  );
+});
+
+test("a page ends with a cursor when its time or its size is used up, and others work in between", async () => {
+  const shop = new Shop();
+  for (let n = 0; n < 4; n++) await shop.job(`j${n}`, { payload: "x".repeat(150_000) });
+  const large = await shop.page({});
+  assert.equal([large.items.length, await shop.ids("")], [2, "j3 j2 j1 j0"]);
+  await fill(shop);
+  let [nowMs, pageCount, turnCount] = [0, 0, 0];
+  const slow = { ...systemClock(), monotonicMs: () => (nowMs += 1_000) };
+  const ask = (input: InputOf<"search">) => {
+    assert.ok(pageCount++ < 100, "each page gets further");
+    setImmediate(() => turnCount++);
+    return search(shop.runtime, input, never, slow);
+  };
+  const { items, searchedToMs } = await fillPage(ask, { words: "j0" });
+  assert.equal([items.length, searchedToMs], [1, items[0]?.atMs]);
+  assert.ok(pageCount > 1 && turnCount > 0);
+});
+
+test("a wrong query is refused with what was expected", async () => {
+  const shop = new Shop();
+  const wrong: readonly (readonly [query: object, message: RegExp])[] = [
+    [{ cursor: "7" }, /cursor to be the next/],
+    [{ runId: "a1" }, /id of a run such as/],
+    [{ outcome: "dead" }, /outcome to be/],
+    [{ text: 4711 }, /text to be a string/],
+    [{ tag: "a" }, /tag/],
+    [{ limit: 1_001 }, /limit/],
+    [{ since: "soon" }, /since to be an instant/],
+    [{ words: "task:a", task: "b" }, /one task/],
+  ];
+  for (const [query, message] of wrong) assert.match(await shop.ids(query).catch(String), message);
+});
+
+test.run();

@@ -1,0 +1,263 @@
+import { equal, instance, is, match, ok } from "uvu/assert";
+import type { InputOf, OutputOf } from "../../../src/api/contract/operations.ts";
+import { Kind } from "../../../src/core/model/record.ts";
+import { KronError } from "../../../src/primitives/errors.ts";
+import { assertAuditFindsNothing } from "../../support/audit-check.ts";
+import { until } from "../../support/deadline.ts";
+import { ServiceRig } from "../../support/service-rig.ts";
+import { suite } from "../../support/suite.ts";
+
+const test = suite("api/selection");
+
+type Input = InputOf<"selection.change">;
+
+/** The search pauses in real time, and the log commits in virtual time. */
+async function change(service: ServiceRig, input: Input): Promise<OutputOf<"selection.change">> {
+  let isOver = false;
+  const answer = service.call("selection.change", input).finally(() => {
+    isOver = true;
+  });
+  answer.catch(() => undefined);
+  await until(() => service.rig.clock.settle().then(() => isOver), "the change is answered");
+  return (await answer) as OutputOf<"selection.change">;
+}
+
+async function changedIds(service: ServiceRig, input: Input): Promise<string[]> {
+  return (await change(service, input)).timers.filter(({ changed }) => changed).map(({ timerId }) => timerId);
+}
+
+async function refusalOf(service: ServiceRig, input: Input): Promise<KronError> {
+  const error = await change(service, input).catch((thrown: unknown) => thrown);
+  instance(error, KronError);
+  return error as KronError;
+}
+
+/** A shop with two reports, and jobs that have succeeded, died, or wait for their next attempt. `sent` has the payloads of successes. */
+async function shop() {
+  const service = new ServiceRig();
+  const { rig } = service;
+  const world = { service, rig, sent: [] as unknown[], isDown: true };
+  rig.task("mail", ({ payload }) => {
+    if (world.isDown && payload !== "fine") throw new Error(`No route to ${payload}`);
+    world.sent.push(payload);
+  });
+  for (const id of ["report:a", "report:b"]) await rig.add(id, { every: "1h", tags: ["night", id] });
+  const jobs = [
+    ...["fine", "smtp", "dns"].map((payload) => ({ id: `mail:${payload}`, task: "mail", payload, retry: false })),
+    { id: "mail:later", task: "mail", payload: "later", retry: { base: "1h" } },
+  ];
+  await service.call("job.enqueue", { jobs });
+  await rig.clock.advance("1s");
+  return world;
+}
+
+test("a timer must fit all members of a selection, and what has ended is selected only by name or state", async () => {
+  const { service } = await shop();
+  const found = (input: Omit<Input, "action">) => changedIds(service, { action: "trigger", dryRun: true, ...input });
+  equal(await found({ all: true }), ["mail:later", "report:a", "report:b"]);
+  equal(await found({ prefix: "report:" }), ["report:a", "report:b"]);
+  equal(await found({ tags: ["night", "report:b"] }), ["report:b"]);
+  equal(await found({ ids: ["mail:fine", "report:a"], tags: ["night"] }), ["report:a"]);
+  equal(await found({ task: "mail" }), ["mail:later"]);
+  equal(await found({ state: ["dead", "completed"] }), ["mail:dns", "mail:fine", "mail:smtp"]);
+  equal(await found({ state: ["dead"], error: "ROUTE to smtp" }), ["mail:smtp"]);
+  equal(await found({ ids: ["report:b", "mail:fine", "report:b"] }), ["report:b", "mail:fine"]);
+  equal(await found({ ids: ["report:b", "mail:fine", "mail:dns"], task: "mail", error: "dns" }), ["mail:dns"]);
+  equal(await found({ all: true, tenant: "acme" }), []);
+});
+
+test("a prefix that begins with a tenant, as ids are shown, selects timers of that tenant", async () => {
+  const { service } = await shop();
+  for (const tenant of ["acme", "globex"]) {
+    await service.call("job.enqueue", { jobs: [{ id: "mail:own", task: "nobody" }], tenant });
+  }
+  const found = async (input: Omit<Input, "action">) =>
+    (await changedIds(service, { action: "cancel", dryRun: true, ...input })).length;
+  equal(await found({ prefix: "mail:o" }), 2);
+  equal(await found({ prefix: "acme␟mail:" }), 1);
+  equal(await found({ prefix: "acme␟", tenant: "globex" }), 0);
+});
+
+test("a dry run writes nothing, and names the same timers as the change", async () => {
+  const { service, rig } = await shop();
+  for (const action of ["pause", "resume", "trigger", "retry", "cancel"] as const) {
+    const before = rig.engine.data.appliedIndex;
+    const planned = await changedIds(service, { action, all: true, dryRun: true });
+    is(rig.engine.data.appliedIndex, before, action);
+    ok(planned.length > 0, action);
+    equal(await changedIds(service, { action, all: true }), planned, action);
+  }
+  assertAuditFindsNothing(rig.store.entries());
+});
+
+test("thousands of timers are changed by one entry, also while they are due", async () => {
+  const service = new ServiceRig({ concurrency: 4 });
+  const { rig } = service;
+  const count = 3_000;
+  await rig.settle(
+    Promise.all(Array.from({ length: count }, (_, at) => rig.schedule(`t${at}`, { every: "1h" }, () => undefined))),
+  );
+  await rig.add("the busy one", { every: "10ms", overlap: "allow", misfire: "all" }, () => rig.sleep(5));
+  rig.log.isHeld = true;
+  await rig.clock.advance(100);
+  let changedCount = 0;
+  const changing = service.call("selection.change", { action: "cancel", prefix: "t" }).then((answer) => {
+    ({ changedCount } = answer as OutputOf<"selection.change">);
+  });
+  await until(async () => {
+    await rig.clock.advance(30);
+    rig.log.commit();
+    return changedCount > 0;
+  }, "the change is answered");
+  await changing;
+  is(changedCount, count + 1);
+  const cancels = rig.store
+    .entries()
+    .map(([, ...records]) => records.filter(([kind]) => kind === Kind.TIMER_CANCELLED).length);
+  equal(
+    cancels.filter((one) => one > 0),
+    [count + 1],
+  );
+  assertAuditFindsNothing(rig.store.entries());
+});
+
+test("retry runs dead jobs again with their payloads, and begins attempts that wait", async () => {
+  const world = await shop();
+  world.isDown = false;
+  const { matchedCount, changedCount, timers } = await change(world.service, { action: "retry", all: true });
+  await world.rig.clock.advance("1s");
+  equal([matchedCount, changedCount], [5, 3]);
+  equal(world.sent.sort(), ["dns", "fine", "later", "smtp"]);
+  match(timers[0]?.runId ?? "", /^run_/);
+  equal([timers[3]?.timerId, timers[3]?.code], ["report:a", "KRON_TIMER_STATE"]);
+  equal(await changedIds(world.service, { action: "retry", all: true }), []);
+  assertAuditFindsNothing(world.rig.store.entries());
+});
+
+test("retry gives a run that was triggered with a payload the same one again", async () => {
+  const world = await shop();
+  await world.service.call("timer.trigger", { id: "mail:dns", payload: "other" });
+  await world.rig.clock.advance("1s");
+  world.isDown = false;
+  await change(world.service, { action: "retry", state: ["dead"] });
+  await world.rig.clock.advance("1s");
+  equal(world.sent.sort(), ["fine", "other", "smtp"]);
+});
+
+test("retry begins the waiting attempt of a callback", async () => {
+  const service = new ServiceRig();
+  const { rig } = service;
+  await rig.add("t", { after: 0, retry: { base: "1h" } }, ({ attempt }) => ok(attempt > 1));
+  await rig.clock.advance("1s");
+  await change(service, { action: "retry", state: ["retrying"] });
+  await rig.clock.advance("1s");
+  equal(rig.account("t"), ["SUCCEEDED @0"]);
+});
+
+test("trigger follows the overlap policy of each timer", async () => {
+  const service = new ServiceRig();
+  const { rig } = service;
+  const policies = ["allow", "delay", "replace", "skip"] as const;
+  for (const overlap of policies) {
+    await rig.add(
+      overlap,
+      { every: "1h", overlap },
+      ({ signal }) => new Promise((_, fail) => signal.addEventListener("abort", () => fail(signal.reason))),
+    );
+  }
+  const trigger = async () => {
+    const ids = await changedIds(service, { action: "trigger", all: true });
+    await rig.clock.advance("1s");
+    return ids;
+  };
+  equal(await trigger(), policies);
+  equal(await trigger(), ["allow", "delay", "replace"]);
+  equal(await trigger(), ["allow", "replace"]);
+  equal(
+    rig.account("replace").map((line) => line.split(" ")[0]),
+    ["CANCELLED(replaced)", "CANCELLED(replaced)"],
+  );
+  await change(service, { action: "cancel", all: true, abort: true });
+  await rig.clock.advance("1s");
+  is(rig.engine.data.runs.size, 0);
+});
+
+test("resume records the pause as missed unless it catches up, and runs a one-shot that is overdue", async () => {
+  const service = new ServiceRig();
+  const { rig } = service;
+  for (const id of ["plain", "catches"]) await rig.add(id, { cron: "* * * * *", timezone: "UTC", misfire: "all" });
+  await rig.add("once", { after: "1m" });
+  await change(service, { action: "pause", all: true });
+  await rig.clock.advance("150s");
+  await change(service, { action: "resume", ids: ["catches"], catchUp: true });
+  const { timers } = await change(service, { action: "resume", ids: ["plain", "once", "catches"] });
+  await rig.clock.advance("1s");
+  equal(timers[2], { timerId: "catches", changed: false, reason: "It was not paused" });
+  equal(
+    ["plain", "catches", "once"].map((id) => rig.account(id)),
+    [["MISSED(paused) 2x@60"], ["SUCCEEDED @60", "SUCCEEDED @120"], ["SUCCEEDED @60"]],
+  );
+});
+
+test("a repeated request makes no further runs", async () => {
+  const { service, rig } = await shop();
+  const input = { action: "trigger", prefix: "report:", requestId: "r" } as const;
+  const answers = [
+    ...(await Promise.all([change(service, input), change(service, input)])),
+    await change(service, input),
+  ];
+  await rig.clock.advance("1s");
+  equal(
+    answers.map(({ changedCount }) => changedCount),
+    [2, 2, 2],
+  );
+  equal([rig.history("report:a").length, rig.history("report:b").length], [1, 1]);
+});
+
+test("limit changes the first timers that need it, and counts the others", async () => {
+  const { service } = await shop();
+  const { changedCount, leftCount } = await change(service, { action: "pause", all: true, limit: 2 });
+  equal([changedCount, leftCount], [2, 1]);
+  equal(await changedIds(service, { action: "pause", all: true, limit: 2 }), ["report:b"]);
+});
+
+test("with next as its cursor, a change continues after the timers that it has changed", async () => {
+  const { service } = await shop();
+  const pagesOf = async (input: Input): Promise<string[]> => {
+    const pages: string[] = [];
+    let cursor: string | undefined;
+    do {
+      const { timers, next } = await change(service, { ...input, cursor });
+      pages.push(timers.map(({ timerId }) => timerId).join());
+      cursor = next;
+    } while (cursor !== undefined);
+    return pages;
+  };
+  // These jobs die again, and a trigger leaves a timer as it is, so the selections stay the same.
+  equal(await pagesOf({ action: "retry", state: ["dead"], limit: 1 }), ["mail:dns", "mail:smtp"]);
+  equal(await pagesOf({ action: "trigger", prefix: "report:", limit: 1 }), ["report:a", "report:b"]);
+  const ids = ["report:b", "mail:fine", "report:a"];
+  equal(await pagesOf({ action: "trigger", ids, limit: 2, dryRun: true }), ["report:b,mail:fine", "report:a"]);
+  match((await refusalOf(service, { action: "trigger", ids, cursor: "mail:dns" })).message, "Expected cursor to be");
+});
+
+test("nothing is changed by an empty selection, an unknown id, or too many timers", async () => {
+  const { service, rig } = await shop();
+  const ids = Array.from({ length: 10_001 }, (_, at) => `many:${at}`);
+  await rig.settle(Promise.all(ids.map((id) => rig.schedule(id, { every: "1h" }, () => undefined))));
+  const before = rig.engine.data.appliedIndex;
+  is((await refusalOf(service, { action: "cancel", tags: [] })).code, "KRON_OPTION_INVALID");
+  match((await refusalOf(service, { action: "pause", prefix: "r", abort: true })).message, "abort only with cancel");
+  match(
+    (await refusalOf(service, { action: "pause", prefix: "r", catchUp: true })).message,
+    "catchUp only with resume",
+  );
+  is((await refusalOf(service, { action: "cancel", ids: ["report:a", "reprot:b"] })).code, "KRON_TIMER_NOT_FOUND");
+  is(
+    (await refusalOf(service, { action: "cancel", prefix: "many:" })).message,
+    "Expected at most 10000 timers in one change, got 10001",
+  );
+  is(rig.engine.data.appliedIndex, before);
+});
+
+test.run();

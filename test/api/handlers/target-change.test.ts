@@ -1,0 +1,65 @@
+/** A payload that an operator gave to a task never reaches the command that later replaces the task. */
+
+import * as assert from "uvu/assert";
+import { openApi } from "../../../src/api/handlers/engine-api.ts";
+import { codeOf } from "../../../src/primitives/errors.ts";
+import { ServiceRig } from "../../support/service-rig.ts";
+import { suite } from "../../support/suite.ts";
+
+const test = suite("api/target-change");
+
+const id = "backup";
+const command = { every: "1h", command: ["sh"] };
+
+function open() {
+  const { rig, runtime } = new ServiceRig();
+  const api = openApi(runtime);
+  /** Resolves with "ok", or with the error code. */
+  const settle = (call: Promise<unknown>) => rig.settle(call.then(() => "ok", codeOf));
+  const schedule = (options: Record<string, unknown>) => api.ask("timer.schedule", { id, options });
+  const trigger = (payload?: string) => api.ask("timer.trigger", { id, payload, targets: ["task"] });
+  const commandPayloads = () => rig.targets.attempts.map(({ order }) => order.payload);
+  return { rig, api, settle, schedule, trigger, commandPayloads };
+}
+
+test("a task timer can't become a command while a run has its own payload", async () => {
+  const { rig, api, settle, schedule, trigger, commandPayloads } = open();
+  await rig.settle(schedule({ every: "1h", task: "unserved" }));
+  const { runId } = await rig.settle(trigger("injected"));
+  const code = await settle(schedule(command));
+  assert.equal([code, commandPayloads()], ["KRON_TIMER_STATE", []]);
+  await rig.settle(api.ask("run.cancel", { runId }));
+  await rig.settle(trigger());
+  assert.is(await settle(schedule(command)), "ok");
+  assert.equal(commandPayloads(), [undefined]);
+});
+
+test("the change is also rejected if the trigger is still being written", async () => {
+  const { rig, settle, schedule, trigger, commandPayloads } = open();
+  await rig.settle(schedule({ every: "1h", task: "unserved" }));
+  const code = await settle(Promise.all([trigger("injected"), schedule(command)]));
+  assert.equal([code, commandPayloads()], ["KRON_TIMER_STATE", []]);
+});
+
+test("a job's payload doesn't reach a command that takes over its ID", async () => {
+  const { rig, api, settle, schedule, commandPayloads } = open();
+  rig.task("slow", () => new Promise(() => undefined));
+  await rig.settle(schedule({ after: 0, task: "slow", payload: "injected" }));
+  assert.is(await settle(schedule(command)), "KRON_TIMER_STATE");
+  await rig.settle(api.ask("timer.cancel", { id }));
+  assert.is(await settle(schedule(command)), "KRON_TIMER_STATE");
+  assert.equal(commandPayloads(), []);
+});
+
+test("a task's dead run can't be retried as a command, even during the change", async () => {
+  const { rig, api, settle, schedule, trigger, commandPayloads } = open();
+  rig.task("failing", () => Promise.reject(new Error("Failed")));
+  await rig.settle(schedule({ every: "1h", task: "failing", retry: false }));
+  await rig.settle(trigger("injected"));
+  const code = await settle(Promise.all([schedule(command), api.ask("timer.retry", { id })]));
+  assert.equal([code, commandPayloads()], ["KRON_TIMER_STATE", []]);
+  const { timers } = await rig.settle(api.ask("selection.change", { action: "retry", ids: [id] }));
+  assert.equal([timers[0]?.code, commandPayloads()], ["KRON_TIMER_STATE", []]);
+});
+
+test.run();

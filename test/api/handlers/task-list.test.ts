@@ -1,0 +1,141 @@
+import { equal } from "uvu/assert";
+import type { TaskView } from "../../../src/api/contract/results.ts";
+import { Kind } from "../../../src/core/model/record.ts";
+import { NonRetriableError } from "../../../src/core/model/retry.ts";
+import type { TimerRow } from "../../../src/core/views/views.ts";
+import { ServiceRig } from "../../support/service-rig.ts";
+import { suite } from "../../support/suite.ts";
+
+const test = suite("task list");
+
+test("task.list shows which process has each task, and its waiting, running, retrying and dead runs", async () => {
+  const service = new ServiceRig();
+  const { rig } = service;
+  equal(await service.call("task.list"), []);
+  rig.task("mail", ({ payload }) => {
+    if (payload === "hang") return new Promise(() => undefined);
+    if (payload === "never") throw new NonRetriableError("No such box");
+    if (payload === "later") throw new Error("Busy");
+    return payload;
+  });
+  rig.task("idle", () => undefined);
+  rig.engine.ledger.propose([Kind.WORKER_REGISTERED, "acme\u241fw", ["mail"], 60_000]);
+  const jobs = ["hang", "hang", "never", "later", "done"].map((payload) => ({ task: "mail", payload }));
+  await service.call("job.enqueue", { jobs: [...jobs, { task: "print" }] });
+  await rig.add("tomorrow", { after: "1d", task: "print" });
+  await rig.add("callback", { every: "1d" });
+  await rig.clock.advance("10ms");
+  const none = {
+    pids: [],
+    workers: [],
+    waitingCount: 0,
+    runningCount: 0,
+    retryingCount: 0,
+    deadCount: 0,
+    delayedBy: null,
+  };
+  equal(await service.call("task.list"), [
+    { ...none, task: "idle", pids: [5] },
+    { ...none, task: "mail", pids: [5], workers: ["w"], runningCount: 2, retryingCount: 1, deadCount: 1 },
+    { ...none, task: "print", waitingCount: 1 },
+  ]);
+});
+
+test("task.list counts a dead job once, and only until a retry has begun", async () => {
+  const service = new ServiceRig();
+  const { rig } = service;
+  let failuresLeft = 2;
+  rig.task("mail", () => {
+    if (failuresLeft-- > 0) throw new NonRetriableError("No route");
+  });
+  rig.task("report", () => Promise.reject(new NonRetriableError("No data")));
+  await service.call("job.enqueue", { jobs: [{ task: "mail", id: "mail" }] });
+  await rig.add("report", { every: "1m", task: "report" });
+  const deadCounts = async (): Promise<number[]> => {
+    await rig.clock.advance("5m");
+    return ((await service.call("task.list")) as TaskView[]).map(({ deadCount }) => deadCount);
+  };
+  equal(await deadCounts(), [1, 1]);
+  await service.call("timer.retry", { id: "mail" });
+  equal(await deadCounts(), [1, 1]);
+  await service.call("timer.retry", { id: "mail" });
+  await service.call("timer.cancel", { id: "report" });
+  await rig.add("once", { after: 0, task: "report" });
+  equal(await deadCounts(), [0, 1]);
+  await rig.add("once", { after: "1d", task: "report" });
+  equal(await deadCounts(), [0, 0]);
+});
+
+test("task.list and timer.get say which limit holds back what waits", async () => {
+  const service = new ServiceRig();
+  const { rig } = service;
+  const hang = (): Promise<void> => new Promise(() => undefined);
+  rig.task("encode", hang, { concurrency: 1 });
+  rig.task("mail", () => undefined, { rate: "2/1m" });
+  rig.task("print", () => undefined, { rate: "2/1m" });
+  const jobs = ["encode", "mail", "print"].flatMap((task) => [1, 2, 3].map((n) => ({ task, id: `${task}${n}` })));
+  await service.call("job.enqueue", { jobs: jobs.filter(({ id }) => id !== "print3") });
+  await rig.clock.advance("10ms");
+  const tasks = (await service.call("task.list")) as TaskView[];
+  equal(
+    tasks.map(({ task, waitingCount, delayedBy }) => [task, waitingCount, delayedBy]),
+    [
+      ["encode", 2, "concurrency"],
+      ["mail", 1, "rate 2/1m"],
+      ["print", 0, null],
+    ],
+  );
+  const limitOf = async (id: string) => ((await service.call("timer.get", { id })) as TimerRow).timer.delayedBy ?? null;
+  equal(await Promise.all(["encode1", "encode2", "mail3", "print1"].map(limitOf)), [
+    null,
+    "concurrency",
+    "rate 2/1m",
+    null,
+  ]);
+});
+
+test("timer.get says that no process has the task of a due timer", async () => {
+  const service = new ServiceRig();
+  await service.call("job.enqueue", { jobs: [{ task: "mail", id: "mail" }] });
+  await service.rig.clock.advance("1m");
+  const { delayedBy } = ((await service.call("timer.get", { id: "mail" })) as TimerRow).timer;
+  equal(delayedBy, 'no process has the task "mail"');
+});
+
+test("timer.get says that all slots are taken, for callbacks, tasks and triggered runs", async () => {
+  const service = new ServiceRig({ concurrency: 1 });
+  const { rig } = service;
+  const hang = (): Promise<void> => new Promise(() => undefined);
+  rig.task("mail", hang);
+  await rig.add("hog", { after: 0 }, hang);
+  await rig.clock.advance("1s");
+  for (const id of ["due", "later"]) await rig.add(id, { after: id === "due" ? 0 : "1h" });
+  await rig.add("triggered", { every: "1h" });
+  await service.call("job.enqueue", { jobs: [{ task: "mail", id: "mail" }] });
+  await service.call("timer.trigger", { id: "triggered" });
+  await rig.clock.advance("1s");
+  const reasonOf = async (id: string) =>
+    ((await service.call("timer.get", { id })) as TimerRow).timer.delayedBy ?? null;
+  const full = "all slots are taken";
+  equal(await Promise.all(["hog", "due", "later", "triggered", "mail"].map(reasonOf)), [null, full, null, full, full]);
+});
+
+test("task.list and timer.get say which limit holds back a retry, once it is due", async () => {
+  const service = new ServiceRig();
+  const { rig } = service;
+  const fail = (): never => {
+    throw new Error("busy");
+  };
+  rig.task("mail", fail, { rate: "1/1h" });
+  await service.call("job.enqueue", { jobs: [{ task: "mail", id: "mail" }] });
+  const limits = async () => {
+    const [task] = (await service.call("task.list")) as TaskView[];
+    return [task?.delayedBy, ((await service.call("timer.get", { id: "mail" })) as TimerRow).timer.delayedBy ?? null];
+  };
+  await rig.clock.advance("10s");
+  equal(await limits(), [null, null]);
+  await rig.clock.advance("1m");
+  equal(await limits(), ["rate 1/1h", "rate 1/1h"]);
+});
+
+test.run();

@@ -1,0 +1,161 @@
+import { equal, is, ok } from "uvu/assert";
+import type { Page } from "../../../src/api/contract/results.ts";
+import { wholeList } from "../../../src/api/handlers/reads.ts";
+import type { TimerRow } from "../../../src/core/views/views.ts";
+import { isKronError } from "../../../src/primitives/errors.ts";
+import { ServiceRig } from "../../support/service-rig.ts";
+import { suite } from "../../support/suite.ts";
+
+const test = suite("timer.list");
+
+type TimerPage = Page<TimerRow>;
+
+async function list(service: ServiceRig, params: unknown = null): Promise<TimerPage[]> {
+  return (await service.collect("timer.list", params)) as TimerPage[];
+}
+
+function rowsOf(pages: readonly TimerPage[]): TimerRow[] {
+  return pages.flatMap(({ items }) => items);
+}
+
+function idsOf(pages: readonly TimerPage[]): string[] {
+  return rowsOf(pages).map(({ id }) => id);
+}
+
+async function withTimers(count: number, payload?: unknown): Promise<ServiceRig> {
+  const service = new ServiceRig();
+  const options = { every: "1h", ...(payload !== undefined && { payload }) } as const;
+  const scheduled = Array.from({ length: count }, (_, i) => service.rig.schedule(`timer-${i}`, options));
+  await service.rig.settle(Promise.all(scheduled));
+  return service;
+}
+
+test("timers arrive whole, as they were viewed", async () => {
+  const service = new ServiceRig();
+  const payload = { big: 2n ** 60n, bytes: new Uint8Array([1, 2]), text: "ü" };
+  await service.rig.add("cron", { cron: "0 9 * * MON", timezone: "Europe/Rome", history: { count: 5 }, payload });
+  await service.rig.add("fails", { every: "1m", retry: { maxAttempts: 2, base: "1h", jitter: false } }, () => {
+    throw new Error("boom");
+  });
+  await service.rig.clock.advance("90s");
+  const rows = rowsOf(await list(service));
+  equal(
+    rows.map(({ timer }) => timer),
+    [service.rig.view("cron"), service.rig.view("fails")],
+  );
+  is(rows[1]?.timer.state, "retrying");
+  is(rows[1]?.timer.lastError?.message, "boom");
+  is(rows[0]?.anchorMs, service.rig.engine.data.timers.anchorMs.get(0));
+});
+
+test("pages contain every timer once, sorted by ID", async () => {
+  const pages = await list(await withTimers(1_201));
+  ok(pages.length >= 3 && pages.every(({ items }) => items.length <= 500));
+  equal(idsOf(pages), Array.from({ length: 1_201 }, (_, i) => `timer-${i}`).sort());
+  is(pages.at(-1)?.next, undefined);
+});
+
+test("a page ends before 256 KiB, and a timer that is larger comes by itself", async () => {
+  // A view contains its payload twice, the second time in `options`.
+  const service = await withTimers(3, "x".repeat(50 * 1024));
+  await service.rig.add("large", { every: "1h", payload: "y".repeat(256 * 1024 - 10) });
+  await service.rig.add("small", { every: "1h" });
+  const pages = await list(service);
+  equal(
+    pages.map(({ items }) => items.length),
+    [1, 3, 1],
+  );
+});
+
+test("a payload as deep as any may be is carried", async () => {
+  const service = new ServiceRig();
+  let payload: unknown = "deepest";
+  for (let level = 0; level < 28; level++) payload = [payload];
+  await service.rig.add("deep", { every: "1h", payload });
+  equal(rowsOf(await list(service))[0]?.timer.payload, payload);
+});
+
+test("without timers there is one empty page", async () => {
+  equal(await list(new ServiceRig()), [{ items: [], next: undefined }]);
+});
+
+test("state and prefix leave out the others", async () => {
+  const service = await withTimers(30);
+  await service.rig.settle(service.rig.commands.pause("timer-7"));
+  await service.rig.settle(service.rig.commands.pause("timer-17"));
+  equal(idsOf(await list(service, { state: ["paused"] })), ["timer-17", "timer-7"]);
+  equal(idsOf(await list(service, { prefix: "timer-17", state: null })), ["timer-17"]);
+  equal(idsOf(await list(service, { state: ["dead"] })), []);
+});
+
+test("limit ends the list, and cursor continues where it ended", async () => {
+  const service = await withTimers(25);
+  const first = await list(service, { limit: 10 });
+  is(idsOf(first).length, 10);
+  const rest = await list(service, { cursor: idsOf(first).at(-1) });
+  equal([...idsOf(first), ...idsOf(rest)], idsOf(await list(service)));
+});
+
+test("wrong parameters are refused, with what may have been meant", async () => {
+  const service = new ServiceRig();
+  for (const [params, hint] of [
+    [{ state: ["pausd"] }, /Did you mean "paused"/],
+    [{ states: ["paused"] }, /Did you mean state/],
+    [{ limit: 0 }, undefined],
+    [{ cursor: -1 }, undefined],
+    [{ prefix: 1 }, undefined],
+    [[1], undefined],
+  ] as const) {
+    try {
+      await list(service, params);
+      ok(false, JSON.stringify(params));
+    } catch (error) {
+      ok(isKronError(error, "KRON_OPTION_INVALID"), String(error));
+      if (hint !== undefined) ok(hint.test(error.hint ?? ""), error.hint);
+    }
+  }
+});
+
+test("timers that are added or removed during the walk do not affect others", async () => {
+  const service = await withTimers(2_000);
+  const stream = service.open("timer.list", null, 1);
+  while (stream.items.length < 1) await turn();
+  is(stream.credit, 0, "the reader has stopped");
+  await service.rig.settle(Promise.all([0, 600, 1_999].map((i) => service.rig.commands.cancel(`timer-${i}`, false))));
+  await service.rig.add("late", { every: "1h" });
+  while (!stream.isOver) {
+    stream.grant(1);
+    await turn();
+  }
+  const ids = idsOf(stream.items as TimerPage[]);
+  is(new Set(ids).size, ids.length);
+  const stayed = Array.from({ length: 2_000 }, (_, i) => `timer-${i}`);
+  ok(stayed.every((id) => ids.includes(id)));
+});
+
+test("a walk ends when its client disconnects", async () => {
+  const service = await withTimers(2_000);
+  const stream = service.open("timer.list", null, 1);
+  while (stream.items.length < 1) await turn();
+  stream.cancel();
+  stream.credit = 100;
+  for (let turns = 0; turns < 10; turns++) await turn();
+  is(stream.items.length, 1);
+});
+
+test("timers with equal options share them in process, but each has its own instant", async () => {
+  const service = await withTimers(501);
+  for (const year of [2090, 2091]) await service.rig.add(`at ${year}`, { at: `${year}-01-01T00:00:00.000Z` });
+  const own = await wholeList(service.runtime, "timer.list", {});
+  const [first, second, ...others] = own.map(({ timer }) => timer.options);
+  equal([first?.at, second?.at], ["2090-01-01T00:00:00.000Z", "2091-01-01T00:00:00.000Z"]);
+  is(new Set(others).size, 1);
+  ok(Object.isFrozen(others[0]?.retry));
+  equal(rowsOf(await list(service)), own);
+});
+
+function turn(): Promise<void> {
+  return new Promise((resolve) => setImmediate(resolve));
+}
+
+test.run();

@@ -1,0 +1,137 @@
+import { equal, is, match, ok } from "uvu/assert";
+import { isKronError, type KronErrorCode } from "../../../src/primitives/errors.ts";
+import { ServiceRig } from "../../support/service-rig.ts";
+import { suite } from "../../support/suite.ts";
+
+const test = suite("timer methods");
+
+/** What the call is refused with. */
+async function refusal(service: ServiceRig, name: string, params: unknown, code: KronErrorCode): Promise<string> {
+  try {
+    await service.call(name, params);
+  } catch (error) {
+    ok(isKronError(error, code), String(error));
+    return `${error.message}; ${error.hint}`;
+  }
+  throw new Error(`Expected ${name} to be refused`);
+}
+
+test("timer.get gives a timer, and with orNull no error for an unknown one", async () => {
+  const service = new ServiceRig();
+  await service.rig.add("slow", { every: "1m" }, () => new Promise(() => undefined));
+  await service.rig.clock.advance("61s");
+  equal(await service.call("timer.get", { id: "slow" }), service.rig.row("slow"));
+  is(await service.call("timer.get", { id: "fast", orNull: true }), null);
+});
+
+test("an unknown id has a hint with the closest existing one", async () => {
+  const service = new ServiceRig();
+  await service.rig.add("nightly", { every: "1h" });
+  for (const name of ["timer.get", "timer.pause", "timer.resume", "timer.cancel", "timer.trigger", "timer.next"]) {
+    const said = await refusal(service, name, { id: "nigthly" }, "KRON_TIMER_NOT_FOUND");
+    is(said, 'Timer "nigthly" is not known; Did you mean "nightly"?', name);
+  }
+  match(await refusal(service, "timer.get", { id: "?" }, "KRON_TIMER_NOT_FOUND"), /`kron timer list`/);
+  match(await refusal(service, "timer.get", { id: 5 }, "KRON_OPTION_INVALID"), /Expected id to be a string, got 5/);
+  match(await refusal(service, "timer.get", null, "KRON_OPTION_INVALID"), /got undefined/);
+});
+
+test("pause, resume and cancel change existing timers", async () => {
+  const service = new ServiceRig();
+  await service.rig.add("a", { every: "1h" });
+  equal(await service.call("timer.pause", { id: "a" }), { timerId: "a", changed: true });
+  equal(await service.call("timer.pause", { id: "a" }), { timerId: "a", changed: false });
+  is(service.rig.view("a").state, "paused");
+  equal(await service.call("timer.resume", { id: "a" }), { timerId: "a", changed: true });
+  equal(await service.call("timer.cancel", { id: "a" }), { timerId: "a", changed: true });
+  is(service.rig.view("a").state, "cancelled");
+  match(await refusal(service, "timer.cancel", { id: "a", abort: "yes" }, "KRON_OPTION_INVALID"), /abort/);
+});
+
+test("a change right after the creation of a timer waits for it", async () => {
+  const service = new ServiceRig();
+  const options = { every: "1h", command: ["true"] };
+  const answers = ["schedule", "pause"].map((what) =>
+    service.call(`timer.${what}`, what === "pause" ? { id: "a" } : { id: "a", options }),
+  );
+  equal(await Promise.all(answers), [
+    { timerId: "a", action: "created" },
+    { timerId: "a", changed: true },
+  ]);
+  is(service.rig.view("a").state, "paused");
+});
+
+test("cancel with abort asks the run under way to stop", async () => {
+  const service = new ServiceRig();
+  let aborted: unknown;
+  await service.rig.add("a", { every: "1m" }, ({ signal }) => {
+    return new Promise((_, reject) => {
+      signal.addEventListener("abort", () => {
+        aborted = signal.reason;
+        reject(signal.reason);
+      });
+    });
+  });
+  await service.rig.clock.advance("61s");
+  await service.call("timer.cancel", { id: "a", abort: true });
+  ok(isKronError(aborted, "KRON_CONFLICT"));
+});
+
+test("trigger runs a timer with another payload", async () => {
+  const service = new ServiceRig();
+  const payloads: unknown[] = [];
+  await service.rig.add("a", { every: "1h", payload: { own: 1 } }, ({ payload }) => payloads.push(payload));
+  const answer = (await service.call("timer.trigger", { id: "a", payload: { mine: [1n] } })) as Record<string, unknown>;
+  equal([answer.timerId, answer.state], ["a", "running"]);
+  match(String(answer.runId), /^run_[0-9a-z]{10}$/);
+  await service.call("timer.trigger", { id: "a" });
+  equal(payloads, [{ mine: [1n] }, { own: 1 }]);
+});
+
+test("schedule accepts timers with a target, and refuses callbacks with a hint", async () => {
+  const service = new ServiceRig();
+  const options = { cron: "0 * * * *", command: ["true"] };
+  equal(await service.call("timer.schedule", { id: "c", options }), { timerId: "c", action: "created" });
+  equal(await service.call("timer.schedule", { id: "c", options }), { timerId: "c", action: "unchanged" });
+  const changed = { ...options, cron: "5 * * * *" };
+  equal(await service.call("timer.schedule", { id: "c", options: changed }), { timerId: "c", action: "updated" });
+  const said = await refusal(service, "timer.schedule", { id: "d", options: { every: "1h" } }, "KRON_OPTION_INVALID");
+  match(said, /module, command or http.*Only an application/);
+  const bad = { id: "d", options: { cron: "99 * * * *", command: ["x"] } };
+  match(await refusal(service, "timer.schedule", bad, "KRON_CRON_INVALID"), /minute/);
+  await refusal(service, "timer.schedule", { id: " ", options }, "KRON_ID_INVALID");
+  await refusal(service, "timer.schedule", { id: "d" }, "KRON_OPTION_INVALID");
+});
+
+test("next gives as many due times as were asked for", async () => {
+  const service = new ServiceRig();
+  await service.rig.add("hourly", { cron: "0 * * * *" });
+  await service.rig.add("once", { after: "5m" });
+  const next = (await service.call("timer.next", { id: "hourly", count: 10_000 })) as number[];
+  is(next.length, 10_000);
+  ok(next.every((atMs, i) => i === 0 || atMs - (next[i - 1] ?? 0) === 3_600_000));
+  is(((await service.call("timer.next", { id: "hourly" })) as number[]).length, 10);
+  is(((await service.call("timer.next", { id: "once", count: 3 })) as number[]).length, 1);
+  await refusal(service, "timer.next", { id: "once", count: 10_001 }, "KRON_OPTION_INVALID");
+});
+
+test("job.enqueue makes all jobs or none, each once", async () => {
+  const service = new ServiceRig();
+  const jobs = [{ task: "mail", payload: 1, id: "a" }, { task: "mail" }];
+  const [a, other] = (await service.call("job.enqueue", { jobs })) as { timerId: string; action: string }[];
+  equal([a, other?.action], [{ timerId: "a", action: "created" }, "created"]);
+  match(other?.timerId ?? "", /^mail:[\w-]{12}$/);
+  equal(await service.call("job.enqueue", { jobs: jobs.slice(0, 1) }), [{ timerId: "a", action: "unchanged" }]);
+  const half = [
+    { task: "mail", id: "b" },
+    { task: "mail", timeout: "soon" },
+  ];
+  match(await refusal(service, "job.enqueue", { jobs: half }, "KRON_DURATION_INVALID"), /timeout/);
+  match(await refusal(service, "timer.get", { id: "b" }, "KRON_TIMER_NOT_FOUND"), /"b"/);
+  match(
+    await refusal(service, "job.enqueue", null, "KRON_OPTION_INVALID"),
+    /a list of at most 1000 items, got undefined/,
+  );
+});
+
+test.run();

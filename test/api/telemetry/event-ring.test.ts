@@ -1,0 +1,75 @@
+import { equal, is, ok } from "uvu/assert";
+import { type EventCursor, maxRingEvents, openCursor, type RingEvent } from "../../../src/api/telemetry/event-ring.ts";
+import { fc } from "../../support/fast-check.ts";
+import { ServiceRig } from "../../support/service-rig.ts";
+import { suite } from "../../support/suite.ts";
+
+const test = suite("event ring");
+
+const numberOf = ({ event }: RingEvent): number => (event as { atMs: number }).atMs;
+
+function read(cursor: EventCursor, into: number[], limit = Number.POSITIVE_INFINITY): void {
+  for (let next = cursor.peek(), count = 0; next !== undefined && count < limit; next = cursor.peek(), count++) {
+    into.push(numberOf(next));
+    cursor.advance();
+  }
+}
+
+test("each cursor reads or drops every event it wants exactly once, in order", () => {
+  const subscriber = fc.record({ modulus: fc.integer({ min: 1, max: 5 }), maxBacklog: fc.constantFrom(1, 7, 1e6) });
+  const step = fc.record({ emitted: fc.constantFrom(0, 1, 20, 5_000), reader: fc.nat(), limit: fc.nat(3_000) });
+  fc.assert(
+    fc.property(fc.array(subscriber, { minLength: 1, maxLength: 3 }), fc.array(step), (subscribers, steps) => {
+      const { runtime } = new ServiceRig();
+      const readers = subscribers.map(({ modulus, maxBacklog }) => {
+        const seen: number[] = [];
+        const cursor = openCursor(runtime, {
+          names: ["clock"],
+          accepts: (event) => numberOf(event) % modulus === 0,
+          maxBacklog,
+          onDrop: (event) => seen.push(numberOf(event)),
+        });
+        return { modulus, seen, cursor };
+      });
+      let total = 0;
+      for (const { emitted, reader, limit } of steps) {
+        for (let i = 0; i < emitted; i++) runtime.events.emit("clock", { atMs: total++, deltaMs: 1 });
+        const chosen = readers[reader % readers.length];
+        if (chosen !== undefined) read(chosen.cursor, chosen.seen, limit);
+      }
+      for (const { modulus, seen, cursor } of readers) {
+        read(cursor, seen);
+        is(seen.length, Math.ceil(total / modulus));
+        ok(seen.every((number, at) => number === at * modulus));
+        cursor.close();
+      }
+      is(runtime.events.has("clock"), false);
+    }),
+    { numRuns: 30 },
+  );
+});
+
+test("a stalled cursor holds a bounded number of events and bytes, and costs other cursors nothing", () => {
+  for (const [message, count, maxHeld] of [
+    ["small", maxRingEvents + 10, maxRingEvents],
+    ["x".repeat(1024 * 1024), 40, 16],
+  ] as const) {
+    const { runtime } = new ServiceRig();
+    const [dropped, held, prompt]: [number[], number[], number[]] = [[], [], []];
+    const stalled = openCursor(runtime, { names: ["log"], onDrop: (event) => dropped.push(numberOf(event)) });
+    const other: EventCursor = openCursor(runtime, {
+      names: ["log"],
+      onEvent: () => read(other, prompt),
+      onDrop: () => prompt.push(-1),
+    });
+    const all = Array.from({ length: count }, (_, atMs) => atMs);
+    const line = { timerId: "a", runId: "run_0", attempt: 1, level: "info", message } as const;
+    for (const atMs of all) runtime.events.emit("log", { ...line, atMs });
+    read(stalled, held);
+    ok(held.length <= maxHeld && held.length >= maxHeld - 1, String(held.length));
+    equal([...dropped, ...held], all);
+    equal(prompt, all);
+  }
+});
+
+test.run();

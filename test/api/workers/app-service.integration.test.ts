@@ -1,0 +1,152 @@
+/** What an application may ask of the runtime it attaches to, in the right order and in the wrong one. */
+
+import * as assert from "uvu/assert";
+import type { ServedRuntime } from "../../../src/api/handlers/served-runtime.ts";
+import { idsMax, packRegistration } from "../../../src/api/workers/app-requests.ts";
+import { readRegistration } from "../../../src/engine/commands/registration.ts";
+import { Recurrences } from "../../../src/engine/scheduling/recurrences.ts";
+import { Kron } from "../../../src/index.ts";
+import { IpcClient, type IpcClientOptions } from "../../../src/ipc/client.ts";
+import type { IpcPeer } from "../../../src/ipc/methods.ts";
+import type { Link } from "../../../src/ports.ts";
+import { isKronError } from "../../../src/primitives/errors.ts";
+import { newAppId } from "../../../src/runtime/attached/app-processes.ts";
+import { lazyMethods } from "../../../src/runtime/local/serve.ts";
+import { systemClock } from "../../../src/system/system.ts";
+import { systemZones } from "../../../src/system/zone-source.ts";
+import { scratchDirectory } from "../../bin/command-line.ts";
+import { quiet } from "../../support/quiet.ts";
+import { codeOf } from "../../support/runtimes.ts";
+import { suite } from "../../support/suite.ts";
+
+const test = suite("app service");
+
+const dataDir = scratchDirectory();
+const holder = new Kron({ dataDir, logger: quiet, snapshot: "file" });
+const clients: IpcClient[] = [];
+const tuple = packRegistration(read("t", { cron: "0 9 * * *", payload: { n: 1 } }), 0);
+
+test.before(() => holder.start());
+test.after(async () => {
+  await Promise.all(clients.map((client) => client.close()));
+  await holder.shutdown();
+});
+
+test("app.attach must come before other requests about callbacks, and only once", async () => {
+  const client = await connect();
+  for (const method of ["app.schedule", "app.register", "app.ready", "app.drain"]) {
+    assert.is(await codeOf(() => client.call(method, null)), "KRON_IPC_PROTOCOL", method);
+  }
+  await client.link("app.attach", request());
+  assert.is(await codeOf(() => client.link("app.attach", request())), "KRON_IPC_PROTOCOL");
+  // The code is loaded now. It checks whether this connection has attached.
+  const other = await connect();
+  assert.is(await codeOf(() => other.call("app.ready")), "KRON_IPC_PROTOCOL");
+});
+
+test("connections during the load of the code share one service", async () => {
+  let services = 0;
+  const runtime = {
+    engine: { signals: {}, readerFormats: [] },
+    attaching: { begin: () => services++ },
+  } as unknown as Required<ServedRuntime>;
+  const attach = lazyMethods(runtime, quiet).get("app.attach");
+  assert.ok(attach?.kind === "link");
+  // Both requests are invalid, and the service refuses them.
+  const asked = [1, 2].map(() => attach.open("nobody", {} as Link, {} as IpcPeer));
+  for (const answer of asked) assert.is(await codeOf(async () => answer), "KRON_IPC_PROTOCOL");
+  assert.is(services, 1);
+});
+
+test("the parameters of app.attach are checked", async () => {
+  const client = await connect();
+  for (const params of [
+    1,
+    "x",
+    [],
+    {},
+    { ...request(), id: "worker" },
+    { ...request(), id: newAppId() + "n".repeat(200) },
+    { ...request(), tokens: ["1"] },
+    { ...request(), key: 1, instance: 0 },
+    { ...request(), key: "k", instance: "0" },
+    { ...request(), key: "k".repeat(101), instance: 0 },
+  ]) {
+    assert.is(await codeOf(() => client.link("app.attach", params)), "KRON_IPC_PROTOCOL", JSON.stringify(params));
+  }
+});
+
+test("a registration from an app is checked as one in this process", async () => {
+  const client = await attach();
+  const changed = (at: number, value: unknown): unknown[] =>
+    tuple.map((field, index) => (index === at ? value : field));
+  const codes: [params: unknown, code: string][] = [
+    [null, "KRON_IPC_PROTOCOL"],
+    [{}, "KRON_IPC_PROTOCOL"],
+    [tuple.slice(0, 4), "KRON_IPC_PROTOCOL"],
+    [changed(0, ""), "KRON_ID_INVALID"],
+    [changed(0, 5), "KRON_ID_INVALID"],
+    [changed(1, [99]), "KRON_IPC_PROTOCOL"],
+    [changed(1, [[0, "* * * * 99", "UTC", 0, 0], ...(tuple[1] as unknown[]).slice(1)]), "KRON_CRON_INVALID"],
+    [changed(2, "soon"), "KRON_IPC_PROTOCOL"],
+    [changed(3, "x".repeat(300_000)), "KRON_PAYLOAD_INVALID"],
+    [changed(4, -1), "KRON_IPC_PROTOCOL"],
+  ];
+  for (const [params, code] of codes) assert.is(await codeOf(() => client.call("app.schedule", params)), code);
+  assert.equal(await client.call("app.schedule", tuple), { timerId: "t", action: "created" });
+  assert.equal((await holder.status("t"))?.payload, { n: 1 });
+});
+
+test("app.register takes timers that are on record, and names those that are not", async () => {
+  const client = await attach();
+  await holder.schedule("here", { every: "1h" }, () => "here");
+  await holder.schedule("over", { every: "1h" }, () => "here");
+  await holder.cancel("over");
+  assert.equal(await client.call("app.register", { ids: ["here", "over", "none"] }), { unknown: ["over", "none"] });
+  for (const ids of [undefined, "here", [5], Array(idsMax + 1).fill("here")]) {
+    assert.is(await codeOf(() => client.call("app.register", { ids: ids ?? null })), "KRON_IPC_PROTOCOL");
+  }
+});
+
+test("an application that disconnects removes only its own callbacks", async () => {
+  const client = await attach();
+  await client.call("app.schedule", packRegistration(read("away", { every: "1h" }), 0));
+  await client.call("app.ready", { concurrency: 1 });
+  const lost = new Promise((resolve) =>
+    holder.on("run", ({ type, timerId }) => {
+      if (type === "RUN_LOST" && timerId === "away") resolve(undefined);
+    }),
+  );
+  // Nobody at the other end of the link answers.
+  await holder.trigger("away");
+  await client.call("app.drain");
+  const { state } = await holder.trigger("away");
+  assert.is(state, "waiting", "it takes no more");
+  await client.close();
+  await lost;
+  assert.ok(isKronError(await client.call("app.ready").then(undefined, (error) => error), "KRON_DISCONNECTED"));
+});
+
+test.run();
+
+/** A process of this machine that has ended. */
+function request(): object {
+  return { id: newAppId().replace(`/${process.pid}/`, `/${2 ** 22 + 1}/`), tokens: [], format: 1 };
+}
+
+function read(id: string, options: object) {
+  return readRegistration(id, options, new Recurrences(systemZones()), 1_700_000_000_000);
+}
+
+async function connect(): Promise<IpcClient> {
+  const options: IpcClientOptions = { clock: systemClock() };
+  const client = await IpcClient.connect(dataDir, options);
+  clients.push(client);
+  return client;
+}
+
+async function attach(): Promise<IpcClient> {
+  const client = await connect();
+  await client.link("app.attach", request());
+  return client;
+}

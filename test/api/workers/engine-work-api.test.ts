@@ -1,0 +1,393 @@
+import * as assert from "uvu/assert";
+import type { Claim } from "../../../src/api/contract/work-api.ts";
+import { checkState } from "../../../src/core/checks/invariants.ts";
+import { parseRunId, type Run } from "../../../src/core/model/run.ts";
+import { RunCommands } from "../../../src/engine/commands/run-commands.ts";
+import { viewRun } from "../../../src/engine/views.ts";
+import { isKronError } from "../../../src/primitives/errors.ts";
+import { EngineRig } from "../../support/engine-rig.ts";
+import { suite } from "../../support/suite.ts";
+import { nameOf, WorkerRig } from "../../support/worker-rig.ts";
+
+const test = suite("api/engine-work-api");
+
+test("claim() gives a run that is due, report() ends it, and history has the worker", async () => {
+  const rig = new EngineRig();
+  const work = new WorkerRig(rig);
+  await rig.add("t", { every: "10s", task: "mail", payload: { to: "a" } });
+  assert.equal(await work.claim("w"), []);
+  await rig.clock.advance("10s");
+  const claim = await work.claimOne("w");
+  assert.equal(claim.timerId, "t");
+  assert.equal([claim.task, claim.payload, claim.attempt, claim.maxAttempts], ["mail", { to: "a" }, 1, 3]);
+  assert.ok(claim.fencingToken > 0);
+  assert.is(claim.idempotencyKey, "t:2026-01-01T00:00:10.000Z");
+  assert.is(rig.view("t").state, "running");
+  await rig.clock.advance("2s");
+  assert.equal(await work.succeed("w", claim, "sent"), ["ok"]);
+  assert.equal(await work.succeed("w", claim), ["not-active"]);
+  const [row] = rig.history("t");
+  assert.equal([row?.outcome, row?.durationMs, row?.result], ["SUCCEEDED", 2_000, "sent"]);
+  assert.equal(rig.runEvents("t"), ["RUN_DUE 0", "RUN_CLAIMED 1", "RUN_SUCCEEDED 1"]);
+  assert.is(rig.view("t").nextRunAtMs, rig.clock.nowMs() + 10_000);
+  assert.equal(checkState(rig.engine.data), []);
+});
+
+test("claim() waits, and the run that becomes due goes to the worker that has waited longest, at once", async () => {
+  const rig = new EngineRig();
+  const work = new WorkerRig(rig);
+  await rig.add("t", { every: "10s", task: "mail" });
+  const answers: string[] = [];
+  const ask = (name: string, tasks: string[]) =>
+    work.ask(name, { waitMs: 60_000, tasks }).then((claims) => {
+      answers.push(`${name} ${claims.length}@${(rig.clock.nowMs() - Date.parse("2026-01-01")) / 1_000}`);
+    });
+  const all = [ask("other", ["print"]), ask("first", ["print", "mail"]), ask("second", ["mail"])];
+  await rig.clock.advance("10s");
+  assert.equal(answers, ["first 1@10"]);
+  await rig.clock.advance("60s");
+  await Promise.all(all);
+  // The first one has said nothing for the length of its lease, so the run continues elsewhere.
+  assert.equal(answers, ["first 1@10", "second 1@40", "other 0@60"]);
+});
+
+test("if a lease is not renewed, it expires, the run continues at once, and the old token is invalid", async () => {
+  const rig = new EngineRig();
+  const work = new WorkerRig(rig);
+  await rig.add("t", { after: "1s", task: "mail", retry: { maxAttempts: 1, maxInterruptions: 1 } });
+  await rig.clock.advance("1s");
+  const lost = await work.claimOne("frozen");
+  await rig.clock.advance("29s");
+  assert.is(rig.view("t").state, "running");
+  await rig.clock.advance("2s");
+  assert.is(rig.view("t").state, "retrying");
+  assert.equal(await work.succeed("frozen", lost), ["not-active"]);
+  const claim = await work.claimOne("w");
+  assert.equal([claim.runId, claim.attempt, claim.idempotencyKey], [lost.runId, 2, lost.idempotencyKey]);
+  assert.ok(claim.fencingToken > lost.fencingToken);
+  assert.equal(await work.report("frozen", { ...nameOf(lost), outcome: "succeeded" }), ["not-owner"]);
+  assert.equal(await work.report("w", { ...nameOf(lost), outcome: "succeeded" }), ["stale-token"]);
+  assert.equal(await work.fail("w", claim), ["ok"]);
+  const [row] = rig.history("t");
+  assert.is(row?.outcome, "DEAD");
+  assert.equal(
+    row?.failures.map(({ outcome, error }) => [outcome, error.code ?? error.message]),
+    [
+      ["LOST", "KRON_LEASE_LOST"],
+      ["FAILED", "boom"],
+    ],
+  );
+  assert.equal(
+    rig
+      .eventsOf("worker")
+      .map(({ type, workerId }) => `${type} ${workerId}`)
+      .slice(0, 2),
+    ["WORKER_REGISTERED frozen", "WORKER_LOST frozen"],
+  );
+  assert.equal(checkState(rig.engine.data), []);
+});
+
+test("a result that came in time counts if the process stood still before it was read", async () => {
+  const rig = new EngineRig();
+  const work = new WorkerRig(rig);
+  const { clock } = rig;
+  for (const id of ["ends", "hangs"]) await rig.add(id, { after: 0, task: "mail", timeout: "5s" });
+  await rig.add("other", { every: "100ms" }, () => undefined);
+  const [first, second] = [await work.claimOne("w"), await work.claimOne("w")];
+  const monotonicMs = clock.monotonicMs.bind(clock);
+  clock.monotonicMs = () => monotonicMs() + 60_000;
+  await clock.advance("500ms");
+  assert.equal(await work.succeed("w", first), ["ok"]);
+  await clock.advance("1m");
+  assert.equal(await work.succeed("w", second), ["not-active"]);
+});
+
+test("a worker whose lease has expired gets no runs, though its request still waits", async () => {
+  const rig = new EngineRig();
+  const work = new WorkerRig(rig);
+  await rig.add("t", { after: "1s", task: "mail", retry: { maxAttempts: 2, backoff: "fixed", base: "1s" } });
+  await rig.clock.advance("1s");
+  await work.claimOne("frozen");
+  const frozen = work.ask("frozen", { waitMs: 60_000 });
+  const alive = work.ask("alive", { waitMs: 60_000 });
+  await rig.clock.advance("40s");
+  assert.is((await frozen).length, 0);
+  assert.is((await alive)[0]?.attempt, 2);
+});
+
+test("a worker that registers again with a shorter lease has it for its current runs too", async () => {
+  const rig = new EngineRig();
+  const work = new WorkerRig(rig);
+  await rig.add("t", { after: 0, task: "mail" });
+  const introduce = (leaseMs: number) =>
+    rig.settle(work.api.registerWorker({ id: "w", tenant: null, tasks: ["mail"], leaseMs }));
+  await introduce(3_600_000);
+  await work.claimOne("w");
+  await rig.clock.advance("1m");
+  await introduce(10_000);
+  await rig.clock.advance("9s");
+  assert.is(rig.view("t").state, "running", "it has just been heard of");
+  await rig.clock.advance("2s");
+  assert.is(rig.view("t").state, "retrying");
+  assert.equal(
+    (await work.api.workers()).map(({ state }) => state),
+    ["lost"],
+  );
+});
+
+test("workers that were silent while the disk was full are lost when it accepts changes again", async () => {
+  const rig = new EngineRig();
+  const work = new WorkerRig(rig);
+  const introduce = (id: string, tasks: string[]) =>
+    rig.settle(work.api.registerWorker({ id, tenant: null, tasks, leaseMs: 30_000 }));
+  for (const id of ["back", "gone"]) await introduce(id, ["mail"]);
+  rig.log.isFull = true;
+  await rig.clock.advance("31s");
+  rig.log.isFull = false;
+  await introduce("back", ["mail", "print"]);
+  await rig.clock.advance("10s");
+  assert.equal(
+    (await work.api.workers()).map(({ id, state }) => `${id} ${state}`),
+    ["back alive", "gone lost"],
+  );
+});
+
+test("heartbeats renew leases, and a restart leaves them with their workers", async () => {
+  const rig = new EngineRig();
+  const work = new WorkerRig(rig);
+  await rig.add("t", { after: "1s", task: "mail" });
+  await rig.clock.advance("1s");
+  const claim = await work.claimOne("w");
+  for (let i = 0; i < 6; i++) {
+    await rig.clock.advance("20s");
+    if (i === 3) work.restart();
+    assert.equal(await rig.settle(work.api.heartbeat("w", null)), { known: true, stop: [] });
+  }
+  assert.is(rig.view("t").state, "running");
+  assert.equal(await work.succeed("w", claim), ["ok"]);
+  assert.is(rig.view("t").state, "completed");
+});
+
+test("a claim() whose worker has disconnected leaves its runs to others", async () => {
+  const rig = new EngineRig();
+  const work = new WorkerRig(rig);
+  await rig.add("t", { every: "10s", task: "mail" });
+  const gone = new AbortController();
+  const waiting = work.ask("gone", { waitMs: 60_000, signal: gone.signal });
+  gone.abort();
+  assert.equal(await rig.settle(waiting), []);
+  await rig.clock.advance("10s");
+  const late = new AbortController();
+  const claiming = work.ask("late", { signal: late.signal });
+  // Its claim is on the way to the log.
+  queueMicrotask(() => queueMicrotask(() => queueMicrotask(() => late.abort())));
+  assert.equal(await rig.settle(claiming), []);
+  const claim = await work.claimOne("w");
+  assert.is(claim.attempt, 1);
+  assert.equal(checkState(rig.engine.data), []);
+});
+
+test("claim() under the same request id gives the same attempts, as far as they are still the worker's", async () => {
+  const rig = new EngineRig();
+  const work = new WorkerRig(rig);
+  for (const id of ["a", "b"]) await rig.add(id, { every: "10s", task: "mail" });
+  await rig.clock.advance("10s");
+  const claims = await work.claim("w", { max: 5, requestId: "r" });
+  assert.is(claims.length, 2);
+  assert.equal(await work.claim("w", { max: 5, requestId: "r" }), claims);
+  assert.equal(await work.claim("other", { max: 5, requestId: "r" }), []);
+  await work.succeed("w", claims[0] as Claim);
+  assert.equal(await work.claim("w", { max: 5, requestId: "r" }), claims.slice(1));
+});
+
+test("claim() with the same request id gives no runs that are being released", async () => {
+  const rig = new EngineRig();
+  const work = new WorkerRig(rig);
+  await rig.add("t", { after: 0, task: "mail" });
+  const claim = await work.claimOne("w", { requestId: "r" });
+  rig.log.isHeld = true;
+  // Its connection was lost before it had the answer, and it asks again over a new one.
+  const released = work.report("w", { ...nameOf(claim), outcome: "released" });
+  await rig.clock.settle();
+  const again = work.ask("w", { requestId: "r" });
+  await rig.clock.settle();
+  rig.log.release();
+  assert.equal([await released, await rig.settle(again)], [["ok"], []]);
+  assert.is((await work.claimOne("w")).attempt, 1);
+});
+
+test("a repeated claim() during the first one gets the same answer, and writes nothing", async () => {
+  const rig = new EngineRig();
+  const work = new WorkerRig(rig);
+  await rig.add("a", { after: "10s", task: "mail" });
+  await rig.add("b", { cron: "*/10 * * * * *", task: "print" });
+  await work.claim("w");
+  await rig.clock.advance("10s");
+  const running = await work.claimOne("other", { tasks: ["print"] });
+  rig.log.isHeld = true;
+  const wish = { tasks: ["mail", "print"], requestId: "r" };
+  const [first, again] = [work.ask("w", wish), work.ask("w", { ...wish, waitMs: 60_000 })];
+  await rig.clock.settle();
+  rig.log.release();
+  const claims = await rig.settle(first);
+  assert.is(claims.length, 1);
+  await rig.clock.advance("15s");
+  // Now occurrences were skipped. This is proposed with the next request for work.
+  await work.succeed("other", running);
+  assert.equal(await rig.settle(again), claims);
+  assert.ok(rig.store.entries().length < 20, `${rig.store.entries().length} entries`);
+});
+
+test("report() with the same request id accepts the rest of the results, in any number of log entries", async () => {
+  const rig = new EngineRig();
+  const work = new WorkerRig(rig);
+  for (let n = 0; n < 20; n++) await rig.add(`t${n}`, { after: 0, task: "mail" });
+  const claims = await work.claim("w", { max: 20 });
+  const result = "x".repeat(60_000);
+  const send = async (count: number): Promise<number> => {
+    const reports = claims
+      .slice(0, count)
+      .map((claim) => ({ ...nameOf(claim), outcome: "succeeded", result }) as const);
+    const results = await rig.settle(work.api.report("w", undefined, reports, "r"));
+    return results.filter(({ ok }) => ok).length;
+  };
+  assert.equal([await send(1), await send(20), await send(20)], [1, 20, 20]);
+  assert.equal([rig.engine.data.runs.size, rig.history("t19")[0]?.outcome], [0, "SUCCEEDED"]);
+});
+
+test("claim() gives no more than 4 MiB of payloads at a time, and the rest with the next answer", async () => {
+  const rig = new EngineRig();
+  const work = new WorkerRig(rig);
+  const payload = "x".repeat(250_000);
+  for (let n = 0; n < 20; n++) await rig.add(`t${n}`, { every: "1h", task: "mail", payload });
+  await rig.clock.advance("1h");
+  assert.equal([(await work.claim("w", { max: 20 })).length, (await work.claim("w", { max: 20 })).length], [17, 3]);
+});
+
+test("claim() distributes due runs among the waiting workers", async () => {
+  const rig = new EngineRig();
+  const work = new WorkerRig(rig);
+  for (let n = 0; n < 6; n++) await rig.add(`t${n}`, { every: "10s", task: "mail" });
+  const all = ["a", "b", "c"].map((name) => work.ask(name, { max: 6, waitMs: 60_000 }));
+  await rig.clock.advance("10s");
+  assert.equal(
+    (await Promise.all(all)).map(({ length }) => length),
+    [2, 2, 2],
+  );
+});
+
+test("the worker of a cancelled or late run gets a request to stop, and has its grace", async () => {
+  const rig = new EngineRig();
+  const work = new WorkerRig(rig);
+  await rig.add("t", { after: 0, task: "mail", timeout: "10s", grace: "5s", retry: false });
+  await rig.add("u", { after: 0, task: "mail", grace: "5s" });
+  const claims = await work.claim("w", { max: 2 });
+  await rig.clock.advance("10s");
+  const told = await rig.settle(work.api.heartbeat("w", null));
+  assert.equal(
+    told.stop.map(({ reason }) => reason),
+    ["timeout"],
+  );
+  await rig.clock.advance("5s");
+  assert.equal([rig.view("t").state, rig.history("t")[0]?.failures[0]?.ending], ["dead", "given-up"]);
+  const [, second] = claims;
+  assert.ok(second !== undefined);
+  await rig.settle(rig.commands.cancel("u", true));
+  const { stop } = await rig.settle(work.api.heartbeat("w", null));
+  assert.equal(stop, [{ ...nameOf(second), reason: "timer-cancelled" }]);
+  assert.equal(await work.fail("w", second), ["ok"]);
+  assert.is(rig.history("u")[0]?.outcome, "CANCELLED");
+});
+
+test("a cancelled run is given to no other worker when it is released", async () => {
+  const rig = new EngineRig();
+  const work = new WorkerRig(rig);
+  await rig.add("t", { after: 0, task: "mail" });
+  const claim = await work.claimOne("w");
+  const { state } = await new RunCommands(rig.engine, rig.commands, rig.source).cancel(claim.runId);
+  assert.is(state, "stopping");
+  assert.equal(await work.report("w", { ...nameOf(claim), outcome: "released" }), ["ok"]);
+  assert.equal(await work.claim("other"), []);
+  assert.equal([rig.history("t")[0]?.outcome, rig.history("t")[0]?.reason], ["CANCELLED", "requested"]);
+  assert.equal(checkState(rig.engine.data), []);
+});
+
+test("heartbeat() renews only the leases of the runs that the worker lists", async () => {
+  const rig = new EngineRig();
+  const work = new WorkerRig(rig);
+  for (const id of ["a", "b"]) await rig.add(id, { after: 0, task: "mail" });
+  const [a, b] = await work.claim("w", { max: 2 });
+  assert.ok(a !== undefined && b !== undefined);
+  for (let n = 0; n < 3; n++) {
+    await rig.clock.advance("15s");
+    await rig.settle(work.api.heartbeat("w", null, [{ ...nameOf(a), progress: n }], [a.runId]));
+  }
+  assert.equal([rig.view("a").state, rig.view("b").state], ["running", "retrying"]);
+  assert.is(viewRun(rig.engine, rig.engine.data.runs.get(parseRunId(a.runId) ?? 0) as Run).progress, 2);
+  const { known, stop } = await rig.settle(work.api.heartbeat("w", null, [{ ...nameOf(b), progress: 1 }]));
+  assert.equal([known, stop.map(({ reason }) => reason)], [true, ["lost"]]);
+  assert.equal(await rig.settle(work.api.heartbeat("nobody", null)), { known: false, stop: [] });
+});
+
+test("heartbeat() drops progress of more than 4 KiB, but renews the lease", async () => {
+  const rig = new EngineRig();
+  const work = new WorkerRig(rig);
+  await rig.add("t", { after: 0, task: "mail" });
+  const claim = await work.claimOne("w");
+  const tell = (value: string): Promise<unknown> =>
+    rig.settle(work.api.heartbeat("w", null, [{ ...nameOf(claim), progress: value }]).then(() => "kept", codeOf));
+  for (let n = 0; n < 3; n++) {
+    await rig.clock.advance("15s");
+    assert.is(await tell("x".repeat(4_094)), "KRON_PAYLOAD_INVALID");
+  }
+  assert.is(rig.view("t").state, "running");
+  assert.is(await tell("x".repeat(4_093)), "kept");
+});
+
+test("a timer for workers waits without a limit, and its misfire policy applies to missed occurrences", async () => {
+  const rig = new EngineRig();
+  const work = new WorkerRig(rig);
+  await rig.add("often", { every: "1m", task: "mail", overlap: "skip" });
+  await rig.add("once", { after: "1m", task: "mail" });
+  await rig.clock.advance("10m");
+  assert.equal([rig.view("often").state, rig.view("once").state], ["waiting", "waiting"]);
+  assert.equal(rig.history("often"), []);
+  const claims = await work.claim("w", { max: 9 });
+  assert.equal(
+    claims.map(({ timerId, missedCount }) => [timerId, missedCount]),
+    [
+      ["often", 9],
+      ["once", 0],
+    ],
+  );
+  assert.equal(rig.account("often"), ["MISSED(late) 9x@60"]);
+});
+
+test("invalid progress in a final report doesn't lose its result", async () => {
+  const rig = new EngineRig();
+  const work = new WorkerRig(rig);
+  await rig.add("t", { after: 0, task: "mail" });
+  const report = { ...nameOf(await work.claimOne("w")), outcome: "succeeded", progress: "x".repeat(5_000) } as const;
+  assert.equal(await rig.settle(work.api.report("w", null, [report])), [{ ok: true }]);
+  assert.is(rig.view("t").succeededCount, 1);
+});
+
+test("a worker's attempt keeps the timeout it was claimed with when its timer is updated", async () => {
+  const rig = new EngineRig();
+  const work = new WorkerRig(rig);
+  await rig.add("t", { every: "1d", task: "mail", timeout: "1h" });
+  await rig.settle(rig.commands.trigger("t", undefined, 0));
+  const claim = await work.claimOne("w");
+  await rig.add("t", { every: "1d", task: "mail", timeout: "1s" });
+  await rig.clock.advance("20s");
+  await work.api.heartbeat("w", null);
+  await rig.clock.advance("20s");
+  await work.succeed("w", claim);
+  assert.is(rig.runEvents("t").at(-1), "RUN_SUCCEEDED 1");
+});
+
+test.run();
+
+function codeOf(error: unknown): unknown {
+  return isKronError(error) ? error.code : error;
+}

@@ -1,0 +1,266 @@
+/** The timers that crontab entries become, and the reported differences. */
+
+import * as assert from "uvu/assert";
+import { readCrontab } from "../../../bin/commands/config/crontab-lines.ts";
+import {
+  type CheckTimer,
+  type CrontabSettings,
+  type CrontabTimers,
+  crontabTimers,
+} from "../../../bin/commands/config/crontab-timers.ts";
+import { crontabDifferences } from "../../../bin/commands/config/import-crontab.ts";
+import type { ScheduleOptions } from "../../../src/core/options/options.ts";
+import { readRegistration } from "../../../src/engine/commands/registration.ts";
+import { Recurrences } from "../../../src/engine/scheduling/recurrences.ts";
+import { systemZones } from "../../../src/system/zone-source.ts";
+import { suite } from "../../support/suite.ts";
+
+const test = suite("crontab timers");
+
+// What cron takes literally and Kron would take for a reference to a variable.
+const reference = `\${env:HOME}`;
+
+const settings: CrontabSettings = {
+  zone: "Europe/Riga",
+  home: "/home/ada",
+  user: "ada",
+  users: "refuse",
+  idPrefix: "cron:",
+  runuser: "/usr/sbin/runuser",
+  localUsers: new Set(["ada", "www-data", "mail"]),
+  homeOf: (user) => (["ada", "www-data", "mail"].includes(user) ? `/home/${user}` : undefined),
+  isDirectory: (path) => path !== "/absent",
+};
+
+const recurrences = new Recurrences(systemZones());
+const check: CheckTimer = (id, options) => readRegistration(id, options, recurrences, 0);
+
+function make(text: string, more: Partial<CrontabSettings> = {}, isSystem = false): CrontabTimers {
+  return crontabTimers(readCrontab(text, isSystem).entries, { ...settings, ...more }, check);
+}
+
+function onlyOptions(text: string, more: Partial<CrontabSettings> = {}, isSystem = false): ScheduleOptions {
+  const { timers, problems } = make(text, more, isSystem);
+  assert.equal(problems, []);
+  const [timer] = timers;
+  assert.ok(timer !== undefined && timers.length === 1);
+  return timer.options;
+}
+
+test("an entry becomes a command that runs as under cron", () => {
+  assert.equal(onlyOptions("*/5 1-3 * * mon  ./backup.sh --all"), {
+    cron: "*/5 1-3 * * mon",
+    timezone: "Europe/Riga",
+    command: "./backup.sh --all",
+    shell: true,
+    cwd: "/home/ada",
+    overlap: "allow",
+    misfire: "skip",
+    retry: false,
+  });
+});
+
+test("cronie's random ranges become hashed ranges, and its logging flags are dropped", () => {
+  for (const [line, cron] of [
+    ["0~59 3 * * * job", "H(0-59) 3 * * *"],
+    ["~ ~5 20~ * mon~fri job", "H(0-59) H(0-5) H(20-28) * H(mon-fri)"],
+    ["0~29/10,45 * * * ~ job", "H(0-29)/10,45 * * * H(0-6)"],
+    ["-*/15 * * * * job", "*/15 * * * *"],
+    ["-@daily -n job", "@daily"],
+  ] as const) {
+    const options = onlyOptions(line);
+    assert.equal([options.cron, options.command], [cron, "job"]);
+  }
+  assert.is(onlyOptions("-0 3 * * * ada -n job -n", {}, true).command, "job -n");
+});
+
+test("variables go along, those that speak to cron do not", () => {
+  const text = `MAILTO=x\nCRON_TZ=UTC\nPATH=/opt/bin:$PATH\nREF="${reference}"\nHOME=/srv\n@daily job%in`;
+  const options = onlyOptions(text);
+  assert.equal(options.env, { PATH: "/opt/bin:$PATH", REF: `$${reference}`, HOME: "/srv" });
+  assert.is(options.timezone, "UTC");
+  assert.is(options.cwd, "/srv");
+  assert.is(options.payload, "in\n");
+  assert.is(options.cron, "@daily");
+});
+
+test("another SHELL is executed as a program", () => {
+  const { command, shell } = onlyOptions("SHELL=/bin/bash\n@daily echo $((1 + 2)) \\%");
+  assert.equal(command, ["/bin/bash", "-c", "echo $((1 + 2)) %"]);
+  assert.is(shell, undefined);
+  assert.is(onlyOptions("SHELL=/bin/sh\n@daily x").shell, true);
+});
+
+test("users of the system's crontab are refused, ignored or obeyed, as is asked for", () => {
+  const text = "@daily ada own\n@daily www-data theirs\n@daily nobody-here x";
+  const refused = make(text, {}, true);
+  assert.is(refused.timers.length, 1);
+  assert.equal(
+    refused.problems.map(({ line, column }) => [line, column]),
+    [
+      [2, 8],
+      [3, 8],
+    ],
+  );
+  assert.match(refused.problems[0]?.message ?? "", /ada, who runs Kron here, got one of www-data/);
+
+  const same = make(text, { users: "same" }, true);
+  assert.is(same.problems.length, 1, "who is no user is refused in any case: it may be a crontab without users");
+  assert.is(same.timers[1]?.options.command, "theirs");
+
+  const others = make(text, { users: "runuser" }, true);
+  assert.equal(
+    others.problems.map(({ message }) => message),
+    ["Expected a user of this machine, got nobody-here"],
+  );
+  const { command, env, cwd } = others.timers[1]?.options ?? {};
+  assert.equal((command as string[]).slice(0, 5), ["/usr/sbin/runuser", "-u", "www-data", "--", "/bin/sh"]);
+  assert.equal((command as string[]).slice(-3), ["/bin/sh", "-c", "theirs"]);
+  assert.equal(env, { HOME: "/home/www-data", LOGNAME: "www-data", SHELL: "/bin/sh", PATH: "/usr/bin:/bin" });
+  assert.is(cwd, "/");
+});
+
+test("an entry continues with its timer when its time, its arguments or its line change", () => {
+  type Known = NonNullable<Parameters<typeof crontabTimers>[3]>;
+  const made = (text: string, known?: Known, taken?: ReadonlySet<string>): Known => {
+    const { timers, problems } = crontabTimers(readCrontab(text, false).entries, settings, check, known, taken);
+    assert.equal(problems, []);
+    return new Map(timers.map(({ id, options }) => [id, check(id, options)]));
+  };
+  const times = (known: Known): string[] =>
+    [...known].map(
+      ([id, { definition }]) => `${id} ${"expression" in definition.schedule ? definition.schedule.expression : ""}`,
+    );
+  const before = made("0 1 * * * /x/play a\n0 2 * * * /x/play a\n0 3 * * * /x/play a");
+  assert.equal(times(before), ["cron:play 0 1 * * *", "cron:play-2 0 2 * * *", "cron:play-3 0 3 * * *"]);
+  assert.equal(times(made("0 3 * * * /x/play a\n0 2 * * * /x/play a", before)), [
+    "cron:play-3 0 3 * * *",
+    "cron:play-2 0 2 * * *",
+  ]);
+  assert.equal(times(made("0 1 * * * /x/play b\n5 2 * * * /x/play a", before)), [
+    "cron:play 0 1 * * *",
+    "cron:play-2 5 2 * * *",
+  ]);
+  assert.equal(times(made("0 1 * * * /x/play a", undefined, new Set(["cron:play"]))), ["cron:play-2 0 1 * * *"]);
+  assert.equal(times(made("0 9 * * * /x/other", before)), ["cron:other 0 9 * * *"]);
+});
+
+test("what cron reads otherwise is read as cron does, or named", () => {
+  assert.is(onlyOptions("*/90 */30 * * * a").cron, "*/60 */24 * * *");
+  assert.is(onlyOptions("5/15,7 * * * 1/2 a").cron, "5 * * * 1");
+  assert.is(onlyOptions("* * * * * printf 'a\\\\nb' \\x \\% %c\\\\d").command, "printf 'a\\nb' \\x % ");
+  const text =
+    "0 0 31 2 * off\n0 0 * * 5#2 a\n0 0 * * fri-sun b\n0 0 * * mon-fri c\n* * * * * echo d\n@daily e &\n@daily f >>/x 2>&1\n@daily g >/dev/null";
+  const crontab = readCrontab(text, false);
+  const made = crontabTimers(crontab.entries, settings, check);
+  assert.is(made.timers.length, 7);
+  const lines = Object.fromEntries(crontabDifferences(crontab, made, settings).map((one) => [one.code, one.lines]));
+  assert.equal(lines["never-due"], [1]);
+  assert.equal(lines["other-reading"], [2, 3]);
+  assert.equal(lines.background, [6]);
+  assert.equal(lines.writes, [7]);
+});
+
+test("a line with a field for seconds is refused, and a command that only begins like a field is not", () => {
+  for (const last of ["*", "?", "1-5", "*/2", "0,6", "MON-FRI"]) {
+    for (const isSystem of [false, true]) {
+      const { entries, problems } = readCrontab(`0 0 3 * * ${last} ada report`, isSystem);
+      assert.equal([entries, problems.map(({ column }) => column)], [[], [11]], last);
+      assert.match(problems[0]?.hint ?? "", /seconds/);
+    }
+  }
+  for (const command of ["7z a x", "2>/dev/null x", "mon -d", "MONITOR=1 x"]) onlyOptions(`0 3 * * * ${command}`);
+});
+
+test("a crontab of the other kind is recognised by its users", () => {
+  assert.match(make("@daily www-data run-parts /etc/x").problems[0]?.hint ?? "", /--system/);
+  assert.is(make("@daily mail -s hi ada").problems.length, 0, "a program, too");
+  assert.match(make("@daily rsync -a /home /backup", { users: "same" }, true).problems[0]?.message ?? "", /got rsync/);
+});
+
+test("a home that is missing stops no command", () => {
+  assert.is(onlyOptions("HOME=/absent\n@daily a").cwd, "/");
+});
+
+test("a background process continues after its command", () => {
+  assert.is(onlyOptions("@reboot it's &").command, "$(command -v setsid) /bin/sh -c 'it'\\''s &' >/dev/null 2>&1");
+  assert.is(onlyOptions("@daily a && b").command, "a && b");
+});
+
+test("errors of Kron's grammar have their place in the file", () => {
+  const { problems, timers } = make("X=1\n  0 25 * * * a\n*/0 * * * * b\n0^59 * * * * c\n@dayly d\n@daily ok");
+  assert.is(timers.length, 1);
+  assert.equal(
+    problems.map(({ line, column }) => [line, column]),
+    [
+      [2, 5],
+      [3, 3],
+      [4, 1],
+      [5, 1],
+    ],
+  );
+  assert.match(problems[3]?.hint ?? "", /@daily/);
+});
+
+test("a wrong time zone is reported with the variable that has it", () => {
+  const { problems } = make("CRON_TZ=GMT+2\n@daily a");
+  assert.is(problems[0]?.message, "Expected an IANA time zone in the line CRON_TZ=GMT+2");
+});
+
+test("errors of schedule() are reported too", () => {
+  const { problems } = make(`HOME=${"x".repeat(5_000)}\n@daily a`);
+  assert.is(problems[0]?.line, 2);
+  assert.match(problems[0]?.message ?? "", /cwd/);
+});
+
+test("other errors than those of options are passed on", () => {
+  const boom = new TypeError("boom");
+  assert.throws(
+    () =>
+      crontabTimers(readCrontab("@daily a", false).entries, settings, () => {
+        throw boom;
+      }),
+    (error: unknown) => error === boom,
+  );
+});
+
+test("differences have the lines they concern", () => {
+  const text = [
+    "MAILTO=ada",
+    "PATH=/bin:$PATH",
+    "*/7 * * * * uneven",
+    "*/5 */2 * * * even\r",
+    "@reboot r",
+    "RANDOM_DELAY=5",
+    "CRON_TZ=UTC",
+    "TZ=UTC",
+    "SHELL=/bin/bash",
+    "0 0 * * * a%b",
+  ].join("\n");
+  const crontab = readCrontab(text, false);
+  const made = crontabTimers(crontab.entries, settings, check);
+  const lines = Object.fromEntries(crontabDifferences(crontab, made, settings).map((one) => [one.code, one.lines]));
+  for (const code of ["time-zone", "clock-changes", "overlap", "missed", "failure", "output", "environment"]) {
+    assert.equal(lines[code], [], code);
+  }
+  assert.equal(lines.mail, [1]);
+  assert.equal(lines["literal-value"], [2]);
+  assert.equal(lines["uneven-step"], [3]);
+  assert.equal(lines["carriage-return"], [4]);
+  assert.equal(lines.reboot, [5]);
+  for (const code of ["random-delay", "cron-tz", "tz", "shell", "percent"]) assert.equal(lines[code], [10], code);
+  assert.is(lines.user, undefined);
+});
+
+test("the handling of other users is reported", () => {
+  const crontab = readCrontab("@daily ada a\n@daily www-data b", true);
+  for (const users of ["same", "runuser"] as const) {
+    const asked = { ...settings, users };
+    const made = crontabTimers(crontab.entries, asked, check);
+    const told = crontabDifferences(crontab, made, asked).find(({ code }) => code === "user");
+    assert.equal(told?.lines, [2]);
+    assert.match(told?.message ?? "", users === "same" ? /as ada/ : /runuser/);
+  }
+});
+
+test.run();

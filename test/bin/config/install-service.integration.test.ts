@@ -1,0 +1,230 @@
+/** `kron install-service` as its users run it, and what systemd says of the unit. */
+
+import { spawnSync } from "node:child_process";
+import {
+  chmodSync,
+  chownSync,
+  existsSync,
+  mkdirSync,
+  readFileSync,
+  statSync,
+  symlinkSync,
+  writeFileSync,
+} from "node:fs";
+import { dirname, join } from "node:path";
+import * as assert from "uvu/assert";
+import { chooseService } from "../../../bin/connect/installed-services.ts";
+import { suite } from "../../support/suite.ts";
+import { kron, kronJson, programPath, scratchDirectory } from "../command-line.ts";
+import { KronProcess } from "../kron-process.ts";
+
+const test = suite("kron install-service");
+
+/** A place whose name holds all that systemd treats in a special way. */
+function oddPlace(): { readonly directory: string; readonly file: string } {
+  const directory = join(scratchDirectory(), `a b%n $HOME "q" 'x' back\\slash;d`);
+  mkdirSync(directory);
+  const file = join(directory, "kron.config.json");
+  writeFileSync(file, JSON.stringify({ drain: "1m", timers: { a: { every: "1h", command: ["true"] } } }));
+  return { directory, file };
+}
+
+test("--dry-run prints the unit of the system and writes nothing", () => {
+  const { file } = oddPlace();
+  const printed = kron(["install-service", "--dry-run", "--config", file, "--run-as", "jobs"]);
+  assert.is(printed.exitCode, 0, printed.stderr);
+  assert.match(printed.stdout, /^ExecStart=\S*node\S* \S*kron\.js runtime start --config ".*%%n \$\$HOME .*\\\\slash/m);
+  assert.match(printed.stdout, /^TimeoutStopSec=80s$/m);
+  assert.match(printed.stdout, /^User=jobs$/m);
+  const json = kronJson(["install-service", "--dry-run", "--config", file, "--name", "kron-two"]);
+  assert.is(json.path, "/etc/systemd/system/kron-two.service");
+  assert.is(json.outcome, "would be written");
+});
+
+test("a unit is written once, and replaced only with --force", () => {
+  const { file } = oddPlace();
+  const env = { XDG_CONFIG_HOME: scratchDirectory() };
+  const path = join(env.XDG_CONFIG_HOME, "systemd", "user", "kron.service");
+  const written = kron(["install-service", "--user", "--config", file], env);
+  assert.is(written.exitCode, 0, written.stderr);
+  assert.match(written.stdout, /systemctl --user enable --now kron\.service(.|\n)*enable-linger/);
+  assert.is(statSync(path).mode & 0o022, 0);
+  writeFileSync(path, "mine");
+  const again = kron(["install-service", "--user", "--config", file], env);
+  assert.is(again.exitCode, 1);
+  assert.match(again.stderr, /--force/);
+  assert.is(readFileSync(path, "utf8"), "mine");
+  assert.is(kron(["install-service", "--user", "--force", "--config", file], env).exitCode, 0);
+  assert.match(readFileSync(path, "utf8"), /^ExecStart=/m);
+});
+
+test("what would not work is refused before anything is written", () => {
+  const { directory, file } = oddPlace();
+  for (const [args, told] of [
+    [["--name", "a/b"], /--name of letters/],
+    [["--exec", "kron"], /absolute path/],
+    [["--user", "--run-as", "x"], /--run-as/],
+    [["--app", join(directory, "no.js")], /no\.js is not there/],
+    [["--app", programPath, "--instances", "many"], /--instances/],
+    [["--instances", "2"], /--app with --instances/],
+    [["app.js"], /--app app\.js/],
+  ] as const) {
+    const result = kron(["install-service", "--dry-run", "--config", file, ...args]);
+    assert.ok(result.exitCode === 2 || result.exitCode === 3, result.stderr);
+    assert.match(result.stderr, told);
+  }
+  const quoted = kron(["install-service", "--dry-run", "--config", file, "--exec", `/opt/"x"/kron`]);
+  assert.match(quoted.stderr, /a program without quotes/);
+  writeFileSync(file, '{"timers":{"a":{}}}');
+  assert.match(kron(["install-service", "--dry-run", "--config", file]).stderr, /timers\.a/);
+});
+
+test("a directory with timers of a crontab has a unit that lets them write", () => {
+  const { directory } = oddPlace();
+  const crontab = join(directory, "crontab.txt");
+  const dataDir = join(scratchDirectory(), "data");
+  writeFileSync(crontab, "@daily date > /srv/today\n");
+  const unit = (): string => kron(["install-service", "--dry-run", "--data-dir", dataDir]).stdout;
+  assert.match(unit(), /^ProtectSystem=strict$/m);
+  const made = kron(["import", "crontab", crontab, "--data-dir", dataDir]);
+  assert.match(made.stdout, /These commands write files; .*install-service.* \(line 1\)/, made.stderr);
+  assert.not.match(unit(), /^ProtectSystem=/m);
+});
+
+test("the data directory of the configuration, and an application, are taken", () => {
+  const { directory, file } = oddPlace();
+  writeFileSync(file, JSON.stringify({ dataDir: "data" }));
+  const own = kron(["install-service", "--dry-run", "--config", file]).stdout;
+  assert.match(own, /^ReadWritePaths=".*data"$/m);
+  const app = join(directory, "app.js");
+  writeFileSync(app, "");
+  const supervised = kron(["install-service", "--dry-run", "--app", app, "--run-as", "shop"]).stdout;
+  assert.match(supervised, /^Type=notify$/m);
+  assert.match(supervised, /^ExecStart=.* supervise ".*app\.js"/m);
+});
+
+/** A project with its entry in `dist`. */
+function project(): { readonly folder: string; readonly app: string } {
+  const folder = scratchDirectory();
+  mkdirSync(join(folder, "dist"));
+  writeFileSync(join(folder, "package.json"), "{}");
+  writeFileSync(join(folder, "dist", "main.js"), "");
+  return { folder, app: join(folder, "dist", "main.js") };
+}
+
+test("the service of an app can write in its folder, and gets the options and arguments of supervise", () => {
+  const { folder, app } = project();
+  const options = ["-i", "4", "--wait-ready", "--drain", "1m", "--node-arg=--a", "--node-arg=--b", "--watch-path", "."];
+  const { stdout, stderr } = kron([
+    ...["install-service", "--dry-run", "--app", app, "--run-as", "shop"],
+    ...[...options, "--", "--port", "80 80"],
+  ]);
+  const passed = `--instances=4 --watch-path=${process.cwd()} --wait-ready --drain=1m --node-arg=--a --node-arg=--b`;
+  assert.match(stdout, ` supervise ${app} ${passed} --data-dir /var/lib/kron -- --port "80 80"\n`, stderr);
+  for (const line of [`WorkingDirectory=${folder}`, `ReadWritePaths=${folder}`, "TimeoutStopSec=140s"]) {
+    assert.ok(stdout.split("\n").includes(line), line);
+  }
+  const command = kron(["install-service", "--dry-run", "--user", "--app", "npm", "start"]).stdout;
+  assert.match(command, / supervise npm --data-dir \S+ -- start$/m);
+  writeFileSync(join(folder, "pnpm"), "");
+  const own = kron(["install-service", "--dry-run", "--user", "--app", "pnpm", "start"], { PATH: folder }).stdout;
+  assert.match(own, `\nEnvironment=PATH=${dirname(process.execPath)}:${folder}:/usr/`);
+});
+
+test("the service of an app names the link to the current release, and can write in later releases", async () => {
+  const { folder } = project();
+  const current = join(scratchDirectory(), "current");
+  symlinkSync(folder, current);
+  const args = ["install-service", "--dry-run", "--app", "dist/main.js", "--run-as", "shop"];
+  const command = new KronProcess(args, { cwd: current, env: { PWD: current } });
+  await command.ended();
+  assert.match(command.stdout, ` supervise ${current}/dist/main.js `, command.stderr);
+  for (const line of [`WorkingDirectory=${current}`, `ReadWritePaths=${dirname(folder)}`]) {
+    assert.ok(command.stdout.split("\n").includes(line), line);
+  }
+});
+
+test("an app runs as the owner of its folder, and as root only if that is asked for", () => {
+  const { folder, app } = project();
+  const unit = (...more: string[]) => kron(["install-service", "--dry-run", "--app", app, ...more]);
+  if (statSync(folder).uid === 0) {
+    const refused = unit();
+    assert.equal([refused.exitCode, /--run-as root/.test(refused.stderr)], [2, true]);
+    chownSync(folder, 54_321, 0);
+  }
+  assert.match(unit().stdout, /^User=(?!root$|0$).+$/m);
+  assert.match(unit("--run-as", "root").stdout, /^User=root$/m);
+});
+
+test("commands use the directory of the installed service, and say so", async () => {
+  const { directory, file } = oddPlace();
+  const env = { XDG_CONFIG_HOME: scratchDirectory(), XDG_STATE_HOME: directory };
+  const dataDir = join(directory, "kron");
+  assert.match(kron(["install-service", "--user", "--config", file], env).stdout, `data directory: ${dataDir}\n`);
+  const run = async (cwd: string, ...args: string[]): Promise<string> => {
+    const command = new KronProcess(args, { cwd, env });
+    assert.is((await command.ended()).exitCode, 0, command.stderr);
+    return command.stderr;
+  };
+  const elsewhere = scratchDirectory();
+  const add = ["timer", "add", "backup", "--every", "1d", "--", "true"];
+  assert.match(await run(elsewhere, ...add), `note: using ${dataDir}, the directory of the service kron\n`);
+  await run(directory, "sync");
+  const { timers } = kronJson(["timer", "list", "--data-dir", dataDir]) as { timers: { id: string }[] };
+  assert.equal([timers.map(({ id }) => id), existsSync(join(elsewhere, ".kron"))], [["a", "backup"], false]);
+  mkdirSync(join(elsewhere, ".kron"), { mode: 0o700 });
+  assert.match(await run(elsewhere, ...add), /^note: using \S+\.kron; add --data-dir .* for the service kron$/m);
+});
+
+test("chooseService() takes the service of the folder, and guesses none of several", () => {
+  const service = (name: string, workingDirectory: string) => ({ name, workingDirectory, dataDir: "", user: "" });
+  const [shop, mail, jobs] = [service("shop", "/srv/shop"), service("mail", "/srv/shop/mail"), service("kron", "/etc")];
+  for (const [services, folder, hasOwnDirectory, chosen] of [
+    [[shop, mail, jobs], "/srv/shop", true, shop],
+    [[shop, mail, jobs], "/srv/shop/mail/src", false, mail],
+    [[shop, mail, jobs], "/srv/shopping", false, jobs],
+    [[shop, mail], "/home", false, undefined],
+    [[shop], "/home", false, shop],
+    [[shop, jobs], "/srv/shop/test", true, undefined],
+    [[shop, service("staging", "/srv/shop"), jobs], "/srv/shop", false, undefined],
+  ] as const) {
+    assert.is(chooseService(services, folder, hasOwnDirectory), chosen, folder);
+  }
+});
+
+const hasAnalyzer = spawnSync("systemd-analyze", ["--version"]).status === 0;
+if (!hasAnalyzer) test.skip("systemd finds nothing wrong with the units", "systemd-analyze is not there");
+else {
+  test("systemd accepts the units, with any characters in their paths", () => {
+    const { directory, file } = oddPlace();
+    // Systemd takes no program with quotes or backslashes in its path.
+    const tools = join(scratchDirectory(), "a b%n $HOME;d");
+    mkdirSync(tools);
+    const exec = join(tools, "kron");
+    writeFileSync(exec, "#!/bin/sh\n");
+    chmodSync(exec, 0o755);
+    for (const [more, isUser] of [
+      [["--exec", exec], false],
+      [["--exec", exec, "--data-dir", join(directory, "data")], false],
+      [["--user"], true],
+      [["--app", programPath, "--run-as", "root", "-i", "2", "--", "--a", "b c"], false],
+    ] as const) {
+      const unit = join(scratchDirectory(), "kron.service");
+      writeFileSync(unit, kron(["install-service", "--dry-run", "--config", file, ...more]).stdout);
+      const { status, stderr, stdout } = spawnSync("systemd-analyze", ["verify", ...(isUser ? ["--user"] : []), unit], {
+        encoding: "utf8",
+        env: { ...process.env, XDG_RUNTIME_DIR: scratchDirectory(), SYSTEMD_COLORS: "0" },
+      });
+      const told = `${stdout}${stderr}`.split("\n").filter((line) => line.includes("kron.service"));
+      assert.equal([status, told], [0, []], `${stderr}${readFileSync(unit, "utf8")}`);
+    }
+  });
+
+  test("systemd does find something wrong with a unit that is", () => {
+    const unit = join(scratchDirectory(), "kron.service");
+    writeFileSync(unit, "[Service]\nExecStart=/no/such/program %n\n");
+    assert.is.not(spawnSync("systemd-analyze", ["verify", unit]).status, 0);
+  });
+}
+
+test.run();

@@ -1,0 +1,346 @@
+/** `kron backup` and `kron restore`, on directories at rest. */
+
+import { spawnSync } from "node:child_process";
+import { cpSync, mkdirSync, readdirSync, readFileSync, rmSync, statSync, symlinkSync, writeFileSync } from "node:fs";
+import { dirname, join } from "node:path";
+import * as assert from "uvu/assert";
+import { copyDirectory, filesBelow } from "../../support/copy-directory.ts";
+import { quiet } from "../../support/quiet.ts";
+import { Kron, type KronOptions } from "../../support/shipped.ts";
+import { suite } from "../../support/suite.ts";
+import {
+  exampleDirectory,
+  fingerprint,
+  kron,
+  kronJson,
+  lookedAt,
+  programPath,
+  scratchDirectory,
+} from "../command-line.ts";
+
+const test = suite("backup");
+
+let example = "";
+let backupPath = "";
+
+const fresh = (): string => join(scratchDirectory(), "data");
+const noop = (): void => undefined;
+
+/** What a person sees of a directory. */
+function seen(dataDir: string): string {
+  const look = ["--data-dir", dataDir, "--now", lookedAt, "--tz", "UTC"];
+  const ids = (kronJson(["timer", "list", ...look]).timers as { id: string }[]).map(({ id }) => id);
+  const parts = [kron(["timer", "list", ...look]), ...ids.map((id) => kron(["timer", "history", id, ...look]))];
+  return parts.map(({ stdout }) => stdout).join("\n");
+}
+
+async function runtime(dataDir: string, options: KronOptions = {}): Promise<Kron> {
+  const started = new Kron({ dataDir, logger: quiet, ...options });
+  await started.start();
+  return started;
+}
+
+function backUp(dataDir: string, ...more: string[]): string {
+  const path = join(scratchDirectory(), "backup");
+  const { exitCode, stderr } = kron(["backup", path, "--data-dir", dataDir, ...more]);
+  assert.equal([exitCode, stderr], [0, ""]);
+  return path;
+}
+
+test.before(async () => {
+  example = await exampleDirectory();
+  backupPath = backUp(example);
+});
+
+test("backup writes one private file, prints its content, and leaves the directory unchanged", () => {
+  const before = fingerprint(example);
+  const path = join(scratchDirectory(), "b");
+  const json = kronJson(["backup", path, "--data-dir", example]);
+  const sum = spawnSync("sha256sum", [path], { encoding: "utf8" }).stdout.slice(0, 64);
+  const { asOfEntry, timers, unfinishedRuns, bytes, sha256, file } = json;
+  assert.equal([asOfEntry, timers, unfinishedRuns, file], [33, 6, 0, path]);
+  assert.equal([bytes, sha256], [statSync(path).size, sum]);
+  assert.is(statSync(path).mode & 0o777, 0o600);
+  assert.equal(readdirSync(dirname(path)), ["b"]);
+  assert.equal(fingerprint(example), before);
+});
+
+test("a restored directory shows the same timers and history, and doctor finds nothing wrong", () => {
+  const dataDir = fresh();
+  const { exitCode, stdout, stderr } = kron(["restore", backupPath, "--data-dir", dataDir]);
+  assert.is(exitCode, 0, stderr);
+  assert.match(stdout, /^restored: {2}.*\nas of: {5}entry 33, .*\ntimers: {4}6\njournal: {3}[0-9a-f]{32}, instead of/);
+  assert.match(stderr, /^note: this is a copy\. Do not run both it and the original/);
+  assert.is(seen(dataDir), seen(example));
+  assert.is(kronJson(["doctor", "--data-dir", dataDir]).verdict, "ok");
+  assert.equal(readdirSync(dirname(dataDir)), ["data"]);
+  assert.is(statSync(dataDir).mode & 0o777, 0o700);
+  for (const name of filesBelow(dataDir)) assert.is(statSync(join(dataDir, name)).mode & 0o777, 0o600, name);
+});
+
+test("restore names the timers whose folder is not on this machine", () => {
+  const source = fresh();
+  for (const [id, cwd] of Object.entries({ here: "/", gone: "/no/such/folder" }))
+    assert.is(
+      kron(["timer", "add", id, "--every", "1h", "--cwd", cwd, "--data-dir", source, "--", "true"]).exitCode,
+      0,
+    );
+  const { stderr } = kron(["restore", backUp(source), "--data-dir", fresh()]);
+  assert.match(
+    stderr,
+    /again\nnote: gone: there is no directory \/no\/such\/folder; the timer fails until it is there\n$/,
+  );
+});
+
+test("a restored directory is restored from a backup of itself", () => {
+  const first = fresh();
+  const second = fresh();
+  assert.is(kron(["restore", backupPath, "--data-dir", first]).exitCode, 0);
+  assert.is(kron(["restore", backUp(first), "--data-dir", second]).exitCode, 0);
+  assert.is(seen(second), seen(example));
+});
+
+test("doctor says of a restored directory only that its runtime was running", async () => {
+  const dataDir = fresh();
+  const source = await runtime(dataDir);
+  const payload = "x".repeat(250_000);
+  // More than 4 MiB, from where a runtime would use LMDB for its snapshots.
+  await Promise.all(Array.from({ length: 20 }, (_, i) => source.schedule(`t${i}`, { every: "1h", payload }, noop)));
+  const path = backUp(dataDir);
+  await source.shutdown();
+  const restored = fresh();
+  assert.is(kron(["restore", path, "--data-dir", restored]).exitCode, 0);
+  const notes = kronJson(["doctor", "--data-dir", restored]).notes as { message: string }[];
+  assert.equal(
+    notes.map(({ message }) => message),
+    ["The runtime did not close the journal, or this is a backup made while it was running; the next start recovers"],
+  );
+});
+
+test("payloads, retries and runs that wait are restored; an attempt under way is found lost", async () => {
+  const dataDir = fresh();
+  const source = await runtime(dataDir, { orphanAfter: 60_000 });
+  const payload = { big: 2n ** 60n, bytes: new Uint8Array([1, 2]), large: "x".repeat(100_000) };
+  await source.schedule("endless", { after: 0, payload, retry: { base: "10ms" } }, () => new Promise(noop));
+  await new Promise<void>((resolve) => {
+    source.on("run", ({ type }) => type === "RUN_STARTED" && resolve());
+  });
+  const path = join(scratchDirectory(), "b");
+  const { unfinishedRuns } = kronJson(["backup", path, "--data-dir", dataDir]);
+  assert.is(unfinishedRuns, 1);
+  const restored = fresh();
+  assert.match(kron(["restore", path, "--data-dir", restored]).stdout, /1 run/);
+  const target = new Kron({ dataDir: restored, logger: quiet });
+  const got = new Promise<{ attempt: number; payload: unknown; fencingToken: number }>((resolve) => {
+    void target.schedule("endless", { after: 0, payload, retry: { base: "10ms" } }, (context) => resolve(context));
+  });
+  await target.start();
+  const context = await got;
+  assert.is(context.attempt, 2);
+  assert.equal(context.payload, payload);
+  // The original may have given out more tokens since the backup; none comes twice.
+  assert.ok(context.fencingToken > 2 ** 40);
+  await target.shutdown();
+  const [entry] = (kronJson(["timer", "history", "endless", "--data-dir", restored]).entries ?? []) as {
+    failures: { outcome: string }[];
+  }[];
+  assert.is(entry?.failures[0]?.outcome, "LOST");
+  assert.is(kronJson(["doctor", "--data-dir", restored]).verdict, "ok");
+  await source.shutdown({ drain: 0 }).catch(noop);
+});
+
+test("a backup has the snapshot of either kind, and the later journal", async () => {
+  for (const snapshot of ["lmdb", "file"] as const) {
+    const dataDir = fresh();
+    const source = await runtime(dataDir, { snapshot });
+    await source.schedule("kept", { every: "1h", payload: 1 }, noop);
+    await source.schedule("changed", { every: "1h", payload: 1 }, noop);
+    await source.schedule("cancelled", { every: "1h" }, noop);
+    await source.trigger("kept");
+    await source.checkpoint();
+    await source.schedule("changed", { every: "2h", payload: 2 }, noop);
+    await source.cancel("cancelled");
+    await source.schedule("new", { cron: "@daily" }, noop);
+    const path = backUp(dataDir);
+    const list = await source.list();
+    await source.shutdown();
+    const restored = fresh();
+    assert.is(kron(["restore", path, "--data-dir", restored]).exitCode, 0);
+    const target = await runtime(restored, { orphanAfter: 60_000 });
+    assert.equal(
+      (await target.list()).map(({ id, state, options, payload }) => ({ id, state, options, payload })),
+      list.map(({ id, state, options, payload }) => ({ id, state, options, payload })),
+    );
+    await target.shutdown();
+  }
+});
+
+test("backups, commands and doctor say that history is damaged, and journal compact restores it", async () => {
+  const dataDir = fresh();
+  const source = await runtime(dataDir, { snapshot: "lmdb" });
+  await source.schedule("t", { every: "1d" }, () => "needle");
+  const ran = new Promise<void>((resolve) => {
+    source.on("run", ({ type }) => type === "RUN_SUCCEEDED" && resolve());
+  });
+  await source.trigger("t");
+  await ran;
+  await source.shutdown();
+  const path = join(dataDir, "history", "timers-0000000000000001.seg");
+  const bytes = readFileSync(path);
+  for (let at = bytes.indexOf("needle"); at !== -1; at = bytes.indexOf("needle")) bytes[at] = 0;
+  writeFileSync(path, bytes);
+  const to = join(scratchDirectory(), "backup");
+  const { exitCode, stderr } = kron(["backup", to, "--data-dir", dataDir]);
+  assert.is(exitCode, 0, stderr);
+  assert.match(stderr, /history is damaged or missing/);
+  assert.match(kron(["timer", "history", "t", "--data-dir", dataDir]).stderr, /history is damaged or missing/);
+  const { problems } = kronJson(["doctor", "--data-dir", dataDir], 6) as { problems: { code: string }[] };
+  assert.equal(
+    problems.map(({ code }) => code),
+    ["history-damaged"],
+  );
+  assert.match(kron(["journal", "compact", "--data-dir", dataDir]).stderr, /has restored 1 row, and 0 are lost/);
+  const { entries } = kronJson(["timer", "history", "t", "--data-dir", dataDir]) as { entries: { result: unknown }[] };
+  assert.equal(
+    entries.map(({ result }) => result),
+    ["needle"],
+  );
+  assert.is(kronJson(["doctor", "--data-dir", dataDir]).verdict, "ok");
+});
+
+test("backup refuses to replace other files", () => {
+  const before = fingerprint(example);
+  const directory = scratchDirectory();
+  const path = join(directory, "there");
+  writeFileSync(path, "precious");
+  const cases: [string[], number, RegExp][] = [
+    [["-"], 2, /got -: Kron reads a backup again/],
+    [[path], 1, /exists already\nhint: .*--force/],
+    [[directory, "--force"], 1, /Expected a plain file or nothing/],
+    [[join(example, "kron.snapshot.pages"), "--force"], 2, /outside of the data directory/],
+    [[join(directory, "no", "where")], 3, /There is no directory/],
+    [["/dev/null", "--force"], 1, /Expected a plain file or nothing/],
+  ];
+  symlinkSync(example, join(directory, "link"));
+  cases.push([[join(directory, "link", "kron.aof"), "--force"], 2, /outside of the data directory/]);
+  for (const [args, exitCode, expected] of cases) {
+    const result = kron(["backup", ...args, "--data-dir", example]);
+    assert.equal([result.exitCode, result.stdout], [exitCode, ""], result.stderr);
+    assert.match(result.stderr, expected);
+  }
+  assert.is(readFileSync(path, "utf8"), "precious");
+  assert.is(kron(["backup", path, "--data-dir", example, "--force"]).exitCode, 0);
+  assert.equal(readdirSync(directory).sort(), ["link", "there"]);
+  assert.equal(fingerprint(example), before);
+  assert.is(kron(["backup", join(directory, "b"), "--data-dir", join(directory, "nothing")]).exitCode, 3);
+});
+
+test("a backup that fails because the disk is full leaves no files", () => {
+  const directory = scratchDirectory();
+  writeFileSync(join(directory, "old"), "precious");
+  for (const name of ["b", "old"]) {
+    // A limit on the size of files stands for a disk that is full.
+    const command = `ulimit -f 1; exec "$0" "$@"`;
+    const args = [programPath, "backup", join(directory, name), "--force", "--data-dir", example];
+    const { status, stderr } = spawnSync("bash", ["-c", command, process.execPath, ...args], { encoding: "utf8" });
+    assert.is(status, 1, stderr);
+    assert.match(stderr, /Cannot write/);
+  }
+  assert.equal(readdirSync(directory), ["old"]);
+  assert.is(readFileSync(join(directory, "old"), "utf8"), "precious");
+});
+
+test("a directory with damage in its journal is not backed up", () => {
+  const dataDir = fresh();
+  copyDirectory(example, dataDir);
+  for (const name of readdirSync(dataDir)) if (name.startsWith("kron.snapshot")) rmSync(join(dataDir, name));
+  const path = join(dataDir, "kron.aof");
+  const bytes = readFileSync(path);
+  bytes[600] = (bytes[600] ?? 0) ^ 0xff;
+  writeFileSync(path, bytes);
+  const target = join(scratchDirectory(), "b");
+  const { exitCode, stderr } = kron(["backup", target, "--data-dir", dataDir]);
+  assert.is(exitCode, 6, stderr);
+  assert.match(stderr, /no backup was written/);
+  assert.equal(readdirSync(dirname(target)), []);
+});
+
+test("restore refuses a directory that holds anything, and takes an empty one", () => {
+  const before = fingerprint(example);
+  const { exitCode, stderr } = kron(["restore", backupPath, "--data-dir", example]);
+  assert.is(exitCode, 1);
+  assert.match(stderr, /it holds .*kron\.aof, kron\.lock.*, …\nhint: /);
+  assert.equal(fingerprint(example), before);
+  const file = join(scratchDirectory(), "file");
+  writeFileSync(file, "");
+  assert.match(kron(["restore", backupPath, "--data-dir", file]).stderr, /it is not a directory/);
+  const empty = fresh();
+  mkdirSync(empty, { mode: 0o755 });
+  assert.is(kron(["restore", backupPath, "--data-dir", empty]).exitCode, 0);
+  assert.is(statSync(empty).mode & 0o777, 0o700);
+  assert.is(seen(empty), seen(example));
+});
+
+test("restore refuses every incomplete backup, and leaves no files", () => {
+  const parent = scratchDirectory();
+  const dataDir = join(parent, "data");
+  const whole = readFileSync(backupPath);
+  const wrong: [string, Buffer][] = [
+    ["empty", Buffer.alloc(0)],
+    ["text", Buffer.from("hello ".repeat(1_000))],
+    ["cut short", whole.subarray(0, -1)],
+    ["longer", Buffer.concat([whole, Buffer.alloc(1)])],
+    ["half", whole.subarray(0, whole.length / 2)],
+  ];
+  for (let at = 0; at < whole.length; at += 401) {
+    const flipped = Buffer.from(whole);
+    flipped[at] = (flipped[at] ?? 0) ^ 1;
+    wrong.push([`flipped at ${at}`, flipped]);
+  }
+  const path = join(scratchDirectory(), "b");
+  for (const [what, bytes] of wrong) {
+    writeFileSync(path, bytes);
+    const { exitCode, stderr } = kron(["restore", path, "--data-dir", dataDir]);
+    assert.is(exitCode, 6, `${what}: ${stderr}`);
+    assert.equal(readdirSync(parent), [], what);
+  }
+  assert.is(kron(["restore", join(parent, "nowhere"), "--data-dir", dataDir]).exitCode, 3);
+  assert.is(kron(["restore", parent, "--data-dir", dataDir]).exitCode, 3);
+  assert.equal(readdirSync(parent), []);
+});
+
+test("restore says what takes an export", () => {
+  const path = join(scratchDirectory(), "timers.jsonl");
+  writeFileSync(path, kron(["export", "--data-dir", example]).stdout);
+  const { exitCode, stderr } = kron(["restore", path, "--data-dir", fresh()]);
+  assert.is(exitCode, 2);
+  assert.match(stderr, /^kron: Expected a backup at .*, got an export\nhint: `kron import` takes it\n$/);
+});
+
+test("a restore that fails because the disk is full leaves no files", () => {
+  const parent = scratchDirectory();
+  const args = [programPath, "restore", backupPath, "--data-dir", join(parent, "data")];
+  const command = `ulimit -f 4; exec "$0" "$@"`;
+  const { status, stderr } = spawnSync("bash", ["-c", command, process.execPath, ...args], { encoding: "utf8" });
+  assert.ok(status !== 0, stderr);
+  assert.equal(readdirSync(parent), []);
+});
+
+test("files of the original are foreign to a restored directory", async () => {
+  const dataDir = fresh();
+  assert.is(kron(["restore", backupPath, "--data-dir", dataDir]).exitCode, 0);
+  for (const name of ["kron.aof", "kron.sync"]) {
+    const spoiled = fresh();
+    copyDirectory(dataDir, spoiled);
+    cpSync(join(example, name), join(spoiled, name));
+    const target = new Kron({ dataDir: spoiled, logger: quiet });
+    try {
+      await target.start();
+      assert.unreachable(name);
+    } catch (error) {
+      assert.match((error as { code?: string }).code ?? String(error), /KRON_(SNAPSHOT_FOREIGN|JOURNAL_CORRUPT)/, name);
+    }
+  }
+});
+
+test.run();

@@ -1,0 +1,227 @@
+/** What the doctor says of snapshots: whole, damaged, missing, foreign, and those that say something else. */
+
+import { rmSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import * as assert from "uvu/assert";
+import { makeContext } from "../../../bin/context.ts";
+import { examine } from "../../../src/admin/doctor/doctor.ts";
+import { nodeDisk } from "../../../src/journal/fs/node-disk.ts";
+import { findJournal } from "../../../src/journal/inspect.ts";
+import { createJournal } from "../../../src/journal/opening.ts";
+import type { SnapshotStore } from "../../../src/ports.ts";
+import { openFileStore } from "../../../src/snapshot/backends/file-backend.ts";
+import { openLmdbStore } from "../../../src/snapshot/backends/lmdb-backend.ts";
+import { everything, metaKey } from "../../../src/snapshot/codec/keys.ts";
+import { encodeMeta, type SnapshotMeta } from "../../../src/snapshot/codec/meta.ts";
+import { readMeta } from "../../../src/snapshot/load.ts";
+import { systemClock } from "../../../src/system/system.ts";
+import { copyDirectory } from "../../support/copy-directory.ts";
+import { quiet } from "../../support/quiet.ts";
+import { Kron } from "../../support/shipped.ts";
+import { suite } from "../../support/suite.ts";
+import { fingerprint, kronJson, scratchDirectory } from "../command-line.ts";
+import { copyOf, damageFile, snapshotDirectory, snapshotName } from "../snapshot-directory.ts";
+
+const test = suite("doctor-snapshots");
+const directories = [await snapshotDirectory("lmdb"), await snapshotDirectory("file")];
+
+interface Finding {
+  readonly code: string;
+  readonly message: string;
+}
+
+/** What the doctor found in a directory: the codes of problems, then the whole report. */
+function examined(directory: string, problems: readonly string[]): Record<string, unknown> {
+  const report = kronJson(["doctor", "--data-dir", directory], problems.length > 0 ? 6 : 0);
+  const codes = (report.problems as Finding[]).map(({ code }) => code);
+  assert.equal(codes, problems, JSON.stringify(report.problems));
+  return report;
+}
+
+const noteCodes = (report: Record<string, unknown>): string[] =>
+  (report.notes as Finding[]).map(({ code }) => code).filter((code) => code !== "snapshot-in-plain-file");
+const messageOf = (report: Record<string, unknown>): string => (report.problems as Finding[])[0]?.message ?? "";
+const startOf = (report: Record<string, unknown>): unknown => {
+  const { possible, from } = report.start as { possible: boolean; from: string | null };
+  return possible ? from : possible;
+};
+
+/** Writes to the snapshot in `directory` as a checkpoint would. */
+async function rewrite(directory: string, change: (store: SnapshotStore, meta: SnapshotMeta) => Change): Promise<void> {
+  const path = join(directory, snapshotName(directory));
+  const options = { disk: nodeDisk, clock: systemClock() };
+  const store = path.endsWith("pages") ? await openFileStore(path, options) : await openLmdbStore(path, options);
+  const meta = readMeta(store);
+  assert.ok(meta !== undefined);
+  const { put = [], remove = [] } = change(store, meta);
+  await store.write(async (batch) => {
+    for (const [key, value] of put) batch.put(key, value);
+    for (const key of remove) batch.remove(key);
+  });
+  await store.close();
+}
+
+interface Change {
+  readonly put?: readonly (readonly [key: Uint8Array, value: Uint8Array])[];
+  readonly remove?: readonly Uint8Array[];
+}
+
+test("a directory that is well is proved from the older generation on, and the newest agrees", () => {
+  for (const directory of directories) {
+    const before = fingerprint(directory);
+    const report = examined(directory, []);
+    const { snapshots, replay } = report as unknown as { snapshots: Snapshot[]; replay: Record<string, unknown> };
+    const [newest, older] = snapshots;
+    assert.equal([newest?.generation, older?.generation], ["newest", "older"]);
+    assert.equal([newest?.usable, older?.usable, newest?.error], [true, true, null]);
+    assert.ok((newest?.values ?? 0) > 3);
+    const { kept, ...history } = report.history as { kept: { rows: number }[] };
+    assert.equal(history, { rows: 1_520, inJournal: 0, dropped: [], lost: 0, missing: 0 });
+    assert.equal(
+      kept.map(({ rows }) => rows),
+      [10, 1_510],
+    );
+    assert.equal([replay.behindEntry, replay.snapshotAgrees], [older?.appliedIndex, true]);
+    assert.is(startOf(report), "snapshot");
+    assert.equal(fingerprint(directory), before);
+  }
+});
+
+interface Snapshot {
+  readonly generation: string;
+  readonly usable: boolean;
+  readonly error: unknown;
+  readonly appliedIndex: number;
+  readonly values: number;
+}
+
+test("a damaged newest snapshot is a problem that names the way out", () => {
+  for (const directory of directories) {
+    const copy = copyOf(directory);
+    damageFile(join(copy, snapshotName(copy)));
+    const report = examined(copy, ["snapshot-damaged"]);
+    assert.match(messageOf(report), /nothing is lost: the next start uses the older snapshot/);
+    assert.is(startOf(report), "older-snapshot");
+  }
+});
+
+test("a damaged older generation is a problem, and no hindrance", () => {
+  for (const directory of directories) {
+    const copy = copyOf(directory);
+    damageFile(join(copy, `${snapshotName(copy)}.1`));
+    const report = examined(copy, ["older-snapshot-damaged"]);
+    assert.match(messageOf(report), /`kron journal compact` creates it again$/);
+    assert.is(startOf(report), "snapshot");
+  }
+});
+
+test("both snapshots damaged: the earlier entries are missing, and no start is possible", () => {
+  for (const directory of directories) {
+    const copy = copyOf(directory);
+    for (const name of [snapshotName(copy), `${snapshotName(copy)}.1`]) damageFile(join(copy, name));
+    const report = examined(copy, ["entries-missing", "snapshot-damaged", "older-snapshot-damaged"]);
+    assert.match(messageOf(report), /no usable snapshot here holds entries 1 to \d+: restore a backup/);
+    assert.is(startOf(report), false);
+  }
+});
+
+test("a missing newest snapshot is a problem once the journal needs it", () => {
+  for (const directory of directories) {
+    const copy = copyOf(directory);
+    rmSync(join(copy, snapshotName(copy)));
+    assert.is(startOf(examined(copy, ["snapshot-missing"])), "older-snapshot");
+  }
+});
+
+test("a snapshot of another journal, or of a newer format, is not reported as damage", async () => {
+  for (const directory of directories) {
+    const foreign = copyOf(directory);
+    await rewrite(foreign, (_store, meta) => ({
+      put: [[metaKey, encodeMeta({ ...meta, uuid: new Uint8Array(16).fill(1) })]],
+    }));
+    assert.is(startOf(examined(foreign, ["snapshot-foreign"])), false);
+  }
+});
+
+test("a snapshot that differs from the state of the entries is found", async () => {
+  for (const directory of directories) {
+    const copy = copyOf(directory);
+    await rewrite(copy, (_store, meta) => ({ put: [[metaKey, encodeMeta({ ...meta, boot: "another" })]] }));
+    const report = examined(copy, ["snapshot-differs"]);
+    assert.is((report.replay as { snapshotAgrees: boolean }).snapshotAgrees, false);
+  }
+});
+
+test("leftovers, renamed files, and a second kind of snapshot are notes", async () => {
+  const [lmdb] = directories as [string, string];
+  const copy = copyOf(lmdb);
+  for (const name of ["kron.snapshot.next", "kron.snapshot-lock", "kron.snapshot.damaged-17"]) {
+    writeFileSync(join(copy, name), "x", { mode: 0o600 });
+  }
+  const byCode = noteCodes(examined(copy, [])).sort();
+  assert.equal(byCode, ["leftover", "leftover", "set-aside"]);
+  const both = copyOf(lmdb);
+  const older = await openLmdbStore(join(both, "kron.snapshot.1"), { disk: nodeDisk, readOnly: true });
+  const plain = await openFileStore(join(both, "kron.snapshot.pages"), { disk: nodeDisk, clock: systemClock() });
+  await plain.write(async (batch) => {
+    older.visit(everything, (key, value) => {
+      batch.put(key, value);
+      return true;
+    });
+  });
+  const report = examined(both, []);
+  assert.equal(noteCodes(report), ["leftover"]);
+  assert.is((report.replay as { snapshotAgrees: boolean }).snapshotAgrees, true);
+});
+
+test("a journal that ends before the snapshot is a problem, and a start needs the sidecar", () => {
+  for (const directory of directories) {
+    const copy = copyOf(directory);
+    rmSync(join(copy, "kron.aof"));
+    assert.is(startOf(examined(copy, ["spare-damaged"])), "snapshot");
+  }
+  const [lmdb] = directories as [string, string];
+  const copy = copyOf(lmdb);
+  // Neither the sidecar nor the active segment says how far the journal went.
+  for (const name of ["kron.aof", "kron.sync"]) rmSync(join(copy, name));
+  assert.is(startOf(examined(copy, ["journal-behind-snapshot"])), false);
+});
+
+test("an older snapshot without its following journal is no problem", () => {
+  const [lmdb] = directories as [string, string];
+  const copy = copyOf(lmdb);
+  const last = (kronJson(["journal", "verify", "--data-dir", copy]) as { lastIndex: number; uuid: string }).lastIndex;
+  const uuid = Buffer.from(kronJson(["journal", "verify", "--data-dir", copy]).uuid as string, "hex");
+  for (const name of nodeDisk.list(copy)) if (/aof|sync/.test(name)) rmSync(join(copy, name));
+  createJournal(copy, nodeDisk, { uuid, firstIndex: last + 1 });
+  const report = examined(copy, []);
+  assert.equal(noteCodes(report), ["older-snapshot-apart"]);
+  assert.is(startOf(report), "snapshot");
+});
+
+test("a journal that loses its beginning while the doctor reads is read again", async () => {
+  const dataDir = join(scratchDirectory(), "data");
+  const files = { snapshot: "file", segmentSize: 65_536, checkpoint: { size: 65_536 } } as const;
+  const runtime = new Kron({ dataDir, ...files, logger: quiet, keepAlive: false });
+  await runtime.schedule("big", { every: "1d", overlap: "allow", concurrency: 64 }, () => undefined);
+  await runtime.start();
+  const early = copyOf(dataDir);
+  const payload = "p".repeat(30_000);
+  while (findJournal(dataDir, nodeDisk).firstIndex === 1) {
+    await Promise.all(Array.from({ length: 50 }, () => runtime.trigger("big", { payload })));
+    await runtime.checkpoint();
+  }
+  await runtime.shutdown();
+  const context = makeContext({ dataDir: early });
+  let isChanged = false;
+  const begin = (what: string): void => {
+    if (what !== "verifying snapshots" || isChanged) return;
+    isChanged = true;
+    rmSync(early, { recursive: true });
+    copyDirectory(dataDir, early);
+  };
+  const { report, start } = await examine({ ...context, progress: { begin, add: () => undefined } });
+  assert.equal([isChanged, report.problems, start.isPossible], [true, [], true]);
+});
+
+test.run();

@@ -1,0 +1,216 @@
+import { spawn } from "node:child_process";
+import { chmodSync, existsSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import * as assert from "uvu/assert";
+import { Kron } from "../../../src/kron.ts";
+import { copyDirectory } from "../../support/copy-directory.ts";
+import { quiet } from "../../support/quiet.ts";
+import { suite } from "../../support/suite.ts";
+import { exampleDirectory, fingerprint, kron, kronJson, programPath, scratchDirectory } from "../command-line.ts";
+
+const test = suite("log");
+
+interface DumpedEntry {
+  readonly version: number;
+  readonly index: number;
+  readonly at: string;
+  readonly segment: string;
+  readonly offset: number;
+  readonly bytes: number;
+  readonly records: readonly Readonly<Record<string, unknown>>[];
+}
+
+let example = "";
+
+test.before(async () => {
+  example = await exampleDirectory();
+});
+
+/** A copy of the example, to be spoilt. */
+function copy(): string {
+  const directory = join(scratchDirectory(), "data");
+  copyDirectory(example, directory);
+  // Some versions of Node give the copy a mode of its own.
+  chmodSync(directory, 0o700);
+  return directory;
+}
+
+function dump(directory: string, ...args: string[]): DumpedEntry[] {
+  const { stdout } = kron(["journal", "dump", "--data-dir", directory, ...args]);
+  return stdout
+    .split("\n")
+    .filter((line) => line !== "")
+    .map((line) => JSON.parse(line) as DumpedEntry);
+}
+
+/** Changes one byte of the entry in the middle of the log; returns its index and the index of the last. */
+function damage(directory: string): { index: number; last: number } {
+  const entries = dump(directory);
+  const entry = entries[Math.floor(entries.length / 2)] as DumpedEntry;
+  const path = join(directory, entry.segment);
+  const bytes = readFileSync(path);
+  const at = entry.offset + 41;
+  bytes[at] = (bytes[at] ?? 0) ^ 0x10;
+  writeFileSync(path, bytes);
+  return { index: entry.index, last: entries.length };
+}
+
+test("journal verify counts and says that all is well", () => {
+  const { exitCode, stdout } = kron(["journal", "verify", "--data-dir", example]);
+  assert.is(exitCode, 0);
+  assert.match(
+    stdout,
+    /^segments: {2}1 \(1\.0 MiB\)\nentries: {3}\d+ \(1 to \d+\), \d+ records\nsynced: {4}up to entry \d+ at least\nsnapshot: {2}kron\.snapshot\.pages: as of entry \d+, \d+ values \(.*\), every checksum is good\nverdict: {3}clean, all checksums are correct\n$/,
+  );
+  const { verdict, entries, lastIndex, uuid } = kronJson(["journal", "verify", "--data-dir", example]);
+  assert.equal([verdict, entries], [{ kind: "clean" }, lastIndex]);
+  assert.match(uuid as string, /^[0-9a-f]{32}$/);
+});
+
+test("journal dump prints one line an entry, with named fields", () => {
+  const entries = dump(example);
+  assert.equal(
+    entries.map(({ index }) => index),
+    entries.map((_, position) => position + 1),
+  );
+  const [first, second] = entries as [DumpedEntry, DumpedEntry];
+  assert.equal([first.version, first.at, first.segment], [1, "2026-03-28T22:00:00.000Z", "kron.aof"]);
+  assert.is(first.records[0]?.kind, "RUNTIME_STARTED");
+  assert.ok(second.offset >= first.offset + first.bytes);
+  const created = entries.flatMap(({ records }) => records).find(({ id }) => id === "nightly");
+  assert.is(created?.kind, "TIMER_CREATED");
+  assert.equal(created?.payload, { count: "1", bytes: { base64: "aGk=" }, text: "ü\u202e" });
+  assert.is(
+    (created as { definition: { schedule: { timezone: string } } }).definition.schedule.timezone,
+    "Europe/Riga",
+  );
+  const failed = entries.flatMap(({ records }) => records).find(({ kind }) => kind === "RUN_FAILED");
+  assert.equal(Object.keys(failed ?? {}), ["kind", "run", "token", "tookUs", "retryAtMs", "nextAtMs", "error"]);
+  const raw = kron(["journal", "dump", "--data-dir", example]).stdout;
+  assert.not.match(raw, /[\u202e\u009b]/);
+  assert.not.ok(raw.includes("\u001b"));
+});
+
+test("journal dump --from, --to and --limit choose entries", () => {
+  const indexes = (...args: string[]): number[] => dump(example, ...args).map(({ index }) => index);
+  assert.equal(indexes("--from", "3", "--to", "5"), [3, 4, 5]);
+  assert.equal(indexes("--from", "4", "--limit", "2"), [4, 5]);
+  assert.equal(indexes("--limit", "0"), []);
+  assert.is(kron(["journal", "dump", "--data-dir", example, "--from", "-1"]).exitCode, 2);
+});
+
+test("journal dump ends quietly when its reader goes away", async () => {
+  const child = spawn(process.execPath, [programPath, "journal", "dump", "--data-dir", example]);
+  let stderr = "";
+  child.stderr.on("data", (chunk) => {
+    stderr += String(chunk);
+  });
+  child.stdout.destroy();
+  const exitCode = await new Promise((resolve) => child.on("close", resolve));
+  assert.equal([exitCode, stderr], [0, ""]);
+});
+
+test("a damaged journal is refused, and the entries before the damage are shown", () => {
+  const directory = copy();
+  rmSync(join(directory, "kron.snapshot.pages"));
+  const { index, last } = damage(directory);
+  const before = fingerprint(directory);
+  const range = `entries ${index} to ${last}`;
+  const verified = kron(["journal", "verify", "--data-dir", directory]);
+  assert.is(verified.exitCode, 6);
+  assert.match(verified.stdout, new RegExp(`verdict: {3}DAMAGED: acknowledged ${range} cannot be read`));
+  assert.is((kronJson(["journal", "verify", "--data-dir", directory], 6).verdict as { kind: string }).kind, "corrupt");
+  const dumped = kron(["journal", "dump", "--data-dir", directory]);
+  assert.equal([dumped.exitCode, dumped.stdout.split("\n").length], [6, index]);
+  assert.match(dumped.stderr, /the dump ends before them/);
+  const listed = kron(["timer", "list", "--data-dir", directory]);
+  assert.is(listed.exitCode, 6);
+  assert.match(listed.stdout, /^TIMER.*\nfixed /);
+  assert.match(
+    listed.stderr,
+    new RegExp(`^note: .*\nkron: acknowledged ${range} cannot be read .*\nhint: run \`kron doctor\`\n$`),
+  );
+  const examined = kron(["doctor", "--data-dir", directory]);
+  assert.is(examined.exitCode, 6);
+  assert.match(examined.stdout, /problems \(1\)\n {2}journal-damaged: DAMAGED/);
+  assert.equal(fingerprint(directory), before);
+});
+
+test("journal repair requires --accept-loss, then moves the damaged bytes to a file", () => {
+  const directory = copy();
+  rmSync(join(directory, "kron.snapshot.pages"));
+  const { index, last } = damage(directory);
+  const asked = kron(["journal", "repair", "--data-dir", directory]);
+  assert.is(asked.exitCode, 6);
+  assert.match(asked.stdout, new RegExp(`damage: {4}entries ${index} to ${last}, .*\n.*\nnothing was changed\n$`));
+  assert.match(asked.stderr, /hint: .* --accept-loss/);
+  const { outcome, setAside, lastIndex } = kronJson(["journal", "repair", "--accept-loss", "--data-dir", directory]);
+  assert.equal([outcome, lastIndex], ["repaired", index - 1]);
+  for (const path of setAside as string[]) assert.ok(existsSync(path), path);
+  assert.ok((setAside as string[]).length > 0);
+  const examined = kron(["doctor", "--data-dir", directory]);
+  assert.is(examined.exitCode, 0, examined.stdout);
+  assert.match(examined.stdout, /set-aside: kron\.aof\.torn-\d+ holds bytes/);
+  const again = kron(["journal", "repair", "--data-dir", directory]);
+  assert.equal([again.exitCode, again.stdout], [0, "nothing to do: no confirmed changes are missing\n"]);
+});
+
+test("all commands and a start skip damaged entries that the snapshot has, and say so", async () => {
+  const directory = copy();
+  const { last } = damage(directory);
+  const said = /the journal is damaged at kron\.aof:\d+ \(.*\), but nothing there is needed/;
+  const file = join(scratchDirectory(), "backup");
+  for (const args of [
+    ["journal", "repair", "--accept-loss"],
+    ["timer", "list"],
+    ["backup", file],
+  ]) {
+    const { exitCode, stderr } = kron([...args, "--data-dir", directory]);
+    assert.is(exitCode, 0, stderr);
+    assert.match(stderr, said);
+  }
+  const verified = kron(["journal", "verify", "--data-dir", directory]);
+  assert.is(verified.exitCode, 6);
+  assert.match(verified.stdout, /start: +possible, and nothing is lost/);
+  const { problems, start } = kronJson(["doctor", "--data-dir", directory], 6);
+  assert.equal(
+    (problems as { code: string }[]).map(({ code }) => code),
+    ["spare-damaged"],
+  );
+  assert.equal(start, { possible: true, from: "snapshot", behindEntry: last, why: null });
+  const warnings: unknown[] = [];
+  const warn = (_facts: unknown, message: unknown): void => void warnings.push(message);
+  const started = new Kron({ dataDir: directory, logger: { ...quiet, warn } });
+  await started.start();
+  assert.is((await started.list()).length, 6);
+  await started.shutdown();
+  assert.match(String(warnings[0]), /^Damaged bytes in the journal were skipped/);
+  // The start has made a new older snapshot, and dropped the damaged segment.
+  assert.is(kron(["journal", "verify", "--data-dir", directory]).exitCode, 0);
+  assert.ok(existsSync(join(directory, "kron.snapshot.pages.1")));
+});
+
+test("an unfinished write at the end is not damage", () => {
+  const directory = copy();
+  const entry = dump(directory).at(-1) as DumpedEntry;
+  const path = join(directory, entry.segment);
+  const bytes = readFileSync(path);
+  bytes.fill(
+    0xab,
+    Math.ceil((entry.offset + entry.bytes) / 512) * 512,
+    Math.ceil((entry.offset + entry.bytes) / 512) * 512 + 9,
+  );
+  writeFileSync(path, bytes);
+  const verified = kron(["journal", "verify", "--data-dir", directory]);
+  assert.is(verified.exitCode, 0);
+  assert.match(verified.stdout, /verdict: {3}correct up to an unfinished write at kron\.aof:\d+/);
+  const examined = kron(["doctor", "--data-dir", directory]);
+  assert.is(examined.exitCode, 0);
+  assert.match(examined.stdout, /notes \(\d\)\n {2}torn-tail: /);
+  assert.equal(
+    readdirSync(directory).filter((name) => name.includes("torn")),
+    [],
+  );
+});
+
+test.run();

@@ -1,0 +1,95 @@
+import { readdirSync, readFileSync } from "node:fs";
+import * as assert from "uvu/assert";
+import { printable } from "../../../bin/format/printable.ts";
+import { type Column, tableLines } from "../../../bin/format/table.ts";
+import { displayWidth, wrapped } from "../../../src/text/format.ts";
+import { suite } from "../../support/suite.ts";
+import { repositoryPath } from "../../tooling/source-files.ts";
+import { goldenPath, goldenText, tables } from "../tables.ts";
+
+const test = suite("tables");
+
+for (const name of Object.keys(tables)) {
+  test(`the table of ${name} looks as it did in all widths (node dist/test/bin/regenerate-tables.js)`, () => {
+    assert.fixture(goldenText(name), readFileSync(goldenPath(name), "utf8"));
+  });
+}
+
+test("no golden table is left over", () => {
+  const there = readdirSync(repositoryPath("test/golden/tables")).map((name) => name.replace(/\.txt$/, ""));
+  assert.equal(there.sort(), Object.keys(tables).sort());
+});
+
+test("no line is wider than the terminal, however narrow that is, but for an id, and none has anything a terminal acts on", () => {
+  for (const [name, table] of Object.entries(tables)) {
+    for (let width = 1; width <= 220; width++) {
+      const ids = table.rows.flatMap((row) => row.filter((_, at) => table.columns[at]?.isId));
+      for (const line of tableLines(table, width)) {
+        const isId = ids.some((id) => line.endsWith(printable(typeof id === "string" ? id : id[0])));
+        assert.ok(displayWidth(line) <= width || isId, `${name} at ${width}: ${line}`);
+        assert.not.match(line, /[\p{Cc}\u202e]/u);
+      }
+    }
+  }
+});
+
+test("nothing is cut without a terminal", () => {
+  const long = "x".repeat(500);
+  assert.equal(
+    [...tableLines({ columns: [{ heading: "A", widthMin: 1, priority: 9 }], rows: [[long]] }, undefined)],
+    ["A", long],
+  );
+});
+
+const columns: readonly Column[] = [
+  { heading: "A", widthMin: 4 },
+  { heading: "N", align: "right", priority: 2 },
+  { heading: "B", widthMin: 4, priority: 1 },
+];
+const rows = [
+  ["aaaaaaaaaa", "1", "bbbbbb"],
+  ["a", "10", ""],
+];
+
+test("columns shrink, the widest first, before any is left out, and the least important goes first", () => {
+  const lines = (width: number): string[] => [...tableLines({ columns, rows }, width)];
+  assert.equal(lines(22), ["A            N  B", "aaaaaaaaaa   1  bbbbbb", "a           10"]);
+  assert.equal(lines(18), ["A        N  B", "aaaaa…   1  bbbbbb", "a       10"]);
+  assert.equal(lines(14), ["A      N  B", "aaa…   1  bbb…", "a     10"]);
+  assert.equal(lines(13), ["A      B", "aaaa…  bbbbbb", "a"]);
+  assert.equal(lines(9), ["A", "aaaaaaaa…", "a"]);
+  assert.equal(lines(2), ["A", "a…", "a"]);
+});
+
+test("an id is never cut: the rest of its row is on the next line", () => {
+  const own: readonly Column[] = [{ heading: "DO" }, { heading: "ID", widthMin: 4, isId: true }, { heading: "N" }];
+  const long = [
+    ["add", "a-long-id", "1"],
+    ["add", "b", "2"],
+    ["add", "another-long-id", ""],
+  ];
+  assert.equal(
+    [...tableLines({ columns: own, rows: long }, 14)],
+    ["DO   ID      N", "add  a-long-id", "             1", "add  b       2", "add  another-long-id"],
+  );
+});
+
+test("tones are put around the text, and not around what fills a column", () => {
+  const table = { columns, rows: [[["a", "good"], "1", ["b", "plain"]] as const] };
+  const paint = (tone: string, text: string): string => `<${tone}>${text}</>`;
+  const [headings, first] = tableLines(table, undefined, paint);
+  assert.equal(first, "<good>a</>  1  b");
+  assert.equal(headings, "<strong>A</>  <strong>N</>  <strong>B</>");
+});
+
+test("wrapped() breaks at spaces, keeps words whole, and keeps two spaces within a line", () => {
+  assert.equal(wrapped("one two  three", 20), ["one two  three"]);
+  assert.equal(wrapped("one two  three", 8), ["one two", "three"]);
+  assert.equal(wrapped("a /very/long/path b", 6), ["a", "/very/long/path", "b"]);
+  assert.equal(wrapped("日本 語", 5), ["日本", "語"]);
+  assert.equal(wrapped("", 5), [""]);
+  assert.equal(wrapped("  a /very/long/path b", 6, true), ["  a", "/very/", "long/p", "ath b"]);
+  assert.equal(wrapped("日本語", 5, true), ["日本", "語"]);
+});
+
+test.run();

@@ -1,0 +1,218 @@
+/** Commands that run until they are stopped, when their terminal or pipe takes no output, or is closed. */
+
+import { spawn, spawnSync } from "node:child_process";
+import { existsSync, readFileSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import * as assert from "uvu/assert";
+import { OutputQueue, queueBytesMax } from "../../../bin/format/terminal.ts";
+import { httpFileName } from "../../../src/runtime/storage/service-files.ts";
+import { VirtualClock } from "../../../src/testing.ts";
+import { until } from "../../support/deadline.ts";
+import { isAlive } from "../../support/processes.ts";
+import { suite } from "../../support/suite.ts";
+import { programPath, scratchDirectory } from "../command-line.ts";
+import { KronProcess, kronBeside } from "../kron-process.ts";
+
+const test = suite("the terminal of a command");
+
+test("OutputQueue passes everything on in order, as fast as the reader takes it", async () => {
+  const rig = new QueueRig();
+  rig.room = 6;
+  for (const line of ["one\n", "two\n", "three\n"]) rig.queue.add(Buffer.from(line));
+  await rig.clock.advance("1m");
+  assert.is(rig.text, "one\ntw");
+  rig.room = 100;
+  await rig.clock.advance("100ms");
+  assert.equal([rig.text, rig.dropped], ["one\ntwo\nthree\n", []]);
+});
+
+test("OutputQueue drops the oldest whole lines above its limit, and tells how many", async () => {
+  const rig = new QueueRig();
+  const third = (letter: string): string => `${letter.repeat(queueBytesMax / 3)}\n`;
+  rig.room = 2;
+  for (const piece of ["begun\n", "a\nb\n", third("c"), third("d"), third("e"), "reason\n"])
+    rig.queue.add(Buffer.from(piece));
+  assert.equal(rig.dropped, []);
+  rig.room = queueBytesMax;
+  await rig.clock.advance("100ms");
+  assert.equal([rig.text.replace(/(.)\1+/g, "$1"), rig.dropped], ["begun\nd\ne\nreason\n", [3]]);
+});
+
+test("OutputQueue.finish() waits for a reader that reads, 5 s at most, and 1 s for one that does not", () => {
+  const finish = (bytes: number, bytesPerPause: number): number[] => {
+    const rig = new QueueRig();
+    let nowMs = 0;
+    rig.clock.monotonicMs = () => nowMs;
+    rig.queue.add(Buffer.alloc(bytes));
+    rig.queue.finish(() => {
+      nowMs += 100;
+      rig.room += bytesPerPause;
+    });
+    return [rig.text.length, nowMs];
+  };
+  assert.equal(finish(30, 1), [30, 3_000]);
+  assert.equal(finish(99, 1), [50, 5_000]);
+  assert.equal(finish(30, 0), [0, 1_000]);
+});
+
+test("OutputQueue loses only the output for which a write fails", () => {
+  const rig = new QueueRig();
+  rig.room = Number.NaN;
+  rig.queue.add(Buffer.from("lost\n"));
+  rig.room = 100;
+  rig.queue.add(Buffer.from("kept\n"));
+  assert.is(rig.text, "kept\n");
+});
+
+/** Prints 2 MB, and then its process id and whether it may use colours. */
+const talker = `for (let i = 0; i < 2_000; i++) console.log("x".repeat(1_000));
+console.log("app", process.pid, "colours", process.env.FORCE_COLOR);
+setInterval(() => {}, 1_000);`;
+
+const talked = (folder: string): Promise<RegExpExecArray> => {
+  const log = join(folder, ".kron", "logs", "app.log");
+  const look = () =>
+    existsSync(log) ? (/app (\d+) colours (\w+)/.exec(readFileSync(log, "utf8")) ?? undefined) : undefined;
+  return until(look, "the log has the last line of the app");
+};
+
+test("a pipe that nobody reads holds up neither the app, nor its log, nor the end of the supervisor", async () => {
+  const folder = scratchDirectory();
+  writeFileSync(join(folder, "app.js"), talker);
+  const run = new KronProcess(["supervise", "app.js"], { cwd: folder });
+  run.child.stdout.pause();
+  assert.is((await talked(folder))[2], "undefined");
+  run.child.kill("SIGTERM");
+  assert.equal(await run.ended(), { exitCode: 0, signal: null });
+});
+
+test("the output right before process.exit() arrives, also of an app with a fork", async () => {
+  const folder = scratchDirectory();
+  writeFileSync(
+    join(folder, "app.cjs"),
+    `if (process.argv[2] === "fork") process.stdout.write("fork\\n", () => process.send("opened")), setInterval(() => {}, 1_000);
+    else require("node:child_process").fork(__filename, ["fork"]).on("message", () => {
+      process.stdout.write("row\\n".repeat(250_000));
+      process.stdout.write("the reason");
+      process.exit(1);
+    });`,
+  );
+  const run = new KronProcess(["supervise", "app.cjs", "--restart", "never", "--drain", "100ms"], { cwd: folder });
+  await run.ended();
+  assert.ok(
+    run.stdout === `app-0 | fork\n${"app-0 | row\n".repeat(250_000)}app-0 | the reason\n`,
+    run.stdout.slice(-50),
+  );
+  assert.is(readFileSync(join(folder, ".kron", "logs", "app.log"), "utf8").slice(-14), "row\nthe reason");
+});
+
+/**
+ * Runs a command in a terminal that is stopped as by Ctrl-S. Prints its process id, and later its exit code. Closes the terminal at the end
+ * of standard input. It is in Python, as Node cannot open a terminal.
+ */
+const terminalProgram = `
+import os, pty, sys, termios, threading
+pid, terminal = pty.fork()
+if pid == 0:
+    termios.tcflow(1, termios.TCOOFF)
+    os.execv(sys.argv[1], sys.argv[1:])
+print(pid, flush=True)
+threading.Thread(target=lambda: (os.read(0, 1), os.close(terminal)), daemon=True).start()
+print(os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1]), flush=True)
+`;
+
+/** Closes the terminals that a failed test has left open. */
+const closers: (() => void)[] = [];
+test.after(() => {
+  for (const close of closers) close();
+});
+
+function inStoppedTerminal(args: readonly string[], cwd: string) {
+  const env = { PATH: process.env.PATH, TERM: "xterm-256color" };
+  const child = spawn("python3", ["-c", terminalProgram, process.execPath, programPath, ...args], { cwd, env });
+  const close = (): void => void child.stdin.destroy();
+  closers.push(close);
+  let printed = "";
+  child.stdout.on("data", (text) => {
+    printed += text;
+  });
+  const number = async (line: number): Promise<number> =>
+    Number(await until(() => printed.split("\n").slice(0, -1)[line], `line ${line} about ${args}`));
+  return { pid: () => number(0), exitCode: () => number(1), close };
+}
+
+const hasTerminals =
+  process.platform !== "win32" && spawnSync("python3", ["-c", "from os import waitstatus_to_exitcode"]).status === 0;
+if (!hasTerminals) test.skip("commands in a terminal", "no python3 of 3.9 or later");
+else {
+  test("a supervisor continues in a stopped terminal, and ends with its app when that is closed", async () => {
+    const folder = scratchDirectory();
+    writeFileSync(join(folder, "app.js"), talker);
+    const terminal = inStoppedTerminal(["supervise", "app.js"], folder);
+    const [, pid, colors] = await talked(folder);
+    assert.is(colors, "2");
+    terminal.close();
+    assert.is(await terminal.exitCode(), 0);
+    assert.not.ok(isAlive(Number(pid)));
+  });
+
+  test("a runtime continues in a stopped terminal, and ends at SIGTERM", async () => {
+    const folder = scratchDirectory();
+    writeFileSync(
+      join(folder, "kron.config.json"),
+      JSON.stringify({ timers: { touch: { every: "50ms", command: ["touch", "ran"] } } }),
+    );
+    const terminal = inStoppedTerminal(["runtime", "start"], folder);
+    await until(() => existsSync(join(folder, "ran")), "the timer has run");
+    process.kill(await terminal.pid(), "SIGTERM");
+    assert.is(await terminal.exitCode(), 0);
+  });
+
+  test("a server and a worker whose task prints continue in stopped terminals, and end with them", async () => {
+    const folder = scratchDirectory();
+    const dataDir = join(folder, ".kron");
+    const task = `export const talk = () => { console.log("begun"); console.error("done"); writeFileSync("ran", ""); };`;
+    writeFileSync(join(folder, "tasks.mjs"), `import { writeFileSync } from "node:fs"; ${task}`);
+    const server = inStoppedTerminal(["server", "start", "--http", "127.0.0.1:0"], folder);
+    await until(() => existsSync(join(dataDir, httpFileName)), "the server listens");
+    const worker = inStoppedTerminal(["worker", "start", "tasks.mjs"], folder);
+    const { exitCode, stderr } = await kronBeside([
+      "timer",
+      "add",
+      "once",
+      "--after",
+      "1ms",
+      "--task",
+      "talk",
+      "--data-dir",
+      dataDir,
+    ]);
+    assert.is(exitCode, 0, stderr);
+    await until(() => existsSync(join(folder, "ran")), "the task has run");
+    for (const terminal of [worker, server]) {
+      terminal.close();
+      assert.is(await terminal.exitCode(), 0);
+    }
+  });
+}
+
+test.run();
+
+class QueueRig {
+  readonly clock = new VirtualClock();
+  readonly dropped: number[] = [];
+  /** The bytes that the reader takes; NaN makes writes fail. */
+  room = 0;
+  text = "";
+  readonly queue = new OutputQueue({
+    clock: this.clock,
+    dropped: (lineCount) => this.dropped.push(lineCount),
+    write: (bytes) => {
+      if (Number.isNaN(this.room)) throw new Error("the disk is full");
+      const taken = bytes.subarray(0, this.room);
+      this.room -= taken.length;
+      this.text += Buffer.from(taken).toString();
+      return taken.length;
+    },
+  });
+}

@@ -1,0 +1,117 @@
+import * as assert from "uvu/assert";
+import { makeContext } from "../../../bin/context.ts";
+import { printable, printableJson, shortened } from "../../../bin/format/printable.ts";
+import { eventDetail } from "../../../bin/format/timer-text.ts";
+import {
+  fullTime,
+  labelledZone,
+  localTime,
+  localTimeJson,
+  offsetText,
+  relativeTime,
+  timeInText,
+} from "../../../bin/format/times.ts";
+import { systemZones } from "../../../src/system/zone-source.ts";
+import { bytesText, counted, durationText, tookText } from "../../../src/text/format.ts";
+import { suite } from "../../support/suite.ts";
+
+const test = suite("text");
+const zones = systemZones();
+
+test("printable() escapes all characters that a terminal would interpret", () => {
+  assert.is(
+    printable("a\n\r\t\u001b[0m\u009b1m\u007f\u202e\u2028\ud800ü😀"),
+    "a\\n\\r\\t\\u001b[0m\\u009b1m\\u007f\\u202e\\u2028\\ud800ü😀",
+  );
+  assert.is(printableJson('"\u009b\u202e"'), '"\\u009b\\u202e"');
+  assert.is(JSON.parse(printableJson(JSON.stringify("\u009b\u2066\u001b"))), "\u009b\u2066\u001b");
+});
+
+test("shortened() cuts to a number of characters", () => {
+  assert.is(shortened("abc", 3), "abc");
+  assert.is(shortened("😀😀😀😀", 3), "😀😀…");
+});
+
+test("times are local, with what they are called there, and say how far away they are", () => {
+  const riga = labelledZone(zones.get("Europe/Riga"));
+  const ms = Date.UTC(2026, 5, 1, 9, 0, 0, 250);
+  assert.is(localTime(ms, riga), "2026-06-01 12:00:00 EEST");
+  assert.is(localTime(ms, riga, true), "2026-06-01 12:00:00.250 EEST");
+  assert.is(localTime(ms - 250, riga, true), "2026-06-01 12:00:00 EEST");
+  assert.is(localTimeJson(ms, riga), "2026-06-01 12:00:00 +03:00");
+  assert.is(fullTime(ms, riga, ms - 90_000), "2026-06-01 12:00:00 EEST  in 1m 30s");
+  assert.is(timeInText(ms, riga, ms + 90_000), "2026-06-01 12:00:00 EEST (1m 30s ago)");
+  assert.is(offsetText(-(3 * 3_600_000 + 30 * 60_000)), "-03:30");
+  assert.is(offsetText(1_000 * (5 * 3_600 + 53 * 60 + 28)), "+05:53:28");
+});
+
+test("a repeated local time has its zone, and a skipped one never appears", () => {
+  const berlin = labelledZone(zones.get("Europe/Berlin"));
+  const autumn = Date.UTC(2026, 9, 25, 0, 30);
+  const shown = [-3_600_000, 0, 3_600_000, 7_200_000].map((ms) => localTime(autumn + ms, berlin).slice(11));
+  assert.equal(shown, ["01:30:00 CEST", "02:30:00 CEST", "02:30:00 CET", "03:30:00 CET"]);
+  const spring = Date.UTC(2026, 2, 29, 0, 59, 59);
+  assert.equal(
+    [0, 1_000].map((ms) => localTime(spring + ms, berlin).slice(11)),
+    ["01:59:59 CET", "03:00:00 CEST"],
+  );
+  // The distance is one of time, and not of clocks.
+  assert.is(fullTime(autumn + 3_600_000, berlin, autumn), "2026-10-25 02:30:00 CET  in 1h");
+});
+
+test("a zone has its name where people use one, and its offset elsewhere", () => {
+  const label = (zone: string, month: number): string => labelledZone(zones.get(zone)).label(Date.UTC(2026, month, 10));
+  assert.equal(
+    ["UTC", "Etc/UTC", "Europe/London", "America/New_York", "Asia/Kathmandu", "America/Sao_Paulo"].map((zone) =>
+      label(zone, 0),
+    ),
+    ["UTC", "UTC", "GMT", "EST", "+05:45", "-03:00"],
+  );
+  assert.is(label("Europe/London", 6), "BST");
+  assert.is(label("Europe/Dublin", 6), "+01:00");
+});
+
+test("times are shown as of the answer, not of the start of the command", () => {
+  const context = makeContext({});
+  const realNow = Date.now;
+  try {
+    // As on a board that takes 8 s to load the command and to get the answer.
+    Date.now = () => realNow() + 8_000;
+    assert.is(relativeTime(realNow() + 6_000, context.nowMs()), "2s ago");
+  } finally {
+    Date.now = realNow;
+  }
+  assert.is(makeContext({ now: "1970-01-01T00:00:05Z" }).nowMs(), 5_000);
+});
+
+test("relativeTime() and durationText() use the two largest units", () => {
+  assert.is(relativeTime(0, 999), "now");
+  assert.is(relativeTime(0, 1_000), "1s ago");
+  assert.is(relativeTime(3 * 86_400_000 + 59_000, 0), "in 3d");
+  assert.is(durationText(90_061_000), "1d 1h");
+  assert.is(durationText(3_600_000), "1h");
+});
+
+test("tookText(), bytesText() and counted() are short", () => {
+  assert.equal([0.04, 9.96, 12.4, 999, 1_500, 61_000].map(tookText), [
+    "0.0ms",
+    "10.0ms",
+    "12ms",
+    "999ms",
+    "1.5s",
+    "1m 1s",
+  ]);
+  assert.equal([0, 1_023, 1_536, 5 * 2 ** 40].map(bytesText), ["0 bytes", "1023 bytes", "1.5 KiB", "5.0 TiB"]);
+  assert.equal(
+    [0, 1, 2].map((count) => counted(count, "run")),
+    ["0 runs", "1 run", "2 runs"],
+  );
+});
+
+test("eventDetail() leaves out the duration of an interrupted attempt, which is unknown", () => {
+  const members = { runId: "run_1", attempt: 1, error: { name: "Error", message: "gone" } };
+  assert.is(eventDetail({ ...members, durationMs: 0 }), "run_1 attempt 1 Error: gone");
+  assert.is(eventDetail({ ...members, durationMs: 5 }), "run_1 attempt 1 in 5.0ms Error: gone");
+});
+
+test.run();

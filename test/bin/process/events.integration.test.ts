@@ -1,0 +1,134 @@
+/** `kron events`: events of the journal, and new ones across restarts of the runtime. */
+
+import { join } from "node:path";
+import * as assert from "uvu/assert";
+import { suite } from "../../support/suite.ts";
+import { exampleDirectory, lookedAt, scratchDirectory } from "../command-line.ts";
+import { KronBatch } from "../kron-batch.ts";
+import { spawnKron, startRuntime } from "../live-process.ts";
+
+const test = suite("kron events");
+const batch = new KronBatch();
+let past: readonly string[] = [];
+
+interface Told {
+  readonly index: number;
+  readonly type: string;
+  readonly timerId?: string;
+  readonly atMs: number;
+}
+
+test.before(async () => {
+  past = ["--data-dir", await exampleDirectory(), "--now", lookedAt];
+});
+
+test.after(() => batch.end());
+
+async function told(...args: readonly string[]): Promise<Told[]> {
+  const { exitCode, stdout, stderr } = await batch.run(["events", "--jsonl", ...args]);
+  assert.equal([exitCode, stderr], [0, ""]);
+  return stdout
+    .split("\n")
+    .filter((line) => line !== "")
+    .map((line) => JSON.parse(line) as Told);
+}
+
+test("events also come from the snapshot, by default the last twenty", async () => {
+  const last = await told(...past);
+  const all = await told("--after", "0", ...past);
+  assert.is(last.length, 20);
+  assert.equal(last, all.slice(-20));
+  assert.equal([all[0]?.type, all[0]?.index], ["TIMER_CREATED", 2]);
+  assert.equal(await told("-n", "3", "--after", "0", ...past), all.slice(-3));
+});
+
+test("events are chosen by type, by what kron.on() calls them, by timer, time and entry", async () => {
+  const all = await told("--after", "0", ...past);
+  const chosen = async (...args: readonly string[]): Promise<Told[]> => await told("--after", "0", ...args, ...past);
+  assert.equal(
+    await chosen("--type", "run"),
+    all.filter(({ type }) => type.startsWith("RUN_")),
+  );
+  assert.equal(
+    await chosen("--type", "timer,run_dead", "--timer", "flaky"),
+    all.filter(({ type, timerId }) => timerId === "flaky" && /^TIMER_|RUN_DEAD/.test(type)),
+  );
+  assert.equal(
+    await chosen("--to", String(all[10]?.index)),
+    all.filter(({ index }) => index <= (all[10]?.index ?? 0)),
+  );
+  const since = Date.parse(lookedAt) - 7_200_000;
+  const late = all.filter(({ atMs }) => atMs >= since);
+  assert.ok(late.length > 0 && late.length < all.length);
+  assert.equal(await told("--since", "2h", ...past), late);
+  assert.equal(await told("--since", new Date(since).toISOString(), ...past), late);
+  const index = all[10]?.index ?? 0;
+  assert.equal(
+    await told("--after", String(index), ...past),
+    all.filter((event) => event.index > index),
+  );
+});
+
+test("entries that the journal has dropped are reported", async () => {
+  const dataDir = join(scratchDirectory(), "data");
+  const at = ["--data-dir", dataDir];
+  for (const id of ["a", "b"]) await batch.run(["timer", "add", id, "--every", "1h", ...at, "--", "true"]);
+  const backup = join(dataDir, "../backup");
+  await batch.run(["backup", backup, ...at]);
+  const restored = ["--data-dir", join(dataDir, "../restored")];
+  await batch.run(["restore", backup, ...restored]);
+  await batch.run(["timer", "add", "c", "--every", "1h", ...restored, "--", "true"]);
+  const { stdout, stderr } = await batch.run(["events", "--after", "1", ...restored]);
+  assert.match(stdout, /^\S+ \S+ UTC +TIMER_CREATED +c\n$/);
+  assert.match(stderr, /pruned/);
+  const droppedBy = async (...query: readonly string[]) => {
+    const lines = (await batch.run(["events", ...query, "--jsonl", ...restored])).stdout.trimEnd().split("\n");
+    return lines.map((line) => JSON.parse(line || "{}")).find(({ type }) => type === "DROPPED");
+  };
+  const { firstIndex, lastIndex, prunedUntilMs } = await droppedBy("--after", "1");
+  assert.is(firstIndex, 2);
+  for (const query of [[], ["--after", "0"], ["--since", "7d"]]) {
+    assert.equal(await droppedBy(...query), { version: 1, type: "DROPPED", firstIndex: 1, lastIndex, prunedUntilMs });
+  }
+  for (const query of [
+    ["-n", "1"],
+    ["--after", `${lastIndex}`],
+    ["--since", new Date(prunedUntilMs + 1).toISOString()],
+  ]) {
+    assert.is(await droppedBy(...query), undefined, query.join(" "));
+  }
+});
+
+test("-f continues with the next runtime, with each event exactly once", async () => {
+  const dataDir = join(scratchDirectory(), "data");
+  const at = ["--data-dir", dataDir, "--timer", "ticker", "--type", "RUN_SUCCEEDED", "--jsonl"];
+  const first = await startRuntime(dataDir);
+  const feed = spawnKron(["events", "-f", "--after", "1", ...at]);
+  await feed.line(/RUN_SUCCEEDED/);
+  await first.kill();
+  const second = await startRuntime(dataDir);
+  const has = async (count: number): Promise<void> => {
+    while (feed.lines.length < count) await feed.next();
+  };
+  await has(feed.lines.length + 5);
+  await second.kill();
+  const all = (await batch.run(["events", "--after", "1", ...at])).stdout.trimEnd().split("\n");
+  await feed.kill();
+  assert.ok(feed.lines.length >= 6);
+  assert.equal(feed.lines, all.slice(0, feed.lines.length));
+  assert.match(feed.stderr, /^note: the runtime is gone; waiting for the next\n/);
+});
+
+test("-f waits for a runtime, but not for a missing directory", async () => {
+  const dataDir = join(scratchDirectory(), "data");
+  await batch.run(["timer", "add", "a", "--every", "1h", "--data-dir", dataDir, "--", "true"]);
+  const feed = spawnKron(["events", "-f", "--data-dir", dataDir]);
+  await feed.said(/^note: no Kron runtime is running in .*; waiting for one\n$/);
+  const runtime = await startRuntime(dataDir);
+  await feed.line(/RUN_SUCCEEDED +ticker/);
+  await Promise.all([feed.kill(), runtime.kill()]);
+  assert.is((await batch.run(["events", "-f", "--data-dir", join(dataDir, "none")])).exitCode, 3);
+  assert.is((await batch.run(["events", "-f", "--offline", "--data-dir", dataDir])).exitCode, 2);
+});
+
+test.run();

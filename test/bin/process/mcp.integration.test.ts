@@ -1,0 +1,149 @@
+/** `kron mcp`, asked by the official client. */
+
+import { Client } from "@modelcontextprotocol/client";
+import { StdioClientTransport } from "@modelcontextprotocol/client/stdio";
+import { equal, is, match, ok } from "uvu/assert";
+import { maxResultChars } from "../../../bin/commands/process/mcp-results.ts";
+import { operations } from "../../../src/api/contract/operations.ts";
+import { quiet } from "../../support/quiet.ts";
+import { freshDirectory, make } from "../../support/runtimes.ts";
+import { suite } from "../../support/suite.ts";
+import { programPath } from "../command-line.ts";
+
+const test = suite("kron mcp");
+
+async function agentOf(dataDir: string, ...flags: string[]) {
+  const client = new Client({ name: "test", version: "1" });
+  const args = [programPath, "mcp", "--data-dir", dataDir, ...flags];
+  await client.connect(new StdioClientTransport({ command: process.execPath, args }));
+  const call = async (name: string, given: Record<string, unknown> = {}) => {
+    const { content, isError = false } = await client.callTool({ name, arguments: given });
+    const text = content[0]?.type === "text" ? content[0].text : "";
+    ok(text.length <= maxResultChars, name);
+    const answer = JSON.parse(text);
+    is(isError, answer?.error !== undefined, name);
+    return answer;
+  };
+  return { call, tools: (await client.listTools()).tools, [Symbol.asyncDispose]: () => client.close() };
+}
+
+test("without --allow-changes an agent reads, and makes only dry runs", async () => {
+  const dataDir = freshDirectory();
+  await using kron = make({ dataDir });
+  await kron.start();
+  await kron.schedule("a", { every: "1h", command: [process.execPath, "--print", "6 * 7"], env: { TOKEN: "hidden" } });
+  await kron.task("mail", () => undefined).schedule("b", { every: "1h" });
+  const { runId, finished } = await kron.trigger("a");
+  await finished();
+  await using agent = await agentOf(dataDir);
+  const { call, tools } = agent;
+  equal(
+    tools.filter(({ annotations }) => annotations?.readOnlyHint !== true),
+    [],
+  );
+  const next = tools.find(({ name }) => name === "timer_next");
+  equal(
+    [next?.description, next?.inputSchema],
+    [operations["timer.next"].summary, operations["timer.next"].input.json],
+  );
+
+  const { items, next: cursor } = await call("timer_list", { limit: 1 });
+  equal([items.length, items[0].id, items[0].options.env], [1, "a", { TOKEN: "[redacted]" }]);
+  const rest = await call("timer_list", { cursor });
+  equal([rest.items.length, rest.items[0].id, rest.next], [1, "b", null]);
+  is((await call("timer_history", { id: "a" })).items[0].outcome, "SUCCEEDED");
+  match((await call("run_output", { timerId: "a", runId })).output, /^42$/m);
+  is((await call("timer_get", { id: "c" })).error.code, "KRON_TIMER_NOT_FOUND");
+
+  is((await call("timer_pause", { id: "a" })).error.hint, "Changes need kron mcp --allow-changes");
+  const cancel = { action: "cancel", all: true };
+  is((await call("selection_change_dry_run", cancel)).changedCount, 2);
+  is((await call("selection_change_dry_run", { action: "cancel", prefix: "" })).error.code, "KRON_OPTION_INVALID");
+  is((await call("selection_change_dry_run", { ...cancel, dryRun: false })).error.code, "KRON_OPTION_INVALID");
+  equal(
+    (await kron.list()).map(({ state }) => state),
+    ["scheduled", "scheduled"],
+  );
+
+  await kron.shutdown();
+  is((await call("timer_get", { id: "b" })).options.task, "mail", "from the files");
+});
+
+test("with --allow-changes an agent plans work, also while no runtime is running, but no command", async () => {
+  const dataDir = freshDirectory();
+  await using agent = await agentOf(dataDir, "--allow-changes", "--allow", "http");
+  const { call, tools } = agent;
+  ok(tools.every(({ name }) => name !== "runtime_shutdown"));
+  const untyped = tools.flatMap(({ name, inputSchema: { properties = {} } }) =>
+    Object.entries(properties as Record<string, object>).flatMap(([key, schema]) =>
+      "type" in schema || "anyOf" in schema ? [] : `${name}.${key}`,
+    ),
+  );
+  equal(untyped, []);
+  const made = await Promise.all([
+    call("timer_schedule", { id: "double", options: { every: "1h", task: "double", payload: 4 } }),
+    call("timer_schedule", { id: "ping", options: { every: "1h", http: "http://127.0.0.1:1/" } }),
+  ]);
+  equal(
+    made.map(({ action }) => action),
+    ["created", "created"],
+  );
+  match((await call("timer_trigger", { id: "double" })).error.message, "No Kron runtime is running");
+
+  await using kron = make({ dataDir });
+  kron.task<number>("double", ({ payload }) => 2 * payload);
+  await kron.start();
+  const { runId } = await call("timer_trigger", { id: "double" });
+  const { result, startedBy } = await call("run_wait", { id: "double", runId });
+  is(result, 8);
+  match(startedBy, /^agent of /);
+  const command = { id: "shell", options: { after: 0, command: ["true"] } };
+  is((await call("timer_schedule", command)).error.code, "KRON_FORBIDDEN");
+  is((await call("timer_schedule", { ...command, targets: ["command"] })).error.code, "KRON_OPTION_INVALID");
+  is((await call("timer_update", { id: "double", options: { command: ["true"] } })).error.code, "KRON_FORBIDDEN");
+
+  await kron.schedule("tidy", { every: "1h", command: ["true"] });
+  for (const payload of [{ file: "/etc/passwd" }, "", 0]) {
+    is((await call("timer_trigger", { id: "tidy", payload })).error?.code, "KRON_FORBIDDEN");
+  }
+  is((await call("timer_trigger", { id: "tidy" })).timerId, "tidy");
+  is((await call("timer_trigger", { id: "ping", payload: 1 })).timerId, "ping");
+});
+
+test("results fit an agent's context, and cursors reach everything", async () => {
+  const dataDir = freshDirectory();
+  await using kron = make({ dataDir, logger: quiet });
+  kron.task("mail", { retry: false }, () => Promise.reject(new Error("550 no such mailbox")));
+  await kron.start();
+  const bodyOf = (n: number) => (n === 7 ? "x".repeat(200_000) : "lorem ".repeat(200));
+  const jobs = await kron.enqueue(
+    Array.from({ length: 80 }, (_, n) => ({ task: "mail", payload: { body: bodyOf(n) } })),
+  );
+  const ids = jobs.map(({ timerId }) => timerId);
+  await Promise.all(ids.map((id) => kron.finished(id)));
+  await kron.schedule("noisy", { cron: "@daily", command: [process.execPath, "--print", "'0123456789'.repeat(2000)"] });
+  const { runId, finished } = await kron.trigger("noisy");
+  await finished();
+  await using agent = await agentOf(dataDir);
+  const pagesOf = async (name: string, input: object) => {
+    const pages = [await agent.call(name, { ...input })];
+    while (pages.at(-1).next) pages.push(await agent.call(name, { ...input, cursor: pages.at(-1).next }));
+    return pages;
+  };
+
+  for (const [name, input] of [
+    ["search", { words: "dead mail" }],
+    ["timer_list", { task: "mail" }],
+  ] as const) {
+    const items = (await pagesOf(name, input)).flatMap((page) => page.items);
+    equal(items.map((item) => item.id ?? item.timerId).sort(), ids.toSorted(), name);
+    is(JSON.stringify(items).includes('"stack"'), false, name);
+  }
+  const output = (await pagesOf("run_output", { timerId: "noisy", runId })).map((page) => page.output);
+  match(output.reverse().join(""), /^(0123456789){2000}$/m);
+  const { state, payload } = await agent.call("timer_get", { id: ids[7] });
+  equal([state, payload.body.endsWith("truncated]")], ["dead", true]);
+  match((await agent.call("timer_next", { id: "noisy", count: 10_000 })).at(-1), "truncated");
+});
+
+test.run();

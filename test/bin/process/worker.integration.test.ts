@@ -1,0 +1,84 @@
+/** `kron worker start` as a process of its own, for a server that says what a test wants. */
+
+import { mkdirSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import * as assert from "uvu/assert";
+import { HttpDouble } from "../../client/http-double.ts";
+import { suite } from "../../support/suite.ts";
+import { kron, scratchDirectory } from "../command-line.ts";
+import { KronProcess } from "../kron-process.ts";
+
+const test = suite("kron worker start");
+
+const run = {
+  timer_id: "digest",
+  tenant_id: null,
+  run_id: "run_0000000007",
+  task: "mail",
+  payload: { to: "ada" },
+  attempt: 1,
+  max_attempts: 5,
+  fencing_token: 41,
+  idempotency_key: "digest:1",
+  is_manual: false,
+  missed_count: 0,
+  scheduled_at: "2026-01-01T00:00:00.000Z",
+  due_at: "2026-01-01T00:00:01.000Z",
+  lease_ms: 30_000,
+  timeout_ms: 0,
+};
+
+const module = `
+import { existsSync } from "node:fs";
+export default {
+  async mail({ payload, signal }) {
+    console.log("mailing", payload.to);
+    while (!existsSync("go")) await new Promise((resolve) => setTimeout(resolve, 10));
+    return signal.aborted;
+  },
+};
+export function other() {}
+`;
+
+test("it executes the tasks of a module, and finishes running ones at a stop", async () => {
+  const directory = scratchDirectory();
+  writeFileSync(join(directory, "tasks.mjs"), module);
+  const runs = [run];
+  const server = await HttpDouble.listen(({ path, body }) => {
+    if (path === "/v1/workers/poll") return runs.length === 0 ? undefined : { json: { runs: runs.splice(0) } };
+    if (path !== "/v1/runs/complete") return { json: { ok: true } };
+    return { json: { runs: (body as { runs: readonly unknown[] }).runs.map(() => ({ ok: true })) } };
+  });
+  // The server of the data directory, and the token that lies beside it.
+  mkdirSync(join(directory, ".kron"), { mode: 0o700 });
+  writeFileSync(join(directory, ".kron", "kron.http"), `${server.address}\n`);
+  writeFileSync(join(directory, ".kron", "kron.cluster-token"), "secret\n", { mode: 0o600 });
+  const worker = new KronProcess(["worker", "start", "tasks.mjs", "--concurrency", "3"], { cwd: directory });
+  await worker.said(/The worker begins/);
+  while (!worker.stdout.includes("mailing ada")) await new Promise((resolve) => setImmediate(resolve));
+  worker.child.kill("SIGTERM");
+  await worker.said(/running attempts may finish/);
+  writeFileSync(join(directory, "go"), "");
+  assert.equal(await worker.ended(), { exitCode: 0, signal: null });
+  assert.match(worker.stderr, "The worker has stopped");
+  const sent = (path: string): unknown => server.asked.find((asked) => asked.path === path)?.body;
+  assert.equal((sent("/v1/workers/register") as { tasks: unknown }).tasks, ["mail", "other"]);
+  assert.is((sent("/v1/runs/complete") as { runs: { result: unknown }[] }).runs[0]?.result, false);
+  assert.is(server.asked[0]?.token, "Bearer secret");
+  await server.close();
+});
+
+test("each reason not to start has a message and an exit code", () => {
+  const directory = scratchDirectory();
+  writeFileSync(join(directory, "empty.mjs"), "export const answer = 42;");
+  const path = join(directory, "empty.mjs");
+  const alone = kron(["worker", "start", path, "--data-dir", directory]);
+  assert.is(alone.exitCode, 4);
+  assert.match(alone.stderr, "Expected the address of a server");
+  const empty = kron(["worker", "start", path, "--server", "127.0.0.1:1"]);
+  assert.is(empty.exitCode, 1);
+  assert.match(empty.stderr, "it exports no function");
+  assert.is(kron(["worker", "start", path, "--server", "127.0.0.1:1", "--concurrency", "x"]).exitCode, 2);
+});
+
+test.run();

@@ -1,0 +1,99 @@
+/** Tokens that are created, changed and revoked while `kron server start` runs, and the audit log of this. */
+
+import { readFileSync, utimesSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import * as assert from "uvu/assert";
+import type { AuditRecord } from "../../../src/server/audit/audit-record.ts";
+import { ask } from "../../server/http/http-rig.ts";
+import { until } from "../../support/deadline.ts";
+import { suite } from "../../support/suite.ts";
+import { scratchDirectory } from "../command-line.ts";
+import { KronBatch } from "../kron-batch.ts";
+import { KronProcess } from "../kron-process.ts";
+
+const test = suite("kron server, access");
+const batch = new KronBatch();
+test.after(() => batch.end());
+
+const directory = scratchDirectory();
+const here = ["--data-dir", directory];
+let server: KronProcess;
+let port = 0;
+
+async function statusOf(
+  token: string | undefined,
+  method = "GET",
+  path = "/v1/timers",
+  body?: unknown,
+): Promise<number> {
+  return (await ask(port, method, path, { token, body })).status;
+}
+
+/** Asks until the answer has this status: the server looks at its tokens once a second. */
+async function untilStatus(token: string, wanted: number): Promise<void> {
+  await until(async () => (await statusOf(token)) === wanted, `the answer is ${wanted}`);
+}
+
+async function created(...args: string[]): Promise<string> {
+  const { stdout, stderr, exitCode } = await batch.run(["token", "create", ...args, ...here]);
+  assert.is(exitCode, 0, stderr);
+  return stdout.trim();
+}
+
+test("tokens are made, used and taken back while the server runs, and the audit log has it all", async () => {
+  server = new KronProcess(["server", "start", "--http", "127.0.0.1:0", ...here]);
+  while (!/token: .*\n/.test(server.stdout)) await new Promise((resolve) => server.child.stdout.once("data", resolve));
+  port = Number(/http:\/\/127\.0\.0\.1:(\d+)/.exec(server.stdout)?.[1]);
+  const cluster = readFileSync(/token: (.*)\n/.exec(server.stdout)?.[1] ?? "", "utf8").trim();
+  const timer = { name: "daily", task: "send", every: "1d" };
+  assert.is(await statusOf(cluster, "POST", "/v1/timers", timer), 200);
+
+  const reader = await created("watcher", "--role", "reader");
+  const operator = await created("shop", "--role", "operator", "--tenant", "shop");
+  await untilStatus(reader, 200);
+  assert.is(await statusOf(cluster), 401, "the cluster token is that of a server without others");
+  assert.is(await statusOf(reader, "POST", "/v1/timers", timer), 403);
+  assert.is((await ask(port, "GET", "/v1/timers", { token: operator })).text, "[]");
+  assert.is(await statusOf(operator, "POST", "/v1/timers", timer), 200);
+
+  assert.is((await batch.run(["token", "revoke", "watcher", ...here])).exitCode, 0);
+  await untilStatus(reader, 401);
+  const path = join(directory, "kron.tokens.json");
+  const good = readFileSync(path);
+  writeFileSync(path, "{");
+  // A file that has just changed may be half written, and is given five seconds.
+  utimesSync(path, 0, 0);
+  await untilStatus(operator, 401);
+  writeFileSync(path, good);
+  await untilStatus(operator, 200);
+
+  const flood = await Promise.all(Array.from({ length: 300 }, () => statusOf(undefined)));
+  assert.ok(
+    flood.every((status) => status === 401 || status === 429) && flood.includes(429),
+    [...new Set(flood)].join(),
+  );
+  server.child.kill("SIGTERM");
+  assert.is((await server.ended()).exitCode, 0, server.stderr);
+
+  assert.match((await batch.run(["audit", "verify", ...here])).stdout, /^Audit chain verified: \d+ records OK\n$/);
+  const { stdout } = await batch.run(["audit", "query", ...here]);
+  const records = stdout
+    .trimEnd()
+    .split("\n")
+    .map((line) => JSON.parse(line) as AuditRecord);
+  const made = records.filter(({ action }) => action === "timer.create");
+  assert.equal(
+    made.map(({ actor, tenant_id: tenant, outcome, reason }) => [actor, tenant, outcome, reason]),
+    [
+      ["legacy-admin-token", null, "ok", null],
+      ["watcher", null, "forbidden", "operator"],
+      ["shop", "shop", "ok", null],
+    ],
+  );
+  const refused = records.filter(({ outcome }) => outcome === "unauthorized");
+  assert.ok(refused.some(({ reason }) => reason?.startsWith("invalid token file: it is no JSON")));
+  assert.ok(refused.length < 200, `${refused.length} records of strangers`);
+  assert.not.match(server.stdout + server.stderr + stdout, new RegExp([cluster, reader, operator].join("|")));
+});
+
+test.run();

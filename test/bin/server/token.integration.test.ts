@@ -1,0 +1,97 @@
+/** `kron token …` as its users type it, two at a time included. */
+
+import { spawn, spawnSync } from "node:child_process";
+import { closeSync, openSync, readFileSync, statSync } from "node:fs";
+import { join } from "node:path";
+import * as assert from "uvu/assert";
+import { readNewToken, type TokenCreateOptions } from "../../../bin/commands/server/token.ts";
+import { ExitCode, exitCodeOf } from "../../../bin/exit-codes.ts";
+import { suite } from "../../support/suite.ts";
+import { programPath, scratchDirectory } from "../command-line.ts";
+import { KronBatch } from "../kron-batch.ts";
+
+const test = suite("kron token");
+const batch = new KronBatch();
+test.after(() => batch.end());
+
+const tokenFileOf = (directory: string): string => join(directory, "kron.tokens.json");
+
+test("a token is made, listed and revoked, and its secret is shown once and kept nowhere", async () => {
+  const directory = join(scratchDirectory(), "data");
+  const made = await batch.run(["token", "create", "ci", "--role", "operator", "--data-dir", directory]);
+  assert.is(made.exitCode, 0, made.stderr);
+  assert.match(made.stdout, /^kron_[\w-]{43}\n$/);
+  assert.match(made.stderr, /no longer the cluster token/);
+  const file = tokenFileOf(directory);
+  assert.not.match(readFileSync(file, "utf8"), /kron_/);
+  assert.is(statSync(file).mode & 0o777, 0o600);
+  const second = ["token", "create", "shop", "--role", "worker", "--tenant", "shop", "--expires", "90d"];
+  const now = ["--now", "2026-01-01T00:00Z", "--data-dir", directory];
+  assert.not.match((await batch.run([...second, ...now])).stderr, /cluster token/);
+  assert.is(
+    (await batch.run(["token", "list", "--utc", ...now])).stdout,
+    [
+      "NAME  ROLE      TENANT  STATE  FROM  UNTIL",
+      "ci    operator  -       valid  -     -",
+      "shop  worker    shop    valid  -     2026-04-01 00:00:00 UTC",
+      "",
+    ].join("\n"),
+  );
+  const later = ["--now", "2026-04-01T00:00Z", "--data-dir", directory];
+  const listed = await batch.run(["--json", "token", "list", ...later]);
+  const { tokens } = JSON.parse(listed.stdout) as { tokens: { state: string }[] };
+  assert.equal(
+    tokens.map(({ state }) => state),
+    ["valid", "expired"],
+  );
+  assert.is((await batch.run(["token", "revoke", "ci", "--data-dir", directory])).stdout, "revoked 1 token\n");
+  const again = await batch.run(["token", "revoke", "shpo", "--data-dir", directory]);
+  assert.equal([again.exitCode, /shop/.test(again.stderr)], [3, true]);
+  const last = await batch.run(["token", "revoke", "shop", "--data-dir", directory]);
+  assert.match(last.stderr, /^note: now all requests are refused/);
+});
+
+test("a file that takes a new token is for its owner alone", () => {
+  const folder = scratchDirectory();
+  const file = join(folder, "ci.token");
+  const output = openSync(file, "w", 0o644);
+  const args = ["token", "create", "ci", "--role", "reader", "--data-dir", join(folder, "data")];
+  const { status } = spawnSync(process.execPath, [programPath, ...args], { stdio: ["ignore", output, "ignore"] });
+  closeSync(output);
+  assert.equal([status, statSync(file).mode & 0o777], [0, 0o600]);
+});
+
+test("what cannot be a token is refused", () => {
+  const nowMs = Date.UTC(2026, 0, 1);
+  const refusal = (name: string, options: TokenCreateOptions): string => {
+    try {
+      readNewToken(name, options, nowMs);
+    } catch (error) {
+      return exitCodeOf(error) === ExitCode.USAGE ? (error as Error).message : String(error);
+    }
+    return "none";
+  };
+  const role = "admin";
+  assert.is(refusal("ci", { role, expires: "2h", notBefore: "1h", tenant: "shop" }), "none");
+  assert.match(refusal("ci", {}), /^Expected --role/);
+  assert.match(refusal("", { role }), /^Expected the name/);
+  assert.match(refusal("ci", { role, tenant: " " }), /^Expected --tenant/);
+  assert.match(refusal("ci", { role, expires: "2026-01-01T00:00Z" }), /to be in the future/);
+  assert.match(refusal("ci", { role, expires: "1h", notBefore: "1h" }), /after --not-before/);
+  assert.match(refusal("ci", { role, expires: "soon" }), /--expires/);
+});
+
+test("several processes that create tokens at the same time keep each other's", async () => {
+  const directory = scratchDirectory();
+  const names = ["a", "b", "c"];
+  const ends = names.map((name) => {
+    const args = [programPath, "token", "create", name, "--role", "reader", "--data-dir", directory];
+    const child = spawn(process.execPath, args, { stdio: "ignore" });
+    return new Promise((resolve) => child.once("exit", resolve));
+  });
+  assert.equal(await Promise.all(ends), [0, 0, 0]);
+  const { tokens } = JSON.parse(readFileSync(tokenFileOf(directory), "utf8")) as { tokens: { name: string }[] };
+  assert.equal(tokens.map(({ name }) => name).sort(), names);
+});
+
+test.run();

@@ -1,0 +1,328 @@
+/** The commands that change timers and runs, beside a runtime in a process of its own. */
+
+import { join } from "node:path";
+import * as assert from "uvu/assert";
+import type { IpcMethod } from "../../../src/ipc/methods.ts";
+import { KronError } from "../../../src/primitives/errors.ts";
+import { serve } from "../../ipc/ipc-rig.ts";
+import { until } from "../../support/deadline.ts";
+import { suite } from "../../support/suite.ts";
+import { kron, kronJson, scratchDirectory } from "../command-line.ts";
+import { KronProcess } from "../kron-process.ts";
+import { kronAside, type LiveProcess, startRuntime } from "../live-process.ts";
+
+const test = suite("live jobs");
+const dataDir = join(scratchDirectory(), "data");
+const at = ["--data-dir", dataDir];
+let runtime: LiveProcess;
+
+test.before(async () => {
+  runtime = await startRuntime(dataDir);
+});
+
+test.after(async () => {
+  await runtime.kill();
+});
+
+function json(...args: readonly string[]): Record<string, unknown> {
+  return kronJson([...args, ...at]);
+}
+
+function timer(id: string): Record<string, unknown> {
+  return json("timer", "status", id).timer as Record<string, unknown>;
+}
+
+test("pause and resume are durable, and idempotent", () => {
+  const { runtime: seen, dataDir: given, ...paused } = json("timer", "pause", "quick");
+  assert.equal(paused, { version: 1, command: "timer pause", timerId: "quick", changed: true });
+  assert.is(given, dataDir);
+  const { state, pid, via } = seen as Record<string, unknown>;
+  assert.equal([state, pid, via], ["running", runtime.child.pid, "socket"]);
+  assert.is(timer("quick").state, "paused");
+  const again = kron(["timer", "pause", "quick", ...at]);
+  assert.equal([again.exitCode, again.stdout, again.stderr], [0, "quick: was paused already\n", ""]);
+  assert.is(json("timer", "resume", "quick").changed, true);
+  assert.is(json("timer", "resume", "quick").changed, false);
+  assert.is(timer("quick").state, "scheduled");
+});
+
+test("trigger starts a run, and with --wait prints its end", () => {
+  const begun = json("timer", "trigger", "quick");
+  assert.match(String(begun.runId), /^run_[0-9a-z]{10}$/);
+  assert.equal([begun.timerId, begun.end], ["quick", null]);
+  const { end } = json("timer", "trigger", "quick", "--wait", "--payload", '{"n":{"$int64":"5"}}');
+  const { outcome, result, isManual } = end as Record<string, unknown>;
+  assert.equal([outcome, result, isManual], ["SUCCEEDED", { payload: { n: "5" } }, true]);
+  const said = kron(["timer", "trigger", "quick", "--wait", ...at]);
+  assert.match(said.stdout, /^quick: run_\w+ SUCCEEDED in .*: \{"payload":\{"own":true\}\}\n$/);
+});
+
+test("trigger refuses contradictory options before any change", () => {
+  for (const [args, exitCode] of [
+    [["quick", "--payload", "{"], 2],
+    [["quick", "--wait-timeout", "5s"], 2],
+    [["quick", "--wait", "--wait-timeout", "soon"], 2],
+    [["quikc"], 3],
+  ] as const) {
+    const result = kron(["timer", "trigger", ...args, ...at]);
+    assert.equal([result.exitCode, result.stdout], [exitCode, ""], args.join(" "));
+  }
+  assert.match(kron(["timer", "trigger", "quikc", ...at]).stderr, /Did you mean "quick"\?/);
+});
+
+test("a wait ends at its deadline, and the run continues", () => {
+  const { exitCode, stderr } = kron(["timer", "trigger", "endless", "--wait", "--wait-timeout", "50ms", ...at]);
+  assert.is(exitCode, 1);
+  assert.match(stderr, /Expected run_\w+ to end within 50ms, but it has not\nhint: It continues/);
+  assert.is(timer("endless").state, "running");
+});
+
+test("--wait continues when the runtime was killed and started again", async () => {
+  const own = join(scratchDirectory(), "data");
+  const first = await startRuntime(own);
+  const waiting = new KronProcess(["enqueue", "nobody", "--id", "lonely", "--wait", "--data-dir", own]);
+  await until(() => kron(["timer", "status", "lonely", "--data-dir", own]).exitCode === 0, "the job is made");
+  await first.kill();
+  const second = await startRuntime(own);
+  assert.is(kronJson(["timer", "cancel", "lonely", "--data-dir", own]).changed, true);
+  assert.is((await waiting.ended()).exitCode, 1);
+  assert.is(waiting.stdout, "lonely: CANCELLED (the timer was cancelled)\n");
+  await second.kill();
+});
+
+test("--wait tells of each failed attempt once, while it waits", async () => {
+  const add = ["timer", "add", "failing", "--every", "1h", "--max-attempts", "3", "--retry-base", "1h"];
+  assert.is(kron([...add, ...at, "--", "false"]).exitCode, 0);
+  const waiting = new KronProcess(["timer", "trigger", "failing", "--wait", ...at]);
+  for (const attempt of [1, 2]) {
+    await until(() => waiting.stderr.includes(`failing: attempt ${attempt} failed, next in `), "it is told");
+    json("timer", "retry", "failing");
+  }
+  assert.is((await waiting.ended()).exitCode, 1);
+  assert.equal(waiting.stderr.match(/attempt \d failed/g), ["attempt 1 failed", "attempt 2 failed"]);
+  assert.match(waiting.stdout, /DEAD in .* at attempt 3/);
+});
+
+test("enqueue makes a job once, and with --wait prints its end", () => {
+  const { timerId, action, via, end } = json("enqueue", "double", "21", "--wait");
+  assert.match(String(timerId), /^double:/);
+  const { outcome, result } = end as Record<string, unknown>;
+  assert.equal([action, via, outcome, result], ["created", "socket", "SUCCEEDED", 42]);
+  const once = ["enqueue", "double", "4", "--id", "four", ...at];
+  assert.equal([kron(once).stdout, kron(once).stdout], ["four: created\n", "four: unchanged\n"]);
+  assert.match(kron([...once, "--wait"]).stdout, /^four: SUCCEEDED in .*: 8\n$/);
+  const failed = kron(["enqueue", "fail", "--wait", ...at]);
+  assert.is(failed.exitCode, 1);
+  assert.match(failed.stdout, /^fail:\S+: DEAD in .*: NonRetriableError: boom\n$/);
+  const refused = kron(["enqueue", "double", "{to:1}", ...at]);
+  assert.equal([refused.exitCode, refused.stdout], [2, ""]);
+  assert.match(refused.stderr, /Expected the payload to be JSON, got "{to:1}".*\nhint: Quote it for the shell: '/);
+});
+
+test("enqueue accepts job options, and leaves the rest to the task", () => {
+  const flags = ["--id", "tuned", "--timeout", "1m", "--max-attempts", "5", "--tag", "a"];
+  const elsewhere = ["--data-dir", scratchDirectory()];
+  assert.is(kron(["enqueue", "double", "4", ...flags, ...elsewhere]).exitCode, 0);
+  const { options } = JSON.parse(kron(["timer", "status", "tuned", "--json", ...elsewhere]).stdout).timer;
+  assert.equal([options.timeout, options.retry.maxAttempts, options.tags, options.grace], ["1m", 5, ["a"], undefined]);
+});
+
+test("task list shows the processes of each task, and enqueue warns if there is none", async () => {
+  const made = kron(["enqueue", "duoble", "4", ...at]);
+  assert.is(made.exitCode, 0);
+  const why = 'no process has the task "duoble"';
+  assert.is(made.stderr, `note: the run cannot start yet: ${why}. Did you mean "double"?\n`);
+  assert.equal([json("enqueue", "duoble", "4").delayedBy, json("enqueue", "double", "4").delayedBy], [why, null]);
+  const tasks = (): Record<string, unknown>[] => json("task", "list").tasks as Record<string, unknown>[];
+  await until(() => tasks().some(({ task, waitingCount }) => task === "duoble" && waitingCount === 2), "they wait");
+  assert.equal(
+    tasks().map(({ task, pids }) => [task, pids]),
+    [
+      ["double", [runtime.child.pid]],
+      ["duoble", []],
+      ["fail", [runtime.child.pid]],
+    ],
+  );
+  const { stdout } = kron(["task", "list", ...at]);
+  assert.match(stdout, /^TASK +PROCESSES +WAITING +RUNNING +RETRYING +DEAD\n/);
+  assert.match(stdout, new RegExp(`^fail +pid ${runtime.child.pid} +0 +0 +0 +\\d+$`, "m"));
+  assert.match(stdout, /^duoble +none +2 +0 +0 +0$/m);
+  kron(["timer", "add", "later", "--after", "1h", "--task", "duoble", "--overlap", "allow", ...at]);
+  // For some seconds after its start, a runtime waits for processes with the task.
+  const status = (): string => kron(["timer", "status", "later", ...at]).stdout;
+  await until(() => /^state: +orphaned \(no process has its task\)$/m.test(status()), "it is orphaned");
+  assert.match(kron(["timer", "trigger", "later", ...at]).stderr, `note: the run cannot start yet: ${why}. Did you`);
+  assert.is(json("timer", "trigger", "later").delayedBy, why);
+  assert.match(kron(["doctor", ...at]).stdout, new RegExp(`^ {2}later .* run_\\w+ +${why}$`, "m"));
+  kron(["timer", "cancel", "later", ...at]);
+});
+
+test("trigger and enqueue succeed if the runtime stops right after the change", async () => {
+  const method = (call: () => unknown): IpcMethod => ({ kind: "unary", call });
+  const stopped = method(() => {
+    throw new KronError("KRON_STOPPED", "The runtime has been shut down");
+  });
+  const { directory, stop } = await serve({
+    "runtime.status": method(() => ({ dataDir: directory, pauses: [] })),
+    "timer.trigger": method(() => ({ timerId: "t", runId: "run_1", state: "waiting" })),
+    "job.enqueue": method(() => [{ timerId: "t", action: "created" }]),
+    "timer.get": stopped,
+    "task.list": stopped,
+  });
+  for (const [words, line] of [
+    [["timer", "trigger", "t"], "t: run_1 is waiting to start"],
+    [["enqueue", "double", "--id", "t"], "t: created"],
+  ] as const) {
+    const result = await kronAside([...words, "--data-dir", directory]);
+    assert.equal(result, { exitCode: 0, stdout: line, stderr: "" });
+  }
+  await stop();
+});
+
+test("enqueue without a runtime writes the job to the files, but cannot wait for it", () => {
+  const elsewhere = ["--data-dir", join(scratchDirectory(), "data")];
+  const made = kron(["enqueue", "double", "4", "--id", "four", ...elsewhere]);
+  assert.equal([made.exitCode, made.stdout], [0, "four: created\n"]);
+  assert.match(made.stderr, /no Kron runtime is running in \S+; the job begins when one starts/);
+  assert.is(kron(["enqueue", "double", "5", "--id", "four", ...elsewhere]).stdout, "four: unchanged\n");
+  const { timer: job } = kronJson(["timer", "status", "four", ...elsewhere]);
+  assert.is((job as { payload: unknown }).payload, 4);
+  const waiting = kron(["enqueue", "double", "4", "--wait", ...elsewhere]);
+  assert.equal([waiting.exitCode, waiting.stdout], [4, ""]);
+  assert.match(waiting.stderr, /No Kron runtime is running in .*\nhint: Start the application/);
+});
+
+test("run list shows unfinished runs, and run cancel ends them", async () => {
+  const { runs } = json("run", "list", "--timer", "endless") as { runs: Record<string, unknown>[] };
+  assert.equal(
+    runs.map(({ timerId, state, attempt, isManual }) => [timerId, state, attempt, isManual]),
+    [["endless", "running", 1, true]],
+  );
+  const runId = String(runs[0]?.runId);
+  assert.match(
+    kron(["run", "list", ...at]).stdout,
+    new RegExp(`^RUN .*\n(.*\n)*${runId}  endless  running +1/3 +by hand`),
+  );
+  const short = kron(["run", "cancel", runId.replace(/run_0*/, ""), ...at]);
+  assert.is(short.exitCode, 3);
+  assert.match(short.stderr, new RegExp(`hint: Did you mean ${runId}\\?`));
+  const { state } = json("run", "cancel", runId);
+  assert.is(state, "stopping");
+  const newest = (): unknown => (json("timer", "history", "endless").entries as Record<string, unknown>[])[0];
+  const { runId: ended, outcome, reason } = (await until(newest, "it has stopped")) as Record<string, unknown>;
+  assert.equal([ended, outcome, reason], [runId, "CANCELLED", "requested"]);
+  const { exitCode, stderr } = kron(["run", "cancel", runId, ...at]);
+  assert.is(exitCode, 3);
+  assert.match(stderr, /is not known, or has ended\nhint: /);
+});
+
+test("retry begins the next attempt of a failed run", async () => {
+  const failed = kron(["timer", "trigger", "flaky", "--wait", "--wait-timeout", "300ms", ...at]);
+  assert.is(failed.exitCode, 1, "it waits an hour for its second attempt");
+  assert.is(timer("flaky").state, "retrying");
+  const { runId, isNewRun } = json("timer", "retry", "flaky");
+  assert.is(isNewRun, false);
+  const newest = (): unknown => (json("timer", "history", "flaky").entries as Record<string, unknown>[])[0];
+  const { runId: ended, outcome, attempts } = (await until(newest, "it has ended")) as Record<string, unknown>;
+  assert.equal([ended, outcome, attempts], [runId, "SUCCEEDED", 2]);
+  assert.is(kron(["timer", "retry", "flaky", ...at]).exitCode, 1);
+});
+
+test("add creates a timer that runs a command, leaves it alone, changes it; rm ends it", () => {
+  const add = (...words: string[]) => json("timer", "add", "shell", ...words);
+  const script = ["--", process.execPath, "-e", "process.stdout.write('hello')"];
+  const created = kron(["timer", "add", "shell", "--every", "1h", "--max-attempts", "1", ...at, "--json", ...script]);
+  const { action, via, nextRunAtMs } = JSON.parse(created.stdout) as Record<string, unknown>;
+  assert.equal([action, via, typeof nextRunAtMs], ["created", "socket", "number"]);
+  // An earlier name of the default.
+  const retry = ["--max-attempts", "1"];
+  const again = kron(["timer", "add", "shell", "--every", "1h", ...retry, ...at, ...script]);
+  assert.match(again.stdout, /^shell: unchanged, due /);
+  const { end } = json("timer", "trigger", "shell", "--wait");
+  assert.is((end as { outcome: string }).outcome, "SUCCEEDED");
+  assert.is(add("--every", "2h", "--http", "http://127.0.0.1:9/").action, "updated");
+  const removed = kron(["timer", "rm", "shell", ...at]);
+  assert.is(removed.stdout, "shell: cancelled\n");
+  assert.is(timer("shell").state, "cancelled");
+});
+
+test("update changes only the given options, with and without a runtime", () => {
+  for (const place of [at, ["--data-dir", join(scratchDirectory(), "data")]]) {
+    const run = (...words: string[]) => kron(["timer", ...words.slice(0, 2), ...place, ...words.slice(2)]);
+    const limits = ["--timeout", "1m", "--history-count", "7", "--misfire", "all", "--misfire-max", "3"];
+    run("add", "kept", "--cron", "0 2 * * *", "--tz", "Europe/Riga", ...limits, "--env", "TOKEN=secret", "--", "true");
+    const options = (): object => JSON.parse(run("status", "kept", "--json").stdout).timer.options;
+    const before = options() as { history: object; misfire: object };
+    const changed = run(
+      "update",
+      "kept",
+      "--cron",
+      "0 3 * * *",
+      "--history-age",
+      "1s",
+      "--misfire-within",
+      "2s",
+      "--unset",
+      "timeout",
+    );
+    assert.match(changed.stdout, /^kept: updated, due /);
+    const [history, misfire] = [
+      { ...before.history, age: "1s" },
+      { ...before.misfire, within: "2s" },
+    ];
+    assert.equal(options(), { ...before, cron: "0 3 * * *", timeout: "0ms", history, misfire });
+    assert.match(run("update", "kept", "--retry-base", "much").stderr, /\nhint: .*--retry-base/);
+    assert.equal([run("update", "kept").exitCode, run("update", "nobody", "--timeout", "1s").exitCode], [2, 3]);
+  }
+  kron(["timer", "cancel", "kept", ...at]);
+});
+
+test("add says that a time is too long ago, with and without a runtime", () => {
+  const once = ["timer", "add", "late", "--at", "2020-01-01T00:00:00Z", "--misfire", "skip"];
+  for (const where of [at, ["--data-dir", scratchDirectory()]]) {
+    const { stdout, stderr } = kron([...once, ...where, "--", process.execPath]);
+    assert.equal(
+      [stdout, stderr.includes("the timer begins when")],
+      ["late: created, but all of its times have passed\n", false],
+    );
+  }
+});
+
+test("add knows that a missed time is skipped", () => {
+  const hourAgo = new Date(Date.now() - 3_600_000).toISOString();
+  const { stdout } = kron([
+    "timer",
+    "add",
+    "skipped",
+    "--at",
+    hourAgo,
+    "--misfire",
+    "skip",
+    ...at,
+    "--",
+    process.execPath,
+  ]);
+  assert.is(stdout, "skipped: created, but all of its times have passed\n");
+});
+
+test("add says which option is wrong", () => {
+  for (const [args, message] of [
+    [["x", "--every", "1h"], /exactly one of --module, --http, --task and a command/],
+    [["x", "--", "true"], /exactly one of --cron, --every, --after and --at/],
+    [["x", "--every", "1h", "--max-attempts", "many", "--", "true"], /--max-attempts to be a whole number/],
+    [["x", "--cron", "61 * * * *", "--", "true"], /minute/],
+    [
+      ["x", "--every", "1h", "--env", "SECRET", "--", "true"],
+      /Expected --env to be a name and a value, such as --env PORT=8080$/m,
+    ],
+    [["x", "--every", "1h", "--method", "POST", "--", "true"], /only together with --http/],
+    [["x", "--every", "1h", "--cwd", "/", "--http", "http://a/"], /Expected --cwd only together with a command/],
+    [[" ", "--every", "1h", "--", "true"], /timer id/],
+  ] as const) {
+    const { exitCode, stderr } = kron(["timer", "add", ...at, ...args]);
+    assert.is(exitCode, 2, `${args.join(" ")}: ${stderr}`);
+    assert.match(stderr, message);
+  }
+});
+
+test.run();

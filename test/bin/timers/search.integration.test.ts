@@ -1,0 +1,91 @@
+import { equal, is, match, not } from "uvu/assert";
+import { VirtualClock } from "../../../src/testing.ts";
+import { quiet } from "../../support/quiet.ts";
+import { Kron } from "../../support/shipped.ts";
+import { suite } from "../../support/suite.ts";
+import { kron, kronJson, scratchDirectory } from "../command-line.ts";
+
+const test = suite("kron search");
+
+let dataDir = "";
+const look = (...args: string[]): string[] => [
+  ...args,
+  "--data-dir",
+  dataDir,
+  "--now",
+  "2026-03-23T12:00Z",
+  "--tz",
+  "UTC",
+];
+const idsOf = (list: unknown): unknown[] => (list as { timerId: string }[]).map(({ timerId }) => timerId);
+
+test.before(async () => {
+  dataDir = scratchDirectory();
+  const clock = new VirtualClock(Date.UTC(2026, 2, 1));
+  const app = new Kron({ dataDir, clock, logger: quiet });
+  app.task<{ customer: number }>("mail", { retry: false }, ({ payload, log }) => {
+    log.info("rendered \u001b[2J", { pages: 2 });
+    if (payload.customer === 4711) throw new Error("550 no such mailbox");
+  });
+  await app.start();
+  await app.enqueue("mail", { customer: 4711, apiKey: "sk-1" }, { id: "old", tags: ["billing"] });
+  await clock.advance(21 * 86_400_000);
+  await app.enqueue("mail", { customer: 4712 }, { id: "new" });
+  await app.schedule("later", { task: "mail", at: "2090-01-01T00:00Z", payload: { customer: 4713 } });
+  await clock.advance(1_000);
+  await app.shutdown();
+});
+
+test("one command shows why the job of a customer failed three weeks ago, without secrets", () => {
+  const { stdout, exitCode } = kron(look("search", "4711"));
+  is(exitCode, 0);
+  match(stdout, /^timer: +old\nstate: +DEAD\nerror: +Error: 550 no such mailbox\ntask: +mail\ntags: +billing\n/);
+  match(stdout, /\nprocess: +.+ on .+ \(pid \d+\)\n[\s\S]*\nlog: +2026-03-01 00:00:00 UTC info rendered .* pages=2\n$/);
+  not.match(stdout, "sk-1");
+  not.match(stdout, "\u001b");
+});
+
+test("several results are a table, and a cursor continues after the limit", () => {
+  match(
+    kron(look("search", "mail")).stdout,
+    /^WHEN .*\n.* later +scheduled .*\n.* new +SUCCEEDED .*\n.* old +DEAD .*mailbox\n$/,
+  );
+  const { items, next } = kronJson(look("search", "-n", "2"));
+  equal([idsOf(items), idsOf(kronJson(look("search", "--cursor", String(next))).items)], [["later", "new"], ["old"]]);
+  equal(idsOf(kronJson(look("search", "succeeded mail", "since:yesterday")).items), ["new"]);
+  is(kron(look("search", "nope")).stdout, "(nothing found with the text nope)\n");
+  is(kron(look("search", "since:lately")).exitCode, 2);
+});
+
+test("history without a timer shows the ends of all timers", () => {
+  equal(idsOf(kronJson(look("history")).entries), ["new", "old"]);
+  equal(idsOf(kronJson(look("history", "--before", "7d")).entries), ["old"]);
+  equal(idsOf(kronJson(look("history", "new")).entries), ["new"]);
+});
+
+test("job list selects by task and time, and shows the beginning of each payload", () => {
+  const { stdout, stderr } = kron(look("job", "list", "--task", "mail", "--since", "yesterday", "--limit", "1"));
+  match(stdout, /^TIMER .* TASK +PAYLOAD\nlater .* mail +\{"customer":4713\}\n$/);
+  match(stderr, "there are more");
+});
+
+test("run logs prints the lines that a task has logged, by the id of its job or its run", () => {
+  const [{ runId = "" } = {}] = kronJson(look("search", "id:old")).items as { runId?: string }[];
+  for (const id of ["old", runId]) match(kron(look("run", "logs", id)).stdout, /UTC info rendered .* pages=2\n$/);
+});
+
+test("a dry run of a retry reads the files", () => {
+  is(
+    kron(look("timer", "retry", "--error", "mailbox", "--dry-run")).stdout,
+    "old: would be retried\n1 timer would be retried\n",
+  );
+});
+
+test("searches and histories say that everything is paused", () => {
+  is(kron(["pause", "--all", "--reason", "move", "--data-dir", dataDir]).exitCode, 0);
+  for (const args of [["search", "4711"], ["history"], ["history", "old"]]) {
+    match(kron(look(...args)).stderr, /^note: everything is paused.*: move$/m);
+  }
+});
+
+test.run();

@@ -1,0 +1,24 @@
+import * as assert from "uvu/assert";
+import { awaitsTrustedClock, hasStaleDueTime } from "../../../src/core/apply/apply-clock.ts";
+import { Kind } from "../../../src/core/model/record.ts";
+import { definitionOf, StateLab } from "../../support/state-lab.ts";
+import { suite } from "../../support/suite.ts";
+
+const test = suite("apply-clock");
+
+test("only timers scheduled by the distrusted clock move, and a repeated record moves nothing", () => {
+  const lab = new StateLab();
+  const { atMs, state } = lab;
+  lab.create("old", definitionOf(), atMs + 1_000);
+  lab.entry([Kind.CLOCK_DISTRUSTED, 0, 9_000_000]);
+  lab.create("new", definitionOf(), atMs + 1_000);
+  lab.entry([Kind.TIMER_CREATED, "imported", 1, 8_000_000, 8_001_000, null]);
+  const dueTimes = () => [0, 1, 2].map((slot) => state.timers.nextAtMs.get(slot));
+  lab.entry([Kind.CLOCK_DISTRUSTED, 500, 9_000_000], [Kind.CLOCK_DISTRUSTED, 500, 9_000_000]);
+  assert.equal(dueTimes(), [atMs + 1_000, atMs + 1_500, 8_001_000]);
+  lab.entry([Kind.CLOCK_TRUSTED, 700], [Kind.CLOCK_TRUSTED, 900]);
+  assert.equal(dueTimes(), [atMs + 1_000, atMs + 1_700, 8_001_000]);
+  assert.equal([state.distrust, awaitsTrustedClock(state, 1), hasStaleDueTime(state, 1)], [undefined, false, false]);
+});
+
+test.run();

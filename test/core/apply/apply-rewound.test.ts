@@ -1,0 +1,71 @@
+import * as assert from "uvu/assert";
+import { Kind } from "../../../src/core/model/record.ts";
+import { definitionOf, StateLab } from "../../support/state-lab.ts";
+import { suite } from "../../support/suite.ts";
+
+const test = suite("apply-rewound");
+
+test("TIMER_REWOUND goes back to an earlier due time, and remembers what ran ahead of its time", () => {
+  const lab = new StateLab();
+  const timer = lab.create("a", definitionOf(), 11_000);
+  const slot = lab.slot("a");
+  lab.atMs = 5_000_000;
+  lab.do([Kind.RUN_MISSED, timer, 11_000, 4_999_000, 4_989, 5_000_000, "late"]);
+  lab.succeed(lab.due(timer, 5_000_000, 5_001_000));
+  lab.atMs = 20_000;
+  lab.refused([Kind.TIMER_REWOUND, timer, 0, 5_001_000, 5_000_000], "KRON_CONFLICT");
+  lab.refused([Kind.TIMER_REWOUND, timer, 0, 0, 0], "KRON_CONFLICT");
+  assert.is(lab.do([Kind.TIMER_REWOUND, timer, 0, 21_000, 5_000_000]).kind, "timer");
+  const { timers } = lab.state;
+  assert.equal([lab.nextAtMs("a"), timers.lastScheduledAtMs.get(slot)], [21_000, 20_000]);
+  assert.equal([timers.lastDueAtMs.get(slot), timers.busyUntilMs.get(slot)], [20_000, 20_000]);
+  assert.equal(timers.aheadOf(slot), { fromMs: 5_000_000, toMs: 5_000_000 });
+  // Ahead by nearly the same once more, then by something else.
+  lab.atMs = 5_010_000;
+  lab.succeed(lab.due(timer, 21_000, 5_010_000));
+  lab.succeed(lab.due(timer, 5_010_000, 5_011_000));
+  lab.atMs = 22_000;
+  lab.do([Kind.TIMER_REWOUND, timer, 0, 23_000, 5_010_000]);
+  assert.equal(timers.aheadOf(slot), { fromMs: 5_000_000, toMs: 5_010_000 });
+  lab.atMs = 1_000_000;
+  lab.succeed(lab.due(timer, 23_000, 1_000_000));
+  lab.succeed(lab.due(timer, 1_000_000, 1_001_000));
+  lab.atMs = 24_000;
+  lab.do([Kind.TIMER_REWOUND, timer, 0, 25_000, 1_000_000]);
+  assert.equal(timers.aheadOf(slot), { fromMs: 1_000_000, toMs: 1_000_000 });
+  lab.do([Kind.TIMER_CANCELLED, timer]);
+  lab.create("a", definitionOf(), 25_000);
+  assert.is(timers.aheadOf(slot), undefined);
+});
+
+test("TIMER_REWOUND forgets early occurrences after their time, and skips none in between", () => {
+  const lab = new StateLab();
+  const timer = lab.create("a", definitionOf(), 30_000);
+  lab.atMs = 30_000;
+  lab.succeed(lab.due(timer, 30_000, 31_000));
+  lab.atMs = 10_000;
+  lab.do([Kind.TIMER_REWOUND, timer, 0, 11_000, 30_000]);
+  lab.atMs = 90_000;
+  lab.succeed(lab.due(timer, 11_000, 90_000));
+  lab.succeed(lab.due(timer, 90_000, 91_000));
+  lab.atMs = 80_000;
+  lab.do([Kind.TIMER_REWOUND, timer, 0, 81_000, 90_000]);
+  assert.equal(lab.state.timers.aheadOf(lab.slot("a")), { fromMs: 90_000, toMs: 90_000 });
+});
+
+test("TIMER_REWOUND of an interval under way lets its finish decide, by the clock of now", () => {
+  const lab = new StateLab();
+  const timer = lab.create("a", definitionOf({ overlap: "delay" }), 11_000);
+  lab.atMs = 5_000_000;
+  const run = lab.due(timer, 11_000, 0);
+  lab.succeed(run, 5_001_000);
+  const second = lab.due(timer, 5_001_000, 0);
+  lab.atMs = 20_000;
+  lab.refused([Kind.TIMER_REWOUND, timer, 0, 21_000, 0], "KRON_CONFLICT");
+  lab.do([Kind.TIMER_REWOUND, timer, 0, 0, 0]);
+  lab.succeed(second, 21_000);
+  assert.is(lab.nextAtMs("a"), 21_000);
+  assert.is(lab.state.timers.aheadOf(lab.slot("a")), undefined);
+});
+
+test.run();

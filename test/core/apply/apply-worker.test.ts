@@ -1,0 +1,270 @@
+import * as assert from "uvu/assert";
+import { apply } from "../../../src/core/apply/apply.ts";
+import { checkState } from "../../../src/core/checks/invariants.ts";
+import { encodeDefinition } from "../../../src/core/model/definition-codec.ts";
+import { type Entry, Kind } from "../../../src/core/model/record.ts";
+import { defaultWorkerLimits } from "../../../src/core/state/worker-table.ts";
+import { boom, definitionOf, StateLab } from "../../support/state-lab.ts";
+import { suite } from "../../support/suite.ts";
+
+const test = suite("apply-worker");
+const task = definitionOf({ target: { kind: "task", task: "mail" } });
+const commandTarget = { kind: "command", command: ["true"], cwd: undefined, env: {}, shell: false } as const;
+
+/** A state with a timer for workers that is due, and worker `w`. */
+function labWithWorker(parts: Parameters<typeof definitionOf>[0] = {}): {
+  lab: StateLab;
+  timer: number;
+  worker: number;
+} {
+  const lab = new StateLab();
+  const timer = lab.create("a", { ...task, ...parts }, 10_000);
+  assert.is(lab.do([Kind.WORKER_REGISTERED, "w", ["mail"], 30_000]).kind, "noted");
+  return { lab, timer, worker: lab.state.workers.withId("w")?.number ?? 0 };
+}
+
+test("RUN_CLAIMED begins the run that the record before it made; its number is the fencing token", () => {
+  const { lab, timer, worker } = labWithWorker();
+  const { outcomes } = lab.entry([Kind.RUN_DUE, timer, 10_000, 11_000, 0, 0], [Kind.RUN_CLAIMED, 0, 1, worker]);
+  const [run] = outcomes;
+  assert.ok(run?.kind === "run" && outcomes[1] === run);
+  assert.equal([run.state, run.attempt, run.id, run.token, run.worker], ["running", 1, 3, 4, worker]);
+  assert.is(lab.state.leasedCount, 1);
+  assert.is(lab.state.timers.lastToken.get(run.slot), 4);
+  lab.succeed(run);
+  assert.is(lab.state.leasedCount, 0);
+  assert.equal(lab.history("a")[0]?.detail, { worker: "w", token: 4 });
+});
+
+test("RUN_CLAIMED by worker 0 is an attempt of the runtime itself, under no lease", () => {
+  const { lab, timer } = labWithWorker();
+  const { outcomes } = lab.entry([Kind.RUN_DUE, timer, 10_000, 11_000, 0, 0], [Kind.RUN_CLAIMED, 0, 1, 0]);
+  const [run] = outcomes;
+  assert.ok(run?.kind === "run" && outcomes[1] === run);
+  assert.equal([run.state, run.attempt, run.token, run.worker], ["running", 1, 4, 0]);
+  assert.equal([lab.state.runningCount, lab.state.leasedCount], [1, 0]);
+  lab.succeed(run);
+  assert.is(lab.history("a")[0]?.detail, undefined);
+});
+
+test("RUN_DUE with start 2 starts only a task, in the runtime itself or under a lease", () => {
+  const { lab, timer, worker } = labWithWorker();
+  const local = lab.create("b", definitionOf(), 10_000);
+  assert.match(lab.refused([Kind.RUN_DUE, local, 10_000, 11_000, 0, 2], "KRON_CONFLICT"), /different records/);
+  assert.match(lab.refused([Kind.RUN_DUE, timer, 10_000, 11_000, 0, 1], "KRON_CONFLICT"), /different records/);
+  const run = lab.run([Kind.RUN_DUE, timer, 10_000, 11_000, 0, 2]);
+  assert.equal([run.state, run.attempt, run.token, run.worker], ["running", 1, run.id, 0]);
+  assert.equal([lab.state.runningCount, lab.state.leasedCount], [1, 0]);
+  lab.succeed(run);
+  const leased = lab.run([Kind.RUN_DUE, timer, 11_000, 12_000, 0, 2, worker]);
+  assert.equal([leased.worker, lab.state.leasedCount, lab.state.workers.runningCount], [worker, 1, 1]);
+});
+
+test("an application may begin callbacks and tasks, counts as no worker, and is forgotten when it is lost without a run", () => {
+  const { lab, worker } = labWithWorker();
+  const { workers } = lab.state;
+  const local = lab.create("b", definitionOf(), 10_000);
+  const command = lab.create("c", definitionOf({ target: commandTarget }), 10_000);
+  for (const id of ["␟one", "␟other"]) lab.do([Kind.WORKER_REGISTERED, id, [], 10_000]);
+  const [one = 0, other = 0] = ["␟one", "␟other"].map((id) => workers.withId(id)?.number);
+  assert.match(lab.refused([Kind.RUN_TRIGGERED, local, 1, null, worker], "KRON_CONFLICT"), /workers cannot execute/);
+  assert.match(lab.refused([Kind.RUN_TRIGGERED, command, 1, null, one], "KRON_CONFLICT"), /workers cannot execute/);
+  const run = lab.run([Kind.RUN_TRIGGERED, local, 1, null, one]);
+  assert.equal([run.worker, workers.aliveCount, workers.runningCount], [one, 1, 0]);
+  for (const number of [one, other]) lab.do([Kind.WORKER_LOST, number]);
+  assert.equal([workers.get(one)?.isLost, workers.get(other), workers.aliveCount], [true, undefined, 1]);
+  const idle = lab.create("d", definitionOf(), 10_000);
+  for (const gone of [one, other])
+    assert.match(lab.refused([Kind.RUN_TRIGGERED, idle, 1, null, gone], "KRON_CONFLICT"), /not known, or was lost/);
+  lab.succeed(run);
+  assert.is(lab.history("b")[0]?.detail, undefined);
+});
+
+for (const [boot, hasStopped, isKept] of [
+  ["␟app", false, true],
+  ["␟app", true, false],
+  ["other", false, false],
+  [`␟${"x".repeat(200)}`, false, false],
+] as const) {
+  const whose = `${boot.slice(0, 6)}, which has ${hasStopped ? "" : "not "}stopped`;
+  test(`RUNTIME_STARTED gives ${isKept ? "the" : "no"} attempts to the process of the runtime ${whose}`, () => {
+    const lab = new StateLab();
+    lab.do([Kind.RUNTIME_STARTED, boot]);
+    const targets = [{}, { target: commandTarget }];
+    const runs = targets.map((parts, at) => lab.due(lab.create(`t${at}`, definitionOf(parts), 10_000), 10_000, 11_000));
+    if (hasStopped) lab.do([Kind.RUNTIME_STOPPED]);
+    lab.do([Kind.RUNTIME_STARTED, "next"]);
+    const owners = runs.map(({ worker }) => lab.state.workers.get(worker)?.id);
+    assert.equal([owners, checkState(lab.state)], [runs.map(() => (isKept ? boot : undefined)), []]);
+  });
+}
+
+test("WORKER_REGISTERED is refused above the maximum number of workers", () => {
+  const { lab } = labWithWorker();
+  for (let n = 1; n < defaultWorkerLimits.aliveMax; n++) lab.state.workers.register(workerOf(n));
+  assert.match(lab.refused([Kind.WORKER_REGISTERED, "late", [], 1_000], "KRON_WORKERS_FULL"), /no room/);
+});
+
+function workerOf(n: number) {
+  return { number: 1_000 + n, id: `worker-${n}`, tasks: [], leaseMs: 1_000, registeredAtMs: 0, seenAtMs: 0 };
+}
+
+test("RUN_CLAIMED is refused for runs without a task, and for unknown workers", () => {
+  const { lab, timer, worker } = labWithWorker();
+  const local = lab.create("b", definitionOf(), 10_000);
+  const waiting = lab.due(timer, 10_000, 11_000, 0);
+  const other = lab.due(local, 10_000, 11_000, 0);
+  assert.match(lab.refused([Kind.RUN_CLAIMED, waiting.id, 1, 1], "KRON_CONFLICT"), /not known/);
+  assert.match(lab.refused([Kind.RUN_CLAIMED, other.id, 1, worker], "KRON_CONFLICT"), /workers cannot execute/);
+  assert.match(lab.refused([Kind.RUN_CLAIMED, 0, 1, worker], "KRON_CONFLICT"), /finished/);
+  assert.match(lab.refused([Kind.RUN_CLAIMED, waiting.id, 2, worker], "KRON_CONFLICT"), /started already/);
+  assert.match(lab.refused([Kind.RUN_STARTED, waiting.id, 1], "KRON_CONFLICT"), /different records/);
+  lab.run([Kind.RUN_CLAIMED, waiting.id, 1, worker]);
+  assert.match(lab.refused([Kind.RUN_CLAIMED, waiting.id, 2, worker], "KRON_CONFLICT"), /started already/);
+  lab.do([Kind.WORKER_LOST, worker]);
+  assert.match(lab.refused([Kind.RUN_CLAIMED, waiting.id, 2, worker], "KRON_CONFLICT"), /not known/);
+  assert.match(lab.refused([Kind.WORKER_LOST, worker], "KRON_CONFLICT"), /not known/);
+  assert.match(lab.refused([Kind.WORKER_HEARTBEAT, worker], "KRON_CONFLICT"), /not known/);
+});
+
+test("RUN_LEASE_EXPIRED counts as a failure, and keeps the worker of the attempt", () => {
+  const { lab, timer, worker } = labWithWorker();
+  const run = lab.due(timer, 10_000, 11_000, 0);
+  lab.run([Kind.RUN_CLAIMED, run.id, 1, worker]);
+  const stale = run.token;
+  lab.run([Kind.RUN_LEASE_EXPIRED, run.id, run.token, 5, 12_000, 0, boom]);
+  assert.equal([run.state, run.retryAtMs], ["retrying", 12_000]);
+  assert.equal(
+    run.failures?.map(({ outcome, worker: had }) => [outcome, had]),
+    [["LOST", "w"]],
+  );
+  lab.run([Kind.RUN_CLAIMED, run.id, 2, worker]);
+  assert.ok(run.token > stale);
+  lab.refused([Kind.RUN_SUCCEEDED, run.id, stale, 5, 0, null, null], "KRON_CONFLICT");
+  lab.run([Kind.RUN_CANCELLED, run.id, "requested", 0]);
+  assert.is(lab.history("a")[0]?.detail?.worker, "w");
+});
+
+test("a repeated request to hasten a run is refused with that run", () => {
+  const { lab, timer, worker } = labWithWorker();
+  const run = lab.due(timer, 10_000, 11_000, 0);
+  lab.fail(lab.run([Kind.RUN_CLAIMED, run.id, 1, worker]), 50_000);
+  const request = () => lab.entry([Kind.REQUEST_NOTED, "again", 1], [Kind.RUN_HASTENED, run.id]).outcomes[1];
+  assert.is(request()?.kind, "run");
+  const repeated = request();
+  assert.is(repeated?.kind === "refused" && repeated.earlier?.[0], run.id);
+});
+
+test("RUN_RELEASED undoes an attempt that was never begun, but for its token", () => {
+  const { lab, timer, worker } = labWithWorker();
+  const run = lab.due(timer, 10_000, 11_000, 0);
+  lab.refused([Kind.RUN_RELEASED, run.id, 0], "KRON_CONFLICT");
+  lab.run([Kind.RUN_CLAIMED, run.id, 1, worker]);
+  lab.refused([Kind.RUN_RELEASED, run.id, run.token - 1], "KRON_CONFLICT");
+  const first = run.token;
+  lab.run([Kind.RUN_RELEASED, run.id, first]);
+  assert.equal([run.state, run.attempt, run.token, run.worker], ["waiting", 0, 0, 0]);
+  assert.is(lab.state.leasedCount, 0);
+  lab.run([Kind.RUN_CLAIMED, run.id, 1, worker]);
+  lab.fail(run, 12_000);
+  lab.run([Kind.RUN_CLAIMED, run.id, 2, worker]);
+  lab.atMs = 13_000;
+  lab.run([Kind.RUN_RELEASED, run.id, run.token]);
+  assert.equal([run.state, run.attempt, run.retryAtMs], ["retrying", 1, 13_000]);
+  lab.run([Kind.RUN_CLAIMED, run.id, 2, worker]);
+  lab.atMs = 0;
+  lab.run([Kind.RUN_RELEASED, run.id, run.token]);
+  assert.is(
+    run.retryAtMs,
+    1,
+    "with the clock at 0, as a board without a battery starts, there is another attempt all the same",
+  );
+  const local = lab.create("b", definitionOf(), 10_000);
+  const running = lab.due(local, 10_000, 11_000);
+  lab.run([Kind.RUN_RELEASED, running.id, running.token]);
+  assert.equal([running.state, lab.state.runningCount], ["waiting", 0], "the runtime can give one back, too");
+});
+
+test("RUN_HASTENED has the next attempt come before its time, never later", () => {
+  const { lab, timer, worker } = labWithWorker();
+  const run = lab.due(timer, 10_000, 11_000, 0);
+  assert.match(lab.refused([Kind.RUN_HASTENED, run.id], "KRON_CONFLICT"), /does not wait/);
+  lab.run([Kind.RUN_CLAIMED, run.id, 1, worker]);
+  lab.fail(run, 12_000);
+  lab.atMs = 11_000;
+  assert.is(lab.run([Kind.RUN_HASTENED, run.id]).retryAtMs, 11_000);
+  lab.atMs = 14_000;
+  assert.is(lab.run([Kind.RUN_HASTENED, run.id]).retryAtMs, 11_000);
+});
+
+test("a run continues without workers if its timer no longer needs them", () => {
+  const { lab, timer, worker } = labWithWorker();
+  const run = lab.due(timer, 10_000, 11_000, 0);
+  lab.run([Kind.RUN_CLAIMED, run.id, 1, worker]);
+  lab.fail(run, 12_000);
+  lab.do([Kind.TIMER_UPDATED, timer, encodeDefinition(definitionOf()), 0, -1, null]);
+  lab.run([Kind.RUN_STARTED, run.id, 2]);
+  assert.equal([run.worker, lab.state.leasedCount], [0, 0]);
+  lab.succeed(run);
+  assert.is(lab.history("a")[0]?.detail?.worker, undefined);
+});
+
+test("WORKER_REGISTERED accepts a valid id once; a lost worker returns with the same number", () => {
+  const { lab, worker } = labWithWorker();
+  lab.refused([Kind.WORKER_REGISTERED, "", [], 1_000], "KRON_ID_INVALID");
+  lab.atMs = 20_000;
+  lab.do([Kind.WORKER_HEARTBEAT, worker]);
+  assert.is(lab.state.workers.get(worker)?.seenAtMs, 20_000);
+  lab.do([Kind.WORKER_LOST, worker]);
+  assert.is(lab.state.workers.aliveCount, 0);
+  lab.do([Kind.WORKER_REGISTERED, "w", ["print"], 5_000]);
+  const { number, tasks, leaseMs, isLost, registeredAtMs } = lab.state.workers.withId("w") ?? {};
+  assert.equal([number, tasks, leaseMs, isLost, registeredAtMs], [worker, ["print"], 5_000, false, 10_000]);
+});
+
+test("REQUEST_NOTED: a repeated request is refused with its earlier result, and changes nothing", () => {
+  const { lab, timer, worker } = labWithWorker();
+  const claimed = lab.entry(
+    [Kind.REQUEST_NOTED, "r", 2],
+    [Kind.RUN_DUE, timer, 10_000, 11_000, 0, 0],
+    [Kind.RUN_CLAIMED, 0, 1, worker],
+    [Kind.TIMER_PAUSED, timer],
+  );
+  assert.equal(
+    claimed.outcomes.map(({ kind }) => kind),
+    ["noted", "run", "run", "timer"],
+  );
+  const again = lab.entry(
+    [Kind.REQUEST_NOTED, "r", 1],
+    [Kind.RUN_TRIGGERED, timer, 0, null],
+    [Kind.TIMER_RESUMED, timer],
+  );
+  const [, refused, after] = again.outcomes;
+  assert.ok(refused?.kind === "refused");
+  // The run and the token it had: one run, although two records were about it.
+  assert.equal(refused.earlier, [4, 5]);
+  assert.is(after?.kind, "timer");
+  assert.is(lab.state.runs.size, 1);
+});
+
+test("REQUEST_NOTED: a request that changed no run may be made again, and covers no more than its entry", () => {
+  const { lab, timer } = labWithWorker();
+  lab.entry([Kind.REQUEST_NOTED, "r", 9], [Kind.TIMER_PAUSED, timer]);
+  lab.entry([Kind.REQUEST_NOTED, "r", 9], [Kind.TIMER_RESUMED, timer], [Kind.REQUEST_NOTED, "s", 1]);
+  assert.is(lab.state.requests.size, 0);
+  lab.entry([Kind.REQUEST_NOTED, "r", 1], [Kind.RUN_TRIGGERED, timer, 0, null]);
+  assert.equal(lab.state.requests.get("r")?.runs, [lab.state.recordCount, 0]);
+});
+
+test("a reader of the log gets each record in order, including those of a request", () => {
+  const { lab, timer } = labWithWorker();
+  const told: string[] = [];
+  const { state } = lab;
+  const entry: Entry = [lab.atMs, [Kind.REQUEST_NOTED, "r", 1], [Kind.TIMER_PAUSED, timer], [Kind.TIMER_PAUSED, timer]];
+  apply(state, state.appliedIndex + 1, state.appliedTerm, entry, ([kind], outcome) => {
+    told.push(`${kind} ${outcome.kind} ${state.timers.status.get(lab.slot("a"))}`);
+  });
+  assert.equal(told, ["50 noted 1", "12 timer 2", "12 refused 2"]);
+});
+
+test.run();

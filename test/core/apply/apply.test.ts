@@ -1,0 +1,129 @@
+import * as assert from "uvu/assert";
+import { apply } from "../../../src/core/apply/apply.ts";
+import { applyRun, type RunRecord } from "../../../src/core/apply/apply-run.ts";
+import { applyTimer, type TimerRecord } from "../../../src/core/apply/apply-timer.ts";
+import { encodeDefinition } from "../../../src/core/model/definition-codec.ts";
+import { Kind, type LogRecord } from "../../../src/core/model/record.ts";
+import { digest } from "../../../src/core/state/digest.ts";
+import { isKronError } from "../../../src/primitives/errors.ts";
+import { cronOf, definitionOf, StateLab } from "../../support/state-lab.ts";
+import { suite } from "../../support/suite.ts";
+
+const test = suite("apply");
+
+test("apply counts entries and records, refused ones too, and reports changed slots", () => {
+  const lab = new StateLab();
+  const applied = lab.entry(
+    [Kind.TIMER_CREATED, "a", encodeDefinition(definitionOf()), 0, 11_000, null],
+    [Kind.TIMER_CREATED, "a", encodeDefinition(definitionOf()), 0, 11_000, null],
+    [Kind.RUN_TRIGGERED, 0, 1, null],
+    [Kind.CLOCK_STEPPED, 5],
+  );
+  assert.equal(
+    applied.outcomes.map((outcome) => outcome.kind),
+    ["timer", "refused", "run", "noted"],
+  );
+  assert.equal(applied.slots, [0, 0]);
+  assert.is(applied.runs[0]?.id, 3);
+  const { state } = lab;
+  assert.equal([state.appliedIndex, state.appliedTerm, state.recordCount, state.atMs], [1, 0, 4, 10_000]);
+});
+
+test("an entry without records has its place in the log, and keeps the time", () => {
+  const { state } = new StateLab();
+  apply(state, 1, 1, [10_000, [Kind.CLOCK_STEPPED, 5]]);
+  apply(state, 2, 2, [0]);
+  assert.equal([state.appliedIndex, state.appliedTerm, state.atMs], [2, 2, 10_000]);
+});
+
+test("entries come in order without gaps, and terms never decrease", () => {
+  const { state } = new StateLab();
+  apply(state, 1, 3, [5]);
+  assert.throws(() => apply(state, 1, 3, [5]), /in order, without gaps/);
+  assert.throws(() => apply(state, 3, 3, [5]), /in order, without gaps/);
+  assert.throws(() => apply(state, 2, 2, [5]), /terms never decrease/);
+  apply(state, 2, 4, [5]);
+  assert.equal([state.appliedIndex, state.appliedTerm], [2, 4]);
+});
+
+test("an entry with an unreadable definition changes nothing", () => {
+  const lab = new StateLab();
+  const timer = lab.create("a", definitionOf(), 11_000);
+  const before = digest(lab.state);
+  for (const bad of [
+    [Kind.TIMER_CREATED, "b", ["not", "one"], 0, 11_000, null],
+    [Kind.TIMER_UPDATED, timer, { not: "one" }, 0, -1, null],
+  ] as unknown as LogRecord[]) {
+    assert.throws(
+      () => lab.entry([Kind.RUN_DUE, timer, 11_000, 12_000, 0, 1], bad),
+      (error: unknown) => isKronError(error, "KRON_JOURNAL_CORRUPT"),
+    );
+    assert.is(digest(lab.state), before);
+  }
+});
+
+test("a record of no kind is a mistake of the program", () => {
+  const lab = new StateLab();
+  const timer = lab.create("a", definitionOf(), 11_000);
+  const nothing = { outcomes: [], slots: [], runs: [], retired: [], forgotten: [] };
+  assert.throws(() => lab.do([99] as unknown as LogRecord), /Unexpected value 99/);
+  assert.throws(() => applyRun(lab.state, 5, [99] as unknown as RunRecord, nothing), /Unexpected value 99/);
+  assert.throws(() => applyTimer(lab.state, 5, [99, timer] as unknown as TimerRecord, nothing), /Unexpected value 99/);
+});
+
+test("the state has the runtime that wrote last, and whether it closed the log", () => {
+  const lab = new StateLab();
+  lab.do([Kind.RUNTIME_STARTED, "boot-1"]);
+  assert.is(lab.state.boot, "boot-1");
+  assert.ok(lab.state.isRunning);
+  lab.do([Kind.RUNTIME_STOPPED]);
+  assert.not.ok(lab.state.isRunning);
+});
+
+test("a start of the runtime may pass over numbers, so that those of lost entries do not come again", () => {
+  const lab = new StateLab();
+  const timer = lab.create("a", definitionOf(), 11_000);
+  const before = lab.state.recordCount;
+  lab.do([Kind.RUNTIME_STARTED, "boot-1", 1_000]);
+  assert.is(lab.state.recordCount, before + 1_001);
+  assert.is(lab.due(timer, 11_000, 12_000).id, before + 1_002);
+});
+
+test("a start of the runtime makes @reboot timers due, once until they have run", () => {
+  const lab = new StateLab();
+  const timer = lab.create("a", cronOf("@reboot"), 0);
+  lab.create("other", cronOf("0 0 1 1 * 2020"), 0);
+  lab.create("every", definitionOf(), 11_000);
+  const applied = lab.entry([Kind.RUNTIME_STARTED, "boot-1"]);
+  assert.equal(applied.slots, [lab.slot("a")]);
+  assert.is(lab.nextAtMs("a"), 10_000);
+  assert.is(lab.nextAtMs("other"), 0);
+  lab.atMs = 20_000;
+  lab.do([Kind.RUNTIME_STARTED, "boot-2"]);
+  assert.is(lab.nextAtMs("a"), 10_000);
+  lab.succeed(lab.due(timer, 10_000, 0));
+  assert.is(lab.nextAtMs("a"), 0);
+  lab.do([Kind.RUNTIME_STARTED, "boot-3"]);
+  assert.is(lab.nextAtMs("a"), 20_000);
+});
+
+test("a start never makes a cancelled or forgotten @reboot timer due", () => {
+  const lab = new StateLab({ retiredMax: 1 });
+  const timers = ["a", "b", "c"].map((id) => lab.create(id, cronOf("@reboot"), 0));
+  for (const timer of timers.slice(0, 2)) lab.do([Kind.TIMER_CANCELLED, timer]);
+  const applied = lab.entry([Kind.RUNTIME_STARTED, "boot-1"]);
+  assert.equal(applied.slots, [lab.slot("c")]);
+  assert.is(lab.nextAtMs("b"), 0);
+});
+
+test("a start after the clock was set back does not repeat an occurrence", () => {
+  const lab = new StateLab();
+  const timer = lab.create("a", cronOf("@reboot"), 0);
+  lab.do([Kind.RUNTIME_STARTED, "boot-1"]);
+  lab.succeed(lab.due(timer, 10_000, 0));
+  lab.atMs = 3_000;
+  lab.do([Kind.RUNTIME_STARTED, "boot-2"]);
+  assert.is(lab.nextAtMs("a"), 10_001);
+});
+
+test.run();

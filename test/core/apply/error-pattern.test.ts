@@ -1,0 +1,30 @@
+import * as assert from "uvu/assert";
+import { cutText, errorPattern } from "../../../src/core/apply/error-pattern.ts";
+import { suite } from "../../support/suite.ts";
+
+const test = suite("error-pattern");
+
+test("errorPattern() leaves out what differs from job to job", () => {
+  assert.is(errorPattern('Order 4711 of "Ada" failed.\n  at line 3'), "Order … of … failed.");
+  assert.is(errorPattern("Can't reach ada@example.org at 10.0.0.7:25"), "Can't reach … at …");
+  assert.is(errorPattern("No user 'bob' (9b1deb4d-3b7d-4bad-9bdd-2b0d7b3dcb6d)"), "No user … (…)");
+});
+
+test("errorPattern() keeps status codes and exit codes", () => {
+  assert.is(errorPattern("Request 17 failed with status code 503"), "Request … failed with status code 503");
+  assert.is(errorPattern("Expected exit code 0, got 2"), "Expected exit code 0, got 2");
+});
+
+test("errorPattern() tells commands apart, and what they have said", () => {
+  assert.is(
+    errorPattern('Expected exit code 0 of "./backup.sh", got exit code 1: "No room for \\"shop\\" on sda1"'),
+    "Expected exit code 0 of ./backup.sh, got exit code 1: No room for … on …",
+  );
+});
+
+test("cutText() cuts no character in two", () => {
+  assert.is(cutText("abcd", 4), "abcd");
+  assert.is(cutText("ab😀cd", 4), "ab…");
+});
+
+test.run();

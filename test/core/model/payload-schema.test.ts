@@ -1,0 +1,52 @@
+import { equal, is, match, throws } from "uvu/assert";
+import { parsePayload, readSchema, type SchemaResult, type StandardSchema } from "../../../src/core/model/payload.ts";
+import { isKronError } from "../../../src/primitives/errors.ts";
+import { suite } from "../../support/suite.ts";
+
+const test = suite("payload-schema");
+
+function schemaOf(answer: SchemaResult<unknown> | Promise<SchemaResult<unknown>>): StandardSchema {
+  return { "~standard": { version: 1, vendor: "test", validate: () => answer } };
+}
+
+function errorOf(answer: SchemaResult<unknown>): unknown[] {
+  try {
+    return [parsePayload(schemaOf(answer), 5, "mail")];
+  } catch (error) {
+    return isKronError(error, "KRON_PAYLOAD_INVALID") ? [error.message, error.details] : [error];
+  }
+}
+
+test("a payload becomes the output of the schema, at once or later", async () => {
+  is(parsePayload(schemaOf({ value: 6 }), 5, "mail"), 6);
+  is(await parsePayload(schemaOf(Promise.resolve({ value: 6 })), 5, "mail"), 6);
+});
+
+test("a payload that does not fit is refused with the place of each issue, up to twenty", () => {
+  const path = ["to", { key: "list" }, 3, Symbol("x")];
+  equal(errorOf({ issues: [{ message: "too long", path }, { message: "odd" }] }), [
+    'Expected payload.to.list[3]["Symbol(x)"] to fit the schema of the task "mail": too long',
+    {
+      path: 'payload.to.list[3]["Symbol(x)"]',
+      issues: [
+        { path: 'payload.to.list[3]["Symbol(x)"]', message: "too long" },
+        { path: "payload", message: "odd" },
+      ],
+    },
+  ]);
+  match(String(errorOf({ issues: [] })[0]), /Expected payload to fit .*: it gives no reason/);
+  const many = errorOf({ issues: Array.from({ length: 21 }, () => ({ message: "odd" })) })[1];
+  is((many as { issues: unknown[] }).issues.length, 20);
+});
+
+test("an invalid schema is refused", () => {
+  const schema = schemaOf({ value: 5 });
+  is(readSchema(schema), schema);
+  const callable = Object.assign(() => 5, schema) as unknown;
+  is(readSchema(callable), callable);
+  throws(() => readSchema({ to: "string" }), /Expected a schema .* got an object without ~standard/);
+  throws(() => readSchema(5), /got 5/);
+  throws(() => readSchema(null), /got null/);
+});
+
+test.run();

@@ -1,0 +1,194 @@
+import { readFileSync } from "node:fs";
+import { inspect } from "node:util";
+import * as assert from "uvu/assert";
+import { apply } from "../../../src/core/apply/apply.ts";
+import { encodeDefinition } from "../../../src/core/model/definition-codec.ts";
+import { formatMax } from "../../../src/core/model/format.ts";
+import { type Entry, Kind } from "../../../src/core/model/record.ts";
+import { checkEntry, recordFields, refuseLater } from "../../../src/core/model/record-shape.ts";
+import { digest } from "../../../src/core/state/digest.ts";
+import { State } from "../../../src/core/state/state.ts";
+import { instantMsMax } from "../../../src/core/time/instant.ts";
+import { isKronError } from "../../../src/primitives/errors.ts";
+import { boom, boomWith, definitionOf } from "../../support/state-lab.ts";
+import { suite } from "../../support/suite.ts";
+
+const test = suite("record-shape");
+const definition = encodeDefinition(definitionOf());
+const good: readonly (readonly unknown[])[] = [
+  [Kind.RUNTIME_STARTED, "boot"],
+  [Kind.RUNTIME_STARTED, "boot", 4_294_967_296],
+  [Kind.RUNTIME_STOPPED],
+  [Kind.CLOCK_STEPPED, -5],
+  [Kind.CLOCK_DISTRUSTED, -5, 9],
+  [Kind.CLOCK_TRUSTED, 5],
+  [Kind.FORMAT_RAISED, formatMax],
+  [Kind.ALL_PAUSED, "acme", 5, "move"],
+  [Kind.ALL_RESUMED, "", 0],
+  [Kind.TIMER_RESTORED, "a", definition, 1, null, [], null, 1, 2, 3, 4, 5, 6, 1, 0, 0],
+  [Kind.IDS_DROPPED, 5, 0],
+  [Kind.TIMER_CREATED, "a", definition, 0, instantMsMax, { a: 1 }],
+  [Kind.TIMER_CREATED, "a", 7, 0, 0, null],
+  [Kind.TIMER_UPDATED, 1, definition, 0, -1, null],
+  [Kind.TIMER_PAUSED, 1],
+  [Kind.TIMER_RESUMED, 1],
+  [Kind.TIMER_CANCELLED, 1],
+  [Kind.TIMERS_FORGOTTEN, []],
+  [Kind.TIMERS_FORGOTTEN, [1, 16_777_217]],
+  [Kind.RUN_DUE, 1, 2, 3, 0, 1],
+  [Kind.RUN_TRIGGERED, 1, 0, undefined],
+  [Kind.RUN_STARTED, 1, 1],
+  [Kind.RUN_SUCCEEDED, 1, 1, 0, 0, "result", null],
+  [Kind.RUN_SUCCEEDED, 1, 1, 0, 0, null, "note"],
+  [Kind.RUN_FAILED, 1, 1, 0, 0, 0, boom],
+  [Kind.RUN_TIMED_OUT, 1, 1, 0, 0, 0, ["E", "m", "stack", "CODE"]],
+  [Kind.RUN_LOST, 1, 1, 0, 0, 0, boom],
+  [Kind.RUN_LOST, 1, 1, 0, 0, 0, boom, null, 1],
+  [Kind.RUN_LOST, 1, 1, 0, 0, 0, boomWith({ exitCode: 1 })],
+  [Kind.RUN_CANCELLED, 1, "requested", 0],
+  [Kind.RUN_MISSED, 1, 2, 3, 2, 4, "late"],
+  [Kind.RUN_SKIPPED_OVERLAP, 1, 2, 3, 2, 4],
+  [Kind.RUN_CLAIMED, 0, 1, 3],
+  [Kind.RUN_RELEASED, 2, 2],
+  [Kind.RUN_LEASE_EXPIRED, 1, 1, 0, 0, 0, boom],
+  [Kind.RUN_HASTENED, 1],
+  [Kind.RUN_LOGGED, 1, [[5, 1, "info", "line", "{}"]], 0],
+  [Kind.WORKER_REGISTERED, "w", ["mail", ""], 1_000],
+  [Kind.WORKER_REGISTERED, "w", [], 1_000],
+  [Kind.WORKER_HEARTBEAT, 1],
+  [Kind.WORKER_LOST, 1],
+  [Kind.REQUEST_NOTED, "r", 2],
+];
+
+function refuses(
+  data: unknown,
+  message: RegExp,
+  code: "KRON_JOURNAL_CORRUPT" | "KRON_DATA_VERSION" = "KRON_JOURNAL_CORRUPT",
+): void {
+  assert.throws(
+    () => checkEntry(data, "kron.aof:40"),
+    (error: unknown) => isKronError(error, code) && message.test(error.message),
+    `${String(message)} for ${inspect(data)}`,
+  );
+}
+
+test("every kind has a shape, and a record of each is taken as it is", () => {
+  for (const kind of Object.values(Kind)) assert.ok(recordFields(kind) !== undefined, String(kind));
+  assert.is(recordFields(99), undefined);
+  const entry = [5, ...good];
+  assert.is(checkEntry(entry, "here"), entry);
+  assert.equal(checkEntry([0], "here"), [0]);
+});
+
+test("a field too few or too many is refused, for every kind", () => {
+  for (const record of good) {
+    const fields = recordFields(record[0] as number) ?? [];
+    const needed = fields.filter(([, , isOptional]) => isOptional !== true).length;
+    refuses(
+      [5, [...record, ...new Array<number>(fields.length + 2 - record.length).fill(1)]],
+      /with \d+ fields/,
+      "KRON_DATA_VERSION",
+    );
+    if (needed > 0) refuses([5, record.slice(0, needed)], /fields, expected/);
+  }
+});
+
+test("invalid entries and records are refused", () => {
+  for (const data of [null, {}, "x", [], [-1], [1.5], ["1"], [instantMsMax + 1], [Number.NaN], [null, good[0]]]) {
+    refuses(data, /Bad entry at kron\.aof:40: expected \[atMs/);
+  }
+  for (const record of [null, 1, "x", {}]) refuses([5, record], /record 0 is not a tuple/);
+});
+
+test("every unknown kind gives a hint to use a newer version", () => {
+  for (const kind of [0, 99, "20", null, undefined, {}, Object.create(null), [20]]) {
+    refuses([5, good[1], [kind]], /a record of kind .* at kron\.aof:40/, "KRON_DATA_VERSION");
+  }
+});
+
+test("an invalid field is named, with its value", () => {
+  for (const [record, message] of [
+    [[Kind.RUNTIME_STARTED, 5], /record 0 \(RUNTIME_STARTED\) has a bad boot: expected a well-formed string, got 5/],
+    [[Kind.CLOCK_STEPPED, 0.5], /bad deltaMs: expected a whole number/],
+    [
+      [Kind.TIMER_CREATED, "a", definition, 0, -1, null],
+      /bad nextAtMs: expected milliseconds from 1970 to 9999, got -1/,
+    ],
+    [[Kind.TIMER_CREATED, "a", definition, instantMsMax + 1, 0, null], /bad anchorMs/],
+    [[Kind.TIMER_CREATED, "a", [[3], 2], 0, 0, null], /bad definition: expected a timer definition/],
+    [[Kind.TIMER_CREATED, "a", null, 0, 0, null], /bad definition/],
+    [[Kind.TIMER_CREATED, "a", -1, 0, 0, null], /bad definition/],
+    [[Kind.TIMER_UPDATED, 1, definition, 0, -2, null], /bad nextAtMs: .* or -1/],
+    [[Kind.TIMER_RESUMED, -1], /bad timer: expected a whole number from 0/],
+    [[Kind.TIMER_PAUSED, -2], /bad timer: expected a whole number from -1/],
+    [[Kind.TIMER_PAUSED, 2 ** 53], /bad timer/],
+    [[Kind.TIMER_PAUSED, 1n], /bad timer: .* got a bigint/],
+    [[Kind.RUN_DUE, 1, 2, 3, 0, 3], /bad start: expected 0, 1 or 2/],
+    [[Kind.RUN_DUE, 1, 2, 3, 0, true], /bad start/],
+    [[Kind.RUN_SUCCEEDED, 1, 1, 0, 0, null, 5], /bad resultNote: expected a string or null/],
+    [[Kind.RUN_FAILED, 1, 1, 0, 0, 0, ["E", "m", null]], /bad error: expected \[name, message, stack, code\]/],
+    [[Kind.RUN_FAILED, 1, 1, 0, 0, 0, "E"], /bad error/],
+    [[Kind.RUN_FAILED, 1, 1, 0, 0, 0, [1, "m", null, null]], /bad error/],
+    [[Kind.RUN_FAILED, 1, 1, 0, 0, 0, ["E", 1, null, null]], /bad error/],
+    [[Kind.RUN_FAILED, 1, 1, 0, 0, 0, ["E", "m", 1, null]], /bad error/],
+    [[Kind.RUN_FAILED, 1, 1, 0, 0, 0, ["E", "m", null, 1]], /bad error/],
+  ] as const) {
+    refuses([5, record], message);
+  }
+});
+
+test("the ending is optional, and only valid ones are accepted", () => {
+  const failed = [Kind.RUN_FAILED, 1, 1, 0, 0, 0, boom];
+  const cancelled = [Kind.RUN_CANCELLED, 1, "requested", 0];
+  for (const ending of ["thread-terminated", "process-terminated", "process-killed", "given-up"]) {
+    checkEntry([5, [...failed, ending], [...cancelled, ending]], "here");
+  }
+  for (const record of [failed, cancelled]) {
+    for (const ending of [undefined, 1, {}])
+      refuses([5, [...record, ending]], /bad ending: expected how an attempt was ended by force/);
+    refuses([5, [...record, "vaporized"]], /ended as "vaporized"/, "KRON_DATA_VERSION");
+    refuses([5, [...record, "given-up", 1, 1]], /with \d+ fields/, "KRON_DATA_VERSION");
+  }
+  refuses([5, [...cancelled, null]], /bad ending/);
+  for (const more of [[null], [null, 1], ["given-up", 0]]) checkEntry([5, [...failed, ...more]], "here");
+  refuses([5, [...failed, null, 2]], /bad interrupted: expected 0 or 1/);
+});
+
+test("details of an error are an object of plain data, and small", () => {
+  const failed = (details: unknown) => [5, [Kind.RUN_FAILED, 1, 1, 0, 0, 0, [...boom, details]]];
+  checkEntry(failed({}), "here");
+  for (const details of [null, undefined, [], "text", 1, new Date(0), { at: new Date(0) }, { text: "x".repeat(2_048) }])
+    refuses(failed(details), /bad error: expected \[name, message, stack, code\] and perhaps details/);
+  refuses([5, [Kind.RUN_FAILED, 1, 1, 0, 0, 0, [...boom, {}, 1]]], /bad error/);
+});
+
+test("a later format asks for a newer version, in a check and in apply(), which then changes nothing", () => {
+  const later: Entry = [5, [Kind.CLOCK_STEPPED, 1], [Kind.FORMAT_RAISED, formatMax + 1]];
+  refuses(later, /got format \d+ in the log/, "KRON_DATA_VERSION");
+  assert.throws(() => refuseLater(1, 0, later), /got format/);
+  const state = new State();
+  assert.throws(() => apply(state, 1, 0, later), /got format/);
+  assert.is(digest(state), digest(new State()));
+  state.format += 1;
+  assert.is.not(digest(state), digest(new State()));
+  for (const format of [0, "1"]) refuses([5, [Kind.FORMAT_RAISED, format]], /bad format/);
+  refuseLater(1, 0, [5, [Kind.FORMAT_RAISED, 0]]);
+});
+
+test("a log from before the first release is refused", () => {
+  refuses([5, [Kind.TIMER_CREATED, "a", [1, [3], [0]], 0, 0, null]], /before the first release/, "KRON_DATA_VERSION");
+});
+
+test("docs/journal-format.md has a row for each kind of record, with its fields", () => {
+  const page = readFileSync("docs/journal-format.md", "utf8").replaceAll(/ \([^)\n]*\)/g, "");
+  const fieldsOf = (kind: number): string | undefined =>
+    recordFields(kind)
+      ?.map(([name, , isOptional]) => `${name}${isOptional ? "?" : ""}`)
+      .join(", ");
+  for (const [name, kind] of Object.entries(Kind)) {
+    const row = new RegExp(`^\\| +${kind} \\| \`${name}\` +\\|(.*)\\|$`, "m").exec(page)?.[1]?.trim();
+    assert.is(row?.startsWith("as ") ? fieldsOf(Number(row.slice(3))) : row, fieldsOf(kind), name);
+  }
+});
+
+test.run();

@@ -1,0 +1,48 @@
+import * as assert from "uvu/assert";
+import { fromLoggedError, toLoggedError } from "../../../src/core/model/logged-error.ts";
+import { isNonRetriable, NonRetriableError, RetryAfterError, retryDelayMs } from "../../../src/core/model/retry.ts";
+import { suite } from "../../support/suite.ts";
+
+const test = suite("retry-errors");
+
+test("errors with a retry instruction are recognised by their logged form", () => {
+  const cause = new Error("stolen");
+  assert.ok(isNonRetriable(toLoggedError(new NonRetriableError("The card is stolen", { cause }))));
+  assert.not.ok(isNonRetriable(toLoggedError(cause)));
+  const later = toLoggedError(new RetryAfterError("Busy", "90s", { cause }));
+  assert.is(later[0], "RetryAfterError");
+  assert.is(retryDelayMs(later, 30_000), 90_000);
+  assert.throws(() => new RetryAfterError("Busy", "soon"), /delay/);
+});
+
+test("a subclass keeps its retry instruction, also with a name and details of its own", () => {
+  // More details than the log keeps.
+  const details = Object.fromEntries(Array.from({ length: 100 }, (_, i) => [`field${i}`, "x".repeat(50)]));
+  class CardDeclined extends NonRetriableError {
+    override name = "CardDeclined";
+    readonly details = details;
+  }
+  class Throttled extends RetryAfterError {
+    override name = "Throttled";
+    readonly details = { status: 429 };
+  }
+  const declined = toLoggedError(new CardDeclined("No"));
+  assert.equal([declined[0], isNonRetriable(declined), declined[4]?.field0], ["CardDeclined", true, details.field0]);
+  // This is how an error comes from a thread or another process.
+  assert.ok(isNonRetriable(toLoggedError(fromLoggedError(declined))));
+  assert.equal(toLoggedError(new Throttled("Busy", "90s"))[4], { retryAfterMs: 90_000, status: 429 });
+});
+
+test("the header of an answer asks for the least time to wait, in seconds, up to a day", () => {
+  const after = (details?: object): number =>
+    retryDelayMs(toLoggedError(Object.assign(new Error("429"), { details })), 30_000);
+  assert.equal(
+    [after(), after({ retryAfter: "120" }), after({ retryAfter: "5" }), after({ retryAfter: "999999999" })],
+    [30_000, 120_000, 30_000, 86_400_000],
+  );
+  assert.equal([after({ retryAfter: "9".repeat(400) }), after({ retryAfter: "0000000060" })], [86_400_000, 60_000]);
+  // Dates are left to the policy, as are times that are none.
+  assert.equal([after({ retryAfter: "Sun, 06 Nov 2026 08:49:37 GMT" }), after({ retryAfterMs: -1 })], [30_000, 30_000]);
+});
+
+test.run();

@@ -1,0 +1,83 @@
+import * as assert from "uvu/assert";
+import { Kind } from "../../../src/core/model/record.ts";
+import {
+  isKeptLine,
+  joinLogs,
+  keepLine,
+  keptProgress,
+  parseProcess,
+  processText,
+  viewLine,
+} from "../../../src/core/model/run-details.ts";
+import { definitionOf, StateLab } from "../../support/state-lab.ts";
+import { suite } from "../../support/suite.ts";
+
+const test = suite("core/run-notes");
+
+const kept = (message: unknown, fields?: unknown) =>
+  keepLine({ atMs: 5, attempt: 1, level: "info", message: message as string, fields });
+const fieldsOf = (fields: unknown) => viewLine(kept("", fields)).fields;
+
+test("keepLine() hides secrets in the message and in the fields", () => {
+  assert.is(
+    kept("GET /?token=abc { password: 'abc', to: 'ada' }")[3],
+    "GET /?token=[redacted] { password: [redacted], to: 'ada' }",
+  );
+  const fields = { user: { password: { deep: "abc" } }, err: new TypeError("db://ada:abc@host") };
+  assert.equal(fieldsOf(fields), { user: { password: "[redacted]" }, err: "TypeError: db://ada:[redacted]@host" });
+});
+
+test("keepLine() takes any value, within limits", () => {
+  assert.equal([kept("x".repeat(1_000))[3].length, kept("x".repeat(5_000))[3].length, kept(7)[3]], [1_000, 1_001, "7"]);
+  assert.equal([new Error("no"), [1n], null, 5].map(fieldsOf), [
+    { value: "Error: no" },
+    { value: ["1"] },
+    { value: null },
+    { value: 5 },
+  ]);
+  const deep = { a: [[[[[[[[1]]]]]]]] };
+  assert.equal([fieldsOf(deep), fieldsOf({ a: deep.a[0] })], [{ text: JSON.stringify(deep) }, { a: deep.a[0] }]);
+  assert.is(String(fieldsOf({ a: "x".repeat(600), b: "x".repeat(600) })?.text).length, 1_001);
+  assert.equal(fieldsOf(JSON.parse('{"__proto__":1}')), { text: '{"__proto__":1}' });
+  const circle: Record<string, unknown> = {};
+  circle.self = [circle];
+  assert.equal(kept("round", circle).slice(3), ["round", '{"text":"fields that cannot be read"}']);
+  assert.is(kept(Object.create(null))[3], "");
+  assert.equal([keptProgress(1, undefined), keptProgress(0, 5)], [{ fraction: 1 }, { fraction: 0, note: "5" }]);
+});
+
+test("joinLogs() drops lines after the first ten until the rest fits", () => {
+  const lines = Array.from({ length: 33 }, (_, n) => kept(String(n).padEnd(1_000)));
+  const log = joinLogs({ lines: lines.slice(0, 20), droppedCount: 1 }, { lines: lines.slice(20), droppedCount: 2 });
+  assert.equal([log.lines, log.droppedCount], [lines.toSpliced(10, 1), 4]);
+});
+
+test("isKeptLine() and viewLine() accept only what they can show", () => {
+  const wrong = [
+    "a",
+    [5, 1, "info", "m", "{}", 0],
+    [-1, 1, "info", "m"],
+    [2 ** 50, 1, "info", "m"],
+    [5, 1, "loud", "m"],
+    [5, 1, "info", 1],
+    [5, 1, "info", "m", 1],
+  ];
+  assert.equal([isKeptLine(kept("m", {})), wrong.some(isKeptLine)], [true, false]);
+  for (const json of ["[1]", "{"]) assert.is(viewLine([5, 1, "info", "m", json]).fields, undefined);
+});
+
+test("parseProcess() reverses processText()", () => {
+  const process = { name: "@acme/shop:web", host: "fe80::1", pid: 7 };
+  assert.equal([parseProcess(processText(process)), parseProcess("")], [process, undefined]);
+});
+
+test("RUN_LOGGED is refused for a run that has ended", () => {
+  const lab = new StateLab();
+  const run = lab.due(lab.create("t", definitionOf(), 1_000), 1_000, 0);
+  lab.do([Kind.RUN_LOGGED, run.id, [], 0, 0.5]);
+  assert.equal(run.notes, { progress: 0.5 });
+  lab.succeed(run);
+  lab.refused([Kind.RUN_LOGGED, run.id, [kept("late")], 0], "KRON_CONFLICT");
+});
+
+test.run();

@@ -1,0 +1,57 @@
+import * as assert from "uvu/assert";
+import {
+  lookupId,
+  parseScopedId,
+  parseTimerId,
+  scopedId,
+  splitScopedId,
+  tenantOf,
+  withName,
+} from "../../../src/core/model/ids.ts";
+import { isKronError } from "../../../src/primitives/errors.ts";
+import { suite } from "../../support/suite.ts";
+
+const test = suite("tenant");
+const isInvalid = (error: unknown) => isKronError(error, "KRON_ID_INVALID");
+
+test("scopedId() and splitScopedId() are each other's inverse", () => {
+  for (const [tenant, name] of [
+    [null, "report"],
+    ["acme", "report"],
+    ["a/b", "ü:1"],
+  ] as const) {
+    const id = scopedId(tenant, name);
+    assert.equal(splitScopedId(id), { tenant, name });
+    assert.is(tenantOf(id), tenant);
+    assert.is(lookupId(tenant, name), id);
+  }
+});
+
+test("no name reaches into another tenant", () => {
+  const id = scopedId("acme", "report");
+  assert.throws(() => scopedId(null, id), isInvalid);
+  assert.throws(() => scopedId("other", id), isInvalid);
+  assert.throws(() => scopedId(id, "x"), isInvalid);
+  assert.throws(() => parseTimerId(id), isInvalid);
+  assert.is(lookupId(null, id), undefined);
+});
+
+test("parseScopedId() accepts names with and without a tenant", () => {
+  for (const id of ["report", scopedId("acme", "report")]) assert.is(parseScopedId(id), id);
+  for (const id of [7, "", `acme\u241f`, `acme\u241fa\u241fb`]) assert.throws(() => parseScopedId(id), isInvalid);
+});
+
+test("both together are held to the limit of an id", () => {
+  assert.is(scopedId("t".repeat(97), "n".repeat(100)).length, 198);
+  assert.throws(
+    () => scopedId("t".repeat(98), "n".repeat(100)),
+    (error: unknown) => isKronError(error, "KRON_ID_INVALID") && error.hint?.includes("197 bytes") === true,
+  );
+});
+
+test("withName() takes the tenant out of the id of a result, and leaves other values", () => {
+  assert.equal(withName({ timerId: "acme\u241fdigest" }), { timerId: "digest" });
+  for (const other of [undefined, null, {}, { timerId: "digest" }]) assert.is(withName(other), other);
+});
+
+test.run();

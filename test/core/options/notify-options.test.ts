@@ -1,0 +1,87 @@
+import * as assert from "uvu/assert";
+import {
+  decodeDefinition,
+  definitionKey,
+  encodeDefinition,
+  ownDefinition,
+} from "../../../src/core/model/definition-codec.ts";
+import { payloadToSend } from "../../../src/core/model/notification.ts";
+import { isNotifyRule } from "../../../src/core/model/record-shape.ts";
+import { scheduleOptionsOf } from "../../../src/core/options/definition-options.ts";
+import { readNotify } from "../../../src/core/options/notify-options.ts";
+import { parseScheduleOptions } from "../../../src/core/options/options.ts";
+import { redactDefinition, redacted, redactedPlaces } from "../../../src/core/views/redact.ts";
+import { suite } from "../../support/suite.ts";
+
+const test = suite("notify-options");
+const http = "https://s3cret.example/s3cret?sig=s3cret";
+const reference = ["$", "{env:HOOK}"].join("");
+const parse = (options: object) => parseScheduleOptions("t", { every: "1h", ...options }, () => undefined).definition;
+const definitionOf = (rule: object) => decodeDefinition(readNotify([rule])[0]?.[0]);
+
+test("readNotify() says what is wrong, without the URL", () => {
+  const cases: [unknown, RegExp][] = [
+    [http, /notify to be a list of 0 to 20, got a string/],
+    [{ http }, /notify to be a list of 0 to 20, got an object/],
+    [Array(21).fill({ http }), /got 21/],
+    [[http], /notify\[0\] to be a plain object, got a string/],
+    [[{ http: undefined }], /got none notify\[0\].http is undefined/],
+    [[{}], /got none Write notify/],
+    [[{ http, task: "a" }], /got http and task/],
+    [[{ url: http }], /known option, got "notify\[0\].url"/],
+    [[{ http: http.slice(8) }], /notify\[0\].http to begin with http/],
+    [[{ http, on: ["dad"] }], /got "dad" Did you mean "dead"/],
+    [[{ http, on: [] }], /notify\[0\].on to be a list of 1/],
+    [[{ http, format: "xml" }], /notify\[0\].format to be one of/],
+    [[{ http, gather: "2d" }], /notify\[0\].gather/],
+    [[{ task: "a", format: "slack" }], /format only together with http, got it with task/],
+    [[{ command: `curl ${http}` }], /notify\[0\].command to be a list of 1 to 100, got a string/],
+  ];
+  for (const [value, expected] of cases) {
+    assert.throws(
+      () => readNotify(value),
+      ({ message, hint }: { message: string; hint: string }) => {
+        assert.not.match(`${message} ${hint}`, "s3cret");
+        assert.match(`${message} ${hint}`, expected);
+        return true;
+      },
+    );
+  }
+});
+
+test("isNotifyRule() accepts only rules with the definition of a notification", () => {
+  const [rule = []] = readNotify([{ http: reference, format: "teams", match: ["a*"], name: "shop" }]);
+  const others = [encodeDefinition(parse({})), 1, "x"].map((definition) => [definition, ...rule.slice(1)]);
+  assert.equal([rule, ...others, [], null].map(isNotifyRule), [true, false, false, false, false, false]);
+});
+
+test("expect, heartbeat and onDead are part of a definition", () => {
+  const options = { expect: { within: "2h" }, heartbeat: http, onDead: "tell" };
+  const definitions = [{}, options, ...Object.entries(options).map(([name, value]) => ({ [name]: value }))].map(parse);
+  assert.is(new Set(definitions.map(definitionKey)).size, 5);
+  for (const definition of [...definitions, parse({ ...options, task: "a" })]) {
+    assert.equal(decodeDefinition(encodeDefinition(definition)), definition);
+    assert.equal(parse(scheduleOptionsOf(definition, 0)), definition);
+    assert.is(ownDefinition(definition).onDead, definition.onDead);
+  }
+  assert.throws(() => parse({ expect: "2h" }), /Expected expect to be an object/);
+  assert.throws(() => parse({ expect: { within: 999 } }), /expect.within/);
+  assert.throws(() => parse({ heartbeat: "https://[redacted]" }), /heartbeat to name a host/);
+});
+
+test("no view has a part of the URL of a hook", () => {
+  const rules = [{ http, headers: { "x-own": "s3cret" } }, { command: ["curl", "-d@-", http] }];
+  const shown = [...rules.map(definitionOf), parse({ heartbeat: http })].map(redactDefinition);
+  assert.not.match(JSON.stringify(shown), "s3cret");
+  assert.equal(redactedPlaces({ kind: "callback" }, shown[2]?.heartbeat), ["heartbeat"]);
+  assert.is(redactDefinition(parse({ heartbeat: reference })).heartbeat, reference);
+  const config = { notify: [{ ...rules[0], gather: 5 }, rules[1]], timers: { t: { heartbeat: http } } };
+  assert.not.match(JSON.stringify(redacted(config)), "s3cret");
+});
+
+test("payloadToSend() gives a test its text", () => {
+  const sent = payloadToSend(definitionOf({ http }), { event: "test", timers: [] });
+  assert.equal(sent, { event: "test", timers: [], text: "Kron: this is a test. Notifications arrive here." });
+});
+
+test.run();

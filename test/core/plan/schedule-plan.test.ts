@@ -1,0 +1,101 @@
+import * as assert from "uvu/assert";
+import type { ScheduleSpec, TimerDefinition } from "../../../src/core/model/definition.ts";
+import { definitionKey, encodeDefinition } from "../../../src/core/model/definition-codec.ts";
+import { Kind } from "../../../src/core/model/record.ts";
+import { noRetry } from "../../../src/core/model/retry.ts";
+import { jitterMs } from "../../../src/core/plan/recurrence.ts";
+import { missedBefore, type Planning, planSchedule } from "../../../src/core/plan/schedule-plan.ts";
+import { Zones } from "../../../src/core/time/zone.ts";
+import { Recurrences } from "../../../src/engine/scheduling/recurrences.ts";
+import { cronOf, definitionOf, StateLab } from "../../support/state-lab.ts";
+import { suite } from "../../support/suite.ts";
+
+const test = suite("schedule-plan");
+const recurrences = new Recurrences(new Zones({ canonicalName: (zone) => zone, offsetMs: () => 0 }));
+
+/** Schedules timers in a state, as a runtime and `kron timer add` do. */
+class Lab extends StateLab {
+  plan(definition: TimerDefinition, payload?: unknown, askedAtMs = this.atMs) {
+    const atMs = definition.schedule.kind === "at" ? 90_000 : undefined;
+    const key = definitionKey(definition);
+    const request = { id: "a", definition, key, atMs, payload, askedAtMs, isDeclared: true };
+    return planSchedule(this.planning, request, encodeDefinition(definition));
+  }
+
+  schedule(definition: TimerDefinition, payload?: unknown): number {
+    const plan = this.plan(definition, payload);
+    assert.ok(plan);
+    for (const outcome of this.entry(...(plan.missed === undefined ? [] : [plan.missed]), plan.change).outcomes)
+      assert.is.not(outcome.kind, "refused");
+    return this.nextAtMs("a");
+  }
+
+  get planning(): Planning {
+    return { state: this.state, recurrences, nowMs: this.atMs };
+  }
+}
+
+const schedules: readonly ScheduleSpec[] = [
+  { kind: "after", afterMs: 60_000 },
+  { kind: "at" },
+  { kind: "every", everyMs: 60_000 },
+  cronOf("*/5 * * * *").schedule,
+];
+
+test("a timer keeps its due time while its schedule stays the same, and is unchanged by the same options", () => {
+  for (const schedule of schedules) {
+    for (const overlap of ["delay", "skip"] as const) {
+      const lab = new Lab();
+      const definition = definitionOf({ schedule, overlap });
+      const dueMs = lab.schedule(definition, 1);
+      lab.atMs += 7_000;
+      assert.is(lab.plan(definition, 1), undefined);
+      assert.is(lab.schedule(definition, 2), dueMs, schedule.kind);
+      assert.is(lab.schedule({ ...definition, retry: noRetry }, 2), dueMs, schedule.kind);
+    }
+  }
+});
+
+test("another schedule counts from now, after due occurrences of the old one got an outcome", () => {
+  const lab = new Lab();
+  lab.schedule(definitionOf());
+  lab.atMs += 3_500;
+  const plan = lab.plan(definitionOf({ schedule: { kind: "every", everyMs: 2_000 } }));
+  assert.equal(plan?.missed, [Kind.RUN_MISSED, lab.reference("a"), 11_000, 13_000, 3, 14_000, "updated"]);
+  assert.is(lab.schedule(definitionOf({ schedule: { kind: "every", everyMs: 2_000 } })), 15_500);
+  assert.is(missedBefore(lab.planning, lab.slot("a"), "cancelled"), undefined);
+});
+
+test("what jitter puts off until after a pause is not missed", () => {
+  const lab = new Lab();
+  const dueMs = lab.schedule(definitionOf({ jitterMs: 900 }));
+  const jitter = jitterMs(definitionOf({ jitterMs: 900 }), "a", dueMs);
+  lab.atMs = dueMs + jitter - 1;
+  assert.is(missedBefore(lab.planning, lab.slot("a"), "paused"), undefined);
+  lab.atMs += 1;
+  assert.ok(missedBefore(lab.planning, lab.slot("a"), "paused"));
+});
+
+test("a fixed delay that is changed during a run waits for its finish", () => {
+  const lab = new Lab();
+  const definition = definitionOf({ overlap: "delay" });
+  const dueMs = lab.schedule(definition);
+  lab.atMs = dueMs;
+  lab.do([Kind.RUN_DUE, lab.reference("a"), dueMs, 0, 0, 1]);
+  assert.is(lab.schedule({ ...definition, schedule: { kind: "every", everyMs: 9_000 } }), 0);
+});
+
+test("a one-shot that is done runs again with another payload, at another time", () => {
+  for (const schedule of [{ kind: "after", afterMs: 1_000 }, { kind: "at" }] as const) {
+    const lab = new Lab();
+    const dueMs = lab.schedule(definitionOf({ schedule }), 1);
+    const { atMs: askedAtMs } = lab;
+    lab.atMs = dueMs;
+    const run = lab.run([Kind.RUN_DUE, lab.reference("a"), dueMs, 0, 0, 1]);
+    lab.do([Kind.RUN_SUCCEEDED, run.id, run.token, 0, 0, null, null]);
+    assert.is(lab.plan(definitionOf({ schedule }), 1), undefined);
+    assert.is(lab.plan(definitionOf({ schedule }), 2, askedAtMs)?.change[4], dueMs + 1);
+  }
+});
+
+test.run();

@@ -1,0 +1,227 @@
+/** The plan of a sync: single cases, and properties over a model that carries plans out. */
+
+import * as assert from "uvu/assert";
+import type { TimerDefinition } from "../../../src/core/model/definition.ts";
+import { parseScheduleOptions, type ScheduleOptions } from "../../../src/core/options/options.ts";
+import {
+  type DeclaredTimer,
+  fingerprint,
+  type Mark,
+  optionChanges,
+  planSync,
+  type RecordedTimer,
+  type SyncInput,
+  type SyncStep,
+} from "../../../src/core/plan/sync-plan.ts";
+import { redactDefinition } from "../../../src/core/views/redact.ts";
+import { fc } from "../../support/fast-check.ts";
+import { suite } from "../../support/suite.ts";
+
+const test = suite("sync plan");
+
+function declare(id: string, options: ScheduleOptions): DeclaredTimer {
+  const { definition, atMs, payload } = parseScheduleOptions(id, { command: ["true"], ...options }, () => undefined);
+  return { id, definition, atMs, payload };
+}
+
+function recorded(id: string, options: ScheduleOptions, anchorMs = 0): RecordedTimer {
+  const { definition, atMs, payload } = parseScheduleOptions(id, { command: ["true"], ...options }, () => undefined);
+  return { id, definition, anchorMs: atMs ?? anchorMs, payload };
+}
+
+function marked(timer: RecordedTimer | DeclaredTimer): Mark {
+  return { settled: fingerprint(timer.definition, "anchorMs" in timer ? timer.anchorMs : timer.atMs) };
+}
+
+function plan(input: Partial<SyncInput> & { readonly there?: readonly RecordedTimer[] }): SyncStep[] {
+  return planSync({
+    declared: [],
+    marks: new Map(),
+    otherMarks: new Map(),
+    prune: false,
+    adopt: false,
+    ...input,
+    recorded: new Map((input.there ?? []).map((timer) => [timer.id, timer])),
+  });
+}
+
+const every = { every: "1h" };
+
+test("missing timers are created, and equal ones unchanged, sorted by id", () => {
+  const declared = [declare("b", every), declare("a", every), declare("c", every)];
+  const steps = plan({
+    declared,
+    there: [recorded("a", every)],
+    marks: new Map([["a", marked(recorded("a", every))]]),
+  });
+  assert.equal(
+    steps.map(({ kind, id }) => [kind, id]),
+    [
+      ["unchanged", "a"],
+      ["create", "b"],
+      ["create", "c"],
+    ],
+  );
+  assert.is(steps[0]?.kind === "unchanged" && steps[0].adopts, false);
+});
+
+test("an update doesn't reveal a changed heartbeat URL", () => {
+  const [step] = plan({
+    declared: [declare("a", { ...every, heartbeat: "https://a/sesame" })],
+    there: [recorded("a", { ...every, heartbeat: "https://a/hunter2" })],
+  });
+  const hidden = "https://[redacted]";
+  assert.equal(step?.kind === "update" && step.changes, [{ option: "heartbeat", before: hidden, after: hidden }]);
+});
+
+test("an update says which options change", () => {
+  const before = { every: "1h", env: { A: "1" }, payload: { n: 1 }, retry: { maxAttempts: 5 } };
+  const after = { cron: "@daily", env: { A: "2" }, payload: { n: 2 }, timeout: "5s" };
+  const [step] = plan({ declared: [declare("a", after)], there: [recorded("a", before)] });
+  assert.is(step?.kind, "update");
+  assert.equal(step?.kind === "update" && step.adopts, true);
+  assert.equal(step?.kind === "update" && step.changes.map(({ option, before: was, after: is }) => [option, was, is]), [
+    ["every", "1h", undefined],
+    ["env.A", "[redacted]", "[redacted]"],
+    ["retry.maxAttempts", 5, 3],
+    ["timeout", "0ms", "5s"],
+    ["payload", { n: 1 }, { n: 2 }],
+    ["cron", undefined, "@daily"],
+    ["timezone", undefined, "UTC"],
+    ["dst", undefined, "vixie"],
+    ["dayMatch", undefined, "or"],
+  ]);
+});
+
+test("another instant of at, and another payload, are changes; a body is one option", () => {
+  const at = (text: string): ScheduleOptions => ({ at: text });
+  const [moved] = plan({
+    declared: [declare("a", at("2026-01-02T00:00:00Z"))],
+    there: [recorded("a", at("2026-01-01T00:00:00Z"))],
+  });
+  assert.equal(moved?.kind === "update" && moved.changes.map(({ option }) => option), ["at"]);
+  const http = (body: unknown): ScheduleOptions => ({
+    every: "1h",
+    command: undefined,
+    http: { url: "http://x", body },
+  });
+  const [body] = plan({ declared: [declare("a", http({ n: 1 }))], there: [recorded("a", http({ n: 2 }))] });
+  assert.equal(body?.kind === "update" && body.changes.map(({ option }) => option), ["http.body"]);
+  assert.equal(optionChanges(recorded("a", { ...every, payload: 1 }), declare("a", every)), [
+    { option: "payload", before: 1, after: undefined },
+  ]);
+});
+
+test("undeclared timers are pruned only on request, if marked and unchanged", () => {
+  const mine = recorded("a", every);
+  const other = recorded("a", { every: "2h" });
+  const marks = new Map([["a", marked(mine)]]);
+  assert.equal(plan({ there: [mine], marks }), [{ kind: "keep", id: "a", why: "not-asked" }]);
+  assert.equal(plan({ there: [mine], marks, prune: true }), [{ kind: "prune", id: "a" }]);
+  assert.equal(plan({ there: [other], marks, prune: true }), [{ kind: "keep", id: "a", why: "changed-since" }]);
+  assert.equal(plan({ there: [], marks, prune: true }), [{ kind: "forget", id: "a" }]);
+  assert.equal(plan({ there: [mine], prune: true }), [], "nobody marked it");
+  const pending = new Map([["a", { pending: marked(mine).settled ?? "" }]]);
+  assert.equal(plan({ there: [mine], marks: pending, prune: true }), [{ kind: "prune", id: "a" }]);
+});
+
+test("a timer with a callback, or of another configuration, is refused", () => {
+  const code = recorded("a", { every: "1h", command: undefined });
+  assert.equal(plan({ declared: [declare("a", every)], there: [code] }), [
+    { kind: "refuse", id: "a", why: "callback", source: "" },
+  ]);
+  const otherMarks = new Map([["a", "/etc/other"]]);
+  assert.equal(plan({ declared: [declare("a", every)], otherMarks }), [
+    { kind: "refuse", id: "a", why: "other-source", source: "/etc/other" },
+  ]);
+  assert.is(plan({ declared: [declare("a", every)], otherMarks, adopt: true })[0]?.kind, "create");
+});
+
+test("a one-shot that was made and is forgotten does not run again", () => {
+  const once = declare("a", { after: "1h" });
+  const settled = new Map([["a", marked(once)]]);
+  assert.is(plan({ declared: [once], marks: settled })[0]?.kind, "finished");
+  assert.is(plan({ declared: [declare("a", { after: "2h" })], marks: settled })[0]?.kind, "create", "another one");
+  const pending = new Map([["a", { pending: settled.get("a")?.settled ?? "" }]]);
+  assert.is(plan({ declared: [once], marks: pending })[0]?.kind, "create", "it may never have been made");
+  const repeating = declare("a", every);
+  assert.is(plan({ declared: [repeating], marks: new Map([["a", marked(repeating)]]) })[0]?.kind, "create");
+});
+
+test("beside a runtime that hides secrets, the rest is compared, and it is said that they may differ", () => {
+  const options = { ...every, env: { TOKEN: "old", A: "1" } };
+  const { definition } = recorded("a", options);
+  const there = { ...recorded("a", options), definition: redactDefinition(definition), hidesSecrets: true };
+  const marks = new Map([["a", marked(recorded("a", options))]]);
+  const of = (env: Record<string, string>): SyncStep | undefined =>
+    plan({ declared: [declare("a", { ...every, env })], there: [there], marks })[0];
+  const unsure = of({ TOKEN: "new", A: "1" });
+  assert.equal([unsure?.kind, unsure?.kind === "unchanged" && unsure.isUnsure], ["unchanged", true]);
+  const changed = of({ TOKEN: "new", A: "1", B: "2" });
+  assert.equal(changed?.kind === "update" && changed.changes, [
+    { option: "env.B", before: undefined, after: "[redacted]" },
+  ]);
+  assert.is(changed?.kind === "update" && changed.adopts, false, "marks know nothing of secrets");
+  const open = { ...recorded("b", every), hidesSecrets: true };
+  const [sure] = plan({ declared: [declare("b", every)], there: [open] });
+  assert.is(sure?.kind === "unchanged" && sure.isUnsure, false);
+});
+
+test("fingerprints distinguish definitions and instants, and are stable", () => {
+  const { definition } = declare("a", every);
+  // A change of these texts makes every mark on disk void.
+  assert.is(fingerprint(definition, 5), fingerprint(definition, undefined));
+  assert.is(fingerprint(definition, undefined), "6a58edd3cf4bc15d");
+  const at: TimerDefinition = { ...definition, schedule: { kind: "at" } };
+  assert.is.not(fingerprint(at, 5), fingerprint(at, 6));
+});
+
+const ids: readonly string[] = ["a", "b", "c", "d"];
+const choices: readonly ScheduleOptions[] = [every, { every: "2h" }, { cron: "@daily" }, { ...every, payload: [1] }];
+const worlds = fc.record({
+  wanted: fc.subarray([...ids]),
+  there: fc.subarray([...ids]),
+  markedIds: fc.subarray([...ids]),
+  options: fc.array(fc.constantFrom(...choices), { minLength: 12, maxLength: 12 }),
+  prune: fc.boolean(),
+});
+
+test("after a plan the declared timers exist, and a second plan is empty", () => {
+  fc.assert(
+    fc.property(worlds, ({ wanted, there, markedIds, options, prune }) => {
+      const option = (at: number): ScheduleOptions => options[at] ?? every;
+      const declared = wanted.map((id) => declare(id, option(ids.indexOf(id))));
+      const before = there.map((id) => recorded(id, option(4 + ids.indexOf(id))));
+      const marks = new Map(markedIds.map((id) => [id, marked(recorded(id, option(8 + ids.indexOf(id))))]));
+      const input = { declared, there: before, marks, prune };
+      const steps = plan(input);
+      const state = new Map(before.map((timer) => [timer.id, timer]));
+      const after = new Map<string, Mark>();
+      for (const step of steps) {
+        if (step.kind === "create" || step.kind === "update")
+          state.set(step.id, { ...step.declared, anchorMs: step.declared.atMs ?? 0 });
+        if (step.kind === "prune") {
+          assert.ok(prune && !wanted.includes(step.id));
+          assert.ok(marks.has(step.id), "only what was marked is pruned");
+          state.delete(step.id);
+        }
+        if ("declared" in step) after.set(step.id, marked(step.declared));
+        if (step.kind === "keep") after.set(step.id, marks.get(step.id) ?? {});
+      }
+      for (const timer of declared) assert.equal(state.get(timer.id)?.definition, timer.definition);
+      for (const { id } of before)
+        if (!marks.has(id)) assert.ok(state.has(id), "a timer without a declaration is kept");
+      const again = plan({ declared, there: [...state.values()], marks: after, prune });
+      for (const step of again) assert.ok(["unchanged", "keep"].includes(step.kind), step.kind);
+    }),
+    { numRuns: 1_000 },
+  );
+});
+
+test("other tags are a change", () => {
+  const [before, after] = [recorded("a", every), { ...declare("a", every), tags: ["mail"] }];
+  assert.equal(optionChanges(before, after), [{ option: "tags", before: undefined, after: ["mail"] }]);
+  assert.is(plan({ declared: [after], there: [before], marks: new Map([["a", marked(before)]]) })[0]?.kind, "update");
+});
+
+test.run();

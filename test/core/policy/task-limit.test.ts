@@ -1,0 +1,53 @@
+import { equal, is, throws } from "uvu/assert";
+import { scopedId } from "../../../src/core/model/ids.ts";
+import { countedAs, formatRate, isTaskLimit, readTaskLimit } from "../../../src/core/policy/task-limit.ts";
+import { suite } from "../../support/suite.ts";
+
+const test = suite("task-limit");
+
+test("the options of a task become its limit", () => {
+  is(readTaskLimit("mail", {}), undefined);
+  equal(readTaskLimit("mail", { concurrency: 2 }), ["mail", 2, 0, 0]);
+  equal(readTaskLimit("mail", { rate: " 10 / 1m 30s" }), ["mail", 0, 10, 90_000]);
+  equal(readTaskLimit("mail", { rate: "10/ h " }), ["mail", 0, 10, 3_600_000]);
+  equal(readTaskLimit("mail", { concurrency: 10_000, rate: "10000/1ms" }), ["mail", 10_000, 10_000, 1]);
+});
+
+test("limits that make no sense are refused", () => {
+  for (const [options, message] of [
+    [{ concurrency: 10_001 }, /concurrency to be a whole number/],
+    [{ rate: "10" }, /such as "10\/1m", got "10"/],
+    [{ rate: "10/" }, /such as "10\/1m"/],
+    [{ rate: "10001/1m" }, /the runs of rate to be/],
+    [{ rate: "10/0ms" }, /rate/],
+  ] as const) {
+    throws(() => readTaskLimit("mail", options), message);
+  }
+});
+
+test("a rate is written as it is read", () => {
+  is(formatRate(10, 90_000), "10/1m30s");
+  equal(readTaskLimit("mail", { rate: formatRate(3, 3_600_000) }), ["mail", 0, 3, 3_600_000]);
+});
+
+test("what another process sends is a limit, or is not", () => {
+  is(isTaskLimit(["mail", 2, 0, 0]), true);
+  for (const value of [
+    5,
+    ["mail", 2, 0],
+    [5, 2, 0, 0],
+    ["mail", -1, 0, 0],
+    ["mail", 2, 0.5, 0],
+    ["mail", 2, 0, "1m"],
+  ]) {
+    is(isTaskLimit(value), false);
+  }
+});
+
+test("workers of a tenant are counted for themselves", () => {
+  is(countedAs("mail", undefined), "mail");
+  is(countedAs("mail", { id: "w" }), "mail");
+  is(countedAs("mail", { id: scopedId("acme", "w") }), scopedId("acme", "mail"));
+});
+
+test.run();

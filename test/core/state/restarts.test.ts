@@ -1,0 +1,57 @@
+import * as assert from "uvu/assert";
+import { apply } from "../../../src/core/apply/apply.ts";
+import { Kind, type LogRecord } from "../../../src/core/model/record.ts";
+import { State } from "../../../src/core/state/state.ts";
+import { appIdPrefix } from "../../../src/core/state/worker-table.ts";
+import type { SnapshotMeta } from "../../../src/snapshot/codec/meta.ts";
+import { encodeWork, freezeWork, restoreWork } from "../../../src/snapshot/codec/work-codec.ts";
+import { suite } from "../../support/suite.ts";
+
+const test = suite("restarts");
+
+function stateAfter(entries: readonly (readonly [atMs: number, record: LogRecord])[]): State {
+  const state = new State();
+  for (const entry of entries) apply(state, state.appliedIndex + 1, 0, entry);
+  return state;
+}
+
+test("a start says when the runtime before it stopped, or wrote last, and a snapshot keeps that", () => {
+  const state = stateAfter([
+    [1, [Kind.RUNTIME_STARTED, "a"]],
+    [2, [Kind.RUNTIME_STOPPED]],
+    [3, [Kind.CLOCK_STEPPED, 0]],
+    [4, [Kind.RUNTIME_STARTED, "b", 0, "shop@web-1:7"]],
+    [5, [Kind.CLOCK_STEPPED, 0]],
+    [6, [Kind.RUNTIME_STARTED, "c"]],
+    [7, [Kind.RUNTIME_STOPPED]],
+  ]);
+  assert.equal(state.restarts.all, [
+    ["after-stop", "a", 1, 0, ""],
+    ["after-stop", "b", 4, 2, "shop@web-1:7"],
+    ["after-crash", "c", 6, 5, ""],
+  ]);
+  const restored = new State();
+  restoreWork(restored, { workerCount: 0, requestCount: 0 } as SnapshotMeta, encodeWork(freezeWork(state)));
+  assert.equal([restored.restarts.all, restored.restarts.stoppedAtMs], [state.restarts.all, 7]);
+});
+
+test("an application starts once, however often it attaches", () => {
+  const attach: LogRecord = [Kind.WORKER_REGISTERED, `${appIdPrefix}web`, [], 1_000];
+  const { restarts } = stateAfter([
+    [1, attach],
+    [2, attach],
+    [3, [Kind.WORKER_LOST, 1]],
+    [4, attach],
+    [5, [Kind.WORKER_REGISTERED, "worker", [], 1_000]],
+  ]);
+  assert.equal(restarts.all, [["application", `${appIdPrefix}web`, 1, 0, ""]]);
+  const named = stateAfter([[1, [Kind.WORKER_REGISTERED, `${appIdPrefix}web`, [], 1_000, [], "shop@web-1:7"]]]);
+  assert.is(named.restarts.all[0]?.[4], "shop@web-1:7");
+});
+
+test("the latest 100 starts are kept", () => {
+  const { restarts } = stateAfter(Array.from({ length: 101 }, (_, n) => [n + 1, [Kind.RUNTIME_STARTED, `r${n}`]]));
+  assert.equal([restarts.all.length, restarts.all[0]?.[1]], [100, "r1"]);
+});
+
+test.run();

@@ -1,0 +1,185 @@
+import { equal, is, ok } from "uvu/assert";
+import { encodeDefinition } from "../../../src/core/model/definition-codec.ts";
+import { outcomeCode, Status } from "../../../src/core/model/outcome.ts";
+import { Kind, type TimerRestored } from "../../../src/core/model/record.ts";
+import { digest } from "../../../src/core/state/digest.ts";
+import {
+  type EndedId,
+  EndedIds,
+  gatherGroups,
+  type IdChanges,
+  type NumberedBytes,
+} from "../../../src/core/state/tombstones.ts";
+import { keyedHash } from "../../../src/primitives/hash.ts";
+import { boom, definitionOf, onceOf, StateLab } from "../../support/state-lab.ts";
+import { suite } from "../../support/suite.ts";
+
+const test = suite("core/state/ended-ids");
+
+/** Each tenth is dead. */
+function endedAt(lastRow: number): EndedId {
+  const isDead = lastRow % 10 === 0;
+  const lastOutcome = outcomeCode(isDead ? "DEAD" : "SUCCEEDED");
+  return {
+    lastRow,
+    status: isDead ? Status.DEAD : Status.COMPLETED,
+    lastOutcome,
+    rowCount: 1,
+    taskCheck: lastRow % 4_096,
+  };
+}
+
+function filled(count: number, secret = "secret"): EndedIds {
+  const ids = new EndedIds();
+  ids.add(
+    Array.from({ length: count }, (_, at) => ({ id: `job:${at + 1}`, ...endedAt(at + 1) })),
+    secret,
+  );
+  return ids;
+}
+
+test("keyedHash() gives the test vectors of HalfSipHash-2-4", () => {
+  const hashOf = (text: string): number[] => {
+    const hash = new Uint32Array(2);
+    keyedHash(text, Uint32Array.of(0x03020100, 0x07060504), hash);
+    return [...hash];
+  };
+  equal(hashOf(""), [0x591f8d21, 0xc83cb8b9]);
+  equal(hashOf("\u0100"), [0xef394f06, 0x57eb507c]);
+  equal(hashOf("\u0100\u0302"), [0x178ae7d5, 0xa12ee55b]);
+});
+
+test("get() finds each id that was added, and no other", () => {
+  const ids = filled(40_000);
+  for (let n = 1; n <= 40_000; n += 2) ids.delete(`job:${n}`);
+  ids.delete("never");
+  for (let n = 1; n <= 50_000; n++) {
+    is(JSON.stringify(ids.get(`job:${n}`)), JSON.stringify(n % 2 === 0 && n <= 40_000 ? endedAt(n) : undefined));
+  }
+  equal([ids.size, ids.counts], [20_000, { completed: 16_000, dead: 4_000, missed: 0, cancelled: 0 }]);
+  ids.drop(39_990, 39_990);
+  equal([ids.size, ids.get("job:39992")], [5, endedAt(39_992)]);
+  ok(ids.parts().every(([, bytes]) => bytes.buffer.byteLength < 200));
+});
+
+test("get() finds the ids of large parts, whose entries are moved in another way", () => {
+  const count = 150_000;
+  const ids = filled(count);
+  ok(ids.parts().some(([, bytes]) => bytes.length > 50 * 16));
+  for (let n = 1; n <= count; n++) is(ids.get(`job:${n}`)?.lastRow, n);
+});
+
+test("an entry holds rows beyond 2^32, and is replaced by a later one", () => {
+  const ids = filled(1);
+  is(ids.get("other"), undefined);
+  ids.add([{ id: "job:1", ...endedAt(2 ** 47 + 2), rowCount: 300 }], "");
+  equal([ids.size, ids.get("job:1")], [1, { ...endedAt(2 ** 47 + 2), rowCount: 255 }]);
+});
+
+test("drop() has a limit of its own for dead ids, and neither goes back", () => {
+  const ids = filled(20_000);
+  ids.drop(15_001, 100);
+  ids.drop(0, 0);
+  const known = (...rows: number[]) => rows.map((n) => ids.get(`job:${n}`) !== undefined);
+  equal(known(15_001, 15_002, 100, 110), [false, true, false, true]);
+  equal([ids.counts.completed, ids.counts.dead], [4_499, 1_990]);
+  equal([ids.isBehind(15_001, 100), ids.isBehind(15_002, 0), ids.isBehind(0, 101)], [false, true, true]);
+  ids.add([{ id: "job:7", ...endedAt(7) }], "");
+  equal(known(7), [false]);
+});
+
+test("the parts depend on the secret and the ids, not on their order", () => {
+  const reversed = new EndedIds();
+  for (let n = 5_000; n > 0; n--) reversed.add([{ id: `job:${n}`, ...endedAt(n) }], "secret");
+  const text = (ids: EndedIds): string => ids.parts().join();
+  is(text(reversed), text(filled(5_000)));
+  ok(text(reversed) !== text(filled(5_000, "another")));
+});
+
+function groupsOf(changes: IdChanges): NumberedBytes[] {
+  const gathering = gatherGroups(changes);
+  let step = gathering.next();
+  while (step.done !== true) step = gathering.next();
+  return step.value;
+}
+
+test("takeChanges() gives groups that later changes leave alone, and from which the table is restored", () => {
+  const make = (): EndedIds => {
+    const made = filled(10_000);
+    made.add([{ id: "far", ...endedAt(2 ** 47 + 2) }], "");
+    return made;
+  };
+  const ids = make();
+  ids.returnChanges(ids.takeChanges());
+  const { head } = ids;
+  const taken = ids.takeChanges();
+  equal(groupsOf(ids.takeChanges()), []);
+  for (let n = 1; n <= 5_000; n++) ids.delete(`job:${n}`);
+  ids.drop(20_000, 0);
+  const copy = new EndedIds();
+  copy.restore(head, (take) => {
+    for (const group of groupsOf(taken)) take(...group);
+  });
+  equal([copy.head, copy.counts, copy.get("job:20")], [head, make().counts, endedAt(20)]);
+  const expected = make();
+  for (const table of [copy, expected]) {
+    table.drop(1_000, 0);
+    for (let n = 1; n <= 1_000; n++) table.add([{ id: `new:${n}`, ...endedAt(10_000 + n) }], "");
+  }
+  is(copy.parts().join(), expected.parts().join());
+});
+
+test("a checkpoint writes only the groups of ids that have come or gone, however many parts they are in", () => {
+  const ids = filled(20_000);
+  ids.takeChanges();
+  const written = () => groupsOf(ids.takeChanges()).map(([number, bytes]) => `${number}: ${bytes.length / 16}`);
+  for (let n = 20_001; n <= 21_000; n++) ids.add([{ id: `job:${n}`, ...endedAt(n) }], "");
+  equal(written(), ["4: 4096", "5: 521"]);
+  ids.add([{ id: "job:5000", ...endedAt(21_001) }], "");
+  equal(written(), ["1: 4095", "5: 522"]);
+  ids.drop(4_095, 4_095);
+  equal(written(), ["0: 0"]);
+});
+
+/** A state in which the one-shot `job` was missed and is forgotten. */
+function labWithEndedId(): StateLab {
+  const lab = new StateLab({ retiredMax: 0, timersMax: 1 });
+  const definition = encodeDefinition(onceOf({ target: { kind: "task", task: "mail" } }));
+  lab.entry([Kind.TIMER_CREATED, "job", definition, 5, 5, null], [Kind.RUN_MISSED, -1, 5, 5, 1, 0, "late"]);
+  return lab;
+}
+
+function restoring(lastRow: number, definition: unknown = encodeDefinition(onceOf())): TimerRestored {
+  return [Kind.TIMER_RESTORED, "job", definition, lastRow, { a: 1 }, ["tag"], boom, 1, 5, 5, 0, 0, 0, 0, 0, 1];
+}
+
+test("TIMER_RESTORED needs the last row of an ended id, a one-shot, and room", () => {
+  const lab = labWithEndedId();
+  const codeOf = (record: TimerRestored): string => {
+    const [outcome] = lab.entry(record).outcomes;
+    return outcome?.kind === "refused" ? outcome.code : "none";
+  };
+  is(codeOf(restoring(2)), "KRON_CONFLICT");
+  is(codeOf(restoring(1, encodeDefinition(definitionOf()))), "KRON_TIMER_STATE");
+  is(codeOf(restoring(1, 99)), "KRON_TIMER_STATE");
+  is(codeOf(restoring(1)), "none");
+  lab.entry([Kind.TIMER_CREATED, "other", encodeDefinition(definitionOf()), 5, 5, null]);
+  is(codeOf(restoring(1)), "KRON_TIMERS_FULL");
+  lab.entry([Kind.IDS_DROPPED, 1, 0]);
+  is(codeOf(restoring(1)), "KRON_CONFLICT");
+});
+
+test("a new timer comes before an ended id, and the digest has the ended ones", () => {
+  const { state } = labWithEndedId();
+  is(state.retired.newest, undefined);
+  const before = digest(state);
+  state.endedIds.add([{ id: "job", ...endedAt(1) }], "");
+  ok(digest(state) !== before);
+  const lab = labWithEndedId();
+  lab.entry([Kind.TIMER_CREATED, "job", encodeDefinition(onceOf()), 50_000, 50_000, null]);
+  is(lab.entry(restoring(1)).outcomes[0]?.kind, "refused");
+  lab.entry([Kind.TIMER_CANCELLED, lab.state.timers.reference(lab.slot("job"))]);
+  equal([lab.state.timers.size, lab.state.endedIds.size], [0, 0]);
+});
+
+test.run();

@@ -1,0 +1,44 @@
+import * as assert from "uvu/assert";
+import { effectOf, effectWords, zoneChanges } from "../../../src/core/time/clock-changes.ts";
+import type { DstPolicy } from "../../../src/core/time/cron.ts";
+import { systemZones } from "../../../src/system/zone-source.ts";
+import { suite } from "../../support/suite.ts";
+
+const test = suite("clock changes");
+const zones = systemZones();
+const berlin = zones.get("Europe/Berlin");
+const [springMs, autumnMs] = [Date.UTC(2026, 2, 29, 1), Date.UTC(2026, 9, 25, 1)];
+
+function wordsOf(expression: string, dst: DstPolicy = "vixie"): (string | undefined)[] {
+  return zoneChanges(berlin, springMs - 1, autumnMs).map((change) => {
+    const effect = effectOf(change, expression, { zone: zones.get("UTC"), dst, dayMatch: "or", hashSeed: 0 });
+    return effect && effectWords(effect);
+  });
+}
+
+test("zoneChanges() gives those after the first instant, up to the last", () => {
+  assert.equal(zoneChanges(berlin, springMs, autumnMs), [
+    { kind: "overlap", atMs: autumnMs, offsetBeforeMs: 7_200_000, offsetAfterMs: 3_600_000 },
+  ]);
+  assert.equal(zoneChanges(berlin, springMs, autumnMs - 1), []);
+  assert.equal(zoneChanges(zones.get("UTC"), 0, autumnMs), []);
+});
+
+test("effectWords() says what each policy does", () => {
+  assert.equal(wordsOf("30 2 * * *"), [
+    "02:30:00 does not exist; there is one run at 03:00:00 instead",
+    "02:30:00 comes twice; it runs the first time only",
+  ]);
+  assert.equal(wordsOf("*/30 * * * *"), [
+    "2 due times from 02:00:00 on do not exist; they are left out",
+    "2 due times from 02:00:00 on come twice; they run both times",
+  ]);
+  assert.is(wordsOf("30 2 * * *", "skip")[0], "02:30:00 does not exist; it is left out");
+});
+
+test("effectOf() gives nothing for a change that touches no due time", () => {
+  for (const expression of ["0 3 * * *", "59 1 * * *", "@reboot"])
+    assert.equal(wordsOf(expression), [undefined, undefined]);
+});
+
+test.run();

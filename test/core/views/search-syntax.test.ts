@@ -1,0 +1,86 @@
+import * as assert from "uvu/assert";
+import { parseMoment, parseUtcMoment } from "../../../src/core/time/moment.ts";
+import { joinFilters, readSearchWords } from "../../../src/core/views/search-syntax.ts";
+import { systemZones } from "../../../src/system/zone-source.ts";
+import { suite } from "../../support/suite.ts";
+
+const test = suite("core/search-words");
+/** Half past midnight in Berlin, on the day after its clocks went back. */
+const present = { nowMs: Date.parse("2026-10-25T23:30:00Z"), zone: systemZones().get("Europe/Berlin") };
+const read = (words: string) => readSearchWords(words, present);
+
+test("readSearchWords() reads outcomes, states, names, times and text", () => {
+  assert.equal(read(" "), {});
+  assert.equal(read("dead mail since:yesterday"), {
+    outcome: ["DEAD"],
+    text: ["mail"],
+    since: Date.parse("2026-10-24T22:00:00Z"),
+  });
+  assert.equal(read("is:Failed DEAD missed is:waiting running"), {
+    outcome: ["DEAD", "MISSED"],
+    state: ["waiting", "running"],
+  });
+  assert.equal(read("task:mail tag:customer:4711 Tag:b id:mail:1 run_0000000001 until:2h"), {
+    task: "mail",
+    tags: ["customer:4711", "b"],
+    id: "mail:1",
+    runId: "run_0000000001",
+    until: present.nowMs - 7_200_000 + 1,
+  });
+  assert.equal(
+    [read("late"), read("late:5m"), read("id:mail:* run:r")],
+    [{ late: 1_000 }, { late: 300_000 }, { prefix: "mail:", runId: "r" }],
+  );
+});
+
+test("readSearchWords() knows the names that selections and the API use", () => {
+  assert.equal(read("state:waiting outcome:DEAD prefix:mail: state:ohio"), {
+    state: ["waiting"],
+    outcome: ["DEAD"],
+    prefix: "mail:",
+    text: ["state:ohio"],
+  });
+});
+
+test("readSearchWords() takes quoted words and unknown names for text", () => {
+  assert.equal(read('"dead" "task:x" customer:4711 error:"no such user" "" "not closed'), {
+    text: ["dead", "task:x", "customer:4711", "not closed"],
+    error: "no such user",
+  });
+});
+
+test("readSearchWords() says what is wrong with a word", () => {
+  assert.throws(() => read("since: yesterday"), /Expected a value after "since:", got none/);
+  assert.throws(() => read("since:tuesday"), /Expected since: to be an instant .* got "tuesday"/);
+  assert.throws(
+    () => read("is:daed"),
+    (error: { hint: string }) => error.hint.includes("dead"),
+  );
+  assert.throws(() => read("task:a task:b"), /Expected one task in a search, got two/);
+  assert.throws(() => read("tag:a,b"), /without spaces, commas/);
+  assert.is(read("a ".repeat(20)).text?.length, 1);
+  assert.throws(() => read("a ".repeat(21)), /at most 20 words/);
+});
+
+test("joinFilters() leaves out members without a value, and accepts the same value twice", () => {
+  assert.equal(joinFilters({ task: "a" }, { task: "a", id: undefined } as object), { task: "a" });
+});
+
+test("parseMoment() counts days in the zone, also one of 25 hours", () => {
+  const moments = [
+    parseMoment("today", "since", present),
+    parseMoment("Yesterday", "until", present, true),
+    parseMoment("2026-10-25", "since", present),
+    parseMoment("2026-10-25T01:00:00Z", "since", present),
+  ];
+  const expected = ["2026-10-25T23:00Z", "2026-10-25T23:00Z", "2026-10-24T22:00Z", "2026-10-25T01:00Z"];
+  assert.equal(moments, expected.map(Date.parse));
+  assert.throws(() => parseMoment("15", "since", present), /Expected since to be an instant/);
+});
+
+test("parseUtcMoment() counts days in UTC, and takes a number as an instant", () => {
+  const moments = ["yesterday", 15].map((time) => parseUtcMoment(time, "since", present.nowMs));
+  assert.equal(moments, [Date.parse("2026-10-24T00:00Z"), 15]);
+});
+
+test.run();

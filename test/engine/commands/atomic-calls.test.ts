@@ -1,0 +1,64 @@
+import * as assert from "uvu/assert";
+import { Kind } from "../../../src/core/model/record.ts";
+import { Jobs, readJobTimer } from "../../../src/engine/commands/jobs.ts";
+import { codeOf } from "../../../src/primitives/errors.ts";
+import { assertAuditFindsNothing } from "../../support/audit-check.ts";
+import { EngineRig, type RigOptions } from "../../support/engine-rig.ts";
+import { suite } from "../../support/suite.ts";
+
+const test = suite("engine/atomic-calls");
+
+function createShop(options?: RigOptions) {
+  const rig = new EngineRig(options);
+  const executed: string[] = [];
+  for (const task of ["charge", "refund"]) rig.task(task, ({ timerId }) => void executed.push(`${task} ${timerId}`));
+  /** Resolves with the action for each job, or with the error code. */
+  const enqueue = (task: string, ...ids: string[]) =>
+    new Jobs(rig.engine)
+      .enqueue(ids.map((id) => readJobTimer(id, { task }, rig.engine.recurrences, rig.clock.nowMs())))
+      .then((results) => results.map(({ action }) => action), codeOf);
+  return { rig, executed, enqueue };
+}
+
+test("a batch creates no job if a concurrent call takes one of its IDs", async () => {
+  const { rig, executed, enqueue } = createShop();
+  const results = await rig.settle(Promise.all([enqueue("refund", "b"), enqueue("charge", "a", "b", "c")]));
+  assert.equal(results, [["created"], "KRON_ID_TAKEN"]);
+  assert.equal(executed, ["refund b"]);
+  assertAuditFindsNothing(rig.store.entries());
+  rig.restart();
+  assert.is(rig.engine.data.timers.size, 1);
+});
+
+test("overlapping batches of the same task create each job once", async () => {
+  const { rig, executed, enqueue } = createShop();
+  const results = await rig.settle(Promise.all([enqueue("charge", "a", "b"), enqueue("charge", "c", "b", "c")]));
+  assert.equal(results, [
+    ["created", "created"],
+    ["created", "unchanged", "unchanged"],
+  ]);
+  assert.equal(executed, ["charge a", "charge b", "charge c"]);
+});
+
+test("a batch creates no job if only some of them fit, and a cancelled ID needs no extra room", async () => {
+  const { rig, executed, enqueue } = createShop({ limits: { timersMax: 2 } });
+  assert.is(await rig.settle(enqueue("charge", "a", "b", "c")), "KRON_TIMERS_FULL");
+  assert.equal(executed, []);
+  await rig.add("a", { every: "1h" });
+  await rig.settle(rig.commands.cancel("a", false));
+  assert.equal(await rig.settle(enqueue("charge", "a", "b")), ["created", "created"]);
+});
+
+test("cancelling a timer and its waiting runs is one log entry, and runs beyond its limit follow", async () => {
+  const waiting = 10_010;
+  const rig = new EngineRig({ concurrency: 1, maxWaiting: waiting, wantsUsualRuns: false });
+  await rig.add("t", { every: "1h", overlap: "allow" }, () => new Promise(() => undefined));
+  await rig.settle(rig.commands.trigger("t", undefined, 0));
+  await rig.settle(Promise.all(Array.from({ length: waiting }, () => rig.commands.trigger("t", undefined, 0))));
+  const before = rig.store.length;
+  await rig.settle(rig.commands.cancel("t", false));
+  assert.equal(rig.store.entries()[before]?.at(-1), [Kind.TIMER_CANCELLED, 0]);
+  assert.is(rig.engine.data.runs.size, 1);
+});
+
+test.run();

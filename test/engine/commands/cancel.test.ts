@@ -1,0 +1,167 @@
+import * as assert from "uvu/assert";
+import { Kind } from "../../../src/core/model/record.ts";
+import type { ChangePlan } from "../../../src/core/plan/schedule-plan.ts";
+import { assertAuditFindsNothing } from "../../support/audit-check.ts";
+import { EngineRig, Work } from "../../support/engine-rig.ts";
+import { suite } from "../../support/suite.ts";
+
+const test = suite("engine/cancel");
+
+const forever = (): Promise<never> => new Promise(() => undefined);
+
+test("cancel leaves the active run alone, unless abort is set", async () => {
+  for (const abort of [false, true]) {
+    const rig = new EngineRig();
+    const work = new Work(rig, 5_000);
+    await rig.add("t", { after: 0 }, work.run);
+    await rig.clock.advance("1s");
+    await rig.settle(rig.commands.cancel("t", abort));
+    assert.is(work.contexts[0]?.signal.aborted, abort);
+    await rig.clock.advance("10s");
+    assert.is(rig.history("t")[0]?.outcome, abort ? "CANCELLED" : "SUCCEEDED");
+    assert.is(rig.view("t").state, "cancelled");
+  }
+});
+
+test("cancel with abort: an attempt that does not stop is abandoned after its grace", async () => {
+  const rig = new EngineRig();
+  await rig.add("t", { after: 0, grace: "2s" }, forever);
+  await rig.clock.advance("1s");
+  await rig.settle(rig.commands.cancel("t", true));
+  await rig.clock.advance("2100ms");
+  assert.is(rig.history("t")[0]?.outcome, "CANCELLED");
+  assert.is(rig.engine.dispatcher.activeCount, 0);
+});
+
+test("a timer that works off a backlog is cancelled, however slow the disk is", async () => {
+  const rig = new EngineRig();
+  const options = { every: "10ms", overlap: "allow", misfire: "all", concurrency: 4 } as const;
+  await rig.add("t", options, () => rig.sleep(5));
+  rig.log.isHeld = true;
+  await rig.clock.advance(1_000);
+  let changed: boolean | undefined;
+  const cancelled = rig.commands.cancel("t", false).then((result) => {
+    changed = result.changed;
+  });
+  for (let syncs = 0; syncs < 5 && changed === undefined; syncs++) {
+    rig.log.commit();
+    await rig.clock.advance(30);
+  }
+  assert.is(changed, true);
+  await cancelled;
+  assertAuditFindsNothing(rig.store.entries());
+});
+
+test("a run may cancel its own timer, with abort, from its first line", async () => {
+  const rig = new EngineRig();
+  let isAborted = false;
+  await rig.add("t", { after: 0 }, async ({ signal }) => {
+    void rig.commands.cancel("t", true);
+    await new Promise((resolve) => signal.addEventListener("abort", resolve));
+    isAborted = signal.aborted;
+    throw signal.reason;
+  });
+  await rig.clock.advance("1s");
+  assert.ok(isAborted);
+  assert.is(rig.history("t")[0]?.outcome, "CANCELLED");
+});
+
+test("cancel cancels runs that wait or retry", async () => {
+  const rig = new EngineRig();
+  await rig.add("retrying", { after: 0 }, () => {
+    throw new Error("no");
+  });
+  await rig.add("waiting", { every: "1h" }, () => rig.sleep(1_000));
+  await rig.settle(
+    Promise.all([rig.commands.trigger("waiting", undefined, 0), rig.commands.trigger("waiting", undefined, 0)]),
+  );
+  await rig.settle(Promise.all([rig.commands.cancel("retrying", false), rig.commands.cancel("waiting", false)]));
+  await rig.clock.advance("2m");
+  assert.equal(rig.runEvents("retrying").slice(-1), ["RUN_CANCELLED 1"]);
+  assert.equal(
+    rig.history("waiting").map(({ outcome, reason }) => [outcome, reason]),
+    [
+      ["SUCCEEDED", undefined],
+      ["CANCELLED", "timer-cancelled"],
+    ],
+  );
+  assert.is(rig.engine.data.runs.size, 0);
+});
+
+test("a run that came to wait or retry while its timer's cancellation was under way is cancelled with it", async () => {
+  const rig = new EngineRig();
+  let calls = 0;
+  let fail = (): void => undefined;
+  await rig.add("t", { every: "1h", overlap: "queue" }, () => {
+    calls += 1;
+    return new Promise<void>((_, reject) => {
+      fail = () => reject(new Error("no"));
+    });
+  });
+  await rig.settle(rig.commands.trigger("t", undefined, 0));
+  rig.log.isHeld = true;
+  fail();
+  const waiting = rig.commands.trigger("t", undefined, 0);
+  await rig.clock.settle();
+  const cancelled = rig.commands.cancel("t", false);
+  await rig.clock.settle();
+  rig.log.release();
+  await rig.settle(Promise.all([waiting, cancelled]));
+  await rig.clock.advance("1h");
+  assert.is(calls, 1);
+  assert.is(rig.engine.data.runs.size, 0);
+});
+
+test("pause lets runs under way finish, retries included", async () => {
+  const rig = new EngineRig();
+  await rig.add("t", { every: "10s", retry: { base: "1s" } }, ({ attempt }) => {
+    if (attempt === 1) throw new Error("no");
+  });
+  await rig.clock.advance("10100ms");
+  await rig.settle(rig.commands.pause("t"));
+  await rig.clock.advance("1h");
+  assert.equal([rig.view("t").state, rig.view("t").succeededCount], ["paused", 1]);
+});
+
+test("a timer that is paused during a run is shown as paused, so that it can be resumed", async () => {
+  const rig = new EngineRig();
+  await rig.add("t", { every: "10s" }, () => new Promise<void>(() => undefined));
+  await rig.clock.advance("10s");
+  assert.is(rig.view("t").state, "running");
+  await rig.settle(rig.commands.pause("t"));
+  assert.equal([rig.view("t").state, rig.view("t").runningCount], ["paused", 1]);
+});
+
+/** Leaves out the next occurrence of an hourly timer. */
+const planLeaveOut: ChangePlan = ({ state: { timers } }, slot) => {
+  const atMs = timers.nextAtMs.get(slot);
+  return [[Kind.RUN_MISSED, timers.reference(slot), atMs, atMs, 1, atMs + 3_600_000, "updated"]];
+};
+
+test("change() moves the due time once for each request, and the timer continues there", async () => {
+  const rig = new EngineRig();
+  const work = new Work(rig, 10);
+  await rig.add("a", { cron: "0 * * * *" }, work.run);
+  const changes = ["first", "first", "second"].map((request) => rig.commands.change("a", planLeaveOut, request));
+  for (const { changed } of await rig.settle(Promise.all(changes))) assert.is(changed, true);
+  await rig.clock.advance("150m");
+  assert.is(work.began.length, 0);
+  await rig.clock.advance("1h");
+  assert.is(work.began.length, 1);
+  assertAuditFindsNothing(rig.store.entries());
+});
+
+test("change() plans again if the log refuses the change, and says if there is nothing to change", async () => {
+  const rig = new EngineRig();
+  await rig.add("a", { cron: "0 * * * *" }, new Work(rig, 10).run);
+  const outdated: ChangePlan = ({ state }, slot) => [
+    [Kind.RUN_MISSED, state.timers.reference(slot), 1, 1, 1, 2, "updated"],
+  ];
+  const plans = [outdated, planLeaveOut];
+  const plan: ChangePlan = (planning, slot) => plans.shift()?.(planning, slot) ?? [];
+  assert.is((await rig.settle(rig.commands.change("a", plan, "first"))).changed, true);
+  assert.is(rig.eventsOf("missed").length, 1);
+  assert.is((await rig.settle(rig.commands.change("a", plan, "second"))).changed, false);
+});
+
+test.run();

@@ -1,0 +1,44 @@
+import * as assert from "uvu/assert";
+import { KeyedMutex } from "../../../src/engine/commands/keyed-mutex.ts";
+import { isKronError } from "../../../src/primitives/errors.ts";
+import { suite } from "../../support/suite.ts";
+
+const test = suite("engine/turns");
+
+test("changes of one timer are made in order, also after an error, and do not delay other timers", async () => {
+  const mutex = new KeyedMutex();
+  const done: string[] = [];
+  let endFirst: (error: Error) => void = () => undefined;
+  const first = mutex.run("a", () => new Promise<void>((_, reject) => (endFirst = reject)));
+  const others = ["a1", "a2", "b1"].map((name) => mutex.run(name.slice(0, 1), async () => void done.push(name)));
+  assert.equal(done, ["b1"]);
+  const settled = mutex.settled().then(() => done.push("settled"));
+  endFirst(new Error("refused"));
+  await first.catch(() => undefined);
+  await Promise.all([...others, settled]);
+  assert.equal(done, ["b1", "a1", "a2", "settled"]);
+  assert.is(mutex.whenUnlocked("a"), undefined);
+});
+
+test("the number of waiting changes has a limit, and refused ones have no effect", async () => {
+  const mutex = new KeyedMutex();
+  let end: () => void = () => undefined;
+  let count = 0;
+  const change = async (): Promise<void> => {
+    count += 1;
+  };
+  const first = mutex.run("a", () => new Promise<void>((resolve) => (end = resolve)));
+  for (let left = 100_000; left > 0; left -= 1) void mutex.run("a", change);
+  assert.throws(
+    () => mutex.run("a", change),
+    (error: unknown) => isKronError(error, "KRON_BACKLOG_FULL"),
+  );
+  end();
+  await first;
+  await mutex.settled();
+  assert.is(count, 100_000);
+  await mutex.run("a", change);
+  assert.is(count, 100_001);
+});
+
+test.run();

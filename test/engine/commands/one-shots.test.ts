@@ -1,0 +1,315 @@
+import * as assert from "uvu/assert";
+import type { ScheduleOptions } from "../../../src/core/options/options.ts";
+import { Jobs, readJobTimer } from "../../../src/engine/commands/jobs.ts";
+import { GivenCallbacks, readRegistration } from "../../../src/engine/commands/registration.ts";
+import { RunCommands } from "../../../src/engine/commands/run-commands.ts";
+import type { KronError } from "../../../src/primitives/errors.ts";
+import { assertAuditFindsNothing } from "../../support/audit-check.ts";
+import { EngineRig, Work } from "../../support/engine-rig.ts";
+import { suite } from "../../support/suite.ts";
+
+const test = suite("engine/one-shots");
+
+type Context = Parameters<Work["run"]>[0];
+
+/** Has a callback that notes when it began, in seconds, and with which payload. */
+function noting(rig: EngineRig, more: (context: Context) => unknown = () => undefined) {
+  const seen: string[] = [];
+  const callback = (context: Context): unknown => {
+    seen.push(`${context.payload ?? "-"} @${rig.clock.monotonicMs() / 1_000}`);
+    return more(context);
+  };
+  return { seen, callback };
+}
+
+test("a one-shot that schedules itself in its own callback continues, also if that takes longer than the wait", async () => {
+  const rig = new EngineRig();
+  const options: ScheduleOptions = { after: "1m" };
+  const { seen, callback } = noting(rig, async () => {
+    await rig.schedule("poll", options, callback);
+    if (seen.length === 2) await new Promise<void>((resolve) => void rig.clock.wakeAfter(90_000, resolve));
+  });
+  await rig.add("poll", options, callback);
+  await rig.clock.advance("5m");
+  assert.equal(seen, ["- @60", "- @120", "- @210", "- @270"]);
+  rig.restart();
+  assert.is((await rig.add("poll", options, callback)).action, "unchanged");
+  await rig.clock.advance("2m");
+  assert.equal(seen.slice(4), ["- @330", "- @390"]);
+  assertAuditFindsNothing(rig.store.entries());
+});
+
+test("a finished one-shot runs again with another payload, with any instant, and after a dead run", async () => {
+  const rig = new EngineRig();
+  const { seen, callback } = noting(rig, ({ payload }) => {
+    if (payload === "bad") throw new Error("no such address");
+  });
+  const at = "2026-01-01T00:00:10Z";
+  for (const payload of ["first", "second", "second", "third"]) {
+    await rig.add("at", { at, payload }, callback);
+    await rig.clock.advance("20s");
+  }
+  assert.equal(seen.splice(0), ["first @10", "second @20", "third @60"]);
+  for (const payload of ["bad", "good", "good"]) {
+    await rig.add("after", { after: "1s", payload, retry: false }, callback);
+    await rig.clock.advance("2s");
+  }
+  assert.equal(seen, ["bad @81", "good @83", "good @85"]);
+  assertAuditFindsNothing(rig.store.entries());
+});
+
+test("each call puts it off, so that it runs once when the calls have ended", async () => {
+  const rig = new EngineRig();
+  const { seen, callback } = noting(rig);
+  for (const pauseMs of [1_000, 1_000, 10_000, 1_000, 10_000]) {
+    await rig.add("save", { after: "5s" }, callback);
+    await rig.clock.advance(pauseMs);
+  }
+  assert.equal(seen, ["- @7", "- @18"]);
+});
+
+test("the first save after a restart is not lost", async () => {
+  const rig = new EngineRig();
+  const { seen, callback } = noting(rig);
+  for (let start = 1; start <= 2; start++) {
+    await rig.clock.advance("1m");
+    await rig.add("save", { after: "1s", payload: "draft" }, callback);
+    await rig.clock.advance("5s");
+    rig.restart();
+  }
+  assert.equal(seen, ["draft @61", "draft @126"]);
+});
+
+test("an application that schedules all its timers at each start causes no repeated runs", async () => {
+  const rig = new EngineRig();
+  const { seen, callback } = noting(rig);
+  for (let start = 1; start <= 3; start++) {
+    await rig.add("charge", { after: "1s", payload: "5 euros" }, callback);
+    await rig.add("later", { after: "25s" }, callback);
+    await rig.clock.advance("10s");
+    rig.restart();
+  }
+  assert.equal(seen, ["5 euros @1", "- @25"]);
+});
+
+test("a run that is tried again keeps its payload when the next one has another", async () => {
+  const rig = new EngineRig();
+  const { seen, callback } = noting(rig, ({ attempt }) => {
+    if (attempt === 1 && seen.length === 1) throw new Error("no connection");
+  });
+  await rig.add("mail", { after: 0, payload: "first" }, callback);
+  await rig.clock.advance("1s");
+  await rig.add("mail", { after: 0, payload: "second" }, callback);
+  await rig.clock.advance("1m");
+  assert.equal(seen, ["first @0", "first @30", "second @30"]);
+});
+
+test("a request for a task counts, whether the one-shot waits, runs or has ended, and in any process", async () => {
+  const rig = new EngineRig();
+  const { seen, callback } = noting(rig, () => rig.sleep(2_000));
+  const options = { task: "index", after: "5s" } as const;
+  // Each call is the first of a process: while the one-shot waits, when it has ended, and while it runs.
+  for (const pause of ["3s", "10s", "6s", "10s"] as const) {
+    rig.scheduled = new GivenCallbacks();
+    rig.task("index", callback);
+    assert.is.not((await rig.add("page", options)).action, "unchanged");
+    await rig.clock.advance(pause);
+  }
+  assert.equal(seen.splice(0), ["- @8", "- @18", "- @24"]);
+  for (let call = 0; call < 2; call++) assert.is((await rig.declare("page", options)).action, "unchanged");
+  await rig.clock.advance("1m");
+  assert.equal(seen, []);
+  assertAuditFindsNothing(rig.store.entries());
+});
+
+test("a request is not lost among other calls of the same moment", async () => {
+  const rig = new EngineRig();
+  const { seen, callback } = noting(rig);
+  rig.task("index", callback);
+  const options = { task: "index", after: 0 } as const;
+  await rig.settle(Promise.all([rig.schedule("page", options), rig.schedule("page", options)]));
+  await rig.clock.advance("1s");
+  assert.equal(seen.splice(0), ["- @0.001"]);
+  const declare = (more = {}) => rig.schedule("page", { ...options, ...more }, undefined, { isDeclared: true });
+  await rig.settle(Promise.all([declare({ timeout: "1s" }), rig.schedule("page", options), declare()]));
+  await rig.clock.advance("1s");
+  assert.equal(seen, ["- @1"]);
+  assertAuditFindsNothing(rig.store.entries());
+});
+
+test("a request that is sent again under its id makes no second run, also after a restart", async () => {
+  const rig = new EngineRig();
+  const { seen, callback } = noting(rig);
+  const actions: string[] = [];
+  for (const requestId of ["a", "a", "b", "b", "a"]) {
+    rig.task("index", callback);
+    const asked = rig.schedule("page", { task: "index", after: "1s" }, undefined, { requestId });
+    actions.push((await rig.settle(asked)).action);
+    await rig.clock.advance("5s");
+    rig.restart();
+  }
+  assert.equal(actions, ["created", "unchanged", "updated", "unchanged", "unchanged"]);
+  assert.equal(seen, ["- @1", "- @11"]);
+});
+
+test("each order of an id has a key of its own, and all its attempts have its payload", async () => {
+  const rig = new EngineRig();
+  const orders = new Map<string, unknown[]>();
+  rig.task("charge", async ({ idempotencyKey, payload, attempt }) => {
+    orders.set(idempotencyKey, [...(orders.get(idempotencyKey) ?? []), payload]);
+    await rig.sleep(1_000);
+    if (attempt === 1) throw new Error("no connection");
+  });
+  const at = rig.clock.nowMs() + 100;
+  const calls = [
+    [{ at }, undefined],
+    [{ at }, "B"],
+    [{ at }, "C", "cancel"],
+    [{ at }, "D", "cancel"],
+    [{ at: at + 1 }, "E"],
+    [{ at }, "F"],
+    [{ after: 1 }, "G"],
+    [{ at }, "H"],
+  ] as const;
+  for (const [schedule, payload, cancel] of calls) {
+    if (cancel !== undefined) await rig.settle(rig.commands.cancel("ada", false));
+    await rig.add("ada", { ...schedule, task: "charge", payload, retry: { base: 10 } });
+    // The next call comes while the first attempt runs.
+    while (![...orders.values()].some(([first]) => first === payload)) await rig.clock.advance(100);
+  }
+  await rig.clock.advance("1m");
+  assert.equal(
+    [...orders.values()],
+    calls.map(([, payload]) => [payload, payload]),
+  );
+  assertAuditFindsNothing(rig.store.entries());
+});
+
+test("retry() repeats a dead run without a payload, or with null, when its id has another payload since", async () => {
+  for (const payload of [undefined, null]) {
+    const rig = new EngineRig();
+    const seen: unknown[] = [];
+    rig.task("mail", async (context) => {
+      seen.push(context.payload);
+      await rig.sleep(1_000);
+      throw new Error("no connection");
+    });
+    await rig.add("mail", { task: "mail", after: 0, retry: false, payload });
+    await rig.add("mail", { task: "mail", after: "1h", retry: false, payload: "next" });
+    await rig.clock.advance("2s");
+    const runs = new RunCommands(rig.engine, rig.commands, rig.source);
+    await rig.settle(runs.retry("mail"));
+    assert.equal(seen, [payload, payload]);
+  }
+});
+
+test("another payload gets its own run if the one-shot begins while the call is written", async () => {
+  const rig = new EngineRig();
+  const { seen, callback } = noting(rig);
+  rig.task("charge", callback);
+  const options = { task: "charge", at: rig.clock.nowMs() + 1_000 };
+  await rig.add("ada", { ...options, payload: "A" });
+  rig.log.isHeld = true;
+  await rig.clock.advance("2s");
+  const second = rig.schedule("ada", { ...options, payload: "B" });
+  await rig.clock.settle();
+  rig.log.release();
+  await rig.settle(second);
+  assert.equal(seen, ["A @2", "B @2"]);
+  assertAuditFindsNothing(rig.store.entries());
+});
+
+test("an at that is over its limit does not run because its id has run since", async () => {
+  const rig = new EngineRig();
+  await rig.add("t", { after: 0 });
+  await rig.clock.advance("1s");
+  await rig.add("t", { at: "2025-12-31T00:00:00Z", misfire: { within: "1h" } });
+  await rig.clock.advance("1s");
+  assert.equal(rig.account("t"), ["SUCCEEDED @0", "MISSED(late) @0.001"]);
+  assertAuditFindsNothing(rig.store.entries());
+});
+
+test("an at in seconds is refused, as it would run at once", () => {
+  const { recurrences, clock } = new EngineRig().engine;
+  const read = (at: number, nowMs = clock.nowMs()) => readRegistration("t", { at }, recurrences, nowMs).atMs;
+  for (const at of [1e9, clock.nowMs() / 1_000, 1e11 - 1])
+    assert.throws(() => read(at), /recent or future time, got 197/);
+  assert.equal([read(1e9 - 1), read(1e11), read(1e9, 5_000)], [1e9 - 1, 1e11, 1e9]);
+});
+
+test("a one-shot does not wait for a clock that was ahead at its last run", async () => {
+  for (const isCancelled of [false, true]) {
+    const rig = new EngineRig();
+    const { seen, callback } = noting(rig);
+    rig.task("index", callback);
+    for (const jump of ["30m", "-30m"] as const) {
+      rig.clock.jumpWall(jump);
+      await rig.add("page", { task: "index", after: "1s" });
+      await rig.clock.advance("10s");
+      if (isCancelled) await rig.settle(rig.commands.cancel("page", false));
+    }
+    assert.equal(seen, ["- @1", "- @11"]);
+  }
+});
+
+test("the id of another task or of a recurring timer is refused, and no job of the list is made", async () => {
+  const rig = new EngineRig();
+  const enqueue = (...jobs: readonly (readonly [id: string, task: string])[]) =>
+    rig.settle(
+      new Jobs(rig.engine).enqueue(
+        jobs.map(([id, task]) => readJobTimer(id, { task }, rig.engine.recurrences, rig.clock.nowMs())),
+      ),
+    );
+  const codeOf = (call: Promise<unknown>) =>
+    call.then(
+      () => "accepted",
+      (error: KronError) => error.code,
+    );
+  await enqueue(["42", "receipt"]);
+  await rig.add("nightly", { task: "invoice", every: "1d" });
+  await rig.add("callback", { after: "1d" });
+  const refused = [
+    () => enqueue(["42", "invoice"]),
+    () => enqueue(["new", "invoice"], ["42", "invoice"]),
+    () => enqueue(["new", "invoice"], ["new", "receipt"]),
+    () => enqueue(["nightly", "invoice"]),
+    () => enqueue(["callback", "invoice"]),
+    () => rig.add("42", { task: "invoice", after: 0 }),
+    () => rig.add("42", { task: "invoice", every: "1d" }),
+    () => rig.add("nightly", { task: "receipt", after: 0 }),
+  ];
+  for (const call of refused) assert.is(await codeOf(call()), "KRON_ID_TAKEN", String(call));
+  assert.is(rig.engine.data.timers.slotOf("new"), undefined);
+  const together = [enqueue(["43", "receipt"]), enqueue(["43", "invoice"])];
+  assert.equal(await Promise.all(together.map(codeOf)), ["accepted", "KRON_ID_TAKEN"]);
+  const accepted = [
+    () => enqueue(["42", "receipt"]),
+    () => rig.add("nightly", { task: "receipt", every: "1d" }),
+    () => rig.add("callback", { task: "invoice", after: "1d" }),
+    () => rig.declare("43", { task: "invoice", after: 0 }),
+    () => rig.settle(rig.commands.cancel("42", false)).then(() => enqueue(["42", "invoice"])),
+  ];
+  for (const call of accepted) assert.is(await codeOf(call()), "accepted", String(call));
+});
+
+test("an imported timer counts from the instant of its export, and a one-shot that has run here is not repeated", async () => {
+  const rig = new EngineRig();
+  const nowMs = rig.clock.nowMs();
+  const work = new Work(rig, 0);
+  rig.task("work", work.run);
+  const take = async (id: string, options: ScheduleOptions, fromMs?: number): Promise<string> => {
+    const registration = { ...rig.registrationOf(id, { ...options, task: "work" }), askedAtMs: fromMs ?? nowMs };
+    const imported = { fromMs, isPaused: false };
+    return (await rig.settle(rig.commands.schedule({ ...registration, isDeclared: true, imported }))).action;
+  };
+  await take("every", { every: "1h" }, nowMs - 3_598_000);
+  await take("after", { after: "1h" }, nowMs - 3_599_000);
+  await take("old", { at: nowMs - 7 * 86_400_000 });
+  await rig.clock.advance("3s");
+  assert.equal(work.began, [0, 1, 2]);
+  const again = [await take("after", { after: "1h" }, nowMs - 3_599_000), await take("after", { after: "1h" })];
+  assert.equal(again, ["unchanged", "unchanged"]);
+  assert.is(await take("after", { after: "1h" }, nowMs), "updated");
+});
+
+test.run();

@@ -1,0 +1,183 @@
+import { equal, is, match } from "uvu/assert";
+import type { InputOf } from "../../../src/api/contract/operations.ts";
+import { carryOut } from "../../../src/api/handlers/handlers.ts";
+import type { Asked } from "../../../src/api/handlers/reads.ts";
+import { ofTenant } from "../../../src/core/model/ids.ts";
+import { Kind } from "../../../src/core/model/record.ts";
+import { EventHub } from "../../../src/engine/events/event-hub.ts";
+import { assertAuditFindsNothing } from "../../support/audit-check.ts";
+import { EngineRig, Work } from "../../support/engine-rig.ts";
+import { codeOf } from "../../support/runtimes.ts";
+import { suite } from "../../support/suite.ts";
+
+const test = suite("engine/pause-all");
+
+function askedOf({ engine, commands, source }: EngineRig): Asked {
+  return { engine, commands, history: source, events: new EventHub({ has: () => false, emit: () => undefined }) };
+}
+
+const pause = (rig: EngineRig, input: InputOf<"all.pause"> = {}) =>
+  rig.settle(carryOut(askedOf(rig), "all.pause", input));
+const resume = (rig: EngineRig, input: InputOf<"all.resume"> = {}) =>
+  rig.settle(carryOut(askedOf(rig), "all.resume", input));
+
+function enqueue(rig: EngineRig, tenant: string | undefined, ...ids: string[]): Promise<unknown> {
+  const jobs = ids.map((id) => ({ id, task: "mail" }));
+  return rig.settle(carryOut(askedOf(rig), "job.enqueue", { jobs, tenant }));
+}
+
+test("during a pause no attempt begins, and at its end all that waited does", async () => {
+  const rig = new EngineRig({ concurrency: 2 });
+  const [long, mail, hand] = [new Work(rig, 5_000), new Work(rig, 5_000), new Work(rig, 0)];
+  const attempts: number[] = [];
+  rig.task("mail", mail.run);
+  await rig.add("fails", { after: 0, retry: { base: "10s", jitter: false } }, ({ attempt }) => {
+    if (attempts.push(attempt) === 1) throw new Error("no");
+  });
+  await rig.add("long", { after: 0 }, long.run);
+  await rig.add("hand", { after: "1d" }, hand.run);
+  await enqueue(rig, undefined, "running", "queued");
+  is((await pause(rig, { for: "1m", reason: "move" })).runningCount, 2);
+  await rig.clock.advance("20s");
+  await enqueue(rig, undefined, "new");
+  is((await rig.settle(rig.commands.trigger("hand", undefined, 0))).state, "waiting");
+  is((await rig.settle(carryOut(askedOf(rig), "timer.retry", { id: "fails" }))).state, "waiting");
+  await rig.clock.advance("39s");
+  equal([rig.account("long"), mail.began, hand.began, attempts], [["SUCCEEDED @0"], [0], [], [1]]);
+  const { state, delayedBy } = rig.view("new");
+  equal([state, delayedBy], ["waiting", "everything is paused until 2026-01-01T00:01:00.000Z: move"]);
+  is(rig.view("long").delayedBy, undefined);
+  await rig.clock.advance("1s");
+  equal([mail.began, hand.began, attempts], [[0, 60, 60], [60], [1, 2]]);
+  const startMs = rig.clock.nowMs() - 60_000;
+  equal(rig.eventsOf("pause"), [
+    { type: "ALL_PAUSED", atMs: startMs, untilMs: startMs + 60_000, reason: "move" },
+    { type: "ALL_RESUMED", atMs: startMs + 60_000 },
+  ]);
+  equal(rig.warnings, []);
+  assertAuditFindsNothing(rig.store.entries());
+});
+
+test("a dry run changes nothing, and its numbers are what happens", async () => {
+  const rig = new EngineRig();
+  await rig.add("once", { cron: "*/10 * * * *" });
+  await rig.add("all", { cron: "*/10 * * * *", misfire: { mode: "all", max: 4 } });
+  await rig.add("skip", { cron: "30 * * * *", misfire: "skip" });
+  await rig.add("shot", { after: "5m" });
+  await rig.add("later", { after: "1d" });
+  await rig.add("own", { cron: "* * * * *" });
+  await rig.settle(rig.commands.pause("own"));
+  const entries = rig.store.length;
+  const { changed, pause: planned, ...effect } = await pause(rig, { for: "65m", dryRun: true });
+  equal([changed, planned?.untilMs, rig.store.length], [true, effect.asOfMs, entries]);
+  equal(effect, {
+    asOfMs: rig.clock.nowMs() + 65 * 60_000,
+    timerCount: 5,
+    pausedCount: 1,
+    runningCount: 0,
+    waitingCount: 0,
+    passedCount: 14,
+    runCount: 6,
+    missedCount: 8,
+    timers: [
+      { timerId: "once", tenant: null, runCount: 1, missedCount: 5 },
+      { timerId: "all", tenant: null, runCount: 4, missedCount: 2 },
+      { timerId: "skip", tenant: null, runCount: 0, missedCount: 1 },
+      { timerId: "shot", tenant: null, runCount: 1, missedCount: 0 },
+    ],
+  });
+  await pause(rig);
+  await rig.clock.advance("65m");
+  equal(await resume(rig, { dryRun: true }), { changed: true, ...effect });
+  equal(await resume(rig), { changed: true, ...effect });
+  equal(
+    ["once", "all", "skip", "shot", "own"].map((id) => rig.account(id)),
+    [
+      ["MISSED(paused) 5x@600", "SUCCEEDED @3600"],
+      ["MISSED(paused) 2x@600", "SUCCEEDED @1800", "SUCCEEDED @2400", "SUCCEEDED @3000", "SUCCEEDED @3600"],
+      ["MISSED(paused) @1800"],
+      ["SUCCEEDED @300"],
+      [],
+    ],
+  );
+  equal([rig.view("own").state, (await resume(rig)).changed], ["paused", false]);
+  assertAuditFindsNothing(rig.store.entries());
+});
+
+test("a pause survives a restart, and ends at a start after its end", async () => {
+  const rig = new EngineRig();
+  const mail = new Work(rig, 0);
+  await pause(rig, { for: "1h" });
+  await enqueue(rig, undefined, "job");
+  rig.restart();
+  rig.task("mail", mail.run);
+  await rig.clock.advance("10m");
+  rig.crash();
+  await rig.clock.advance("1h");
+  rig.start();
+  rig.task("mail", mail.run);
+  await rig.clock.advance("1s");
+  equal([mail.began, rig.engine.data.pauses.all], [[4_200], []]);
+});
+
+test("another call moves the end, and keeps the beginning and the reason", async () => {
+  const rig = new EngineRig();
+  const { pause: first } = await pause(rig, { for: "1m", reason: "move" });
+  await rig.clock.advance("30s");
+  const until = "2026-01-01T01:00:00Z";
+  equal((await pause(rig, { until })).pause, { ...first, untilMs: Date.parse(until) });
+  is((await pause(rig, { until })).changed, false);
+  // The end that was proposed for the earlier time comes too late.
+  is((await rig.settle(rig.engine.ledger.ask([Kind.ALL_RESUMED, "", first?.untilMs ?? 0]))).kind, "refused");
+  await rig.clock.advance("59m");
+  is(rig.engine.data.pauses.all.length, 1);
+});
+
+test("the pause of a tenant holds only its timers, and outlasts that of everything", async () => {
+  const rig = new EngineRig();
+  const ran: string[] = [];
+  rig.task("mail", ({ tenant }) => ran.push(String(tenant)));
+  await pause(rig, { tenant: "acme", for: "2h" });
+  await pause(rig, { tenant: "initech", for: "1h" });
+  for (const tenant of ["acme", "globex", undefined]) await enqueue(rig, tenant, "one");
+  equal(ran.splice(0), ["globex", "null"]);
+  match(rig.view(ofTenant("acme", { id: "one" }).id).delayedBy ?? "", 'everything of the tenant "acme" is paused');
+  await pause(rig);
+  await enqueue(rig, "globex", "two");
+  is(rig.view(ofTenant("globex", { id: "two" }).id).delayedBy, "everything is paused until it is resumed");
+  const refused = await resume(rig, { tenant: "globex" });
+  equal([refused.changed, refused.pause?.tenant, ran], [false, null, []]);
+  const seen = await carryOut(askedOf(rig), "pause.list", { tenant: "acme" });
+  equal(
+    seen.map(({ tenant }) => tenant),
+    ["acme", null],
+  );
+  is((await resume(rig)).runCount, 1);
+  equal(ran.splice(0), ["globex"]);
+  await rig.clock.advance("2h");
+  equal([ran, rig.engine.data.pauses.all], [["acme"], []]);
+});
+
+test("a start that is proposed behind the pause is refused, and happens after it", async () => {
+  const rig = new EngineRig();
+  const work = new Work(rig, 0);
+  await rig.add("t", { after: "1s" }, work.run);
+  rig.log.isHeld = true;
+  const paused = carryOut(askedOf(rig), "all.pause", { for: "1m" });
+  await rig.clock.advance("2s");
+  rig.log.isHeld = false;
+  rig.log.commit();
+  await rig.settle(paused);
+  await rig.clock.advance("1m");
+  equal(work.began, [60]);
+});
+
+test("a wrong end or reason is refused", async () => {
+  const rig = new EngineRig();
+  const wrong = [{ for: "1h", until: "2027-01-01T00:00Z" }, { until: rig.clock.nowMs() }, { reason: "a\nb" }];
+  for (const input of wrong) is(await codeOf(() => pause(rig, input)), "KRON_OPTION_INVALID");
+  is(await codeOf(() => pause(rig, { for: "soon" })), "KRON_DURATION_INVALID");
+  equal(rig.engine.data.pauses.all, []);
+});
+
+test.run();

@@ -1,0 +1,153 @@
+/** Timers that are scheduled again: which calls and which earlier runs count. */
+
+import * as assert from "uvu/assert";
+import type { ScheduleOptions } from "../../../src/core/options/options.ts";
+import { assertAuditFindsNothing } from "../../support/audit-check.ts";
+import { EngineRig, Work } from "../../support/engine-rig.ts";
+import { Seeded, seedFromEnvironment } from "../../support/seeded.ts";
+import { suite } from "../../support/suite.ts";
+
+const test = suite("engine/reschedule");
+
+test("of several calls without await the last one counts, also if it restores the earlier options", async () => {
+  const rig = new EngineRig();
+  const { commands } = rig;
+  const both = (first: Promise<object>, last: Promise<object>) => rig.settle(Promise.all([first, last]));
+  const [often, seldom] = [{ every: "10s" }, { every: "20s" }];
+  await rig.add("t", often);
+  await both(commands.cancel("t", false), rig.schedule("t", often));
+  assert.is(rig.view("t").state, "scheduled");
+  await both(rig.schedule("t", seldom), rig.schedule("t", often));
+  assert.equal(rig.row("t").definition.schedule, { kind: "every", everyMs: 10_000 });
+  await both(commands.pause("t"), commands.resume("t"));
+  assert.is(rig.view("t").state, "scheduled");
+  await rig.settle(commands.pause("t"));
+  await both(commands.resume("t"), commands.pause("t"));
+  assert.is(rig.view("t").state, "paused");
+  await rig.settle(commands.cancel("t", false));
+  await both(rig.schedule("t", often), commands.cancel("t", false));
+  assert.is(rig.view("t").state, "cancelled");
+  assert.equal(await rig.settle(commands.cancel("t", false)), { timerId: "t", changed: false });
+});
+
+test("a timer that is due at once does not run if the next call pauses, cancels or postpones it", async () => {
+  const rig = new EngineRig();
+  const { commands } = rig;
+  const work = new Work(rig, 10);
+  const next = [
+    (id: string) => commands.pause(id),
+    (id: string) => commands.cancel(id, false),
+    (id: string) => rig.schedule(id, { after: "1h" }, work.run),
+  ];
+  await rig.settle(
+    Promise.all(next.flatMap((call, n) => [rig.schedule(`t${n}`, { after: 0 }, work.run), call(`t${n}`)])),
+  );
+  await rig.clock.advance("1m");
+  assert.is(work.began.length, 0);
+  await rig.settle(commands.resume("t0"));
+  await rig.clock.advance("1h");
+  assert.is(work.began.length, 2);
+  assertAuditFindsNothing(rig.store.entries());
+});
+
+test("after any calls without await, the last one decides", async () => {
+  const firstSeed = seedFromEnvironment();
+  const rules: readonly ScheduleOptions[] = [
+    { every: "100ms", overlap: "skip" },
+    { every: "100ms", overlap: "skip", timeout: "1m" },
+    { every: "100ms" },
+    { cron: "* * * * * *" },
+    { after: "1h" },
+  ];
+  for (let seed = firstSeed; seed < firstSeed + 100; seed++) {
+    const random = new Seeded(seed);
+    const rig = new EngineRig({ quietTurns: 2 });
+    const asked = { rule: rules[0], state: "scheduled" };
+    const schedule = (): Promise<unknown> => {
+      asked.rule = random.pick(rules);
+      if (asked.state === "cancelled") asked.state = "scheduled";
+      return rig.schedule("t", asked.rule);
+    };
+    const calls = [schedule()];
+    if (random.chance(0.7)) await rig.clock.settle();
+    for (let left = random.int(2, 7); left > 0; left--) {
+      const isMade = rig.engine.data.timers.size > 0;
+      const what = isMade ? random.int(0, 5) : 0;
+      if (what < 3) calls.push(schedule());
+      else if (what === 3) calls.push(rig.commands.cancel("t", false));
+      else calls.push((what === 4 ? rig.commands.pause("t") : rig.commands.resume("t")).catch(() => undefined));
+      if (what === 3) asked.state = "cancelled";
+      else if (what > 3 && asked.state !== "cancelled") asked.state = what === 4 ? "paused" : "scheduled";
+      if (random.chance(0.3)) await rig.clock.advance(random.int(0, 120));
+    }
+    await rig.settle(Promise.all(calls));
+    const { state } = rig.view("t");
+    assert.is(state === "running" ? "scheduled" : state, asked.state, `KRON_SEED=${seed}`);
+    // An `after` counts from each call but the first of a process.
+    rig.restart();
+    const last = asked.state === "cancelled" ? "unchanged" : (await rig.add("t", asked.rule ?? { every: 1 })).action;
+    assert.is(last, "unchanged", `KRON_SEED=${seed}`);
+  }
+});
+
+test("a timer that is put off again and again is written once in a while, with the last call", async () => {
+  const rig = new EngineRig();
+  await rig.add("t", { after: "1m" });
+  const before = rig.engine.data.appliedIndex;
+  const calls = Array.from({ length: 1_000 }, (_, number) => rig.schedule("t", { after: 60_001 + number }));
+  const results = await rig.settle(Promise.all(calls));
+  assert.is(rig.engine.data.appliedIndex - before, 2);
+  const actions = results.map(({ action }) => action);
+  assert.equal([actions[0], actions.at(-1)], ["updated", "updated"]);
+  assert.ok(actions.slice(1, -1).every((action) => action === "replaced"));
+  assert.equal(rig.row("t").definition.schedule, { kind: "after", afterMs: 61_000 });
+});
+
+test("calls for a timer that is just being made come after it, in their order", async () => {
+  const rig = new EngineRig();
+  const { commands } = rig;
+  const made = [rig.schedule("t", { every: "10s" }), rig.schedule("t", { every: "20s" })];
+  const cancelled = commands.cancel("t", false);
+  assert.equal(
+    (await rig.settle(Promise.all(made))).map(({ action }) => action),
+    ["created", "updated"],
+  );
+  assert.equal(await rig.settle(cancelled), { timerId: "t", changed: true });
+  assert.is(rig.view("t").state, "cancelled");
+});
+
+test("a trigger comes after the changes that were asked for before it", async () => {
+  const rig = new EngineRig();
+  await rig.add("t", { every: "10s" });
+  const changes = [rig.commands.pause("t"), rig.commands.cancel("t", false)];
+  const trigger = rig.commands.trigger("t", undefined, 0).catch((error: Error) => error);
+  await rig.settle(Promise.all(changes));
+  assert.match(String(await trigger), /the timer is cancelled/);
+});
+
+test("a recurring timer that changes to an instant that it has just executed is completed", async () => {
+  const rig = new EngineRig();
+  const work = new Work(rig, 10);
+  await rig.add("t", { every: "10s", overlap: "skip" }, work.run);
+  await rig.clock.advance("25s");
+  const once = { at: "2026-01-01T00:00:20Z" };
+  assert.is((await rig.add("t", once, work.run)).action, "updated");
+  await rig.clock.advance("1m");
+  assert.is(rig.view("t").state, "completed");
+  assert.is((await rig.add("t", once, work.run)).action, "unchanged");
+  assert.equal(work.began, [10, 20]);
+  assertAuditFindsNothing(rig.store.entries());
+});
+
+test("an after that ends in the very moment of the latest occurrence is another one", async () => {
+  const rig = new EngineRig();
+  const work = new Work(rig, 0);
+  await rig.add("t", { every: "10s", overlap: "skip" }, work.run);
+  await rig.clock.advance("10s");
+  assert.is((await rig.add("t", { after: 0 }, work.run)).action, "updated");
+  await rig.clock.advance("1m");
+  assert.equal(work.began, [10, 10.001]);
+  assertAuditFindsNothing(rig.store.entries());
+});
+
+test.run();

@@ -1,0 +1,256 @@
+import { Readable } from "node:stream";
+import * as assert from "uvu/assert";
+import { overlapPolicies } from "../../../src/core/model/definition.ts";
+import { formatRunId } from "../../../src/core/model/run.ts";
+import { RunCommands } from "../../../src/engine/commands/run-commands.ts";
+import { isKronError, type KronErrorCode } from "../../../src/primitives/errors.ts";
+import { EngineRig, Work } from "../../support/engine-rig.ts";
+import { suite } from "../../support/suite.ts";
+
+const test = suite("engine/run-commands");
+
+function commandsOf(rig: EngineRig): RunCommands {
+  return new RunCommands(rig.engine, rig.commands, rig.source);
+}
+
+function slotOf(rig: EngineRig, id: string): number {
+  return rig.engine.data.timers.slotOf(id) ?? -1;
+}
+
+async function refused(rig: EngineRig, promise: Promise<unknown>, code: KronErrorCode): Promise<void> {
+  const error = await rig.settle(promise.then(String, (thrown: unknown) => thrown));
+  assert.ok(isKronError(error, code), String(error));
+}
+
+test("cancel() of an attempt that does not stop ends it by force, and history says how", async () => {
+  const rig = new EngineRig();
+  await rig.add("t", { every: "1h", module: "./job.js", grace: "1s" });
+  const { runId } = await rig.settle(rig.commands.trigger("t", undefined, 0));
+  const result = await commandsOf(rig).cancel(runId);
+  assert.equal(result, { timerId: "t", runId, state: "stopping" });
+  const attempt = rig.targets.last;
+  attempt.onTerminate = () => attempt.end({ kind: "lost", error: new Error("killed"), ending: "process-killed" });
+  assert.is(attempt.aborts.length, 1);
+  await commandsOf(rig).cancel(runId);
+  assert.is(attempt.aborts.length, 1, "asked twice, told once");
+  await rig.clock.advance("1s");
+  const [row] = rig.history("t");
+  assert.equal([row?.outcome, row?.reason, row?.ending], ["CANCELLED", "requested", "process-killed"]);
+  await refused(rig, commandsOf(rig).cancel(runId), "KRON_RUN_NOT_FOUND");
+});
+
+test("a one-shot whose run was cancelled is cancelled, not completed, until a run by hand succeeds", async () => {
+  const rig = new EngineRig();
+  let isDown = true;
+  const work = (): void => {
+    if (isDown) throw new Error("down");
+  };
+  await rig.add("t", { after: "1s" }, work);
+  await rig.clock.advance("2s");
+  const [run] = rig.engine.data.runs.ofSlot(slotOf(rig, "t"));
+  await rig.settle(commandsOf(rig).cancel(formatRunId(run?.id ?? 0)));
+  assert.is(rig.view("t").state, "cancelled");
+  isDown = false;
+  await rig.settle(rig.commands.trigger("t", undefined, 0));
+  await rig.clock.advance("1s");
+  assert.is(rig.view("t").state, "completed");
+});
+
+test("cancel() ends a run whose start is being written", async () => {
+  const rig = new EngineRig({ concurrency: 1 });
+  const work = new Work(rig, 10_000);
+  await rig.add("first", { every: "1h" }, work.run);
+  await rig.add("t", { every: "1h", module: "./job.js", grace: "1s" });
+  await rig.settle(rig.commands.trigger("first", undefined, 0));
+  const { runId, state } = await rig.settle(rig.commands.trigger("t", undefined, 0));
+  assert.is(state, "waiting");
+  await rig.clock.advance("9s");
+  rig.log.isHeld = true;
+  await rig.clock.advance("2s");
+  // The first run has ended, and the entry that says so has the next start, too.
+  const cancelled = commandsOf(rig).cancel(runId);
+  rig.log.release();
+  assert.is((await rig.settle(cancelled)).state, "cancelled");
+  assert.equal(
+    rig.history("t").map(({ outcome }) => outcome),
+    ["CANCELLED"],
+  );
+  await rig.clock.advance("10s");
+  assert.is(rig.targets.attempts.length, 1, "it had begun before it was cancelled");
+  for (const attempt of rig.targets.attempts) assert.equal([attempt.aborts.length, attempt.terminations], [1, 1]);
+  assert.is(rig.engine.data.runningCount, 0);
+  assert.ok(rig.engine.scheduler.hasFreeSlot);
+});
+
+test("cancel() prevents the next attempt of a run whose failure is being written", async () => {
+  const rig = new EngineRig();
+  await rig.add("t", { every: "1h", module: "./job.js", retry: { base: "1s" } });
+  const { runId } = await rig.settle(rig.commands.trigger("t", undefined, 0));
+  rig.log.isHeld = true;
+  rig.targets.last.end({ kind: "failed", error: new Error("no") });
+  await rig.clock.settle();
+  assert.is((await commandsOf(rig).cancel(runId)).state, "stopping");
+  rig.log.release();
+  await rig.clock.advance("1h");
+  const [row] = rig.history("t").slice(-1);
+  assert.equal([row?.runId, row?.outcome, row?.attempts], [runId, "CANCELLED", 1]);
+});
+
+test("retry() of a run that died makes a new one by hand, with the same payload", async () => {
+  const rig = new EngineRig();
+  const payloads: unknown[] = [];
+  await rig.add("t", { every: "1h", payload: "own", retry: false }, ({ payload, isManual }) => {
+    payloads.push([payload, isManual]);
+    if (payloads.length === 1) throw new Error("no");
+  });
+  const died = await rig.settle(rig.commands.trigger("t", "given", 8));
+  await rig.clock.advance(0);
+  const result = await rig.settle(commandsOf(rig).retry("t"));
+  assert.equal([result.isNewRun, result.state, result.runId === died.runId], [true, "running", false]);
+  await rig.clock.advance(0);
+  assert.equal(payloads, [
+    ["given", true],
+    ["given", true],
+  ]);
+  assert.equal(
+    rig.history("t").map(({ outcome }) => outcome),
+    ["SUCCEEDED", "DEAD"],
+  );
+  await refused(rig, commandsOf(rig).retry("t"), "KRON_TIMER_STATE");
+});
+
+test("retries of one dead run at the same time make one run, with each overlap policy", async () => {
+  for (const overlap of overlapPolicies) {
+    const rig = new EngineRig();
+    let calls = 0;
+    await rig.add("refund", { after: 0, overlap, retry: false }, () => {
+      calls += 1;
+      if (calls === 1) throw new Error("no");
+    });
+    await rig.clock.advance("1s");
+    const retries = await rig.settle(Promise.allSettled([1, 2, 3].map(() => commandsOf(rig).retry("refund"))));
+    await rig.clock.advance("1s");
+    assert.equal([retries.map(({ status }) => status), calls], [["fulfilled", "rejected", "rejected"], 2], overlap);
+  }
+});
+
+test("retry() repeats the payload that died, not that of a run that succeeded or was cancelled", async () => {
+  const rig = new EngineRig();
+  const payloads: unknown[] = [];
+  await rig.add("t", { after: 0, payload: "own", retry: { maxAttempts: 2, base: "1h" } }, ({ payload }) => {
+    payloads.push(payload);
+    if (payload !== "own") throw new Error("no");
+  });
+  await rig.clock.advance("1s");
+  await rig.settle(rig.commands.trigger("t", "given", 8));
+  await rig.clock.advance("2h");
+  const { runId } = await rig.settle(rig.commands.trigger("t", "cancelled", 8));
+  await rig.clock.advance(0);
+  await rig.settle(commandsOf(rig).cancel(runId));
+  await refused(rig, commandsOf(rig).retry("t"), "KRON_TIMER_STATE");
+  await rig.settle(rig.commands.trigger("t", "other", 8));
+  await rig.clock.advance("2h");
+  payloads.length = 0;
+  await rig.settle(commandsOf(rig).retry("t"));
+  await rig.clock.advance(0);
+  assert.equal(payloads, ["other"]);
+});
+
+test("retry() makes no run if the payload that died cannot be read, and says what to do", async () => {
+  const rig = new EngineRig();
+  await rig.add("t", { every: "1h", retry: false }, () => Promise.reject(new Error("boom")));
+  await rig.clock.advance("1h");
+  const damaged = Object.assign(rig.source, { missingRows: 1, read: () => Readable.from([]) });
+  const commands = new RunCommands(rig.engine, rig.commands, damaged);
+  const error = await rig.settle(commands.retry("t").then(String, (thrown: unknown) => thrown));
+  assert.ok(isKronError(error, "KRON_SNAPSHOT_CORRUPT"), String(error));
+  assert.match(error.hint ?? "", /`kron timer trigger --payload …`/);
+  assert.is(rig.engine.data.runs.size, 0);
+});
+
+test("retry() of a one-shot that died completes it, and is then refused", async () => {
+  const rig = new EngineRig();
+  let isDown = true;
+  await rig.add("t", { after: 0, retry: false }, () => {
+    if (isDown) throw new Error("The bank does not answer");
+  });
+  await rig.clock.advance("1s");
+  assert.is(rig.view("t").state, "dead");
+  isDown = false;
+  await rig.settle(commandsOf(rig).retry("t"));
+  await rig.clock.advance("1s");
+  assert.is(rig.view("t").state, "completed");
+  await refused(rig, commandsOf(rig).retry("t"), "KRON_TIMER_STATE");
+});
+
+test("retry() of a one-shot that died is refused after any later success, as that may have been a payment", async () => {
+  const rig = new EngineRig();
+  await rig.add("t", { after: 0, payload: 1, retry: false }, ({ payload }) => {
+    if (payload === 1) throw new Error("The bank does not answer");
+  });
+  await rig.clock.advance("1s");
+  await rig.settle(rig.commands.trigger("t", 2, 1));
+  await rig.clock.advance("1s");
+  await refused(rig, commandsOf(rig).retry("t"), "KRON_TIMER_STATE");
+  await rig.settle(rig.commands.trigger("t", undefined, 0));
+  await rig.clock.advance("1s");
+  assert.is(rig.view("t").state, "dead", "its own payload can be triggered");
+});
+
+test("retry() with the same request id has one effect, even after later changes", async () => {
+  const rig = new EngineRig();
+  let attempts = 0;
+  await rig.add("t", { after: 0, retry: { maxAttempts: 3, base: "1h" } }, () => {
+    attempts += 1;
+    throw new Error("no");
+  });
+  await rig.clock.advance("1s");
+  const ask = (requestId: string) => commandsOf(rig).retry("t", requestId);
+  const both = await rig.settle(Promise.all([ask("a"), ask("a")]));
+  assert.equal(both[0], both[1]);
+  assert.is(both[0]?.isNewRun, false);
+  await rig.clock.advance("1s");
+  assert.equal(await rig.settle(ask("a")), { ...both[0], state: "waiting" });
+  assert.is(attempts, 2);
+  await rig.settle(ask("b"));
+  await rig.clock.advance("1s");
+  assert.is(rig.view("t").state, "dead");
+  const made = await rig.settle(ask("c"));
+  await rig.clock.advance("1s");
+  assert.is(made.isNewRun, true);
+  assert.equal(await rig.settle(ask("c")), { ...made, state: "waiting" });
+  assert.is(attempts, 4);
+  assert.ok(rig.engine.scheduler.hasFreeSlot);
+  assert.is(rig.engine.scheduler.startsProposed, 0);
+});
+
+test("retry() during a shutdown makes the next attempt due, and does not begin it", async () => {
+  const rig = new EngineRig();
+  await rig.add("t", { after: 0, retry: { base: "1h" } }, () => {
+    throw new Error("no");
+  });
+  await rig.clock.advance("1s");
+  assert.is(rig.view("t").state, "retrying");
+  let isIdle = false;
+  rig.engine.step("drain", () => {
+    isIdle = true;
+  });
+  const { runId, state } = await rig.settle(commandsOf(rig).retry("t"));
+  const run = commandsOf(rig).find(runId);
+  assert.equal([state, run.state, run.retryAtMs <= rig.clock.nowMs()], ["waiting", "retrying", true]);
+  assert.equal([isIdle, rig.engine.scheduler.startsProposed], [true, 0]);
+});
+
+test("retry() of a run without its runner is refused, and the run stays", async () => {
+  const rig = new EngineRig();
+  await rig.add("t", { after: 0, retry: { base: "1h" } }, () => {
+    throw new Error("no");
+  });
+  await rig.clock.advance("1s");
+  rig.leave("t");
+  await refused(rig, commandsOf(rig).retry("t"), "KRON_TIMER_STATE");
+  assert.is(rig.engine.data.runs.size, 1);
+  assert.is(rig.engine.scheduler.startsProposed, 0);
+});
+
+test.run();

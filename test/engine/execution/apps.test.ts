@@ -1,0 +1,545 @@
+/** Attached applications: who gets which run, and what becomes of runs when an engine, a process or a connection ends. */
+
+import { equal, is, match, ok } from "uvu/assert";
+import { checkState } from "../../../src/core/checks/invariants.ts";
+import { Jobs, readJobTimer } from "../../../src/engine/commands/jobs.ts";
+import { FromApp, ToApp } from "../../../src/engine/execution/app-protocol.ts";
+import { isKronError, KronError } from "../../../src/primitives/errors.ts";
+import type { RunContext } from "../../../src/runners/callback-context.ts";
+import { EngineRig, Work } from "../../support/engine-rig.ts";
+import { RigApp, type RigAppOptions } from "../../support/rig-app.ts";
+import { suite } from "../../support/suite.ts";
+
+const test = suite("engine/apps");
+
+const once = ["RUN_DUE 0", "RUN_STARTED 1", "RUN_SUCCEEDED 1"];
+const hang = (): Promise<never> => new Promise(() => undefined);
+
+/** An application whose one-shot `t` has begun, and takes `ms`. */
+async function working(ms: number, options?: RigAppOptions, timer: object = {}) {
+  const rig = new EngineRig();
+  const app = await RigApp.start(rig, options);
+  const work = new Work(rig, ms);
+  await app.add("t", { after: 0, ...timer }, work.run);
+  is(work.executing, 1);
+  return { rig, app, work };
+}
+
+function lastEvent(rig: EngineRig, id = "t"): string | undefined {
+  return rig.runEvents(id).at(-1);
+}
+
+test("a callback in an application gets all that one in the runtime gets, and its output and result arrive", async () => {
+  const rig = new EngineRig();
+  const app = await RigApp.start(rig);
+  const seen: Record<string, unknown>[] = [];
+  const callback = (context: RunContext): object => {
+    const { signal, log, progress, runId, fencingToken, timerId, idempotencyKey, ...same } = context;
+    seen.push({ ...same, key: idempotencyKey.replace(timerId, "") });
+    log.warn("hot", { degrees: 90 });
+    progress(0.5, "half");
+    return { sum: 3n };
+  };
+  const options = { after: "1s", payload: { a: [1, "x"] }, retry: { maxAttempts: 5 } } as const;
+  await rig.add("here", options, callback);
+  await app.add("t", options, callback);
+  await rig.clock.advance("1s");
+  equal(seen[1], seen[0]);
+  equal([rig.eventsOf("log").length, rig.eventsOf("progress").length], [2, 2]);
+  equal(rig.history("t")[0]?.result, { sum: 3n });
+});
+
+test("users see no worker, and the log has no names of callbacks or tasks for an application", async () => {
+  const { rig, app } = await working(1_000);
+  app.task("mail", hang);
+  const { workers } = rig.engine.data;
+  equal(
+    Array.from(workers.values(), ({ tasks, runningCount }) => [tasks, runningCount]),
+    [[[], 1]],
+  );
+  equal([workers.aliveCount, workers.runningCount, checkState(rig.engine.data)], [0, 0, []]);
+  await rig.clock.advance("1s");
+  app.attempts.leave();
+  await rig.clock.settle();
+  equal([rig.runEvents("t"), rig.eventsOf("worker"), workers.size], [once, [], 0]);
+  ok([...rig.eventsOf("run"), ...rig.history("t")].every(({ workerId }) => workerId === undefined));
+});
+
+test("an error has its name, message, stack, code and details, and an idle application gets the retry and a trigger", async () => {
+  const rig = new EngineRig();
+  const app = await RigApp.start(rig);
+  const thrown = Object.assign(new TypeError("no"), { code: "E_NO", details: { line: 3 } });
+  await app.add("t", { after: 0, retry: { base: "1m", jitter: false } }, ({ attempt, isManual }) => {
+    if (attempt === 1 && !isManual) throw thrown;
+  });
+  const { name, message, stack, code, details } = thrown;
+  equal(rig.eventsOf("run").find(({ error }) => error)?.error, { name, message, stack, code, details });
+  await rig.clock.advance("1m");
+  is(lastEvent(rig), "RUN_SUCCEEDED 2");
+  is((await rig.settle(rig.commands.trigger("t", undefined, 0))).state, "running");
+  is(lastEvent(rig), "RUN_SUCCEEDED 1");
+});
+
+test("each run goes to the process with the most free slots, and to the runtime among equals", async () => {
+  const rig = new EngineRig({ concurrency: 2 });
+  const works = [0, 1, 2].map(() => new Work(rig, 1_000)) as [Work, Work, Work];
+  const options = { every: "1d", overlap: "allow" } as const;
+  await rig.add("t", options, works[0].run);
+  await (await RigApp.start(rig, { concurrency: 2 })).add("t", options, works[1].run);
+  await (await RigApp.start(rig, { concurrency: 3 })).add("t", options, works[2].run);
+  const shares: string[] = [];
+  for (let run = 0; run < 9; run++) {
+    await rig.settle(rig.commands.trigger("t", undefined, 0));
+    shares.push(works.map(({ executing }) => executing).join(""));
+  }
+  equal(shares, ["001", "101", "111", "112", "212", "222", "223", "223", "223"]);
+  equal([rig.engine.concurrency, rig.engine.runningCount], [7, 7]);
+  await rig.clock.advance("2s");
+  is(rig.history("t").length, 9);
+});
+
+test("applications of a supervisor share its slots in turn, also with work that is older", async () => {
+  const rig = new EngineRig({ concurrency: 4 });
+  const works = [new Work(rig, 1_000), new Work(rig, 1_000)];
+  for (const work of works) (await RigApp.start(rig, { isOwn: true })).task("mail", work.run);
+  const add = (from: number) =>
+    Array.from({ length: 8 }, (_, n) => rig.schedule(`j${from + n}`, { task: "mail", after: 0 }));
+  await rig.settle(Promise.all(add(0)));
+  const own = new Work(rig, 1_000);
+  await rig.add("own", { after: 1 }, own.run);
+  await rig.clock.advance(2);
+  await rig.settle(Promise.all(add(8)));
+  equal([works.map(({ executing }) => executing), rig.engine.concurrency], [[2, 2], 4]);
+  await rig.clock.advance("10s");
+  equal([works.map(({ executingMost }) => executingMost), own.began], [[2, 2], [2]]);
+});
+
+test("the concurrency of a task counts in each application, also for a function that was abandoned", async () => {
+  const rig = new EngineRig();
+  const app = await RigApp.start(rig);
+  const began: number[] = [];
+  const startMs = rig.clock.nowMs();
+  const deaf = (): Promise<void> => {
+    began.push((rig.clock.nowMs() - startMs) / 1_000);
+    return rig.sleep(30_000);
+  };
+  app.task("mail", deaf, { concurrency: 1 });
+  for (const id of ["a", "b"]) await rig.add(id, { task: "mail", after: 0, timeout: "1s", grace: "1s", retry: false });
+  await rig.clock.advance("10s");
+  equal([lastEvent(rig, "a"), rig.engine.apps.abandonedCount], ["RUN_DEAD 1", 1]);
+  app.cut();
+  await app.connect();
+  await rig.clock.advance("1m");
+  equal([began, rig.engine.apps.abandonedCount], [[0, 30], 0]);
+});
+
+test("the rate of a task counts a start from when its application has begun it", async () => {
+  const rig = new EngineRig();
+  const app = await RigApp.start(rig);
+  const work = new Work(rig, 0);
+  app.task("mail", work.run, { rate: "1/10s" });
+  app.halt("computing");
+  for (const id of ["a", "b"]) await rig.add(id, { task: "mail", after: 0 });
+  await rig.clock.advance("4s");
+  await app.wake();
+  await rig.clock.advance("1m");
+  equal(work.began, [4, 14]);
+});
+
+test("finished work is not repeated when the engine dies, however long its application needs for the next one", async () => {
+  const { rig, app, work } = await working(1_000, {}, { timeout: "5s" });
+  rig.crash();
+  app.cut();
+  await rig.clock.advance("1h");
+  rig.start();
+  await rig.clock.advance("9s");
+  await app.connect();
+  equal([rig.runEvents("t"), work.began, app.attempts.tokens], [once, [0], []]);
+});
+
+test("an end is kept until the log has it, also over a second connection and a second engine", async () => {
+  const { rig, app, work } = await working(1_000);
+  rig.log.isHeld = true;
+  await rig.clock.advance("1s");
+  app.cut();
+  void app.connect().catch(() => undefined);
+  await rig.clock.settle();
+  is(app.attempts.tokens.length, 1);
+  rig.restart();
+  await app.connect();
+  equal([rig.runEvents("t"), work.began], [once, [0]]);
+});
+
+test("a run continues while only its connection is broken, and is told afterwards that it was cancelled", async () => {
+  const { rig, app, work } = await working(60_000, { isRemote: true });
+  app.cut();
+  await rig.clock.advance("9s");
+  await rig.settle(rig.commands.cancel("t", true));
+  is(work.executing, 1);
+  await app.connect();
+  equal([work.executing, rig.runEvents("t")], [0, ["RUN_DUE 0", "RUN_STARTED 1", "RUN_CANCELLED 1"]]);
+});
+
+test("the timeout of a run counts from its start, also without an engine", async () => {
+  const { rig, app, work } = await working(60_000, {}, { timeout: "10s", retry: false });
+  rig.crash();
+  app.cut();
+  await rig.clock.advance("9999ms");
+  is(work.executing, 1);
+  await rig.clock.advance("1ms");
+  is(work.executing, 0);
+  rig.start();
+  await app.connect();
+  is(rig.runEvents("t")[2], "RUN_TIMED_OUT 1");
+});
+
+test("a run that never arrived costs no attempt", async () => {
+  const rig = new EngineRig();
+  const app = await RigApp.start(rig);
+  const work = new Work(rig, 0);
+  app.queuedBytes = Number.POSITIVE_INFINITY;
+  await app.add("t", { after: 0, retry: false }, work.run);
+  rig.restart();
+  app.queuedBytes = 0;
+  await app.connect();
+  await rig.clock.advance("1s");
+  equal(rig.runEvents("t"), ["RUN_DUE 0", "RUN_STARTED 1", "RUN_RELEASED 0", "RUN_STARTED 1", "RUN_SUCCEEDED 1"]);
+  is(work.began.length, 1);
+});
+
+for (const how of ["dies", "drains"] as const) {
+  test(`another application gets a run if its application ${how} before the start is committed`, async () => {
+    const rig = new EngineRig();
+    const [first, second] = [await RigApp.start(rig), await RigApp.start(rig, { concurrency: 1 })];
+    const ran: string[] = [];
+    await first.add("t", { after: "1s", retry: false }, () => void ran.push("first"));
+    await second.add("t", { after: "1s", retry: false }, () => void ran.push("second"));
+    rig.log.isHeld = true;
+    await rig.clock.advance("1s");
+    if (how === "dies") first.kill();
+    else void rig.engine.apps.drain(first.app);
+    await rig.clock.settle();
+    rig.log.release();
+    await rig.clock.advance("1s");
+    equal([ran, lastEvent(rig), checkState(rig.engine.data)], [["second"], "RUN_SUCCEEDED 1", []]);
+  });
+}
+
+test("the runs of a killed process are lost when it is gone, which is after its sockets have closed", async () => {
+  const { rig, app } = await working(60_000);
+  app.kill(10);
+  await rig.clock.advance(9);
+  is(lastEvent(rig), "RUN_STARTED 1");
+  await rig.clock.advance(100);
+  equal(rig.runEvents("t").slice(2), ["RUN_LOST 1", "RUN_RETRYING 2"]);
+});
+
+test("a new engine sees at once that a process is gone, and records the ends that it has left", async () => {
+  const { rig, app } = await working(60_000);
+  await app.add("short", { after: 0 }, () => rig.sleep(1_000));
+  rig.crash();
+  app.attempts.onWaiting = (ends) => app.left.push(...ends);
+  app.cut();
+  await rig.clock.advance("1s");
+  app.kill();
+  rig.start();
+  await rig.clock.settle();
+  equal([lastEvent(rig), rig.runEvents("short"), rig.engine.data.workers.size], ["RUN_RETRYING 2", once, 0]);
+});
+
+test("an application that has shut down without an engine is not waited for, although its process lives", async () => {
+  const { rig, app } = await working(60_000);
+  rig.restart();
+  app.cut();
+  await rig.clock.settle();
+  app.leaveInDirectory();
+  await rig.clock.advance("1s");
+  is(lastEvent(rig), "RUN_RETRYING 2");
+});
+
+for (const [what, options, condition, seconds] of [
+  ["on another machine", { isRemote: true }, "computing", 11],
+  ["that is frozen", {}, "stopped", 11],
+  ["that does nothing", {}, "sleeping", 31],
+] as const) {
+  test(`a new engine waits ${seconds} s for a process ${what}`, async () => {
+    const { rig, app } = await working(600_000, options);
+    app.halt(condition);
+    rig.restart();
+    await rig.clock.advance(seconds * 1_000 - 1);
+    is(lastEvent(rig), "RUN_STARTED 1");
+    await rig.clock.advance(1);
+    is(lastEvent(rig), "RUN_RETRYING 2");
+  });
+}
+
+for (const isRemote of [false, true]) {
+  const where = isRemote ? "another" : "this";
+  test(`a frozen process on ${where} machine gets no new runs, and holds its own up for its lease at most`, async () => {
+    const { rig, app, work } = await working(600_000, { isRemote });
+    const [frozen, healthy] = [new Work(rig, 0), new Work(rig, 0)];
+    const other = new RigApp(rig, { concurrency: 1 });
+    other.callbacks.set("t", healthy.run);
+    await other.connect();
+    await app.add("tick", { after: "2001ms" }, frozen.run);
+    await other.add("tick", { after: "2001ms" }, healthy.run);
+    app.halt("stopped");
+    await rig.clock.advance("12s");
+    equal([healthy.began[0], lastEvent(rig), app.closings], [2.001, "RUN_SUCCEEDED 2", ["closed"]]);
+    match(rig.history("t")[0]?.failures[0]?.error.message ?? "", "The app (pid 7) was silent for 10 s");
+    await app.wake();
+    await app.connect();
+    ok(isKronError(work.contexts[0]?.signal.reason, "KRON_RUNNER_LOST"));
+    equal([frozen.began, app.attempts.tokens], [[], []]);
+  });
+
+  test(`a short freeze of a process on ${where} machine costs no run, even if another one times out meanwhile`, async () => {
+    const { rig, app } = await working(1_000, { isRemote });
+    await app.add("hasty", { after: 0, timeout: 10, grace: 10, retry: false }, hang);
+    app.halt("stopped");
+    await rig.clock.advance("8s");
+    await app.wake();
+    await rig.clock.advance("1s");
+    equal([rig.runEvents("t"), rig.history("hasty")[0]?.failures[0]?.outcome, app.closings], [once, "TIMED_OUT", []]);
+  });
+
+  test(`a process on ${where} machine that computes beyond a timeout loses its runs`, async () => {
+    const { rig, app } = await working(600_000, { isRemote }, { timeout: "5s", grace: "1s" });
+    app.halt("computing");
+    for (let second = 0; second < 10; second += 2) {
+      if (isRemote) rig.engine.apps.noteComputing(app.attempts.id);
+      await rig.clock.advance("2s");
+    }
+    equal(app.closings, ["blocked"]);
+  });
+
+  test(`a process on ${where} machine that computes keeps its runs, and gets no new ones meanwhile`, async () => {
+    const { rig, app } = await working(1_000, { isRemote });
+    await app.add("later", { after: "30s" }, () => undefined);
+    app.halt("computing");
+    for (let second = 0; second < 60; second += 2) {
+      if (isRemote) rig.engine.apps.noteComputing(app.attempts.id);
+      await rig.clock.advance("2s");
+    }
+    equal(rig.runEvents("later"), []);
+    await app.wake();
+    await rig.clock.advance(1);
+    equal([rig.runEvents("t"), rig.runEvents("later")], [once, once]);
+  });
+}
+
+test("an idle process of this machine is not woken, and gets no run once it is frozen", async () => {
+  const rig = new EngineRig();
+  const app = await RigApp.start(rig);
+  await app.add("t", { after: "1h" }, () => undefined);
+  await rig.clock.advance("59m");
+  equal(app.received, []);
+  app.halt("stopped");
+  await rig.clock.advance("65s");
+  equal(rig.runEvents("t"), []);
+  await app.wake();
+  await rig.clock.advance(1);
+  equal(rig.runEvents("t"), once);
+});
+
+for (const [seconds, began] of [
+  [8, 1],
+  [20, 0],
+] as const) {
+  test(`a process that wakes after ${seconds} s begins ${began === 0 ? "none of " : ""}the runs in its socket`, async () => {
+    const rig = new EngineRig();
+    const app = await RigApp.start(rig, { isRemote: true });
+    const work = new Work(rig, 0);
+    app.halt("stopped");
+    await app.add("t", { after: 0 }, work.run);
+    await rig.clock.advance(seconds * 1_000);
+    await app.wake();
+    is(work.began.length, began);
+  });
+}
+
+test("a process that is blocked beyond the timeout and grace of a callback is reported, and loses its runs", async () => {
+  const { rig, app } = await working(600_000, {}, { timeout: "20s", grace: "5s" });
+  await app.add("other", { after: 0 }, hang);
+  app.halt("computing");
+  await rig.clock.advance("26s");
+  equal(app.closings, []);
+  await rig.clock.advance("1s");
+  const ends = rig.eventsOf("run").filter(({ error }) => error !== undefined);
+  equal(
+    [app.closings, ...ends.map(({ type, ending }) => [type, ending])],
+    [["blocked"], ["RUN_TIMED_OUT", "process-killed"], ["RUN_LOST", undefined]],
+  );
+});
+
+test("an engine that was frozen reads what an application has sent before it takes it for blocked", async () => {
+  const { rig, app } = await working(1_000);
+  await app.add("hasty", { after: 0, timeout: 10, grace: 10, retry: false }, hang);
+  app.halt("sleeping");
+  await rig.clock.advance("1s");
+  // The next check comes 7 s late, and before the messages of that time.
+  const monotonicMs = rig.clock.monotonicMs.bind(rig.clock);
+  rig.clock.monotonicMs = () => monotonicMs() + 7_000;
+  await rig.clock.advance("1s");
+  await app.wake();
+  await rig.clock.advance("5s");
+  equal([rig.runEvents("t"), app.closings], [once, []]);
+});
+
+test("a callback that does not stop when cancelled is abandoned after its grace", async () => {
+  const rig = new EngineRig();
+  const app = await RigApp.start(rig);
+  await app.add("t", { after: 0, grace: "3s" }, hang);
+  await rig.settle(rig.commands.cancel("t", true));
+  await rig.clock.advance("1m");
+  equal([rig.history("t")[0]?.outcome, rig.history("t")[0]?.ending, app.closings], ["CANCELLED", "given-up", []]);
+});
+
+test("of attempts that were told to stop for lack of an engine, a success counts, and an error is an interruption", async () => {
+  const { rig, app, work } = await working(60_000);
+  await app.add("stubborn", { after: 0 }, (context) => Promise.resolve(work.run(context)).catch(() => "done"));
+  app.attempts.abortAll("lost");
+  await rig.clock.settle();
+  equal([rig.runEvents("t")[2], rig.runEvents("stubborn")], ["RUN_LOST 1", once]);
+});
+
+test("the timers of an application that has gone are orphaned, unless another process has their callbacks", async () => {
+  const rig = new EngineRig();
+  const [one, other] = [await RigApp.start(rig), await RigApp.start(rig)];
+  const work = new Work(rig, 0);
+  for (const id of ["alone", "both", "here"]) await one.add(id, { every: "1m" }, hang);
+  await other.add("both", { every: "1m" }, work.run);
+  await rig.add("here", { every: "1m" }, work.run);
+  is(rig.engine.apps.callbackCountOf(one.app), 3);
+  one.kill();
+  await rig.clock.advance("1m");
+  equal([rig.view("alone").state, work.began], ["orphaned", [60, 60]]);
+});
+
+test("a timer that takes the slot of a forgotten one does not get its applications", async () => {
+  const rig = new EngineRig({ limits: { retiredMax: 1 } });
+  const app = await RigApp.start(rig);
+  const ids = Array.from({ length: 1_300 }, (_, number) => `t${number}`);
+  await rig.settle(Promise.all(ids.map((id, number) => app.schedule(id, { after: number }, () => undefined))));
+  await rig.clock.advance("2s");
+  const { timers } = rig.engine.data;
+  const { slotCount } = timers;
+  await rig.settle(rig.commands.schedule(rig.registrationOf("new", { every: "1h" })));
+  is(timers.slotCount, slotCount);
+  is(rig.engine.canRun(timers.slotOf("new") ?? -1), false);
+});
+
+test("an application takes runs once the log has room for its registration", async () => {
+  const rig = new EngineRig();
+  await rig.add("t", { task: "mail", after: "1s" });
+  rig.log.isFull = true;
+  const app = await RigApp.start(rig);
+  app.task("mail", () => undefined);
+  await rig.clock.advance("5s");
+  rig.log.isFull = false;
+  await rig.clock.advance("3s");
+  equal(rig.runEvents("t"), once);
+});
+
+test("orders wait while the link is congested, and keep their order", async () => {
+  const rig = new EngineRig();
+  const app = await RigApp.start(rig);
+  app.queuedBytes = 8 << 20;
+  await app.add("t", { after: 0 }, new Work(rig, 60_000).run);
+  await rig.settle(rig.commands.cancel("t", true));
+  equal(app.received, []);
+  app.queuedBytes = 0;
+  await rig.clock.advance(10);
+  equal(
+    app.received.map(([kind]) => kind),
+    [ToApp.START, ToApp.STOP, ToApp.OVER],
+  );
+});
+
+test("a faulty message closes the link, and an end with another token or from another application is ignored", async () => {
+  const { rig, app } = await working(60_000);
+  const [, run, token] = app.received[0] as number[];
+  const other = await RigApp.start(rig);
+  app.send([FromApp.SUCCEEDED, run, (token ?? 0) + 1, 0]);
+  other.send([FromApp.SUCCEEDED, run, token, 0]);
+  for (const message of [
+    [99],
+    [FromApp.SUCCEEDED, "1", token, 0],
+    [FromApp.SUCCEEDED, run, token, -1],
+    [FromApp.FAILED, run, token, 0, "no", null, false],
+    [FromApp.FAILED, run, token, 0, ["Error", "no", null, null, 5], null, false],
+    [FromApp.FAILED, run, token, 0, ["Error", "no", null, null], "bored", false],
+    [FromApp.LINE, run, token, 0, "loud", "text", null],
+    [FromApp.PROGRESS, run, token, 0, 2, null],
+  ]) {
+    app.send(message);
+    await rig.clock.settle();
+    is(app.app.state, "absent", JSON.stringify(message));
+    await app.connect();
+  }
+  is(lastEvent(rig), "RUN_STARTED 1");
+});
+
+test("the attempts of an engine that has lost its log continue, and the next engine records their ends", async () => {
+  const rig = new EngineRig();
+  const app = new RigApp(rig, { isRemote: true });
+  rig.heir = app.attempts;
+  rig.restart();
+  const work = new Work(rig, 30_000);
+  await rig.add("t", { after: 0, retry: false }, work.run);
+  await rig.add("short", { after: 0, retry: false }, () => rig.sleep(1_000));
+  await rig.add("module", { after: 0, module: "./job.js" });
+  rig.log.obstacle = new KronError("KRON_NOT_LEADER", "The database is away");
+  await rig.clock.advance("2s");
+  rig.engine.step("yield");
+  await rig.clock.advance("20s");
+  rig.heir = undefined;
+  for (let starts = 0; starts < 2; starts++) {
+    rig.restart();
+    await rig.clock.settle();
+    equal(checkState(rig.engine.data), []);
+  }
+  await app.connect();
+  await rig.clock.advance("1m");
+  equal([rig.runEvents("t"), rig.runEvents("short"), rig.runEvents("module")], [once, once, once.slice(0, 2)]);
+});
+
+test("no run begins before the log has the start of its engine, as the process before would get it", async () => {
+  const rig = new EngineRig();
+  rig.heir = new RigApp(rig, { isRemote: true }).attempts;
+  rig.restart();
+  await rig.add("t", { every: "1d" });
+  rig.heir = undefined;
+  rig.restart();
+  rig.log.isFull = true;
+  const work = new Work(rig, 2_000);
+  rig.task("work", work.run);
+  await rig.add("t", { every: "1d" }, work.run);
+  rig.log.isFull = false;
+  const job = readJobTimer("job", { task: "work" }, rig.engine.recurrences, rig.clock.nowMs());
+  await rig.settle(Promise.all([new Jobs(rig.engine).enqueue([job]), rig.commands.trigger("t", null, 0)]));
+  await rig.clock.advance("1m");
+  equal([work.began.length, rig.engine.runningCount], [2, 0]);
+});
+
+test("a proposed run frees its slot if the log refuses the start of its engine", async () => {
+  const rig = new EngineRig();
+  rig.heir = new RigApp(rig, { isRemote: true }).attempts;
+  rig.restart();
+  await rig.add("job", { task: "work", after: 0 });
+  rig.heir = undefined;
+  rig.restart();
+  rig.log.isHeld = true;
+  await rig.clock.settle();
+  const work = new Work(rig, 2_000);
+  rig.task("work", work.run);
+  await rig.clock.advance(1);
+  rig.log.isFull = true;
+  rig.log.commit(1);
+  rig.log.isFull = false;
+  rig.log.release();
+  await rig.clock.advance("1m");
+  equal([work.began.length, rig.engine.runningCount], [1, 0]);
+});
+
+test.run();

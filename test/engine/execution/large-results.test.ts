@@ -1,0 +1,52 @@
+/** Many attempts that end in one moment with much to say: each entry of the log has to stay within what a frame holds. */
+
+import * as assert from "uvu/assert";
+import { packCopy } from "../../../src/journal/format/codec.ts";
+import { EngineRig } from "../../support/engine-rig.ts";
+import { suite } from "../../support/suite.ts";
+
+const test = suite("engine/large-ends");
+
+const attempts = 900;
+const entryBytesMax = 4 * 2 ** 20;
+
+/** A rig with many attempts under way that all end when `go` is called. */
+async function waiting(end: () => unknown): Promise<{ rig: EngineRig; go: () => void }> {
+  const rig = new EngineRig({ concurrency: attempts });
+  let go = (): void => undefined;
+  const gone = new Promise<void>((resolve) => {
+    go = resolve;
+  });
+  await rig.add("t", { every: "1h", overlap: "allow", retry: false }, () => gone.then(end));
+  await rig.settle(Promise.all(Array.from({ length: attempts }, () => rig.commands.trigger("t", undefined, 0))));
+  return { rig, go };
+}
+
+function longestEntry(rig: EngineRig): number {
+  return Math.max(...rig.store.entries().map((entry) => packCopy(entry).length));
+}
+
+test("errors with long messages and stacks", async () => {
+  const { rig, go } = await waiting(() => {
+    const error = new Error("m".repeat(4_000));
+    error.stack = "s".repeat(16_000);
+    throw error;
+  });
+  go();
+  await rig.clock.advance("1s");
+  assert.is(rig.view("t").deadCount, attempts);
+  assert.ok(longestEntry(rig) < entryBytesMax);
+});
+
+test("results that the disk would not take at first", async () => {
+  const { rig, go } = await waiting(() => "r".repeat(16_000));
+  rig.log.isFull = true;
+  go();
+  await rig.clock.advance("1s");
+  rig.log.isFull = false;
+  await rig.clock.advance("5s");
+  assert.is(rig.view("t").succeededCount, attempts);
+  assert.ok(longestEntry(rig) < entryBytesMax);
+});
+
+test.run();

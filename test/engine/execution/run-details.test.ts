@@ -1,0 +1,170 @@
+import * as assert from "uvu/assert";
+import { Kind } from "../../../src/core/model/record.ts";
+import { viewRun } from "../../../src/engine/views.ts";
+import { EngineRig } from "../../support/engine-rig.ts";
+import { suite } from "../../support/suite.ts";
+import { WorkerRig } from "../../support/worker-rig.ts";
+
+const test = suite("what a run says about itself");
+
+/** How late the newest run of each timer began, in seconds, and what it has waited for. */
+function waitsOf(rig: EngineRig, ...ids: string[]): string[] {
+  return ids.map((id) => {
+    const [{ lateMs = Number.NaN, waitedFor = "nothing" } = {}] = rig.history(id);
+    return `${Math.round(lateMs / 1_000)} s for ${waitedFor}`;
+  });
+}
+
+function liveRun({ engine }: EngineRig) {
+  const [run] = engine.data.runs.values();
+  return run && viewRun(engine, run);
+}
+
+test("a late run names the slot, the earlier run or the limit that it has waited for", async () => {
+  const rig = new EngineRig({ concurrency: 1 });
+  for (const id of ["a", "b"]) await rig.add(id, { after: 0 }, () => rig.sleep(5_000));
+  await rig.clock.advance("1m");
+  assert.equal(waitsOf(rig, "a", "b"), ["0 s for nothing", "5 s for slot"]);
+  await rig.add("queue", { every: "1d", overlap: "queue" }, () => rig.sleep(7_000));
+  for (let n = 0; n < 2; n++) await rig.settle(rig.commands.trigger("queue", undefined, 0));
+  await rig.clock.advance("1m");
+  rig.task("mail", () => undefined, { rate: "1/10s" });
+  for (const id of ["c", "d"]) await rig.add(id, { task: "mail", after: 0 });
+  await rig.clock.advance("1m");
+  assert.equal(waitsOf(rig, "queue", "c", "d"), ["7 s for run", "0 s for nothing", "10 s for limit"]);
+});
+
+test("a late run names the process, the runtime or the pause that it has waited for", async () => {
+  const rig = new EngineRig();
+  await rig.add("job", { task: "mail", after: 0 });
+  await rig.add("callback", { after: "10s" });
+  await rig.add("paused", { after: "10s" });
+  await rig.add("off", { task: "mail", after: "2m" });
+  await rig.settle(rig.commands.pause("paused"));
+  rig.leave("callback");
+  await rig.clock.advance("1m");
+  rig.task("mail", () => undefined);
+  rig.comeBack("callback");
+  await rig.settle(rig.commands.resume("paused"));
+  await rig.clock.advance("1s");
+  rig.crash();
+  await rig.clock.advance("119s");
+  rig.start();
+  rig.task("mail", () => undefined);
+  await rig.clock.advance("1ms");
+  const endMs = rig.clock.nowMs() + 30_000;
+  await rig.settle(rig.engine.ledger.ask([Kind.ALL_PAUSED, "", endMs, ""]));
+  await rig.add("all", { task: "mail", after: 0 });
+  await rig.clock.advance("1m");
+  assert.equal(waitsOf(rig, "job", "callback", "paused", "off", "all"), [
+    ...["60 s for process", "50 s for process", "50 s for pause"],
+    ...["60 s for runtime", "30 s for pause"],
+  ]);
+});
+
+test("neither jitter nor the waits between attempts make a run late", async () => {
+  const rig = new EngineRig();
+  await rig.add("t", { after: "1s", jitter: "1h", retry: { base: "1m" } }, ({ attempt }) => assert.is(attempt, 3));
+  await rig.add("plain", { after: "1s", retry: { base: "1m" } }, ({ attempt }) => assert.is(attempt, 3));
+  assert.ok((rig.view("t").nextRunAtMs ?? 0) > rig.clock.nowMs() + 10_000);
+  await rig.clock.advance("2h");
+  assert.equal(
+    [rig.history("t")[0]?.attempts, ...waitsOf(rig, "t", "plain")],
+    [3, "0 s for nothing", "0 s for nothing"],
+  );
+});
+
+test("a run keeps who has started it, and each attempt the process that had it", async () => {
+  const rig = new EngineRig({ hasNames: true });
+  await rig.add("t", { every: "1d" }, ({ log }) => {
+    log.info("begun");
+    return rig.sleep(60_000);
+  });
+  await rig.settle(rig.commands.trigger("t", undefined, 0, undefined, "ada@laptop"));
+  assert.equal([liveRun(rig)?.startedBy, liveRun(rig)?.process], ["ada@laptop", { name: "rig", host: "host", pid: 1 }]);
+  await rig.clock.advance("1s");
+  rig.restart();
+  await rig.add("t", { every: "1d" }, ({ log }) => log.warn("again"));
+  await rig.clock.advance("1h");
+  const [entry] = rig.history("t");
+  assert.equal([entry?.startedBy, entry?.failures[0]?.process?.pid, entry?.process?.pid], ["ada@laptop", 1, 2]);
+  assert.equal(
+    entry?.log?.map(({ attempt, level, message }) => `${attempt} ${level} ${message}`),
+    ["1 info begun", "2 warn again"],
+  );
+});
+
+test("lines and progress show while a run goes on, and stay with its end", async () => {
+  const rig = new EngineRig();
+  await rig.add("t", { after: 0, retry: false }, async ({ log, progress }) => {
+    log.debug("not kept");
+    log.info("skipped line 17", { customer: "ada", apiKey: "hidden" });
+    progress(0.25);
+    await rig.sleep(10_000);
+    progress(0.5, "half");
+    await rig.sleep(10_000);
+    rig.clock.wakeAfter(1, () => log.error("too late"));
+    throw new Error("no");
+  });
+  await rig.clock.advance("1ms");
+  const [line] = liveRun(rig)?.log ?? [];
+  assert.equal(
+    [line?.message, line?.fields, liveRun(rig)?.progress],
+    ["skipped line 17", { customer: "ada", apiKey: "[redacted]" }, { fraction: 0.25 }],
+  );
+  await rig.clock.advance("5s");
+  const { length } = rig.store;
+  await rig.clock.advance("10s");
+  assert.equal(
+    [liveRun(rig)?.progress, rig.store.length],
+    [{ fraction: 0.5, note: "half" }, length],
+    "progress writes nothing",
+  );
+  await rig.clock.advance("1m");
+  rig.restart();
+  const [entry] = rig.history("t");
+  assert.equal([entry?.outcome, entry?.log, entry?.progress], ["DEAD", [line], { fraction: 0.5, note: "half" }]);
+});
+
+test("a run that writes many lines keeps the first and the latest, with one record a second", async () => {
+  const rig = new EngineRig();
+  await rig.add("t", { after: 0 }, async ({ log }) => {
+    for (let n = 1; n <= 600; n++) {
+      log.info(String(n));
+      if (n % 200 === 0) await rig.sleep(1_500);
+    }
+  });
+  await rig.clock.advance("1m");
+  const [{ log = [], droppedLineCount } = {}] = rig.history("t");
+  assert.equal(
+    [log.length, log[9]?.message, log[10]?.message, log[99]?.message, droppedLineCount],
+    [100, "10", "511", "600", 500],
+  );
+  const records = rig.store.entries().flatMap(([, ...all]) => all);
+  assert.is(records.filter(([kind]) => kind === Kind.RUN_LOGGED).length, 3);
+});
+
+test("a worker in any language gives its process, lines and progress with its requests", async () => {
+  const rig = new EngineRig();
+  const { api } = new WorkerRig(rig);
+  await rig.add("t", { after: 0, task: "mail" });
+  for (const process of ["old@box:1", "mailer@box:2"]) {
+    await rig.settle(api.registerWorker({ id: "w", tenant: null, tasks: ["mail"], process }));
+  }
+  const { signal } = new AbortController();
+  const [claim] = await rig.settle(api.claim({ workerId: "w", tasks: ["mail"], max: 1, waitMs: 0, signal }));
+  const { runId = "", fencingToken = 0 } = claim ?? {};
+  const line = { atMs: 5, attempt: 1, level: "info", message: "connect to smtp://ada:hidden@mail" } as const;
+  await rig.settle(api.heartbeat("w", null, [{ runId, fencingToken, log: [line, { ...line, level: "debug" }] }]));
+  await rig.settle(api.heartbeat("other", null, [{ runId, fencingToken, log: [line] }]));
+  const log = [{ ...line, message: "sent" }];
+  await rig.settle(api.report("w", null, [{ runId, fencingToken, outcome: "succeeded", log, progress: 7 }]));
+  const [entry] = rig.history("t");
+  assert.equal([entry?.process?.name, entry?.progress], ["mailer", 7]);
+  assert.equal(
+    entry?.log?.map(({ message }) => message),
+    ["connect to smtp://ada:[redacted]@mail", "sent"],
+  );
+});
+
+test.run();

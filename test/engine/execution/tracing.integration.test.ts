@@ -1,0 +1,194 @@
+/** Spans of attempts, with the real SDK of OpenTelemetry. */
+
+import { createRequire } from "node:module";
+import { join } from "node:path";
+import { SpanKind, SpanStatusCode, trace } from "@opentelemetry/api";
+import { InMemorySpanExporter, NodeTracerProvider, SimpleSpanProcessor } from "@opentelemetry/sdk-trace-node";
+import { equal, is, ok } from "uvu/assert";
+import { Client, Worker } from "../../../src/client.ts";
+import { Kron } from "../../../src/index.ts";
+import type { PgPool } from "../../../src/ports.ts";
+import { VirtualClock } from "../../../src/testing.ts";
+import { adminToken, ServerRig } from "../../client/server-rig.ts";
+import { until } from "../../support/deadline.ts";
+import { PostgresServer, postgresMissing } from "../../support/postgres-server.ts";
+import { quiet } from "../../support/quiet.ts";
+import { freshDirectory, make, silent } from "../../support/runtimes.ts";
+import { suite } from "../../support/suite.ts";
+
+const test = suite("engine/tracing");
+const exporter = new InMemorySpanExporter();
+let isBroken = false;
+const broken = (): void => ok(!isBroken, "the processor is broken");
+const done = () => Promise.resolve();
+const breakable = { onStart: broken, onEnd: broken, forceFlush: done, shutdown: done };
+new NodeTracerProvider({ spanProcessors: [new SimpleSpanProcessor(exporter), breakable] }).register();
+const tracer = trace.getTracer("test");
+
+test.beforeEach(() => exporter.reset());
+
+/** Calls `work` within a span of this name. */
+function within<Result>(name: string, work: () => Promise<Result>): Promise<Result> {
+  return tracer.startActiveSpan(name, (span) => work().finally(() => span.end()));
+}
+
+function attempts() {
+  return exporter.getFinishedSpans().filter(({ name }) => name.startsWith("kron.run"));
+}
+
+/** For each attempt `timer outcome`, and the names of the spans that it is linked to. */
+function account(): string[] {
+  const nameOf = (id: string) => exporter.getFinishedSpans().find((span) => span.spanContext().spanId === id)?.name;
+  const lines = attempts().map(({ attributes, links }) =>
+    [
+      attributes["kron.timer.id"],
+      attributes["kron.outcome"],
+      ...links.map(({ context }) => nameOf(context.spanId)),
+    ].join(" "),
+  );
+  return lines.sort();
+}
+
+function untilAborted({ signal }: { readonly signal: AbortSignal }): Promise<never> {
+  return new Promise((_, reject) => signal.addEventListener("abort", () => reject(signal.reason)));
+}
+
+test("each attempt has a span with its outcome, linked to the span that handed the work over", async () => {
+  const clock = new VirtualClock("2026-01-01T00:00:00Z");
+  await using kron = make({ clock });
+  kron.task("mail", ({ attempt }) => within("query", async () => ok(attempt > 1, "No route")));
+  await kron.start();
+  await within("order", () => kron.tenant("acme").enqueue("mail", 1, { id: "job" }));
+  await within("setup", () => kron.schedule("hourly", { every: "1h" }, silent));
+  await within("button", () => kron.trigger("hourly"));
+  await within("first", () => kron.schedule("slow", { after: "1m", timeout: "1s", retry: false }, untilAborted));
+  await within("second", () => kron.schedule("slow", { after: "2m", timeout: "1s", retry: false }, untilAborted));
+  await kron.schedule("stopped", { after: 0 }, untilAborted);
+  await clock.advance("1s");
+  await kron.cancel("stopped", { abort: true });
+  await clock.advance("90m");
+  equal(account(), [
+    ...["hourly SUCCEEDED", "hourly SUCCEEDED button", "job FAILED order", "job SUCCEEDED order"],
+    ...["slow TIMED_OUT second", "stopped CANCELLED"],
+  ]);
+  const [failed] = attempts().filter(({ name }) => name === "kron.run mail");
+  const { "kron.run.id": _, ...attributes } = failed?.attributes ?? {};
+  equal(attributes, {
+    "kron.timer.id": "job",
+    "kron.tenant": "acme",
+    "kron.task": "mail",
+    "kron.target": "task",
+    "kron.run.is_manual": false,
+    "kron.run.late_ms": 0,
+    "kron.attempt": 1,
+    "kron.outcome": "FAILED",
+    "error.type": "ERR_ASSERTION",
+  });
+  equal(
+    [failed?.kind, failed?.parentSpanContext, failed?.events[0]?.name],
+    [SpanKind.CONSUMER, undefined, "exception"],
+  );
+  equal(failed?.status, { code: SpanStatusCode.ERROR, message: "No route" });
+  const query = exporter.getFinishedSpans().find(({ name }) => name === "query");
+  is(query?.parentSpanContext?.spanId, failed?.spanContext().spanId);
+});
+
+test("a span's status and exception contain no secrets from the error", async () => {
+  await using kron = make({ logger: quiet });
+  kron.task("login", { retry: false }, () => Promise.reject(new Error('Refused: {"password":"hunter2"}')));
+  await kron.start();
+  await (await kron.enqueue("login")).finished();
+  const exported = JSON.stringify(attempts().map(({ status, events }) => [status, events]));
+  equal([exported.includes("Refused"), exported.includes("hunter2")], [true, false]);
+});
+
+test("the link outlasts a restart, from the journal and from a snapshot", async () => {
+  const options = { dataDir: freshDirectory(), clock: new VirtualClock("2026-01-01T00:00:00Z"), logger: quiet };
+  const first = new Kron({ ...options, snapshot: "file" });
+  await first.start();
+  await within("early", () => first.schedule("a", { task: "late", after: "1h", payload: 1 }));
+  await within("early", () => first.trigger("a"));
+  await first.checkpoint();
+  await within("later", () => first.enqueue("late", 2, { id: "b" }));
+  await first.schedule("c", { task: "late", after: "30m" });
+  await first.shutdown();
+  await options.clock.advance("2h");
+  await using second = make(options);
+  second.task("late", silent);
+  await second.start();
+  await options.clock.advance("1m");
+  equal(account(), ["a SUCCEEDED early", "a SUCCEEDED early", "b SUCCEEDED later", "c SUCCEEDED"]);
+  is(
+    attempts().find(({ attributes }) => attributes["kron.timer.id"] === "c")?.attributes["kron.run.late_ms"],
+    90 * 60_000,
+  );
+});
+
+test("the link holds from attached applications and clients to applications and workers", async () => {
+  const rig = new ServerRig();
+  await rig.start();
+  const app = make({ dataDir: join(rig.directory, "data") });
+  app.task("in-app", silent);
+  await app.start({ attach: true });
+  const worker = new Worker(rig.address, { token: adminToken, logger: quiet });
+  const working = worker.task("in-worker", ({ payload }) => ok(payload !== "bad")).run();
+  using client = new Client(rig.address, { token: adminToken });
+  await within("app", () => app.enqueue("in-worker", "bad", { id: "a", retry: false }));
+  await within("client", () => client.enqueue("in-app", 1, { id: "b" }));
+  await within("client", () => client.schedule("c", { task: "in-worker", after: 0 }));
+  await client.schedule("d", { task: "in-app", every: "1h" });
+  await within("client", () => client.trigger("d"));
+  const body = JSON.stringify({ jobs: [{ task: "in-app", id: "e" }], traceparent: "wrong" });
+  const headers = { authorization: `Bearer ${adminToken}`, "content-type": "application/json" };
+  is((await fetch(`http://${rig.address}/v1/jobs`, { method: "POST", headers, body })).status, 200);
+  await until(() => attempts().length === 5, "all attempts have ended");
+  await Promise.all([worker.shutdown(), working, app.shutdown()]);
+  await rig.end();
+  equal(account(), ["a FAILED app", "b SUCCEEDED client", "c SUCCEEDED client", "d SUCCEEDED client", "e SUCCEEDED"]);
+});
+
+test("a command gets the span of its attempt", async () => {
+  await using kron = make();
+  await kron.start();
+  const command = ["sh", "-c", 'echo "$TRACEPARENT" >&2; exit 1'];
+  await kron.schedule("t", { after: 0, command, retry: false });
+  const { error } = await kron.finished("t");
+  const { traceId, spanId } = attempts()[0]?.spanContext() ?? {};
+  is(String(error?.details?.stderr).trim(), `00-${traceId}-${spanId}-01`);
+});
+
+test("a processor that throws fails no run", async () => {
+  await using kron = make();
+  kron.task("break", () => {
+    isBroken = true;
+  });
+  await kron.start();
+  for (const when of ["at the end", "at the start"])
+    is((await (await kron.enqueue("break")).finished()).outcome, "SUCCEEDED", when);
+  isBroken = false;
+});
+
+if (postgresMissing !== undefined) test.skip("the link holds through the outbox", postgresMissing);
+else {
+  test("the link holds through the outbox", async () => {
+    const { Pool } = createRequire(import.meta.url)("pg") as {
+      Pool: new (options: object) => PgPool & { end(): Promise<void> };
+    };
+    const server = await PostgresServer.start("fsync=off");
+    const pool = new Pool({ connectionString: server.url });
+    const kron = make({ outbox: server.url });
+    kron.task("receipt", silent);
+    await kron.start();
+    const transaction = await pool.connect();
+    await transaction.query("begin");
+    await within("checkout", () => kron.within(transaction).enqueue("receipt", 1, { id: "r" }));
+    await transaction.query("commit");
+    transaction.release();
+    await kron.finished("r");
+    await Promise.all([kron.shutdown(), pool.end()]);
+    await server.remove();
+    equal(account(), ["r SUCCEEDED checkout"]);
+  });
+}
+
+test.run();

@@ -1,0 +1,266 @@
+/** A machine without an RTC boots with a clock that is behind, and NTP corrects it later. */
+
+import * as assert from "uvu/assert";
+import { checkState } from "../../../src/core/checks/invariants.ts";
+import type { ScheduleOptions } from "../../../src/core/options/options.ts";
+import { assertAuditFindsNothing } from "../../support/audit-check.ts";
+import { EngineRig, rigStart } from "../../support/engine-rig.ts";
+import { roundsOf, Seeded, seedFromEnvironment } from "../../support/seeded.ts";
+import { suite } from "../../support/suite.ts";
+
+const test = suite("engine/bad-clocks");
+
+const minuteMs = 60_000;
+const hourMs = 60 * minuteMs;
+const dayMs = 24 * hourMs;
+const startMs = Date.parse(rigStart);
+const unsetTimes = ["1970-01-01T00:00:20Z", "2000-01-01T00:00:20Z"] as const;
+const wrongTimes = [...unsetTimes, "2025-06-01T00:00:00Z", "2025-10-01T00:00:00Z"] as const;
+const retry = { maxAttempts: 3, backoff: "fixed", base: "2h", maxDelay: "2h", jitter: false } as const;
+
+/** An engine on a machine whose wall clock may differ from the true time. */
+class Board {
+  readonly rig: EngineRig;
+  readonly runs: { id: string; trueMs: number; scheduledAtMs: number }[] = [];
+  #downMs = 0;
+
+  constructor(shownTime: string = rigStart) {
+    this.rig = new EngineRig({ start: shownTime, quietTurns: 2 });
+    this.#defineTask();
+  }
+
+  get trueMs(): number {
+    return startMs + this.#downMs + this.rig.clock.monotonicMs();
+  }
+
+  /** Cuts the power for `downMs`, then boots showing `shownTime`, or the true time. */
+  async reboot(downMs: number, shownTime?: string | number): Promise<void> {
+    this.rig.crash();
+    this.#downMs += downMs;
+    this.rig.clock.set(shownTime ?? this.trueMs);
+    this.rig.start();
+    this.#defineTask();
+    await this.rig.clock.settle();
+  }
+
+  syncClock(): void {
+    this.rig.clock.set(this.trueMs);
+  }
+
+  /** Timers whose ID starts with `failing` always throw. */
+  add(id: string, options: ScheduleOptions): Promise<unknown> {
+    return this.rig.add(id, { task: "work", retry, ...options });
+  }
+
+  /** Lets a long time pass without waking the engine every 30 seconds. The clock must be right. */
+  async skip(ms: number): Promise<void> {
+    await this.reboot(ms);
+    await this.rig.clock.advance("2m");
+  }
+
+  timesOf(id: string): number[] {
+    return this.runs.filter((run) => run.id === id).map(({ trueMs }) => trueMs);
+  }
+
+  #defineTask(): void {
+    this.rig.task("work", ({ timerId: id, scheduledAtMs }) => {
+      this.runs.push({ id, trueMs: this.trueMs, scheduledAtMs });
+      if (id.startsWith("failing")) throw new Error("Failed on purpose");
+    });
+  }
+}
+
+const schedules: Readonly<Record<string, ScheduleOptions>> = {
+  after: { after: "30d" },
+  at: { at: startMs + 200 * dayMs },
+  delay: { every: "7d" },
+  rate: { every: "7d", overlap: "skip" },
+  cron: { cron: "2 0 * * 0" },
+};
+
+test("existing due times don't move while the clock is behind", async () => {
+  for (const wrongTime of wrongTimes) {
+    for (const isReboot of [true, false]) {
+      const board = new Board();
+      const { rig } = board;
+      for (const [id, options] of Object.entries(schedules)) await board.add(id, options);
+      await board.add("failing", { after: 0 });
+      const dueTimes = () => [
+        ...Object.keys(schedules).map((id) => rig.view(id).nextRunAtMs),
+        ...Array.from(rig.engine.data.runs.values(), ({ retryAtMs }) => retryAtMs),
+      ];
+      const acknowledged = dueTimes();
+      if (isReboot) await board.reboot(10 * minuteMs, wrongTime);
+      else rig.clock.set(wrongTime);
+      await rig.clock.advance("5m");
+      assert.is(rig.engine.data.distrust?.untilMs, startMs);
+      assert.is(rig.warnings.length, 1);
+      board.syncClock();
+      await rig.clock.advance("5m");
+      assert.is(rig.engine.data.distrust, undefined);
+      assert.equal(dueTimes(), acknowledged);
+      assert.is(board.runs.length, 1, wrongTime);
+      assertAuditFindsNothing(rig.store.entries());
+    }
+  }
+});
+
+test("a boot into the gap before the last run isn't taken for a correction", async () => {
+  const board = new Board();
+  await board.skip(150 * dayMs);
+  await board.add("after", { after: "30d" });
+  await board.reboot(hourMs, startMs + 10 * minuteMs);
+  await board.rig.clock.advance("5m");
+  board.syncClock();
+  await board.rig.clock.advance("5m");
+  assert.equal(board.runs, []);
+});
+
+test("delays that start while the clock is behind keep their length", async () => {
+  const boots = [
+    ...wrongTimes.map((time) => [false, time] as const),
+    ...unsetTimes.map((time) => [true, time] as const),
+  ];
+  for (const [isFirstBoot, wrongTime] of boots) {
+    const board = new Board(isFirstBoot ? wrongTime : rigStart);
+    const { rig } = board;
+    await rig.clock.settle();
+    if (!isFirstBoot) await board.reboot(60 * dayMs, wrongTime);
+    const calledAtMs = board.trueMs;
+    for (const [id, options] of Object.entries(schedules)) await board.add(id, options);
+    await board.add("failing", { after: 0 });
+    await board.add("soon", { after: "1m" });
+    await board.add("minutely", { cron: "* * * * *" });
+    await rig.clock.advance("5m");
+    assert.equal(
+      board.runs.map(({ id }) => id),
+      ["failing", "soon"],
+    );
+    board.syncClock();
+    await rig.clock.advance("3m10s");
+    assert.equal(
+      ["after", "delay", "rate"].map((id) => Number(rig.view(id).nextRunAtMs) - calledAtMs),
+      [30 * dayMs, 7 * dayMs, 7 * dayMs],
+    );
+    assert.equal(
+      Array.from(rig.engine.data.runs.values(), ({ retryAtMs }) => retryAtMs - calledAtMs),
+      [2 * hourMs],
+    );
+    assert.equal(
+      board.runs.slice(2).map(({ id, scheduledAtMs }) => [id, (scheduledAtMs - calledAtMs) / minuteMs]),
+      [6, 7, 8].map((minute) => ["minutely", minute]),
+    );
+    assert.equal([rig.view("cron").missedCount, rig.view("minutely").missedCount], [0, 0]);
+    if (!isFirstBoot) assert.is(rig.history("soon")[0]?.finishedAtMs, startMs, "it doesn't expire early");
+    assertAuditFindsNothing(rig.store.entries());
+  }
+});
+
+test("a job scheduled just after the correction isn't moved by it", async () => {
+  const board = new Board(unsetTimes[0]);
+  await board.add("before", { after: "1h" });
+  board.syncClock();
+  await board.add("after", { after: "1h" });
+  await board.rig.clock.advance("1m");
+  for (const id of ["before", "after"]) assert.is(board.rig.view(id).nextRunAtMs, startMs + hourMs);
+});
+
+test("a clock that catches up with the log is trusted again", async () => {
+  const board = new Board();
+  await board.add("minutely", { cron: "* * * * *" });
+  await board.reboot(0, startMs - 10 * minuteMs);
+  await board.rig.clock.advance("9m59s");
+  assert.ok(board.rig.engine.data.distrust);
+  await board.rig.clock.advance("61s");
+  assert.equal([board.rig.engine.data.distrust, board.runs.length], [undefined, 1]);
+});
+
+test("trusting a clock in 1970 writes no negative times", async () => {
+  const board = new Board();
+  const { rig } = board;
+  for (const [id, options] of Object.entries(schedules)) await board.add(id, options);
+  await rig.clock.advance("1h");
+  await board.reboot(0, unsetTimes[0]);
+  assert.is(await rig.settle(rig.engine.clockMonitor.trust()), true);
+  assert.is(await rig.settle(rig.engine.clockMonitor.trust()), false);
+  assert.equal(rig.eventsOf("error"), []);
+  for (const id of ["after", "delay", "rate", "cron"]) assert.ok(Number(rig.view(id).nextRunAtMs) < 31 * dayMs, id);
+});
+
+/** Drives a board through random boots, clock steps, full disks and calls. */
+async function simulate(random: Seeded): Promise<void> {
+  const board = new Board(random.pick([rigStart, ...unsetTimes]));
+  const { rig } = board;
+  /** For each timer: the earliest true time of its first attempt, and the shortest gap between attempts. */
+  const promises = new Map<string, { earliestMs: number; gapMs: number }>();
+  let isWrong = rig.clock.nowMs() !== startMs;
+  // A clock that is behind but later than the whole log can't be detected, so these wait until the log has seen the true time.
+  let detectable: readonly string[] = unsetTimes;
+  const oneShots: string[] = [];
+  await rig.clock.settle();
+  for (let step = 0; step < 40; step++) {
+    const action = random.int(0, 9);
+    if (action <= 1) {
+      isWrong = random.chance(0.7);
+      await board.reboot(random.pick([0, hourMs, 40 * dayMs]), isWrong ? random.pick(detectable) : undefined);
+    } else if (action <= 3) {
+      isWrong = random.chance(0.3);
+      rig.log.isFull = random.chance(0.3);
+      rig.clock.set(isWrong ? random.pick(detectable) : board.trueMs);
+      await rig.clock.advance("31s");
+      rig.log.isFull = false;
+      await rig.clock.advance("2s");
+    } else {
+      const delayMs = random.pick([2 * minuteMs, hourMs, 30 * dayMs]);
+      const earliestMs = board.trueMs + delayMs;
+      const kind = random.pick(["after", "failing", "at", "delay", "rate", "cron"] as const);
+      const id = `${kind}-${step}`;
+      const options: Record<typeof kind, ScheduleOptions> = {
+        after: { after: delayMs },
+        failing: { after: delayMs },
+        at: { at: earliestMs },
+        delay: { every: delayMs },
+        rate: { every: delayMs, overlap: "skip" },
+        cron: { cron: "*/5 * * * *" },
+      };
+      const gapMs = kind === "failing" ? 2 * hourMs : kind === "delay" ? delayMs : 0;
+      promises.set(id, { earliestMs: kind === "cron" ? board.trueMs : earliestMs, gapMs });
+      if (kind === "after" || kind === "at") oneShots.push(id);
+      await board.add(id, options[kind]);
+    }
+    await rig.clock.advance(random.int(0, 3 * minuteMs));
+    if (!isWrong) detectable = wrongTimes;
+  }
+  await board.skip(0);
+  await board.skip(31 * dayMs);
+
+  for (const [id, { earliestMs, gapMs }] of promises) {
+    const times = board.timesOf(id);
+    assert.ok(times.length + rig.view(id).missedCount > 0, `${id} never came due`);
+    for (const [n, trueMs] of times.entries()) {
+      assert.ok(trueMs >= (n === 0 ? earliestMs : Number(times[n - 1]) + gapMs), `attempt ${n} of ${id} ran early`);
+    }
+  }
+  for (const { id, trueMs, scheduledAtMs } of board.runs) {
+    assert.ok(scheduledAtMs <= trueMs, `${id} ran before its due time`);
+    if (id.startsWith("cron"))
+      assert.ok(scheduledAtMs >= Number(promises.get(id)?.earliestMs), `${id} ran for an old date`);
+  }
+  for (const id of oneShots) assert.is(board.timesOf(id).length, 1, id);
+  assert.equal(rig.eventsOf("error"), []);
+  assert.equal(checkState(rig.engine.data), []);
+  assertAuditFindsNothing(rig.store.entries());
+}
+
+test("nothing runs early by the true clock, whatever the boots and corrections", async () => {
+  const isReplay = process.env.KRON_SEED !== undefined;
+  const firstSeed = isReplay ? seedFromEnvironment() : 1;
+  const rounds = isReplay ? 1 : Number(process.env.KRON_ROUNDS ?? roundsOf(40));
+  for (let seed = firstSeed; seed < firstSeed + rounds; seed++) {
+    await simulate(new Seeded(seed)).catch((error: Error) => {
+      throw new Error(`KRON_SEED=${seed}: ${error.stack}`);
+    });
+  }
+});
+
+test.run();

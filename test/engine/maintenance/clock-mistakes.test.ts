@@ -1,0 +1,192 @@
+import * as assert from "uvu/assert";
+import { assertAuditFindsNothing } from "../../support/audit-check.ts";
+import { EngineRig, Work } from "../../support/engine-rig.ts";
+import { RigApp } from "../../support/rig-app.ts";
+import { suite } from "../../support/suite.ts";
+import { WorkerRig } from "../../support/worker-rig.ts";
+
+const test = suite("engine/clock-mistakes");
+
+/** Everything that repeats, each with a run every minute. */
+const minutely = {
+  cron: { cron: "* * * * *" },
+  "cron that may overlap": { cron: "* * * * *", overlap: "allow" },
+  interval: { every: "1m" },
+  pace: { every: "1m", overlap: "skip" },
+} as const;
+
+const steps = ["1h", "1d", "365d"];
+
+for (const [name, options] of Object.entries(minutely)) {
+  test(`a ${name} continues by the right clock after one that was ahead, without repeated runs`, async () => {
+    for (const step of steps) {
+      for (const wrongFor of ["5s", "10m"]) {
+        const rig = new EngineRig();
+        const work = new Work(rig, 0);
+        await rig.add("t", options, work.run);
+        await rig.clock.advance("10m30s");
+        rig.clock.jumpWall(step);
+        await rig.clock.advance(wrongFor);
+        rig.clock.jumpWall(`-${step}`);
+        const before = work.began.length;
+        await rig.clock.advance("10m");
+        assert.ok(Math.abs(work.began.length - before - 10) <= 1, `${step} ${wrongFor}: ${work.began.length - before}`);
+        if (step === "1h") await rig.clock.advance("70m");
+        const scheduled = work.contexts.map(({ scheduledAtMs }) => scheduledAtMs);
+        assert.is(new Set(scheduled).size, scheduled.length, `${step} ${wrongFor}`);
+        assertAuditFindsNothing(rig.store.entries());
+      }
+    }
+  });
+}
+
+test("a one-shot waits until a leap of the clock has lasted a minute, one made since then does not", async () => {
+  const rig = new EngineRig();
+  const [long, short] = [new Work(rig, 0), new Work(rig, 0)];
+  await rig.add("long", { after: "364d" }, long.run);
+  await rig.add("short", { after: "20h" }, short.run);
+  for (const step of ["1d", "365d"]) {
+    rig.clock.jumpWall(step);
+    await rig.clock.advance("5s");
+    rig.clock.jumpWall(`-${step}`);
+    await rig.clock.advance("5m");
+  }
+  assert.equal([long.began, short.began], [[], []]);
+  rig.clock.jumpWall("1d");
+  const soon = new Work(rig, 0);
+  await rig.add("soon", { after: "5s" }, soon.run);
+  await rig.clock.advance("59s");
+  assert.equal([soon.began.length, short.began.length], [1, 0]);
+  await rig.clock.advance("1s");
+  assert.equal([long.began.length, short.began.length], [0, 1]);
+  assertAuditFindsNothing(rig.store.entries());
+});
+
+test("a process that starts while the clock is wrong drops no one-shot, and one that starts later continues once the clock is trusted", async () => {
+  const rig = new EngineRig();
+  const [work, once] = [new Work(rig, 0), new Work(rig, 0)];
+  const add = async (): Promise<void> => {
+    await rig.add("cron", { cron: "* * * * *" }, work.run);
+    await rig.add("once", { after: "30d" }, once.run);
+  };
+  await add();
+  await rig.clock.advance("5m10s");
+  rig.crash();
+  for (const wrongFor of ["5s", "5s", "1s"]) {
+    rig.clock.jumpWall("365d");
+    for (let starts = 0; starts < 2; starts++) {
+      rig.start();
+      await add();
+      await rig.clock.advance(wrongFor);
+      rig.crash();
+    }
+    rig.clock.jumpWall("-365d");
+    rig.start();
+    await add();
+    assert.is(await rig.settle(rig.engine.clockMonitor.trust()), true);
+    const before = work.began.length;
+    await rig.clock.advance("5m");
+    assert.ok(work.began.length >= before + 4, `${work.began.length - before}`);
+    rig.crash();
+  }
+  const scheduled = work.contexts.map(({ scheduledAtMs }) => scheduledAtMs);
+  assert.is(new Set(scheduled).size, scheduled.length);
+  assert.is(rig.view("once").state, "scheduled");
+  assertAuditFindsNothing(rig.store.entries());
+});
+
+test("timers created by a clock that was years ahead wait until the corrected clock is trusted", async () => {
+  const rig = new EngineRig({ start: "2036-01-01T00:00:30Z" });
+  const works = new Map(
+    Object.entries({ ...minutely, once: { after: "30m" } }).map(([id, options]) => [
+      id,
+      { options, work: new Work(rig, 0) },
+    ]),
+  );
+  for (const [id, { options, work }] of works) await rig.add(id, options, work.run);
+  const failing = { every: "1m", overlap: "allow", retry: { base: "20m", maxDelay: "20m", jitter: false } } as const;
+  let failures = 0;
+  await rig.add("failing", failing, () => {
+    failures += 1;
+    throw new Error("no");
+  });
+  await rig.clock.advance("10m");
+  rig.clock.jumpWall("-3652d");
+  await rig.settle(rig.commands.pause("failing"));
+  const failedBefore = failures;
+  await rig.clock.advance("5m");
+  assert.is(works.get("cron")?.work.began.length, 10);
+  await rig.settle(rig.engine.clockMonitor.trust());
+  await rig.clock.advance("10m");
+  for (const id of Object.keys(minutely)) assert.ok(Number(works.get(id)?.work.began.length) >= 20, id);
+  assert.is(failures, failedBefore, "retries keep the rest of their backoff");
+  assert.is(works.get("once")?.work.began.length, 0);
+  await rig.clock.advance("11m");
+  assert.is(works.get("once")?.work.began.length, 1);
+  assert.is(failures, failedBefore + 10);
+  assertAuditFindsNothing(rig.store.entries());
+});
+
+test("a retry from before the clock was ahead keeps its time", async () => {
+  const rig = new EngineRig();
+  await rig.add("t", { after: 0, retry: { base: "1d", maxDelay: "1d", jitter: false } }, () => {
+    throw new Error("Failed on purpose");
+  });
+  const retryTimes = () => Array.from(rig.engine.data.runs.values(), ({ retryAtMs }) => retryAtMs);
+  const before = retryTimes();
+  for (const step of ["1h", "-1h"]) {
+    rig.clock.jumpWall(step);
+    await rig.clock.advance("2m");
+  }
+  assert.equal(
+    [retryTimes(), rig.runEvents("t").filter((event) => event.startsWith("RUN_STARTED")).length],
+    [before, 1],
+  );
+});
+
+test("a clock that is a few seconds late changes nothing", async () => {
+  for (const step of ["1h", "1d", "365d"]) {
+    const rig = new EngineRig();
+    const work = new Work(rig, 0);
+    await rig.add("t", { cron: "* * * * *" }, work.run);
+    await rig.clock.advance("5m30s");
+    rig.clock.jumpWall(`-${step}`);
+    await rig.clock.advance("5s");
+    rig.clock.jumpWall(step);
+    await rig.clock.advance("5m");
+    assert.is(work.began.length, 10, step);
+    assert.is(rig.view("t").missedCount, 0, step);
+  }
+});
+
+test("a worker keeps its run when the process that takes over has a clock years ahead", async () => {
+  const rig = new EngineRig();
+  const work = new WorkerRig(rig);
+  await rig.add("t", { after: 0, task: "mail", timeout: "1h" });
+  const claim = await work.claimOne("w");
+  await rig.clock.advance("5s");
+  rig.clock.jumpWall("365d");
+  work.restart();
+  await rig.clock.advance("10s");
+  const { data, workforce } = rig.engine;
+  const [run = 0] = Array.from(data.runs.values(), ({ id }) => id);
+  assert.is(workforce.leases.get(run)?.stopReason, undefined, "it has not taken too long");
+  assert.equal(await work.succeed("w", claim), ["ok"]);
+});
+
+test("a busy application keeps its run when the new leader's clock is a year ahead", async () => {
+  const rig = new EngineRig();
+  const app = await RigApp.start(rig);
+  await app.add("t", { after: 0, timeout: "1h", grace: "1s" }, new Work(rig, 10_000).run);
+  await rig.clock.advance("5s");
+  rig.clock.jumpWall("365d");
+  rig.restart();
+  await app.connect();
+  app.halt("computing");
+  await rig.clock.advance("8s");
+  await app.wake();
+  await rig.clock.advance("1s");
+  assert.equal(rig.runEvents("t"), ["RUN_DUE 0", "RUN_STARTED 1", "RUN_SUCCEEDED 1"]);
+});
+
+test.run();

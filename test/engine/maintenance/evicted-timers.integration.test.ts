@@ -1,0 +1,313 @@
+import { equal, is, not, ok } from "uvu/assert";
+import type { AnswerOf, InputOf } from "../../../src/api/contract/operations.ts";
+import { carryOut, type ImplementedName } from "../../../src/api/handlers/handlers.ts";
+import { Kind } from "../../../src/core/model/record.ts";
+import { digest } from "../../../src/core/state/digest.ts";
+import { EventHub } from "../../../src/engine/events/event-hub.ts";
+import { assertAuditFindsNothing } from "../../support/audit-check.ts";
+import { EngineRig } from "../../support/engine-rig.ts";
+import { codeOf } from "../../support/runtimes.ts";
+import { suite } from "../../support/suite.ts";
+
+const test = suite("engine/forgotten-timers");
+
+/** A shop whose state keeps 5 ended timers of each group. Its refunds die while the bank is down. */
+class Shop {
+  readonly rig = new EngineRig({ limits: { retiredMax: 5 }, wantsUsualRuns: false });
+  readonly refunded: unknown[] = [];
+  isBankDown = true;
+  #count = 0;
+
+  constructor() {
+    this.giveTasks();
+  }
+
+  giveTasks(): void {
+    this.rig.task("mail", ({ payload }) => payload);
+    this.rig.task("refund", ({ payload }) => {
+      if (this.isBankDown) throw new Error("the bank refuses");
+      this.refunded.push(payload);
+    });
+  }
+
+  ask<Name extends ImplementedName>(name: Name, input: InputOf<Name>): Promise<AnswerOf<Name>> {
+    const { engine, commands, source: history } = this.rig;
+    const events = new EventHub({ has: () => false, emit: () => undefined });
+    return this.rig.settle(carryOut({ engine, commands, history, events }, name, input));
+  }
+
+  async enqueue(task: string, id: string, options: object = {}, tenant?: string): Promise<string | undefined> {
+    const [made] = await this.ask("job.enqueue", { jobs: [{ task, id, retry: false, ...options }], tenant });
+    return made?.action;
+  }
+
+  /** Ends enough jobs of another tenant that all earlier ones of their group are forgotten. Ten of them are refunds. */
+  async goOn(): Promise<void> {
+    for (const [task, length] of [
+      ["refund", 10],
+      ["mail", 1_000],
+      ["mail", 10],
+    ] as const) {
+      const jobs = Array.from({ length }, () => ({ task, id: `${task}:${this.#count++}`, retry: false }));
+      await this.ask("job.enqueue", { jobs, tenant: "busy" });
+    }
+  }
+
+  isInState(id: string): boolean {
+    return this.rig.engine.data.timers.slotOf(id) !== undefined;
+  }
+
+  async ids(filter: InputOf<"timer.list">): Promise<string[]> {
+    return (await this.ask("timer.list", { tenant: "", ...filter })).map(({ id }) => id);
+  }
+}
+
+test("a dead job stays listed, is not made again, and is retried with its payload, however many jobs end after it", async () => {
+  const shop = new Shop();
+  await shop.enqueue("refund", "refund:42", { payload: { order: 42 } });
+  await shop.goOn();
+  shop.rig.restart();
+  shop.giveTasks();
+  not(shop.isInState("refund:42"));
+  equal([await shop.ids({}), await shop.ids({ state: ["dead"] })], [["refund:42"], ["refund:42"]]);
+  is(await shop.enqueue("refund", "refund:42", { payload: { order: 42 } }), "unchanged");
+  is(await codeOf(() => shop.enqueue("mail", "refund:42")), "KRON_ID_TAKEN");
+  shop.isBankDown = false;
+  const retries = await Promise.allSettled([1, 2].map(() => shop.ask("timer.retry", { id: "refund:42" })));
+  equal([retries.map(({ status }) => status), shop.refunded], [["fulfilled", "rejected"], [{ order: 42 }]]);
+  shop.isBankDown = true;
+  await shop.goOn();
+  not(shop.isInState("refund:42"));
+  equal([await shop.ids({ state: ["dead"] }), await shop.ids({ state: ["completed"] })], [[], ["refund:42"]]);
+  is(await codeOf(() => shop.ask("timer.retry", { id: "refund:42" })), "KRON_TIMER_STATE");
+  assertAuditFindsNothing(shop.rig.store.entries());
+});
+
+test("a retry of a one-shot that has new work repeats the work that died, and the new work runs once", async () => {
+  const shop = new Shop();
+  for (const id of ["alone", "selected"]) {
+    await shop.enqueue("refund", id, { payload: `old ${id}` });
+    await shop.rig.clock.advance("1s");
+    await shop.ask("timer.schedule", { id, options: { task: "refund", after: "1h", payload: `new ${id}` } });
+  }
+  shop.isBankDown = false;
+  await shop.ask("timer.retry", { id: "alone" });
+  await shop.rig.clock.settle();
+  await shop.ask("selection.change", { action: "retry", task: "refund" });
+  await shop.rig.clock.advance("2h");
+  equal(shop.refunded, ["old alone", "old selected", "new alone", "new selected"]);
+});
+
+test("each question about a job has the same answer after it has left the state, and after it is back", async () => {
+  const shop = new Shop();
+  await shop.enqueue("mail", "sent", { payload: [1], tags: ["customer:4711"], timeout: "1m" });
+  await shop.enqueue("refund", "dead", { payload: "own" });
+  await shop.enqueue("refund", "twice", { payload: "first" });
+  await shop.rig.clock.advance("1m");
+  await shop.ask("timer.trigger", { id: "twice", payload: "second" });
+  const options = { task: "mail", at: "2025-01-01T00:00:00Z", misfire: "skip" };
+  await shop.ask("timer.schedule", { id: "missed", options });
+  const ids = ["dead", "missed", "sent", "twice"];
+  const answers = async () => ({
+    each: await Promise.all(
+      ids.map(async (id) => [
+        await shop.ask("timer.get", { id }),
+        await shop.ask("timer.history", { id }),
+        await shop.ask("run.wait", { id }),
+        await shop.ask("timer.next", { id }),
+        await shop.ask("run.list", { timerId: id }),
+      ]),
+    ),
+    all: await shop.ask("timer.list", { tenant: "", prefix: "" }),
+    tagged: await shop.ids({ tags: ["customer:4711"] }),
+    page: await shop.ids({ task: "refund", cursor: "dead", limit: 1 }),
+    missed: await shop.ids({ state: ["missed"] }),
+  });
+  const before = await answers();
+  equal([before.all.length, before.tagged, before.page, before.missed], [4, ["sent"], ["twice"], ["missed"]]);
+  await shop.goOn();
+  not(ids.some((id) => shop.isInState(id)));
+  equal(await answers(), before);
+  for (const id of ids) await shop.rig.settle(Promise.resolve(shop.rig.engine.ended.restore(id)));
+  ok(ids.every((id) => shop.isInState(id)));
+  equal(await answers(), before);
+  shop.isBankDown = false;
+  await shop.ask("timer.retry", { id: "twice" });
+  equal(shop.refunded, ["second"]);
+});
+
+test("a one-shot that is done is remembered however many others end, and not repeated", async () => {
+  const shop = new Shop();
+  let charged = 0;
+  const charge = () => shop.rig.add("charge", { at: "2026-01-01T00:00:01Z" }, () => charged++);
+  await charge();
+  await shop.rig.clock.advance("2s");
+  await shop.goOn();
+  not(shop.isInState("charge"));
+  is((await charge()).action, "unchanged");
+  await shop.rig.clock.advance("1m");
+  is(charged, 1);
+});
+
+test("cancel frees an ended id, and tenants do not share them", async () => {
+  const shop = new Shop();
+  await shop.enqueue("mail", "job");
+  await shop.goOn();
+  is(await shop.enqueue("mail", "job", {}, "acme"), "created");
+  const jobs = [
+    { task: "mail", id: "new" },
+    { task: "refund", id: "job" },
+  ];
+  equal([await codeOf(() => shop.ask("job.enqueue", { jobs })), shop.isInState("new")], ["KRON_ID_TAKEN", false]);
+  is((await shop.ask("timer.cancel", { id: "job" })).changed, true);
+  is(await shop.enqueue("refund", "job"), "created");
+});
+
+test("a selection retries dead jobs that have left the state, and its dry run writes nothing", async () => {
+  const shop = new Shop();
+  for (let n = 0; n < 8; n++) await shop.enqueue("refund", `refund:${n}`, { payload: n });
+  await shop.goOn();
+  shop.isBankDown = false;
+  const selection = { action: "retry", error: "bank", tenant: "" } as const;
+  const entries = shop.rig.store.length;
+  is((await shop.ask("selection.change", { ...selection, dryRun: true })).changedCount, 8);
+  is(shop.rig.store.length, entries);
+  is((await shop.ask("selection.change", { ...selection, ids: ["refund:7"] })).changedCount, 1);
+  is((await shop.ask("selection.change", selection)).changedCount, 7);
+  // A selection pauses by the real clock, so its runs may begin after `ask` has resolved.
+  await shop.rig.clock.settle();
+  equal(shop.refunded, [7, 0, 1, 2, 3, 4, 5, 6]);
+});
+
+test("ids are free when history has dropped their rows, dead ones last, and on a follower alike", async () => {
+  const shop = new Shop();
+  const { rig } = shop;
+  await shop.enqueue("mail", "sent");
+  await shop.enqueue("refund", "dead");
+  await shop.goOn();
+  const again = async () => [await shop.enqueue("mail", "sent"), await shop.enqueue("refund", "dead")];
+  rig.source.droppedThrough = { jobs: 500, dead: 1 };
+  await rig.clock.advance("1m");
+  equal(await again(), ["created", "unchanged"]);
+  rig.source.droppedThrough = { jobs: 500, dead: 2 };
+  await rig.clock.advance("1m");
+  equal(await again(), ["unchanged", "created"]);
+  const follower = new EngineRig({ limits: { retiredMax: 5 }, isFollower: true });
+  follower.replicate(rig);
+  is(digest(follower.engine.data), digest(rig.engine.data));
+});
+
+test("a change waits for the record that forgets its timer, and then restores it", async () => {
+  const shop = new Shop();
+  const { rig } = shop;
+  for (let n = 0; n < 5; n++) await shop.enqueue("refund", `refund:${n}`, { payload: n });
+  rig.log.isHeld = true;
+  const sixth = shop.enqueue("refund", "refund:5");
+  while (rig.engine.data.retired.size < 6) {
+    await rig.clock.settle();
+    rig.log.commit();
+  }
+  shop.isBankDown = false;
+  ok(shop.isInState("refund:0"));
+  const retried = shop.ask("timer.retry", { id: "refund:0" });
+  await rig.clock.settle();
+  rig.log.isHeld = false;
+  rig.log.commit();
+  await rig.settle(Promise.all([sixth, retried]));
+  ok(rig.store.entries().some(([, first]) => first?.[0] === Kind.TIMER_RESTORED));
+  equal(shop.refunded, [0]);
+});
+
+test("jobs that succeed push no dead or cancelled timer out of the state, and large payloads leave it early", async () => {
+  const shop = new Shop();
+  const rig = new EngineRig();
+  Object.assign(shop, { rig });
+  shop.giveTasks();
+  await shop.enqueue("refund", "dead");
+  await rig.add("cancelled", { every: "1h" });
+  await shop.ask("timer.cancel", { id: "cancelled" });
+  rig.task("store", () => undefined);
+  const payload = new Uint8Array(40_000);
+  for (let from = 0; from < 1_000; from += 200) {
+    const jobs = Array.from({ length: 200 }, (_, n) => ({ task: "store", id: `t${from + n}`, payload }));
+    await shop.ask("job.enqueue", { jobs });
+  }
+  equal(
+    ["dead", "cancelled", "t0", "t999"].map((id) => shop.isInState(id)),
+    [true, true, false, true],
+  );
+});
+
+test("due jobs come before the forgetting of ended ones, up to a limit, and only while no timers are added", async () => {
+  /** The most ended timers in the state while 3,000 jobs are executed, and those at the end. */
+  const endedCounts = async (isAdding: boolean): Promise<[most: number, last: number]> => {
+    const rig = new EngineRig({ limits: { retiredMax: 500 }, concurrency: 4, wantsUsualRuns: false });
+    const shop = Object.assign(new Shop(), { rig });
+    const { retired } = rig.engine.data;
+    for (let from = 0; from < 3_000; from += 1_000) {
+      await shop.ask("job.enqueue", {
+        jobs: Array.from({ length: 1_000 }, (_, n) => ({ task: "t", id: `t${from + n}` })),
+      });
+    }
+    let most = 0;
+    let count = 0;
+    rig.task("t", () => {
+      most = Math.max(most, retired.size);
+      count += 1;
+      if (isAdding && count % 500 === 0) void rig.schedule(`new${count}`, { after: "1h" }, () => undefined);
+    });
+    await rig.clock.advance(1);
+    is(count, 3_000);
+    return [most, retired.size];
+  };
+  const [most, last] = await endedCounts(false);
+  ok(most > 2_000 && most < 2_900, `${most} ended timers`);
+  ok(last < 1_500, `${last} are left`);
+  const [mostWhileAdding] = await endedCounts(true);
+  ok(mostWhileAdding < 2_000, `${mostWhileAdding} ended timers`);
+});
+
+test("after a burst the oldest timers are forgotten, but not one that has run again meanwhile", async () => {
+  const rig = new EngineRig({ limits: { retiredMax: 2_000 }, concurrency: 64, wantsUsualRuns: false });
+  const shop = Object.assign(new Shop(), { rig });
+  for (let from = 0; from < 11_000; from += 1_000) {
+    const jobs = Array.from({ length: 1_000 }, (_, n) => ({ task: "t", id: `t${from + n}` }));
+    await shop.ask("job.enqueue", { jobs });
+  }
+  let count = 0;
+  rig.task("t", () => {
+    if (++count === 10_500) void shop.ask("timer.trigger", { id: "t7000" });
+  });
+  await rig.clock.advance(1);
+  is(count, 11_001);
+  equal(
+    ["t0", "t6999", "t7000", "t7001", "t9500"].map((id) => shop.isInState(id)),
+    [false, false, true, false, true],
+  );
+});
+
+test("ended timers are forgotten as fast as they end, also if thousands end with each write", async () => {
+  const [underWay, total] = [6_000, 24_000];
+  const rig = new EngineRig({ limits: { retiredMax: 500 }, concurrency: underWay, wantsUsualRuns: false });
+  const { retired } = rig.engine.data;
+  let most = 0;
+  let count = 0;
+  const add = (): void => void rig.schedule(`t${count++}`, { after: 0, task: "t" });
+  rig.task("t", () => {
+    most = Math.max(most, retired.size);
+    if (count < total) add();
+  });
+  while (count < underWay) add();
+  await rig.clock.advance(1);
+  is(count, total);
+  ok(most <= underWay, `${most} ended timers`);
+});
+
+test("a log with few ended timers has no record about them", async () => {
+  const shop = new Shop();
+  for (let n = 0; n < 5; n++) await shop.enqueue("mail", `mail:${n}`);
+  const kinds = shop.rig.store.entries().flatMap(([, ...records]) => records.map(([kind]) => kind));
+  not(kinds.includes(Kind.TIMERS_FORGOTTEN));
+});
+
+test.run();

@@ -1,0 +1,739 @@
+import * as assert from "uvu/assert";
+import { checkState } from "../../../src/core/checks/invariants.ts";
+import type { DeadJob, Notification } from "../../../src/core/model/notification.ts";
+import { Kind } from "../../../src/core/model/record.ts";
+import type { NotifyOptions } from "../../../src/core/options/notify-options.ts";
+import { Alerts } from "../../../src/core/state/alerts.ts";
+import { digest } from "../../../src/core/state/digest.ts";
+import { Jobs, readJobTimer } from "../../../src/engine/commands/jobs.ts";
+import { assertAuditFindsNothing } from "../../support/audit-check.ts";
+import { EngineRig, type RigOptions, rigStart } from "../../support/engine-rig.ts";
+import { suite } from "../../support/suite.ts";
+
+const test = suite("notifications");
+const http = "https://hooks.example/s3cret";
+const nightly = { cron: "0 2 * * *", retry: false } as const;
+const never = (): Promise<void> => new Promise(() => undefined);
+
+/** An engine with a web hook that the test controls. */
+class Rig extends EngineRig {
+  /** What the hook has accepted, with the time. */
+  readonly sent: (Notification & { readonly time: string })[] = [];
+  hook: "answers" | "fails" | "hangs" = "answers";
+
+  static with(rule: NotifyOptions = {}, options: RigOptions = {}): Rig {
+    return new Rig({ notify: [{ http, ...rule }], ...options });
+  }
+
+  override start(): void {
+    super.start();
+    this.targets.onStart = (attempt) => {
+      const time = new Date(this.clock.nowMs()).toISOString().slice(11, 19);
+      if (this.hook === "answers") this.sent.push({ ...(attempt.order.payload as Notification), time });
+      attempt.onAbort = () => attempt.end({ kind: "failed", error: new Error("no answer") });
+      if (this.hook === "fails") attempt.end({ kind: "failed", error: new Error("500") });
+      if (this.hook === "answers") attempt.end({ kind: "succeeded", result: undefined });
+    };
+  }
+
+  /** Each notification as `time event count timers`. */
+  get lines(): string[] {
+    return this.sent.map(
+      ({ time, event, count, timers }) => `${time} ${event} ${count} ${timers.map((one) => one.timerId)}`,
+    );
+  }
+
+  get jobCount(): number {
+    const { timers } = this.engine.data;
+    return Array.from({ length: timers.slotCount }, (_, slot) => timers.idOf(slot)).filter((id) =>
+      id?.startsWith("kron:"),
+    ).length;
+  }
+
+  async enqueue(id: string, options: object): Promise<void> {
+    const job = { ...readJobTimer("job", options, this.engine.recurrences, this.clock.nowMs()), id };
+    await this.settle(new Jobs(this.engine).enqueue([job]));
+  }
+
+  /** Jobs of the task `mail`, which throws its payload. */
+  async mail(id: string, payload?: string, more: object = {}): Promise<void> {
+    this.task("mail", (context) => (context.payload === undefined ? "sent" : failWith(String(context.payload))()));
+    await this.enqueue(id, { task: "mail", retry: false, payload, ...more });
+  }
+
+  check(): void {
+    assert.equal(checkState(this.engine.data), []);
+    assertAuditFindsNothing(this.store.entries());
+  }
+}
+
+function failWith(message: string): () => never {
+  return () => {
+    throw Object.assign(new Error(message), message === "timeout" && { code: "ETIMEDOUT" });
+  };
+}
+
+test("notify tells of a dead run after its last attempt, and of the next success", async () => {
+  const rig = Rig.with({ name: "shop" });
+  await rig.add("import", { cron: "0 2 * * *" }, failWith("No stock at postgres://ada:pw@db/shop"));
+  await rig.clock.advance("3h");
+  await rig.add("import", { cron: "0 2 * * *" });
+  await rig.clock.advance("2d");
+  assert.equal(rig.lines, ["02:01:40 dead 1 import", "02:00:10 recovered 1 import"]);
+  const [dead, well] = rig.sent.map(({ text }) => text.replace(/run_\w+/, "RUN").split("\n"));
+  assert.equal(dead, [
+    "shop: import has failed",
+    "Error: No stock at postgres://ada:[redacted]@db/shop",
+    "due 2026-01-01 02:00:00 UTC, RUN",
+  ]);
+  assert.equal(well, ["shop: import has recovered", "the problem started 2026-01-01 02:01:30 UTC"]);
+  rig.check();
+});
+
+test("notify shows no part of a password at the end of an error that it cuts", async () => {
+  const rig = Rig.with();
+  await rig.mail("m", `${"x".repeat(470)} postgres://ada:s3cret-and-long@db/shop`);
+  await rig.clock.advance("1m");
+  assert.match(rig.sent[0]?.text ?? "", "x postgres://…\n");
+});
+
+test("notify gathers a hundred failures of one cause in one message", async () => {
+  const rig = Rig.with();
+  for (let n = 0; n < 100; n++) await rig.mail(`m${n}`, `Mailbox ${n} is full`);
+  await rig.mail("acme\u241fother", "timeout");
+  await rig.clock.advance("1m");
+  assert.equal(rig.lines, ["00:00:10 dead 100 m0", "00:00:10 dead 1 other"]);
+  assert.match(
+    rig.sent[0]?.text ?? "",
+    /^Kron: 100 mail jobs have failed\nError: Mailbox 0 is full\nfirst: m0, due .*$/,
+  );
+  assert.match(rig.sent[1]?.text ?? "", "other (task mail, tenant acme) has failed");
+  assert.is(rig.sent[1]?.error?.code, "ETIMEDOUT");
+  rig.check();
+});
+
+test("notify lets many causes share one message, and forgets causes that are over", async () => {
+  const rig = Rig.with();
+  for (const letter of "abcdefghijklmno") await rig.mail(letter, `error ${letter}`);
+  await rig.clock.advance("1h");
+  assert.equal(rig.lines.slice(9), ["00:00:10 dead 1 j", "00:00:10 dead 5 k"]);
+  assert.match(rig.sent[10]?.text ?? "", "First of several errors: Error: error k");
+  await rig.mail("z", "error z");
+  assert.is(rig.engine.data.alerts.gatherings.size, 1);
+});
+
+test("a relapse is reported promptly, and its recovery must then last for the repeat interval", async () => {
+  const rig = Rig.with();
+  let count = 0;
+  await rig.add("poll", { every: "1m", retry: false }, () =>
+    ++count % 2 === 1 && count < 12 ? failWith("down")() : 0,
+  );
+  await rig.clock.advance("1h");
+  assert.equal(rig.lines, [
+    "00:01:10 dead 1 poll",
+    "00:02:10 recovered 1 poll",
+    "00:03:10 dead 1 poll",
+    "00:18:10 dead 4 poll",
+    "00:27:10 recovered 1 poll",
+  ]);
+});
+
+test("notify counts a task as well a minute after a success, unless a job dies", async () => {
+  const rig = Rig.with();
+  await rig.add("t", { after: 0, retry: false }, failWith("down"));
+  await rig.mail("a", "down");
+  await rig.mail("b");
+  await rig.add("t", { after: 0 });
+  await rig.clock.advance("30s");
+  await rig.mail("c", "down");
+  await rig.clock.advance("30m");
+  await rig.mail("d");
+  await rig.clock.advance("2m");
+  assert.equal(rig.lines, [
+    "00:00:10 dead 2 t,a",
+    "00:00:21 recovered 1 t",
+    "00:15:10 dead 1 c",
+    "00:31:40 recovered 1 d",
+  ]);
+  assert.match(rig.sent[3]?.text ?? "", "Kron: task mail has recovered");
+});
+
+test("a timer that fails among a task's jobs is reported promptly, with its own error", async () => {
+  const rig = Rig.with({ on: ["dead"] });
+  await rig.add("payroll", { cron: "10 0 1 * *", retry: false }, failWith("ftp://ada:pw@bank refused 192.0.2.7"));
+  await rig.add("report", { cron: "10 0 1 * *", retry: false }, failWith("ftp://ada:pw@bank refused 192.0.2.8"));
+  for (let n = 0; n < 36; n++) {
+    await rig.mail(`m${n}`, "ftp://ada:pw@db refused 10.0.0.5");
+    await rig.clock.advance("20s");
+  }
+  await rig.clock.advance("1h");
+  assert.equal(rig.lines, ["00:00:10 dead 1 m0", "00:10:10 dead 2 payroll,report", "00:15:10 dead 35 m1"]);
+  assert.match(rig.sent[1]?.text ?? "", /192\.0\.2\.7\npayroll: .*\nreport: .*192\.0\.2\.8$/);
+  assert.not.match(JSON.stringify(rig.sent), ":pw@");
+  rig.check();
+});
+
+test("every recurring timer in a storm is named, up to a limit, and each repeats only after the interval", async () => {
+  const rig = Rig.with({ on: ["dead"] });
+  for (let n = 0; n < 530; n++) await rig.add(`t${n}`, { cron: "1,2,3 0 * * *", retry: false }, failWith("down"));
+  await rig.clock.advance("15m");
+  assert.is(rig.sent.length, 26);
+  assert.is(new Set(rig.sent.flatMap(({ timers }) => timers.map(({ timerId }) => timerId))).size, 520);
+  assert.equal(
+    rig.sent.filter(({ hasMoreTimers }) => hasMoreTimers).map(({ count }) => count),
+    [30],
+  );
+  await rig.clock.advance("1h");
+  assert.is(rig.sent.length, 52);
+  assert.match(rig.sent[26]?.text ?? "", /\nt\d+, 2 times, first: due/);
+});
+
+test("a storm of one-shots doesn't crowd out a recurring timer or a task", async () => {
+  const rig = Rig.with({ on: ["dead"] });
+  for (let n = 0; n < 100; n++) await rig.add(`once:${n}`, { after: 0, retry: false }, failWith("down"));
+  await rig.add("payroll", { every: "1m", retry: false }, failWith("down"));
+  await rig.clock.advance("1m");
+  for (const id of ["a", "b"]) await rig.mail(id, "down");
+  await rig.clock.advance("30s");
+  assert.equal(rig.lines.slice(4), ["00:01:10 dead 3 payroll,a"]);
+  assert.match(rig.sent[4]?.text ?? "", "\n2 mail jobs, first: a, due");
+});
+
+test("a slow rule delays neither the alerts nor the recoveries of another", async () => {
+  for (const other of [http, `${http}/2`]) {
+    const digestRule = { http, name: "digest", gather: "1h" };
+    const rig = new Rig({ notify: [digestRule, { http: other, name: "pager", gather: 0, match: ["payroll"] }] });
+    await rig.mail("m", "down");
+    await rig.add("payroll", { after: 0, retry: false }, failWith("down"));
+    await rig.add("payroll", { after: "1m" });
+    await rig.clock.advance("3h");
+    assert.equal(
+      rig.lines.map((line, at) => `${rig.sent[at]?.name} ${line}`),
+      [
+        "pager 00:00:00 dead 1 payroll",
+        "pager 00:01:00 recovered 1 payroll",
+        "digest 01:00:00 dead 2 m,payroll",
+        "digest 02:00:01 recovered 1 payroll",
+      ],
+    );
+  }
+});
+
+test("a task hasn't recovered because of an older job, another tenant's job, or a success amid failing attempts", async () => {
+  const rig = Rig.with({ on: ["recovered"] });
+  rig.task("sync", async ({ payload }) => (payload === "fail" ? failWith("down")() : rig.sleep(payload as number)));
+  await rig.enqueue("older", { task: "sync", payload: 5_000 });
+  await rig.enqueue("dies", { task: "sync", payload: "fail", retry: false });
+  await rig.clock.advance("5m");
+  await rig.enqueue("acme\u241fother", { task: "sync", payload: 0 });
+  await rig.clock.advance("5m");
+  await rig.enqueue("fluke", { task: "sync", payload: 0 });
+  await rig.clock.advance("1s");
+  await rig.enqueue("retries", { task: "sync", payload: "fail", retry: { base: "1h" } });
+  await rig.clock.advance("5m");
+  assert.equal(rig.lines, []);
+  await rig.enqueue("fine", { task: "sync", payload: 0 });
+  await rig.clock.advance("5m");
+  assert.equal(rig.lines, ["00:16:11 recovered 1 fine"]);
+});
+
+test("a timer hasn't recovered while its slow run is still going", async () => {
+  const rig = Rig.with();
+  let count = 0;
+  await rig.add("t", { every: "1m", overlap: "allow" }, () => ++count === 2 && rig.sleep(630_000));
+  await rig.clock.advance("1h");
+  assert.equal(rig.lines, ["00:03:10 slow 1 t", "00:12:40 recovered 1 t"]);
+});
+
+/** Adds timers that run only when the returned function triggers them. */
+async function manualTimers(rig: Rig, ...ids: string[]) {
+  let isFailing = true;
+  for (const id of ids) await rig.add(id, { every: "30d", retry: false }, () => isFailing && failWith("down")());
+  return async (id: string, outcome: "fails" | "succeeds", wait: string): Promise<void> => {
+    isFailing = outcome === "fails";
+    await rig.settle(rig.commands.trigger(id, undefined, 0));
+    await rig.clock.advance(wait);
+  };
+}
+
+test("a recovery that hasn't been sent is withdrawn when the timer fails again", async () => {
+  const rig = Rig.with();
+  const run = await manualTimers(rig, "a", "b", "c");
+  for (const id of ["a", "b", "c"]) await run(id, "fails", "1m");
+  await run("a", "succeeds", "1s");
+  await run("b", "succeeds", "1s");
+  await run("a", "fails", "1m");
+  await run("c", "succeeds", "1s");
+  await run("c", "fails", "1h");
+  assert.equal(rig.lines.slice(3), ["00:03:10 recovered 1 b", "00:03:12 dead 1 a", "00:04:12 dead 1 c"]);
+  rig.check();
+});
+
+test("a channel that was down never hears a stale recovery", async () => {
+  const rig = Rig.with();
+  const run = await manualTimers(rig, "t");
+  await run("t", "fails", "1h");
+  rig.hook = "fails";
+  await run("t", "succeeds", "1h");
+  await run("t", "fails", "1s");
+  rig.hook = "answers";
+  await rig.clock.advance("1h");
+  assert.equal(
+    rig.sent.map(({ event }) => event),
+    ["dead", "dead", "dead"],
+  );
+  rig.check();
+});
+
+test("a recovery waits until its problem has been delivered", async () => {
+  const rig = Rig.with();
+  const run = await manualTimers(rig, "t");
+  rig.hook = "fails";
+  await run("t", "fails", "1h");
+  await run("t", "fails", "1s");
+  await run("t", "succeeds", "1s");
+  rig.hook = "answers";
+  await rig.clock.advance("1h");
+  assert.equal(
+    rig.sent.map(({ event }) => event),
+    ["dead", "dead", "recovered"],
+  );
+});
+
+test("a notification that's sent again after a crash has the same key and body", async () => {
+  const rig = Rig.with({ on: ["dead"] });
+  rig.hook = "hangs";
+  await rig.mail("a", "down");
+  await rig.clock.advance("11s");
+  await rig.mail("b", "down");
+  const { idempotencyKey, payload } = rig.targets.attempts[0]?.order ?? {};
+  rig.hook = "answers";
+  rig.crash();
+  rig.start();
+  await rig.clock.advance("1m");
+  const again = rig.targets.attempts.at(-1)?.order;
+  assert.equal([again?.idempotencyKey, again?.payload, rig.sent.length], [idempotencyKey, payload, 1]);
+  await rig.clock.advance("1h");
+  assert.equal(
+    rig.sent.map(({ timers }) => timers[0]?.timerId),
+    ["a", "b"],
+  );
+});
+
+test("alerts about a timer without a handler say how to stop them", async () => {
+  const rig = Rig.with({ on: ["missed"] });
+  await rig.declare("old", { cron: "*/5 * * * *" });
+  rig.restart();
+  await rig.clock.advance("1h");
+  assert.ok(rig.sent.length > 0);
+  for (const { text } of rig.sent) assert.match(text, "kron timer cancel");
+});
+
+test("expect tells once of a timer without a success in time, whatever the reason", async () => {
+  const rig = Rig.with({ on: ["late", "recovered"] });
+  const expect = { within: "2h" };
+  await rig.add("in-time", { ...nightly, expect }, () => rig.sleep(7_199_000));
+  await rig.add("slow", { ...nightly, expect }, () => rig.sleep(7_260_000));
+  await rig.add("dies", { ...nightly, expect }, failWith("down"));
+  await rig.add("no-process", { ...nightly, expect, task: "nobody" });
+  await rig.add("hangs", { at: "2026-01-01T02:00:00Z", expect }, never);
+  await rig.clock.advance("5h");
+  assert.equal(rig.lines, ["04:00:10 late 4 slow,dies,no-process,hangs", "04:01:10 recovered 1 slow"]);
+  assert.match(rig.sent[0]?.text ?? "", "slow: due 2026-01-01 02:00:00 UTC, no success within 2h");
+  assert.ok(rig.warnings.includes("dies: it is late, and has not succeeded when it was expected to"));
+  await rig.clock.advance("1d");
+  assert.equal(rig.lines.slice(2), ["04:00:10 late 1 slow", "04:01:10 recovered 1 slow"]);
+  rig.check();
+});
+
+test("expect accepts a later run that succeeds in time", async () => {
+  const rig = Rig.with({ on: ["late"] });
+  let count = 0;
+  await rig.add(
+    "t",
+    { every: "10m", retry: false, expect: { within: "25m" } },
+    () => ++count % 3 === 0 || failWith("down")(),
+  );
+  await rig.clock.advance("3h");
+  assert.equal(rig.lines, []);
+});
+
+test("expect notices a success that is in the log before its deadline is", async () => {
+  const rig = Rig.with({ on: ["late"] });
+  await rig.add("t", { after: 0, expect: { within: "1s" } }, never);
+  const [run] = rig.engine.data.runs.values();
+  rig.crash();
+  rig.store.append([
+    Date.parse(rigStart) + 2_000,
+    [Kind.RUN_SUCCEEDED, run?.id ?? 0, run?.token ?? 0, 1, 0, null, null],
+  ]);
+  rig.start();
+  await rig.clock.advance("1m");
+  assert.equal(rig.lines, ["00:00:12 late 1 t"]);
+});
+
+test("notify tells of runs that come late or not at all, as the machine was off", async () => {
+  const rig = Rig.with();
+  const declare = async (): Promise<void> => {
+    await rig.declare("import", nightly);
+    await rig.declare("hourly", { cron: "30 * * * *", misfire: "skip", expect: { within: "1d" } });
+  };
+  await declare();
+  await rig.declare("reminder", { after: "1h" });
+  rig.crash();
+  await rig.clock.advance("9h");
+  rig.start();
+  await declare();
+  await rig.clock.advance("1h");
+  assert.equal(rig.lines, [
+    "09:00:10 late 1 import",
+    "09:00:10 missed 9 hourly",
+    "09:00:21 recovered 1 import",
+    "09:30:10 recovered 1 hourly",
+  ]);
+  assert.match(rig.sent[0]?.text ?? "", "due 2026-01-01 02:00:00 UTC, did not start on time");
+  assert.match(rig.sent[1]?.text ?? "", /hourly did not run 9 times\nfirst: due .*Reason: too late to run/s);
+  rig.check();
+});
+
+test("notify is silent about what a user has paused or cancelled", async () => {
+  const rig = Rig.with();
+  const options = { ...nightly, expect: { within: "1h" } };
+  for (const id of ["paused", "caught-up"]) {
+    await rig.add(id, options);
+    await rig.settle(rig.commands.pause(id));
+  }
+  await rig.add("cancelled", { after: 0, onDead: "tell" }, () => rig.sleep(1_000).then(failWith("down")));
+  await rig.add("aborted", { after: 0, grace: 0 }, never);
+  await rig.settle(rig.commands.cancel("cancelled", false));
+  await rig.settle(rig.commands.cancel("aborted", true));
+  await rig.clock.advance("9h");
+  await rig.settle(rig.commands.resume("paused"));
+  await rig.settle(rig.commands.resume("caught-up", true));
+  await rig.clock.advance("2d");
+  assert.is(rig.jobCount, 0);
+});
+
+test("a pause of everything makes no timer late or missed, and holds no notification", async () => {
+  const rig = Rig.with();
+  const expect = { within: "1h" };
+  await rig.add("runs-afterwards", { ...nightly, expect });
+  await rig.add("is-missed", { ...nightly, expect, misfire: "skip" });
+  await rig.add("no-expect", { ...nightly, misfire: "skip" });
+  await rig.add("ends-in-it", { after: 0, expect }, () => rig.sleep(7_200_000));
+  await rig.add("dies-in-it", { after: 0, retry: false }, () => rig.sleep(60_000).then(failWith("down")));
+  await rig.add("hangs", { after: 0, expect }, never);
+  await rig.settle(rig.engine.ledger.ask([Kind.ALL_PAUSED, "", 0, ""]));
+  await rig.clock.advance("9h");
+  await rig.settle(rig.engine.ledger.ask([Kind.ALL_RESUMED, "", 0]));
+  await rig.clock.advance("30m");
+  // The end of the pause of a tenant gives other timers no more time.
+  rig.engine.ledger.propose([Kind.ALL_PAUSED, "acme", 0, ""]);
+  await rig.settle(rig.engine.ledger.ask([Kind.ALL_RESUMED, "acme", 0]));
+  await rig.clock.advance("1d");
+  assert.equal(rig.lines, ["00:01:10 dead 1 dies-in-it", "10:00:10 late 1 hangs"]);
+  rig.check();
+});
+
+test("an occurrence that is skipped for an overlap does not excuse the run before it", async () => {
+  const rig = Rig.with({ on: ["late", "missed"] });
+  const options = { cron: "0 * * * *", overlap: "skip" } as const;
+  await rig.add("hangs", { ...options, expect: { within: "90m" } }, never);
+  await rig.add("no-expect", options, never);
+  await rig.clock.advance("5h");
+  assert.equal(rig.lines, ["02:30:10 late 1 hangs"]);
+});
+
+test("a pause does not make a late timer late again", async () => {
+  const rig = Rig.with();
+  await rig.add("t", { every: "1h", task: "nobody" });
+  await rig.clock.advance("2h");
+  await rig.settle(rig.commands.pause("t"));
+  await rig.settle(rig.commands.resume("t"));
+  await rig.clock.advance("5h");
+  assert.equal(rig.lines, ["01:15:10 late 1 t"]);
+});
+
+test("notify tells once of a run that takes twice as long as the longest success", async () => {
+  const rig = Rig.with();
+  const minutes = [10, 5, 19, 50];
+  await rig.add("t", { cron: "0 * * * *" }, () => rig.sleep((minutes.shift() ?? 0) * 60_000));
+  rig.task("export", ({ payload }) => rig.sleep(payload as number));
+  await rig.enqueue("quick", { task: "export", payload: 0 });
+  await rig.clock.advance(1);
+  await rig.enqueue("long", { task: "export", payload: 600_000 });
+  await rig.clock.advance("5h");
+  assert.equal(rig.lines, [
+    "00:01:10 slow 1 long",
+    "00:10:10 recovered 1 long",
+    "04:38:10 slow 1 t",
+    "04:50:10 recovered 1 t",
+  ]);
+  assert.match(rig.sent[2]?.text ?? "", /started 2026-01-01 04:00:00 UTC, run_\w+; the longest success took 19m/);
+  assert.is(rig.engine.data.alerts.slowRuns.size, 0);
+});
+
+test("notify tells each channel once, of the events and timers of its rules", async () => {
+  const notify: NotifyOptions[] = [
+    { http, name: "billing", on: ["dead", "recovered"], match: ["bill:*", "mail"] },
+    { http, name: "again", on: ["dead"], match: ["bill:a"] },
+    { http: `${http}/2`, name: "ends", on: ["recovered"], match: ["other"] },
+    { http: `${http}/3`, name: "late", on: ["late", "recovered"] },
+  ];
+  const rig = new Rig({ notify });
+  for (const id of ["bill:a", "other"]) await rig.add(id, { after: 0, retry: false }, failWith("down"));
+  await rig.mail("m", "down");
+  await rig.add("other", { after: 0 });
+  await rig.clock.advance("1m");
+  assert.equal(rig.lines, ["00:00:10 dead 2 bill:a,m", "00:00:10 recovered 1 other"]);
+  assert.equal(
+    rig.sent.map(({ name }) => name),
+    ["billing", "ends"],
+  );
+});
+
+test("one failure makes a job for each channel, and one for onDead", async () => {
+  const rig = new Rig({ notify: [{ http }, { http: `${http}/2` }] });
+  await rig.mail("m", "down", { onDead: "tell" });
+  await rig.clock.advance("1m");
+  assert.equal([rig.lines, rig.jobCount], [["00:00:10 dead 1 m", "00:00:10 dead 1 m"], 3]);
+  rig.check();
+});
+
+test("expect of a job counts in place of that of its task, and ends with the option", async () => {
+  const rig = new Rig();
+  rig.engine.taskDefaults.set("nobody", { expect: { within: "1h" } });
+  await rig.enqueue("own", { task: "nobody", expect: { within: "1m" } });
+  await rig.enqueue("of-task", { task: "nobody" });
+  const lateIds = () => rig.warnings.filter((line) => line.includes("is late")).map((line) => line.split(":")[0]);
+  await rig.clock.advance("59m");
+  assert.equal(lateIds(), ["own"]);
+  await rig.clock.advance("2m");
+  assert.equal(lateIds(), ["own", "of-task"]);
+  const other = new Rig();
+  await other.add("t", { every: "1h", expect: { within: "1m" } });
+  await other.add("t", { every: "1h" });
+  assert.is(other.engine.data.definitions.hasAlerts, false);
+});
+
+test("a notification is made with its cause, and sent once by whichever engine leads next", async () => {
+  const rig = Rig.with();
+  await rig.add("t", { after: 0, retry: false }, failWith("down"));
+  assert.is(rig.store.entries().at(-1)?.at(-1)?.toString().split(",")[0], String(Kind.RUN_FAILED));
+  rig.crash();
+  const next = new Rig({ isFollower: true });
+  next.replicate(rig);
+  assert.is(digest(next.engine.data), digest(rig.engine.data));
+  next.engine.step("lead");
+  await next.clock.advance("1m");
+  next.restart();
+  await next.clock.advance("1h");
+  assert.equal([rig.lines, next.lines], [[], ["00:00:10 dead 1 t"]]);
+  assert.match(next.warnings.join(), "the rules of an earlier start stay in use");
+});
+
+test("notify: [] removes the rules, and equal rules are not written again", async () => {
+  const rig = Rig.with();
+  for (const notify of [rig.notify, []]) {
+    await rig.clock.settle();
+    rig.notify = notify;
+    rig.restart();
+  }
+  await rig.add("t", { after: 0, retry: false }, failWith("down"));
+  const records = rig.store.entries().flatMap(([, ...own]) => own);
+  assert.equal([records.filter(([kind]) => kind === Kind.RULES_DECLARED).length, rig.jobCount], [2, 0]);
+});
+
+test("a hook that fails for a day makes one job, and the next one has the rest of the count", async () => {
+  const rig = Rig.with({ on: ["dead"] });
+  rig.hook = "fails";
+  await rig.add("t", { every: "10m", retry: false }, failWith("down"));
+  await rig.clock.advance("1d");
+  assert.is(rig.jobCount, 1);
+  rig.hook = "answers";
+  await rig.settle(rig.commands.cancel("t", false));
+  await rig.clock.advance("30m");
+  assert.equal(
+    rig.sent.map(({ count }) => count),
+    [1, 143],
+  );
+  rig.check();
+});
+
+test("cancelling a stuck notification keeps its follow-up only while the rule exists", async () => {
+  for (const hasRule of [true, false]) {
+    const rig = Rig.with({ on: ["dead"] });
+    rig.hook = "fails";
+    await rig.add("other", { at: "2030-01-01T00:00:00Z", onDead: "cleanup" });
+    await rig.mail("a", "down");
+    await rig.clock.advance("11s");
+    await rig.mail("b", "down");
+    if (!hasRule) await rig.settle(rig.engine.ledger.ask([Kind.RULES_DECLARED, "application", []]));
+    const [stuck] = rig.engine.data.alerts.gatherings.values();
+    await rig.settle(rig.commands.cancel(stuck?.id ?? "", false));
+    rig.hook = "answers";
+    await rig.clock.advance("1h");
+    assert.equal(
+      rig.sent.map(({ timers }) => timers[0]?.timerId),
+      hasRule ? ["b"] : [],
+    );
+    rig.check();
+  }
+});
+
+test("a hook that hangs for hours makes one job, also if runs die while it is sent", async () => {
+  const rig = Rig.with({ on: ["dead"] });
+  rig.hook = "hangs";
+  await rig.add("t", { every: "9s", retry: false }, failWith("down"));
+  await rig.clock.advance("1h");
+  assert.is(rig.jobCount, 1);
+  await rig.settle(rig.commands.cancel("t", false));
+  rig.hook = "answers";
+  await rig.clock.advance("1h");
+  assert.equal(
+    rig.sent.map(({ count }) => count),
+    [2, 398],
+  );
+  rig.check();
+});
+
+test("what happens while a notification is sent is in the next one, which waits from the last attempt", async () => {
+  const rig = Rig.with({ on: ["dead"] });
+  rig.hook = "fails";
+  await rig.mail("a", "down");
+  await rig.clock.advance("11s");
+  rig.hook = "hangs";
+  await rig.clock.advance("5s");
+  await rig.mail("b", "down");
+  await rig.mail("c", "down");
+  rig.targets.attempts.at(-1)?.end({ kind: "succeeded", result: undefined });
+  rig.hook = "answers";
+  await rig.clock.advance("1h");
+  assert.equal(rig.lines, ["00:15:15 dead 2 b"]);
+  rig.check();
+});
+
+test("a hook that hangs delays no timer, and a notification needs no free slot", async () => {
+  const rig = Rig.with({ on: ["dead"] }, { concurrency: 1 });
+  rig.hook = "hangs";
+  await rig.add("t", { after: 0, retry: false }, failWith("down"));
+  await rig.add("u", { after: "11s", retry: false }, failWith("timeout"));
+  await rig.add("holds-the-slot", { after: "12s" }, never);
+  await rig.clock.advance("12s");
+  assert.equal([rig.targets.attempts.length, rig.view("holds-the-slot").state], [1, "running"]);
+  rig.hook = "answers";
+  await rig.clock.advance("20m");
+  assert.equal(rig.lines, ["00:00:21 dead 1 u", "00:00:25 dead 1 t"]);
+});
+
+test("a notification that dies causes no other one", async () => {
+  const rig = new Rig({ notify: [{ task: "alert" }] });
+  const texts: string[] = [];
+  rig.task("alert", ({ payload }) => {
+    texts.push((payload as Notification).text);
+    throw Object.assign(new Error("down"), { name: "NonRetriableError" });
+  });
+  await rig.enqueue("own", { task: "alert", payload: { text: "own" } });
+  await rig.clock.advance("1h");
+  assert.equal([texts.length, rig.jobCount], [2, 1]);
+  assert.match(texts[1] ?? "", "own (task alert) has failed");
+});
+
+test("notify does not gather in a job that a user has cancelled or replaced, or that a wrong clock has put off", async () => {
+  const rig = Rig.with({ repeat: 0 });
+  const latestId = (): string => [...rig.engine.data.alerts.gatherings.values()][0]?.id ?? "";
+  await rig.mail("a", "down");
+  await rig.settle(rig.commands.cancel(latestId(), false));
+  await rig.mail("b", "down");
+  // The API rejects the reserved ID, so replace the job with a record.
+  await rig.add("own", { at: "2026-02-01T00:00:00Z" });
+  const { timers } = rig.engine.data;
+  const [replaced, own] = [timers.slotOf(latestId()), timers.slotOf("own")] as [number, number];
+  await rig.settle(
+    rig.engine.ledger.ask([Kind.TIMER_UPDATED, timers.reference(replaced), timers.definition.get(own), 0, -1, null]),
+  );
+  await rig.mail("c", "down");
+  const { gatherings } = rig.engine.data.alerts;
+  for (const [key, one] of gatherings) gatherings.set(key, { ...one, dueMs: one.dueMs + 86_400_000 });
+  await rig.mail("d", "down");
+  await rig.clock.advance("1m");
+  assert.equal(rig.lines, ["00:00:10 dead 1 c", "00:00:10 dead 1 d"]);
+});
+
+test("notify makes no job where there is no room for a timer", async () => {
+  const rig = Rig.with({}, { limits: { timersMax: 1 } });
+  await rig.mail("a", "down");
+  assert.equal([rig.view("a").state, rig.jobCount], ["dead", 0]);
+});
+
+test("Alerts keeps at most 10,000 troubles, and restores its lists", async () => {
+  const rig = Rig.with();
+  await rig.mail("a", "down");
+  await rig.mail("b");
+  const { alerts } = rig.engine.data;
+  alerts.slowRuns.add(7);
+  const copy = new Alerts();
+  copy.restore(alerts.lists() ?? [[], [], [], [], [], []]);
+  assert.equal([copy.lists(), copy.nextWellMs, copy.rules], [alerts.lists(), alerts.nextWellMs, alerts.rules]);
+  const trouble = { sinceMs: 1, toldAtMs: 1, afterToken: 0, holdMs: 0 };
+  const [oldest = ""] = copy.troubles.keys();
+  for (let n = 1; n < 10_000; n++) copy.noteTrouble(`timer ${n}`, trouble);
+  assert.is(copy.troubles.size, 10_000);
+  copy.noteTrouble("one more", trouble);
+  assert.equal([copy.troubles.size, copy.troubles.has(oldest), copy.troubles.has("one more")], [9_000, false, true]);
+});
+
+test("onDead gives a dead job with its error to another task once, also after a crash", async () => {
+  const rig = new Rig();
+  rig.engine.taskDefaults.set("mail", { onDead: "tell" });
+  await rig.mail("acme\u241fm", "down", { retry: { maxAttempts: 2, base: 0 } });
+  await rig.mail("well");
+  rig.restart();
+  const given: DeadJob[] = [];
+  // Its own `onDead` must not count, or the two tasks would never end.
+  rig.engine.taskDefaults.set("tell", { onDead: "mail", maxAttempts: 1 });
+  rig.task("tell", ({ payload }) => failWith(String(given.push(payload as DeadJob)))());
+  await rig.clock.advance("1h");
+  const runId = rig.history("acme\u241fm")[0]?.runId;
+  const error = { name: "Error", message: "down" };
+  const scheduledAtMs = Date.parse(rigStart);
+  assert.equal(given, [{ timerId: "m", task: "mail", runId, scheduledAtMs, attempts: 2, error, payload: "down" }]);
+  assert.equal([rig.view(`acme\u241fkron:dead:${runId}`).state, rig.engine.data.timers.size], ["dead", 3]);
+  rig.check();
+});
+
+test("onDead of a timer comes before that of its task, and leaves out a payload that is too large", async () => {
+  const rig = new Rig();
+  const given: DeadJob[] = [];
+  rig.engine.taskDefaults.set("mail", { onDead: "other", expect: { within: "1h" } });
+  rig.task("tell", ({ payload }) => void given.push(payload as DeadJob));
+  await rig.mail("large", "x".repeat(262_000), { onDead: "tell" });
+  await rig.add("callback", { after: 0, retry: false, onDead: "tell" }, failWith("down"));
+  await rig.clock.advance("1s");
+  assert.equal(
+    given.map(({ payload, payloadOmitted }) => [payload, payloadOmitted]),
+    [
+      [undefined, true],
+      [undefined, undefined],
+    ],
+  );
+  const { definition, timer } = rig.row("large");
+  assert.equal([definition.expectMs, timer.options.expect, timer.options.onDead], [3_600_000, undefined, "tell"]);
+});
+
+test("heartbeat has two steps for each run, however many attempts it has", async () => {
+  const rig = new Rig();
+  const options = { after: 0, heartbeat: http, retry: { base: 0 } };
+  await rig.add("well", options, ({ attempt }) => attempt === 2 || failWith("down")());
+  await rig.add("dead", options, failWith("down"));
+  await rig.add("waits", { ...options, task: "later" });
+  await rig.add("plain", { after: 0 });
+  rig.task("later", () => undefined, { concurrency: 1 });
+  await rig.clock.advance("1s");
+  const steps = rig.heartbeats.map(({ timerId, step }) => `${timerId} ${step}`);
+  assert.equal(steps, ["well start", "well success", "dead start", "dead failure", "waits start", "waits success"]);
+  assert.is(new Set(rig.heartbeats.map(({ runKey }) => runKey)).size, 3);
+  assert.is(rig.view("well").options.heartbeat, "https://[redacted]");
+});
+
+test.run();

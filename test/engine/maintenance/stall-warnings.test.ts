@@ -1,0 +1,177 @@
+import * as assert from "uvu/assert";
+import { EngineRig } from "../../support/engine-rig.ts";
+import { RigApp } from "../../support/rig-app.ts";
+import { suite } from "../../support/suite.ts";
+
+const test = suite("engine/stall-warnings");
+
+test("timers without a callback are reported soon after the start", async () => {
+  const rig = new EngineRig();
+  await rig.add("hourly", { every: "1h" });
+  for (let user = 1; user <= 6; user++) await rig.add(`remind:${user}`, { after: "3s" });
+  rig.restart();
+  await rig.add("hourly", { every: "1h" });
+  await rig.clock.advance("1m");
+  const [error, ...others] = rig.eventsOf("warning");
+  assert.is(error?.code, "KRON_CALLBACK_MISSING");
+  assert.match(error?.message ?? "", /^6 timers have no callback, so they cannot run: remind:1, .*, remind:5, …$/);
+  assert.match(error?.hint ?? "", "kron.task(name, callback)");
+  assert.is(rig.warnings.length, 1);
+  assert.equal(others, []);
+  assert.is(rig.view("remind:1").state, "orphaned");
+});
+
+test("many timers are checked for callbacks in several turns, and all are reported at once", async () => {
+  const rig = new EngineRig();
+  await Promise.all(Array.from({ length: 25_000 }, (_, n) => rig.add(`t${n}`, { every: "1d" })));
+  rig.restart();
+  await rig.clock.advance("1m");
+  assert.match(rig.eventsOf("warning")[0]?.message ?? "", /^25000 timers have no callback/);
+  assert.is(rig.warnings.length, 1);
+});
+
+test("a task without a process is reported: at the start, when a job has waited, and at once if it was mistyped", async () => {
+  const rig = new EngineRig();
+  await rig.add("digest", { task: "digest", cron: "0 8 * * *" });
+  await rig.add("tick", { every: "10s" });
+  rig.restart();
+  await rig.add("tick", { every: "10s" });
+  await rig.clock.advance("6s");
+  rig.task("remind", () => undefined);
+  for (const id of ["a", "b"]) await rig.add(id, { task: "print", after: 0 });
+  await rig.clock.advance("1m");
+  await rig.add("c", { task: "remnid", after: "1d" });
+  await rig.add("d", { task: "remnid", after: "1d" });
+  rig.task("print", () => undefined);
+  await rig.clock.advance("1m");
+  const told = rig.eventsOf("warning").map(({ code, message, hint }) => [code, message, hint]);
+  assert.equal(told, [
+    [
+      "KRON_TASK_MISSING",
+      'No process has the task "digest", so one timer cannot run',
+      'Call kron.task("digest", …) at each start, or start a process that has the task',
+    ],
+    [
+      "KRON_TASK_MISSING",
+      'No process has the task "print", so 2 timers cannot run',
+      'Call kron.task("print", …) at each start, or start a process that has the task',
+    ],
+    ["KRON_TASK_MISSING", 'No process has the task "remnid", so one timer cannot run', 'Did you mean "remind"?'],
+  ]);
+  assert.equal(
+    ["digest", "a", "c"].map((id) => rig.view(id).state),
+    ["orphaned", "completed", "orphaned"],
+  );
+});
+
+test("runs that hold all slots are reported after another run has waited for a minute, and again each time", async () => {
+  const rig = new EngineRig({ concurrency: 2 });
+  const release: (() => void)[] = [];
+  const hang = () => new Promise<void>((resolve) => void release.push(resolve));
+  await rig.add("backup", { cron: "0 * * * *" });
+  for (let round = 1; round <= 2; round++) {
+    for (const id of ["hook:1", "hook:2"]) await rig.add(id, { after: 0 }, hang);
+    await rig.clock.advance("1h2m");
+    const errors = rig.eventsOf("warning");
+    assert.is(errors.length, round);
+    assert.is(errors.at(-1)?.code, "KRON_SLOTS_TAKEN");
+    assert.match(
+      errors.at(-1)?.message ?? "",
+      /^2 runs hold all slots, and 1 timers wait for one: hook:1\/run_\w+, hook:2/,
+    );
+    assert.is(rig.view("backup").state, "waiting");
+    for (const end of release.splice(0)) end();
+    await rig.clock.advance("1m");
+    assert.is(rig.view("backup").state, "scheduled");
+  }
+});
+
+test("work that was due before a start, or because the clock was set, is reported only after it has waited", async () => {
+  const rig = new EngineRig({ concurrency: 1 });
+  const codes = () => rig.eventsOf("warning").map(({ code }) => code);
+  rig.task("mail", () => undefined);
+  await rig.add("mail", { task: "mail", after: "30s" });
+  for (const id of ["a", "b"]) await rig.add(id, { every: "1h", module: "./job.js" });
+  rig.crash();
+  await rig.clock.advance("2h");
+  rig.start();
+  await rig.clock.advance("4s");
+  assert.equal(codes(), []);
+  await rig.clock.advance("46s");
+  assert.equal(codes(), ["KRON_TASK_MISSING"]);
+  rig.clock.jumpWall("3h");
+  await rig.clock.advance("50s");
+  assert.equal(codes(), ["KRON_TASK_MISSING"]);
+  await rig.clock.advance("1m");
+  assert.equal(codes(), ["KRON_TASK_MISSING", "KRON_SLOTS_TAKEN"]);
+});
+
+test("runs that hold all slots are also reported after the clock was set back", async () => {
+  const rig = new EngineRig({ concurrency: 1 });
+  rig.clock.jumpWall("-1h");
+  for (const id of ["a", "b"]) await rig.add(id, { after: 0, module: "./job.js" });
+  await rig.clock.advance("2m");
+  assert.is(rig.eventsOf("warning")[0]?.code, "KRON_SLOTS_TAKEN");
+});
+
+test("a write that does not end is reported as the cause, and not runs that hold the slots", async () => {
+  const rig = new EngineRig({ concurrency: 1 });
+  for (const id of ["a", "b"]) await rig.add(id, { after: "1s" });
+  rig.log.isHeld = true;
+  await rig.clock.advance("2m");
+  const [error] = rig.eventsOf("warning");
+  assert.is(error?.message, "No run begins, as the last starts are not durable yet, and 1 timers wait");
+});
+
+test("a run that continues after its timeout is not reported, as it holds no slot", async () => {
+  const rig = new EngineRig({ concurrency: 1 });
+  const hang = () => new Promise<void>(() => undefined);
+  await rig.add("overdue", { cron: "* * * * *", overlap: "skip", timeout: "1s" }, hang);
+  await rig.clock.advance("2m");
+  for (const id of ["hook", "backup"]) await rig.add(id, { after: 0 }, hang);
+  await rig.clock.advance("2m");
+  const [error] = rig.eventsOf("warning");
+  assert.match(error?.message ?? "", /^1 runs hold all slots, and 1 timers wait for one: hook\/run_\w+$/);
+});
+
+test("runs that fill the only process with a callback are reported, too", async () => {
+  const rig = new EngineRig();
+  const hang = () => new Promise(() => undefined);
+  await rig.add("elsewhere", { after: 0 }, hang);
+  const app = await RigApp.start(rig, { concurrency: 1 });
+  for (const id of ["hook", "backup"]) await app.add(id, { after: "1s" }, hang);
+  await app.add("manual", { every: "1d" }, hang);
+  await rig.clock.advance("2s");
+  await rig.settle(rig.commands.trigger("manual", undefined, 0));
+  const { scheduler } = rig.engine;
+  assert.equal([scheduler.waitingCount, scheduler.dueCount(rig.clock.nowMs())], [1, 1], "each is counted once");
+  await rig.clock.advance("2m");
+  const [error, ...others] = rig.eventsOf("warning");
+  assert.is(error?.code, "KRON_SLOTS_TAKEN");
+  assert.match(error?.message ?? "", /^1 runs fill process 7, and 2 timers wait for a slot there: hook\/run_\w+$/);
+  assert.equal(others, []);
+});
+
+test("at the level debug, a due timer that waits is logged with the reason; at other levels no line is made", async () => {
+  for (const isOn of [true, false]) {
+    const lines = new Set<string>();
+    const debug = (fields: object): void => void lines.add(Object.values(fields).join(": "));
+    const rig = new EngineRig({ concurrency: 1, logger: { debug, isLevelEnabled: () => isOn } });
+    await rig.add("busy", { after: "1s", overlap: "queue" }, () => rig.sleep(60_000));
+    await rig.add("second", { after: "2s" });
+    await rig.add("idle", { after: "1h" });
+    await rig.add("alone", { after: "3s" });
+    rig.leave("alone");
+    await rig.clock.advance("4s");
+    await rig.settle(rig.commands.trigger("busy", undefined, 0));
+    await rig.clock.advance("5s");
+    const expected = [
+      "second: all slots are taken",
+      "busy: other runs of it come first",
+      "alone: no process has its callback",
+    ];
+    assert.equal([...lines], isOn ? expected : []);
+  }
+});
+
+test.run();

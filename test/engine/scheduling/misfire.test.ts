@@ -1,0 +1,275 @@
+import * as assert from "uvu/assert";
+import { Kind } from "../../../src/core/model/record.ts";
+import type { ScheduleOptions } from "../../../src/core/options/options.ts";
+import { assertAuditFindsNothing } from "../../support/audit-check.ts";
+import { EngineRig, Work } from "../../support/engine-rig.ts";
+import { suite } from "../../support/suite.ts";
+import { WorkerRig } from "../../support/worker-rig.ts";
+
+const test = suite("engine/misfire");
+
+const minute = 60_000;
+const skip: ScheduleOptions = { every: "1m", overlap: "allow", misfire: "skip" };
+const once: ScheduleOptions = { every: "1m", overlap: "allow", misfire: "once" };
+const all: ScheduleOptions = { every: "1m", overlap: "allow", misfire: "all" };
+
+/** The executed runs, by nominal minute since the start, with their counts of missed occurrences. */
+function ran(work: Work): string[] {
+  return work.contexts.map(({ scheduledAtMs, missedCount }) => {
+    const at = (scheduledAtMs - Date.parse("2026-01-01T00:00:00Z")) / minute;
+    return missedCount === 0 ? `${at}` : `${at} missed ${missedCount}`;
+  });
+}
+
+/** Ways in which ten minutes (with ten occurrences) pass without anything being run. */
+const gaps: Record<string, (rig: EngineRig, options: ScheduleOptions, work: Work) => Promise<void>> = {
+  down: async (rig, options, work) => {
+    rig.crash();
+    await rig.clock.advance("10m");
+    rig.start();
+    await rig.add("t", options, work.run);
+  },
+  paused: async (rig) => {
+    await rig.settle(rig.commands.pause("t"));
+    await rig.clock.advance("10m");
+    await rig.settle(rig.commands.resume("t", true));
+  },
+  asleep: async (rig) => {
+    rig.clock.suspend("10m");
+    await rig.clock.advance("30s");
+  },
+  "clock ahead": async (rig) => {
+    rig.clock.jumpWall("10m");
+    await rig.clock.advance("30s");
+  },
+};
+
+for (const [name, gap] of Object.entries(gaps)) {
+  for (const [options, expected, missed] of [
+    [skip, ["10 missed 9"], 9],
+    [once, ["10 missed 9"], 9],
+    [all, ["1", "2", "3", "4", "5", "6", "7", "8", "9", "10"], 0],
+    [{ ...all, misfire: { mode: "all", max: 3 } }, ["8 missed 7", "9", "10"], 7],
+    [{ ...all, misfire: { mode: "all", within: "4m" } }, ["7 missed 6", "8", "9", "10"], 6],
+    [{ ...once, misfire: { mode: "once", within: "10s" } }, [], 10],
+  ] as const) {
+    test(`${JSON.stringify(options.misfire)} after ten minutes ${name}`, async () => {
+      const rig = new EngineRig();
+      const work = new Work(rig, 10);
+      await rig.add("t", options, work.run);
+      await rig.clock.advance("15s");
+      await gap(rig, options, work);
+      await rig.clock.advance("10s");
+      assert.equal(ran(work), expected);
+      assert.is(rig.view("t").missedCount, missed);
+      await rig.clock.advance("1m");
+      assert.is(ran(work).at(-1), "11", "and the next one is on its grid");
+    });
+  }
+}
+
+test("skip still runs occurrences that are less than a minute late", async () => {
+  const rig = new EngineRig();
+  const work = new Work(rig, 10);
+  await rig.add("t", { every: "1h", overlap: "allow", misfire: "skip" }, work.run);
+  rig.crash();
+  rig.clock.suspend("1h");
+  await rig.clock.advance("59s");
+  rig.start();
+  await rig.add("t", { every: "1h", overlap: "allow", misfire: "skip" }, work.run);
+  await rig.clock.advance("1s");
+  assert.equal(ran(work), ["60"]);
+});
+
+test("overload: what finds no slot in time is judged by the misfire policy", async () => {
+  const rig = new EngineRig({ concurrency: 1 });
+  const hog = new Work(rig, 5 * minute + 30_000);
+  const work = new Work(rig, 10);
+  await rig.add("hog", { after: "30s" }, hog.run);
+  await rig.add("t", once, work.run);
+  await rig.clock.advance("5m");
+  assert.is(rig.engine.scheduler.dueCount(rig.clock.nowMs()), 1, "the backlog is visible");
+  await rig.clock.advance("2m");
+  assert.equal(ran(work), ["6 missed 5", "7"]);
+});
+
+test("all with delay: each of the backlog runs, one after the other", async () => {
+  const rig = new EngineRig();
+  const work = new Work(rig, 1_000);
+  const options: ScheduleOptions = { cron: "* * * * *", misfire: "all" };
+  await rig.add("t", options, work.run);
+  rig.crash();
+  await rig.clock.advance("3m10s");
+  rig.start();
+  await rig.add("t", options, work.run);
+  await rig.clock.advance("10s");
+  assert.equal(ran(work), ["1", "2", "3"]);
+  assert.is(work.executingMost, 1);
+  assert.is(rig.view("t").skippedCount, 0);
+});
+
+test("at and after that passed while down run at the start, but a declared at of days ago is missed", async () => {
+  const rig = new EngineRig();
+  const work = new Work(rig, 10);
+  await rig.add("at", { at: "2026-01-01T06:00:00Z" }, work.run);
+  await rig.add("after", { after: "2h" }, work.run);
+  rig.crash();
+  rig.clock.suspend("7h");
+  rig.start();
+  await rig.add("at", { at: "2026-01-01T06:00:00Z" }, work.run);
+  await rig.add("after", { after: "2h" }, work.run);
+  await rig.add("old", { at: "2025-12-30T00:00:00Z" }, work.run);
+  await rig.add("past", { at: "2025-12-31T20:00:00Z" }, work.run);
+  await rig.clock.advance("1s");
+  assert.equal(rig.account("at"), ["SUCCEEDED @21600"]);
+  assert.equal(rig.account("after"), ["SUCCEEDED @7200"]);
+  assert.equal(rig.account("old"), ["MISSED(late) @-172800"]);
+  assert.equal(rig.account("past"), ["SUCCEEDED @-14400"]);
+  for (const id of ["at", "after", "past"]) assert.is(rig.view(id).state, "completed");
+  assert.is(rig.view("old").state, "missed");
+});
+
+test("one-shots run however late, unless they have a limit or were declared long after their time", async () => {
+  for (const target of [{}, { task: "mail" }]) {
+    const rig = new EngineRig();
+    const at = rig.clock.nowMs() + 3_600_000;
+    const work = {
+      after: { after: "1h" },
+      at: { at },
+      "for a day": { at, misfire: { within: "1d" } },
+      "on time": { at, misfire: "skip" },
+    } as const;
+    const declareAll = async (): Promise<void> => {
+      for (const [id, options] of Object.entries(work)) await rig.declare(id, { ...options, ...target });
+    };
+    await declareAll();
+    rig.crash();
+    rig.clock.suspend("40d");
+    rig.start();
+    await declareAll();
+    rig.task("mail", () => undefined);
+    await rig.clock.advance("2m");
+    const old = { at: "2025-12-30T00:00:00Z", ...target };
+    await rig.declare("declared", old);
+    await rig.declare("with a limit", { ...old, misfire: { within: "100d" } });
+    await rig.add("requested", old);
+    await rig.clock.advance("1s");
+    for (const id of ["after", "at"]) assert.equal(rig.account(id), ["SUCCEEDED @3600"], id);
+    for (const id of ["for a day", "on time"]) assert.equal(rig.account(id), ["MISSED(late) @3600"], id);
+    for (const id of ["requested", "with a limit"]) assert.equal(rig.account(id), ["SUCCEEDED @-172800"], id);
+    assert.equal(rig.account("declared"), ["MISSED(late) @-172800"]);
+    assert.is((await rig.declare("declared", old)).action, "unchanged");
+    assertAuditFindsNothing(rig.store.entries());
+  }
+});
+
+test("what was missed is in the log, and its timer is not completed until a run by hand succeeds", async () => {
+  const rig = new EngineRig();
+  const timers = {
+    once: { after: "1h", misfire: "skip", retry: false },
+    "new year": { cron: "0 0 12 1 1 ? 2026" },
+    hourly: { cron: "0 * * * *" },
+  } as const;
+  const failsIfAsked = ({ payload }: { readonly payload: unknown }): void => assert.is.not(payload, "fail");
+  for (let start = 0; start < 2; start++) {
+    for (const [id, options] of Object.entries(timers)) await rig.declare(id, options, failsIfAsked);
+    if (start === 1) break;
+    rig.crash();
+    rig.clock.suspend("2d");
+    rig.start();
+  }
+  await rig.clock.advance("2m");
+  assert.equal(rig.warnings.toSorted(), [
+    "hourly: 47 runs from 2026-01-01T01:00:00.000Z on were missed; it was too late to run, see the option misfire",
+    "new year: the run of 2026-01-01T12:00:00.000Z was missed; it was too late to run, see the option misfire",
+    "once: the run of 2026-01-01T01:00:00.000Z was missed; it was too late to run, see the option misfire",
+  ]);
+  assert.equal([rig.view("once").state, rig.view("new year").state], ["missed", "missed"]);
+  for (const [payload, state] of [
+    ["fail", "missed"],
+    ["work", "completed"],
+  ]) {
+    await rig.settle(rig.commands.trigger("once", payload, 4));
+    await rig.clock.advance("1s");
+    assert.is(rig.view("once").state, state);
+  }
+});
+
+test("the log names ten one-shots a minute that were missed, and then says that there are more", async () => {
+  const rig = new EngineRig();
+  const declare = (id: string) => rig.declare(id, { at: "2025-01-01T00:00:00Z" });
+  for (let n = 0; n < 30; n++) await declare(`t${n}`);
+  assert.is(rig.warnings.length, 11);
+  assert.match(rig.warnings[10] ?? "", /^More timers miss/);
+  await rig.clock.advance("1m");
+  await declare("later");
+  assert.match(rig.warnings[11] ?? "", /^later: /);
+});
+
+test("one-shots of tasks run however late if they were made by a clock that was ahead", async () => {
+  const rig = new EngineRig();
+  const at = rig.clock.nowMs() + 3_600_000;
+  await rig.clock.settle();
+  rig.clock.jumpWall("20d");
+  await rig.clock.advance("1s");
+  await rig.add("after", { after: "1h", task: "mail" });
+  await rig.add("at", { at, task: "mail" });
+  rig.clock.jumpWall("-20d");
+  await rig.clock.advance("2h");
+  rig.task("mail", () => undefined);
+  await rig.clock.advance("1m");
+  for (const id of ["after", "at"]) assert.match(rig.account(id).join(), /^SUCCEEDED @36\d\d$/, id);
+});
+
+test("a fixed delay that was due too long ago is missed and starts again", async () => {
+  const rig = new EngineRig();
+  const work = new Work(rig, 10);
+  const options: ScheduleOptions = { every: "1h", misfire: { within: "10m" } };
+  await rig.add("t", options, work.run);
+  rig.crash();
+  rig.clock.suspend("5h");
+  rig.start();
+  await rig.add("t", options, work.run);
+  await rig.clock.advance("59m");
+  assert.equal(rig.account("t"), ["MISSED(late) @3600"]);
+  await rig.clock.advance("2m");
+  assert.is(work.began.length, 1);
+});
+
+/** How many occurrences each entry of the log records as missed, except those without any. */
+function missedByEntry(rig: EngineRig): number[] {
+  return rig.store
+    .entries()
+    .map(([, ...records]) => records.filter(([kind]) => kind === Kind.RUN_MISSED).length)
+    .filter((count) => count > 0);
+}
+
+for (const [name, target, isDown] of [
+  ["jobs that waited for a process", { task: "mail" }, false],
+  ["jobs after a start", { task: "mail" }, true],
+  ["timers after a start", { module: "mail.js" }, true],
+] as const) {
+  test(`many missed ${name} are recorded in several turns, so that other work comes between`, async () => {
+    const rig = new EngineRig();
+    for (let n = 0; n < 1_200; n++) void rig.schedule(`job-${n}`, { ...target, after: "1m", misfire: "skip" });
+    await rig.clock.advance("1s");
+    if (isDown) rig.crash();
+    await rig.clock.advance("3m");
+    if (isDown) rig.start();
+    rig.task("mail", () => undefined);
+    await rig.clock.advance("1m");
+    assert.equal(missedByEntry(rig), [500, 500, 200]);
+  });
+}
+
+test("a worker that comes after many missed jobs gets the next one that was not missed", async () => {
+  const workers = new WorkerRig(new EngineRig());
+  const { rig } = workers;
+  for (let n = 0; n < 1_200; n++) void rig.schedule(`job-${n}`, { task: "mail", after: "1m", misfire: "skip" });
+  await rig.clock.advance("3m");
+  await rig.add("fresh", { task: "mail", after: 0 });
+  assert.is((await workers.claimOne("worker", { waitMs: 1_000 })).timerId, "fresh");
+  assert.equal(missedByEntry(rig), [500, 500, 200]);
+});
+
+test.run();

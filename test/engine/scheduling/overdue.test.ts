@@ -1,0 +1,70 @@
+import * as assert from "uvu/assert";
+import type { OverlapPolicy } from "../../../src/core/model/definition.ts";
+import { EngineRig } from "../../support/engine-rig.ts";
+import { RigApp } from "../../support/rig-app.ts";
+import { suite } from "../../support/suite.ts";
+
+const test = suite("engine/overdue");
+
+/** A timer that is due each minute, with a callback that takes ten and does not heed its signal. */
+async function deaf(
+  overlap: OverlapPolicy,
+  rig = new EngineRig({ concurrency: 1 }),
+  process: EngineRig | RigApp = rig,
+) {
+  const seen = { now: 0, most: 0, count: 0 };
+  await process.add("sync", { cron: "* * * * *", overlap, timeout: "30s" }, async () => {
+    seen.now += 1;
+    seen.count += 1;
+    seen.most = Math.max(seen.most, seen.now);
+    await rig.sleep(600_000);
+    seen.now -= 1;
+  });
+  return { rig, seen };
+}
+
+for (const overlap of ["delay", "skip", "queue"] as const) {
+  test(`${overlap}: a callback that still runs after its timeout counts as running`, async () => {
+    const { rig, seen } = await deaf(overlap);
+    await rig.clock.advance("5m");
+    assert.is(rig.view("sync").state, "running");
+    assert.match(rig.warnings[0] ?? "", /still runs after its timeout/);
+    await rig.clock.advance("1h");
+    assert.is(seen.most, 1);
+    assert.ok(seen.count >= 5, "it continues when the callback has ended");
+    assert.is(rig.view("sync").lastError?.code, "KRON_RUN_TIMEOUT");
+  });
+}
+
+test("others do not wait for it, and cancelling its run gives it up", async () => {
+  const { rig, seen } = await deaf("skip");
+  let others = 0;
+  await rig.add("other", { cron: "* * * * *" }, () => {
+    others += 1;
+  });
+  await rig.clock.advance("5m30s");
+  assert.ok(others >= 4, `${others}`);
+  const [run] = [...rig.engine.data.runs.values()];
+  assert.ok(run !== undefined);
+  rig.engine.abort(run, "requested");
+  await rig.clock.advance("1m");
+  assert.is(seen.now, 2, "that is what was asked for");
+  assert.is(rig.account("sync").includes("CANCELLED(requested) @60"), true);
+});
+
+test("others of the same process do not wait for it either", async () => {
+  const rig = new EngineRig();
+  const app = await RigApp.start(rig, { concurrency: 1 });
+  const { seen } = await deaf("skip", rig, app);
+  let others = 0;
+  await app.add("other", { cron: "* * * * *" }, () => {
+    others += 1;
+  });
+  await rig.clock.advance("5m30s");
+  assert.ok(others >= 4, `${others}`);
+  assert.is(seen.now, 1);
+  await rig.clock.advance("6m");
+  assert.is(app.app.freeCount, 0, "the next one has the slot of the first, which has ended");
+});
+
+test.run();

@@ -1,0 +1,435 @@
+import * as assert from "uvu/assert";
+import { kindName } from "../../../src/core/model/record.ts";
+import { formatRunId, type Run } from "../../../src/core/model/run.ts";
+import { Jobs, readJobTimer } from "../../../src/engine/commands/jobs.ts";
+import { RunCommands } from "../../../src/engine/commands/run-commands.ts";
+import type { Ledger } from "../../../src/engine/log-writer.ts";
+import { Prefetch, prefetchWaitMs, turnMsMax } from "../../../src/engine/scheduling/prefetch.ts";
+import type { Clock } from "../../../src/ports.ts";
+import { EngineRig, Work } from "../../support/engine-rig.ts";
+import { suite } from "../../support/suite.ts";
+import { WorkerRig } from "../../support/worker-rig.ts";
+
+const test = suite("engine/prefetch");
+
+interface Setting {
+  /** How many jobs wait; default 100. */
+  readonly count?: number;
+  /** The option of each job. */
+  readonly retry?: false | { readonly maxInterruptions: number };
+  /** The option of the task. */
+  readonly taskRetry?: false;
+}
+
+/**
+ * Two slots, jobs that took a millisecond so far, and a log that takes ten. `work` gets the first of the jobs that wait. The log is held, so
+ * the test decides when their starts are durable.
+ */
+async function rigWithJobs(workMs: number, setting: Setting = {}): Promise<{ rig: EngineRig; work: Work }> {
+  const rig = new EngineRig({ concurrency: 2 });
+  const { count = 100, taskRetry, ...options } = setting;
+  const work = await begin(rig, workMs, () => {
+    for (let n = 0; n < count; n++) void rig.schedule(`job-${n}`, { ...options, task: "work", after: 0 });
+    if (taskRetry !== undefined) rig.engine.taskDefaults.set("work", { retry: taskRetry });
+  });
+  return { rig, work };
+}
+
+/** Begins the waiting jobs of `work` in a process that has learned how long jobs and writes take. */
+async function begin(rig: EngineRig, workMs: number, add: () => void): Promise<Work> {
+  rig.task("quick", new Work(rig, 1).run);
+  for (let n = 0; n < 4; n++) await rig.add(`quick-${n}-${rig.clock.nowMs()}`, { task: "quick", after: 0 });
+  await rig.clock.advance("1s");
+  rig.log.isHeld = true;
+  add();
+  await rig.clock.advance("10ms");
+  rig.log.commit();
+  const work = new Work(rig, workMs);
+  rig.task("work", work.run);
+  await rig.clock.advance("1ms");
+  rig.log.commit();
+  await rig.clock.settle();
+  return work;
+}
+
+/** Attempts that are running according to the log. */
+const startedCount = ({ engine }: EngineRig): number => engine.data.runningCount;
+
+test("the slots go on with jobs that were started ahead while the log writes", async () => {
+  const { rig, work } = await rigWithJobs(1);
+  assert.is(startedCount(rig), 2 + 20, "in 10 ms, 2 slots can execute 20 jobs of 1 ms");
+  assert.is(work.executing, 2);
+  await rig.clock.advance("11ms");
+  assert.is(work.began.length, 22, "nothing was written meanwhile");
+  rig.log.release();
+  await rig.clock.advance("1s");
+  assert.equal([work.began.length, work.executingMost], [100, 2]);
+  assert.is(rig.engine.scheduler.startsProposed, 0);
+});
+
+test("jobs that must not be repeated are not started ahead", async () => {
+  for (const setting of [{ retry: false }, { taskRetry: false }] as const) {
+    const { rig } = await rigWithJobs(1, setting);
+    assert.is(startedCount(rig), 2);
+  }
+  const { rig } = await rigWithJobs(60_000, { count: 22, retry: { maxInterruptions: 1 } });
+  assert.is(startedCount(rig), 22);
+  rig.restart();
+  await begin(rig, 60_000, () => void rig.schedule("print", { task: "print", after: 0 }));
+  assert.is(startedCount(rig), 2, "after another interruption they would be dead");
+});
+
+test("jobs that wait get new options of their task, also if the job before had the old ones", async () => {
+  const { rig } = await rigWithJobs(1);
+  const attemptsOf = (id: string): number =>
+    rig.engine.taskDefaults.of(rig.engine.data.timers.slotOf(id) ?? -1).definition.retry.maxAttempts;
+  assert.is.not(attemptsOf("job-98"), 1);
+  rig.engine.taskDefaults.set("work", { retry: false });
+  assert.is(attemptsOf("job-99"), 1);
+});
+
+test("they are started ahead once, not again and again, while long jobs hold the slots", async () => {
+  const { rig } = await rigWithJobs(60_000);
+  for (let n = 0; n < 200; n++) {
+    await rig.clock.advance("7ms");
+    rig.log.commit();
+  }
+  assert.is(rig.runEvents("job-5").length, 3);
+  assert.is(startedCount(rig), 2);
+});
+
+test("with limits or other processes each job needs a place, so they are given back", async () => {
+  const { rig } = await rigWithJobs(60_000);
+  rig.log.release();
+  rig.task("print", () => undefined, { concurrency: 1 });
+  await rig.clock.settle();
+  assert.is(startedCount(rig), 2);
+});
+
+test("after some milliseconds of short jobs, the others begin in the next turn", () => {
+  let nowMs = 0;
+  const begun: number[] = [];
+  const wakes: (() => void)[] = [];
+  const clock = {
+    nowMs: () => nowMs,
+    monotonicMs: () => nowMs,
+    wakeAfter: (_: number, wake: () => void) => wakes.push(wake),
+  };
+  const prefetch = new Prefetch({
+    ledger: {} as Ledger,
+    clock: clock as unknown as Clock,
+    mayWait: () => true,
+    hasSlot: () => true,
+    hasOwnSlot: () => true,
+    begin: ({ id }) => {
+      begun.push(id);
+      nowMs += turnMsMax / 2;
+    },
+  });
+  for (let id = 0; id < 5; id++) prefetch.add({ id, token: id } as Run);
+  prefetch.begin();
+  assert.equal(begun, [0, 1, 2]);
+  prefetch.begin();
+  wakes.shift()?.();
+  assert.equal([begun, wakes], [[0, 1, 2, 3, 4], []]);
+});
+
+test("if no slot becomes free soon, jobs go back to the queue and keep their attempt", async () => {
+  const { rig, work } = await rigWithJobs(60_000);
+  rig.log.release();
+  await rig.clock.advance(prefetchWaitMs - 1);
+  assert.is(startedCount(rig), 22);
+  await rig.clock.advance(2);
+  assert.is(startedCount(rig), 2);
+  assert.equal(rig.runEvents("job-2"), ["RUN_DUE 0", "RUN_STARTED 1", "RUN_RELEASED 0"]);
+  await rig.clock.advance("1m");
+  assert.equal(
+    work.contexts.slice(2).map(({ timerId, attempt }) => `${timerId} ${attempt}`),
+    ["job-2 1", "job-3 1"],
+  );
+  assert.is(work.executingMost, 2);
+});
+
+/** The same, but `count` jobs are due in a second, and the log is held until then. */
+async function rigBeforeJobs(
+  workMs: number,
+  count: number,
+  more: (rig: EngineRig) => void = () => undefined,
+): Promise<EngineRig> {
+  const { rig } = await rigWithJobs(workMs, { count: 0 });
+  for (let n = 0; n < count; n++) void rig.schedule(`job-${n}`, { task: "work", after: "1s" });
+  more(rig);
+  await rig.clock.advance("10ms");
+  rig.log.commit();
+  await rig.clock.advance("990ms");
+  return rig;
+}
+
+test("other due jobs stay in the queue of timers for the same time", async () => {
+  const rig = await rigBeforeJobs(60_000, 100);
+  const { waiting } = rig.engine.scheduler.tasks;
+  assert.equal([rig.engine.scheduler.startsProposed, waiting.size], [22, 0]);
+  await rig.clock.advance(prefetchWaitMs - 1);
+  assert.is(waiting.size, 0);
+  await rig.clock.advance(1);
+  assert.is(waiting.size, 78);
+});
+
+test("workers are offered other due jobs at once", async () => {
+  const rig = await rigBeforeJobs(60_000, 100, (one) => {
+    void new WorkerRig(one).api.registerWorker({ id: "worker", tenant: null, tasks: ["work"] });
+  });
+  assert.equal([rig.engine.scheduler.startsProposed, rig.engine.scheduler.tasks.waiting.size], [22, 78]);
+});
+
+test("a due job of another process does not prevent that more jobs are started ahead", async () => {
+  const rig = await rigBeforeJobs(60_000, 10, (one) => {
+    void one.schedule("other", { task: "other", after: "1005ms" });
+    void one.schedule("last", { task: "work", after: "1005ms" });
+  });
+  assert.is(rig.engine.scheduler.startsProposed, 10);
+  await rig.clock.advance("5ms");
+  assert.is(rig.engine.scheduler.startsProposed, 11);
+});
+
+test("a timer that is due while the log writes begins then if there is a slot", async () => {
+  const rig = await rigBeforeJobs(20, 3, (one) => void one.schedule("late", { after: "1050ms" }));
+  rig.log.commit();
+  await rig.clock.advance("49ms");
+  assert.equal([rig.engine.scheduler.startsProposed, rig.engine.scheduler.hasFreeSlot], [0, true]);
+  await rig.clock.advance("1ms");
+  assert.is(rig.engine.scheduler.startsProposed, 1);
+});
+
+test("a job that is cancelled before it has a slot never begins", async () => {
+  const { rig, work } = await rigWithJobs(50);
+  rig.log.release();
+  const run = [...rig.engine.data.runs.values()].at(5);
+  assert.is(run?.state, "running");
+  await rig.settle(new RunCommands(rig.engine, rig.commands, rig.source).cancel(formatRunId(run?.id ?? 0)));
+  assert.equal(rig.account("job-5"), ["CANCELLED(requested) @1"]);
+  await rig.clock.advance("1m");
+  assert.not.ok(work.contexts.some(({ timerId }) => timerId === "job-5"));
+  assert.is(work.began.length, 99);
+});
+
+test("with a full disk a cancelled one never begins, either", async () => {
+  const { rig, work } = await rigWithJobs(50);
+  rig.log.isFull = true;
+  rig.log.release();
+  const run = [...rig.engine.data.runs.values()].at(5);
+  const cancelled = new RunCommands(rig.engine, rig.commands, rig.source).cancel(formatRunId(run?.id ?? 0));
+  await rig.clock.advance("10s");
+  rig.log.isFull = false;
+  await rig.clock.advance("1m");
+  assert.is((await cancelled).state, "stopping");
+  assert.equal(rig.account("job-5"), ["CANCELLED(requested) @1"]);
+  assert.not.ok(work.contexts.some(({ timerId }) => timerId === "job-5"));
+});
+
+test("a shutdown gives them back, and the next process does not count them as interrupted", async () => {
+  const { rig } = await rigWithJobs(60_000);
+  rig.log.release();
+  rig.engine.step("drain");
+  rig.engine.dispatcher.abortAll();
+  await rig.clock.settle();
+  assert.equal(
+    [...rig.engine.data.runs.values()].slice(2).map(({ state, interruptions }) => [state, interruptions]),
+    Array(20).fill(["waiting", 0]),
+  );
+  rig.restart();
+  const work = new Work(rig, 1);
+  rig.task("work", work.run);
+  await rig.clock.advance("1m");
+  assert.is(work.began.length, 100);
+});
+
+test("after a crash they are repeated", async () => {
+  const { rig } = await rigWithJobs(60_000);
+  rig.restart();
+  const work = new Work(rig, 1);
+  rig.task("work", work.run);
+  await rig.clock.advance("1h");
+  assert.is(work.began.length, 100);
+  assert.is(rig.history("job-21")[0]?.attempts, 2);
+});
+
+test("if the disk is full, they go back when it has space", async () => {
+  const { rig, work } = await rigWithJobs(150);
+  rig.log.isFull = true;
+  rig.log.release();
+  await rig.clock.advance("10s");
+  assert.is(work.began.length, 2);
+  rig.log.isFull = false;
+  await rig.clock.advance("1m");
+  assert.equal([work.began.length, work.executingMost], [100, 2]);
+});
+
+/** Lets each write of the log take `writeMs`, for `forMs`. */
+async function writeSlowly(rig: EngineRig, writeMs: number, forMs: number): Promise<void> {
+  rig.log.isHeld = true;
+  const endMs = rig.clock.nowMs() + forMs;
+  while (rig.clock.nowMs() < endMs) {
+    await rig.clock.settle();
+    const isWriting = rig.log.pendingCount > 0;
+    await rig.clock.advance(isWriting ? writeMs : 1);
+    if (isWriting) rig.log.commit();
+  }
+}
+
+test("one-shots with a callback are started ahead, too", async () => {
+  const rig = new EngineRig({ concurrency: 2 });
+  const work = new Work(rig, 1);
+  for (let n = 0; n < 200; n++) await rig.add(`once-${n}`, { after: "1s" }, work.run);
+  await rig.clock.advance("995ms");
+  await writeSlowly(rig, 10, 200);
+  assert.equal([work.began.length, work.executingMost], [200, 2]);
+});
+
+for (const concurrency of [4, 64]) {
+  test(`a backlog of triggers keeps the slots of its timer busy, in a runtime with ${concurrency}`, async () => {
+    const rig = new EngineRig({ concurrency });
+    const work = new Work(rig, 5);
+    await rig.add("resize", { every: "1d", overlap: "allow", concurrency: 4 }, work.run);
+    for (let n = 0; n < 400; n++) void rig.commands.trigger("resize", null, 0);
+    await writeSlowly(rig, 2, 250);
+    // 4 slots can execute 200 runs in this time. If each run waited for a write, they would execute 143 at most.
+    assert.ok(work.began.length > 180, `${work.began.length} began`);
+    rig.log.release();
+    await rig.clock.advance("1s");
+    assert.equal([work.began.length, work.executingMost, startedCount(rig)], [400, 4, 0]);
+  });
+}
+
+test("triggers that were started ahead and given back keep their turn", async () => {
+  const rig = new EngineRig();
+  const began: unknown[] = [];
+  await rig.add("t", { every: "1d", overlap: "allow", concurrency: 2 }, async ({ payload }) => {
+    began.push(payload);
+    await rig.sleep(began.length === 11 || began.length === 12 ? 1_000 : 1);
+  });
+  const numbers = Array.from({ length: 30 }, (_, n) => n);
+  for (const n of numbers) void rig.commands.trigger("t", n, 8);
+  await writeSlowly(rig, 2, 200);
+  rig.log.release();
+  await rig.clock.advance("2s");
+  assert.ok(rig.runEvents("t").some((event) => event.includes("RUN_RELEASED")));
+  assert.equal(began, numbers);
+});
+
+test("a job begins with the entry that makes it, unless it has no slot or an older job waits", async () => {
+  const rig = new EngineRig({ concurrency: 1 });
+  const began: string[] = [];
+  rig.task("work", async ({ timerId }) => {
+    began.push(timerId);
+    await rig.sleep(1_000);
+  });
+  const enqueue = (...ids: string[]) =>
+    new Jobs(rig.engine).enqueue(
+      ids.map((id) => readJobTimer(id, { task: "work" }, rig.engine.recurrences, rig.clock.nowMs())),
+    );
+  await rig.clock.settle();
+  await rig.settle(enqueue("a", "b"));
+  const [, ...records] = rig.store.entries().at(-1) ?? [0];
+  assert.equal(
+    records.map(([kind]) => kindName(kind)),
+    ["REQUEST_NOTED", "TIMER_CREATED", "RUN_DUE", "TIMER_CREATED"],
+  );
+  await rig.clock.advance("1500ms");
+  // The slot becomes free before `c` is committed.
+  rig.log.isHeld = true;
+  void enqueue("c");
+  await rig.clock.advance("1s");
+  void enqueue("d");
+  await rig.clock.settle();
+  rig.log.release();
+  await rig.clock.advance("3s");
+  assert.equal([began, rig.engine.scheduler.startsProposed], [["a", "b", "c", "d"], 0]);
+});
+
+test("two calls that make the same job at once begin one run", async () => {
+  const rig = new EngineRig();
+  const work = new Work(rig, 1);
+  rig.task("work", work.run);
+  const enqueue = () =>
+    new Jobs(rig.engine).enqueue([readJobTimer("a", { task: "work" }, rig.engine.recurrences, rig.clock.nowMs())]);
+  const results = await rig.settle(Promise.all([enqueue(), enqueue()]));
+  await rig.clock.advance("1s");
+  assert.equal(
+    results.flat().map(({ action }) => action),
+    ["created", "unchanged"],
+  );
+  assert.equal([work.began.length, rig.engine.scheduler.startsProposed], [1, 0]);
+});
+
+test("a run that waits for a slot of its timer holds up no other jobs", async () => {
+  const rig = new EngineRig({ concurrency: 6 });
+  await rig.add("full", { every: "1d", overlap: "allow", concurrency: 2 }, new Work(rig, 60_000).run);
+  for (let n = 0; n < 2; n++) await rig.settle(rig.commands.trigger("full", null, 0));
+  const work = new Work(rig, 1);
+  for (let n = 0; n < 600; n++) await rig.add(`once-${n}`, { after: "1s" }, work.run);
+  await rig.clock.advance("995ms");
+  await writeSlowly(rig, 2, 30);
+  const before = work.began.length;
+  void rig.commands.trigger("full", null, 0);
+  await writeSlowly(rig, 2, 80);
+  // 4 slots can execute 320 runs in this time.
+  assert.ok(work.began.length - before > 200, `${work.began.length - before} began`);
+});
+
+for (const change of ["cancelled", "changed"]) {
+  test(`runs that were started ahead go back when their timer is ${change}`, async () => {
+    const rig = new EngineRig({ concurrency: 2 });
+    let beganCount = 0;
+    const run = async (): Promise<void> => {
+      beganCount += 1;
+      await rig.sleep(beganCount > 30 ? 60 : 1);
+    };
+    await rig.add("t", { every: "1d", overlap: "allow" }, run);
+    for (let n = 0; n < 100; n++) void rig.commands.trigger("t", null, 0);
+    while (beganCount < 32) await writeSlowly(rig, 2, 1);
+    rig.log.release();
+    assert.ok(rig.engine.dispatcher.prefetch.size > 1);
+    if (change === "changed") await rig.add("t", { every: "1d", overlap: "queue" }, run);
+    else await rig.settle(rig.commands.cancel("t", false));
+    await rig.clock.advance("80ms");
+    assert.is(beganCount, change === "changed" ? 33 : 32);
+  });
+}
+
+test("a job that arrives later than its limit is missed, also with a free slot", async () => {
+  const rig = new EngineRig();
+  const work = new Work(rig, 1);
+  rig.task("work", work.run);
+  const job = readJobTimer("a", { task: "work", misfire: { within: "5s" } }, rig.engine.recurrences, rig.clock.nowMs());
+  await rig.clock.advance("6s");
+  await rig.settle(new Jobs(rig.engine).enqueue([job]));
+  await rig.clock.advance("1s");
+  assert.equal([work.began, rig.account("a")], [[], ["MISSED(late) @0"]]);
+});
+
+test("jobs that were started ahead do not take the slots of others in their entry", async () => {
+  const rig = new EngineRig({ concurrency: 2 });
+  const work = await begin(rig, 1, () => {
+    void rig.schedule("first", { after: 11 }, () => undefined);
+    for (let n = 0; n < 9; n++) void rig.schedule(`job-${n}`, { task: "work", after: 11 });
+  });
+  assert.equal([rig.runEvents("first").at(-1), work.executingMost], ["RUN_STARTED 1", 2]);
+});
+
+test("attempts begin in the order of their tokens, also when runs that were started ahead wait for their timer", async () => {
+  const rig = new EngineRig({ concurrency: 8 });
+  const work = new Work(rig, 5);
+  await rig.add("limited", { every: "1d", overlap: "allow", concurrency: 2 }, work.run);
+  await rig.add("other", { every: "11ms", overlap: "allow" }, work.run);
+  for (let n = 0; n < 40; n++) void rig.commands.trigger("limited", null, 0);
+  await writeSlowly(rig, 2, 600);
+  const tokens = work.contexts.map(({ fencingToken }) => fencingToken);
+  assert.equal(
+    tokens,
+    tokens.toSorted((one, other) => one - other),
+  );
+  assert.is(work.contexts.filter(({ timerId }) => timerId === "limited").length, 40);
+});
+
+test.run();

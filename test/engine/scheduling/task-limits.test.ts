@@ -1,0 +1,183 @@
+import * as assert from "uvu/assert";
+import { delayedBy } from "../../../src/api/handlers/reads.ts";
+import { scopedId } from "../../../src/core/model/ids.ts";
+import { digest } from "../../../src/core/state/digest.ts";
+import { findTimer } from "../../../src/engine/commands/find-timer.ts";
+import { readRegistration } from "../../../src/engine/commands/registration.ts";
+import { EngineRig, Work } from "../../support/engine-rig.ts";
+import { suite } from "../../support/suite.ts";
+import { WorkerRig } from "../../support/worker-rig.ts";
+
+const test = suite("limits of tasks");
+
+/** Makes jobs that are due at once, in this order. */
+async function enqueue(rig: EngineRig, task: string, count: number): Promise<void> {
+  for (let n = 0; n < count; n++) await rig.add(`${task}${n}`, { task, after: 0 });
+}
+
+function namesOf(work: Work): string {
+  return work.contexts.map(({ timerId }) => timerId.at(-1)).join("");
+}
+
+test("concurrency limits the runs of one task, in their order, and no others", async () => {
+  const rig = new EngineRig({ concurrency: 4 });
+  const [encode, mail] = [new Work(rig, 10_000), new Work(rig, 1_000)];
+  rig.task("encode", encode.run, { concurrency: 2 });
+  rig.task("mail", mail.run);
+  await enqueue(rig, "encode", 5);
+  await enqueue(rig, "mail", 4);
+  await rig.clock.advance("5s");
+  assert.equal([encode.executing, mail.contexts.length], [2, 4]);
+  await rig.clock.advance("30s");
+  assert.equal([encode.executingMost, namesOf(encode), encode.began], [2, "01234", [0, 0, 10, 10, 20]]);
+});
+
+test("a function that continues after its timeout keeps its place until it ends", async () => {
+  const rig = new EngineRig();
+  const ends: (() => void)[] = [];
+  const hang = (): Promise<void> => new Promise((resolve) => void ends.push(resolve));
+  rig.task("encode", hang, { concurrency: 1 });
+  await rig.add("a", { task: "encode", after: 0, timeout: "1s", grace: "1s", retry: false });
+  await rig.add("b", { task: "encode", after: 0 });
+  await rig.clock.advance("1h");
+  assert.equal([rig.view("a").state, ends.length], ["dead", 1]);
+  ends[0]?.();
+  await rig.clock.advance("1ms");
+  assert.is(ends.length, 2);
+});
+
+test("a rate limits how many runs begin in any span of its length, also over restarts and retries", async () => {
+  const rig = new EngineRig();
+  const work = new Work(rig, 100);
+  rig.task("mail", work.run, { rate: "3/1m" });
+  await enqueue(rig, "mail", 8);
+  await rig.clock.advance("30s");
+  assert.equal(work.began, [0, 0, 0]);
+  rig.restart();
+  await rig.clock.advance("10s");
+  rig.task("mail", work.run, { rate: "3/1m" });
+  await rig.clock.advance("19s");
+  assert.is(work.began.length, 3);
+  await rig.clock.advance("30s");
+  assert.equal(work.began, [0, 0, 0, 60, 60, 60]);
+  await rig.clock.advance("2m");
+  assert.equal([work.began.slice(6), namesOf(work)], [[120, 120], "01234567"]);
+
+  let calls = 0;
+  const fail = (): void => {
+    calls += 1;
+    throw new Error("boom");
+  };
+  rig.task("fail", fail, { rate: "2/1h" });
+  await rig.add("a", { task: "fail", after: 0, retry: { maxAttempts: 5, base: "1s" } });
+  await rig.clock.advance("59m");
+  assert.is(calls, 2);
+  await rig.clock.advance("2m");
+  assert.is(calls, 4);
+});
+
+test("another node that takes over continues counting the starts of a rate", async () => {
+  const leader = new EngineRig();
+  const follower = new EngineRig({ isFollower: true });
+  const [first, second] = [new Work(leader, 100), new Work(follower, 100)];
+  leader.task("mail", first.run, { rate: "2/1m" });
+  await enqueue(leader, "mail", 3);
+  await leader.clock.advance("10s");
+  leader.crash();
+  follower.replicate(leader);
+  assert.is(digest(follower.engine.data), digest(leader.engine.data));
+  await follower.clock.advance("20s");
+  follower.task("mail", second.run, { rate: "2/1m" });
+  follower.engine.step("lead");
+  await follower.clock.advance("39s");
+  assert.equal([first.contexts.length, second.contexts.length], [2, 0]);
+  await follower.clock.advance("2s");
+  assert.is(namesOf(second), "2");
+});
+
+test("a wall clock that is set neither lifts a rate nor makes it last longer", async () => {
+  const rig = new EngineRig();
+  const work = new Work(rig, 100);
+  rig.task("mail", work.run, { rate: "1/1m" });
+  await enqueue(rig, "mail", 3);
+  await rig.clock.settle();
+  rig.clock.jumpWall("2h");
+  await rig.clock.advance("59s");
+  assert.is(work.contexts.length, 1);
+  rig.clock.jumpWall("-2h");
+  await rig.clock.advance("1s");
+  assert.is(work.contexts.length, 2);
+  await rig.clock.advance("1m");
+  assert.is(work.contexts.length, 3);
+});
+
+test("workers share the rate of a task with this runtime, and each has the concurrency that it declared", async () => {
+  const rig = new EngineRig();
+  const workers = new WorkerRig(rig);
+  await rig.settle(
+    workers.api.registerWorker({ id: "one", tenant: null, tasks: ["mail"], limits: [["mail", 2, 5, 60_000]] }),
+  );
+  await enqueue(rig, "mail", 9);
+  const first = await workers.claim("one", { max: 10 });
+  assert.equal(
+    first.map(({ timerId }) => timerId),
+    ["mail0", "mail1"],
+  );
+  const waiting = workers.ask("one", { max: 10, waitMs: 30_000 });
+  assert.equal((await workers.claim("two", { max: 2 })).length, 2);
+  await workers.succeed("one", first[0] as (typeof first)[0]);
+  // The request that waits is answered as soon as there is room.
+  assert.equal(
+    (await rig.settle(waiting)).map(({ timerId }) => timerId),
+    ["mail4"],
+  );
+  const work = new Work(rig, 100);
+  rig.task("mail", work.run);
+  await rig.clock.advance("20s");
+  assert.is(work.contexts.length, 0);
+  // The rate ends with the worker that declared it, of which nothing is heard any more.
+  await rig.clock.advance("20s");
+  assert.is(work.contexts.length, 8);
+});
+
+test("a lost worker that requests work again keeps its declared limits", async () => {
+  const rig = new EngineRig();
+  const workers = new WorkerRig(rig);
+  const limits = [["mail", 1, 0, 0]] as const;
+  await rig.settle(workers.api.registerWorker({ id: "w", tenant: null, tasks: ["mail"], leaseMs: 5_000, limits }));
+  await rig.clock.advance("1m");
+  await enqueue(rig, "mail", 3);
+  assert.is((await workers.claim("w", { max: 10 })).length, 1);
+  const [worker] = await workers.api.workers();
+  assert.equal([worker?.state, worker?.leaseMs], ["alive", 5_000]);
+});
+
+test("the workers of a tenant do nothing for others, and their limits hold back no others", async () => {
+  const rig = new EngineRig();
+  const workers = new WorkerRig(rig);
+  const limits = [["mail", 0, 1, 3_600_000]] as const;
+  await rig.settle(workers.api.registerWorker({ id: "w", tenant: "acme", tasks: ["mail"], limits }));
+  const { recurrences } = rig.engine;
+  for (const name of ["a", "b"]) {
+    const registration = readRegistration(name, { task: "mail", after: 0 }, recurrences, rig.clock.nowMs());
+    await rig.settle(rig.commands.schedule({ ...registration, id: scopedId("acme", name) }, () => undefined));
+  }
+  for (const id of ["c", "d"]) await rig.add(id, { task: "mail", after: 0 });
+  assert.is((await workers.claim("w", { tenant: "acme", max: 10 })).length, 1);
+  const { engine } = rig;
+  const reasons = ["c", scopedId("acme", "b")].map((id) => delayedBy(engine, findTimer(engine.data, id)));
+  assert.equal(reasons, ['no process has the task "mail"', "rate 1/1h"]);
+  await rig.clock.advance("12s");
+  rig.engine.wakeSoon();
+  await rig.clock.advance("1s");
+  assert.equal(
+    rig.eventsOf("warning").map(({ message }) => message),
+    ['No process has the task "mail" for timers without a tenant, so 2 timers cannot run'],
+  );
+  const work = new Work(rig, 100);
+  rig.task("mail", work.run);
+  await rig.clock.advance("1s");
+  assert.is(work.contexts.length, 3);
+});
+
+test.run();

@@ -1,0 +1,165 @@
+import * as assert from "uvu/assert";
+import { readJobTimer } from "../../../src/engine/commands/jobs.ts";
+import { EngineRig, Work } from "../../support/engine-rig.ts";
+import { suite } from "../../support/suite.ts";
+import { WorkerRig } from "../../support/worker-rig.ts";
+
+const test = suite("tasks of this runtime");
+const noon = { task: "mail", at: "2026-01-01T00:00:10Z" };
+
+test("a task is executed here by the function of its name, after restarts too", async () => {
+  const rig = new EngineRig();
+  await rig.add("a", { ...noon, payload: { to: "ada" } });
+  await rig.add("b", { task: "mail", every: "10s", overlap: "skip" });
+  rig.restart();
+  await rig.clock.advance("1m");
+  assert.equal(rig.view("a").state, "orphaned");
+  const got: unknown[] = [];
+  rig.task("mail", ({ timerId, payload, attempt }) => void got.push([timerId, payload, attempt]));
+  await rig.clock.advance("1ms");
+  assert.equal(got, [
+    ["a", { to: "ada" }, 1],
+    ["b", undefined, 1],
+  ]);
+  assert.equal(rig.runEvents("a"), ["RUN_DUE 0", "RUN_STARTED 1", "RUN_SUCCEEDED 1"]);
+  await rig.clock.advance("20s");
+  assert.equal(got.length, 4);
+});
+
+test("tasks use slots as callbacks do, and the oldest due run comes first", async () => {
+  const rig = new EngineRig({ concurrency: 2 });
+  const work = new Work(rig, 1_000);
+  rig.task("mail", work.run);
+  for (const [n, id] of ["a", "b", "c", "d", "e"].entries()) {
+    const at = rig.clock.nowMs() + 10 * (n + 1);
+    if (n % 2 === 0) await rig.add(id, { at, task: "mail" });
+    else await rig.add(id, { at }, work.run);
+  }
+  await rig.clock.advance("10s");
+  assert.is(work.executingMost, 2);
+  assert.equal(work.contexts.map(({ timerId }) => timerId).join(""), "abcde");
+  assert.is(rig.engine.scheduler.startsProposed, 0);
+});
+
+test("jobs that are due at the same time begin in the order in which they were made", async () => {
+  const rig = new EngineRig({ concurrency: 1, limits: { retiredMax: 5 } });
+  const got: string[] = [];
+  rig.task("mail", ({ timerId }) => void got.push(timerId));
+  const ids = Array.from({ length: 10 }, (_, n) => `job-${n}`);
+  for (const round of ["a", "b", "c"]) {
+    for (const id of ids) rig.schedule(`${round}-${id}`, { task: "mail", after: "1s" }).catch(() => undefined);
+    await rig.clock.advance("2s");
+  }
+  assert.equal(
+    got,
+    ["a", "b", "c"].flatMap((round) => ids.map((id) => `${round}-${id}`)),
+  );
+});
+
+test("triggers of one timer begin in the order of the calls", async () => {
+  const rig = new EngineRig({ concurrency: 1 });
+  const got: unknown[] = [];
+  rig.task("mail", ({ payload }) => void got.push(payload));
+  await rig.add("a", { task: "mail", every: "1h", overlap: "allow" });
+  const numbers = [1, 2, 3, 4, 5, 6, 7, 8, 9];
+  for (let round = 0; round < 2; round++) {
+    for (const number of numbers) void rig.commands.trigger("a", number, 0);
+    await rig.clock.advance("1s");
+  }
+  assert.equal(got, [...numbers, ...numbers]);
+});
+
+test("a run that waits for a task begins at once, also if the clock has been set back", async () => {
+  const rig = new EngineRig();
+  const work = new Work(rig, 5_000);
+  rig.task("mail", work.run);
+  rig.clock.jumpWall(600_000);
+  await rig.add("a", { task: "mail", every: "1h", overlap: "queue" });
+  await rig.settle(rig.commands.trigger("a", undefined, 0));
+  await rig.settle(rig.commands.trigger("a", undefined, 0));
+  rig.clock.jumpWall(-600_000);
+  await rig.clock.advance("6s");
+  assert.is(work.began.length, 2);
+});
+
+test("a start with many waiting jobs handles them in parts", async () => {
+  const rig = new EngineRig();
+  for (let n = 0; n < 5_000; n++) rig.schedule(`t${n}`, { after: 0, task: "mail" }).catch(() => undefined);
+  await rig.settle(rig.commands.settled());
+  rig.restart();
+  await rig.clock.settle();
+  const { scheduler } = rig.engine;
+  assert.is(scheduler.tasks.waiting.timerCount, 500);
+  assert.is(scheduler.dueCount(rig.clock.nowMs()), 5_000);
+  await rig.clock.advance("1s");
+  assert.is(scheduler.tasks.waiting.timerCount, 5_000);
+});
+
+test("a failed task is retried, manually at once, and a lost one continues in the next process", async () => {
+  const rig = new EngineRig();
+  let calls = 0;
+  rig.task("mail", () => {
+    calls += 1;
+    throw new Error("boom");
+  });
+  await rig.add("a", { task: "mail", after: 0, retry: { maxAttempts: 3, base: "1m" } });
+  await rig.clock.settle();
+  assert.is(calls, 1);
+  await rig.clock.advance("1m");
+  assert.is(calls, 2);
+  const work = new Work(rig, 5_000);
+  rig.task("mail", work.run);
+  await rig.clock.advance("2m");
+  assert.is(work.executing, 1);
+  rig.restart();
+  rig.task("mail", work.run);
+  await rig.clock.advance("10s");
+  assert.equal(rig.account("a"), ["SUCCEEDED @0"]);
+  assert.is(work.contexts.at(-1)?.attempt, 4);
+});
+
+test("a task of this runtime is not given to a worker beside it, and the other way round", async () => {
+  const rig = new EngineRig();
+  const workers = new WorkerRig(rig);
+  const done: string[] = [];
+  rig.task("mail", ({ timerId }) => void done.push(timerId));
+  await rig.add("a", { task: "mail", after: 0 });
+  await rig.add("b", { task: "print", after: 0 });
+  const claim = await workers.claimOne("w", { tasks: ["mail", "print"] });
+  assert.equal([done, claim.timerId], [["a"], "b"]);
+});
+
+test("a task that outlasts its timeout holds back the next run of its timer, as a callback does", async () => {
+  const rig = new EngineRig();
+  let calls = 0;
+  rig.task("mail", () => {
+    calls += 1;
+    return rig.sleep(60_000);
+  });
+  await rig.add("a", { task: "mail", every: "1s", timeout: "2s", grace: "1s", retry: false });
+  await rig.clock.advance("30s");
+  assert.is(calls, 1);
+});
+
+test("each job is read independently of the previous one", () => {
+  const { recurrences } = new EngineRig().engine;
+  const read = (id: unknown, options: object) => readJobTimer(id, options, recurrences, 1_000);
+  const first = read("a", { task: "mail", payload: { to: "ada" } });
+  read("b", { task: "other" });
+  const others = [{ task: "mail", payload: 5 }, { task: "mail", timeout: "5s" }, { task: "mail" }].map((options) =>
+    read("c", options),
+  );
+  assert.equal(read("a", { task: "mail", payload: { to: "ada" } }), first);
+  assert.equal(
+    others.map(({ payload, payloadBytes, definition }) => [payload, payloadBytes, definition.timeoutMs]),
+    [
+      [5, 1, 0],
+      [undefined, 0, 5_000],
+      [undefined, 0, 0],
+    ],
+  );
+  assert.throws(() => read("", { task: "mail" }), /empty/);
+  assert.throws(() => read("d", { task: "mail", payload: new Map() }), /plain data/);
+});
+
+test.run();

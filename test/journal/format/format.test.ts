@@ -1,0 +1,268 @@
+/** Segments made by hand: what a correct writer never writes, and what a later one may. */
+
+import { equal, is } from "uvu/assert";
+import { packCopy } from "../../../src/journal/format/codec.ts";
+import {
+  emptyHeader,
+  FRAME_KIND,
+  type FrameHeader,
+  frameHeaderBytes,
+  writeFrame,
+} from "../../../src/journal/format/frame.ts";
+import { packSegmentHead } from "../../../src/journal/format/segment-header.ts";
+import { createSidecar } from "../../../src/journal/format/sync-marker.ts";
+import { readJournal } from "../../../src/journal/reader.ts";
+import { isKronError } from "../../../src/primitives/errors.ts";
+import { SimDisk } from "../../support/sim-disk.ts";
+import { suite } from "../../support/suite.ts";
+import { directory, numbersOf, open } from "../harness.ts";
+
+const test = suite("journal format");
+const head = { uuid: new Uint8Array(16).fill(5), salt: 0x1234_5678, createdAtMs: 1 };
+
+interface Frame extends Partial<FrameHeader> {
+  readonly body?: unknown;
+  readonly salt?: number;
+}
+
+/** A segment of single-frame batches; `prev` follows by itself unless given. */
+function segment(frames: readonly Frame[]): Buffer {
+  const bytes = Buffer.alloc(512 * (frames.length + 3));
+  bytes.set(packSegmentHead(head), 0);
+  let prev = 0;
+  frames.forEach(({ body, salt, ...fields }, place) => {
+    const header = { ...emptyHeader(), kind: 2, flags: 1, seq: place + 1, durable: 0, prev, ...fields };
+    const packed = body instanceof Uint8Array ? body : packCopy(body ?? [1, [1, place + 1]]);
+    writeFrame(bytes, 512 * (place + 1), header, packed, salt ?? head.salt);
+    prev = header.headerCrc;
+  });
+  return bytes;
+}
+
+test("a directory of Kron for Python is refused as such, and not as damaged or empty", () => {
+  const event = Buffer.from('{"v":1,"ts":"2026-11-23T11:37:09Z","event":{"type":"TIMER_CREATED"}}\n');
+  is(tryOpen(event), "KRON_DATA_VERSION");
+  is(tryOpen(Buffer.from('{\n  "v": 1,'), "kron.snapshot"), "KRON_DATA_VERSION");
+  is(tryOpen(Buffer.from("{}"), "raft/manifest.json"), "KRON_DATA_VERSION");
+  equal(tryOpen(Buffer.from("{}"), "kron.snapshot"), []);
+});
+
+function tryOpen(bytes: Uint8Array, name = "kron.aof", sidecar?: Uint8Array): unknown {
+  const disk = new SimDisk();
+  disk.makeDirectory(directory);
+  disk.put(`${directory}/${name}`, bytes);
+  if (sidecar !== undefined) disk.put(`${directory}/kron.sync`, sidecar);
+  try {
+    return numbersOf(open(disk).replayed);
+  } catch (error) {
+    if (!isKronError(error)) throw error;
+    return error.code;
+  }
+}
+
+test("a segment made by hand reads like any other, without a sidecar too", () => {
+  equal(tryOpen(segment([{}, {}, { durable: 2 }])), [1, 2, 3]);
+  equal(tryOpen(segment([{ term: 0 }, { term: 3 }, { term: 3 }])), [1, 2, 3]);
+});
+
+test("an unknown version, kind, stream or flag with a good checksum is refused, never guessed", () => {
+  for (const frame of [
+    { version: 2 },
+    { version: 0 },
+    { kind: 0 },
+    { kind: 3 },
+    { kind: 99 },
+    { stream: 1 },
+    { flags: 2 },
+    { flags: 1 | 16 },
+  ]) {
+    is(tryOpen(segment([{}, frame])), "KRON_DATA_VERSION", JSON.stringify(frame));
+  }
+  is(tryOpen(segment([{ kind: 99 }])), "KRON_DATA_VERSION");
+  const later = segment([]);
+  writeFrame(later, 0, { ...emptyHeader(), version: 9, kind: 1 }, new Uint8Array(0));
+  is(tryOpen(later), "KRON_DATA_VERSION");
+  writeFrame(later, 0, { ...emptyHeader(), kind: 2 }, new Uint8Array(0));
+  is(tryOpen(later), "KRON_DATA_VERSION");
+  for (const fields of [{ version: 3, kind: 4 }, { kind: 2 }]) {
+    const sidecar = new Uint8Array(8192);
+    writeFrame(sidecar, 0, { ...emptyHeader(), ...fields }, packCopy([head.uuid, 1]));
+    is(tryOpen(segment([{}]), "kron.aof", sidecar), "KRON_DATA_VERSION");
+  }
+});
+
+test("a head or a slot that is too long or has a bad body is not believed", () => {
+  const long = Buffer.alloc(2048);
+  writeFrame(long, 0, { ...emptyHeader(), kind: 1 }, new Uint8Array(600));
+  is(tryOpen(long), "KRON_JOURNAL_CORRUPT");
+  const flipped = segment([{}]);
+  flipped[50] = (flipped[50] ?? 0) ^ 1;
+  is(tryOpen(flipped), "KRON_JOURNAL_CORRUPT");
+  const sidecar = new Uint8Array(8192);
+  writeFrame(sidecar, 0, { ...emptyHeader(), kind: 4, durable: 9 }, new Uint8Array(5000));
+  equal(tryOpen(segment([{}]), "kron.aof", sidecar), [1], "a slot longer than a slot");
+  const odd = new Uint8Array(8192);
+  writeFrame(odd, 0, { ...emptyHeader(), kind: 4, durable: 1 }, packCopy([head.uuid, 1, "many"]));
+  equal(tryOpen(segment([{}]), "kron.aof", odd), [1], "a number of writes that is none");
+});
+
+test("frames that do not follow one another end the journal where they stand", () => {
+  const bad: Frame[] = [
+    { seq: 3 },
+    { seq: 1 },
+    { prev: 1 },
+    { term: 0 },
+    { durable: 2 },
+    { durable: 3 },
+    { salt: 0 },
+    { body: Uint8Array.of(0xc1) },
+    { body: [1, 2] },
+  ];
+  for (const frame of bad) {
+    equal(tryOpen(segment([{ term: 1 }, { term: 1, ...frame }])), [1], JSON.stringify(frame));
+  }
+});
+
+test("the writes of a replica follow one another by number and by index, and end the journal where they do not", () => {
+  const write = (seq: number, lastIndex: number, fields: Frame = {}): Frame => {
+    return { kind: FRAME_KIND.hardState, stream: 1, seq, term: 1, body: [1, lastIndex, lastIndex], ...fields };
+  };
+  const entry = (seq: number): Frame => ({ seq, term: 1 });
+  const read = (files: Readonly<Record<string, readonly Frame[]>>): unknown[] => {
+    const disk = new SimDisk();
+    disk.makeDirectory(directory);
+    for (const [name, frames] of Object.entries(files)) disk.put(`${directory}/${name}`, segment(frames));
+    const { verdict, lastIndex } = readJournal(directory, disk, () => undefined);
+    return [verdict.kind, lastIndex];
+  };
+  const good = [write(1, 0), entry(1), write(2, 1)];
+  const sealed = "kron.aof.0000000000000001";
+  equal(read({ "kron.aof": good }), ["clean", 1]);
+  equal(read({ "kron.aof": [...good, write(4, 1)] }), ["corrupt", 1], "write 3 had been synced");
+  equal(read({ "kron.aof": [...good, write(3, 5)] }), ["torn", 1]);
+  for (const bad of [
+    write(3, 1, { prev: 1 }),
+    { kind: FRAME_KIND.membership, seq: 5, term: 1 },
+    { kind: FRAME_KIND.truncate, seq: 7, term: 1 },
+    { kind: FRAME_KIND.truncate, seq: 0, term: 1, prev: 1 },
+  ]) {
+    equal(read({ "kron.aof": [...good, bad] }), ["torn", 1], JSON.stringify(bad));
+  }
+  equal(read({ "kron.aof": [write(1, 0, { body: [1] })] }), ["torn", 0]);
+  equal(read({ [sealed]: good, "kron.aof": good }), ["clean", 1], "sealed while it was read");
+  equal(read({ [sealed]: good, "kron.aof": [write(4, 1)] }), ["corrupt", 1]);
+  is(read({ [sealed]: good, "kron.aof": [write(3, 5)] })[1], 1);
+});
+
+test("entries that are in a snapshot are not decoded, and may have a wrong checksum", () => {
+  const directoryWith = (frames: readonly Frame[]): SimDisk => {
+    const disk = new SimDisk();
+    disk.makeDirectory(directory);
+    disk.put(`${directory}/kron.aof`, segment(frames));
+    return disk;
+  };
+  const base = { index: 2, term: 0, uuid: head.uuid };
+  const good = directoryWith([{}, {}, {}]);
+  equal(numbersOf(open(good, {}, base).replayed), [3]);
+  const read = (disk: SimDisk, options: { base?: typeof base }): readonly unknown[] => {
+    const { verdict, lastIndex, entries } = readJournal(directory, disk, () => undefined, options);
+    return [verdict.kind, lastIndex, entries];
+  };
+  const unreadable = directoryWith([{}, { body: Uint8Array.of(0xc1) }, {}]);
+  equal(read(unreadable, { base }), ["clean", 3, 1]);
+  equal(read(unreadable, {}), ["torn", 1, 1]);
+  const damaged = segment([{}, {}, {}]);
+  damaged[1024 + frameHeaderBytes] = 0xc1;
+  const disk = directoryWith([]);
+  disk.put(`${directory}/kron.aof`, damaged);
+  equal(read(disk, { base }), ["clean", 3, 1]);
+  equal(read(disk, {}), ["torn", 1, 1]);
+});
+
+test("a later frame can prove that a bad one had been acknowledged", () => {
+  const damaged = segment([{}, {}, { durable: 2 }]);
+  damaged[1024] = 0;
+  is(tryOpen(damaged), "KRON_JOURNAL_CORRUPT");
+  const torn = segment([{}, {}, { durable: 1 }]);
+  torn[1024] = 0;
+  equal(tryOpen(torn), [1]);
+  const headless = segment([{}, {}, { durable: 2 }]).fill(0, 0, 40);
+  is(tryOpen(headless), "KRON_JOURNAL_CORRUPT");
+});
+
+test("a first segment that does not begin at index 1 means that earlier entries are missing", () => {
+  is(tryOpen(segment([{ seq: 7 }])), "KRON_SNAPSHOT_CORRUPT");
+  // Without a sidecar only the names say how far back the journal goes: older segments may have been dropped.
+  const disk = new SimDisk();
+  disk.makeDirectory(directory);
+  disk.put(`${directory}/kron.aof.0000000000000007`, segment([{ seq: 7, prev: 12345 }, { seq: 8 }]));
+  const { firstIndex, lastIndex, verdict } = readJournal(directory, disk, () => undefined);
+  equal([firstIndex, lastIndex, verdict.kind], [7, 8, "clean"]);
+});
+
+test("sealed segments contain the entries of their names, without damage", () => {
+  is(tryOpen(segment([{}, { seq: 9 }]), "kron.aof.0000000000000001"), "KRON_JOURNAL_CORRUPT");
+  is(tryOpen(segment([]), "kron.aof.0000000000000001"), "KRON_JOURNAL_CORRUPT");
+  is(tryOpen(new Uint8Array(4096), "kron.aof.0000000000000001"), "KRON_JOURNAL_CORRUPT");
+});
+
+test("a directory of zeros and no sidecar is not taken for an empty journal", () => {
+  is(tryOpen(new Uint8Array(4096)), "KRON_JOURNAL_CORRUPT");
+  is(tryOpen(new Uint8Array(0)), "KRON_JOURNAL_CORRUPT");
+});
+
+/** The verdict, the last index and the entries after a snapshot as of `index`, when the bytes at `places` are changed. */
+function readDamaged(frames: readonly Frame[], places: readonly number[], index: number, isNode = false): unknown[] {
+  const bytes = segment(frames);
+  for (const at of places) bytes[at] = (bytes[at] ?? 0) ^ 0x80;
+  const disk = new SimDisk();
+  disk.makeDirectory(directory);
+  disk.put(`${directory}/kron.aof`, bytes);
+  createSidecar(disk, `${directory}/kron.sync`, { uuid: head.uuid, firstIndex: 1, durable: index });
+  if (isNode) disk.put(`${directory}/kron.vote`, Buffer.alloc(0));
+  const base = { index, term: 0, uuid: head.uuid };
+  const { verdict, lastIndex, entries } = readJournal(directory, disk, () => undefined, { base });
+  return [verdict.kind, lastIndex, entries];
+}
+
+test("the salt of a damaged head is that of most frames, and not that of a damaged frame or of one in a payload", () => {
+  const inner = segment([{ salt: 7 }]).subarray(512, 560);
+  // The entry and the binary begin with 8 bytes, so each frame in it is where a frame may be.
+  const body = [1, [1, 1, 1, Buffer.concat([inner, inner, inner])]];
+  const [header, length, checksum] = [512 + 20, 1024 + 7, 1536 + 32];
+  equal(readDamaged([{}, {}, {}, { body }, {}], [28, header, length, checksum], 3), ["clean", 5, 2]);
+  equal(readDamaged([{}], [28, 512 + 32], 0), ["torn", 0, 0]);
+});
+
+test("after damage, a reader continues only at a good frame that follows those before, and not at an old one", () => {
+  equal(readDamaged([{}, {}, {}, { seq: 1 }, { seq: 4 }], [1024, 1536 + 20], 3), ["clean", 4, 1]);
+});
+
+test("after damage, the entries of a node count only with a hard state, as they may not be committed", () => {
+  const state = (seq: number, commit: number, last: number) => ({
+    kind: 6,
+    stream: 1,
+    seq,
+    term: 1,
+    body: [1, commit, last],
+  });
+  const entry = (seq: number) => ({ seq, term: 1 });
+  const first = [state(1, 0, 0), entry(1), entry(2)];
+  equal(readDamaged(first, [512], 1, true), ["corrupt", 2, 0]);
+  equal(readDamaged([...first, state(2, 1, 2)], [512], 1, true), ["clean", 2, 0]);
+  equal(readDamaged([...first, state(2, 2, 2)], [512], 1, true), ["clean", 2, 1]);
+  const unusable = [state(1, 0, 1), { ...state(2, 0, 1), body: [] }, state(2, 0, 1), { kind: 3, seq: 1, term: 1 }];
+  const frames = [state(1, 0, 0), entry(1), ...unusable, entry(2), state(3, 2, 2)];
+  equal(readDamaged(frames, [1024, 2560 + 41], 1, true), ["clean", 2, 1]);
+  equal(readDamaged([state(1, 0, 0), { kind: 5, seq: 1, term: 1, body: Uint8Array.of(0xc1) }], [], 0, true), [
+    "torn",
+    0,
+    0,
+  ]);
+});
+
+test("a header of another version proves nothing about synced entries", () => {
+  equal(readDamaged([{ version: 2, durable: 1, seq: 2 }], [28, 512 + 32], 0), ["torn", 0, 0]);
+});
+
+test.run();

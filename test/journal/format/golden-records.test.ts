@@ -1,0 +1,365 @@
+/**
+ * Old records can still be read, and have the same effect. A journal with a record of every kind and definitions of every target is kept
+ * under test/golden/journal/records. `KRON_WRITE_GOLDEN=1` writes it again. Do that only after something was added at the end of `entries`,
+ * and never change existing ones.
+ *
+ * test/golden/formats describes the records and snapshots of each format. A missing description is written, and none is ever changed.
+ */
+
+import { createHash } from "node:crypto";
+import { existsSync, mkdirSync, readFileSync, writeFileSync } from "node:fs";
+import { dirname, join } from "node:path";
+import { equal, is, ok } from "uvu/assert";
+import { apply } from "../../../src/core/apply/apply.ts";
+import { checkState } from "../../../src/core/checks/invariants.ts";
+import { formatMax } from "../../../src/core/model/format.ts";
+import { type Entry, Kind, kindName, type LogRecord } from "../../../src/core/model/record.ts";
+import { checkEntry, recordFields } from "../../../src/core/model/record-shape.ts";
+import { digest } from "../../../src/core/state/digest.ts";
+import { State } from "../../../src/core/state/state.ts";
+import { readJournal } from "../../../src/journal/reader.ts";
+import { writeCheckpoint } from "../../../src/snapshot/checkpoint.ts";
+import { readMeta } from "../../../src/snapshot/load.ts";
+import { systemClock } from "../../../src/system/system.ts";
+import { MemorySnapshots } from "../../support/memory-snapshots.ts";
+import { SimDisk } from "../../support/sim-disk.ts";
+import { suite } from "../../support/suite.ts";
+import { commit, directory, open } from "../harness.ts";
+
+const test = suite("journal golden records");
+const golden = join("test", "golden", "journal", "records");
+
+/** The fields of a definition between its target and its history. */
+const traceparent = `00-${"a".repeat(32)}-${"b".repeat(16)}-01`;
+const policies = [2, 3, 2, 30_000, 3_600_000, 0, [1, 86_400_000, 1_000], 0, 5_000, [0, 0], 0];
+/** The last three fields of a definition that sets none of them. */
+const unset = [null, null, null];
+const notification = [
+  [3],
+  [3, "POST", "https://h/y", [], null, [200, 299]],
+  ...policies,
+  ...unset,
+  [null, null, null, 2],
+];
+const every = [1, 1_000];
+const cron = [0, "0 9 * * 1-5", "Europe/Riga", 0, 0];
+const error = ["Error", "boom", "stack", "E_BOOM"] as const;
+const errorWithDetails = [
+  "Error",
+  "ended with 2",
+  null,
+  null,
+  { exitCode: 2, stderr: "no space", at: [1, null] },
+] as const;
+
+const oneShot = [[3], [0], ...policies, ...unset];
+
+const entries: Entry[] = [
+  [1_000, [Kind.RUNTIME_STARTED, "boot"], [Kind.CLOCK_STEPPED, -5]],
+  [1_001, [Kind.TIMER_CREATED, "callback", [every, [0], ...policies, ...unset], 1_000, 2_000, { a: 1 }]],
+  [1_002, [Kind.TIMER_CREATED, "history", [cron, [0], ...policies, [5, 4_096], null, null], 1_000, 2_000, null]],
+  [
+    1_003,
+    [
+      Kind.TIMER_CREATED,
+      "module",
+      [every, [1, "./job.js", "run", 2, 64, 10, 1_048_576], ...policies, ...unset],
+      1_000,
+      2_000,
+      null,
+    ],
+  ],
+  [
+    1_004,
+    [
+      Kind.TIMER_CREATED,
+      "command",
+      [
+        every,
+        [2, ["pg_dump", "-v", ""], "/tmp", ["PATH", "/bin", "X", ""], 0],
+        ...policies,
+        [null, 60_000],
+        null,
+        null,
+      ],
+      1_000,
+      2_000,
+      null,
+    ],
+  ],
+  [
+    1_005,
+    [
+      Kind.TIMER_CREATED,
+      "shell",
+      [[2, 60_000], [2, ["a | b"], null, [], 1], ...policies, ...unset],
+      1_000,
+      61_000,
+      null,
+    ],
+  ],
+  [
+    1_006,
+    [
+      Kind.TIMER_CREATED,
+      "http",
+      [
+        every,
+        [3, "POST", "https://example.com/", ["x-a", "1"], '{"a":[1,"ü"]}', [200, 299, 404, 404]],
+        ...policies,
+        ...unset,
+      ],
+      1_000,
+      2_000,
+      null,
+    ],
+  ],
+  [1_007, [Kind.TIMER_CREATED, "shared", 3, 1_000, 2_000, null], [Kind.TIMER_UPDATED, 2, 1, 1_000, -1, null]],
+  [1_008, [Kind.TIMER_PAUSED, 1], [Kind.TIMER_RESUMED, 1], [Kind.TIMER_CANCELLED, 4]],
+  // Runs have the numbers of their records.
+  [2_000, [Kind.RUN_DUE, 0, 2_000, 3_000, 0, 1], [Kind.RUN_TRIGGERED, 0, 0, { b: 2 }], [Kind.RUN_STARTED, 15, 1, 1, 0]],
+  [2_001, [Kind.RUN_SUCCEEDED, 14, 14, 500, 0, "ok", null], [Kind.RUN_FAILED, 15, 16, 5, 9_000, 0, error]],
+  [2_002, [Kind.RUN_TRIGGERED, 0, 1, null], [Kind.RUN_TRIGGERED, 0, 1, null], [Kind.RUN_TRIGGERED, 0, 1, null]],
+  [2_003, [Kind.RUN_TIMED_OUT, 19, 19, 5, 9_000, 0, errorWithDetails, "process-killed"]],
+  [2_004, [Kind.RUN_LOST, 20, 20, 5, 0, 0, errorWithDetails], [Kind.RUN_CANCELLED, 21, "requested", 0, "given-up"]],
+  [2_005, [Kind.RUN_TRIGGERED, 0, 0, null], [Kind.RUN_CANCELLED, 25, "replaced", 0]],
+  [2_006, [Kind.RUN_MISSED, 2, 2_000, 4_000, 3, 5_000, "late"], [Kind.RUN_SKIPPED_OVERLAP, 3, 2_000, 2_000, 1, 3_000]],
+  [2_007, [Kind.RUNTIME_STOPPED]],
+  [
+    2_008,
+    [Kind.TIMER_CREATED, "task", [[2, 60_000], [4, "send-mail"], ...policies, ...unset], 2_008, 62_008, null],
+    [Kind.WORKER_REGISTERED, "worker", ["send-mail"], 30_000],
+  ],
+  [2_009, [Kind.RUN_TRIGGERED, 7, 0, null], [Kind.RUN_CLAIMED, 0, 1, 31]],
+  [2_010, [Kind.RUN_RELEASED, 32, 33], [Kind.RUN_CLAIMED, 32, 1, 31]],
+  [2_011, [Kind.RUN_LEASE_EXPIRED, 32, 35, 5, 9_000, 0, error], [Kind.WORKER_HEARTBEAT, 31]],
+  [2_012, [Kind.RUN_HASTENED, 32, 2_012], [Kind.REQUEST_NOTED, "request", 1], [Kind.RUN_CANCELLED, 32, "requested", 0]],
+  [2_013, [Kind.WORKER_LOST, 31]],
+  [2_014, [Kind.TIMER_CREATED, "interrupted", [every, [0], ...policies, null, 3, null], 1_000, 3_000, null]],
+  [2_015, [Kind.RUN_TRIGGERED, 8, 1, null], [Kind.RUN_LOST, 43, 43, 5, 9_000, 0, error, null, 1]],
+  [2_016, [Kind.TIMER_UPDATED, 7, [[2, 60_000], [4, "send-mail"], ...policies, ...unset], 2_016, 62_016, "again", 1]],
+  [2_017, [Kind.TIMER_REWOUND, 0, 500, 2_500, 2_000]],
+  // Worker 0 is the runtime itself.
+  [2_018, [Kind.RUN_TRIGGERED, 7, 0, null], [Kind.RUN_CLAIMED, 0, 1, 0]],
+  [2_019, [Kind.TIMERS_FORGOTTEN, [4, 0]]],
+  [
+    2_020,
+    [
+      Kind.WORKER_REGISTERED,
+      "worker",
+      ["send-mail"],
+      30_000,
+      [["send-mail", 2, 10, 60_000]],
+      null,
+      [["send-mail", "mail"]],
+    ],
+  ],
+  [
+    2_021,
+    [Kind.RUN_CANCELLED, 47, "requested", 0],
+    [Kind.RUN_TRIGGERED, 7, 0, null],
+    [Kind.RUN_CLAIMED, 0, 1, 31, 60_000, 3],
+  ],
+  // A worker begins the run of a task by one record.
+  [2_022, [Kind.RUN_CANCELLED, 52, "requested", 0], [Kind.RUN_DUE, 7, 62_016, 0, 0, 2, 31, 1]],
+  [2_100, [Kind.FORMAT_RAISED, 1], [Kind.RUNTIME_STARTED, "again", 1_000, "shop@web-1:7"]],
+  [2_101, [Kind.TIMER_CREATED, "decided", [[3], [4, "send-mail"], ...policies, null, null, 7], 3_000, 3_000, null]],
+  // An application begins the run of a callback, and the next runtime finds it there.
+  [
+    2_102,
+    [Kind.WORKER_REGISTERED, "␟app", [], 10_000, [], "app@web-2:8"],
+    [Kind.RUN_TRIGGERED, 0, 1, null, 1_059, "ada", traceparent],
+  ],
+  [
+    2_103,
+    [Kind.TIMER_CREATED, "tagged", 3, 1_000, 2_000, null, ["customer:4711"], traceparent],
+    [
+      Kind.TIMER_UPDATED,
+      7,
+      [[2, 60_000], [4, "send-mail", "mail"], ...policies, ...unset],
+      0,
+      -1,
+      null,
+      0,
+      ["a"],
+      traceparent,
+    ],
+  ],
+  [2_104, [Kind.ALL_PAUSED, "", 9_000, "move"], [Kind.ALL_PAUSED, "acme", 0, ""], [Kind.ALL_RESUMED, "", 9_000]],
+  // A run dies: `apply` makes a notification and the job of `onDead`. Then the timer is late.
+  [
+    2_200,
+    [Kind.RULES_DECLARED, "application", [[notification, ["dead", "late", "recovered"], 10, 100, ["w*"], "shop"]]],
+    [
+      Kind.TIMER_CREATED,
+      "watched",
+      [every, [0], ...policies, ...unset, [1_000, "https://h/x", "tell", null]],
+      1_200,
+      2_200,
+      null,
+    ],
+    [Kind.RUN_DUE, -1, 2_200, 3_200, 0, 1],
+  ],
+  [2_201, [Kind.RUN_FAILED, 1_068, 1_068, 5, 0, 0, ["Error", 'No row 7 in "stock"', null, null]]],
+  [3_200, [Kind.DEADLINES_PASSED, [10], []]],
+  [2_900, [Kind.RUN_LOGGED, 1_060, [[2_103, 1, "info", "sent", '{"to":"ada"}']], 2, { fraction: 0.5 }]],
+  // A one-shot is missed, and leaves the state. It is restored, and leaves again.
+  [
+    3_300,
+    [Kind.TIMER_CREATED, "ended", oneShot, 5, 5, null],
+    [Kind.RUN_MISSED, -1, 5, 5, 1, 0, "late"],
+    [Kind.TIMERS_FORGOTTEN, [14]],
+  ],
+  [3_301, [Kind.TIMER_RESTORED, "ended", oneShot, 11, "payload", ["tag"], error, 3_300, 5, 5, 0, 0, 0, 0, 0, 1]],
+  [3_302, [Kind.TIMERS_FORGOTTEN, [2 ** 24 + 14]], [Kind.IDS_DROPPED, 10, 1]],
+  // The clock is set back, a timer is created, and the clock is corrected.
+  [
+    100,
+    [Kind.CLOCK_DISTRUSTED, 0, 3_302],
+    [Kind.TIMER_CREATED, "provisional", [every, [0], ...policies, ...unset], 100, 1_100, null],
+  ],
+  [4_100, [Kind.CLOCK_TRUSTED, 4_000]],
+];
+
+async function write(): Promise<SimDisk> {
+  const disk = new SimDisk();
+  const opened = open(disk, { limits: { segmentBytesMin: 8_192, segmentBytesMax: 8_192 } });
+  await commit(opened, ...entries);
+  await opened.journal.close();
+  return disk;
+}
+
+test("the records of the golden journal are read, and none is refused", async () => {
+  if (process.env.KRON_WRITE_GOLDEN === "1") {
+    const disk = await write();
+    mkdirSync(golden, { recursive: true });
+    for (const name of ["kron.aof", "kron.sync"])
+      writeFileSync(join(golden, name), disk.contents(join(directory, name)));
+  }
+  const disk = new SimDisk();
+  disk.makeDirectory(directory);
+  for (const name of ["kron.aof", "kron.sync"]) disk.put(join(directory, name), readFileSync(join(golden, name)));
+  const state = new State();
+  const found: Entry[] = [];
+  const reading = readJournal(directory, disk, (index, term, entry) => {
+    found.push(entry);
+    for (const outcome of apply(state, index, term, checkEntry(entry, `index ${index}`)).outcomes)
+      is.not(outcome.kind, "refused", `index ${index}: ${JSON.stringify(outcome)}`);
+  });
+  equal(reading.verdict, { kind: "clean" });
+  equal(found, entries);
+  const kinds = new Set(found.flatMap(([, ...records]) => records.map(([kind]) => kind)));
+  equal(
+    [...kinds].sort((a, b) => a - b),
+    Object.values(Kind),
+    "a record of every kind",
+  );
+  equal(checkState(state), []);
+});
+
+test("today's code still writes those very bytes", async () => {
+  const disk = await write();
+  for (const name of ["kron.aof", "kron.sync"])
+    ok(disk.contents(join(directory, name)).equals(readFileSync(join(golden, name))), name);
+});
+
+/** The examples that a log of `format` may have. */
+function entriesOf(format: number): readonly Entry[] {
+  const end = entries.findIndex(([, first]) => first?.[0] === Kind.FORMAT_RAISED && first[1] > format);
+  return end < 0 ? entries : entries.slice(0, end);
+}
+
+const probes: readonly unknown[] = [-1, 0, 1, 2, 3, 4, 5, 6, 7, 8, 9, 0.5, null, true, "text", [], {}];
+
+/** Adds the values that are accepted at each place of `record`, and after the end of each of its arrays. */
+function probe(record: LogRecord, format: number, accepted: Map<string, Set<number>>): void {
+  const copy: unknown[] = structuredClone([...record]);
+  const visit = (array: unknown[], path: string): void => {
+    const { length } = array;
+    for (let at = array === copy ? 1 : 0; at <= length; at += 1) {
+      const value = array[at];
+      const found = accepted.get(`${path}.${at}`) ?? new Set();
+      accepted.set(`${path}.${at}`, found);
+      for (const [number, one] of probes.entries()) {
+        array[at] = one;
+        if (isAccepted(copy, format)) found.add(number);
+      }
+      array[at] = value;
+      array.length = length;
+      if (Array.isArray(value)) visit(value, `${path}.${at}`);
+    }
+  };
+  // The record that raises the format accepts more with each version.
+  if (record[0] !== Kind.FORMAT_RAISED) visit(copy, String(kindName(record[0])));
+}
+
+function isAccepted(record: unknown, format: number): boolean {
+  try {
+    return checkEntry([0, record], "a probe", format) !== undefined;
+  } catch {
+    return false;
+  }
+}
+
+/** Lines with the fields of all records, the values that they accept, and the state and the snapshot after each example. */
+async function describeFormat(format: number): Promise<string[]> {
+  const lines = Object.entries(Kind).flatMap(([name, kind]) => {
+    const fields = recordFields(kind, format)?.map(
+      ([field, type, isOptional]) => `${field}${isOptional ? "?" : ""}: ${type}`,
+    );
+    return fields === undefined ? [] : [`record ${kind} ${name} (${fields.join(", ")})`];
+  });
+  const accepted = new Map<string, Set<number>>();
+  const state = new State();
+  const store = new MemorySnapshots();
+  const clock = { ...systemClock(), nowMs: () => 3_000 };
+  const context = { state, store, clock, uuid: new Uint8Array(16), synced: async () => undefined };
+  let serial = 0;
+  const runFields = new Set<string>();
+  for (const entry of entriesOf(format)) {
+    for (const record of entry.slice(1)) probe(record as LogRecord, format, accepted);
+    apply(state, state.appliedIndex + 1, 0, checkEntry(entry, "an example", format));
+    for (const run of state.runs.values()) for (const name of Object.keys(run)) runFields.add(name);
+    ({ serial } = await writeCheckpoint(context, serial));
+    const hash = createHash("sha256");
+    for (const key of [...store.values.keys()].sort()) hash.update(key).update(store.values.get(key) as Uint8Array);
+    lines.push(`after ${entry[0]}: state ${digest(state)}, snapshot ${hash.digest("hex").slice(0, 16)}`);
+  }
+  lines.push(`snapshot: ${Object.keys(readMeta(store) ?? {}).join(", ")}`);
+  lines.push(`timer: ${state.timers.numberCount} numbers`, `run: ${[...runFields].sort().join(", ")}`);
+  for (const [path, found] of accepted) {
+    const values = probes.filter((_, number) => found.has(number));
+    lines.push(`${path} accepts ${values.length === probes.length ? "all" : JSON.stringify(values)}`);
+  }
+  return lines;
+}
+
+test("records and snapshots keep their form and their effect within a format", async () => {
+  const lines = await describeFormat(formatMax);
+  const path = (format: number): string => join("test", "golden", "formats", `${format}.txt`);
+  if (process.env.KRON_WRITE_GOLDEN === "1" && !existsSync(path(formatMax))) {
+    mkdirSync(dirname(path(formatMax)), { recursive: true });
+    writeFileSync(path(formatMax), `${lines.join("\n")}\n`);
+  }
+  const described = (format: number): string[] => readFileSync(path(format), "utf8").trimEnd().split(/\r?\n/);
+  const advice = 'An older Kron would misread this: see "Formats" in CONTRIBUTING.md';
+  equal(lines, described(formatMax), advice);
+  // A later version may read more than an earlier format had, but must still write that format in the same way.
+  const isWritten = (line: string): boolean => /^(record|after) /.test(line);
+  for (let format = 1; format < formatMax; format += 1) {
+    equal((await describeFormat(format)).filter(isWritten), described(format).filter(isWritten), advice);
+  }
+});
+
+test("every field of every record has an example", () => {
+  const records = entries.flatMap(([, ...all]) => all);
+  for (const [name, kind] of Object.entries(Kind)) {
+    const fields = recordFields(kind);
+    ok(
+      records.some((record) => `${recordFields(record[0])}` === `${fields}` && record.length - 1 === fields?.length),
+      name,
+    );
+  }
+});
+
+test.run();

@@ -1,0 +1,470 @@
+import { spawn } from "node:child_process";
+import {
+  chmodSync,
+  existsSync,
+  fstatSync,
+  mkdirSync,
+  mkdtempSync,
+  openSync,
+  readdirSync,
+  readFileSync,
+  rmSync,
+  statSync,
+  symlinkSync,
+  writeFileSync,
+} from "node:fs";
+import { tmpdir } from "node:os";
+import { join, resolve } from "node:path";
+import { equal, is, match, ok, throws } from "uvu/assert";
+import type { Report } from "../../../src/journal/format/errors.ts";
+import { prepareDirectory } from "../../../src/journal/fs/directory.ts";
+import {
+  acquireLock,
+  isThere,
+  type LockSystem,
+  markProcess,
+  openLocked,
+  readBootId,
+  readHolder,
+} from "../../../src/journal/fs/lock.ts";
+import { nodeDisk, syncDirectory, whenReleased } from "../../../src/journal/fs/node-disk.ts";
+import { dataDirectory } from "../../../src/journal/fs/ownership.ts";
+import { type OpenedJournal, openJournal } from "../../../src/journal/journal.ts";
+import { createJournal } from "../../../src/journal/opening.ts";
+import { readJournal } from "../../../src/journal/reader.ts";
+import { repairJournal } from "../../../src/journal/repair.ts";
+import { isKronError, type KronError } from "../../../src/primitives/errors.ts";
+import { SimDisk } from "../../support/sim-disk.ts";
+import { suite } from "../../support/suite.ts";
+import { entryOf, numbersOf, open, TestClock, TestSink, testRandom } from "../harness.ts";
+
+const test = suite("lock and directory");
+let root = "";
+test.before(() => {
+  root = mkdtempSync(join(tmpdir(), "kron-lock-"));
+});
+test.after(() => rmSync(root, { recursive: true, force: true }));
+
+function errorOf(action: () => void): KronError | undefined {
+  try {
+    action();
+  } catch (error) {
+    if (isKronError(error)) return error;
+    throw error;
+  }
+  return undefined;
+}
+
+test("acquireLock() allows one process in a directory, names it, and keeps the file", () => {
+  const lock = acquireLock(root);
+  const refused = errorOf(() => acquireLock(root));
+  is(refused?.code, "KRON_DIR_LOCKED");
+  ok(refused?.message.includes(String(process.pid)) && refused.message.includes(root));
+  equal(refused?.details, { directory: root, pid: process.pid });
+  lock.release();
+  ok(existsSync(join(root, "kron.lock")));
+  is(statSync(join(root, "kron.lock")).mode & 0o777, 0o600);
+  acquireLock(root).release();
+});
+
+test("acquireLock() does without the pid while the holder has not written it, or it is of another boot", () => {
+  const lock = acquireLock(root);
+  for (const text of ["", "{}", "null", '{"pid":1,"bootId":"another"}']) {
+    writeFileSync(join(root, "kron.lock"), text);
+    const refused = errorOf(() => acquireLock(root));
+    is(refused?.code, "KRON_DIR_LOCKED");
+    ok(refused?.message.includes("another process"));
+  }
+  lock.release();
+});
+
+test("acquireLock() gives the file back when it cannot write its pid", () => {
+  writeFileSync(join(root, "read-only"), "");
+  let file = 0;
+  const open = (): number => {
+    file = openSync(join(root, "read-only"), "r");
+    return file;
+  };
+  throws(() => acquireLock(root, open), /EINVAL|EBADF|EPERM/);
+  throws(() => fstatSync(file), /EBADF/);
+});
+
+test("acquireLock() finds flock without a PATH", () => {
+  const { PATH } = process.env;
+  delete process.env.PATH;
+  try {
+    acquireLock(root).release();
+  } finally {
+    process.env.PATH = PATH;
+  }
+});
+
+test("prepareDirectory() makes a private directory, parents included", () => {
+  const path = join(root, "a", "b");
+  prepareDirectory(path, nodeDisk);
+  is(statSync(path).mode & 0o777, 0o700);
+  prepareDirectory(path, nodeDisk);
+});
+
+test("prepareDirectory() refuses and never changes a link, a file, or what others use, too", () => {
+  const shared = join(root, "shared");
+  mkdirSync(shared);
+  writeFileSync(join(shared, "notes.txt"), "");
+  chmodSync(shared, 0o755);
+  const link = join(root, "link");
+  symlinkSync(join(root, "a"), link);
+  const file = join(root, "file");
+  writeFileSync(file, "");
+  for (const path of [shared, link, file]) {
+    const refused = errorOf(() => prepareDirectory(path, nodeDisk));
+    is(refused?.code, "KRON_DIR_UNUSABLE", path);
+    ok(refused?.hint);
+  }
+  is(statSync(shared).mode & 0o777, 0o755);
+  const others = new SimDisk();
+  others.makeDirectory("/d");
+  others.stat = () => ({ kind: "directory", mode: 0o700, uid: 4_000_000, bytes: 0 });
+  is(errorOf(() => prepareDirectory("/d", others))?.code, "KRON_DIR_UNUSABLE");
+  others.stat = () => undefined;
+  is(errorOf(() => prepareDirectory("/d", others))?.code, "KRON_DIR_UNUSABLE");
+});
+
+test("prepareDirectory() makes an empty directory, or one with a journal, private with its files", () => {
+  const path = join(root, "volume");
+  for (const mode of [0o755, 0o775, 0o777, 0o2770]) {
+    mkdirSync(path, { recursive: true });
+    chmodSync(path, mode);
+    prepareDirectory(path, nodeDisk);
+    is(statSync(path).mode & 0o777, 0o700);
+    acquireLock(path).release();
+    // As Kubernetes does with `fsGroup` each time the volume is mounted.
+    chmodSync(path, 0o2770);
+    chmodSync(join(path, "kron.lock"), 0o660);
+    prepareDirectory(path, nodeDisk);
+    is(statSync(join(path, "kron.lock")).mode & 0o777, 0o600);
+    rmSync(path, { recursive: true });
+  }
+});
+
+test("prepareDirectory() refuses a journal that another user could have put there", () => {
+  const path = join(root, "planted");
+  mkdirSync(path);
+  chmodSync(path, 0o777);
+  writeFileSync(join(path, "kron.aof"), "");
+  const stat: typeof nodeDisk.stat = (at) => {
+    const found = nodeDisk.stat(at);
+    return found?.kind === "file" ? { ...found, uid: 4_000_000 } : found;
+  };
+  match(
+    errorOf(() => prepareDirectory(path, { ...nodeDisk, stat }))?.message ?? "",
+    /kron.aof belongs to another user/,
+  );
+});
+
+test("prepareDirectory() leaves it to the mount where the file system keeps no owners and modes", () => {
+  const path = join(root, "exfat");
+  mkdirSync(path);
+  const asAnother = () => 4_000_000;
+  const notices: string[] = [];
+  const report: Report = ({ kind }) => notices.push(kind);
+  is(errorOf(() => prepareDirectory(path, nodeDisk, report, asAnother))?.code, "KRON_DIR_UNUSABLE");
+  equal(notices, []);
+  prepareDirectory(path, nodeDisk, report, asAnother, () => false);
+  equal(notices, ["modes-not-kept"]);
+  equal(readdirSync(path), [".gitignore"]);
+});
+
+test("prepareDirectory() keeps the directory out of repositories, and a .gitignore as it is", () => {
+  const path = join(root, "repository");
+  prepareDirectory(path, nodeDisk);
+  is(readFileSync(join(path, ".gitignore"), "utf8"), "*\n");
+  writeFileSync(join(path, ".gitignore"), "mine");
+  prepareDirectory(path, nodeDisk);
+  is(readFileSync(join(path, ".gitignore"), "utf8"), "mine");
+});
+
+test("prepareDirectory() writes only to the disk that it is given", () => {
+  const disk = new SimDisk();
+  prepareDirectory(root, disk);
+  is(String(disk.contents(join(root, ".gitignore"))), "*\n");
+  equal(existsSync(join(root, ".gitignore")), false);
+});
+
+test("dataDirectory() is a private folder inside a directory that others use, too", () => {
+  const path = join(root, "app");
+  const inner = join(path, "kron");
+  is(dataDirectory(path), path, "nothing is there yet");
+  mkdirSync(path);
+  chmodSync(path, 0o755);
+  is(dataDirectory(path), path, "empty, and ours");
+  is(dataDirectory(path, 4_000_000), inner, "empty, and of another user");
+  writeFileSync(join(path, "app.js"), "");
+  is(dataDirectory(path), inner);
+  prepareDirectory(inner, nodeDisk);
+  is(dataDirectory(path), inner);
+  is(dataDirectory(inner), inner);
+  chmodSync(path, 0o700);
+  is(dataDirectory(path), path, "private");
+  chmodSync(path, 0o755);
+  writeFileSync(join(path, "kron.aof"), "");
+  is(dataDirectory(path), path, "a directory of Kron's whose mode was changed");
+  is(dataDirectory(join(path, "app.js")), join(path, "app.js"));
+  const home = process.env.KRON_HOME;
+  process.env.KRON_HOME = "";
+  is(dataDirectory(undefined), resolve(".kron"));
+  if (home === undefined) delete process.env.KRON_HOME;
+  else process.env.KRON_HOME = home;
+});
+
+test("a journal on the real disk: private files, one writer, a reader beside it", async () => {
+  const directory = join(root, "journal");
+  const options = { directory, acquireLock };
+  const first = open(nodeDisk, options);
+  for (let number = 1; number <= 50; number += 1) first.journal.propose(entryOf(number, 200));
+  is(errorOf(() => open(nodeDisk, options))?.code, "KRON_DIR_LOCKED");
+  await first.journal.close();
+  for (const name of nodeDisk.list(directory)) is(nodeDisk.stat(join(directory, name))?.mode, 0o600, name);
+  is(readJournal(directory, nodeDisk, () => undefined).lastIndex, 50);
+  is(readJournal(join(root, "nowhere"), nodeDisk, () => undefined).verdict.kind, "missing");
+  const second = open(nodeDisk, options);
+  is(numbersOf(second.replayed).length, 50);
+  await second.journal.close();
+  is(JSON.parse(readFileSync(join(directory, "kron.lock"), "utf8")).pid, process.pid);
+  const bad = errorOf(() =>
+    open(
+      {
+        ...nodeDisk,
+        list: () => {
+          throw Object.assign(new Error("EIO"), { code: "EIO" });
+        },
+      },
+      options,
+    ),
+  );
+  is(bad?.code, "KRON_DIR_UNUSABLE");
+});
+
+test("nodeDisk reports what exists at a path", () => {
+  is(nodeDisk.stat(join(root, "nowhere")), undefined);
+  is(nodeDisk.stat(join(root, "link"))?.kind, "other");
+  is(nodeDisk.stat(root)?.kind, "directory");
+});
+
+/** A system whose `flock` ends as given. */
+function flockSystem(result: ReturnType<LockSystem["flock"]>): LockSystem {
+  return { platform: "linux", open: openSync, flock: () => result };
+}
+
+test("openLocked() tries again if the machine stood still while flock ran", () => {
+  const error = Object.assign(new Error("spawnSync flock ETIMEDOUT"), { code: "ETIMEDOUT" });
+  let count = 0;
+  const flock = () => (count++ === 0 ? { error, status: null, stderr: "" } : { status: 0, stderr: "" });
+  const file = openLocked(join(root, "kron.lock"), { platform: "linux", open: openSync, flock });
+  equal([typeof file, count], ["number", 2]);
+});
+
+test("openLocked() distinguishes a lock of another process from a file system without locks and a missing flock", () => {
+  const path = join(root, "kron.lock");
+  const ended = { status: 1, stderr: "" };
+  is(openLocked(path, flockSystem(ended)), undefined);
+  const answers = [
+    [{ status: 1, stderr: "flock: No locks available\n" }, /: flock: No locks available$/, /local file system/],
+    [{ status: 71, stderr: "" }, /flock ended with 71/, /local file system/],
+    [
+      { ...ended, error: Object.assign(new Error("x"), { code: "ENOENT" }) },
+      /command `flock` is missing/,
+      /util-linux or busybox/,
+    ],
+    [{ ...ended, error: new Error("spawnSync flock EAGAIN") }, /EAGAIN/, /local file system/],
+  ] as const;
+  for (const [answer, message, hint] of answers) {
+    const refused = errorOf(() => openLocked(path, flockSystem(answer)));
+    is(refused?.code, "KRON_DIR_UNUSABLE");
+    match(refused?.message ?? "", message);
+    match(refused?.hint ?? "", hint);
+  }
+  acquireLock(root).release();
+});
+
+test("openLocked() locks with the flags of open() where the system has them", () => {
+  for (const [platform, flag, taken] of [
+    ["darwin", 0x24, "EAGAIN"],
+    ["win32", 0x1000_0000, "EBUSY"],
+  ] as const) {
+    let answer: string | undefined;
+    const open: LockSystem["open"] = (_path, flags) => {
+      is(flags & flag, flag);
+      if (answer !== undefined) throw Object.assign(new Error(answer), { code: answer });
+      return 42;
+    };
+    const system: LockSystem = { ...flockSystem({ status: 1, stderr: "" }), platform, open };
+    is(openLocked("x", system), 42);
+    answer = taken;
+    const lock = acquireLock(root, openLocked, "win32");
+    is(openLocked(join(root, "kron.lock"), system), undefined);
+    lock.release();
+    answer = "EROFS";
+    throws(() => openLocked("x", system), /EROFS/);
+  }
+});
+
+test("on Windows the holder is named in a second file, and a lock without a holder is tried again", () => {
+  const path = join(root, "kron.lock");
+  let busyCount = 0;
+  const open: LockSystem["open"] = () => {
+    if (busyCount++ === 0) throw Object.assign(new Error("EBUSY"), { code: "EBUSY" });
+    return 42;
+  };
+  const system: LockSystem = { ...flockSystem({ status: 1, stderr: "" }), platform: "win32", open };
+  const lock = acquireLock(root, openLocked, "win32");
+  is(readHolder(path, "win32"), process.pid);
+  is(openLocked(path, system), undefined);
+  lock.release();
+  is(readHolder(path, "win32"), undefined);
+  busyCount = 0;
+  is(openLocked(path, system), 42);
+});
+
+test("whenReleased() waits on Windows for a file that is in use, at most two seconds", () => {
+  const tried = (platform: string, ...codes: readonly string[]): string => {
+    const left = [...codes];
+    let waitedMs = 0;
+    const work = (): string => {
+      const code = left.shift();
+      if (code === undefined) return "done";
+      throw Object.assign(new Error(code), { code });
+    };
+    const pause = (ms: number): void => {
+      waitedMs += ms;
+    };
+    try {
+      return `${whenReleased(work, platform, pause)} after ${waitedMs}`;
+    } catch (error) {
+      return `${(error as Error).message} after ${waitedMs}`;
+    }
+  };
+  is(tried("win32", "EBUSY", "EPERM", "EACCES"), "done after 50");
+  is(tried("win32", "ENOENT"), "ENOENT after 0");
+  is(tried("win32", ...Array(100).fill("EBUSY")), "EBUSY after 2000");
+  is(tried("linux", "EBUSY"), "EBUSY after 0");
+});
+
+test("the lock of a killed process is free at once, also when children of it continue", async () => {
+  const module = new URL("../../../src/journal/fs/lock.js", import.meta.url).href;
+  // One child is started before the lock is taken and one after; both outlive the process.
+  const script = `
+    const { spawn } = require("node:child_process");
+    const child = () => spawn("sleep", ["60"], { detached: true, stdio: "ignore" }).pid;
+    import(${JSON.stringify(module)}).then(({ acquireLock }) => {
+      const first = child();
+      acquireLock(${JSON.stringify(root)});
+      console.log(JSON.stringify([first, child()]));
+      setInterval(() => undefined, 1000);
+    });`;
+  const holder = spawn(process.execPath, ["-e", script], { stdio: ["ignore", "pipe", "inherit"] });
+  const said = await new Promise<Buffer>((resolve) => holder.stdout.once("data", resolve));
+  const children = JSON.parse(String(said)) as number[];
+  try {
+    is(errorOf(() => acquireLock(root))?.details?.pid, holder.pid);
+    holder.kill("SIGKILL");
+    await new Promise((resolve) => holder.once("exit", resolve));
+    acquireLock(root).release();
+  } finally {
+    for (const pid of children) process.kill(pid, "SIGKILL");
+  }
+});
+
+test("markProcess() has no start time for a process that the system does not list", () => {
+  // Above the largest id of any system.
+  const pid = 2 ** 30;
+  equal(markProcess(pid), { pid, startTicks: 0 });
+  equal([isThere(markProcess(pid)), isThere(markProcess(process.pid))], [false, true]);
+});
+
+test("readBootId() is empty where the system has none", () => {
+  is(readBootId(join(root, "nowhere")), "");
+});
+
+test("prepareDirectory() checks no owner and mode on systems without them", () => {
+  const path = join(root, "without-users");
+  mkdirSync(path);
+  chmodSync(path, 0o755);
+  prepareDirectory(path, nodeDisk, undefined, () => undefined);
+  is(statSync(path).mode & 0o777, 0o755);
+});
+
+test("openJournal() and repairJournal() take the lock themselves", async () => {
+  const directory = join(root, "locked");
+  const clock = new TestClock();
+  const journal = await openJournal(
+    {
+      directory,
+      disk: nodeDisk,
+      clock,
+      random: testRandom(),
+      durability: { kind: "always" },
+      profile: "edge",
+      report: () => undefined,
+    },
+    () => undefined,
+  );
+  is(errorOf(() => acquireLock(directory))?.code, "KRON_DIR_LOCKED");
+  is(errorOf(() => repairJournal(directory, nodeDisk, { clock, acceptLoss: true }))?.code, "KRON_DIR_LOCKED");
+  await journal.close();
+  is(repairJournal(directory, nodeDisk, { clock, acceptLoss: true }).outcome, "nothing to do");
+  acquireLock(directory).release();
+});
+
+test("createJournal(), dropBefore() and a start from a base work on a real disk and under the real lock", async () => {
+  const directory = join(root, "restored");
+  const uuid = new Uint8Array(16).fill(3);
+  createJournal(directory, nodeDisk, { uuid, firstIndex: 8 });
+  const clock = new TestClock();
+  const limits = { segmentBytesMin: 65_536, segmentBytesMax: 65_536 };
+  const options = {
+    ...({ directory, disk: nodeDisk, clock, random: testRandom(), profile: "standard", limits } as const),
+    ...({ durability: { kind: "always" }, report: () => undefined } as const),
+  };
+  const open = (index: number, found: number[]): Promise<OpenedJournal> => {
+    return openJournal(options, (each) => found.push(each), { index, term: 0, uuid });
+  };
+  const journal = await open(7, []);
+  is(errorOf(() => createJournal(directory, nodeDisk, { uuid, firstIndex: 8 }))?.code, "KRON_DIR_LOCKED");
+  const sink = new TestSink();
+  journal.start(sink);
+  for (let index = 8; index < 30; index += 1) {
+    journal.propose(entryOf(index, 20_000));
+    await journal.synced(index);
+  }
+  is(journal.segmentCount, 8);
+  const { segments, bytes } = await journal.dropBefore(20);
+  equal([segments, journal.firstIndex], [4, 20]);
+  ok(bytes > 4 * 60_000);
+  await journal.close();
+  is(readdirSync(directory).filter((name) => name.startsWith("kron.aof")).length, 4);
+  const found: number[] = [];
+  await (await open(25, found)).close();
+  equal(found, [26, 27, 28, 29]);
+});
+
+test("nodeDisk creates a file only once in exclusive mode", () => {
+  const path = join(root, "exclusive");
+  nodeDisk.close(nodeDisk.openWrite(path, { create: true, exclusive: true }));
+  throws(() => nodeDisk.openWrite(path, { create: true, exclusive: true }), /EEXIST/);
+});
+
+test("syncDirectory() leaves it to the system where directories cannot be opened", () => {
+  syncDirectory(join(root, "nowhere"), "win32");
+  throws(() => syncDirectory(join(root, "nowhere"), process.platform), /ENOENT/);
+});
+
+test("a directory that cannot be made is refused, with the folders above", () => {
+  const path = join(root, "a/b/c");
+  nodeDisk.makeDirectory(path);
+  nodeDisk.makeDirectory(path);
+  is(statSync(path).mode & 0o777, 0o700);
+  // Linux says there that the folder above is missing.
+  if (process.platform === "linux") throws(() => nodeDisk.makeDirectory("/proc/none/kron"), /ENOENT/);
+});
+
+test.run();

@@ -1,0 +1,217 @@
+/** The journal of a cluster's node on a disk that fails: what is refused is tried again, and all else ends the node. */
+
+import { rejects, throws } from "node:assert/strict";
+import { equal, is, ok } from "uvu/assert";
+import { emptyHeader, FRAME_KIND, frameBytes, readHeader, writeHeader } from "../../../src/journal/format/frame.ts";
+import { readSegmentHead, segmentHeadBytes } from "../../../src/journal/format/segment-header.ts";
+import { SimDisk } from "../../support/sim-disk.ts";
+import { suite } from "../../support/suite.ts";
+import { commit, directory, entryOf, open, turns } from "../harness.ts";
+import { type OpenedNode, openNode, replicaEntry, write } from "../replica-harness.ts";
+
+const test = suite("journal of a node, faults");
+const activePath = `${directory}/kron.aof`;
+const nextPath = `${directory}/kron.aof.next`;
+const state = { term: 2, vote: 1, commit: 0 };
+/** Keeps the making of the next segment out of the picture. */
+const oneSegment = { limits: { segmentBytesMin: 1024 * 1024 } };
+
+/** Begins to write the entry `index`; gives whether that has been acknowledged. */
+async function begin({ journal }: OpenedNode, index: number, bytes = 0, promise = state): Promise<() => boolean> {
+  let isDone = false;
+  journal.write(promise, [replicaEntry(index, promise.term, bytes)], () => {
+    isDone = true;
+  });
+  await turns();
+  return () => isDone;
+}
+
+async function nodeWith(disk: SimDisk, options = {}): Promise<OpenedNode> {
+  const node = await openNode(disk, options);
+  await write(node, state, replicaEntry(1, 2));
+  return node;
+}
+
+test("read() refuses an entry with damaged bytes, and names its position", async () => {
+  const disk = new SimDisk();
+  await (await nodeWith(disk)).journal.close();
+  const whole = disk.contents(activePath);
+  const entryAt = segmentHeadBytes + frameBytes(headerAt(whole, segmentHeadBytes).bodyBytes);
+  const flipped = (at: number): Buffer => Buffer.from(whole).fill((whole[at] ?? 0) ^ 1, at, at + 1);
+  const cases: [fault: string, bytes: Buffer][] = [
+    ["length", whole.subarray(0, 100)],
+    ["header-checksum", flipped(20).subarray(0, segmentHeadBytes)],
+    ["header-checksum", flipped(entryAt + 20)],
+    ["body", flipped(entryAt + 40)],
+    ["body", whole.subarray(0, entryAt + 41)],
+    ["the end", whole.subarray(0, entryAt + 8)],
+  ];
+  for (const [fault, bytes] of cases) {
+    const damaged = disk.copy();
+    const node = await openNode(damaged);
+    damaged.put(activePath, bytes);
+    throws(() => node.journal.read(1, 2, 1), { code: "KRON_JOURNAL_CORRUPT", message: new RegExp(`\\(${fault}\\)`) });
+  }
+});
+
+function headerAt(bytes: Buffer, at: number): ReturnType<typeof emptyHeader> {
+  const head = readSegmentHead(bytes, 0);
+  ok(typeof head === "object");
+  const header = emptyHeader();
+  is(readHeader(bytes, at, header, head.salt), undefined);
+  return header;
+}
+
+test("a frame of a kind that only a newer Kron writes is refused as such", async () => {
+  const disk = new SimDisk();
+  await (await nodeWith(disk)).journal.close();
+  const bytes = disk.contents(activePath);
+  const head = readSegmentHead(bytes, 0);
+  ok(typeof head === "object");
+  const at = segmentHeadBytes + frameBytes(headerAt(bytes, segmentHeadBytes).bodyBytes);
+  writeHeader(bytes, at, { ...headerAt(bytes, at), kind: FRAME_KIND.request }, head.salt);
+  disk.put(activePath, bytes);
+  await rejects(openNode(disk), { code: "KRON_DATA_VERSION" });
+});
+
+test("a disk that has no room for the next segment, or keeps the old one's name, is asked again", async () => {
+  for (const [call, path] of [
+    ["openWrite", nextPath],
+    ["rename", activePath],
+  ]) {
+    const disk = new SimDisk();
+    const node = await openNode(disk);
+    disk.failIf = (...found) => (found[0] === call && found[1] === path ? "ENOSPC" : undefined);
+    await write(node, state, replicaEntry(1, 2));
+    const isDone = await begin(node, 2, 5_000);
+    equal([isDone(), node.journal.isRefused, node.journal.lastIndex], [false, true, 1], call);
+    disk.failIf = undefined;
+    node.clock.advance(100);
+    await turns();
+    equal([isDone(), node.journal.isRefused, node.failures], [true, false, []], call);
+    is(node.journal.read(2, 3, 1)[0]?.index, 2);
+    ok(node.journal.sealedBytes > 0 && node.journal.writtenBytes > 5_000);
+    await node.journal.close();
+  }
+});
+
+test("a change of segments that stops half way ends the node, and the next start sorts it out", async () => {
+  const disk = new SimDisk();
+  const node = await nodeWith(disk);
+  disk.failIf = (call, path) => (call === "rename" && path === nextPath ? "EIO" : undefined);
+  const isDone = await begin(node, 2, 5_000);
+  equal([isDone(), node.failures], [false, ["KRON_JOURNAL_FAILED"]]);
+  disk.failIf = undefined;
+  ok(!(await begin(node, 2))(), "nothing is written any more");
+  await rejects(node.journal.synced(1), { code: "KRON_JOURNAL_FAILED" });
+  await node.journal.close();
+  const again = await openNode(disk);
+  equal([again.journal.lastIndex, again.journal.state.term], [1, 2]);
+  await write(again, state, replicaEntry(2, 2));
+});
+
+test("a refused write whose first part cannot be removed ends the node", async () => {
+  const disk = new SimDisk();
+  const node = await nodeWith(disk, oneSegment);
+  disk.failIf = (call) => ({ write: "ENOSPC", truncate: "EIO" })[call];
+  const isDone = await begin(node, 2);
+  equal([isDone(), node.failures], [false, ["KRON_JOURNAL_FAILED"]]);
+});
+
+test("a promise that cannot be noted, or is not synced beside its entries, ends the node once", async () => {
+  for (const failing of ["write", "syncData"]) {
+    const disk = new SimDisk();
+    const node = await nodeWith(disk, oneSegment);
+    const isHit = (path: string): boolean => failing === "syncData" || path.endsWith("kron.vote");
+    disk.failIf = (call, path) => (call === failing && isHit(path) ? "EIO" : undefined);
+    const isDone = await begin(node, 2, 0, { ...state, term: 3 });
+    equal([isDone(), node.failures], [false, ["KRON_JOURNAL_FAILED"]], failing);
+    await node.journal.close();
+    is(disk.openCount, 0);
+  }
+});
+
+test("close() gives up a write that the disk refuses", async () => {
+  const disk = new SimDisk();
+  const node = await nodeWith(disk, oneSegment);
+  disk.failIf = (call, path) => (call === "write" && path === activePath ? "ENOSPC" : undefined);
+  const isDone = await begin(node, 2);
+  await node.journal.close();
+  disk.failIf = undefined;
+  node.clock.advance(1_000);
+  await turns();
+  equal([isDone(), disk.openCount], [false, 0]);
+  is((await openNode(disk)).journal.lastIndex, 1);
+});
+
+test("close() waits for the sync under way", async () => {
+  const disk = new SimDisk();
+  const node = await nodeWith(disk, oneSegment);
+  disk.holdSyncs = true;
+  await begin(node, 2);
+  let isClosed = false;
+  const closing = node.journal.close().then(() => {
+    isClosed = true;
+  });
+  await turns();
+  is(isClosed, false);
+  disk.releaseSyncs();
+  await closing;
+  is((await openNode(disk)).journal.lastIndex, 2);
+});
+
+test("a sync of the sidecar that fails while a write is refused is final, and the write is not tried again", async () => {
+  const disk = new SimDisk();
+  const node = await nodeWith(disk, oneSegment);
+  disk.failIf = (call, path) => {
+    if (call === "write" && path === activePath) return "ENOSPC";
+    return call === "syncData" ? "EIO" : undefined;
+  };
+  const isDone = await begin(node, 2);
+  for (let turn = 0; turn < 4; turn += 1) {
+    node.clock.advance(100);
+    await turns();
+  }
+  equal(node.failures, ["KRON_JOURNAL_FAILED"]);
+  disk.failIf = undefined;
+  node.clock.advance(1_000);
+  await turns();
+  is(isDone(), false);
+});
+
+test("close() says so when the last sync of the sidecar fails, and gives everything back", async () => {
+  const disk = new SimDisk();
+  const node = await nodeWith(disk, oneSegment);
+  disk.failIf = (call) => (call === "syncDataNow" ? "EIO" : undefined);
+  await rejects(node.journal.close(), { code: "KRON_JOURNAL_FAILED" });
+  is(disk.openCount, 0);
+});
+
+test("synced() refuses an entry that is not in the journal", async () => {
+  const node = await nodeWith(new SimDisk());
+  await node.journal.synced(1);
+  await rejects(node.journal.synced(2), { code: "KRON_STOPPED" });
+});
+
+test("a cluster that could not be founded can be founded later, with all that the directory held", async () => {
+  for (const count of [0, 2]) {
+    for (const failing of [`${directory}/kron.vote.new`, nextPath]) {
+      const disk = new SimDisk();
+      if (count > 0) {
+        const embedded = open(disk);
+        await commit(embedded, entryOf(1), entryOf(2));
+        await embedded.journal.close();
+      }
+      disk.failIf = (call, path) => (call === "rename" && path === failing ? "ENOSPC" : undefined);
+      // With entries there is a segment already.
+      if (count === 0 || failing !== nextPath) await rejects(openNode(disk), { code: "KRON_DISK_FULL" });
+      is(disk.openCount, 0, failing);
+      disk.failIf = undefined;
+      const node = await openNode(disk);
+      is(node.journal.lastIndex, count);
+      await node.journal.close();
+    }
+  }
+});
+
+test.run();

@@ -1,0 +1,226 @@
+import { writeFileSync } from "node:fs";
+import { join } from "node:path";
+import * as assert from "uvu/assert";
+import { nodeDisk } from "../src/journal/fs/node-disk.ts";
+import type { Disk } from "../src/ports.ts";
+import type { KronError } from "../src/primitives/errors.ts";
+import { nextTurn } from "../src/system/system.ts";
+import { copyDirectory } from "./support/copy-directory.ts";
+import { quiet } from "./support/quiet.ts";
+import { codeOf, freshDirectory, make, nextRun, removeDirectories, silent } from "./support/runtimes.ts";
+import { suite } from "./support/suite.ts";
+
+const test = suite("kron/trouble");
+
+test.after(removeDirectories);
+
+/** The real disk, until a test switches something off. */
+function faultyDisk() {
+  const faults = { isFull: false, syncFails: false, closeFails: false };
+  const disk: Disk = {
+    ...nodeDisk,
+    close(file) {
+      nodeDisk.close(file);
+      if (faults.closeFails) throw Object.assign(new Error("permission denied"), { code: "EACCES" });
+    },
+    write(file, from, position) {
+      if (faults.isFull) throw Object.assign(new Error("no space left"), { code: "ENOSPC" });
+      return nodeDisk.write(file, from, position);
+    },
+    syncData(file, done) {
+      if (faults.syncFails) setImmediate(() => done(new Error("input/output error")));
+      else nodeDisk.syncData(file, done);
+    },
+  };
+  return { faults, disk };
+}
+
+test("a full disk refuses changes, keeps the ends of runs, and is reported until there is space", async () => {
+  const { faults, disk } = faultyDisk();
+  const kron = make({ disk });
+  await kron.start();
+  let release = (): void => undefined;
+  const call = () =>
+    new Promise<void>((resolve) => {
+      release = resolve;
+    });
+  await kron.schedule("t", { every: "1h" }, call);
+  await kron.trigger("t");
+  faults.isFull = true;
+  assert.is(await codeOf(() => kron.pause("t")), "KRON_DISK_FULL");
+  assert.is((await kron.runtime()).isWritable, false);
+  release();
+  const done = nextRun(kron, "RUN_SUCCEEDED");
+  faults.isFull = false;
+  await done;
+  assert.is((await kron.runtime()).isWritable, true);
+  assert.is((await kron.pause("t")).changed, true);
+  await kron.shutdown();
+});
+
+test("a shutdown that fails gives the directory back, and says why with a code and a hint", async () => {
+  const { faults, disk } = faultyDisk();
+  const dataDir = freshDirectory();
+  const kron = make({ dataDir, disk });
+  await kron.start();
+  await kron.schedule("t", { every: "1h" }, () => undefined);
+  await kron.checkpoint();
+  faults.closeFails = true;
+  const error = await kron.shutdown().then(
+    () => undefined,
+    (reason: KronError) => reason,
+  );
+  assert.equal([error?.code, typeof error?.hint], ["KRON_DIR_UNUSABLE", "string"]);
+  const next = make({ dataDir });
+  await next.start();
+  await next.shutdown();
+});
+
+test("numbers of entries that were lost with everysec, or removed by a repair, are not used again", async () => {
+  for (const durability of ["everysec", "always"] as const) {
+    const [dataDir, after] = [freshDirectory(), freshDirectory()];
+    const kron = make({ dataDir, durability });
+    await kron.schedule("pay", { every: "1h", overlap: "allow" }, silent);
+    await kron.start();
+    await kron.checkpoint();
+    // As a loss of power leaves it: what comes now is acknowledged, and gone.
+    copyDirectory(dataDir, after);
+    if (durability === "always") writeFileSync(join(after, `kron.aof.torn-${Date.now() + 1}`), "");
+    const lost = [];
+    for (let i = 0; i < 5; i++) lost.push((await kron.trigger("pay")).runId);
+    await kron.shutdown();
+    const next = make({ dataDir: after, durability });
+    await next.schedule("pay", { every: "1h", overlap: "allow" }, silent);
+    await next.start();
+    const { runId } = await next.trigger("pay");
+    assert.equal(
+      lost.filter((one) => one >= runId),
+      [],
+    );
+    await next.shutdown();
+  }
+});
+
+test("a failed sync ends the runtime: state failed, an error event, and the next start recovers", async () => {
+  for (const listens of [true, false]) {
+    const { faults, disk } = faultyDisk();
+    const dataDir = freshDirectory();
+    const logged: string[] = [];
+    const kron = make({ dataDir, disk, logger: { ...quiet, error: (_fields, message) => logged.push(message) } });
+    const told: string[] = [];
+    if (listens) kron.on("error", ({ code }) => told.push(code));
+    await kron.start();
+    await kron.schedule("t", { every: "1h" }, silent);
+    faults.syncFails = true;
+    assert.is(await codeOf(() => kron.pause("t")), "KRON_JOURNAL_FAILED");
+    assert.is(kron.state, "failed");
+    assert.is(await codeOf(() => kron.schedule("u", { every: "1h" }, silent)), "KRON_JOURNAL_FAILED");
+    assert.equal([told.length, logged.length], listens ? [1, 0] : [0, 1]);
+    await kron.shutdown();
+    const again = make({ dataDir });
+    await again.start();
+    assert.ok((await again.status("t")) !== undefined);
+    await again.shutdown();
+  }
+});
+
+test("a start that cannot write leaves the runtime unchanged, and can be repeated", async () => {
+  const { faults, disk } = faultyDisk();
+  const dataDir = freshDirectory();
+  const kron = make({ dataDir, disk });
+  await kron.schedule("t", { every: "1h" }, silent);
+  faults.isFull = true;
+  assert.is(await codeOf(() => kron.start()), "KRON_DISK_FULL");
+  assert.equal([kron.state, (await kron.runtime()).timers], ["new", 1]);
+  faults.isFull = false;
+  await kron.start();
+  assert.is((await kron.status("t"))?.state, "scheduled");
+  faults.isFull = true;
+  await kron.shutdown();
+  const full = make({ dataDir, disk });
+  await full.schedule("u", { every: "1h" }, silent);
+  assert.is(await codeOf(() => full.start()), "KRON_DISK_FULL");
+  faults.isFull = false;
+  await full.start();
+  assert.is((await full.list()).length, 2);
+  await full.shutdown();
+});
+
+test("cancel() during start() ends an earlier timer", async () => {
+  const kron = make();
+  await kron.schedule("t", { every: "1h" }, silent);
+  await kron.schedule("u", { every: "1h" }, silent);
+  const started = kron.start();
+  assert.is((await kron.cancel("u")).changed, true);
+  await started;
+  assert.equal(
+    (await kron.list()).filter(({ state }) => state !== "cancelled").map(({ id }) => id),
+    ["t"],
+  );
+  await kron.shutdown();
+});
+
+test("an attempt that fails is logged if there are no listeners for runs", async () => {
+  const logged: { fields: Record<string, unknown>; message: string }[] = [];
+  let told = silent;
+  const warn = (fields: object, message: string): void => {
+    logged.push({ fields: { ...fields }, message });
+    told();
+  };
+  const kron = make({ logger: { ...quiet, warn } });
+  const fail = (): void => {
+    throw new TypeError("no such card");
+  };
+  const isTold = new Promise<void>((resolve) => {
+    told = resolve;
+  });
+  await kron.schedule("charge", { after: 0, retry: false }, fail);
+  await kron.start();
+  await isTold;
+  const [{ fields, message } = { fields: {}, message: "" }] = logged;
+  assert.equal(
+    [fields.timerId, fields.attempt, message],
+    ["charge", 1, "charge: attempt 1 of 1 failed, no further attempt"],
+  );
+  assert.match(String(fields.error), /^TypeError: no such card\n +at fail /);
+  const dead = nextRun(kron, "RUN_DEAD");
+  await kron.schedule("again", { after: 0, retry: false }, fail);
+  await dead;
+  assert.is(logged.length, 1);
+  await kron.shutdown();
+});
+
+test("a logger that throws ends nothing: committed changes around a failure still take effect", async () => {
+  const fault = (): never => {
+    throw new Error("the destination is closed");
+  };
+  const kron = make({ logger: { debug: fault, info: fault, warn: fault, error: fault } });
+  const isRun = new Set<string>();
+  await kron.schedule("bad", { every: "1h", retry: false }, fault);
+  await kron.schedule("good", { every: "1h" }, ({ timerId }) => void isRun.add(timerId));
+  await kron.start();
+  await Promise.all([kron.trigger("bad"), kron.trigger("good")]);
+  while ((await kron.runs()).length > 0) await nextTurn();
+  assert.equal([...isRun], ["good"]);
+  assert.is((await kron.history("bad"))[0]?.outcome, "DEAD");
+  await kron.shutdown();
+});
+
+test("changes that were asked for before a shutdown are made, also those that wait for others", async () => {
+  const dataDir = freshDirectory();
+  const kron = make({ dataDir });
+  await kron.start();
+  const changes = [
+    kron.schedule("t", { every: "1h" }, silent),
+    kron.schedule("t", { every: "2h" }, silent),
+    kron.pause("t"),
+  ];
+  await Promise.all([...changes, kron.shutdown()]);
+  const again = make({ dataDir });
+  await again.start();
+  const timer = await again.status("t");
+  assert.equal([timer?.state, timer?.options.every], ["paused", "2h"]);
+  await again.shutdown();
+});
+
+test.run();

@@ -1,0 +1,139 @@
+import { equal, is, match, ok } from "uvu/assert";
+import { everyRow, type HistoryFilter } from "../../../src/core/model/history.ts";
+import { examineHistory } from "../../../src/history/archive.ts";
+import { History } from "../../../src/history/history.ts";
+import { HistoryWriter } from "../../../src/history/history-writer.ts";
+import { HistoryTable, storedCounts } from "../../../src/postgres/tables/history-table.ts";
+import type { LogTable } from "../../../src/postgres/tables/log-table.ts";
+import { HistoryLab, known, readAll } from "../../history/history-lab.ts";
+import { PostgresServer, postgresMissing } from "../../support/postgres-server.ts";
+import { suite } from "../../support/suite.ts";
+import { faultyLogTable, freshLogTable } from "../log-tables.ts";
+
+const test = suite("history in PostgreSQL");
+let server: PostgresServer;
+
+const synced = (): Promise<void> => Promise.resolve();
+
+/** An owner of the log. All owners make the same rows, as they would from the same log. */
+async function own(table: LogTable, ended?: number, retention = everyRow) {
+  const { epoch = 0 } = (await table.take(ended)) ?? {};
+  const lab = new HistoryLab();
+  const archive = new HistoryTable(table, epoch);
+  const history = new History({ state: lab.state, archive, retention, clock: lab.clock });
+  const writer = new HistoryWriter(history, () => undefined);
+  /** Makes blocks with this many jobs each. */
+  const write = async (blocks: number, jobs: number): Promise<void> => {
+    for (let left = blocks * jobs; left > 0; left--) {
+      const i = lab.rows.length;
+      lab.atMs += 1_000;
+      lab.job(`job-${i}`, { task: `task-${i % 3}`, tags: [`customer:${i % 40}`], isDead: i % 25 === 0 });
+      if (left % jobs !== 1) continue;
+      writer.cut();
+      await writer.flush(lab.state.historyCount);
+    }
+  };
+  return { epoch, lab, archive, history, writer, write };
+}
+
+test.skipRest(postgresMissing);
+
+test.before(async () => {
+  server = await PostgresServer.start("fsync=off");
+});
+
+test.after(() => server.remove());
+
+test("a search finds each row once, although two owners have ended blocks at different rows", async () => {
+  const table = await freshLogTable(server);
+  const first = await own(table);
+  await first.write(10, 10);
+  const { lab, history, archive, write } = await own(table, first.epoch);
+  await write(20, 7);
+  await first.write(10, 10);
+  is((await storedCounts(table)).get("jobs"), 140, "a former owner adds nothing");
+  const { rows } = lab;
+  const cases: readonly (readonly [HistoryFilter, typeof rows])[] = [
+    [{}, rows],
+    [{ timerId: "job-99" }, rows.slice(99, 100)],
+    [{ run: rows[5]?.run }, rows.slice(5, 6)],
+    [{ tags: ["customer:3"], task: "task-0" }, rows.filter(({ n }) => n % 120 === 4)],
+    [{ outcomes: ["DEAD"], above: 1 }, rows.filter(({ n }) => n % 25 === 1 && n > 1)],
+    [{ sinceMs: rows[30]?.finishedAtMs, beforeMs: Number.POSITIVE_INFINITY, below: 104 }, rows.slice(30, 103)],
+  ];
+  for (const [filter, wanted] of cases) equal(known(await readAll(history, filter)), wanted, JSON.stringify(filter));
+  equal(
+    (await examineHistory(archive, 140)).kept.map((kept) => kept.rows),
+    [6, 134],
+  );
+  await table.database.close();
+});
+
+test("old blocks are deleted, and counted", async () => {
+  const table = await freshLogTable(server);
+  const { lab, history, archive, writer, write } = await own(table, undefined, { ...everyRow, ageMs: 50_000 });
+  await write(10, 10);
+  await writer.dropOld(lab.atMs, synced);
+  equal(known(await readAll(history)), lab.rows.slice(49));
+  const { dropped, missingRows } = await examineHistory(archive, 100);
+  equal([dropped.map(({ series, rows }) => `${series} ${rows}`), missingRows], [["dead 2", "jobs 38"], 0]);
+  ok(history.droppedThrough.jobs === 40);
+  await table.database.close();
+});
+
+test("a new leader counts no row twice, whether its replay overlaps stored blocks or recreates dropped ones", async () => {
+  const table = await freshLogTable(server);
+  let epoch: number | undefined;
+  // Each leader replays the same rows, but ends its blocks elsewhere. The last two drop everything.
+  for (const [blocks, jobs, ageMs] of [
+    [5, 10, 1e9],
+    [9, 7, 1e9],
+    [8, 9, 1],
+    [7, 12, 1],
+  ] as const) {
+    const leader = await own(table, epoch, { ...everyRow, ageMs });
+    epoch = leader.epoch;
+    await leader.write(blocks, jobs);
+    await leader.writer.dropOld(leader.lab.atMs + 10, synced);
+    const { kept, dropped } = await examineHistory(leader.archive, blocks * jobs);
+    is(
+      [...kept, ...dropped].reduce((sum, { rows }) => sum + rows, 0),
+      blocks * jobs,
+    );
+    is(leader.history.missingRows, 0);
+  }
+  await table.database.close();
+});
+
+test("overlapping blocks don't hide a deleted one", async () => {
+  const table = await freshLogTable(server);
+  const first = await own(table);
+  await first.write(4, 10);
+  const { history, write } = await own(table, first.epoch);
+  await write(2, 30);
+  await table.database.query(`delete from "${table.schema}".history where series = 'jobs' and last_n = 10`);
+  equal([await history.gaps(), history.missingRows], [{ isDamaged: true }, 9]);
+  await table.database.close();
+});
+
+test("no row is missing in a dump between two statements of a drop, nor after a lost answer", async () => {
+  const table = await freshLogTable(server);
+  let deletes = 0;
+  const faulty = faultyLogTable(table, (text) => {
+    if (!text.includes("delete")) return "none";
+    deletes += 1;
+    return deletes === 4
+      ? Object.assign(new Error("The owner was killed"), { code: "XX000" })
+      : deletes === 1
+        ? "lost"
+        : "none";
+  });
+  const { lab, archive, writer, write } = await own(faulty, undefined, { ...everyRow, ageMs: 50_000 });
+  await write(10, 10);
+  match(await writer.dropOld(lab.atMs, synced).then(String, String), "The owner was killed");
+  const { dropped, missingRows } = await examineHistory(archive, 100);
+  equal([dropped.map(({ series, rows }) => `${series} ${rows}`), missingRows], [["dead 2", "jobs 38"], 0]);
+  await table.database.close();
+});
+
+test.run();

@@ -1,0 +1,106 @@
+import { getHeapStatistics, setFlagsFromString } from "node:v8";
+import { runInNewContext } from "node:vm";
+import * as assert from "uvu/assert";
+import { BusyMap, BusySet, NumberMap } from "../../src/primitives/churn-map.ts";
+import { fc } from "../support/fast-check.ts";
+import { suite } from "../support/suite.ts";
+
+const test = suite("busy-map");
+
+test("a busy map behaves as a map, with the same order", () => {
+  const step = fc.tuple(fc.constantFrom("set", "set", "delete", "delete", "clear"), fc.nat(40), fc.nat());
+  fc.assert(
+    fc.property(fc.array(step, { maxLength: 400, size: "max" }), (steps) => {
+      const map = new BusyMap<number, number>();
+      const model = new Map<number, number>();
+      for (const [what, key, value] of steps) {
+        if (what === "set") {
+          map.set(key, value);
+          model.set(key, value);
+        } else if (what === "delete") assert.is(map.delete(key), model.delete(key));
+        // Rarely, as an empty map tests little.
+        else if (key === 0) {
+          map.clear();
+          model.clear();
+        }
+        assert.equal([map.size, map.has(key), map.get(key)], [model.size, model.has(key), model.get(key)]);
+        if (value % 3 === 0) assert.is(map.first(), model.keys().next().value);
+      }
+      assert.equal([...map], [...model]);
+      assert.equal([[...map.keys()], [...map.values()]], [[...model.keys()], [...model.values()]]);
+    }),
+  );
+});
+
+test("a number map has the members of a map, and keys that rise in their order", () => {
+  // Each step changes the key that is `back` below a key that rises.
+  const step = fc.record({ isSet: fc.boolean(), rise: fc.nat(2), back: fc.constantFrom(0, 0, 1, 2, 7, 90) });
+  const steps = fc.array(step, { maxLength: 1_500, size: "max" });
+  fc.assert(
+    fc.property(fc.constantFrom(100, 2 ** 31 - 50, 2 ** 51), fc.boolean(), steps, (base, isRising, all) => {
+      const map = new NumberMap<{ readonly key: number }>();
+      const model = new Map<number, { readonly key: number }>();
+      let top = base;
+      for (const { isSet, rise, back } of all) {
+        top += isSet && isRising ? rise + 1 : rise;
+        const key = isSet && isRising ? top : back === 90 ? (map.first()?.key ?? top) : top - back;
+        assert.is(map.get(key), model.get(key));
+        const member = { key };
+        for (const one of [map, model]) {
+          if (isSet) one.set(key, member);
+          else one.delete(key);
+        }
+        assert.is(map.get(key), model.get(key));
+        assert.is(map.size, model.size);
+        assert.is(map.first(), map.values().next().value);
+      }
+      const sorted = (members: Iterable<{ readonly key: number }>) => [...members].sort((a, b) => a.key - b.key);
+      assert.equal(isRising ? [...map.values()] : sorted(map.values()), sorted(model.values()));
+    }),
+  );
+});
+
+test("members of a number map may be deleted during a walk, also the last one", () => {
+  const map = new NumberMap<{ readonly key: number }>();
+  for (const key of [...Array(200).keys(), -1, -2]) map.set(key, { key });
+  const seen: number[] = [];
+  for (const { key } of map.values()) {
+    seen.push(key);
+    map.delete(key);
+    map.delete(key < 0 ? key - 1 : key + 1);
+  }
+  assert.equal([seen.length, seen.at(-2), seen.at(-1), map.size], [101, 198, -1, 0]);
+});
+
+test("items may be deleted during a walk", () => {
+  const set = new BusySet<number>();
+  for (let item = 0; item < 100; item++) set.add(item);
+  const seen: number[] = [];
+  for (const item of set) {
+    seen.push(item);
+    assert.is(set.delete(item), true);
+    assert.is(set.delete(item + 1), item < 99);
+  }
+  assert.equal([seen.length, seen.at(-1), set.size, set.has(0)], [50, 98, 0, false]);
+});
+
+test("removed items of an old busy map are collected quickly", () => {
+  setFlagsFromString("--expose-gc");
+  const collect = runInNewContext("gc") as (options: { readonly type: "minor" }) => void;
+  const map = new BusyMap<number, object>();
+  const loggedBytes = (): number => {
+    for (let times = 0; times < 3; times++) collect({ type: "minor" });
+    return getHeapStatistics().used_heap_size;
+  };
+  for (let key = 0; key < 100; key++) map.set(key, {});
+  const beforeBytes = loggedBytes();
+  for (let key = 100; key < 200_000; key++) {
+    map.set(key, { text: [key, key, key, key] });
+    map.delete(key - 100);
+  }
+  // A plain map keeps all of them, some 10 MB, until there is a full collection.
+  const keptBytes = loggedBytes() - beforeBytes;
+  assert.ok(keptBytes < 2 ** 21, `${keptBytes} bytes are kept`);
+});
+
+test.run();

@@ -1,0 +1,75 @@
+import { runInNewContext } from "node:vm";
+import * as assert from "uvu/assert";
+import { AssertionError, assert as insist, unreachable } from "../../src/primitives/assert.ts";
+import { ERROR_CODES } from "../../src/primitives/error-codes.ts";
+import {
+  codeOf,
+  isKronError,
+  isUnanswered,
+  KronError,
+  messageOf,
+  outcomeUnknown,
+} from "../../src/primitives/errors.ts";
+import { suite } from "../support/suite.ts";
+
+const test = suite("errors");
+
+test("codeOf() reads errors of another realm, as those of Node are under Jest", () => {
+  assert.is(codeOf(runInNewContext('Object.assign(new Error("gone"), { code: "ENOENT" })')), "ENOENT");
+  for (const error of [new Error("bare"), undefined, null, "ENOENT"]) assert.is(codeOf(error), undefined);
+});
+
+test("a change without an answer has an unknown outcome, with the hint of its deadline", () => {
+  const late = new KronError("KRON_DEADLINE", "late", { hint: "Write https" });
+  assert.equal([late, new KronError("KRON_CONFLICT", "no"), new Error("no")].map(isUnanswered), [true, false, false]);
+  const unknown = outcomeUnknown(late);
+  assert.equal([unknown.code, unknown.cause], ["KRON_OUTCOME_UNKNOWN", late]);
+  assert.match(unknown.hint ?? "", /only once\. Write https$/);
+  assert.match(outcomeUnknown(new KronError("KRON_DISCONNECTED", "cut")).hint ?? "", /only once$/);
+  assert.is(outcomeUnknown(unknown), unknown);
+});
+
+test("a KronError has its code, and what else it was given", () => {
+  const cause = new Error("below");
+  const error = new KronError("KRON_CONFLICT", "Expected this, got that", { hint: "Try", cause, details: { pid: 1 } });
+  assert.is(error.name, "KronError");
+  assert.is(error.code, "KRON_CONFLICT");
+  assert.is(error.hint, "Try");
+  assert.is(error.cause, cause);
+  assert.equal(error.details, { pid: 1 });
+  const bare = new KronError("KRON_CONFLICT", "Expected this, got that");
+  assert.not.ok("cause" in bare);
+  assert.is(bare.hint, undefined);
+});
+
+test("isKronError() distinguishes codes, and errors of Kron from others", () => {
+  const error = new KronError("KRON_CONFLICT", "x");
+  assert.ok(isKronError(error));
+  assert.ok(isKronError(error, "KRON_CONFLICT"));
+  assert.not.ok(isKronError(error, "KRON_STOPPED"));
+  assert.not.ok(isKronError(new Error("x")));
+  assert.not.ok(isKronError({ code: "KRON_CONFLICT" }));
+});
+
+test("messageOf() gives a string for every thrown value", () => {
+  assert.equal([new Error("boom"), "text", undefined].map(messageOf), ["boom", "text", "undefined"]);
+  assert.is(messageOf(Object.create(null)), "The thrown value could not be read");
+});
+
+test("every code is named and described in the house style", () => {
+  for (const [code, meaning] of Object.entries(ERROR_CODES)) {
+    assert.match(code, /^KRON_[A-Z_]+$/);
+    assert.not.match(meaning, /\.$/);
+  }
+});
+
+test("assert() accepts true conditions and throws for false ones", () => {
+  insist(true, "it holds");
+  assert.throws(
+    () => insist(false, "it holds"),
+    (error: unknown) => error instanceof AssertionError && error.message === "Assertion failed: it holds",
+  );
+  assert.throws(() => unreachable("odd" as never), /Unexpected value odd/);
+});
+
+test.run();

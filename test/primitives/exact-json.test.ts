@@ -1,0 +1,35 @@
+/** JSON whose integers are not rounded. */
+
+import * as assert from "uvu/assert";
+import { isKronError } from "../../src/primitives/errors.ts";
+import { checkIntegers, parseExactJson } from "../../src/primitives/exact-json.ts";
+import { suite } from "../support/suite.ts";
+
+const test = suite("core/exact-json");
+
+test("parseExactJson() reads numbers that are exact, and strings with any digits", () => {
+  const text =
+    '{"id":9007199254740992,"text":"9007199254740993 \\\\\\" 9007199254740993","share":0.1234567890123456789}';
+  assert.equal(parseExactJson(text), JSON.parse(text));
+  assert.equal(parseExactJson("[1e300,-9007199254740991]"), [1e300, -9007199254740991]);
+});
+
+test("parseExactJson() refuses integers that would be rounded, and invalid JSON", () => {
+  for (const digits of ["9007199254740993", "-9007199254740993", "18446744073709551615", "1".repeat(400)]) {
+    try {
+      parseExactJson(`{"deep":[{"id":${digits}}]}`);
+      assert.unreachable(digits);
+    } catch (error) {
+      assert.ok(isKronError(error, "KRON_PAYLOAD_INVALID"), String(error));
+      assert.match(error.message, digits.slice(0, 40));
+    }
+  }
+  assert.throws(() => parseExactJson("{"), SyntaxError);
+});
+
+test("checkIntegers() takes linear time on an unterminated string", () => {
+  // Quadratic time would take hours.
+  checkIntegers(`1234567890123456"${'\\"'.repeat(1_000_000)}`);
+});
+
+test.run();

@@ -1,0 +1,331 @@
+/** Errors of modules, each with a real file in a real thread: the reported results, and that other modules continue. */
+
+import { existsSync, readFileSync, rmSync } from "node:fs";
+import { join } from "node:path";
+import * as assert from "uvu/assert";
+import { readTarget } from "../../../src/core/options/target-options.ts";
+import { killMsMax } from "../../../src/engine/execution/attempt.ts";
+import type { AttemptEnd, Clock } from "../../../src/ports.ts";
+import { systemClock } from "../../../src/system/system.ts";
+import { until } from "../../support/deadline.ts";
+import { suite } from "../../support/suite.ts";
+import { begin, ModuleFiles, type RigPool, show, timeout } from "../module-rig.ts";
+
+const test = suite("runners/module-trouble");
+const files = new ModuleFiles();
+const fine = files.write("fine.mjs", "export default ({ payload }) => payload ?? 'fine';");
+
+/** Runs a module of this text once, and then another one in the same pool, which has to be fine. */
+async function runOnce(text: string, options: Parameters<ModuleFiles["order"]>[1] = {}): Promise<string> {
+  const pool = files.pool();
+  const path = files.write(`once-${files.said.length}-${Math.random()}.mjs`, text);
+  const end = await begin(pool, files.order(path, options)).end;
+  assert.is(show(await begin(pool, files.order(fine)).end), 'succeeded "fine"');
+  return show(end);
+}
+
+test.afterEach(async () => {
+  await files.closePools();
+  files.said.length = 0;
+});
+test.after(() => files.remove());
+
+test("an uncaught error fails its attempt with that error", async () => {
+  const text =
+    "export default () => new Promise(() => { setTimeout(() => { throw new TypeError('in a timer'); }, 1); });";
+  assert.is(await runOnce(text), "failed TypeError: in a timer");
+});
+
+test("an unhandled rejection fails its attempt, also after it had returned", async () => {
+  assert.is(
+    await runOnce("export default async () => { Promise.reject(new Error('left')); return 1; };"),
+    "failed Error: left",
+  );
+  assert.is(await runOnce("export default () => { Promise.reject(new Error('behind')); };"), "failed Error: behind");
+  const text = "export default () => new Promise(() => { Promise.reject('a string'); });";
+  assert.is(await runOnce(text), "failed Error: a string");
+});
+
+test("an uncaught error during a load makes the module unusable", async () => {
+  const text = "setTimeout(() => { throw new Error('aside'); }); await new Promise(() => {});";
+  assert.match(await runOnce(text), /^failed KRON_MODULE_UNUSABLE: Loading .* caused an error: aside/);
+});
+
+test("an error after the reported end is logged, and affects no other attempt", async () => {
+  const pool = files.pool();
+  files.write(
+    "late.mjs",
+    "export default () => { setTimeout(() => { throw new Error('too late'); }, 20); return 'returned'; };",
+  );
+  files.write("waiting.mjs", "export default () => new Promise((resolve) => setTimeout(resolve, 60, 'undisturbed'));");
+  const late = begin(pool, files.order("late.mjs"));
+  const waiting = begin(pool, files.order("waiting.mjs"));
+  assert.is(show(await late.end), 'succeeded "returned"');
+  assert.is(show(await waiting.end), 'succeeded "undisturbed"');
+  await files.heard("An attempt caused an error after its end");
+  assert.is(show(await begin(pool, files.order(fine)).end), 'succeeded "fine"');
+});
+
+for (const [name, afterwards] of [
+  ["throws", "throw new Error('a forgotten timer')"],
+  ["exits", "process.exit(1)"],
+] as const) {
+  test(`keeps the result of a module whose leftover timer ${name} while the app is busy`, async () => {
+    const pool = files.pool();
+    for (let round = 0; round < 5; round++) {
+      const path = `charge-${name}-${round}.mjs`;
+      const blockUntilCrash = files.writeLateCrash(path, afterwards);
+      files.said.length = 0;
+      const { end } = begin(pool, files.order(path));
+      await files.heard("charging");
+      blockUntilCrash();
+      assert.is(show(await end), 'succeeded "charged"');
+    }
+    assert.is(show(await begin(pool, files.order(fine)).end), 'succeeded "fine"');
+  });
+}
+
+test("keeps a result that is still unread when the pool closes", async () => {
+  const pool = files.pool();
+  const blockUntilCrash = files.writeLateCrash("charge-close.mjs", "");
+  const { end } = begin(pool, files.order("charge-close.mjs"));
+  await files.heard("charging");
+  blockUntilCrash();
+  await pool.close();
+  assert.is(show(await end), 'succeeded "charged"');
+});
+
+test("process.exit() loses its attempt, with any exit code, and keeps earlier output", async () => {
+  const pool = files.pool();
+  files.write(
+    "exits.mjs",
+    "export default ({ payload }) => { console.log('last words'); process.exit(payload); console.log('never'); };",
+  );
+  for (const code of [0, 3]) {
+    const { end, runId } = begin(pool, files.order("exits.mjs", { payload: code }));
+    assert.is(
+      show(await end),
+      `lost KRON_RUNNER_LOST: The attempt called process.exit(${code}), which ended its thread`,
+    );
+    assert.is(files.outputOf(runId), "last words\n");
+  }
+  assert.is(show(await begin(pool, files.order(fine)).end), 'succeeded "fine"');
+});
+
+test("a thread that runs out of memory loses its attempt, and the error names that", async () => {
+  const text = "export default () => { const all = []; for (;;) all.push(new Array(10_000).fill(all.length)); };";
+  const end = await runOnce(text, { maxHeapMb: 24 });
+  assert.match(end, "lost KRON_RUNNER_LOST: The thread ran out of memory: ERR_WORKER_OUT_OF_MEMORY");
+});
+
+test("a heap in which no thread could start is refused", () => {
+  assert.throws(() => readTarget({ module: "./job.js", maxHeap: "15MB" }), /maxHeap/);
+  assert.is(readTarget({ module: "./job.js", maxHeap: "16MB" }).kind, "module");
+});
+
+test("process.exit() loses only its own attempt", async () => {
+  const pool = files.pool();
+  files.write(
+    "picky.mjs",
+    "export default ({ payload }) => { if (payload === 'exit') process.exit(1); return payload; };",
+  );
+  const warm = await Promise.all(Array.from({ length: 200 }, () => begin(pool, files.order("picky.mjs")).end));
+  assert.ok(warm.every(({ kind }) => kind === "succeeded"));
+  const orders = Array.from({ length: 50 }, (_, n) => files.order("picky.mjs", { payload: n === 20 ? "exit" : n }));
+  const ends = await Promise.all(orders.map((order) => begin(pool, order).end));
+  const shown = ends.map((end, n) => (n === 20 ? end.kind : show(end)));
+  assert.equal(
+    shown,
+    Array.from({ length: 50 }, (_, n) => (n === 20 ? "lost" : `succeeded ${n}`)),
+  );
+});
+
+test("terminating a thread spares the attempts that are waiting for it", async () => {
+  const pool = files.pool();
+  files.write(
+    "stuck.mjs",
+    "export default ({ payload, log }) => { if (payload === 'loop') { log.info('looping'); for (;;); } };",
+  );
+  await Promise.all(Array.from({ length: 200 }, () => begin(pool, files.order("stuck.mjs")).end));
+  const orders = Array.from({ length: 50 }, (_, n) => files.order("stuck.mjs", { payload: n === 20 ? "loop" : n }));
+  const started = orders.map((order) => begin(pool, order));
+  await files.heard("looping");
+  const loop = started[20];
+  loop?.handle.abort(timeout);
+  loop?.handle.terminate?.();
+  const ends = await Promise.all(started.map(({ end }) => end));
+  const others = ends.filter((_, n) => n !== 20).map(show);
+  assert.equal(others, Array(49).fill("succeeded null"));
+  assert.is(show(ends[20] as AttemptEnd), "failed thread-terminated KRON_RUN_TIMEOUT: Took too long");
+});
+
+test("a file that cannot be used fails its attempts, and says why", async () => {
+  files.write("broken.mjs", "\nexport default () => {\n  const = 5;\n};\n");
+  files.write("none.mjs", "export const other = () => 1;");
+  files.write("number.mjs", "export default 5;");
+  files.write("top.mjs", "throw new Error('at the top');");
+  files.write("imports.mjs", "import './not-there.mjs'; export default () => 1;");
+  files.write("leaves.mjs", "process.exit(4);");
+  const pool = files.pool();
+  const run = async (path: string) => show(await begin(pool, files.order(path)).end);
+  const at = (name: string) => join(files.directory, name);
+  assert.match(await run("broken.mjs"), `failed KRON_MODULE_UNUSABLE: Cannot load ${at("broken.mjs")}, line 3`);
+  assert.match(await run("missing.mjs"), `failed KRON_MODULE_UNUSABLE: Expected a module at ${at("missing.mjs")}`);
+  assert.match(
+    await run("none.mjs"),
+    `Expected ${at("none.mjs")} to export a function as "default", got undefined (It exports "other"`,
+  );
+  assert.match(await run("number.mjs"), 'to export a function as "default", got 5');
+  assert.match(await run("top.mjs"), `Cannot load ${at("top.mjs")} (cause: at the top)`);
+  assert.match(await run("imports.mjs"), "not-there.mjs");
+  assert.match(await run("leaves.mjs"), `Loading ${at("leaves.mjs")} ended its thread: it called process.exit(4)`);
+  assert.is(await run("fine.mjs"), 'succeeded "fine"');
+});
+
+/** A pool with a load timeout of 2 s, which continues with each call of `pass` and never by itself. */
+function makePoolWithTime(): { readonly pool: RigPool; readonly pass: () => void } {
+  const clock = systemClock();
+  let last = (): void => undefined;
+  const wakeAfter: Clock["wakeAfter"] = (ms, wake, keepsAlive) => {
+    const isForLoad = ms === 200;
+    if (!isForLoad) return clock.wakeAfter(ms, wake, keepsAlive);
+    last = wake;
+    return () => undefined;
+  };
+  return { pool: files.pool({ loadTimeoutMs: 2_000, clock: { ...clock, wakeAfter } }), pass: () => last() };
+}
+
+test("a thread that cannot be ended leaves its owner the time to give the attempt up", async () => {
+  const clock = systemClock();
+  const waits: number[] = [];
+  const wakeAfter: Clock["wakeAfter"] = (ms, ...more) => {
+    waits.push(ms);
+    return clock.wakeAfter(ms, ...more);
+  };
+  const pool = files.pool({ clock: { ...clock, wakeAfter } });
+  const sleeps = "spawnSync('sh', ['-c', 'echo $$ > asleep.new; mv asleep.new asleep; exec sleep 60'], { cwd })";
+  const text = `import { spawnSync } from 'node:child_process'; export default ({ payload: cwd }) => { ${sleeps}; };`;
+  const stuck = begin(pool, files.order(files.write("sleeps.mjs", text), { payload: files.directory }));
+  const asleep = join(files.directory, "asleep");
+  await until(() => existsSync(asleep), "the thread sleeps");
+  waits.length = 0;
+  stuck.handle.abort(timeout);
+  stuck.handle.terminate?.();
+  assert.ok((waits[0] ?? 0) > killMsMax, waits.join());
+  assert.equal(waits.slice(1), [2_000], "a shutdown waits for 2 s from when a thread was told to end");
+  const closed = pool.close();
+  process.kill(Number(readFileSync(asleep, "utf8")));
+  assert.is(show(await stuck.end), "failed thread-terminated KRON_RUN_TIMEOUT: Took too long");
+  await closed;
+});
+
+test("a top level that never ends is given up after the load timeout", async () => {
+  files.write("hangs.mjs", "console.log('hangs'); await new Promise(() => {}); export default () => 1;");
+  files.write("spins.mjs", "console.log('spins'); for (;;); export default () => 1;");
+  const { pool, pass } = makePoolWithTime();
+  for (const name of ["hangs", "spins"]) {
+    const { end } = begin(pool, files.order(`${name}.mjs`));
+    await files.heard(name);
+    for (let tenth = 0; tenth < 10; tenth++) pass();
+    assert.match(show(await end), /failed KRON_MODULE_UNUSABLE: Loading .* took longer than 2000 ms/);
+  }
+  assert.is(show(await begin(pool, files.order(fine)).end), 'succeeded "fine"');
+});
+
+test("a runtime that was blocked gives a module more time to be loaded", async () => {
+  files.write(
+    "slow.mjs",
+    `import { existsSync } from "node:fs";
+     console.log("loading");
+     while (!existsSync(new URL("go-on", import.meta.url)));
+     export default () => "loaded";`,
+  );
+  const { pool, pass } = makePoolWithTime();
+  const { end } = begin(pool, files.order("slow.mjs"));
+  await files.heard("loading");
+  // However long the runtime is blocked, its thread then finds one timeout that has passed.
+  pass();
+  files.write("go-on", "");
+  assert.is(show(await end), 'succeeded "loaded"');
+});
+
+test("a module that cannot be used is left alone, until its file changes", async () => {
+  files.write("mended.mjs", "export default () => {;");
+  const clock = systemClock();
+  // After a second it would be tried again.
+  let stoppedMs: number | undefined = clock.monotonicMs();
+  const pool = files.pool({ clock: { ...clock, monotonicMs: () => stoppedMs ?? clock.monotonicMs() } });
+  const run = async () => show(await begin(pool, files.order("mended.mjs")).end);
+  assert.match(await run(), "failed KRON_MODULE_UNUSABLE");
+  for (let n = 0; n < 1_000; n++) assert.match(await run(), "failed KRON_MODULE_UNUSABLE");
+  assert.is(files.said.filter((said) => said.includes("A module cannot be used")).length, 1);
+  stoppedMs = undefined;
+  files.write("mended.mjs", "export default () => 'mended';");
+  for (;;) {
+    const end = await run();
+    if (end === 'succeeded "mended"') break;
+    assert.match(end, "failed KRON_MODULE_UNUSABLE");
+    await new Promise((resolve) => setImmediate(resolve));
+  }
+});
+
+test("a changed file is loaded again, with all its imports", async () => {
+  files.write("part.mjs", "export const part = 'old part';");
+  files.write("whole.mjs", "import { part } from './part.mjs'; export default () => 'one ' + part;");
+  const pool = files.pool();
+  const run = async () => show(await begin(pool, files.order("whole.mjs")).end);
+  assert.is(await run(), 'succeeded "one old part"');
+  files.write("part.mjs", "export const part = 'new part';");
+  files.write("whole.mjs", "import { part } from './part.mjs'; export default () => 'number two ' + part;");
+  for (;;) {
+    const end = await run();
+    if (end === 'succeeded "number two new part"') break;
+    assert.is(end, 'succeeded "one old part"');
+    await new Promise((resolve) => setImmediate(resolve));
+  }
+  rmSync(join(files.directory, "whole.mjs"));
+  for (;;) {
+    if ((await run()).startsWith("failed KRON_MODULE_UNUSABLE: Expected a module at")) break;
+    await new Promise((resolve) => setImmediate(resolve));
+  }
+});
+
+test("TypeScript runs where Node strips types, and elsewhere the error says what to do", async () => {
+  files.write(
+    "typed.ts",
+    "export default ({ payload }: { payload: unknown }): string => 'typed ' + (payload as string);",
+  );
+  const end = show(await begin(files.pool(), files.order("typed.ts", { payload: "x" })).end);
+  const { typescript } = process.features as { typescript?: string | false };
+  if (typescript) assert.is(end, 'succeeded "typed x"');
+  else
+    assert.match(
+      end,
+      /failed KRON_MODULE_UNUSABLE.*build it to JavaScript, use Node 22\.18 or newer, or start with node --import tsx/,
+    );
+});
+
+test("open handles of a module do not delay the next attempt or the end of its thread", async () => {
+  files.write(
+    "open.mjs",
+    `import { createServer } from "node:net";
+     export default () => { setInterval(() => {}, 10); createServer().listen(0); return "open"; };`,
+  );
+  const pool = files.pool();
+  for (let n = 0; n < 3; n++) assert.is(show(await begin(pool, files.order("open.mjs")).end), 'succeeded "open"');
+  await pool.close();
+});
+
+test("a change of the environment stays in its thread, and the working directory cannot be changed", async () => {
+  files.write(
+    "env.mjs",
+    "export default () => { process.env.KRON_POOL_TEST = 'changed'; return process.env.KRON_POOL_TEST; };",
+  );
+  files.write("cwd.mjs", "export default () => { process.chdir('/'); };");
+  const pool = files.pool();
+  assert.is(show(await begin(pool, files.order("env.mjs")).end), 'succeeded "changed"');
+  assert.is(process.env.KRON_POOL_TEST, undefined);
+  assert.match(show(await begin(pool, files.order("cwd.mjs")).end), "failed ERR_WORKER_UNSUPPORTED_OPERATION");
+});
+
+test.run();

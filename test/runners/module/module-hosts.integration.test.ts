@@ -1,0 +1,240 @@
+/** Modules in processes of their own. */
+
+import { existsSync } from "node:fs";
+import { join } from "node:path";
+import * as assert from "uvu/assert";
+import type { TargetRunner } from "../../../src/ports.ts";
+import { type HostParts, ModuleHosts } from "../../../src/runners/module/module-hosts.ts";
+import { Reaper } from "../../../src/system/process/reaper.ts";
+import { systemClock, systemRandom } from "../../../src/system/system.ts";
+import { until } from "../../support/deadline.ts";
+import { suite } from "../../support/suite.ts";
+import { begin, ModuleFiles, show, timeout } from "../module-rig.ts";
+
+const test = suite("runners/module-hosts");
+const files = new ModuleFiles();
+const clock = systemClock();
+const random = systemRandom();
+const opened: { close(): unknown }[] = [];
+
+function makeHosts(options: Partial<HostParts> = {}): ModuleHosts {
+  const parts = files.parts();
+  const reaper = new Reaper({ clock, random, logger: parts.logger });
+  const hosts = new ModuleHosts({ ...parts, reaper, ...options });
+  opened.push(hosts, reaper);
+  return hosts;
+}
+
+function pidsOf(hosts: ModuleHosts): number[] {
+  return hosts.views().flatMap((view) => view.pid ?? []);
+}
+
+function isAlive(id: number): boolean {
+  try {
+    return process.kill(id, 0);
+  } catch {
+    return false;
+  }
+}
+
+const fine = files.write("fine.mjs", "export default ({ payload }) => payload ?? 'fine';");
+const pid = files.write("pid.mjs", "export default () => process.pid;");
+const waits = files.write(
+  "waits.mjs",
+  "export default ({ signal, log }) => new Promise((_, reject) => { log.info('waiting'); signal.addEventListener('abort', () => reject(signal.reason)); });",
+);
+const endless = files.write("endless.mjs", "export default ({ log }) => { log.info('begun'); for (;;); };");
+
+async function run(hosts: TargetRunner, path: string, options: Parameters<ModuleFiles["order"]>[1] = {}) {
+  return show(await begin(hosts, files.order(path, { isolate: "process", ...options })).end);
+}
+
+test.afterEach(async () => {
+  for (const one of opened.splice(0)) await one.close();
+  files.said.length = 0;
+});
+test.after(() => files.remove());
+
+test("a module runs in another process, with its context and its output", async () => {
+  const hosts = makeHosts();
+  files.write(
+    "context.mjs",
+    `export default async ({ payload, log, progress, idempotencyKey }) => {
+       console.log("printed");
+       log.info("said", { n: 1 });
+       progress(0.5);
+       return [payload, process.pid, idempotencyKey, typeof process.send];
+     };`,
+  );
+  const order = files.order("context.mjs", { isolate: "process", payload: { a: 1 } });
+  const { end, runId } = begin(hosts, order);
+  const ended = await end;
+  const [host] = pidsOf(hosts);
+  assert.equal(ended, { kind: "succeeded", result: [{ a: 1 }, host, order.idempotencyKey, "undefined"] });
+  assert.is.not(host, process.pid);
+  assert.is(files.outputOf(runId), "printed\n");
+  assert.equal(
+    files.said.filter(([what]) => what !== "log"),
+    [
+      ["line", runId, "info", "said", { n: 1 }],
+      ["progress", runId, 0.5, undefined],
+    ],
+  );
+});
+
+test("modules with isolate process have a process each, others share one", async () => {
+  const hosts = makeHosts();
+  files.write("pid-2.mjs", "export default () => process.pid;");
+  const [a, b, again] = [await run(hosts, pid), await run(hosts, "pid-2.mjs"), await run(hosts, pid)];
+  assert.is.not(a, b);
+  assert.is(a, again);
+  const [c, d] = await Promise.all([
+    run(hosts, pid, { isolate: "thread" }),
+    run(hosts, "pid-2.mjs", { isolate: "thread" }),
+  ]);
+  assert.is(c, d);
+  assert.is.not(c, a);
+});
+
+test("a host that is killed loses its attempts at once, and the next attempt has another host", async () => {
+  const hosts = makeHosts();
+  const { end } = begin(hosts, files.order(waits, { isolate: "process" }));
+  await files.heard("waiting");
+  const [host] = pidsOf(hosts);
+  process.kill(host as number, "SIGKILL");
+  assert.match(show(await end), `lost KRON_RUNNER_LOST: The process that executed the attempt`);
+  assert.match(await run(hosts, fine), "succeeded");
+  assert.is.not(pidsOf(hosts)[0], host);
+});
+
+test("a host stays when it gets SIGTERM, as all processes of a service may", async () => {
+  const hosts = makeHosts();
+  files.write("signals.mjs", "export default () => process.kill(process.pid, 'SIGTERM');");
+  assert.match(await run(hosts, "signals.mjs", { isolate: "thread" }), "succeeded");
+  const [host] = pidsOf(hosts);
+  assert.match(await run(hosts, fine, { isolate: "thread" }), "succeeded");
+  assert.equal(pidsOf(hosts), [host]);
+});
+
+test("a host that is killed while it starts, or idle, costs no more than the attempts it was given", async () => {
+  const hosts = makeHosts();
+  const { end } = begin(hosts, files.order(fine, { isolate: "process" }));
+  await until(() => pidsOf(hosts).length > 0, "the host is started");
+  const [starting = 0] = pidsOf(hosts);
+  process.kill(starting, "SIGKILL");
+  assert.match(show(await end), "lost KRON_RUNNER_LOST: The process for the module ended before it was ready");
+  assert.match(await run(hosts, fine), "succeeded");
+  const [idle = 0] = pidsOf(hosts);
+  assert.is.not(idle, starting);
+  process.kill(idle, "SIGKILL");
+  await until(() => !pidsOf(hosts).includes(idle), "the host is known to be gone");
+  assert.match(await run(hosts, fine), "succeeded");
+});
+
+test("a host that is frozen is killed, also when its attempt never began", async () => {
+  const hosts = makeHosts({ silentMsMax: 3_000 });
+  assert.match(await run(hosts, fine), "succeeded");
+  const [host = 0] = pidsOf(hosts);
+  process.kill(host, "SIGSTOP");
+  assert.match(await run(hosts, fine), `lost KRON_RUNNER_LOST: The process of the attempt did not react (pid ${host})`);
+  assert.match(await run(hosts, fine), "succeeded");
+  assert.is.not(pidsOf(hosts)[0], host);
+});
+
+test("a crash of native code in a module ends only its host", async () => {
+  const hosts = makeHosts();
+  files.write(
+    "aborts.mjs",
+    "export default ({ payload }) => { if (payload === 'die') process.kill(process.pid, 'SIGSEGV'); return 'lived'; };",
+  );
+  const other = begin(hosts, files.order(waits, { isolate: "process" }));
+  await files.heard("waiting");
+  assert.match(await run(hosts, "aborts.mjs", { payload: "die" }), "lost KRON_RUNNER_LOST");
+  assert.is(await run(hosts, "aborts.mjs"), 'succeeded "lived"');
+  other.handle.abort(timeout);
+  assert.is(show(await other.end), "failed KRON_RUN_TIMEOUT: Took too long");
+});
+
+test("an endless loop is ended with its thread, the host continues", async () => {
+  const hosts = makeHosts({ threads: 2 });
+  const loop = begin(hosts, files.order(endless, { isolate: "thread" }));
+  await files.heard("begun");
+  const [host] = pidsOf(hosts);
+  loop.handle.abort(timeout);
+  loop.handle.terminate?.();
+  assert.is(show(await loop.end), "failed thread-terminated KRON_RUN_TIMEOUT: Took too long");
+  assert.is(await run(hosts, pid, { isolate: "thread" }), `succeeded ${host}`);
+});
+
+test("a thread that cannot be ended has its host killed, and the end says so", async () => {
+  const hosts = makeHosts();
+  const sleeps = "spawnSync('sh', ['-c', 'touch asleep; exec sleep 60'])";
+  files.write("sleeps.mjs", `import { spawnSync } from 'node:child_process'; export default () => { ${sleeps}; };`);
+  const stuck = begin(hosts, files.order("sleeps.mjs", { isolate: "process" }));
+  // Once this is there, the thread is inside the call and cannot be ended.
+  await until(() => existsSync(join(files.directory, "asleep")), "the thread sleeps");
+  stuck.handle.abort(timeout);
+  stuck.handle.terminate?.();
+  assert.is(show(await stuck.end), "failed process-killed KRON_RUN_TIMEOUT: Took too long");
+});
+
+test("unusable modules have the same errors as in a thread", async () => {
+  const hosts = makeHosts();
+  assert.match(await run(hosts, "missing.mjs"), "failed KRON_MODULE_UNUSABLE: Expected a module at");
+  await files.heard("A module cannot be used");
+});
+
+test("hosts that cannot start are tried again at once, then after ever longer waits", async () => {
+  const waits: number[] = [];
+  const wakeAfter: typeof clock.wakeAfter = (ms, wake) => {
+    if (ms > 30_000) return () => undefined;
+    waits.push(ms);
+    return clock.wakeAfter(0, wake);
+  };
+  const hosts = makeHosts({ baseDir: join(files.directory, "none"), clock: { ...clock, wakeAfter } });
+  for (let n = 0; n < 8; n++) assert.match(await run(hosts, fine), /^lost KRON_RUNNER_LOST: .* could not be started/);
+  assert.equal(waits, [0, 0, 1_000, 2_000, 4_000, 8_000, 16_000, 30_000]);
+});
+
+const memoryTitle = "a host whose memory exceeds its limit is replaced, after its attempts";
+if (process.memoryUsage.rss() === 0) test.skip(memoryTitle, "an emulator does not say how much memory a process has");
+else {
+  test(memoryTitle, async () => {
+    const hosts = makeHosts({ threads: 2 });
+    files.write(
+      "grows.mjs",
+      `import { existsSync } from "node:fs";
+       const kept = [];
+       export default async ({ payload, log }) => {
+         if (payload === "grow") kept.push(Buffer.alloc(200_000_000, 1));
+         if (payload === "wait") log.info("growing");
+         while (payload === "wait" && !existsSync(new URL("enough", import.meta.url))) {
+           await new Promise((resolve) => setTimeout(resolve, 20));
+         }
+         return process.pid;
+       };`,
+    );
+    const maxMemoryBytes = 200_000_000;
+    const first = await run(hosts, "grows.mjs", { maxMemoryBytes });
+    const waiting = begin(hosts, files.order("grows.mjs", { isolate: "process", maxMemoryBytes, payload: "wait" }));
+    await files.heard("growing");
+    await run(hosts, "grows.mjs", { maxMemoryBytes, payload: "grow" });
+    await files.heard("takes too much memory");
+    assert.is.not(await run(hosts, "grows.mjs", { maxMemoryBytes }), first);
+    files.write("enough", "");
+    assert.is(show(await waiting.end), first);
+    await until(() => !isAlive(Number(first.split(" ")[1])), "the old host has ended");
+  });
+}
+
+test("close() ends hosts in any state", async () => {
+  const hosts = makeHosts();
+  const loop = begin(hosts, files.order(endless, { isolate: "process" }));
+  await files.heard("begun");
+  const pids = pidsOf(hosts);
+  await hosts.close();
+  assert.match(show(await loop.end), "lost KRON_STOPPED");
+  for (const one of pids) assert.throws(() => process.kill(one, 0), /ESRCH/);
+});
+
+test.run();

@@ -1,0 +1,376 @@
+import { join, relative } from "node:path";
+import { pathToFileURL } from "node:url";
+import * as assert from "uvu/assert";
+import type { ModuleTarget } from "../../../src/core/model/definition.ts";
+import { ModuleFile } from "../../../src/runners/module/module-file.ts";
+import { systemClock } from "../../../src/system/system.ts";
+import { suite } from "../../support/suite.ts";
+import { begin, ModuleFiles, show, timeout } from "../module-rig.ts";
+
+const test = suite("runners/module-pool");
+const files = new ModuleFiles();
+
+test.afterEach(async () => {
+  await files.closePools();
+});
+test.after(() => files.remove());
+
+const endless = files.write("endless.mjs", "export default ({ log }) => { log.info('begun'); for (;;); };");
+const waits = files.write(
+  "waits.mjs",
+  "export default ({ signal, log }) => new Promise((_, reject) => { log.info('waiting'); signal.addEventListener('abort', () => reject(signal.reason)); });",
+);
+const quick = files.write("quick.mjs", "export default ({ payload }) => payload;");
+
+test("an attempt gets the context of a callback, and its result arrives", async () => {
+  files.write(
+    "context.mjs",
+    `export default async (context) => {
+       context.log.warn("a line", { n: 1 });
+       context.progress(0.5, "half");
+       const { timerId, runId, attempt, maxAttempts, isManual, missedCount, fencingToken, idempotencyKey } = context;
+       const { payload, scheduledAt, signal } = context;
+       const facts = { timerId, runId, attempt, maxAttempts, isManual, missedCount, fencingToken, idempotencyKey };
+       return { ...facts, payload, at: scheduledAt.getTime(), aborted: signal.aborted };
+     };`,
+  );
+  const order = files.order("context.mjs", { payload: { a: [1, new Uint8Array([7])] } });
+  const { end, runId } = begin(files.pool(), order);
+  const { payload, fencingToken, idempotencyKey } = order;
+  assert.equal(await end, {
+    kind: "succeeded",
+    result: {
+      timerId: "job",
+      runId,
+      attempt: 1,
+      maxAttempts: 3,
+      isManual: false,
+      missedCount: 0,
+      fencingToken,
+      idempotencyKey,
+      payload,
+      at: 1_000,
+      aborted: false,
+    },
+  });
+  assert.ok(files.said.some((said) => said.join() === ["line", runId, "warn", "a line", { n: 1 }].join()));
+  assert.ok(files.said.some((said) => said.join() === ["progress", runId, 0.5, "half"].join()));
+});
+
+test("named exports, CommonJS and file URLs are found", async () => {
+  files.write("named.mjs", "export const job = () => 'named'; export default () => 'default';");
+  files.write("common.cjs", "module.exports = () => 'whole'; module.exports.part = () => 'part';");
+  files.write("compiled.cjs", "exports.__esModule = true; exports.default = () => 'compiled';");
+  const pool = files.pool();
+  const run = async (path: string, exportName = "default") =>
+    show(await begin(pool, files.order(path, { export: exportName })).end);
+  assert.is(await run("named.mjs", "job"), 'succeeded "named"');
+  assert.is(await run("common.cjs"), 'succeeded "whole"');
+  assert.is(await run("common.cjs", "part"), 'succeeded "part"');
+  assert.is(await run("compiled.cjs"), 'succeeded "compiled"');
+  assert.is(await run(new URL(`file://${files.directory}/named.mjs`).href), 'succeeded "default"');
+});
+
+test("a thrown or rejected value arrives with name, message, stack and code, also if it is no error", async () => {
+  files.write("throws.mjs", "export default () => { throw Object.assign(new TypeError('bad'), { code: 'E_BAD' }); };");
+  files.write("rejects.mjs", "export default async () => { throw new Error('later'); };");
+  files.write("text.mjs", "export default () => { throw 'a string'; };");
+  files.write("nothing.mjs", "export default () => Promise.reject(undefined);");
+  files.write(
+    "getters.mjs",
+    "export default () => { throw { get message() { throw new Error('no'); }, toJSON() { throw 1; } }; };",
+  );
+  files.write(
+    "circle.mjs",
+    "export default () => { const error = new Error('round'); error.cause = error; throw error; };",
+  );
+  files.write("odd.mjs", "export default () => { throw new Proxy({}, { get() { throw new Error('trap'); } }); };");
+  const pool = files.pool();
+  const run = async (path: string) => show(await begin(pool, files.order(path)).end);
+  assert.is(await run("throws.mjs"), "failed E_BAD: bad");
+  assert.is(await run("rejects.mjs"), "failed Error: later");
+  assert.is(await run("text.mjs"), "failed Error: a string");
+  assert.is(await run("nothing.mjs"), "failed Error: undefined");
+  assert.is(await run("getters.mjs"), "failed Error: The thrown value could not be read");
+  assert.is(await run("circle.mjs"), "failed Error: round (cause: round)");
+  assert.is(await run("odd.mjs"), "failed Error: The thrown value could not be read");
+  assert.is(pool.threadCount(), 1, "none of this ends a thread");
+});
+
+test("a result that cannot be kept is said to be none, and the attempt has succeeded", async () => {
+  files.write("function.mjs", "export default () => () => 1;");
+  files.write("class.mjs", "class Thing {} export default async () => new Thing();");
+  files.write("huge.mjs", "export default () => 'x'.repeat(50_000_000);");
+  files.write("trap.mjs", "export default () => ({ get a() { throw new Error('no'); } });");
+  files.write("thenable.mjs", "export default () => ({ then(resolve) { resolve(5); resolve(6); } });");
+  files.write(
+    "changing.mjs",
+    "let n = 0; export default () => ({ get a() { n += 1; return n % 2 === 1 ? 1 : () => 2; } });",
+  );
+  const pool = files.pool();
+  const run = async (path: string) => show(await begin(pool, files.order(path)).end);
+  assert.match(await run("function.mjs"), "succeeded null Expected result to be plain data, got a function");
+  assert.match(await run("class.mjs"), "succeeded null Expected result to be plain data, got a Thing");
+  assert.match(await run("huge.mjs"), "succeeded null Expected result to take at most 16384 bytes");
+  assert.is(await run("trap.mjs"), "succeeded null The result could not be read");
+  assert.is(await run("thenable.mjs"), "succeeded 5");
+  assert.match(await run("changing.mjs"), "succeeded");
+});
+
+test("abort() reaches the signal of the attempt under way, with its reason", async () => {
+  const { end, handle } = begin(files.pool(), files.order(waits));
+  await files.heard("waiting");
+  handle.abort(timeout);
+  assert.is(show(await end), "failed KRON_RUN_TIMEOUT: Took too long");
+});
+
+test("abort() ends an attempt at once that waits for a thread, and it never begins", async () => {
+  const pool = files.pool();
+  const first = begin(pool, files.order(waits));
+  const second = begin(pool, files.order(quick));
+  second.handle.abort(timeout);
+  assert.is(show(await second.end), "failed KRON_RUN_TIMEOUT: Took too long");
+  first.handle.abort(timeout);
+  await first.end;
+});
+
+test("an attempt that waits for a thread reports this, and a running one its start", async () => {
+  const pool = files.pool();
+  files.said.length = 0;
+  const orderedMs = systemClock().monotonicMs();
+  const [first, ...others] = Array.from({ length: 8 }, () => begin(pool, files.order(waits)));
+  await files.heard("waiting");
+  const executingMs = first?.handle.executingMs?.() ?? Number.NaN;
+  assert.ok(executingMs >= 0 && executingMs <= systemClock().monotonicMs() - orderedMs, `${executingMs} ms`);
+  assert.equal(
+    others.map(({ handle }) => handle.executingMs?.()),
+    others.map(() => undefined),
+  );
+  files.said.length = 0;
+  first?.handle.abort(timeout);
+  await files.heard("waiting");
+  assert.is(others.filter(({ handle }) => handle.executingMs?.() !== undefined).length, 1);
+  for (const { handle } of others) handle.abort(timeout);
+  await Promise.all(others.map(({ end }) => end));
+});
+
+test("a module in a deleted release folder is read from the current release", () => {
+  for (const name of ["41/api/old.mjs", "42/api/jobs/mail.mjs", "42/api/old.mjs"]) files.write(`releases/${name}`, "");
+  const releases = join(files.directory, "releases");
+  const pathOf = (path: string, baseDir = join(releases, "42", "api")): string => {
+    const file = new ModuleFile(files.order(path).target as ModuleTarget, baseDir);
+    return relative(releases, file.path);
+  };
+  const mail = join(releases, "40", "api", "jobs", "mail.mjs");
+  assert.is(pathOf(mail), join("42", "api", "jobs", "mail.mjs"));
+  assert.is(pathOf(pathToFileURL(mail).href), join("42", "api", "jobs", "mail.mjs"));
+  // Not what is still there, what no release has, or what is elsewhere.
+  assert.is(pathOf(join(releases, "41", "api", "old.mjs")), join("41", "api", "old.mjs"));
+  assert.is(pathOf(join(releases, "41", "api", "jobs", "mail.mjs")), join("41", "api", "jobs", "mail.mjs"));
+  assert.is(pathOf(join(releases, "40", "api", "none.mjs")), join("40", "api", "none.mjs"));
+  assert.is(pathOf(join(releases, "40", "web", "jobs", "mail.mjs")), join("40", "web", "jobs", "mail.mjs"));
+  assert.is(pathOf(mail, releases), join("40", "api", "jobs", "mail.mjs"));
+});
+
+test("terminate() ends only the thread of an endless loop", async () => {
+  const pool = files.pool({ threads: 2 });
+  files.said.length = 0;
+  const loop = begin(pool, files.order(endless));
+  const other = begin(pool, files.order(waits));
+  await Promise.all([files.heard("begun"), files.heard("waiting")]);
+  loop.handle.abort(timeout);
+  loop.handle.terminate?.();
+  assert.is(show(await loop.end), "failed thread-terminated KRON_RUN_TIMEOUT: Took too long");
+  assert.is(show(await begin(pool, files.order(quick, { payload: 1 })).end), "succeeded 1");
+  other.handle.abort(timeout);
+  assert.is(show(await other.end), "failed KRON_RUN_TIMEOUT: Took too long");
+});
+
+test("close() kills running attempts, and ends waiting ones", async () => {
+  const pool = files.pool();
+  files.said.length = 0;
+  const loop = begin(pool, files.order(endless));
+  await files.heard("begun");
+  const waiting = begin(pool, files.order(quick));
+  await pool.close();
+  assert.match(show(await loop.end), "lost KRON_STOPPED");
+  assert.match(show(await waiting.end), "lost KRON_STOPPED");
+  assert.match(show(await begin(pool, files.order(quick)).end), "failed KRON_STOPPED");
+});
+
+const thread = files.write(
+  "thread.mjs",
+  "import { threadId } from 'node:worker_threads'; let runs = 0; export default () => { runs += 1; return [threadId, runs]; };",
+);
+
+/** Thread and number of the run within it, for each of `count` runs in turn. */
+async function threadsOf(count: number, options: Parameters<ModuleFiles["order"]>[1]): Promise<[number, number][]> {
+  const pool = files.pool();
+  const pairs: [number, number][] = [];
+  for (let n = 0; n < count; n++) {
+    const end = await begin(pool, files.order(thread, options)).end;
+    pairs.push((end.kind === "succeeded" ? end.result : undefined) as [number, number]);
+  }
+  return pairs;
+}
+
+test("a thread is kept between runs, with the state of its modules", async () => {
+  const pairs = await threadsOf(5, {});
+  assert.is(new Set(pairs.map(([id]) => id)).size, 1);
+  assert.equal(
+    pairs.map(([, runs]) => runs),
+    [1, 2, 3, 4, 5],
+  );
+});
+
+test("a context that a module enters does not reach the next run of its thread", async () => {
+  files.write(
+    "enters.mjs",
+    `import { AsyncLocalStorage } from "node:async_hooks";
+    const user = new AsyncLocalStorage();
+    export default () => {
+      const before = user.getStore();
+      user.enterWith("alice");
+      return before;
+    };`,
+  );
+  const pool = files.pool();
+  for (const count of [1, 200, 50]) {
+    const runs = Array.from({ length: count }, () => begin(pool, files.order("enters.mjs")).end);
+    assert.equal((await Promise.all(runs)).map(show), Array(count).fill("succeeded null"));
+  }
+});
+
+test("a thread is replaced after as many runs as it may have, also with a backlog", async () => {
+  const pairs = await threadsOf(7, { maxRunsPerThread: 3 });
+  assert.equal(
+    pairs.map(([, runs]) => runs),
+    [1, 2, 3, 1, 2, 3, 1],
+  );
+  const pool = files.pool();
+  const all = await Promise.all(
+    Array.from({ length: 60 }, () => begin(pool, files.order(thread, { maxRunsPerThread: 20 })).end),
+  );
+  const counts = all.map((end) => (end.kind === "succeeded" ? (end.result as [number, number])[1] : 0));
+  assert.ok(Math.max(...counts) <= 20, String(Math.max(...counts)));
+  assert.is(counts.filter((count) => count === 1).length, 3);
+});
+
+test("with thread-per-run each run has a new thread", async () => {
+  const pairs = await threadsOf(3, { isolate: "thread-per-run" });
+  assert.is(new Set(pairs.map(([id]) => id)).size, 3);
+  assert.ok(pairs.every(([, runs]) => runs === 1));
+});
+
+test("modules with different limits have different threads, and one gives way to the other", async () => {
+  const pool = files.pool();
+  const idOf = async (maxHeapMb: number): Promise<unknown> => {
+    const end = await begin(pool, files.order(thread, { maxHeapMb })).end;
+    return end.kind === "succeeded" && (end.result as number[])[0];
+  };
+  const first = await idOf(0);
+  const second = await idOf(64);
+  assert.is.not(first, second);
+  assert.is(await idOf(64), second);
+  assert.is(pool.threadCount(), 1);
+});
+
+test("threads limits the attempts of all heap limits together", async () => {
+  const pool = files.pool();
+  files.said.length = 0;
+  const first = begin(pool, files.order(waits));
+  const second = begin(pool, files.order(quick, { maxHeapMb: 64 }));
+  await files.heard("waiting");
+  assert.equal([pool.threadCount(), second.handle.executingMs?.()], [1, undefined]);
+  first.handle.abort(timeout);
+  assert.is(show(await second.end), "succeeded null");
+});
+
+test("one thread loads a new module, and an attempt that is aborted meanwhile never begins", async () => {
+  files.write(
+    "gated.mjs",
+    `import { existsSync } from "node:fs";
+     console.log("at the gate");
+     while (!existsSync(new URL("gate", import.meta.url)));
+     export default () => "begun";`,
+  );
+  const pool = files.pool({ threads: 2 });
+  const [first, second] = [begin(pool, files.order("gated.mjs")), begin(pool, files.order("gated.mjs"))];
+  await files.heard("at the gate");
+  assert.is(pool.threadCount(), 1);
+  first.handle.abort(timeout);
+  files.write("gate", "");
+  assert.is(show(await first.end), "failed KRON_RUN_TIMEOUT: Took too long");
+  assert.is(show(await second.end), 'succeeded "begun"');
+});
+
+test("a long attempt doesn't delay the others while a thread is free", async () => {
+  const pool = files.pool({ threads: 2 });
+  files.write(
+    "uneven.mjs",
+    "export default ({ payload, signal }) => payload === 'long' ? new Promise((resolve) => signal.addEventListener('abort', () => resolve())) : undefined;",
+  );
+  const payloads = ["long", ...Array(100).fill(null)];
+  const [long, ...others] = payloads.map((payload) => begin(pool, files.order("uneven.mjs", { payload })));
+  await Promise.all(others.map(({ end }) => end));
+  long?.handle.abort(timeout);
+  assert.is(show((await long?.end) ?? { kind: "lost", error: undefined }), "succeeded null");
+});
+
+test("a module that failed to load is tried again while an earlier attempt of it continues", async () => {
+  let jumpMs = 0;
+  const clock = systemClock();
+  const pool = files.pool({ threads: 2, clock: { ...clock, monotonicMs: () => clock.monotonicMs() + jumpMs } });
+  files.write(
+    "mended.mjs",
+    `export default ({ signal, log }) => new Promise((resolve) => {
+       signal.addEventListener("abort", () => resolve("old"));
+       log.info("the old one has begun");
+     });`,
+  );
+  const old = begin(pool, files.order("mended.mjs"));
+  await files.heard("the old one has begun");
+  for (const [text, end] of [
+    ["throw new Error('broken');", /^failed KRON_MODULE_UNUSABLE/],
+    ["export default () => 'mended';", /^succeeded "mended"/],
+  ] as const) {
+    files.write("mended.mjs", text);
+    // The pool looks at the file once a second.
+    jumpMs += 1_000;
+    assert.match(show(await begin(pool, files.order("mended.mjs")).end), end);
+  }
+  old.handle.abort(timeout);
+  assert.is(show(await old.end), 'succeeded "old"');
+});
+
+test("with one thread, modules take turns", async () => {
+  const pool = files.pool();
+  const ended: string[] = [];
+  files.write("slow.mjs", "export default () => new Promise((resolve) => setTimeout(resolve, 5));");
+  files.write("slow-2.mjs", "export default () => new Promise((resolve) => setTimeout(resolve, 5));");
+  const run = async (path: string): Promise<void> => {
+    await begin(pool, files.order(path)).end;
+    ended.push(path);
+  };
+  await Promise.all([
+    ...Array.from({ length: 10 }, () => run("slow.mjs")),
+    ...Array.from({ length: 3 }, () => run("slow-2.mjs")),
+  ]);
+  assert.ok(ended.lastIndexOf("slow-2.mjs") < 9, ended.join());
+});
+
+test("thousands of attempts of many modules each end once", async () => {
+  const pool = files.pool({ threads: 3 });
+  for (let m = 0; m < 5; m++) {
+    files.write(
+      `many-${m}.mjs`,
+      `export default ({ payload }) => ${m % 2 === 0 ? "" : "Promise.resolve"}(payload + ${m});`,
+    );
+  }
+  const ends = await Promise.all(
+    Array.from({ length: 5_000 }, (_, n) => begin(pool, files.order(`many-${n % 5}.mjs`, { payload: n })).end),
+  );
+  for (const [n, end] of ends.entries()) assert.is(show(end), `succeeded ${n + (n % 5)}`);
+});
+
+test.run();

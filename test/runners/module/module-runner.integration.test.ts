@@ -1,0 +1,83 @@
+/** ModuleRunner against a fake pool. */
+
+import * as assert from "uvu/assert";
+import { toLoggedError } from "../../../src/core/model/logged-error.ts";
+import type { PoolRequest, Task, TaskResult } from "../../../src/runners/module/module-protocol.ts";
+import { ModuleRunner } from "../../../src/runners/module/module-runner.ts";
+import { VirtualClock } from "../../../src/testing.ts";
+import { suite } from "../../support/suite.ts";
+import { ModuleFiles } from "../module-rig.ts";
+
+const test = suite("runners/module-runner");
+const files = new ModuleFiles();
+const path = files.write("a.mjs", "");
+const lost: TaskResult = { kind: "lost", error: toLoggedError(new Error("gone")) };
+const succeeded: TaskResult = { kind: "succeeded", result: undefined };
+
+test.after(() => files.remove());
+
+/** A runner with one thread and three attempts, whose payloads are 0, 1 and 2. */
+async function startThree() {
+  const clock = new VirtualClock();
+  const requests: PoolRequest[] = [];
+  const pool = { isReady: true, send: (request: PoolRequest) => requests.push(request), close: async () => undefined };
+  const runner = new ModuleRunner(files.parts({ clock }), pool);
+  const tasks = (): Task[] => requests.filter((request) => request.kind === "task");
+  const lastId = (): number => tasks().at(-1)?.id ?? 0;
+  const start = (): void => runner.receive({ kind: "started", id: lastId(), atMs: clock.monotonicMs() });
+  const finish = async (result: TaskResult): Promise<void> => runner.receive({ kind: "result", id: lastId(), result });
+  const ends = ["open", "open", "open"];
+  const handles = ends.map((_, payload) =>
+    runner.start(files.order(path, { payload }), (end) => {
+      ends[payload] = end.kind;
+    }),
+  );
+  await Promise.resolve();
+  const sent = (): unknown[] => tasks().map(({ order }) => order.payload);
+  return { clock, requests, ends, handles, start, finish, sent };
+}
+
+test("a thread that dies interrupts only the attempt under way", async () => {
+  const { ends, start, finish, sent } = await startThree();
+  start();
+  await finish(lost);
+  assert.equal(ends, ["lost", "open", "open"]);
+  assert.equal(sent(), [0, 1]);
+});
+
+test("time spent waiting for a thread doesn't count toward the timeout", async () => {
+  const { clock, handles, start, finish } = await startThree();
+  start();
+  await clock.advance(5_000);
+  await finish(succeeded);
+  start();
+  await clock.advance(7);
+  assert.equal([handles[1]?.executingMs?.(), handles[2]?.executingMs?.()], [7, undefined]);
+});
+
+test("terminating a waiting attempt leaves the thread alone", async () => {
+  const { ends, handles, requests, start, finish, sent } = await startThree();
+  start();
+  handles[1]?.terminate?.();
+  await finish(succeeded);
+  assert.equal(ends, ["succeeded", "failed", "open"]);
+  assert.equal([sent(), requests.length], [[0, 2], 2]);
+});
+
+test("a declined attempt keeps its place", async () => {
+  const { ends, finish, sent } = await startThree();
+  await finish({ kind: "declined" });
+  assert.equal(ends, ["open", "open", "open"]);
+  assert.equal(sent(), [0, 0]);
+});
+
+test("resends an attempt whose thread died before starting it, but not forever", async () => {
+  const { ends, finish, sent } = await startThree();
+  await finish(lost);
+  assert.equal(ends, ["open", "open", "open"]);
+  await finish(lost);
+  assert.equal(ends, ["lost", "open", "open"]);
+  assert.equal(sent(), [0, 0, 1]);
+});
+
+test.run();

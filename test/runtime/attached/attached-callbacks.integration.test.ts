@@ -1,0 +1,162 @@
+import { writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { setFlagsFromString } from "node:v8";
+import { runInNewContext } from "node:vm";
+import { equal, is } from "uvu/assert";
+import { until } from "../../support/deadline.ts";
+import { freshDirectory, make, removeDirectories } from "../../support/runtimes.ts";
+import { suite } from "../../support/suite.ts";
+
+const test = suite("runtime/attached-callbacks");
+
+test.after(removeDirectories);
+
+test("callbacks of one-shots that are done are not kept by the application", async () => {
+  const dataDir = freshDirectory();
+  const [holder, attached] = [make({ dataDir }), make({ dataDir })];
+  await holder.start();
+  await attached.start({ attach: true });
+  const first: WeakRef<() => void>[] = [];
+  let doneCount = 0;
+  const schedule = async (n: number): Promise<void> => {
+    const callback = (): void => {
+      doneCount += 1;
+    };
+    if (n < 100) first.push(new WeakRef(callback));
+    await attached.schedule(`t${n}`, { after: 0 }, callback);
+  };
+  // The latest thousand are kept, and the others are reported to the application by the hundred.
+  for (let done = 0; done < 1_300; done += 100) {
+    await Promise.all(Array.from({ length: 100 }, (_, n) => schedule(done + n)));
+    await until(() => doneCount === done + 100, "the callbacks are called");
+  }
+  setFlagsFromString("--expose-gc");
+  const collect = runInNewContext("gc") as () => void;
+  await until(() => {
+    collect();
+    return first.every((callback) => callback.deref() === undefined);
+  }, "the first callbacks are freed");
+  await attached.shutdown();
+  await holder.shutdown();
+});
+
+test("a process never executes more callbacks and tasks than its concurrency, while others go on", async () => {
+  const dataDir = freshDirectory();
+  const [holder, attached] = [make({ dataDir, concurrency: 8 }), make({ dataDir, concurrency: 2 })];
+  const ends: (() => void)[] = [];
+  const work = () => new Promise<void>((resolve) => void ends.push(resolve));
+  attached.task("encode", work);
+  await holder.start();
+  await attached.start({ attach: true });
+  await holder.schedule("own", { every: "1h" }, () => "done");
+  for (const id of ["a", "b", "c"]) await attached.schedule(id, { after: 0 }, work);
+  await attached.schedule("manual", { every: "1h", overlap: "allow" }, work);
+  await until(() => ends.length >= 2, "the process is full");
+  await holder.enqueue("encode");
+  for (let n = 0; n < 2; n++) await holder.trigger("manual");
+  for (let ended = 0; ended < 6; ended++) {
+    await until(() => ends.length === Math.min(6, ended + 2), "the next run has begun");
+    await holder.trigger("own");
+    is((await holder.finished("own")).result, "done");
+    is(ends.length, Math.min(6, ended + 2));
+    ends[ended]?.();
+  }
+  await attached.shutdown();
+  await holder.shutdown();
+});
+
+test("places in other processes let no more commands run than the concurrency of the one that runs them", async () => {
+  const dataDir = freshDirectory();
+  const [holder, attached] = [make({ dataDir, concurrency: 1 }), make({ dataDir })];
+  attached.task("encode", () => undefined);
+  await holder.start();
+  await attached.start({ attach: true });
+  const go = join(dataDir, "go");
+  const command = [
+    process.execPath,
+    "-e",
+    `setInterval(() => fs.existsSync(${JSON.stringify(go)}) && process.exit(), 9)`,
+  ];
+  for (const id of ["a", "b"]) await holder.schedule(id, { every: "1h", command });
+  const runs = [await holder.trigger("a"), await holder.trigger("b")];
+  equal(
+    runs.map(({ state }) => state),
+    ["running", "waiting"],
+  );
+  writeFileSync(go, "");
+  for (const run of runs) is((await run.finished()).outcome, "SUCCEEDED");
+  await attached.shutdown();
+  await holder.shutdown();
+});
+
+test("a callback that hangs holds back no others of its process", async () => {
+  const dataDir = freshDirectory();
+  const [holder, attached] = [make({ dataDir, concurrency: 1 }), make({ dataDir })];
+  attached.task("encode", () => undefined);
+  await holder.start();
+  await attached.start({ attach: true });
+  let end = (): void => undefined;
+  const hang = () => new Promise<void>((resolve) => (end = resolve));
+  await holder.schedule("stuck", { every: "1h", timeout: 1, grace: 0 }, hang);
+  await holder.schedule("other", { every: "1h" }, () => "done");
+  const { runId } = await holder.trigger("stuck");
+  for (let n = 0; n < 2; n++) {
+    const { finished } = await holder.trigger("other");
+    let result: unknown;
+    void finished().then((run) => (result = run.result));
+    await until(() => result === "done", "the other one runs");
+    if (n === 0) await holder.cancelRun(runId);
+  }
+  end();
+  await attached.shutdown();
+  await holder.shutdown();
+});
+
+test("the last runs of a process that shuts down hold back no others", async () => {
+  const dataDir = freshDirectory();
+  const [holder, attached] = [make({ dataDir, concurrency: 1 }), make({ dataDir, concurrency: 8 })];
+  const ends: (() => void)[] = [];
+  await holder.start();
+  await attached.start({ attach: true });
+  await holder.schedule("other", { every: "1h" }, () => "done");
+  const work = () => new Promise<void>((resolve) => void ends.push(resolve));
+  await attached.schedule("long", { every: "1h", overlap: "allow" }, work);
+  for (let n = 0; n < 2; n++) await attached.trigger("long");
+  await until(() => ends.length === 2, "both have begun");
+  const closed = attached.shutdown({ drain: 3_600_000 });
+  await until(async () => (await holder.runtime()).concurrency < 9, "the process takes no more runs");
+  const { finished } = await holder.trigger("other");
+  let result: unknown;
+  void finished().then((run) => (result = run.result));
+  await until(() => result === "done", "the other one runs");
+  for (const end of ends) end();
+  await closed;
+  is((await holder.runtime()).concurrency, 1);
+  await holder.shutdown();
+});
+
+test("a callback of two processes runs in the one that has a place", async () => {
+  const dataDir = freshDirectory();
+  const [holder, attached] = [make({ dataDir, concurrency: 2 }), make({ dataDir, concurrency: 3 })];
+  const ends: (() => void)[] = [];
+  const counts = [0, 0];
+  await holder.start();
+  await attached.start({ attach: true });
+  for (const [index, kron] of [holder, attached].entries()) {
+    await kron.schedule("fetch", { every: "1h", overlap: "allow" }, () => {
+      counts[index] = (counts[index] ?? 0) + 1;
+      return new Promise<void>((resolve) => void ends.push(resolve));
+    });
+  }
+  const runs = await Promise.all(Array.from({ length: 6 }, () => holder.trigger("fetch")));
+  await until(() => ends.length === 5, "all places are taken");
+  equal(counts, [2, 3]);
+  for (const end of ends.splice(0)) end();
+  await until(() => ends.length === 1, "the last one has begun");
+  ends[0]?.();
+  for (const { runId } of runs) await holder.finished("fetch", { runId });
+  await attached.shutdown();
+  await holder.shutdown();
+});
+
+test.run();

@@ -1,0 +1,361 @@
+/** Processes that share a directory continue when the one that runs the timers ends. */
+
+import { spawn } from "node:child_process";
+import { existsSync, mkdirSync, readdirSync, renameSync, rmSync } from "node:fs";
+import { fileURLToPath } from "node:url";
+import { equal, is, ok } from "uvu/assert";
+import type { Kron, KronError, RunContext } from "../../../src/index.ts";
+import { kronBeside } from "../../bin/kron-process.ts";
+import { LiveProcess } from "../../bin/live-process.ts";
+import { until } from "../../support/deadline.ts";
+import { quiet } from "../../support/quiet.ts";
+import { codeOf, freshDirectory, make, removeDirectories } from "../../support/runtimes.ts";
+import { NonRetriableError } from "../../support/shipped.ts";
+import { suite } from "../../support/suite.ts";
+
+const test = suite("runtime/handover");
+
+test.after(removeDirectories);
+
+/** A run that lasts until `finish` is called. */
+class LongRun {
+  context: RunContext | undefined;
+  finish: (result: string) => void = () => undefined;
+
+  readonly callback = (context: RunContext): Promise<string> => {
+    this.context = context;
+    return new Promise((resolve) => {
+      this.finish = resolve;
+    });
+  };
+}
+
+/**
+ * Has `start` join the process that holds the directory, and take over when that has ended. Each is called from a place of
+ * its own, or it would count as reloaded code.
+ */
+async function join(start: (options?: { attach: boolean }) => Promise<void>): Promise<void> {
+  is(await codeOf(() => start()), "KRON_DIR_LOCKED");
+  await start({ attach: true });
+}
+
+/** A process that runs the timers of the directory, or is attached. It begins one job with the name of its role. */
+function spawnOwner(dataDir: string, role: "owner" | "attach" = "owner"): LiveProcess {
+  const path = fileURLToPath(new URL("../handover-owner.js", import.meta.url));
+  return new LiveProcess(spawn(process.execPath, [path, dataDir, role], { stdio: ["ignore", "pipe", "inherit"] }));
+}
+
+async function attemptsOf(kron: Kron, id: string): Promise<unknown[]> {
+  return (await kron.history(id)).map(({ outcome, attempts }) => [outcome, attempts]);
+}
+
+test("a process that ends leaves new runs to others, and theirs continue", async () => {
+  const dataDir = freshDirectory();
+  const [first, second, third] = [make({ dataDir }), make({ dataDir }), make({ dataDir })];
+  const runs = [new LongRun(), new LongRun(), new LongRun()] as const;
+  first.task("first", runs[0].callback);
+  await first.start();
+  second.task("second", runs[1].callback);
+  await join((options) => second.start(options));
+  third.task("third", runs[2].callback);
+  third.task("short", () => "done");
+  await join((options) => third.start(options));
+  const jobs = await third.enqueue(["first", "second", "third"].map((task) => ({ task })));
+  await until(() => runs.every(({ context }) => context !== undefined), "all are under way");
+
+  const closed = first.shutdown();
+  const { result } = await (await third.enqueue("short")).finished();
+  is(result, "done", "others still begin runs while the first waits for its own");
+  runs[0].finish("one");
+  await closed;
+  const list = (): Promise<unknown> => third.list().catch(() => undefined);
+  await until(list, "another process runs the timers");
+  runs[1].context?.log.info("still here");
+  runs[1].finish("two");
+  runs[2].finish("three");
+  for (const [index, job] of jobs.entries()) {
+    is((await job.finished()).result, ["one", "two", "three"][index]);
+    equal(await attemptsOf(third, job.timerId), [["SUCCEEDED", 1]]);
+    is(runs[index]?.context?.signal.aborted, false);
+  }
+  await Promise.all([second.shutdown(), third.shutdown()]);
+});
+
+test("a process that is killed loses its own runs, and no others", async () => {
+  const dataDir = freshDirectory();
+  const owner = spawnOwner(dataDir);
+  await owner.line(/^ready$/);
+  const [second, third] = [make({ dataDir }), make({ dataDir })];
+  const runs = [new LongRun(), new LongRun()] as const;
+  await owner.line(/^begun$/);
+  second.task("second", runs[0].callback);
+  second.task("owner", () => "again");
+  await join((options) => second.start(options));
+  third.task("third", runs[1].callback);
+  await join((options) => third.start(options));
+  const jobs = await third.enqueue(["second", "third"].map((task) => ({ task })));
+  await until(() => runs.every(({ context }) => context !== undefined), "both are under way");
+  await owner.kill();
+  // This one ends while no process runs the timers.
+  runs[0].finish("two");
+  runs[1].finish("three");
+  const list = (): Promise<unknown> => third.list().catch(() => undefined);
+  await until(list, "another process runs the timers");
+  for (const [index, job] of jobs.entries()) {
+    is((await third.finished(job.timerId)).result, ["two", "three"][index]);
+    equal(await attemptsOf(third, job.timerId), [["SUCCEEDED", 1]]);
+  }
+  is((await third.finished("owner")).result, "again");
+  equal(await attemptsOf(third, "owner"), [["SUCCEEDED", 2]]);
+  ok(runs.every(({ context }) => context?.signal.aborted === false));
+  await Promise.all([second.shutdown(), third.shutdown()]);
+});
+
+test("calls that a killed process has not answered are answered by the one that takes over", async () => {
+  const dataDir = freshDirectory();
+  const owner = spawnOwner(dataDir);
+  await owner.line(/^ready$/);
+  const next = make({ dataDir });
+  next.task("owner", () => "again");
+  next.task("greet", ({ payload }) => payload);
+  await join((options) => next.start(options));
+  await next.schedule("digest", { every: "1h" }, () => "sent");
+  owner.child.kill("SIGSTOP");
+  const enqueued = next.enqueue("greet", "ada");
+  const triggered = next.trigger("digest");
+  await owner.kill();
+  is((await (await enqueued).finished()).result, "ada");
+  is((await (await triggered).finished()).result, "sent");
+  equal((await next.history("digest")).length, 1);
+  await next.shutdown();
+});
+
+test("a process that starts after one was killed leaves the runs of others alone", async () => {
+  const dataDir = freshDirectory();
+  const owner = spawnOwner(dataDir);
+  await owner.line(/^begun$/);
+  await owner.line(/^ready$/);
+  const [worker, next] = [make({ dataDir }), make({ dataDir })];
+  const run = new LongRun();
+  worker.task("long", run.callback);
+  await worker.start({ attach: true });
+  const job = await worker.enqueue("long");
+  await until(() => run.context !== undefined, "it is under way");
+  await owner.kill();
+  next.task("owner", () => "again");
+  await next.start();
+  is((await next.finished("owner")).result, "again");
+  run.finish("done");
+  is((await next.finished(job.timerId)).result, "done");
+  equal(await attemptsOf(next, job.timerId), [["SUCCEEDED", 1]]);
+  is(run.context?.signal.aborted, false);
+  await Promise.all([worker.shutdown(), next.shutdown()]);
+});
+
+/** Has `worker` finish a job while the owner is frozen, and kills the owner. Returns how often the job was begun. */
+async function finishUnrecorded(
+  owner: LiveProcess,
+  worker: Kron,
+  beforeKill: () => void = () => undefined,
+): Promise<() => number> {
+  let count = 0;
+  await worker.schedule("charge", { after: "1h" }, () => {
+    count += 1;
+    owner.child.kill("SIGSTOP");
+    return "paid";
+  });
+  // The frozen owner may not have answered.
+  worker.trigger("charge").catch(() => undefined);
+  await until(() => count > 0, "the work is done");
+  beforeKill();
+  await owner.kill();
+  return () => count;
+}
+
+test("finished work is not repeated when the owner is killed before it has recorded the end", async () => {
+  const dataDir = freshDirectory();
+  const owner = spawnOwner(dataDir);
+  await owner.line(/^ready$/);
+  const worker = make({ dataDir });
+  await join((options) => worker.start(options));
+  const count = await finishUnrecorded(owner, worker);
+  await until(async () => (await attemptsOf(worker, "charge").catch(() => [])).length > 0, "the run has ended");
+  equal([await attemptsOf(worker, "charge"), count()], [[["SUCCEEDED", 1]], 1]);
+  await worker.shutdown();
+});
+
+for (const takesOver of [true, false]) {
+  const who = takesOver ? "itself" : "the next runtime";
+  test(`a process that shuts down while the owner is killed has its last end recorded by ${who}`, async () => {
+    const dataDir = freshDirectory();
+    const owner = spawnOwner(dataDir);
+    await owner.line(/^ready$/);
+    const [worker, next] = [make({ dataDir }), make({ dataDir })];
+    await (takesOver ? join((options) => worker.start(options)) : worker.start({ attach: true }));
+    let closed: Promise<void> | undefined;
+    await finishUnrecorded(owner, worker, () => {
+      closed = worker.shutdown();
+    });
+    if (takesOver) await closed;
+    await next.start();
+    await closed;
+    equal(await attemptsOf(next, "charge"), [["SUCCEEDED", 1]]);
+    await next.shutdown();
+  });
+}
+
+test("a process that ends before there is another runtime leaves its results and errors in the directory", async () => {
+  const dataDir = freshDirectory();
+  const owner = spawnOwner(dataDir);
+  await owner.line(/^ready$/);
+  const [worker, next] = [make({ dataDir }), make({ dataDir })];
+  const ends: (() => void)[] = [];
+  worker.task("charge", async ({ payload }) => {
+    await new Promise<void>((resolve) => ends.push(resolve));
+    if (payload === "declined") throw new NonRetriableError("declined");
+    return { cents: 5n };
+  });
+  await worker.start({ attach: true });
+  await worker.enqueue(["paid", "declined"].map((id) => ({ task: "charge", id, payload: id })));
+  await until(() => ends.length === 2, "both are under way");
+  await owner.kill();
+  for (const end of ends) end();
+  await worker.shutdown({ drain: 0 });
+  await next.start();
+  const [paid, declined] = [await next.finished("paid"), await next.finished("declined")];
+  equal([paid.result, declined.outcome, declined.error?.message], [{ cents: 5n }, "DEAD", "declined"]);
+  await next.shutdown();
+});
+
+test("the runs of a process stay with it when two owners are killed before it has connected again", async () => {
+  const dataDir = freshDirectory();
+  const first = spawnOwner(dataDir);
+  await first.line(/^ready$/);
+  const slow = spawnOwner(dataDir, "attach");
+  await slow.line(/^begun$/);
+  slow.child.kill("SIGSTOP");
+  await first.kill();
+  const second = spawnOwner(dataDir);
+  await second.line(/^ready$/);
+  const next = make({ dataDir });
+  await join((options) => next.start(options));
+  await second.kill();
+  await until(() => next.list().catch(() => undefined), "it has taken over");
+  slow.child.kill("SIGCONT");
+  slow.child.kill("SIGUSR2");
+  await until(
+    async () => (await next.runs({ timerId: "attach" })).every(({ state }) => state !== "running"),
+    "the attempt ends",
+  );
+  equal(await attemptsOf(next, "attach"), [["SUCCEEDED", 1]]);
+  await slow.kill();
+  await next.shutdown();
+});
+
+test("a process that starts while the owner shuts down joins it once, and takes over", async () => {
+  const dataDir = freshDirectory();
+  const [owner, next] = [make({ dataDir }), make({ dataDir })];
+  const run = new LongRun();
+  owner.task("long", run.callback);
+  await owner.start();
+  await owner.enqueue("long");
+  await until(() => run.context !== undefined, "it is under way");
+  const closed = owner.shutdown({ drain: 600_000 });
+  await next.schedule("mine", { after: 0 }, () => "ran");
+  await join((options) => next.start(options));
+  is(next.listenerCount("removeListener" as never), 1);
+  run.finish("done");
+  await closed;
+  is((await next.finished("mine")).result, "ran");
+  await next.shutdown();
+});
+
+/** The errors of the `warning` events of `kron` that say that its journal is gone. */
+function lossesOf(kron: Kron): readonly KronError[] {
+  const losses: KronError[] = [];
+  kron.on("warning", (error) => void (error.code === "KRON_DIR_LOST" && losses.push(error)));
+  return losses;
+}
+
+for (const found of ["no directory", "an empty directory", "another journal"] as const) {
+  test(`a process that finds ${found} does not take over, says so, and continues when its journal is back`, async () => {
+    const [dataDir, away, other] = [freshDirectory(), freshDirectory(), freshDirectory()];
+    if (found === "an empty directory") mkdirSync(other, { mode: 0o700 });
+    if (found === "another journal") {
+      const stranger = make({ dataDir: other });
+      await stranger.start();
+      await stranger.shutdown();
+    }
+    const owner = spawnOwner(dataDir);
+    await owner.line(/^ready$/);
+    const next = make({ dataDir });
+    const losses = lossesOf(next);
+    await join((options) => next.start(options));
+    await next.schedule("invoices", { every: "1h" }, () => "sent");
+    owner.child.kill("SIGSTOP");
+    renameSync(dataDir, away);
+    if (found !== "no directory") renameSync(other, dataDir);
+    const files = () => existsSync(dataDir) && readdirSync(dataDir);
+    const before = files();
+    await owner.kill();
+    await until(() => losses.length > 0, "it reports the loss");
+    is(await codeOf(() => next.enqueue("mail")), "KRON_DIR_LOST");
+    equal(files(), before);
+    rmSync(dataDir, { recursive: true, force: true });
+    renameSync(away, dataDir);
+    is((await until(() => next.status("invoices").catch(() => undefined), "it has taken over")).state, "scheduled");
+    is(losses.length, 1);
+    await next.shutdown();
+  });
+}
+
+test("a process that connects to a runtime with another journal says so, and stops the runs of the earlier one", async () => {
+  const dataDir = freshDirectory();
+  const owner = spawnOwner(dataDir);
+  await owner.line(/^ready$/);
+  const [worker, next] = [make({ dataDir }), make({ dataDir })];
+  const losses = lossesOf(worker);
+  const run = new LongRun();
+  worker.task("long", run.callback);
+  await worker.start({ attach: true });
+  await worker.enqueue("long");
+  await until(() => run.context !== undefined, "it is under way");
+  await owner.kill();
+  rmSync(dataDir, { recursive: true });
+  await next.start();
+  await until(() => losses.length > 0, "it reports the loss");
+  is(run.context?.signal.aborted, true);
+  run.finish("done");
+  await worker.shutdown();
+  await next.shutdown();
+});
+
+test("a process can shut down while it connects to another runtime", async () => {
+  const dataDir = freshDirectory();
+  const owner = spawnOwner(dataDir);
+  await owner.line(/^ready$/);
+  let closed: Promise<void> | undefined;
+  const warn = (_fields: object, message: string): void => {
+    if (message.startsWith("Some timers no longer exist")) closed = worker.shutdown();
+  };
+  const worker = make({ dataDir, logger: { ...quiet, warn } });
+  const run = new LongRun();
+  worker.task("long", run.callback);
+  await worker.start({ attach: true });
+  await worker.schedule("cancelled", { every: "1h" }, () => undefined);
+  const { timerId } = await worker.enqueue("long");
+  await until(() => run.context !== undefined, "it is under way");
+  // By another process, so that the worker finds out when it connects again.
+  const { stdout } = await kronBeside(["timer", "rm", "cancelled", "--data-dir", dataDir]);
+  is(stdout, "cancelled: cancelled\n");
+  await owner.kill();
+  const next = make({ dataDir });
+  await next.start();
+  await until(() => closed !== undefined, "the shutdown has begun");
+  run.finish("done");
+  await closed;
+  equal(await attemptsOf(next, timerId), [["SUCCEEDED", 1]]);
+  await next.shutdown();
+});
+
+test.run();

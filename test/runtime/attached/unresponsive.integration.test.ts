@@ -1,0 +1,145 @@
+/** Applications on other machines that compute or are frozen, and a database that is away. The leases take real time here. */
+
+import { spawn } from "node:child_process";
+import { existsSync, mkdirSync, readFileSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { fileURLToPath } from "node:url";
+import { equal, is } from "uvu/assert";
+import { appLeaseMs } from "../../../src/core/state/worker-table.ts";
+import type { Kron, KronOptions } from "../../../src/index.ts";
+import { LiveProcess } from "../../bin/live-process.ts";
+import { until } from "../../support/deadline.ts";
+import { PostgresServer, postgresMissing } from "../../support/postgres-server.ts";
+import { quiet } from "../../support/quiet.ts";
+import { freshDirectory, make, removeDirectories } from "../../support/runtimes.ts";
+import { suite } from "../../support/suite.ts";
+
+const test = suite("runtime/silence");
+const appPath = fileURLToPath(new URL("../remote-app.js", import.meta.url));
+
+test.after(removeDirectories);
+
+/** Has an application that `kron` cannot see compute for longer than its lease, and then freezes it. */
+async function checkToldApart(kron: Kron, options: KronOptions, start: object): Promise<void> {
+  const args = [appPath, JSON.stringify(options), JSON.stringify(start)];
+  const app = new LiveProcess(spawn(process.execPath, args, { stdio: ["ignore", "pipe", "inherit"] }));
+  await app.line(/^ready$/);
+  const computed = await (await kron.enqueue("compute", appLeaseMs * 1.5, { retry: false })).finished();
+  is(computed.outcome, "SUCCEEDED");
+  const job = await kron.enqueue("wait");
+  await app.line(/^begun$/);
+  app.child.kill("SIGSTOP");
+  kron.task("wait", () => "here");
+  is((await job.finished()).result, "here");
+  app.child.kill("SIGCONT");
+  await app.line(/^KRON_RUNNER_LOST$/);
+  await app.kill();
+  await kron.shutdown();
+}
+
+if (process.platform !== "linux") test.skip("applications that seem to be on another machine", "needs /proc");
+else {
+  test("an application in another container keeps its runs while it computes, and loses them while it is frozen", async () => {
+    const dataDir = freshDirectory();
+    const kron = make({ dataDir });
+    await kron.start();
+    await checkToldApart(kron, { dataDir }, { attach: true });
+  });
+}
+
+if (postgresMissing !== undefined) test.skip("the same with a store", postgresMissing);
+else {
+  test("the same holds for a process of a store", async () => {
+    const server = await PostgresServer.start("fsync=off");
+    const options = { dataDir: undefined, store: server.url };
+    const kron = make(options);
+    await kron.start();
+    await checkToldApart(kron, options, {});
+    await server.remove();
+  });
+
+  test("a process of a store keeps its run while it computes, also when the owner changes", async () => {
+    const server = await PostgresServer.start("fsync=off");
+    const options = { dataDir: undefined, store: server.url };
+    const [first, second] = [make(options), make(options)];
+    for (const kron of [first, second]) await kron.start();
+    await server.addUserWithPassword("app", "token");
+    const kinds = [{}, { poolOption: "password", store: server.url.replace("postgres@", "app:token@") }];
+    const apps = kinds.map((kind) => {
+      const args = [appPath, JSON.stringify({ ...options, ...kind }), "{}"];
+      return new LiveProcess(spawn(process.execPath, args, { stdio: ["ignore", "pipe", "inherit"] }));
+    });
+    try {
+      for (const app of apps) await app.line(/^ready$/);
+      const jobs = await second.enqueue(
+        kinds.map(({ poolOption = "compute" }) => ({
+          task: poolOption,
+          payload: appLeaseMs * 1.5,
+          retry: false as const,
+        })),
+      );
+      for (const app of apps) await app.line(/^computing$/);
+      await first.shutdown();
+      for (const [at, job] of jobs.entries()) is((await job.finished()).outcome, "SUCCEEDED", kinds[at]?.poolOption);
+    } finally {
+      for (const app of apps) await app.kill();
+      await second.shutdown();
+      await server.remove();
+    }
+  });
+
+  test("runs go on in the owner and in other processes while the database is away, and their ends are recorded afterwards", async () => {
+    const server = await PostgresServer.start("fsync=off");
+    const messages: string[] = [];
+    const logger = { ...quiet, warn: (_fields: object, message: string) => void messages.push(message) };
+    const all = [0, 1].map(() => make({ dataDir: undefined, store: { url: server.url, lease: "2s" }, logger }));
+    const ends = new Map<unknown, () => void>();
+    const signals: AbortSignal[] = [];
+    const ids = ["0 before", "1 before", "0 after", "1 after"];
+    for (const [at, kron] of all.entries()) {
+      kron.task(`task${at}`, ({ timerId, signal }) => {
+        signals.push(signal);
+        return new Promise<void>((resolve) => void ends.set(timerId, resolve));
+      });
+      await kron.start();
+    }
+    const [owner, other] = all as [Kron, Kron];
+    for (const id of ids) await owner.enqueue(`task${id[0]}`, undefined, { id, retry: false });
+    const directory = freshDirectory();
+    mkdirSync(directory, { recursive: true });
+    const [begun, released] = [join(directory, "begun"), join(directory, "released")];
+    const wait = `const fs = require("node:fs");
+      fs.appendFileSync(${JSON.stringify(begun)}, "x");
+      const waited = new Promise((resolve) => { const look = () => fs.existsSync(${JSON.stringify(released)}) ? resolve("done") : setTimeout(look, 20); look(); });`;
+    writeFileSync(join(directory, "job.cjs"), `module.exports = () => { ${wait} return waited; };`);
+    const targets = {
+      command: { command: [process.execPath, "-e", wait] },
+      module: { module: join(directory, "job.cjs") },
+    };
+    for (const [id, target] of Object.entries(targets)) await owner.schedule(id, { after: 0, retry: false, ...target });
+    await until(
+      () => ends.size === ids.length && existsSync(begun) && readFileSync(begun, "utf8") === "xx",
+      "all have begun",
+    );
+    await server.stop();
+    await until(
+      () => messages.some((message) => message.includes("no longer runs the timers")),
+      "the owner has lost the log",
+    );
+    for (const id of ids.slice(0, 2)) ends.get(id)?.();
+    await server.restart();
+    for (const id of ids.slice(0, 2)) is((await other.finished(id)).outcome, "SUCCEEDED", id);
+    for (const id of ids.slice(2)) ends.get(id)?.();
+    writeFileSync(released, "");
+    for (const id of [...ids.slice(2), ...Object.keys(targets)])
+      is((await other.finished(id)).outcome, "SUCCEEDED", id);
+    equal(
+      signals.map(({ aborted }) => aborted),
+      ids.map(() => false),
+    );
+    for (const kron of all) await kron.shutdown();
+    await server.remove();
+  });
+}
+
+test.run();

@@ -1,0 +1,36 @@
+/** Applications that are started with options of Node that forbid something. */
+
+import { spawnSync } from "node:child_process";
+import { pathToFileURL } from "node:url";
+import * as assert from "uvu/assert";
+import { scratchDirectory } from "../../bin/command-line.ts";
+import { libraryPath } from "../../support/library-path.ts";
+import { suite } from "../../support/suite.ts";
+
+const test = suite("runtime/node-options");
+
+const application = `
+  import { kron } from ${JSON.stringify(pathToFileURL(libraryPath).href)};
+  await kron.schedule("job", { after: 0 }, () => void kron.shutdown());
+  await kron.start().then(() => console.log("started"), ({ code, message }) => console.log(code, message));
+`;
+
+/** What the application prints. */
+function start(...options: string[]): string {
+  const args = [...options, "--input-type=module", "--eval", application];
+  return spawnSync(process.execPath, args, { cwd: scratchDirectory(), encoding: "utf8" }).stdout.trim();
+}
+
+test("with --frozen-intrinsics everything works", () => {
+  assert.is(start("--frozen-intrinsics"), "started");
+});
+
+test("with --permission a start says that Node forbids to sync files", () => {
+  const permission = process.allowedNodeEnvironmentFlags.has("--permission")
+    ? "--permission"
+    : "--experimental-permission";
+  const text = start(permission, "--allow-fs-read=*", "--allow-fs-write=*", "--allow-child-process");
+  assert.match(text, /^KRON_DIR_UNUSABLE Expected Node without --permission, which forbids to sync files in /);
+});
+
+test.run();

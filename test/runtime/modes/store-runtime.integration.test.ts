@@ -1,0 +1,75 @@
+import { is } from "uvu/assert";
+import { checkKronOptions } from "../../../src/config/kron-options.ts";
+import { readStore } from "../../../src/config/store-options.ts";
+import { EventHub } from "../../../src/engine/events/event-hub.ts";
+import { Recurrences } from "../../../src/engine/scheduling/recurrences.ts";
+import type { PostgresJournal } from "../../../src/postgres/postgres-journal.ts";
+import { StoreNode } from "../../../src/postgres/store-node.ts";
+import { StoreRuntime } from "../../../src/runtime/modes/store-runtime.ts";
+import { systemClock, systemRandom } from "../../../src/system/system.ts";
+import { systemZones } from "../../../src/system/zone-source.ts";
+import { until } from "../../support/deadline.ts";
+import { PostgresServer, postgresMissing } from "../../support/postgres-server.ts";
+import { quiet } from "../../support/quiet.ts";
+import { codeOf, silent } from "../../support/runtimes.ts";
+import { suite } from "../../support/suite.ts";
+
+const test = suite("runtime/store-runtime");
+
+test.skipRest(postgresMissing);
+
+let server: PostgresServer;
+test.before(async () => {
+  server = await PostgresServer.start("fsync=off");
+});
+test.after(() => server.remove());
+
+const prepare = async (schema: string) => {
+  const { url } = server;
+  const node = await StoreNode.open(readStore({ url, schema, lease: "2s" }), {
+    clock: systemClock(),
+    random: systemRandom(),
+  });
+  const told: string[] = [];
+  const info = (fields: { schema?: string }, message: string): void => void told.push(`${fields.schema}: ${message}`);
+  const parts = {
+    settings: checkKronOptions({ store: { url }, logger: { ...quiet, info } }),
+    recurrences: new Recurrences(systemZones()),
+    events: new EventHub({ has: () => false, emit: silent }),
+    phase: () => "starting" as const,
+    drainMs: () => 0,
+    shutdown: silent,
+  };
+  return { node, parts, told };
+};
+
+test("a runtime that is closed while it waits for the reader to take over does not become the leader", async () => {
+  const { node, parts } = await prepare("given");
+  const closing = new AbortController();
+  const waitMs = (): number => {
+    setImmediate(() => closing.abort());
+    return 3_600_000;
+  };
+  Object.assign(node, { offerToRead: () => ({ waitMs }) });
+  is(await codeOf(() => StoreRuntime.leadOrJoin(node, parts, closing.signal)), "KRON_STOPPED");
+  await node.close();
+});
+
+test("a runtime that has lost its lease before it is open takes the lead again", async () => {
+  const { node, parts, told } = await prepare("lost");
+  const { lockJournal } = node;
+  let opened = 0;
+  const openLate: typeof lockJournal = async (...given) => {
+    const journal = (await lockJournal(...given)) as Awaited<ReturnType<typeof PostgresJournal.lock>>;
+    opened += 1;
+    if (opened === 1) journal.lease.lose("The state took longer to read than the lease lasts");
+    return journal;
+  };
+  Object.assign(node, { lockJournal: openLate });
+  const runtime = await StoreRuntime.leadOrJoin(node, parts, new AbortController().signal);
+  await until(() => opened === 2 && runtime.hasEngine, "it leads again");
+  await runtime.closeNow();
+  is(told.slice(-2).join(), "lost: The engine has started,lost: The engine has stopped");
+});
+
+test.run();

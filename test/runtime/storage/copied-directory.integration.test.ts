@@ -1,0 +1,142 @@
+/** A copy of the data doesn't contact the original's webhooks and heartbeats. */
+
+import { cpSync, renameSync, rmSync } from "node:fs";
+import { join } from "node:path";
+import { equal, is } from "uvu/assert";
+import type { KronOptions } from "../../../src/index.ts";
+import { VirtualClock } from "../../../src/testing.ts";
+import { scratchDirectory } from "../../bin/command-line.ts";
+import { kronBeside } from "../../bin/kron-process.ts";
+import { until } from "../../support/deadline.ts";
+import { HookServer } from "../../support/hook-server.ts";
+import { quiet } from "../../support/quiet.ts";
+import { make } from "../../support/runtimes.ts";
+import { suite } from "../../support/suite.ts";
+
+const test = suite("copied directory");
+
+const reference = `\${env:NO_SUCH_HEARTBEAT}`;
+
+/** A stopped original with a rule, an undelivered notification and two heartbeats. */
+async function createOriginal() {
+  const root = scratchDirectory();
+  const hook = await HookServer.start();
+  const [original, copy] = [join(root, "original"), join(root, "copy")];
+  const notify = [{ http: hook.url, gather: "1h" }];
+  const monitored = { every: "1h", task: "import", heartbeat: hook.url, payload: { n: 1 } };
+  const kron = createKron({ dataDir: original, notify });
+  await kron.schedule("monitored", monitored);
+  await kron.schedule("portable", { ...monitored, heartbeat: reference });
+  await kron.start();
+  await (await kron.enqueue("import")).finished();
+  await kron.shutdown();
+  return { root, original, copy, notify, monitored };
+}
+
+function createKron(options: KronOptions) {
+  const kron = make({ logger: quiet, ...options });
+  kron.task("import", { retry: false }, () => Promise.reject(new Error("No stock")));
+  return kron;
+}
+
+/** Starts a runtime and lets a job die. Returns the undelivered notifications and the heartbeats. */
+async function hooksAfterFailure(kron: ReturnType<typeof createKron>) {
+  await kron.start();
+  await (await kron.enqueue("import")).finished();
+  const notifications = await kron.list({ prefix: "kron:notify:", state: "scheduled" });
+  const timers = await kron.list({ state: "scheduled", task: "import" });
+  await kron.shutdown();
+  equal(
+    timers.map(({ payload }) => payload),
+    [{ n: 1 }, { n: 1 }],
+  );
+  return {
+    counts: notifications.map(({ payload }) => (payload as { count: number }).count),
+    heartbeats: timers.map(({ options }) => options.heartbeat),
+  };
+}
+
+const removed = { counts: [], heartbeats: [undefined, reference] };
+const kept = { counts: [2], heartbeats: ["http://[redacted]", reference] };
+
+test("a copied directory drops inherited rules, notifications and heartbeat URLs", async () => {
+  const { original, copy } = await createOriginal();
+  cpSync(original, copy, { recursive: true });
+  equal(await hooksAfterFailure(createKron({ dataDir: copy })), removed);
+  equal(await hooksAfterFailure(createKron({ dataDir: original })), kept);
+});
+
+test("a restored backup drops them too", async () => {
+  const { root, original, copy } = await createOriginal();
+  is((await kronBeside(["backup", join(root, "backup"), "--data-dir", original])).exitCode, 0);
+  is((await kronBeside(["restore", join(root, "backup"), "--data-dir", copy])).exitCode, 0);
+  equal(await hooksAfterFailure(createKron({ dataDir: copy })), removed);
+});
+
+test("a copy keeps what it declares itself, also across restarts", async () => {
+  const { original, copy, notify, monitored } = await createOriginal();
+  cpSync(original, copy, { recursive: true });
+  const kron = createKron({ dataDir: copy, notify });
+  await kron.schedule("monitored", monitored);
+  equal(await hooksAfterFailure(kron), kept);
+  equal(await hooksAfterFailure(createKron({ dataDir: copy })), { ...kept, counts: [3] });
+});
+
+test("a renamed directory, or a copy without kron.origin, keeps everything", async () => {
+  const { root, original, copy } = await createOriginal();
+  cpSync(original, copy, { recursive: true });
+  rmSync(join(copy, "kron.origin"));
+  renameSync(original, join(root, "renamed"));
+  for (const dataDir of [copy, join(root, "renamed")]) equal(await hooksAfterFailure(createKron({ dataDir })), kept);
+});
+
+test("a copy doesn't retry a delivery that was failing", async () => {
+  const root = scratchDirectory();
+  const original = createKron({
+    dataDir: join(root, "original"),
+    notify: [{ http: "http://127.0.0.1:1/", gather: 0 }],
+  });
+  await original.start();
+  await original.enqueue("import");
+  await until(async () => (await original.list({ state: "retrying" })).length > 0, "a failed delivery");
+  await original.shutdown();
+  cpSync(join(root, "original"), join(root, "copy"), { recursive: true });
+  await using copy = createKron({ dataDir: join(root, "copy") });
+  await copy.start();
+  equal(await copy.runs(), []);
+  equal(
+    (await copy.list({ prefix: "kron:notify:" })).map(({ state }) => state),
+    ["cancelled"],
+  );
+});
+
+test("a copy doesn't send the failures that piled up behind a failing delivery", async () => {
+  const root = scratchDirectory();
+  const original = createKron({
+    dataDir: join(root, "original"),
+    notify: [{ http: "http://127.0.0.1:1/", gather: 0 }],
+  });
+  await original.start();
+  await original.enqueue("import");
+  await until(async () => (await original.list({ state: "retrying" })).length > 0, "a failed delivery");
+  await (await original.enqueue("import")).finished();
+  await original.shutdown();
+  cpSync(join(root, "original"), join(root, "copy"), { recursive: true });
+  await using copy = createKron({ dataDir: join(root, "copy"), notify: [{ http: "http://127.0.0.1:2/" }] });
+  await copy.start();
+  equal(
+    (await copy.list({ prefix: "kron:notify:" })).map(({ state }) => state),
+    ["cancelled"],
+  );
+});
+
+test("a copy doesn't send a notification that became due while it was stopped", async () => {
+  const { original, copy } = await createOriginal();
+  cpSync(original, copy, { recursive: true });
+  await using kron = createKron({ dataDir: copy, clock: new VirtualClock(Date.now() + 2 * 3_600_000) });
+  await kron.start();
+  const [notification] = await kron.list({ prefix: "kron:notify:" });
+  equal([notification?.state, notification?.lastOutcome], ["cancelled", "MISSED"]);
+});
+
+test.run();

@@ -1,0 +1,142 @@
+/** This version beside the next one: when the format is raised, and how this version refuses the data afterwards. */
+
+import { deepEqual, equal, match, rejects } from "node:assert/strict";
+import { appendFileSync, chmodSync, readdirSync, readFileSync, rmSync } from "node:fs";
+import { join } from "node:path";
+import { Kind } from "../../../src/core/model/record.ts";
+import type * as Package from "../../../src/index.ts";
+import { Kron } from "../../../src/index.ts";
+import { nodeDisk } from "../../../src/journal/fs/node-disk.ts";
+import { kron, scratchDirectory } from "../../bin/command-line.ts";
+import { looseEntry, open } from "../../journal/harness.ts";
+import { Stores } from "../../postgres/stores.ts";
+import { copyDirectory } from "../../support/copy-directory.ts";
+import { until } from "../../support/deadline.ts";
+import { importNext, leapingClock, nextFormat } from "../../support/next-version.ts";
+import { postgresMissing } from "../../support/postgres-server.ts";
+import { quiet } from "../../support/quiet.ts";
+import { suite } from "../../support/suite.ts";
+
+const test = suite("later format");
+const stores = new Stores(test);
+const next = await importNext<typeof Package>("index.js");
+const refusal = { code: "KRON_DATA_VERSION", hint: /^A later version of Kron wrote it/ };
+
+/** Starts the next version. `wake` resolves when its engine has woken up, and has written what it decided then. */
+async function startNext(options: Package.KronOptions) {
+  const { clock, leap } = leapingClock();
+  const raised: unknown[] = [];
+  const info = (facts: { format?: number }): void => void (facts.format !== undefined && raised.push(facts.format));
+  const runtime = new next.Kron({ ...options, clock, logger: { ...quiet, info } });
+  await runtime.start();
+  let count = 0;
+  const wake = async (): Promise<void> => {
+    count += 1;
+    await new Promise<void>((resolve) => void runtime.schedule(`wake-${count}`, { after: 20 }, () => resolve()));
+  };
+  return { runtime, raised, leap, wake };
+}
+
+/** Checks that a start and these commands refuse a directory, and change nothing in it. */
+async function checkRefused(dataDir: string, commands: readonly string[]): Promise<void> {
+  const files = (): unknown =>
+    readdirSync(dataDir)
+      .filter((name) => /^kron\.(aof|sync|snapshot)/.test(name))
+      .map((name) => [name, readFileSync(join(dataDir, name))]);
+  const before = files();
+  await rejects(new Kron({ dataDir, logger: quiet }).start(), refusal);
+  for (const command of commands) {
+    const words = command.split(" ").map((word) => (word === "FILE" ? join(scratchDirectory(), "file") : word));
+    const { exitCode, stderr } = kron([...words, "--data-dir", dataDir]);
+    equal(exitCode, 1, `${command}: ${stderr}`);
+    match(stderr, /Expected data that this version of Kron can read.*\nhint: A later version/, command);
+  }
+  deepEqual(files(), before);
+}
+
+function copyOf(dataDir: string): string {
+  const copy = join(scratchDirectory(), "data");
+  copyDirectory(dataDir, copy);
+  chmodSync(copy, 0o700);
+  return copy;
+}
+
+test("the format is raised only when every attached process reads it, and then an older version refuses and changes nothing", async () => {
+  const dataDir = scratchDirectory();
+  const { runtime, raised, leap, wake } = await startNext({ dataDir });
+  await wake();
+  deepEqual(raised, [], "other processes may still connect");
+  const older = new Kron({ dataDir, logger: quiet });
+  await older.start({ attach: true });
+  leap();
+  await wake();
+  deepEqual(raised, [], "the attached process may take over");
+  await older.shutdown();
+  await until(() => wake().then(() => raised.length > 0), "the format is raised");
+  deepEqual(raised, [nextFormat]);
+  await runtime.shutdown();
+
+  const snapshot = "kron.snapshot.pages";
+  const commands = [
+    "doctor",
+    "journal verify",
+    "journal repair --accept-loss",
+    "journal compact",
+    "backup FILE",
+    "timer list",
+  ];
+  await checkRefused(dataDir, commands);
+  const restored = kron(["restore", join(dataDir, snapshot), "--data-dir", join(scratchDirectory(), "data")]);
+  match(restored.stderr, /hint: A later version/);
+  const damaged = copyOf(dataDir);
+  appendFileSync(join(damaged, snapshot), "damage");
+  await checkRefused(damaged, []);
+  const journalOnly = copyOf(dataDir);
+  rmSync(join(journalOnly, snapshot));
+  await checkRefused(journalOnly, [...commands, "journal dump"]);
+});
+
+test("an older version takes a directory back while its format is not raised", async () => {
+  const dataDir = scratchDirectory();
+  const { runtime } = await startNext({ dataDir });
+  await runtime.schedule("kept", { every: "1h", task: "any" });
+  await runtime.shutdown();
+  const older = new Kron({ dataDir, logger: quiet });
+  await older.start();
+  equal((await older.list()).length, 1);
+  await older.shutdown();
+});
+
+test("a record with a field more is refused in the same way, and is no damage", async () => {
+  const dataDir = scratchDirectory();
+  const opened = open(nodeDisk, { directory: dataDir });
+  opened.journal.propose(looseEntry(1, [Kind.RUNTIME_STARTED, "boot", 0, "", "new"]));
+  await opened.journal.drain();
+  await opened.journal.close();
+  await checkRefused(dataDir, ["doctor", "journal repair --accept-loss", "timer list"]);
+});
+
+if (postgresMissing === undefined) {
+  test("an older version refuses a store of a later format, and changes no entry", async () => {
+    const make = stores.make();
+    const { runtime, raised, leap, wake } = await startNext({
+      store: { url: stores.url, schema: stores.schema, lease: "1h" },
+    });
+    const older = make();
+    await older.start();
+    leap();
+    await wake();
+    deepEqual(raised, [], "the other process may take over");
+    await older.shutdown();
+    await until(() => wake().then(() => raised.length > 0), "the format is raised");
+    await runtime.shutdown();
+    const end = async () => (await stores.pool.query(`select max(last) from "${stores.schema}".log`)).rows;
+    const before = await end();
+    await rejects(make().start(), refusal);
+    deepEqual(await end(), before);
+    await stores.pool.query(`update "${stores.schema}".store set version = version + 1`);
+    await rejects(make().start(), refusal);
+  });
+}
+
+test.run();

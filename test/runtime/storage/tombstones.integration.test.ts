@@ -1,0 +1,48 @@
+/** Ended ids with the real limits, in files. */
+
+import { equal, is } from "uvu/assert";
+import { VirtualClock } from "../../../src/testing.ts";
+import { kronJson } from "../../bin/command-line.ts";
+import { freshDirectory, make } from "../../support/runtimes.ts";
+import { suite } from "../../support/suite.ts";
+
+const test = suite("runtime/ended-ids");
+
+test("a shop finds its jobs and repeats none after a restart, until their history is dropped", async () => {
+  const dataDir = freshDirectory();
+  const clock = new VirtualClock();
+  const open = async () => {
+    const kron = make({ dataDir, clock, concurrency: 1_000, durability: "everysec" });
+    kron.task("mail", ({ payload }) => payload);
+    kron.task("refund", { retry: false }, () => Promise.reject(new Error("the bank refuses")));
+    await kron.start();
+    return kron;
+  };
+  let kron = await open();
+  await (await kron.enqueue("refund", { order: 42 }, { id: "refund:42" })).finished();
+  for (let made = 0; made < 12_000; made += 1_000) {
+    const jobs = Array.from({ length: 1_000 }, (_, n) => ({ task: "mail", id: `mail:${made + n}`, payload: n }));
+    await (await kron.enqueue(jobs)).at(-1)?.finished();
+  }
+  await kron.checkpoint();
+  await kron.shutdown();
+  is(kronJson(["doctor", "--data-dir", dataDir, "--now", "2026-01-01T01:00:00Z"]).problemCount, 0);
+  await clock.advance("29d");
+  kron = await open();
+  const again = await kron.enqueue("mail", 7, { id: "mail:7" });
+  equal([again.action, (await again.finished()).result], ["unchanged", 7]);
+  equal([(await kron.status("mail:7"))?.state, (await kron.status("refund:42"))?.state], ["completed", "dead"]);
+  is((await kron.list({ state: "completed" })).length, 12_000);
+  is((await kron.runtime()).timers < 11_500, true);
+  await clock.advance("2d");
+  await (await kron.enqueue("mail")).finished();
+  await kron.checkpoint();
+  await (await kron.enqueue("mail")).finished();
+  equal(
+    [await kron.status("mail:7"), (await kron.enqueue("mail", 7, { id: "mail:7" })).action],
+    [undefined, "created"],
+  );
+  await kron.shutdown();
+});
+
+test.run();

@@ -1,0 +1,196 @@
+/**
+ * Every byte of a directory is damaged in turn, with snapshots of all ages. Whatever can be kept must be kept: a start, a reader and a
+ * repair may lose only a damaged entry that no snapshot has, and the entries after it. Of equal bytes in a row, only some are tried.
+ */
+
+import { deepEqual, equal, ok, rejects } from "node:assert/strict";
+import { readFileSync } from "node:fs";
+import { basename } from "node:path";
+import { encodeDefinition } from "../../../src/core/model/definition-codec.ts";
+import { type Entry, Kind } from "../../../src/core/model/record.ts";
+import { digest } from "../../../src/core/state/digest.ts";
+import { readJournal } from "../../../src/journal/reader.ts";
+import { decide, endTable, frameTable, sourceTable } from "../../../src/journal/recovery-table.ts";
+import { repairJournal } from "../../../src/journal/repair.ts";
+import { readBase, readDirectory } from "../../../src/runtime/storage/read-directory.ts";
+import { directory, TestClock } from "../../journal/harness.ts";
+import { casesOf } from "../../support/seeded.ts";
+import { SimDisk } from "../../support/sim-disk.ts";
+import { definitionOf } from "../../support/state-lab.ts";
+import { suite } from "../../support/suite.ts";
+import { Machine, stateOf } from "../machine.ts";
+
+const test = suite("every byte");
+const clock = new TestClock();
+const atMs = clock.nowMs();
+
+const entries: readonly Entry[] = [
+  [atMs, [Kind.TIMER_CREATED, "a", encodeDefinition(definitionOf()), 0, 2_000, null]],
+  [atMs, [Kind.RUN_TRIGGERED, 0, 1, null]],
+  [atMs, [Kind.RUN_SUCCEEDED, 2, 2, 5, 0, "in history", null]],
+  ...["b", "c", "d", "e", "f", "g", "h"].map((id): Entry => [atMs, [Kind.TIMER_CREATED, id, 1, 0, 2_000, null]]),
+];
+const later: Entry = [atMs, [Kind.CLOCK_STEPPED, 0]];
+/** The last entry of each batch. A segment has three batches. */
+const batchEnds = [1, 3, 4, 6, 7, 8, 10];
+/** The entries that the older and the newest snapshot are as of; 0 for none. */
+const ages = [
+  [0, 0],
+  [0, 3],
+  [1, 4],
+  [4, 7],
+  [6, 8],
+  [8, 10],
+] as const;
+const newestPath = `${directory}/kron.snapshot.pages`;
+
+function open(disk: SimDisk): Promise<Machine> {
+  const limits = { segmentBytesMin: 2_048, segmentBytesMax: 2_048, segmentBytesLeast: 1_024 };
+  return Machine.open({ directory, disk, clock, limits, isSimulated: true, tick: () => clock.advance(10) });
+}
+
+/** The frame of an entry. */
+interface Place {
+  readonly index: number;
+  readonly path: string;
+  readonly offset: number;
+  readonly bytes: number;
+}
+
+async function makeDirectory(older: number, newest: number): Promise<{ disk: SimDisk; places: Place[] }> {
+  const disk = new SimDisk();
+  const machine = await open(disk);
+  for (const end of batchEnds) {
+    await machine.commit(...entries.slice(machine.state.appliedIndex, end));
+    if (end === older) await machine.keeper.compact();
+    if (end === newest) await machine.keeper.checkpoint();
+  }
+  await machine.close();
+  const places: Place[] = [];
+  readJournal(directory, disk, (index, _term, _entry, { segment, offset, bytes }) => {
+    places.push({ index, path: `${directory}/${segment}`, offset, bytes });
+  });
+  return { disk, places };
+}
+
+function flipped(disk: SimDisk, path: string, at: number): SimDisk {
+  const damaged = disk.copy();
+  const bytes = disk.contents(path);
+  damaged.put(path, bytes.fill((bytes[at] ?? 0) ^ (1 << (at % 8)), at, at + 1));
+  return damaged;
+}
+
+const filesOf = (disk: SimDisk): unknown => disk.paths().map((path) => [path, disk.contents(path)]);
+const digests = [...entries, later].map((_, count) => digest(stateOf(entries.slice(0, count))));
+
+/** Checks that a reader, a repair and a start all keep the first `count` entries. Returns the kinds of the notices of the start. */
+async function checkKept(disk: SimDisk, count: number, what: string): Promise<string[]> {
+  const isWhole = count === entries.length;
+  const { state, snapshot, reading } = await readDirectory(directory, disk, clock);
+  await snapshot.file?.store.close();
+  deepEqual([digest(state), reading.verdict.kind === "corrupt"], [digests[count], !isWhole], what);
+  if (!isWhole) {
+    const before = filesOf(disk);
+    await rejects(open(disk), { code: "KRON_JOURNAL_CORRUPT" }, what);
+    deepEqual(filesOf(disk), before, what);
+  }
+  const base = await readBase(directory, disk, clock);
+  const acquireLock = () => ({ release: () => undefined });
+  const repair = repairJournal(directory, disk, { base, clock, acquireLock, acceptLoss: true });
+  const outcome = isWhole ? "nothing to do" : "repaired";
+  deepEqual([repair.outcome, repair.lastIndex, repair.knownIndex], [outcome, count, entries.length], what);
+  const machine = await open(disk);
+  equal(machine.digest, digests[count], what);
+  const notices = machine.notices.map(({ kind }) => kind);
+  if (isWhole && notices.every((kind) => kind === "snapshot-set-aside")) return notices;
+  const killedAtOnce = disk.copy();
+  await machine.commit(later);
+  equal((await open(killedAtOnce)).digest, digests[count], `${what}, second start`);
+  equal((await open(disk.copy())).digest, machine.digest, `${what}, start after a write`);
+  return notices;
+}
+
+for (const [older, newest] of ages) {
+  test(`with snapshots as of ${older} and ${newest}, a changed byte loses nothing that could be kept`, async () => {
+    const { disk, places } = await makeDirectory(older, newest);
+    const firstRead = places.find(({ index }) => index === Math.min(newest + 1, entries.length))?.path;
+    for (const path of disk.paths()) {
+      const bytes = disk.contents(path);
+      const placeAt = (at: number) =>
+        places.find((one) => one.path === path && at >= one.offset && at < one.offset + one.bytes);
+      const isFiller = (at: number): boolean =>
+        placeAt(at) === undefined && bytes[at] === bytes[at - 1] && bytes[at] === bytes[at + 1];
+      for (const at of casesOf([...bytes.keys()].filter((one) => !isFiller(one) || one % 251 === 0))) {
+        const what = `${basename(path)}:${at}`;
+        const index = placeAt(at)?.index ?? 0;
+        const notices = await checkKept(flipped(disk, path, at), index > newest ? index - 1 : entries.length, what);
+        if (path === newestPath) deepEqual(notices, ["snapshot-set-aside"], what);
+        if (path === firstRead && index > 0 && index <= newest) deepEqual(notices, ["damage-skipped"], what);
+      }
+    }
+  });
+}
+
+test("a destroyed sector, a cut file or a missing file loses nothing that could be kept", async () => {
+  for (const [older, newest] of ages) {
+    const { disk, places } = await makeDirectory(older, newest);
+    for (const path of disk.paths()) {
+      const bytes = disk.contents(path);
+      const sectors = [0, 512, 1_024, 1_536].filter((at) => at < bytes.length);
+      const changes = sectors.flatMap((at) => [
+        { from: at, to: at + 512, content: Buffer.from(bytes).fill(0, at, Math.min(at + 512, bytes.length)) },
+        { from: 0, to: at + 512, content: Buffer.from(bytes).fill(0xff, 0, Math.min(at + 512, bytes.length)) },
+        { from: at + 44, to: bytes.length, content: bytes.subarray(0, at + 44) },
+      ]);
+      for (const { from, to, content } of casesOf([{ from: 0, to: bytes.length, content: undefined }, ...changes])) {
+        const damaged = disk.copy();
+        if (content === undefined) damaged.drop(path);
+        else damaged.put(path, content);
+        const lost = places.find(
+          (one) => one.path === path && one.index > newest && one.offset < to && one.offset + one.bytes > from,
+        );
+        const what = `${older} and ${newest}, ${basename(path)}:${from} to ${to}`;
+        await checkKept(damaged, lost === undefined ? entries.length : lost.index - 1, what);
+      }
+    }
+  }
+});
+
+test("with a damaged entry and a damaged snapshot, the source that keeps most is used", async () => {
+  for (const [older, newest] of ages.filter(([, one]) => one > 0)) {
+    const { disk, places } = await makeDirectory(older, newest);
+    // Without entry 1 and a snapshot, nothing is left to start with.
+    for (const { index, path, offset } of places.filter((one) => one.index > 1 || older > 0)) {
+      const check = (damaged: SimDisk, base: number, how: string) =>
+        checkKept(damaged, index > base ? index - 1 : entries.length, `${older} and ${newest}, entry ${index}, ${how}`);
+      const damaged = flipped(disk, path, offset + (index % 2 === 0 ? 10 : 41));
+      await check(flipped(damaged, newestPath, 0), older, "damaged");
+      damaged.drop(newestPath);
+      await check(damaged, older, "missing");
+    }
+  }
+});
+
+test("each table of recovery has one row for every combination, and docs/journal-format.md has the same rows", () => {
+  const document = readFileSync("docs/journal-format.md", "utf8").replaceAll(/ +/g, " ");
+  for (const table of [sourceTable, frameTable, endTable] as unknown as (typeof endTable)[]) {
+    let combinations: Record<string, string>[] = [{}];
+    for (const [name, values] of Object.entries(table.facts)) {
+      combinations = combinations.flatMap((one) => values.map((value) => ({ ...one, [name]: value })));
+    }
+    for (const facts of combinations) {
+      const rows = table.rows.filter(([row]) =>
+        Object.entries(row).every(([name, value]) => value === "any" || value === facts[name]),
+      );
+      deepEqual(
+        rows.map(([, decision]) => decision),
+        [decide(table, facts)],
+        JSON.stringify(facts),
+      );
+    }
+    const lines = table.rows.map(([row, decision]) => `| ${[...Object.values(row), decision].join(" | ")} |\n`);
+    ok(document.includes(`- |\n${lines.join("")}\n`), lines.join(""));
+  }
+});
+
+test.run();

@@ -1,0 +1,25 @@
+/** The LMDB store does what every store does, and what is its own. */
+
+import { deepEqual } from "node:assert/strict";
+import { suite } from "../../support/suite.ts";
+import { lmdbRig } from "../rigs.ts";
+import { pairsOf, put, testStoreContract } from "../store-contract.ts";
+
+const test = suite("lmdb store");
+
+testStoreContract(test, lmdbRig);
+
+test("the first write after opening retains the entries of a file that takes several transactions to copy", async () => {
+  const rig = lmdbRig();
+  const pairs = Array.from({ length: 40 }, (_, index) => [`k${10 + index}`, `${10 + index}`.repeat(250_000)]);
+  const first = await rig.open();
+  await put(first, Object.fromEntries(pairs));
+  await first.close();
+  const second = await rig.open();
+  await put(second, { k10: undefined });
+  deepEqual(pairsOf(second), pairs.slice(1));
+  await second.close();
+  rig.dispose();
+});
+
+test.run();

@@ -1,0 +1,265 @@
+/** LMDB stores on disks that are full or fail, damaged values, and readers beside a writer. */
+
+import { deepEqual, equal, ok, rejects } from "node:assert/strict";
+import { spawnSync } from "node:child_process";
+import { mkdirSync, readdirSync, readFileSync, statfsSync, statSync, writeFileSync } from "node:fs";
+import { constants } from "node:os";
+import { dirname, join } from "node:path";
+import { nodeDisk } from "../../../src/journal/fs/node-disk.ts";
+import type { Disk, SnapshotStore } from "../../../src/ports.ts";
+import { isKronError } from "../../../src/primitives/errors.ts";
+import { openLmdbStore } from "../../../src/snapshot/backends/lmdb-backend.ts";
+import { isDiskTrouble, lmdbFailure } from "../../../src/snapshot/errors.ts";
+import { suite } from "../../support/suite.ts";
+import { lmdbRig, temporaryDirectory } from "../rigs.ts";
+import { pairsOf, put } from "../store-contract.ts";
+
+const test = suite("lmdb trouble");
+const hasCode = (code: string) => (error: unknown) => isKronError(error) && error.code === code;
+
+function open(path: string, disk: Disk = nodeDisk): Promise<SnapshotStore> {
+  return openLmdbStore(path, { disk });
+}
+
+test("only the owner can read the files, and no others remain", async () => {
+  const { directory, dispose } = temporaryDirectory();
+  const path = join(directory, "kron.snapshot");
+  const store = await open(path);
+  await put(store, { a: "1" });
+  await put(store, { b: "2" });
+  await store.copyTo(`${path}.1`);
+  deepEqual(readdirSync(directory).sort(), ["kron.snapshot", "kron.snapshot.1"]);
+  equal(statSync(path).mode & 0o777, 0o600);
+  equal(statSync(`${path}.1`).mode & 0o777, 0o600);
+  await store.close();
+  dispose();
+});
+
+test("a damaged key or value is detected on opening, and before a copy is kept", async () => {
+  const rig = lmdbRig();
+  const store = await rig.open();
+  await put(store, { big: "value ".repeat(2000), small: "needle", special: "x".repeat(5000) });
+  const intact = rig.readFile();
+  for (const text of ["needle", "value value", "special"]) {
+    const damaged = Buffer.from(intact);
+    const at = damaged.lastIndexOf(text) + 3;
+    damaged[at] = (damaged[at] ?? 0) ^ 1;
+    rig.writeFile(damaged);
+    await rejects(rig.open(), hasCode("KRON_SNAPSHOT_CORRUPT"));
+    await rejects(store.copyTo(rig.path("copy")), hasCode("KRON_SNAPSHOT_CORRUPT"));
+    deepEqual([readdirSync(rig.path("")), rig.readFile()], [["kron.snapshot"], damaged]);
+  }
+  await store.close();
+  rig.dispose();
+});
+
+test("a verifier's failure counts as damage only if it crashed after opening the file", async () => {
+  const rig = lmdbRig();
+  const store = await rig.open();
+  await put(store, { a: "1" });
+  await store.close();
+  const opened = `echo '{"kind":"opened"}'`;
+  const { execPath } = process;
+  process.execPath = rig.path("node");
+  try {
+    await rejects(rig.open(), hasCode("KRON_SNAPSHOT_FAILED"), "it can't be started");
+    for (const [script, code] of [
+      ["exit 0", "KRON_SNAPSHOT_FAILED"],
+      ["exit 1", "KRON_SNAPSHOT_FAILED"],
+      ["kill -SEGV $$", "KRON_SNAPSHOT_FAILED"],
+      [`${opened}; kill -KILL $$`, "KRON_SNAPSHOT_FAILED"],
+      [`${opened}; kill -SEGV $$`, "KRON_SNAPSHOT_CORRUPT"],
+    ] as const) {
+      writeFileSync(process.execPath, `#!/bin/sh\nulimit -c 0\n${script}\n`, { mode: 0o700 });
+      await rejects(rig.open(), hasCode(code), script);
+    }
+  } finally {
+    process.execPath = execPath;
+  }
+  rig.dispose();
+});
+
+test("files that are none of ours are refused: empty, short, garbage, another version", async () => {
+  const rig = lmdbRig();
+  const store = await rig.open();
+  await put(store, { a: "1" });
+  await store.close();
+  const whole = rig.readFile();
+  const version = Buffer.from(whole);
+  version.writeUInt32LE(1, 28);
+  for (const bytes of [
+    Buffer.alloc(0),
+    whole.subarray(0, 100),
+    whole.subarray(0, 4096),
+    whole.subarray(0, 8192),
+    Buffer.alloc(8192, 7),
+    Buffer.alloc(8192),
+    version,
+  ]) {
+    rig.writeFile(bytes);
+    await rejects(async () => pairsOf(await rig.open()), hasCode("KRON_SNAPSHOT_CORRUPT"));
+  }
+  rig.dispose();
+});
+
+test("a reader without the lock keeps seeing the state it opened, and writes nothing to the directory", async () => {
+  const { directory, dispose } = temporaryDirectory();
+  const path = join(directory, "kron.snapshot");
+  const writer = await open(path);
+  await put(writer, { a: "1".repeat(5000), b: "2" });
+  const original = pairsOf(writer);
+  const { mtimeMs } = statSync(directory);
+  const reader = await openLmdbStore(path, { disk: nodeDisk, readOnly: true });
+  equal(statSync(directory).mtimeMs, mtimeMs);
+  for (let round = 0; round < 4; round += 1) {
+    await put(writer, { a: `${round}`.repeat(6000), c: `${round}` });
+    deepEqual(pairsOf(reader), original);
+  }
+  await rejects(put(reader, { a: "no" }), hasCode("KRON_SNAPSHOT_FAILED"));
+  await rejects(reader.copyTo(`${path}.1`), hasCode("KRON_SNAPSHOT_FAILED"));
+  deepEqual(readdirSync(directory), ["kron.snapshot"]);
+  await reader.close();
+  await writer.close();
+  dispose();
+});
+
+test("a reader copies the file again if a commit overlapped its copy", async () => {
+  const rig = lmdbRig();
+  const writer = await rig.open();
+  await put(writer, { a: "1" });
+  const first = rig.readFile();
+  await put(writer, { a: "2" });
+  const second = rig.readFile();
+  await writer.close();
+  // What a copy may see during commits: an old header, and pages that have been reused since.
+  rig.writeFile(first.fill(7, 8192));
+  let opens = 0;
+  const openRead = (path: string): number => {
+    opens += 1;
+    if (opens === 2) rig.writeFile(second);
+    return nodeDisk.openRead(path);
+  };
+  const reader = await openLmdbStore(rig.path("kron.snapshot"), { disk: { ...nodeDisk, openRead }, readOnly: true });
+  deepEqual(pairsOf(reader), [["a", "2"]]);
+  await reader.close();
+  rig.dispose();
+});
+
+test("a write that LMDB refuses rejects, changes nothing, and the next one works", async () => {
+  const { directory, dispose } = temporaryDirectory();
+  const path = join(directory, "kron.snapshot");
+  let isLockHidden = false;
+  const disk: Disk = { ...nodeDisk, exists: (at) => !(isLockHidden && at.endsWith("-lock")) && nodeDisk.exists(at) };
+  const store = await open(path, disk);
+  // A folder where LMDB wants its lock file.
+  const obstacles = [`${path}.next-lock`, `${path}-lock`];
+  for (const obstacle of obstacles) {
+    mkdirSync(obstacle);
+    isLockHidden = true;
+    await rejects(put(store, { a: "2", b: "2" }), hasCode("KRON_SNAPSHOT_FAILED"));
+    isLockHidden = false;
+    spawnSync("rmdir", [obstacle]);
+    const state = pairsOf(store);
+    await put(store, { a: "1" });
+    deepEqual(state, obstacle === obstacles[0] ? [] : [["a", "1"]]);
+  }
+  deepEqual(pairsOf(store), [["a", "1"]]);
+  deepEqual(readdirSync(directory), ["kron.snapshot"]);
+  await store.close();
+  dispose();
+});
+
+test("failed copies leave no files", async () => {
+  const { directory, dispose } = temporaryDirectory();
+  const path = join(directory, "kron.snapshot");
+  const store = await open(path);
+  await put(store, { a: "1" });
+  await rejects(store.copyTo(join(directory, "missing", "copy")), hasCode("KRON_SNAPSHOT_FAILED"));
+  mkdirSync(join(directory, "taken"));
+  await rejects(store.copyTo(join(directory, "taken")), hasCode("KRON_SNAPSHOT_FAILED"));
+  deepEqual(readdirSync(directory).sort(), ["kron.snapshot", "taken"]);
+  await store.close();
+  dispose();
+});
+
+test("unreadable places of a disk count as damage, other errors do not", async () => {
+  const rig = lmdbRig();
+  const store = await rig.open();
+  await put(store, { a: "1" });
+  await store.close();
+  const path = rig.path("kron.snapshot");
+  for (const [code, expected] of [
+    ["EIO", "KRON_SNAPSHOT_CORRUPT"],
+    ["EACCES", "KRON_SNAPSHOT_FAILED"],
+  ] as const) {
+    const fail = (): never => {
+      throw Object.assign(new Error(code), { code });
+    };
+    await rejects(open(path, { ...nodeDisk, openRead: fail }), hasCode(expected));
+    await rejects(open(path, { ...nodeDisk, read: fail }), hasCode(expected));
+  }
+  rig.dispose();
+});
+
+test("what LMDB reports becomes a full disk or a failed snapshot", () => {
+  const { ENOSPC, EDQUOT, EIO, EINVAL } = constants.errno;
+  const path = join(temporary, "kron.snapshot");
+  const codeOf = (code: number | undefined): string => lmdbFailure(path, { kind: "failed", message: "m", code }).code;
+  deepEqual([ENOSPC, EDQUOT, -30792].map(codeOf), Array(3).fill("KRON_DISK_FULL"));
+  deepEqual([EIO, EINVAL, -30781, undefined].map(codeOf), Array(4).fill("KRON_SNAPSHOT_FAILED"));
+  const missing = { kind: "unavailable", reason: "no binary" } as const;
+  equal(lmdbFailure(path, missing).code, "KRON_SNAPSHOT_FAILED");
+  const isTrouble = (code: number): boolean => isDiskTrouble({ kind: "failed", message: "m", code });
+  deepEqual([ENOSPC, EDQUOT, EIO, EINVAL].map(isTrouble), [true, true, true, false]);
+  equal(isDiskTrouble(missing), false);
+});
+
+const temporary = dirname(process.execPath);
+const full = temporaryDirectory();
+const mounted = spawnSync("mount", ["-t", "tmpfs", "-o", "size=3m", "tmpfs", full.directory]).status === 0;
+
+async function onFullDisk(): Promise<void> {
+  const path = join(full.directory, "kron.snapshot");
+  const tooMuch = (store: SnapshotStore): Promise<void> =>
+    put(store, Object.fromEntries(Array.from({ length: 2000 }, (_, index) => [`k${index}`, "x".repeat(3000)])));
+  const store = await open(path);
+  await rejects(tooMuch(store), hasCode("KRON_DISK_FULL"));
+  deepEqual(readdirSync(full.directory), []);
+  await put(store, { a: "1", b: "y".repeat(100_000) });
+  for (let time = 0; time < 3; time += 1) {
+    await rejects(tooMuch(store), hasCode("KRON_DISK_FULL"));
+    deepEqual(pairsOf(store, "a", "b"), [["a", "1"]]);
+    ok(statfsSync(full.directory).bavail > 600, "the space of the failed write is given back");
+  }
+  await put(store, { c: "3" });
+  await store.copyTo(`${path}.1`);
+  writeFileSync(join(full.directory, "filler"), Buffer.alloc(statfsSync(full.directory).bavail * 4096));
+  await rejects(put(store, { d: "z".repeat(50_000) }), hasCode("KRON_DISK_FULL"));
+  await rejects(store.copyTo(`${path}.1`), hasCode("KRON_DISK_FULL"));
+  const reopened = await open(path);
+  deepEqual(pairsOf(reopened, "c", "e"), [["c", "3"]]);
+  await reopened.close();
+  spawnSync("rm", [join(full.directory, "filler")]);
+  await put(store, { d: "4" });
+  await store.close();
+  const again = await open(path);
+  equal(pairsOf(again).length, 4);
+  await again.close();
+  equal(readFileSync(`${path}.1`).subarray(24, 28).toString("hex"), "dec0efbe");
+}
+
+if (mounted) {
+  test("on a full disk a write rejects with KRON_DISK_FULL, reads continue, and it works again with space", async () => {
+    try {
+      await onFullDisk();
+    } finally {
+      spawnSync("umount", [full.directory]);
+      full.dispose();
+    }
+  });
+} else {
+  full.dispose();
+  test.skip("on a full disk", "a file system can only be mounted by root");
+}
+
+test.run();

@@ -1,0 +1,85 @@
+import * as assert from "uvu/assert";
+import { ReadWindow } from "../../../src/snapshot/backends/snapshot-files.ts";
+import { suite } from "../../support/suite.ts";
+
+const test = suite("snapshot/read-window");
+const pageBytes = 4_096;
+
+/** A file of `pages` pages, each filled with its number, and the reads made of it: position and bytes asked for. */
+function fileOf(pages: number, more = 0) {
+  const reads: [position: number, bytes: number][] = [];
+  const content = new Uint8Array(pages * pageBytes + more);
+  for (let page = 0; page < pages; page++) content.fill(page, page * pageBytes, (page + 1) * pageBytes);
+  const window = new ReadWindow((into, position) => {
+    reads.push([position, into.length]);
+    const found = content.subarray(position, position + into.length);
+    into.set(found);
+    return found.length;
+  });
+  const pageOf = (page: number, bytes = pageBytes): Uint8Array | undefined => window.bytes(page * bytes, bytes);
+  return { pageOf, window, reads };
+}
+
+function isPage(page: Uint8Array | undefined, number: number): boolean {
+  return page?.length === pageBytes && page.every((byte) => byte === number);
+}
+
+test("bytes() reads many pages at once when they are asked for in order", () => {
+  const { pageOf, reads } = fileOf(20);
+  for (let page = 2; page < 20; page++) assert.ok(isPage(pageOf(page), page), `page ${page}`);
+  assert.equal(reads, [
+    [2 * pageBytes, pageBytes],
+    [3 * pageBytes, 32_768],
+    [11 * pageBytes, 32_768],
+    [19 * pageBytes, 32_768],
+  ]);
+});
+
+test("bytes() reads only the requested pages", () => {
+  const { pageOf, reads } = fileOf(20);
+  for (const page of [7, 3, 12, 3]) assert.ok(isPage(pageOf(page), page));
+  assert.ok(reads.every(([, bytes]) => bytes === pageBytes));
+});
+
+test("bytes() gives complete pages before the end of the file, and no others", () => {
+  const { pageOf } = fileOf(5, 100);
+  for (let page = 0; page < 5; page++) assert.ok(isPage(pageOf(page), page));
+  assert.is(pageOf(5), undefined);
+  assert.is(pageOf(6), undefined);
+  assert.ok(isPage(pageOf(4), 4));
+});
+
+test("bytes() reads all of a large file into one buffer", () => {
+  const { pageOf } = fileOf(40);
+  const buffers = new Set(Array.from({ length: 40 }, (_, number) => pageOf(number)?.buffer));
+  // The first page is read alone.
+  assert.is(buffers.size, 2);
+});
+
+test("bytes() takes pages that are larger than its window", () => {
+  const { pageOf, reads } = fileOf(32);
+  const large = 16 * pageBytes;
+  assert.is(pageOf(0, large)?.length, large);
+  assert.is(pageOf(1, large)?.length, large);
+  assert.is(pageOf(2, large), undefined);
+  assert.is(reads.length, 3);
+});
+
+test("bytes() reads ahead for values that do not fill their pages", () => {
+  const { window, reads } = fileOf(20);
+  for (let page = 2; page < 20; page += 2)
+    assert.is(window.bytes(page * pageBytes, pageBytes + 100)?.length, pageBytes + 100);
+  assert.is(reads.length, 3);
+});
+
+test("bytes() gives bytes before a place that cannot be read", () => {
+  const damagedAt = 5 * pageBytes;
+  const window = new ReadWindow((into, position) => {
+    if (position + into.length > damagedAt) throw new Error("EIO");
+    return into.length;
+  });
+  for (let page = 0; page < 5; page++) assert.is(window.bytes(page * pageBytes, pageBytes)?.length, pageBytes);
+  assert.throws(() => window.bytes(damagedAt, pageBytes), "EIO");
+});
+
+test.run();

@@ -1,0 +1,288 @@
+import * as assert from "uvu/assert";
+import { Kind } from "../../src/core/model/record.ts";
+import type { CheckpointTriggers } from "../../src/ports.ts";
+import { KronError } from "../../src/primitives/errors.ts";
+import type { CheckpointedHistory } from "../../src/snapshot/checkpoint.ts";
+import { CheckpointKeeper } from "../../src/snapshot/checkpointer.ts";
+import type { SnapshotNotice } from "../../src/snapshot/errors.ts";
+import { readMeta } from "../../src/snapshot/load.ts";
+import { VirtualClock } from "../../src/testing.ts";
+import { MemorySnapshots } from "../support/memory-snapshots.ts";
+import { StateLab } from "../support/state-lab.ts";
+import { suite } from "../support/suite.ts";
+
+const test = suite("checkpoint-keeper");
+
+/** A keeper over a state in memory, a store in memory, and a journal that only counts. */
+class Lab extends StateLab {
+  readonly clock = new VirtualClock();
+  readonly store = new Copying();
+  readonly notices: SnapshotNotice[] = [];
+  readonly dropped: number[] = [];
+  readonly journal = {
+    uuid: new Uint8Array(16).fill(1),
+    writtenBytes: 0,
+    sealedBytes: 0,
+    /** Set to hold checkpoints up, or to fail them. */
+    syncing: undefined as Promise<void> | undefined,
+    synced: (): Promise<void> => this.journal.syncing ?? Promise.resolve(),
+    dropBefore: async (index: number): Promise<void> => {
+      this.dropped.push(index);
+    },
+  };
+  readonly keeper: CheckpointKeeper;
+
+  constructor(
+    triggers: CheckpointTriggers = { records: 10, bytes: 1_000, everyMs: 60_000 },
+    history?: CheckpointedHistory,
+  ) {
+    super();
+    this.keeper = new CheckpointKeeper(
+      {
+        state: this.state,
+        store: this.store,
+        journal: this.journal,
+        history,
+        clock: this.clock,
+        triggers,
+        olderPath: (kind) => `${kind}.1`,
+        report: (notice) => this.notices.push(notice),
+      },
+      { serial: 0, index: 0, recordCount: 0 },
+    );
+  }
+
+  /** So many records, each its own entry, and the note that follows them. */
+  change(count = 1): void {
+    for (let i = 0; i < count; i++) this.do([Kind.CLOCK_STEPPED, 0]);
+    this.keeper.note();
+  }
+
+  get written(): number {
+    return readMeta(this.store)?.appliedIndex ?? 0;
+  }
+
+  async idle(): Promise<void> {
+    while (this.keeper.isBusy) await new Promise<void>((resolve) => setImmediate(resolve));
+  }
+}
+
+class Copying extends MemorySnapshots {
+  readonly copies: string[] = [];
+
+  override async copyTo(path?: string): Promise<void> {
+    this.copies.push(path ?? "");
+  }
+}
+
+function failure(): KronError {
+  return new KronError("KRON_DISK_FULL", "No space left");
+}
+
+test("a checkpoint comes after so many records, and not before", async () => {
+  const lab = new Lab();
+  lab.change(9);
+  assert.not.ok(lab.keeper.isBusy);
+  lab.change(1);
+  assert.ok(lab.keeper.isBusy);
+  await lab.idle();
+  assert.equal([lab.written, lab.keeper.snapshotIndex], [10, 10]);
+  lab.keeper.note();
+  assert.not.ok(lab.keeper.isBusy);
+});
+
+test("a checkpoint comes after so many bytes of journal", async () => {
+  const lab = new Lab();
+  lab.journal.writtenBytes = 999;
+  lab.change(1);
+  assert.not.ok(lab.keeper.isBusy);
+  lab.journal.writtenBytes = 1_000;
+  lab.change(1);
+  await lab.idle();
+  assert.is(lab.written, 2);
+  lab.journal.writtenBytes = 1_999;
+  lab.change(1);
+  assert.not.ok(lab.keeper.isBusy);
+});
+
+test("makeRoom() drops all that a checkpoint replaces, however little that is, and tries again after a failure", async () => {
+  const lab = new Lab();
+  lab.change(3);
+  lab.journal.syncing = Promise.reject(failure());
+  lab.journal.syncing.catch(() => undefined);
+  lab.keeper.makeRoom();
+  lab.keeper.makeRoom();
+  await lab.idle();
+  assert.equal([lab.dropped, lab.notices.length], [[], 1]);
+  lab.journal.syncing = undefined;
+  await lab.clock.advance(5_000);
+  await lab.idle();
+  assert.equal([lab.dropped, lab.store.copies], [[4], ["file.1"]]);
+  await lab.clock.advance(600_000);
+  assert.is(lab.dropped.length, 1);
+  await lab.keeper.close();
+  lab.keeper.makeRoom();
+  await lab.idle();
+  assert.is(lab.dropped.length, 1);
+});
+
+test("a checkpoint comes some time after the first change, and never without one", async () => {
+  const lab = new Lab();
+  lab.change(1);
+  await lab.clock.advance(59_999);
+  assert.is(lab.written, 0);
+  await lab.clock.advance(1);
+  await lab.idle();
+  assert.is(lab.written, 1);
+  const { puts } = lab.store;
+  await lab.clock.advance(600_000);
+  assert.is(lab.store.puts, puts);
+});
+
+test("checkpoint() resolves once all that was applied before is written, also beside one under way", async () => {
+  const lab = new Lab();
+  let go: () => void = () => undefined;
+  lab.journal.syncing = new Promise((resolve) => {
+    go = resolve;
+  });
+  lab.change(10);
+  await new Promise<void>((resolve) => setImmediate(resolve));
+  lab.do([Kind.CLOCK_STEPPED, 0]);
+  const both = Promise.all([lab.keeper.checkpoint(), lab.keeper.checkpoint()]);
+  go();
+  await both;
+  assert.is(lab.written, 11);
+  const { puts } = lab.store;
+  await lab.keeper.checkpoint();
+  assert.is(lab.store.puts, puts);
+});
+
+test("a failed checkpoint is reported once, rejects its callers, and is retried with growing pauses", async () => {
+  const lab = new Lab();
+  lab.store.failCommit = true;
+  lab.change(10);
+  await lab.idle();
+  assert.equal(
+    lab.notices.map(({ kind }) => kind),
+    ["checkpoint-failed"],
+  );
+  lab.change(10);
+  assert.not.ok(lab.keeper.isBusy);
+  await lab.clock.advance(5_000);
+  lab.change(1);
+  await lab.idle();
+  assert.is(lab.notices.length, 1);
+  await lab.clock.advance(9_999);
+  lab.change(1);
+  assert.not.ok(lab.keeper.isBusy);
+  try {
+    await lab.keeper.checkpoint();
+    assert.unreachable();
+  } catch (error) {
+    assert.is((error as KronError).code, "KRON_DISK_FULL");
+  }
+  lab.store.failCommit = false;
+  await lab.keeper.checkpoint();
+  assert.is(lab.written, 22);
+  lab.store.failCommit = true;
+  lab.change(10);
+  await lab.idle();
+  assert.is(lab.notices.length, 2);
+});
+
+test("the wake-up for age waits out the pause after a failure and then tries again", async () => {
+  const lab = new Lab();
+  lab.store.failCommit = true;
+  lab.change(1);
+  await lab.clock.advance(60_000);
+  await lab.idle();
+  assert.is(lab.notices.length, 1);
+  lab.store.failCommit = false;
+  lab.change(1);
+  await lab.clock.advance(60_000);
+  await lab.idle();
+  assert.is(lab.written, 2);
+});
+
+test("once enough segments are sealed the snapshot is copied, and the journal drops what no generation needs", async () => {
+  const lab = new Lab();
+  lab.journal.sealedBytes = 999;
+  lab.change(10);
+  await lab.idle();
+  assert.equal(lab.store.copies, []);
+  lab.journal.sealedBytes = 1_000;
+  lab.change(10);
+  await lab.idle();
+  assert.equal([lab.store.copies, lab.dropped], [["file.1"], [21]]);
+});
+
+test("compact() copies and drops even small amounts", async () => {
+  const lab = new Lab();
+  lab.change(1);
+  await lab.keeper.compact();
+  assert.equal([lab.written, lab.store.copies, lab.dropped], [1, ["file.1"], [2]]);
+});
+
+test("an age beyond what clocks can wait is cut to that", async () => {
+  const lab = new Lab({ records: 10, bytes: 1_000, everyMs: 2 ** 40 });
+  lab.change(1);
+  await lab.clock.advance(2 ** 31 - 2);
+  assert.is(lab.written, 0);
+  await lab.clock.advance(1);
+  await lab.idle();
+  assert.is(lab.written, 1);
+});
+
+test("close() writes the remaining changes, and is the last write", async () => {
+  const lab = new Lab();
+  lab.change(1);
+  await lab.keeper.close();
+  assert.is(lab.written, 1);
+  lab.change(20);
+  await lab.clock.advance(120_000);
+  assert.is(lab.written, 1);
+  try {
+    await lab.keeper.checkpoint();
+    assert.unreachable();
+  } catch (error) {
+    assert.is((error as KronError).code, "KRON_STOPPED");
+  }
+});
+
+test("close() reports a failed last checkpoint, and still succeeds", async () => {
+  const lab = new Lab();
+  lab.change(1);
+  lab.store.failCommit = true;
+  await lab.keeper.close();
+  assert.is(lab.notices.length, 1);
+});
+
+test("a checkpoint ends with its failed journal, and abandon() waits for that", async () => {
+  const lab = new Lab();
+  let fail: (error: KronError) => void = () => undefined;
+  lab.journal.syncing = new Promise((_resolve, reject) => {
+    fail = reject;
+  });
+  lab.change(10);
+  await new Promise<void>((resolve) => setImmediate(resolve));
+  const over = lab.keeper.abandon();
+  fail(failure());
+  await over;
+  assert.equal([lab.written, lab.keeper.isBusy], [0, false]);
+});
+
+test("prunes history when it expires, even if nothing is written for weeks", async () => {
+  const prunedAt: number[] = [];
+  const done = (): Promise<void> => Promise.resolve();
+  const dropOld = async (nowMs: number) =>
+    prunedAt.push(nowMs) === 1 ? nowMs + 20 * 86_400_000 : Number.POSITIVE_INFINITY;
+  const lab = new Lab(undefined, { cut: done, flush: done, writeOffMissing: done, close: done, onFull: done, dropOld });
+  const startMs = lab.clock.nowMs();
+  lab.state.atMs = startMs;
+  lab.state.lived.leap(0, startMs);
+  lab.keeper.pruneHistory();
+  await lab.clock.advance("60d");
+  assert.equal(prunedAt, [startMs, startMs + 20 * 86_400_000 + 1]);
+});
+
+test.run();

@@ -1,0 +1,44 @@
+import { AsyncLocalStorage, executionAsyncId, executionAsyncResource } from "node:async_hooks";
+import { setTimeout as sleep } from "node:timers/promises";
+import * as assert from "uvu/assert";
+import { outsideRequests } from "../../src/system/async-context.ts";
+import { make, removeDirectories } from "../support/runtimes.ts";
+import { suite } from "../support/suite.ts";
+
+const test = suite("no-request");
+test.after(removeDirectories);
+
+test("callbacks, listeners and loggers have no context, neither of a request nor what another one has entered", async () => {
+  const user = new AsyncLocalStorage<string>();
+  const seen = new Set<string>();
+  const enter = (what: string): void => {
+    seen.add(`${what}: ${user.getStore() ?? "none"}`);
+    user.enterWith(what);
+  };
+  const log = (): void => enter("logger");
+  const kron = make({ ipc: false, logger: { debug: log, info: log, warn: log, error: log } });
+  kron.on("timer", () => {
+    enter("event");
+    throw new Error("This is logged");
+  });
+  await kron.start();
+  kron.task("greet", ({ signal }) => {
+    signal.addEventListener("abort", () => enter("abort"));
+    enter("callback");
+    return sleep(10_000, undefined, { signal });
+  });
+  const job = await user.run("alice", () => kron.enqueue("greet", 1, { timeout: 20, grace: 0, retry: false }));
+  await job.finished();
+  const run = await user.run("bob", () => kron.trigger(job.timerId));
+  await run.finished();
+  await user.run("mallory", () => kron.shutdown());
+  assert.equal([...seen].sort(), ["abort: none", "callback: none", "event: none", "logger: none"]);
+});
+
+test("each call has a resource of its own, so hooks that keep a context there or by its id share none", () => {
+  const [one, other] = [1, 2].map(() => outsideRequests(() => [executionAsyncId(), executionAsyncResource()]));
+  assert.is.not(one?.[0], other?.[0]);
+  assert.is.not(one?.[1], other?.[1]);
+});
+
+test.run();

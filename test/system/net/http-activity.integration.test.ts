@@ -1,0 +1,115 @@
+import { deepEqual, equal } from "node:assert/strict";
+import { hasSubscribers } from "node:diagnostics_channel";
+import { once } from "node:events";
+import { createServer, type Server, type ServerResponse } from "node:http";
+import { type AddressInfo, connect, createServer as createTcpServer, type Socket } from "node:net";
+import { makeServer } from "../../../src/server/http/node-server.ts";
+import { listeningServers, openRequests, trackHttpActivity } from "../../../src/system/net/http-activity.ts";
+import { until } from "../../support/deadline.ts";
+import { codeOf, freshDirectory, make } from "../../support/runtimes.ts";
+import { suite } from "../../support/suite.ts";
+
+const test = suite("system/http-activity");
+
+function requestText(headers = ""): string {
+  return `GET / HTTP/1.1\r\nHost: test\r\n${headers}\r\n`;
+}
+
+/** Runs `body` with tracking on, and a client that is connected to `server`. */
+async function withClient(server: Server, body: (client: Socket) => Promise<void>): Promise<void> {
+  const stop = trackHttpActivity();
+  if (!server.listening) await once(server.listen(0, "127.0.0.1"), "listening");
+  const client = connect((server.address() as AddressInfo).port, "127.0.0.1").resume();
+  try {
+    await body(client);
+  } finally {
+    client.destroy();
+    server.close();
+    stop();
+  }
+}
+
+async function send(server: Server, client: Socket, headers?: string): Promise<ServerResponse> {
+  client.write(requestText(headers));
+  return (await once(server, "request"))[1] as ServerResponse;
+}
+
+test("a request is open until its response ends, on a connection that stays open", async () => {
+  const server = createServer();
+  await withClient(server, async (client) => {
+    const listenerCounts = new Set<unknown>();
+    for (let round = 0; round < 3; round += 1) {
+      const response = await send(server, client);
+      deepEqual(openRequests(), [{ response, server }]);
+      listenerCounts.add(response.socket?.listenerCount("close"));
+      await once(response.end(), "close");
+      deepEqual(openRequests(), []);
+    }
+    equal(listenerCounts.size, 1);
+  });
+});
+
+test("aborted requests are dropped, including pipelined ones", () =>
+  withClient(createServer(), async (client) => {
+    client.write(requestText().repeat(3));
+    await until(() => openRequests().length === 3, "three requests");
+    client.destroy();
+    await until(() => openRequests().length === 0, "no requests");
+  }));
+
+test("upgrades and event streams don't count, but a download does", async () => {
+  const server = createServer();
+  await withClient(server, async (client) => {
+    for (const [type, count] of [
+      ["text/event-stream", 0],
+      ["text/csv", 1],
+    ] as const) {
+      const response = await send(server, client);
+      response.setHeader("content-type", type).flushHeaders();
+      equal(openRequests().length, count);
+      await once(response.end(), "close");
+    }
+    client.write(requestText("Connection: Upgrade\r\nUpgrade: websocket\r\n"));
+    const [, socket] = await once(server, "upgrade");
+    deepEqual(openRequests(), []);
+    (socket as Socket).destroy();
+  });
+});
+
+test("a server that was already listening is found at its next request", async () => {
+  const server = createServer();
+  await once(server.listen(0, "127.0.0.1"), "listening");
+  await withClient(server, async (client) => {
+    await send(server, client);
+    deepEqual(listeningServers(), [server]);
+    server.close();
+    deepEqual(listeningServers(), []);
+  });
+});
+
+test("Kron's own servers and plain TCP servers aren't listed", async () => {
+  const own = makeServer(() => undefined, undefined);
+  await withClient(own, async (client) => {
+    const tcp = createTcpServer();
+    await once(tcp.listen(0, "127.0.0.1"), "listening");
+    await send(own, client);
+    deepEqual([listeningServers(), openRequests().length], [[], 1]);
+    tcp.close();
+  });
+});
+
+test("tracking lasts from the first start until the last shutdown, and a failed start doesn't extend it", async () => {
+  const isTracking = (): boolean => hasSubscribers("http.server.request.start");
+  const dataDir = freshDirectory();
+  const [first, second] = [make({ dataDir }), make()];
+  equal(isTracking(), false);
+  await first.start();
+  await second.start();
+  equal(await codeOf(() => make({ dataDir }).start()), "KRON_DIR_LOCKED");
+  await first.shutdown();
+  equal(isTracking(), true);
+  await second.shutdown();
+  equal(isTracking(), false);
+});
+
+test.run();

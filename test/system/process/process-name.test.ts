@@ -1,0 +1,39 @@
+import * as assert from "uvu/assert";
+import { processName } from "../../../src/system/process/process-name.ts";
+import { suite } from "../../support/suite.ts";
+
+const test = suite("system/process-name");
+
+function named(script: string, env: Record<string, string> = {}, host = "web-1", title = "node"): string {
+  const { name, host: shown } = processName(
+    { env, argv: ["/usr/bin/node", script], argv0: "node", title, platform: "linux", pid: 7 },
+    host,
+  );
+  return `${name}@${shown}`;
+}
+
+test("processName() takes the name from the variable, the title, the package or the script", () => {
+  const shop = { npm_package_name: "shop" };
+  assert.equal(
+    [
+      named("/srv/shop/worker.mjs"),
+      named("/srv/shop/worker.mjs", shop),
+      named("/app/index.js", shop),
+      named("/srv/shop/dist/main.js"),
+      named("/app/a.js", shop, "web-1", "mailer"),
+      named("/app/a.js", { pm_id: "0", name: "api" }),
+      named("/app/a.js", { KRON_PROCESS_NAME: "own", KRON_HOST_NAME: "rack-2" }, "web-1", "mailer"),
+    ],
+    ["worker@web-1", "shop/worker@web-1", "shop@web-1", "shop@web-1", "mailer@web-1", "api@web-1", "own@rack-2"],
+  );
+});
+
+test("processName() replaces the number of a container by the name that its platform gives", () => {
+  const env = { FLY_APP_NAME: "shop" };
+  assert.equal(
+    [named("a.js", env, "3f2a9c1b7d4e"), named("a.js", env), named("a.js", {}, "3f2a9c1b7d4e")],
+    ["a@shop", "a@web-1", "a@3f2a9c1b7d4e"],
+  );
+});
+
+test.run();

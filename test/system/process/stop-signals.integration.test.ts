@@ -1,0 +1,304 @@
+import { spawn } from "node:child_process";
+import { once } from "node:events";
+import { writeFileSync } from "node:fs";
+import { type AddressInfo, createServer } from "node:net";
+import { join } from "node:path";
+import { equal, match, not } from "uvu/assert";
+import { scratchDirectory } from "../../bin/command-line.ts";
+import { LiveProcess, spawnKron } from "../../bin/live-process.ts";
+import { libraryPath } from "../../support/library-path.ts";
+import { suite } from "../../support/suite.ts";
+
+const test = suite("stop signals");
+
+/** A process with a runtime `kron` that executes a script. */
+function processWith(dataDir: string, script: string): LiveProcess {
+  const start = `import { Kron } from ${JSON.stringify(libraryPath)}; const kron = new Kron({ dataDir: ${JSON.stringify(dataDir)} });`;
+  return new LiveProcess(spawn(process.execPath, ["--input-type=module", "-e", start + script], { stdio: "pipe" }));
+}
+
+/** An application that prints when its only run begins; the run ends on a command. */
+function app(dataDir = scratchDirectory(), attach = false): LiveProcess {
+  const script = `
+    await kron.schedule("slow", { after: 0 }, async () => {
+      console.log("begun");
+      await new Promise((resolve) => process.stdin.once("data", resolve));
+      console.log("done");
+    });
+    await kron.start({ signals: true, attach: ${attach} });`;
+  return processWith(dataDir, script);
+}
+
+test("start({ signals: true }) lets runs end at Ctrl-C, and then the process", async () => {
+  const running = app();
+  await running.line(/begun/);
+  const ended = once(running.child, "close");
+  running.child.kill("SIGINT");
+  await running.said(/Waiting for 1 run to end/);
+  running.child.stdin?.write("end");
+  equal(await ended, [0, null]);
+  equal(running.lines, ["begun", "done"]);
+});
+
+test("a second signal ends the process at once", async () => {
+  const running = app();
+  await running.line(/begun/);
+  const ended = once(running.child, "close");
+  running.child.kill("SIGTERM");
+  await running.said(/Waiting for 1 run/);
+  running.child.kill("SIGTERM");
+  equal(await ended, [143, null]);
+});
+
+test("the application's own listener is called once, and ends the process when it is done", async () => {
+  for (const method of ["on", "once"]) {
+    const running = processWith(
+      scratchDirectory(),
+      `setInterval(() => undefined, 1000);
+      process.${method}("SIGTERM", async () => {
+        console.log("asked");
+        await new Promise((resolve) => process.stdin.once("data", resolve));
+        process.exit(7);
+      });
+      await kron.start({ signals: true });
+      const { shutdown } = kron;
+      kron.shutdown = () => shutdown.call(kron).finally(() => setImmediate(() => console.log("shut down")));
+      console.log("ready");`,
+    );
+    await running.line(/ready/);
+    running.child.kill("SIGTERM");
+    await running.line(/shut down/);
+    running.child.stdin?.write("end");
+    equal(await running.end(), 7);
+    equal(running.lines, ["ready", "asked", "shut down"]);
+  }
+});
+
+test("under Next.js, runs finish before the framework's own listener exits the process", async () => {
+  const running = processWith(
+    scratchDirectory(),
+    `const cleanup = (signal) => { "start-server process cleanup"; console.log("Next.js got", signal, kron.state); process.exit(143); };
+    process.on("SIGINT", cleanup).on("SIGTERM", cleanup).on("SIGTERM", () => console.log("app"));
+    (await import("node:http")).createServer().listen(0, "127.0.0.1");
+    await kron.schedule("slow", { after: 0 }, async () => {
+      console.log("started");
+      await new Promise((resolve) => process.stdin.once("data", resolve));
+      console.log("finished");
+    });
+    // Far beyond the test's deadline, so the shutdown must not wait for the server to close.
+    const { shutdown } = kron;
+    kron.shutdown = () => shutdown.call(kron, { drain: "1h" });
+    await kron.start({ signals: true });`,
+  );
+  await running.line(/started/);
+  running.child.kill("SIGTERM");
+  await running.line(/app|Next/);
+  running.child.stdin?.write("end");
+  equal(await running.end(), 143);
+  equal(running.lines, ["started", "app", "finished", "Next.js got SIGTERM stopped"]);
+});
+
+test("under Next.js, a failed start hands the signals back to the framework", async () => {
+  const running = processWith(
+    join(scratchDirectory(), ".next/standalone/.kron"),
+    `const cleanup = () => { "start-server process cleanup"; process.exit(7); };
+    process.on("SIGTERM", cleanup);
+    setInterval(() => undefined, 1000);
+    await kron.start({ signals: true }).catch(({ code }) => console.log(code));`,
+  );
+  await running.line(/KRON_DIR_UNUSABLE/);
+  running.child.kill("SIGTERM");
+  equal(await running.end(), 7);
+});
+
+test("after a signal, requests can make jobs until the application has closed its web server", async () => {
+  const running = processWith(
+    scratchDirectory(),
+    `const { createServer } = await import("node:http");
+    const server = createServer(async (request, response) => {
+      if (request.url === "/last") server.close();
+      for (let job = 0; job < 20; job += 1) await kron.enqueue("mail").then(() => new Promise(setImmediate));
+      response.setHeader("connection", "close").end("accepted");
+    });
+    process.on("SIGTERM", () => console.log("asked"));
+    await kron.start({ signals: true });
+    server.listen(0, "127.0.0.1", () => console.log("port", server.address().port));`,
+  );
+  await running.line(/port/);
+  const url = `http://127.0.0.1:${running.lines[0]?.split(" ")[1]}`;
+  running.child.kill("SIGTERM");
+  await running.line(/asked/);
+  for (const path of ["/first", "/last"]) equal(await (await fetch(url + path)).text(), "accepted");
+  equal(await running.end(), 0);
+  equal(running.stderr, "");
+});
+
+test("runs may end although a listener sends the signal again when it is done, as that of NestJS", async () => {
+  const running = processWith(
+    scratchDirectory(),
+    `const close = async () => {
+      console.log("closed");
+      await new Promise(setImmediate);
+      process.off("SIGTERM", close);
+      process.kill(process.pid, "SIGTERM");
+      setTimeout(() => console.log("sent again"), 0);
+    };
+    process.on("SIGTERM", close);
+    setInterval(() => undefined, 1000);
+    await kron.schedule("slow", { after: 0 }, async () => {
+      console.log("begun");
+      await new Promise((resolve) => process.stdin.once("data", resolve));
+      console.log("done");
+    });
+    await kron.start({ signals: true });`,
+  );
+  await running.line(/begun/);
+  running.child.kill("SIGTERM");
+  await running.line(/sent again/);
+  running.child.stdin?.write("end");
+  equal(await running.end(), 0);
+  equal(running.lines, ["begun", "closed", "sent again", "done"]);
+});
+
+test("a second signal ends the process at once although a listener has left since the first one", async () => {
+  const running = processWith(
+    scratchDirectory(),
+    `const close = async () => {
+      await new Promise((resolve) => process.stdin.once("data", resolve));
+      process.off("SIGINT", close);
+      for (let turn = 0; turn < 20; turn += 1) await new Promise(setImmediate);
+      console.log("closed");
+    };
+    process.on("SIGINT", close);
+    await kron.schedule("slow", { after: 0 }, () => {
+      console.log("begun");
+      return new Promise(() => undefined);
+    });
+    await kron.start({ signals: true });`,
+  );
+  await running.line(/begun/);
+  running.child.kill("SIGINT");
+  await running.said(/Waiting for 1 run/);
+  running.child.stdin?.write("close");
+  await running.line(/closed/);
+  running.child.kill("SIGINT");
+  equal(await running.end(), 130);
+});
+
+test("the process ends if a listener sends the signal again just as the runtime has shut down", async () => {
+  const running = processWith(
+    scratchDirectory(),
+    `const close = () => undefined;
+    process.on("SIGTERM", close);
+    setInterval(() => undefined, 1000);
+    await kron.start({ signals: true });
+    const { shutdown } = kron;
+    kron.shutdown = async () => {
+      await shutdown.call(kron);
+      process.off("SIGTERM", close);
+      process.kill(process.pid, "SIGTERM");
+    };
+    console.log("ready");`,
+  );
+  await running.line(/ready/);
+  running.child.kill("SIGTERM");
+  equal(await running.end(), 0);
+});
+
+test("the package signal-exit, which only listens for the end, does not keep the process", async () => {
+  const running = processWith(
+    scratchDirectory(),
+    `const { onExit } = await import("signal-exit");
+    onExit((code) => console.log("exit", code));
+    setInterval(() => undefined, 1000);
+    await kron.start({ signals: true });
+    console.log("ready");`,
+  );
+  await running.line(/ready/);
+  running.child.kill("SIGTERM");
+  equal(await running.end(), 0);
+  equal(running.lines, ["ready", "exit 0"]);
+});
+
+test("an attached process lets its runs end although it has lost the runtime", async () => {
+  const dataDir = scratchDirectory();
+  const holder = processWith(dataDir, `await kron.start(); console.log("holds");`);
+  await holder.line(/holds/);
+  const attached = app(dataDir, true);
+  await attached.line(/begun/);
+  holder.child.kill("SIGKILL");
+  await attached.said(/The process that runs the timers has ended/);
+  const ended = once(attached.child, "close");
+  attached.child.kill("SIGTERM");
+  attached.child.stdin?.write("end");
+  equal(await ended, [0, null]);
+  equal(attached.lines, ["begun", "done"]);
+});
+
+test("a signal during a start leaves time to all others that listen to it", async () => {
+  const dataDir = JSON.stringify(scratchDirectory());
+  // A start that hangs would end the process after 2 s; here after 0 s.
+  const prepared = `
+    const { setTimeout } = globalThis;
+    globalThis.setTimeout = (call, ms) => setTimeout(call, ms === 2000 ? 0 : ms);
+    const { Kron } = await import(${JSON.stringify(libraryPath)});
+    const [kron, other] = [1, 2].map((n) => new Kron({ dataDir: ${dataDir} + "/" + n }));
+    const stopDuringStart = async () => {
+      const started = kron.start({ signals: true });
+      process.emit("SIGTERM", "SIGTERM");
+      await started.catch((error) => console.log(error.code));
+      await new Promise((resolve) => process.stdin.once("data", resolve));
+      console.log("done");
+    };`;
+  const otherRuntime = `
+    await other.schedule("slow", { after: 0 }, stopDuringStart);
+    await other.start({ signals: true });`;
+  const ownListener = `
+    process.on("SIGTERM", () => undefined);
+    await stopDuringStart();
+    process.exit();`;
+  for (const script of [otherRuntime, ownListener]) {
+    const child = spawn(process.execPath, ["--input-type=module", "-e", prepared + script], { stdio: "pipe" });
+    const running = new LiveProcess(child);
+    await running.line(/KRON_STOPPED/);
+    child.stdin.write("end");
+    equal(await running.end(), 0);
+    equal(running.lines, ["KRON_STOPPED", "done"]);
+  }
+});
+
+test("a signal during a start that waits for others ends the process without an error", async () => {
+  // Never answers, as a frozen database.
+  const server = createServer((socket) => void socket.on("error", () => undefined));
+  await once(server.listen(0, "127.0.0.1"), "listening");
+  const address = `127.0.0.1:${(server.address() as AddressInfo).port}`;
+  const url = `postgres://postgres@${address}/postgres`;
+  const script = `import { Kron } from ${JSON.stringify(libraryPath)};
+    const kron = new Kron({ store: ${JSON.stringify(url)} });
+    kron.start({ signals: true }).catch((error) => { console.error(error); process.exit(1); });`;
+  const child = spawn(process.execPath, ["--input-type=module", "-e", script], { stdio: "pipe" });
+  const app = new LiveProcess(child);
+  await once(server, "connection");
+  const ended = once(child, "close");
+  child.kill("SIGTERM");
+  equal(await ended, [0, null]);
+  equal(app.stderr, "");
+
+  const token = join(scratchDirectory(), "token");
+  writeFileSync(token, "0123456789abcdef", { mode: 0o600 });
+  const node = ["--data-dir", scratchDirectory(), "--http", "127.0.0.1:0", "--raft", "127.0.0.1:0"];
+  for (const command of [
+    ["runtime", "start", "--store", url],
+    ["server", "join", address, ...node, "--cluster-token-file", token],
+  ]) {
+    const run = spawnKron(command);
+    await once(server, "connection");
+    run.child.kill("SIGTERM");
+    equal(await run.end(), 0);
+    match(run.stderr, /The (runtime|server) stops/);
+    not.match(run.stderr, /KRON_|"level":[45]0/);
+  }
+  server.close();
+});
+
+test.run();

@@ -1,0 +1,24 @@
+import * as assert from "uvu/assert";
+import { durationText, groupedNumber } from "../../src/text/format.ts";
+import { suite } from "../support/suite.ts";
+
+const test = suite("core/figures");
+
+test("groupedNumber() sets a comma before every three digits, and none in front", () => {
+  const shown = [0, 7, 999, 1_000, 12_345, 999_999, 1_000_000, -1_000].map(groupedNumber);
+  assert.equal(shown, ["0", "7", "999", "1,000", "12,345", "999,999", "1,000,000", "-1,000"]);
+});
+
+test("durationText() has the two largest units; a steady one keeps the width of the second", () => {
+  const durations = [-5, 999, 45_000, 180_000, 182_000, 86_400_000 + 60_000];
+  assert.equal(
+    durations.map((ms) => durationText(ms)),
+    ["0s", "0s", "45s", "3m", "3m 2s", "1d"],
+  );
+  assert.equal(
+    durations.map((ms) => durationText(ms, true)),
+    ["0s", "0s", "45s", "3m 00s", "3m 02s", "1d 00h"],
+  );
+});
+
+test.run();

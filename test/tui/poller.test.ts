@@ -1,0 +1,203 @@
+import { equal, is, ok } from "uvu/assert";
+import type { RuntimeStats } from "../../src/api/contract/results.ts";
+import { VirtualClock } from "../../src/testing.ts";
+import type { TuiEvent } from "../../src/tui/model/model.ts";
+import { Feeder } from "../../src/tui/poller.ts";
+import type { Answer, DataName, EventFacts, EventsQuery, Query, Source, TimersQuery } from "../../src/tui/source.ts";
+import { suite } from "../support/suite.ts";
+import { statsAt } from "./example.ts";
+
+const test = suite("tui feeder");
+
+const query: TimersQuery = {
+  sort: "id",
+  descending: false,
+  match: "",
+  state: undefined,
+  cursor: undefined,
+  before: 0,
+  limit: 10,
+};
+
+/** A runtime that the test plays. */
+class FakeSource implements Source {
+  readonly asked: string[] = [];
+  scanMs = 0;
+  /** Holds back the answers to `timers` until it is called. */
+  release: (() => void) | undefined;
+  isHeld = false;
+  eventCount = 0;
+  /** Events that have been read. */
+  read = 0;
+  readonly signals: AbortSignal[] = [];
+  lose: (why: string) => void = () => undefined;
+  isClosed = false;
+
+  async *stats(signal: AbortSignal): AsyncGenerator<RuntimeStats> {
+    this.signals.push(signal);
+    yield statsAt(1);
+    await new Promise((resolve) => signal.addEventListener("abort", resolve, { once: true }));
+  }
+
+  async *events(_query: EventsQuery, signal: AbortSignal): AsyncGenerator<EventFacts> {
+    this.asked.push("events");
+    this.signals.push(signal);
+    for (; this.read < this.eventCount && !signal.aborted; this.read++) {
+      yield { type: "LOG", atMs: 0, timerId: "a", runId: undefined, text: String(this.read) };
+    }
+  }
+
+  async ask<Name extends DataName>(name: Name, asked: Query<Name>): Promise<Answer<Name>> {
+    const what = name === "timers" ? (asked as TimersQuery).match : name === "detail" ? asked : undefined;
+    this.asked.push(what === undefined ? name : `${name} ${what}`);
+    if (asked === "nobody") throw new Error("Timer is not known");
+    if (this.isHeld) {
+      await new Promise<void>((resolve) => {
+        this.release = resolve;
+      });
+    }
+    return { scanMs: this.scanMs } as never;
+  }
+
+  async act(): Promise<string> {
+    return "done";
+  }
+
+  onClose(listener: (why: string) => void): void {
+    this.lose = listener;
+  }
+
+  async close(): Promise<void> {
+    this.isClosed = true;
+  }
+}
+
+/** A feeder in virtual time, and its events. */
+function rig(connect: () => Promise<Source> = () => Promise.reject(new Error("nobody is there"))) {
+  const clock = new VirtualClock();
+  const told: TuiEvent[] = [];
+  const feeder = new Feeder({ clock, connect, dispatch: (event) => told.push(event) });
+  const source = new FakeSource();
+  feeder.start(source);
+  const count = (kind: TuiEvent["kind"]): number => told.filter((event) => event.kind === kind).length;
+  return { clock, told, feeder, source, count };
+}
+
+test("needed data is requested once a second, and other data never", async () => {
+  const { clock, feeder, source, count } = rig();
+  await clock.advance("5s");
+  equal(source.asked, []);
+  feeder.want({ timers: query });
+  await clock.advance("4500ms");
+  is(count("timers"), 5);
+  feeder.want({});
+  await clock.advance("5s");
+  is(count("timers"), 5);
+  await feeder.stop();
+});
+
+test("a runtime with an expensive answer gets a long pause", async () => {
+  const { clock, feeder, source, count } = rig();
+  source.scanMs = 200;
+  feeder.want({ timers: query });
+  await clock.advance("12500ms");
+  // 200 ms every 4 s: 5 % of its time.
+  is(count("timers"), 4);
+  await feeder.stop();
+});
+
+test("one request is open at a time, and the next one is for current needs", async () => {
+  const { clock, feeder, source } = rig();
+  source.isHeld = true;
+  feeder.want({ timers: query });
+  await clock.advance("1ms");
+  for (const match of ["a", "ab", "abc"]) feeder.want({ timers: { ...query, match } });
+  await clock.advance("500ms");
+  equal(source.asked, ["timers "]);
+  source.isHeld = false;
+  source.release?.();
+  await clock.advance("100ms");
+  equal(source.asked, ["timers ", "timers abc"]);
+  await feeder.stop();
+});
+
+test("events are read at the pace of a screen", async () => {
+  const { clock, feeder, source, told } = rig();
+  source.eventCount = 1_000_000;
+  feeder.want({ events: { timerId: undefined, types: undefined } });
+  await clock.advance("1s");
+  ok(source.read <= 550 && source.read >= 450, `${source.read}`);
+  const batches = told.filter((event) => event.kind === "events");
+  ok(batches.length <= 10, `${batches.length}`);
+  feeder.want({});
+  await clock.advance("1s");
+  ok(source.read <= 600, `${source.read}`);
+  await feeder.stop();
+});
+
+test("a runtime that ends is reported, looked for, and then gets the same requests again", async () => {
+  const next = new FakeSource();
+  let tries = 0;
+  const { clock, feeder, source, told, count } = rig(async () => {
+    tries += 1;
+    if (tries < 4) throw new Error("nobody is there");
+    return next;
+  });
+  feeder.want({ detail: "a", timeline: { horizonMs: 1_000, buckets: 10 } });
+  await clock.advance("1ms");
+  source.lose("it hung up");
+  ok(source.signals.every(({ aborted }) => aborted));
+  const lost = told.filter((event) => event.kind === "lost");
+  equal(lost, [{ kind: "lost", why: "it hung up" }]);
+  await clock.advance("100ms");
+  is(tries, 1);
+  await clock.advance("5s");
+  is(tries, 4);
+  is(count("connected"), 2);
+  ok(next.asked.includes("detail a") && next.asked.includes("timeline"));
+  await feeder.stop();
+  is(next.isClosed, true);
+});
+
+test("a missing timer is reported, and the connection stays", async () => {
+  const { clock, feeder, told, count } = rig();
+  feeder.want({ detail: "nobody" });
+  await clock.advance("1ms");
+  const trouble = told.find((event) => event.kind === "noDetail");
+  equal(trouble, { kind: "noDetail", id: "nobody", why: "Timer is not known" });
+  is(count("lost"), 0);
+  await feeder.stop();
+});
+
+test("it leaves no open requests or timers when it stops", async () => {
+  const { clock, feeder } = rig();
+  feeder.want({ timers: query, runs: true, events: { timerId: undefined, types: undefined } });
+  await clock.advance("1ms");
+  await feeder.stop();
+  is(clock.pendingWaits <= 1, true, `${clock.pendingWaits}`);
+});
+
+test("files are shown until a runtime answers, with the process that uses them, and then closed", async () => {
+  const clock = new VirtualClock();
+  const [files, live] = [new FakeSource(), new FakeSource()];
+  const told: unknown[] = [];
+  let tries = 0;
+  const connect = (): Promise<FakeSource> => {
+    tries += 1;
+    return tries < 3 ? Promise.reject(new Error("nobody")) : Promise.resolve(live);
+  };
+  const dispatch = (event: TuiEvent): void => {
+    if (event.kind === "files") told.push(event.holder);
+    if (event.kind === "connected" || event.kind === "lost") told.push(event.kind);
+  };
+  const feeder = new Feeder({ clock, connect, holder: () => (tries === 0 ? undefined : 4711), dispatch });
+  feeder.start(files, false);
+  feeder.want({ failures: 3 });
+  await clock.advance("2s");
+  ok(files.asked.includes("failures") && live.asked.includes("failures"));
+  is(files.isClosed, true);
+  equal(told, [undefined, 4711, 4711, "connected"]);
+  await feeder.stop();
+});
+
+test.run();
