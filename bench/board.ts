@@ -1,6 +1,6 @@
 /**
  * What a small board pays: resident memory above bare Node, and bytes that 100 timers a minute write to the disk in a day, as an SD card
- * wears out by them. `node dist/bench/board.js [--minutes N]`; the figures of docs/hardware.md come from here.
+ * wears out by them. `node dist/bench/board.js [--minutes N]`; the figures of docs/operations/hardware.md come from here.
  *
  * The timers come one after another, as they would over a minute. Each write counts with all blocks of 4 KiB that it touches, as it is
  * synced before the next; what the file system writes for itself is not in it. The kernel's own count takes whole folios, up to 64 KiB.

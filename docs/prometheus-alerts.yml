@@ -1,4 +1,4 @@
-# Alert rules for Kron, see metrics.md. Every process reports all timers, so the rules take the maximum per job.
+# Alert rules for Kron, see operations/metrics.md. Every process reports all timers, so the rules take the maximum per job.
 # Kron's series disappear while it's down, which would resolve every alert. The lines with job:kron_ready:none keep them firing instead.
 groups:
   - name: kron

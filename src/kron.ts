@@ -130,7 +130,7 @@ export function watch(kron: Kron): Watched {
 /**
  * A runtime: timers over one data directory, in this process. It's an `EventEmitter` for
  * [`KronEvents`](docs/reference/api.md#kronevents). The constructor validates its options and opens no files. See the
- * [lifecycle](docs/api.md#lifecycle) for how calls behave before `start()` and after `shutdown()`.
+ * [lifecycle](docs/guide/api.md#lifecycle) for how calls behave before `start()` and after `shutdown()`.
  */
 export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
   static {
@@ -200,7 +200,7 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
    * `start()` is a request and always counts: `after` begins again. The first call of a process with a callback also
    * declares, within a minute of `start()` or while the one-shot waits for it. An `at` runs once for each instant and
    * payload. Rejects with `KRON_ID_TAKEN` if a request has the id of another task. See [declarations and
-   * requests](docs/guide/tasks.md#declarations-and-requests).
+   * requests](docs/guide/background-jobs.md#declarations-and-requests).
    *
    * @throws `KRON_ID_INVALID`, `KRON_OPTION_INVALID`, `KRON_DURATION_INVALID`, `KRON_CRON_INVALID`,
    * `KRON_ZONE_INVALID`, `KRON_PAYLOAD_INVALID`, `KRON_TIMERS_FULL`
@@ -249,7 +249,7 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
    * Gives a function a name. The function executes all timers and jobs with `task: name`, also those that an earlier
    * process made. Call it at each start. With a schema as `payload`, payloads are checked, and have its types. `retry`,
    * `maxAttempts`, `timeout` and `grace` become the defaults for the task's timers and jobs, including existing ones.
-   * See [Jobs](docs/guide/tasks.md).
+   * See [Jobs](docs/guide/background-jobs.md).
    */
   task<Schema extends StandardSchema, Result = unknown>(
     name: string,
@@ -445,7 +445,7 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
    * Pauses everything: when this resolves, no attempt begins in any process, also after a restart. Running attempts
    * continue. New jobs and triggered runs wait. Another call replaces the end of the pause. The result says what will
    * happen to the due times that pass. Called on `tenant(name)`, it pauses only that tenant. See [Pausing
-   * everything](docs/operations.md#pausing-everything).
+   * everything](docs/operations/production.md#pausing-everything).
    */
   async pauseAll(options: PauseAllOptions = {}): Promise<PauseResult> {
     return this.#changePause("all.pause", undefined, options);

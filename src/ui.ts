@@ -1,4 +1,4 @@
-/** `kron-scheduler/ui`: the dashboard as a part of an application. docs/ui.md shows it with each framework. */
+/** `kron-scheduler/ui`: the dashboard as a part of an application. docs/operations/dashboard.md shows it with each framework. */
 
 import type { IncomingMessage, ServerResponse } from "node:http";
 import { parseTimerId } from "./core/model/ids.ts";

@@ -309,7 +309,7 @@ test("on() refuses unknown events, with a suggestion", () => {
   };
   assert.is(hintOf(listen("RUN_SUCCEEDED")), 'Listen to "run" and check the type of each event');
   assert.is(hintOf(listen("mised")), "Did you mean missed?");
-  assert.is(hintOf(listen("nonsense")), "docs/events.md describes them");
+  assert.is(hintOf(listen("nonsense")), "docs/guide/events.md describes them");
   for (const name of ["run", "error", "shutdown", "removeListener"]) assert.is(hintOf(listen(name)), "taken");
   assert.is(kron.listenerCount("run"), 1);
 });

@@ -37,7 +37,7 @@ export function apiPage(): string {
   }));
   return blocks(
     "# API reference",
-    "Start with the [API overview](../api.md) for imports, durations and sizes. A `?` marks an optional property.",
+    "Start with the [API overview](../guide/api.md) for imports, durations and sizes. A `?` marks an optional property.",
     list(
       groups.map(
         ({ title, members }) =>

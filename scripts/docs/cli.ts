@@ -12,7 +12,7 @@ export function cliPage(): string {
   const commands = subcommandsOf(program);
   return blocks(
     "# CLI reference",
-    "`kron help <command>` prints the same information. The [command-line guide](../cli.md) explains output formats and how commands behave with and without a running Kron.",
+    "`kron help <command>` prints the same information. The [command-line guide](../guide/cli.md) explains output formats and how commands behave with and without a running Kron.",
     ...groupBy(commands, (command) => command.helpGroup()).flatMap(([title, group]) => [
       `**${title}**`,
       renderIndex(group),

@@ -20,7 +20,7 @@ export function metricsPage(): string {
     .sort((a, b) => (a.name < b.name ? -1 : 1));
   return blocks(
     "# Metrics reference",
-    "See [Metrics](../metrics.md) for how to scrape them, and for the labels and limits of per-timer and per-task series.",
+    "See [Metrics](../operations/metrics.md) for how to scrape them, and for the labels and limits of per-timer and per-task series.",
     ...Object.keys(sections).flatMap((title) => [
       `## ${title}`,
       table(

@@ -16,7 +16,7 @@ export function routesPage(): string {
     );
   return blocks(
     "# HTTP routes",
-    "[The HTTP API](../http-api.md) covers authentication, paging and errors. `GET /v1/openapi.json` describes every parameter and response.",
+    "[The HTTP API](../guide/http-api.md) covers authentication, paging and errors. `GET /v1/openapi.json` describes every parameter and response.",
     ...Object.keys(routeSections).flatMap((title) => [
       `## ${title}`,
       table(["Route", "Required role", "Description"], rowsOf(title)),
@@ -28,7 +28,7 @@ export function routesPage(): string {
 export function methodsPage(): string {
   return blocks(
     "# Socket methods",
-    "See [the socket guide](../ipc-methods.md) for the conventions that all methods share.",
+    "See [the socket guide](../internals/ipc-methods.md) for the conventions that all methods share.",
     ...methodNames.map((name) => resolvePageLinks(renderMethod(name, operations[name]))),
   );
 }

@@ -1,4 +1,4 @@
-/** The lines of `kron export`: a head, then each timer, followed by its history. docs/backup.md describes them. */
+/** The lines of `kron export`: a head, then each timer, followed by its history. docs/operations/backup.md describes them. */
 
 import type { FinishedRun } from "../core/model/history.ts";
 import { Status } from "../core/model/outcome.ts";

@@ -46,7 +46,7 @@ export interface KronOptions {
   readonly dataDir?: string | undefined;
   /**
    * A PostgreSQL database in place of a data directory: its URL, or `StoreOptions`. All processes with the same store
-   * run each timer once between them. See [PostgreSQL](docs/postgres.md).
+   * run each timer once between them. See [PostgreSQL](docs/operations/postgres.md).
    */
   readonly store?: string | StoreOptions | undefined;
   /**
@@ -79,7 +79,7 @@ export interface KronOptions {
   /**
    * Who is told when a run is dead, missed, late or slow, and when it has recovered. The rules are kept with the
    * timers, so they stay after a start without this option; `[]` removes them. Up to 20 rules. See
-   * [Notifications](docs/guide/notify.md).
+   * [Notifications](docs/guide/notifications.md).
    */
   readonly notify?: readonly NotifyOptions[] | undefined;
   /** When Kron writes a checkpoint by itself. */
@@ -317,7 +317,7 @@ function readZone(given: unknown): string | undefined {
   return process.env.KRON_TZ ? systemZones().get(process.env.KRON_TZ, "KRON_TZ").name : undefined;
 }
 
-// What `kron.config.{ts,js,mjs,json}` exports. `docs/config.md` describes it for users; how it is found, loaded and
+// What `kron.config.{ts,js,mjs,json}` exports. `docs/guide/config.md` describes it for users; how it is found, loaded and
 // checked is in `read-config.ts`.
 
 /** Options of a runtime that a configuration may set, by the same names. */

@@ -1,5 +1,5 @@
 /**
- * A block: some rows of one series. It is the unit that is compressed, checked, written and read. docs/history-format.md has the bytes.
+ * A block: some rows of one series. It is the unit that is compressed, checked, written and read. docs/internals/history-format.md has the bytes.
  *
  *     header   see summary.ts
  *     terms    a hash for each id, tenant, task and tag in the block, sorted

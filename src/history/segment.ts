@@ -1,6 +1,6 @@
 /**
  * A segment: a file with blocks of one series. Blocks are only appended. A full segment is sealed with an index, so that a search reads a
- * few bytes of it for each term. docs/history-format.md has the bytes.
+ * few bytes of it for each term. docs/internals/history-format.md has the bytes.
  *
  *     blocks ┼ entries: term and number of its block ┼ buckets of entries ┼ table: header and position of each block ┼ trailer
  *

@@ -1,4 +1,4 @@
-/** What a block or a segment says about its rows, so that a search can skip it. docs/history-format.md has the bytes. */
+/** What a block or a segment says about its rows, so that a search can skip it. docs/internals/history-format.md has the bytes. */
 
 import type { HistoryFilter } from "../core/model/history.ts";
 import { outcomeCode } from "../core/model/outcome.ts";

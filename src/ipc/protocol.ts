@@ -1,6 +1,6 @@
 /**
  * The protocol: the frames, the fields of their bodies, and the checks for bodies from the other side.
- * Its document, with a hex example, is docs/ipc-protocol.md.
+ * Its document, with a hex example, is docs/internals/ipc-protocol.md.
  *
  *     client                                   server
  *     HELLO  who I am, nonce        ──▶

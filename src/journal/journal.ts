@@ -7,7 +7,7 @@
  *     in between    the next segment, the sidecar         segment-allocator.ts, sync-marker.ts
  *     dropBefore    old segments that a snapshot replaces segments.ts
  *
- * docs/journal-format.md describes the bytes. The journal promises three things. A committed entry is still there after any crash, in
+ * docs/internals/journal-format.md describes the bytes. The journal promises three things. A committed entry is still there after any crash, in
  * order, as far as the durability policy says. A write that a crash cut short is removed and reported. Damage to acknowledged entries is
  * refused, never skipped.
  */

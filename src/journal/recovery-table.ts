@@ -1,6 +1,6 @@
 /**
  * The decisions of recovery, as three tables. Each has exactly one row for every combination of its facts; `any` stands for all values.
- * docs/journal-format.md has the same tables and explains their words, and a test compares them.
+ * docs/internals/journal-format.md has the same tables and explains their words, and a test compares them.
  *
  * A start, `kron doctor`, `kron journal repair`, backups and the nodes of a cluster all read by these tables, so they agree. The rule behind
  * them: damage in what is not needed is skipped and reported. Damage in what is needed is refused, and nothing is changed.

@@ -21,7 +21,7 @@ export const ERROR_CODES = {
    * - **When**: `kron audit` finds a record that was changed, removed or added, or does not find the record of
    *   `--known`. Or a server finds no last record at its start. The message says which.
    * - **What to do**: Keep the files, and find out who could write to them. To begin a new log, move `kron.audit.*` to
-   *   another directory. See [audit-format.md](docs/audit-format.md).
+   *   another directory. See [audit-format.md](docs/internals/audit-format.md).
    */
   KRON_AUDIT_TAMPERED: "the audit log was changed",
   /**
@@ -40,7 +40,7 @@ export const ERROR_CODES = {
    *   one-shot that was made in a request waits after a restart until the application schedules it again. Its state is
    *   `orphaned`.
    * - **What to do**: Schedule timers with a callback at each start. For jobs that must survive a restart, use a
-   *   [task](docs/guide/tasks.md), or a `module`, `command` or `http`.
+   *   [task](docs/guide/background-jobs.md), or a `module`, `command` or `http`.
    */
   KRON_CALLBACK_MISSING: "timers wait for a callback that no process has",
   /**
@@ -51,7 +51,7 @@ export const ERROR_CODES = {
   /**
    * - **When**: The event `warning` and the log, with the option `store`: after a failover, a restore, or a crash of
    *   the database. `details` has `isCertain`, and `keptAtMs`, the time of the last change that the database has.
-   * - **What to do**: Repeat the calls after that time. See [lost changes](docs/postgres.md#lost-changes).
+   * - **What to do**: Repeat the calls after that time. See [lost changes](docs/operations/postgres.md#lost-changes).
    */
   KRON_CHANGES_LOST: "the database has lost acknowledged changes, or may have",
   /**
@@ -66,7 +66,7 @@ export const ERROR_CODES = {
    * - **When**: `kron runtime start`, `kron sync`, `kron config print` and other commands that read `kron.config.*`.
    *   `details` is `{ file, problems: [{ path, message, hint? }] }`, with all errors.
    * - **What to do**: Correct the options that the message names. Nothing was started or changed. See
-   *   [config.md](docs/config.md).
+   *   [config.md](docs/guide/config.md).
    */
   KRON_CONFIG_INVALID: "a configuration file is missing, cannot be loaded, or has wrong values",
   /**
@@ -80,14 +80,14 @@ export const ERROR_CODES = {
    * - **When**: `schedule()`, `kron explain`, a configuration or a crontab with such an expression. `details` is `{
    *   field, offset, length }`, the place of the error.
    * - **What to do**: Correct the field that the message names. Test expressions with `kron explain "<cron>"`. See
-   *   [cron.md](docs/cron.md) for the grammar.
+   *   [cron.md](docs/guide/cron.md) for the grammar.
    */
   KRON_CRON_INVALID: "a cron expression does not follow the grammar, or can never match",
   /**
    * - **When**: An older version of Kron starts with a directory, a database or a cluster of a later format, or a
    *   command reads such files or such a backup. The data is not damaged, and Kron does not change it. Directories of
    *   Kron for Python, and those from before the first release, are refused with this code too.
-   * - **What to do**: Use that version, or a newer one. To go back, see [upgrades](docs/operations.md#upgrades).
+   * - **What to do**: Use that version, or a newer one. To go back, see [upgrades](docs/operations/production.md#upgrades).
    */
   KRON_DATA_VERSION: "the data was written by another version of Kron",
   /**
@@ -111,7 +111,7 @@ export const ERROR_CODES = {
    */
   KRON_DIR_LOCKED: "another process holds the data directory",
   /**
-   * - **When**: The runtime cannot [write its directory anew](docs/operations.md#deployments). If another directory
+   * - **When**: The runtime cannot [write its directory anew](docs/operations/production.md#deployments). If another directory
    *   stands there, it fails and writes nothing; `details.savedIn` then names a copy of its deleted files. Otherwise it
    *   refuses changes until the directory can be written, and makes such a copy if it ends before. Also as a `warning`
    *   of an attached process that wants to take over and does not find its journal, or connects to a runtime with
@@ -146,14 +146,14 @@ export const ERROR_CODES = {
   /**
    * - **When**: An option such as `every`, `timeout` or `retry.base`. `details.option` names it.
    * - **What to do**: Write `"500ms"`, `"30s"`, `"1h30m"`, `"2d"`, ISO 8601 (`"PT1H30M"`), or whole milliseconds. See
-   *   [durations](docs/api.md#durations-sizes-and-instants).
+   *   [durations](docs/guide/api.md#durations-sizes-and-instants).
    */
   KRON_DURATION_INVALID: "a duration cannot be read or is out of range",
   /**
    * - **When**: A client defines a module, command or request timer, or passes one a payload, without `--allow` or an
    *   admin token. Or `within(tx).schedule` changes a recurring timer; use `kron.schedule` for that.
    * - **What to do**: Use a task, which a worker executes, or the token of an admin without a tenant. See
-   *   [tokens.md](docs/tokens.md).
+   *   [tokens.md](docs/operations/tokens.md).
    */
   KRON_FORBIDDEN: "the token is valid, but does not allow this request; or a transaction may not make this change",
   /**
@@ -207,7 +207,7 @@ export const ERROR_CODES = {
   /**
    * - **When**: There are too many connections or requests at a time, or a client does not read its answers.
    * - **What to do**: Send fewer requests at a time, and read the answers. See [the
-   *   limits](docs/ipc-protocol.md#limits).
+   *   limits](docs/internals/ipc-protocol.md#limits).
    */
   KRON_IPC_OVERLOADED: "a limit of the connection was reached",
   /**
@@ -272,7 +272,7 @@ export const ERROR_CODES = {
   KRON_NOT_LEADER: "only the leader of the cluster accepts this request",
   /**
    * - **When**: `trigger()`, `enqueue()`, `retry()`, `retryRun()`, `cancelRun()` or `checkpoint()` before `start()`.
-   * - **What to do**: Call `await kron.start()` first. Other calls work before it, see [API](docs/api.md#lifecycle).
+   * - **What to do**: Call `await kron.start()` first. Other calls work before it, see [API](docs/guide/api.md#lifecycle).
    */
   KRON_NOT_STARTED: "the runtime is not running",
   /**
@@ -315,7 +315,7 @@ export const ERROR_CODES = {
   /**
    * - **When**: `trigger()`, when `maxWaiting` runs of the timer already wait for a slot, for the run before them, or
    *   for their next attempt. Also when more than 10,000 runs wait in total, and the process uses 80 % of the memory
-   *   that Node allows. Also when [too many requests for screens](docs/ui.md#many-timers) come at a time; try these
+   *   that Node allows. Also when [too many requests for screens](docs/operations/dashboard.md#many-timers) come at a time; try these
    *   again.
    * - **What to do**: Trigger less often, or raise `concurrency`, `maxWaiting` or `node --max-old-space-size`.
    */
@@ -371,7 +371,7 @@ export const ERROR_CODES = {
   /**
    * - **When**: A start, after files of one directory were copied into another.
    * - **What to do**: Restore the snapshot and the journal of the same directory, or restore a backup into an empty
-   *   directory. See [files that were mixed up](docs/backup.md#files-that-were-mixed-up).
+   *   directory. See [files that were mixed up](docs/operations/backup.md#files-that-were-mixed-up).
    */
   KRON_SNAPSHOT_FOREIGN: "a snapshot and a journal belong to different directories",
   /**
@@ -393,7 +393,7 @@ export const ERROR_CODES = {
   KRON_STORE_HELD: "another process runs the timers of the store",
   /**
    * - **When**: `start()` with the option `store` or `outbox`, and `within()`.
-   * - **What to do**: Follow the hint of the error, such as `npm install pg`. See [several machines](docs/postgres.md).
+   * - **What to do**: Follow the hint of the error, such as `npm install pg`. See [several machines](docs/operations/postgres.md).
    */
   KRON_STORE_UNUSABLE:
     "the driver, the tables or a right is missing, the schema has other tables, or the database may lose confirmed changes",
@@ -431,19 +431,19 @@ export const ERROR_CODES = {
    * - **When**: `kron.token` in the data directory, which the socket needs, or `kron.tokens.json` or
    *   `kron.cluster-token`, which a server needs.
    * - **What to do**: Correct owner and mode (0600). Delete `kron.token` and start the runtime again, which creates a
-   *   new one. For `kron.tokens.json` see [tokens.md](docs/tokens.md).
+   *   new one. For `kron.tokens.json` see [tokens.md](docs/operations/tokens.md).
    */
   KRON_TOKEN_INVALID: "a token file is missing or damaged, belongs to another user, or is open to others",
   /**
    * - **When**: A program uses the socket with a wrong token, or a client of a server has none that is valid.
    * - **What to do**: For the socket, run the command as the user of the directory. For a server, check `KRON_TOKEN`
-   *   and [its tokens](docs/tokens.md).
+   *   and [its tokens](docs/operations/tokens.md).
    */
   KRON_UNAUTHORIZED: "the other side did not prove that it knows the token",
   /**
    * - **When**: `start({ attach: true })`, commands that need a runtime, and calls of a `Client`. Also every call of an
    *   attached runtime while the connection is lost. With `store`, the message names the address of the owner: see [the
-   *   network](docs/postgres.md#the-network).
+   *   network](docs/operations/postgres.md#the-network).
    * - **What to do**: Start the application, `kron supervise`, `kron runtime start` or the server. Check `--data-dir`
    *   and `KRON_HOME`. A lost connection comes back by itself.
    */

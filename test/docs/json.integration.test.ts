@@ -1,5 +1,5 @@
 /**
- * docs/json.md against what the commands print: each output is written into a program as a value of the type that the page
+ * docs/guide/json-output.md against what the commands print: each output is written into a program as a value of the type that the page
  * names for its command, and the compiler says what is missing, superfluous or other than it says.
  */
 
@@ -16,8 +16,8 @@ import { printBesideRuntime, printBesideServer, printFromFiles, printFromStore }
 import { readPage } from "./markdown.ts";
 import { compilePages } from "./project.ts";
 
-const test = suite("docs/json.md");
-const path = "docs/json.md";
+const test = suite("docs/guide/json-output.md");
+const path = "docs/guide/json-output.md";
 const page = readPage(path, readFileSync(repositoryPath(path), "utf8"));
 const types = typesOfCommands(path);
 // Changes of a timer that follow from their operations print the same.

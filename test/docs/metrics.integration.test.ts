@@ -13,7 +13,7 @@ import { make } from "../support/runtimes.ts";
 import { suite } from "../support/suite.ts";
 import { repositoryPath } from "../tooling/source-files.ts";
 
-const test = suite("docs/metrics.md");
+const test = suite("docs/operations/metrics.md");
 const read = (name: string): string => readFileSync(repositoryPath(`docs/${name}`), "utf8");
 const rulesPath = repositoryPath("docs/prometheus-alerts.yml");
 const dashboard = JSON.parse(read("grafana-dashboard.json")) as { panels: { targets: { expr: string }[] }[] };

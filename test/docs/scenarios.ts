@@ -106,7 +106,7 @@ async function damaged(): Promise<Scene> {
   rmSync(join(scene.home, "kron.snapshot.pages"));
   const path = join(scene.home, "kron.aof");
   const bytes = readFileSync(path);
-  // The third frame that holds entries, some bytes behind its header of 40 (docs/journal-format.md).
+  // The third frame that holds entries, some bytes behind its header of 40 (docs/internals/journal-format.md).
   const frames = Array.from({ length: bytes.length / 8 }, (_, at) => at * 8).filter(
     (at) => bytes.readUInt16LE(at) === 0x4e4b && bytes[at + 3] !== 0,
   );

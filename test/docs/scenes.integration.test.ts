@@ -10,7 +10,11 @@ import { scenarios } from "./scenarios.ts";
 import { ShellSession, type Step, stepsOf } from "./shell-session.ts";
 
 const test = suite("pages for operators", 60_000);
-const pages = ["docs/troubleshooting.md", "docs/operations.md", "docs/cluster-runbooks.md"];
+const pages = [
+  "docs/operations/troubleshooting.md",
+  "docs/operations/production.md",
+  "docs/operations/cluster-runbooks.md",
+];
 
 interface ScenicBlock {
   readonly scenario: string | undefined;

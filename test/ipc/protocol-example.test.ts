@@ -1,4 +1,4 @@
-/** The exchange that docs/ipc-protocol.md shows in hexadecimal, decoded, and made again byte for byte by both sessions. */
+/** The exchange that docs/internals/ipc-protocol.md shows in hexadecimal, decoded, and made again byte for byte by both sessions. */
 
 import { readFileSync } from "node:fs";
 import { equal, is } from "uvu/assert";
@@ -12,7 +12,7 @@ const test = suite("ipc protocol example");
 
 /** The bytes of each block of the document that begins with an arrow, in order. */
 function documented(): { readonly from: string; readonly bytes: Buffer }[] {
-  const text = readFileSync(repositoryPath("docs/ipc-protocol.md"), "utf8");
+  const text = readFileSync(repositoryPath("docs/internals/ipc-protocol.md"), "utf8");
   return text
     .split(/^(?=(?:client|server) → )/m)
     .slice(1)

@@ -1,6 +1,6 @@
 /**
  * Old bytes can still be read. A directory of format version 1 is kept under test/golden/journal, and the hex example of
- * docs/journal-format.md is decoded. `KRON_WRITE_GOLDEN=1` writes the files again. Do that only for a new format version, and keep the old
+ * docs/internals/journal-format.md is decoded. `KRON_WRITE_GOLDEN=1` writes the files again. Do that only for a new format version, and keep the old
  * files.
  */
 
@@ -17,7 +17,7 @@ import { commit, directory, looseEntry, open } from "./harness.ts";
 
 const test = suite("journal golden files");
 const golden = join("test", "golden", "journal", "v1");
-const document = join("docs", "journal-format.md");
+const document = "docs/internals/journal-format.md";
 
 const entries: Entry[] = [
   looseEntry(1_750_000_000_000, [1, 1, "backup"], [2, 1, 1_750_000_060_000]),
@@ -74,7 +74,7 @@ function exampleBytes(): Buffer {
   return Buffer.from(hex.join("").replaceAll(" ", ""), "hex");
 }
 
-test("the example in docs/journal-format.md decodes to the documented values", () => {
+test("the example in docs/internals/journal-format.md decodes to the documented values", () => {
   const bytes = exampleBytes();
   is(bytes.length, 144, "the segment head and one entry");
   const head = emptyHeader();

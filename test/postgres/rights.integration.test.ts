@@ -1,4 +1,4 @@
-/** An application whose user of the database has only the rights that docs/postgres.md gives it. */
+/** An application whose user of the database has only the rights that docs/operations/postgres.md gives it. */
 
 import { readFileSync } from "node:fs";
 import { createRequire } from "node:module";
@@ -13,7 +13,7 @@ import { suite } from "../support/suite.ts";
 import { repositoryPath } from "../tooling/source-files.ts";
 
 const test = suite("postgres rights");
-const page = readFileSync(repositoryPath("docs/postgres.md"), "utf8");
+const page = readFileSync(repositoryPath("docs/operations/postgres.md"), "utf8");
 /** A keyword of SQL, so that every statement has to quote it. */
 const schema = "left";
 const documented = (page.match(/^grant .*;$/gm)?.join("\n") ?? "").replaceAll("schema kron", `schema "${schema}"`);

@@ -1,4 +1,4 @@
-/** docs/guide/frameworks.md, as it stands there, with the real frameworks, and the Dockerfile of docs/operations.md. */
+/** docs/guide/frameworks.md, as it stands there, with the real frameworks, and the Dockerfile of docs/operations/production.md. */
 
 import { execFileSync } from "node:child_process";
 import { mkdirSync, readFileSync, symlinkSync, writeFileSync } from "node:fs";
@@ -125,7 +125,10 @@ if (process.getuid?.() === 0) {
   test("the steps of the Dockerfile install and start the app", async () => {
     const image = join(root, "image");
     mkdirSync(image);
-    const [dockerfile = ""] = blocksOf(readFileSync(repositoryPath("docs/operations.md"), "utf8"), "dockerfile");
+    const [dockerfile = ""] = blocksOf(
+      readFileSync(repositoryPath("docs/operations/production.md"), "utf8"),
+      "dockerfile",
+    );
     assert.match(dockerfile, "CMD ");
     for (const [, step, rest = ""] of dockerfile.matchAll(/^([A-Z]+) (.*)$/gm)) {
       if (step === "COPY") run(`cp ${rest.replace(/\.\/$/, image)}`);

@@ -1,4 +1,4 @@
-/** The example of docs/snapshot-format.md is what today's code writes, byte for byte, and reads. */
+/** The example of docs/internals/snapshot-format.md is what today's code writes, byte for byte, and reads. */
 
 import { readFileSync } from "node:fs";
 import * as assert from "uvu/assert";
@@ -11,7 +11,7 @@ const test = suite("snapshot-format");
 
 /** The values of the example by their keys, all as hexadecimal digits. */
 function exampleValues(): Map<string, string> {
-  const text = readFileSync("docs/snapshot-format.md", "utf8");
+  const text = readFileSync("docs/internals/snapshot-format.md", "utf8");
   const lines = text.slice(text.indexOf("### Example of a page")).split("\n");
   const values = new Map<string, string>();
   let key = "";

@@ -1,5 +1,5 @@
 /**
- * Old bytes can still be read. A plain file of format 1 is kept under test/golden/snapshot, and the hex example of docs/snapshot-format.md
+ * Old bytes can still be read. A plain file of format 1 is kept under test/golden/snapshot, and the hex example of docs/internals/snapshot-format.md
  * is decoded. `KRON_WRITE_GOLDEN=1` writes the file again. Do that only for a new format version, and keep the old file.
  */
 
@@ -14,7 +14,7 @@ import { bytesOf, pairsOf } from "./store-contract.ts";
 
 const test = suite("snapshot golden files");
 const golden = join("test", "golden", "snapshot", "v1", "kron.snapshot.pages");
-const document = join("docs", "snapshot-format.md");
+const document = "docs/internals/snapshot-format.md";
 const clock = systemClock();
 
 const pairs: [string, string][] = [
@@ -55,7 +55,7 @@ test("a plain file of format 1 can still be read, and is written with the same b
   ok((await write(pairs)).equals(bytes));
 });
 
-test("the example in docs/snapshot-format.md decodes to the documented values", async () => {
+test("the example in docs/internals/snapshot-format.md decodes to the documented values", async () => {
   const lines = readFileSync(document, "utf8").split("\n");
   const hex = lines.flatMap((line) => /^[0-9a-f]{4} {2}((?:[0-9a-f]{2} ?)+)/.exec(line)?.[1] ?? []);
   const bytes = Buffer.from(hex.join("").replaceAll(" ", ""), "hex");

@@ -11,8 +11,8 @@ const screens = readdirSync(repositoryPath("test/golden/tui")).map((name) =>
   readFileSync(repositoryPath(`test/golden/tui/${name}`), "utf8"),
 );
 
-test("docs/tui.md matches the golden screens", () => {
-  const text = readFileSync(repositoryPath("docs/tui.md"), "utf8");
+test("docs/operations/tui.md matches the golden screens", () => {
+  const text = readFileSync(repositoryPath("docs/operations/tui.md"), "utf8");
   const shown = [...text.matchAll(/^```text\n( kron [\s\S]*?\n)```$/gm)].map(([, picture = ""]) => picture);
   equal(shown.length, 9);
   for (const picture of shown) ok(screens.includes(picture), `no golden screen is like this one:\n${picture}`);

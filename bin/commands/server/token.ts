@@ -177,7 +177,7 @@ export function readNewToken(name: string, options: TokenCreateOptions, nowMs: n
     if (why !== undefined) throw new CommandError(ExitCode.USAGE, `Expected ${what} to be short and visible: ${why}`);
   }
   if (role === undefined) {
-    const hint = "Use --role reader, worker, operator or admin; docs/tokens.md says what each can do";
+    const hint = "Use --role reader, worker, operator or admin; docs/operations/tokens.md says what each can do";
     throw new CommandError(ExitCode.USAGE, "Expected --role", hint);
   }
   const notBeforeMs = notBefore === undefined ? undefined : readLater(notBefore, "--not-before", nowMs);

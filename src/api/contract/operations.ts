@@ -309,7 +309,9 @@ export const operations = {
     ...read,
     summary: "A timer, or null",
     input: object({ id, orNull: optional(flag("Answer null for an unknown timer, instead of an error")) }),
-    output: gives<TimerRow | null>("`{ id, definition, anchorMs, timer }`, see [Views](docs/ipc-methods.md#views)"),
+    output: gives<TimerRow | null>(
+      "`{ id, definition, anchorMs, timer }`, see [Views](docs/internals/ipc-methods.md#views)",
+    ),
     http: "GET /v1/timers/:id",
   },
   "timer.next": {
@@ -486,7 +488,7 @@ export const operations = {
     summary: "Which process has each task, and how many runs wait for it",
     input: object({}),
     output: gives<readonly TaskView[]>(
-      "`[{ task, pids, workers, waitingCount, … }]`: which process has each task, see docs/json.md#timers-and-runs",
+      "`[{ task, pids, workers, waitingCount, … }]`: which process has each task, see docs/guide/json-output.md#timers-and-runs",
     ),
   },
   search: {
@@ -640,7 +642,7 @@ export const operations = {
     summary: "The state of the runtime",
     input: object({}),
     output: gives<RuntimeStatus>(
-      "`{ state, mode, dataDir, uuid, pid, version, startedAtMs, … }`, see docs/json.md#runtimes",
+      "`{ state, mode, dataDir, uuid, pid, version, startedAtMs, … }`, see docs/guide/json-output.md#runtimes",
     ),
   },
   "runtime.metrics": {
@@ -649,7 +651,7 @@ export const operations = {
     audit: "refusals",
     summary: "The metrics of the runtime, of its recurring timers and of its tasks",
     input: object({ tenant, maxTimers }),
-    output: gives<readonly Metric[]>("`[{ kind, name, help, samples }]`, see docs/metrics.md"),
+    output: gives<readonly Metric[]>("`[{ kind, name, help, samples }]`, see docs/operations/metrics.md"),
   },
   "runtime.shutdown": {
     ...change,
@@ -698,7 +700,7 @@ export const operations = {
     summary: "The node that answers, and its cluster",
     input: object({}),
     output: gives<ClusterView>(
-      "`{ nodeId, leaderId, term, commitIndex, appliedIndex, nodes }`, see docs/cluster.md#status",
+      "`{ nodeId, leaderId, term, commitIndex, appliedIndex, nodes }`, see docs/operations/cluster.md#status",
     ),
     http: "GET /v1/cluster/status",
   },

@@ -1,4 +1,4 @@
-/** Encodes timer definitions for the log and compares them. docs/journal-format.md describes the layout. */
+/** Encodes timer definitions for the log and compares them. docs/internals/journal-format.md describes the layout. */
 
 import { unreachable } from "../../primitives/assert.ts";
 import { isInherited, optionalPolicies, policyOptions } from "../options/option-table.ts";

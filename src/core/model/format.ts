@@ -1,5 +1,5 @@
 /**
- * The format: one number for the form and the meaning of all records and snapshots. docs/journal-format.md explains it.
+ * The format: one number for the form and the meaning of all records and snapshots. docs/internals/journal-format.md explains it.
  *
  * A log begins with format 1, and the record `FORMAT_RAISED` changes it. A snapshot has the format of its state. Kron writes only what
  * `state.format` allows, and refuses a format above `formatMax`.

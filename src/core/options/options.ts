@@ -98,7 +98,7 @@ export interface JitterOptions {
  * How much history is kept. A timer takes missing members from its runtime, a runtime from the defaults.
  *
  * The limits apply to dead runs too. A finished job expires with its history, which frees its ID. Kron drops [whole
- * files](docs/history-format.md#series-and-files), so the limits have [some slack](docs/limits.md#history) on disk.
+ * files](docs/internals/history-format.md#series-and-files), so the limits have [some slack](docs/limits.md#history) on disk.
  * Tenants share `size`, so a busy tenant can push out the history of others.
  */
 export interface HistoryOptions {
@@ -137,7 +137,7 @@ export interface AttemptOptions {
 
 /** The options of a timer. It executes the callback that is passed with them, or one of `module`, `command`, `http` and `task`. */
 export interface TimerOptions<Payload = unknown> extends AttemptOptions, TargetOptions {
-  /** A cron expression, for instance `"0 9 * * 1-5"`. See [Cron](docs/cron.md). */
+  /** A cron expression, for instance `"0 9 * * 1-5"`. See [Cron](docs/guide/cron.md). */
   readonly cron?: string | undefined;
   /**
    * 10 ms or more, counted from the end of each run. With another `overlap` than `"delay"`, counted from its due time.

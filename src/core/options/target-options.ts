@@ -45,7 +45,7 @@ import {
 
 /**
  * The part of `ScheduleOptions` that chooses what a timer executes. Without any of these, it is the callback given to
- * `schedule`. Together, these options can take up to 128 KiB. See [Targets](docs/targets.md).
+ * `schedule`. Together, these options can take up to 128 KiB. See [Targets](docs/guide/targets.md).
  */
 export interface TargetOptions {
   /** A file whose export runs in a thread: a path relative to the runtime's `baseDir`, or a `file:` URL. */

@@ -1,6 +1,6 @@
 /**
  * The definitions that timers share. Each is stored once, numbered in the order of the log, and dropped with its last
- * user. A definition with one user costs 1 to 2 KB; docs/targets.md says so.
+ * user. A definition with one user costs 1 to 2 KB; docs/guide/targets.md says so.
  */
 
 import { assert } from "../../primitives/assert.ts";

@@ -1,4 +1,4 @@
-/** The grammar of cron expressions, see `docs/cron.md`. */
+/** The grammar of cron expressions, see `docs/guide/cron.md`. */
 
 import { BitSet } from "../../primitives/bit-set.ts";
 import { KronError } from "../../primitives/errors.ts";

@@ -1,7 +1,7 @@
 /**
  * Cron schedules: an expression, a zone and a daylight-saving policy, compiled for next, previous and count.
  *
- * `docs/cron.md` is the reference. The parts: `cron-parse` (grammar and sets), `cron-clock` (a wall clock
+ * `docs/guide/cron.md` is the reference. The parts: `cron-parse` (grammar and sets), `cron-clock` (a wall clock
  * without changes), the search below (gaps and overlaps of a zone).
  */
 

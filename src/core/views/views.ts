@@ -41,8 +41,8 @@ export interface ErrorInfo {
 }
 
 /**
- * A timer. Times are epoch milliseconds; undefined when there is none. `Kron`, `Client`, [HTTP](docs/http-api.md) and
- * [`--json`](docs/json.md) all return these fields.
+ * A timer. Times are epoch milliseconds; undefined when there is none. `Kron`, `Client`, [HTTP](docs/guide/http-api.md) and
+ * [`--json`](docs/guide/json-output.md) all return these fields.
  */
 export interface TimerView {
   /** Unique within its tenant. */

@@ -61,7 +61,7 @@ export function checkEventName(name: string | symbol): void {
   throw new KronError("KRON_OPTION_INVALID", `Expected one of the events ${names.join(", ")}, got ${describe(name)}`, {
     hint:
       group === undefined
-        ? (didYouMean(name, names) ?? "docs/events.md describes them")
+        ? (didYouMean(name, names) ?? "docs/guide/events.md describes them")
         : `Listen to "${group}" and check the type of each event`,
   });
 }

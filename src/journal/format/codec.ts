@@ -165,7 +165,7 @@ export function isEntry(value: unknown): value is Entry {
 }
 
 // Parts that only the journal of a replica has: the frame that begins each write, and entries without records. The
-// bytes are in docs/journal-format.md.
+// bytes are in docs/internals/journal-format.md.
 
 /** An entry without records: the beginning of a leader's term, or a change of membership. */
 export const blankEntry: Entry = [0];

@@ -1,5 +1,5 @@
 /**
- * The frame: a unit of bytes with checksums, the same in the journal, on sockets and between nodes. docs/journal-format.md describes it,
+ * The frame: a unit of bytes with checksums, the same in the journal, on sockets and between nodes. docs/internals/journal-format.md describes it,
  * with an example. Little-endian:
  *
  *      0   2  magic 0x4E4B ("KN")        20   6  durable
@@ -28,7 +28,7 @@ export const seqMax = 2 ** 48 - 1;
 
 /** The kinds of frames. The documents of the journal, of IPC and of the protocol between nodes describe them. */
 export const FRAME_KIND = {
-  // In the journal, docs/journal-format.md. Unused parts of a file have zeros.
+  // In the journal, docs/internals/journal-format.md. Unused parts of a file have zeros.
   never: 0,
   segment: 1,
   entry: 2,
@@ -36,7 +36,7 @@ export const FRAME_KIND = {
   sidecar: 4,
   membership: 5,
   hardState: 6,
-  // Between processes, docs/ipc-protocol.md.
+  // Between processes, docs/internals/ipc-protocol.md.
   hello: 16,
   challenge: 17,
   proof: 18,
@@ -50,7 +50,7 @@ export const FRAME_KIND = {
   credit: 26,
   messages: 27,
   close: 28,
-  // Between nodes, docs/raft-protocol.md.
+  // Between nodes, docs/internals/raft-protocol.md.
   nodeHello: 32,
   nodeChallenge: 33,
   nodeProof: 34,

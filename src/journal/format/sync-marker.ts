@@ -3,7 +3,7 @@
  * an incomplete write.
  *
  * Two slots of 4 KiB are written in turn, so that an interrupted write destroys one at most. The sidecar may be behind
- * the journal, but never ahead of it. docs/journal-format.md has the bytes.
+ * the journal, but never ahead of it. docs/internals/journal-format.md has the bytes.
  */
 
 import type { CancelWait, Clock, Disk, FileHandle } from "../../ports.ts";

@@ -3,7 +3,7 @@
  *
  * Term and vote are also in the journal. This file keeps them if the journal is damaged: a node that forgot its vote
  * could help to elect two leaders. Two copies of 4 KiB are written in turn, so that an interrupted write destroys one
- * at most. docs/journal-format.md has the bytes.
+ * at most. docs/internals/journal-format.md has the bytes.
  */
 
 import { join } from "node:path";

@@ -1,5 +1,5 @@
 /**
- * The tables of a store. Their document is docs/postgres-format.md.
+ * The tables of a store. Their document is docs/internals/postgres-format.md.
  *
  *     store       one row: version of the tables, and the secret that nodes know each other by
  *     head        one row: the ID of the log, and which node may write to it

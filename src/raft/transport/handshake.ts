@@ -1,7 +1,7 @@
 /**
  * The handshake of two nodes. The dialler says who it is, which node it wants and why. Then both prove that they know
- * the cluster's key, as in docs/ipc-protocol.md. With TLS, each certificate must also name the node.
- * docs/raft-protocol.md describes the frames.
+ * the cluster's key, as in docs/internals/ipc-protocol.md. With TLS, each certificate must also name the node.
+ * docs/internals/raft-protocol.md describes the frames.
  */
 
 import { connect as connectTcp, type Socket } from "node:net";

@@ -1,5 +1,5 @@
 /**
- * Messages of Raft as bytes, in the fixed layout of docs/raft-protocol.md. Sender and receiver are known from the
+ * Messages of Raft as bytes, in the fixed layout of docs/internals/raft-protocol.md. Sender and receiver are known from the
  * connection and are not included.
  */
 

@@ -1,6 +1,6 @@
 /**
  * Connects the nodes of a cluster. Each node has one connection to each other node for messages, and further ones for
- * snapshots and for requests, such as to join. docs/raft-protocol.md describes the bytes.
+ * snapshots and for requests, such as to join. docs/internals/raft-protocol.md describes the bytes.
  */
 
 import { BlockList, createServer as createTcpServer, isIP, type Server, type Socket } from "node:net";

@@ -1,5 +1,5 @@
 /**
- * A record of the audit log: a line of JSON that holds the hash of the one before it, as in docs/audit-format.md.
+ * A record of the audit log: a line of JSON that holds the hash of the one before it, as in docs/internals/audit-format.md.
  *
  *     {"seq":2,"ts":"2026-06-10T10:00:00Z","node_id":"n1","action":"timer.create","outcome":"ok","status":200,
  *      "actor":"ci","role":"operator","tenant_id":null,"reason":null,"prev_hash":"f6f6…","hash":"a9c8…"}

@@ -1,5 +1,5 @@
 /**
- * Reads and changes `kron.tokens.json`, which docs/tokens.md describes.
+ * Reads and changes `kron.tokens.json`, which docs/operations/tokens.md describes.
  *
  *     { "tokens": [{ "name": "ci", "token_sha256": "9f86…", "role": "operator", "tenant_id": "shop",
  *                    "not_before": "2026-11-24T00:00:00Z", "expires_at": "2027-11-24T00:00:00Z" }] }

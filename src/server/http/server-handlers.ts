@@ -311,7 +311,7 @@ function positionText(position: string | undefined): string {
   return position === undefined ? ":\n\n" : `id: ${position}\n\n`;
 }
 
-// The metrics of a server: those of its runtime, and those of its requests. docs/metrics.md lists them.
+// The metrics of a server: those of its runtime, and those of its requests. docs/operations/metrics.md lists them.
 
 /** Figures of the HTTP server. */
 interface HttpFigures {

@@ -1,5 +1,5 @@
 /**
- * The plain file: all values, an index of them, and a SHA-256 over everything. docs/snapshot-format.md shows it.
+ * The plain file: all values, an index of them, and a SHA-256 over everything. docs/internals/snapshot-format.md shows it.
  *
  *     header   8 bytes "KRONPAGE", u32 version, u32 zero
  *     values   sealed values, one after another, in any order

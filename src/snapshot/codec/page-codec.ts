@@ -1,5 +1,5 @@
 /**
- * A page: the timers of 32 neighbouring slots as one value. docs/snapshot-format.md has the bytes.
+ * A page: the timers of 32 neighbouring slots as one value. docs/internals/snapshot-format.md has the bytes.
  *
  *     page   version, then a row per slot up to the last one in use
  *     row    0, generation, position in the free list                     an empty slot

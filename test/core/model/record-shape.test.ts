@@ -179,8 +179,8 @@ test("a log from before the first release is refused", () => {
   refuses([5, [Kind.TIMER_CREATED, "a", [1, [3], [0]], 0, 0, null]], /before the first release/, "KRON_DATA_VERSION");
 });
 
-test("docs/journal-format.md has a row for each kind of record, with its fields", () => {
-  const page = readFileSync("docs/journal-format.md", "utf8").replaceAll(/ \([^)\n]*\)/g, "");
+test("docs/internals/journal-format.md has a row for each kind of record, with its fields", () => {
+  const page = readFileSync("docs/internals/journal-format.md", "utf8").replaceAll(/ \([^)\n]*\)/g, "");
   const fieldsOf = (kind: number): string | undefined =>
     recordFields(kind)
       ?.map(([name, , isOptional]) => `${name}${isOptional ? "?" : ""}`)

@@ -47,7 +47,7 @@ test("next() holds all sequences of cronsim around daylight-saving changes", () 
   }
 });
 
-test("each policy does in New York what docs/cron.md says", () => {
+test("each policy does in New York what docs/guide/cron.md says", () => {
   // Gap: 02:00 to 03:00 on 8 March 2026, at 07:00Z. Overlap: 01:00 to 02:00 on 1 November 2026, from 05:00Z.
   const gap = ["2026-03-08T05:00Z", "2026-03-08T08:00Z"] as const;
   const overlap = ["2026-11-01T05:00Z", "2026-11-01T07:00Z"] as const;

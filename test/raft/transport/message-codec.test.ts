@@ -1,5 +1,4 @@
 import { readFileSync } from "node:fs";
-import { join } from "node:path";
 import { equal, is, throws } from "uvu/assert";
 import {
   bodyChecksum,
@@ -50,8 +49,8 @@ test("messages decode to what they were, with sender and receiver of the connect
   equal(plain(decodeMessages(encode(messages), 2, 1)), plain(messages));
 });
 
-test("the example in docs/raft-protocol.md decodes to the documented values", () => {
-  const lines = readFileSync(join("docs", "raft-protocol.md"), "utf8").split("\n");
+test("the example in docs/internals/raft-protocol.md decodes to the documented values", () => {
+  const lines = readFileSync("docs/internals/raft-protocol.md", "utf8").split("\n");
   const hex = lines.flatMap((line) => /^[0-9a-f]{4} {2}((?:[0-9a-f]{2} ?)+)/.exec(line)?.[1] ?? []);
   const bytes = Buffer.from(hex.join("").replaceAll(" ", ""), "hex");
   const header = emptyHeader();

@@ -54,7 +54,7 @@ test("it has exactly all routes", () => {
 });
 
 test("every refusal that a route may meet is described with it", async () => {
-  const guide = readFileSync(repositoryPath("docs/http-api.md"), "utf8");
+  const guide = readFileSync(repositoryPath("docs/guide/http-api.md"), "utf8");
   // Nothing is described for a method that a path does not have.
   const statuses = [...guide.matchAll(/^\| ([45]\d\d) /gm)].map(([, status]) => status).filter((one) => one !== "405");
   assert.ok(statuses.length > 10);

@@ -171,8 +171,8 @@ test("with a damaged entry and a damaged snapshot, the source that keeps most is
   }
 });
 
-test("each table of recovery has one row for every combination, and docs/journal-format.md has the same rows", () => {
-  const document = readFileSync("docs/journal-format.md", "utf8").replaceAll(/ +/g, " ");
+test("each table of recovery has one row for every combination, and docs/internals/journal-format.md has the same rows", () => {
+  const document = readFileSync("docs/internals/journal-format.md", "utf8").replaceAll(/ +/g, " ");
   for (const table of [sourceTable, frameTable, endTable] as unknown as (typeof endTable)[]) {
     let combinations: Record<string, string>[] = [{}];
     for (const [name, values] of Object.entries(table.facts)) {

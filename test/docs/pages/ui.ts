@@ -1,6 +1,0 @@
-/** The names of docs/ui.md. */
-
-/** The login of the application. */
-export function userOf(_request: unknown): { readonly name: string; readonly isAdmin: boolean } | undefined {
-  return undefined;
-}
