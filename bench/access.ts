@@ -1,6 +1,7 @@
 /**
- * What each request to a server costs besides its work: finding out whose token it has, and a record in the audit log that is
- * on the disk before the answer. `node dist/bench/access.js [seconds]`
+ * Measures a server's per-request overhead: looking up the token, and syncing an audit record before responding.
+ *
+ * Usage: `node dist/bench/access.js [seconds]`
  */
 
 import { mkdtempSync, rmSync } from "node:fs";
@@ -29,7 +30,7 @@ const event: AuditEvent = {
   reason: null,
 };
 
-/** Records a second when so many callers each wait for theirs before the next. */
+/** Returns records per second, with each caller waiting for its record to be synced before writing the next. */
 async function recordRate(log: AuditWriter, callers: number): Promise<number> {
   const startMs = performance.now();
   let done = 0;
@@ -60,7 +61,7 @@ function lookUpRate(tokens: number): number {
   const startMs = performance.now();
   let done = 0;
   for (; performance.now() - startMs < forMs / 4; done += 1) {
-    if (book.find(`kron_${done % tokens}`, 0) === undefined) throw new Error("A token was not found");
+    if (book.find(`kron_${done % tokens}`, 0) === undefined) throw new Error("Token not found");
   }
   return (done * 1_000) / (performance.now() - startMs);
 }
@@ -88,14 +89,14 @@ try {
   const seconds = (performance.now() - startMs) / 1_000;
   const grownMb = Math.max(0, process.memoryUsage.rss() - rssBefore) / 2 ** 20;
   printTable(
-    "Audit log verified",
+    "Audit log verification",
     ["records", "records/s", "memory MB"],
     [[show(records), show(records / seconds), show(grownMb)]],
   );
 
   printTable(
-    "Tokens looked up",
-    ["tokens on record", "requests/s"],
+    "Token lookup",
+    ["tokens", "requests/s"],
     [10, 10_000].map((tokens) => [show(tokens), show(lookUpRate(tokens))]),
   );
 } finally {

@@ -1,4 +1,4 @@
-/** All benches one after another, as they stand in RESULTS.md: `npm run bench`. Takes some forty minutes. */
+/** `npm run bench`: runs the benchmarks one after another. Takes about 40 minutes. */
 
 import { spawnSync } from "node:child_process";
 import { arch, cpus, release, totalmem } from "node:os";

@@ -1,9 +1,7 @@
 /**
- * Claims and reports straight at the api of a server, durable, with nothing in front: what HTTP can reach
- * at most. `node dist/bench/api.js [seconds] [rounds]`
+ * Measures durable claims and reports by calling the server API directly, which gives an upper bound for HTTP throughput.
  *
- * "cycles": workers claim a batch, then report it in one request, over 20,000 timers that are always due. "wake": from the
- * millisecond in which a run is due until a worker that waits has it, one run at a time.
+ * Usage: `node dist/bench/api.js [seconds] [rounds]`
  */
 
 import { mkdtempSync, rmSync } from "node:fs";
@@ -33,7 +31,7 @@ async function withStore<T>(use: (served: ServedApi) => Promise<T>): Promise<T> 
 
 const reportOf = ({ runId, fencingToken }: Claim): Report => ({ runId, fencingToken, outcome: "succeeded" });
 
-/** Runs a second, and the processor's microseconds for each. */
+/** Measures throughput and CPU time per run. Each worker claims up to `max` runs, then reports them in one request. */
 async function cycles(workers: number, max: number): Promise<[runsPerSecond: number, cpuUs: number]> {
   return await withStore(async ({ api }) => {
     const made = Array.from({ length: timers }, (_, i) => {
@@ -62,7 +60,7 @@ async function cycles(workers: number, max: number): Promise<[runsPerSecond: num
   });
 }
 
-/** Milliseconds from when runs were due until a waiting worker had them, while a thousand others wait for something else. */
+/** Measures the delay from a run's due time until a polling worker gets it, and the cost of 1,000 idle workers polling for another task. */
 async function wakes(): Promise<{ late: number[]; idleBytes: number; idleCpu: number }> {
   return await withStore(async ({ api }) => {
     global.gc?.();
@@ -101,11 +99,11 @@ for (const [workers, max] of [
   const rate = median(results.map(([runsPerSecond]) => runsPerSecond));
   rows.push([show(workers), show(max), show(rate), `${show(median(results.map(([, cpuUs]) => cpuUs)), 1)} µs`]);
 }
-printTable("Runs claimed and reported at the api", ["workers", "runs a claim", "runs/s", "processor a run"], rows);
+printTable("Runs claimed and reported through the API", ["workers", "runs/claim", "runs/s", "CPU/run"], rows);
 const { late, idleBytes, idleCpu } = await wakes();
 printTable(
-  "A run that becomes due for a waiting worker",
-  ["p50", "p99", "a worker that waits", `${show(idleWorkers)} that wait`],
+  "Delivery latency to a polling worker",
+  ["p50", "p99", "memory per idle worker", `CPU for ${show(idleWorkers)} idle workers`],
   [
     [
       `${quantile(late, 0.5)} ms`,

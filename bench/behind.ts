@@ -1,11 +1,12 @@
 /**
- * A follower that comes back and lacks a million entries, while load goes on: does it catch up, and what do the others notice?
+ * Measures how fast a follower catches up on a million entries under load, and how that affects the leader.
  *
- *     node dist/bench/behind.js [killed | frozen | snapshot] [entries it lacks] [entries a second] [timers]
+ *   node dist/bench/behind.js [killed | frozen | snapshot] [entries behind] [entries per second] [timers]
  *
- * Three servers, each a process of its own on this machine. One is killed or frozen, the others commit what it will lack, and it comes
- * back. It gets that from the leader's journal; with `snapshot` the journals were compacted meanwhile, and it gets the state first. An
- * entry here is one change of one timer (see `support/log-load.ts`); in use many changes share one.
+ * We start three server processes, kill or suspend one, commit entries without it, and bring it back. It normally catches up from the
+ * leader's journal. With `snapshot`, the journals are compacted first, so it needs a snapshot.
+ *
+ * Each entry holds a single timer change (see `support/log-load.ts`). In production, many changes share an entry.
  */
 
 import { freePort } from "../test/support/free-port.ts";
@@ -27,17 +28,16 @@ const callers = 64;
 const inFlight = 10_000;
 const steadyMs = 10_000;
 const lookEveryMs = 200;
-/** Nearer than this to the end of the log it has caught up. */
+/** A follower whose lag is below this many entries counts as caught up. */
 const lagMax = 1_000;
 const giveUpMs = 180_000;
 
 interface Node {
   readonly server: ServerProcess;
-  /** Where it takes orders. */
+  /** The load generator's control port. */
   readonly port: number;
 }
 
-/** What was seen over a while. */
 interface Phase {
   readonly name: string;
   readonly load: LoadFigures;
@@ -70,7 +70,7 @@ function residentMb({ server }: Node): number {
   return Number(/VmRSS:\s+(\d+)/.exec(readFileSync(`/proc/${pid}/status`, "utf8"))?.[1]) / 1_024;
 }
 
-/** Watches until `isOver`, which is asked again and again. */
+/** Samples memory use until `isOver` returns true, then collects the leader's stats for that phase. */
 async function watch(
   name: string,
   [leader, away]: readonly [Node, Node],
@@ -82,13 +82,13 @@ async function watch(
     leaderMb = Math.max(leaderMb, residentMb(leader));
     followerMb = Math.max(followerMb, residentMb(away));
     if (await isOver()) break;
-    if (performance.now() > endMs) throw new Error(`Not within ${giveUpMs} ms: ${name}`);
+    if (performance.now() > endMs) throw new Error(`Phase "${name}" timed out after ${giveUpMs} ms`);
     await waitMs(lookEveryMs);
   }
   return { name, load: await tell(leader, { figures: true }), leaderMb, followerMb };
 }
 
-/** As `isOver` of `watch`: true after so long. */
+/** Returns a predicate for `watch` that turns true after `ms`. */
 function after(ms: number): () => Promise<boolean> {
   const endMs = performance.now() + ms;
   return async () => performance.now() > endMs;
@@ -98,7 +98,7 @@ async function termOf({ server }: Node): Promise<number> {
   return ((await server.status()) as { readonly term?: number } | undefined)?.term ?? 0;
 }
 
-/** Whether whoever leads now says so of `away`. */
+/** Whether the current leader reports `away` as healthy and caught up. */
 async function hasCaughtUp(nodes: readonly Node[], away: Node): Promise<boolean> {
   const seen = (await Promise.all(nodes.map(({ server }) => nodesOf(server)))).flat();
   const found = seen.find(({ http, lag }) => away.server.url === `http://${http}` && lag !== null);
@@ -124,7 +124,7 @@ async function startCluster(timers: number): Promise<readonly [leader: Node, oth
   return [nodes.find(({ server }) => server === leading) ?? first, other, away];
 }
 
-/** Has a node go away; gives how it comes back, which resolves when it listens. */
+/** Kills or suspends a node. Returns a function that brings it back. */
 async function loseFor({ server }: Node, way: string): Promise<() => Promise<void>> {
   if (way !== "frozen") {
     await server.kill();
@@ -142,26 +142,26 @@ async function measure(way: string, missed: number, perSecond: number, timers: n
   const note = async (name: string, isOver: () => Promise<boolean>): Promise<void> => {
     phases.push(await watch(name, [leader, away], isOver));
   };
-  // Whoever leads has the load.
+  // Either node may end up leading. Only the leader generates load.
   for (const node of others) await tell(node, { perSecond });
-  await note("all three are there", after(steadyMs));
+  await note("all nodes up", after(steadyMs));
   const comeBack = await loseFor(away, way);
   const fill = await tell(leader, { count: missed, inFlight });
   if (fill.committed < missed - inFlight)
-    throw new Error("The leader was replaced: this machine is too busy to measure");
+    throw new Error("The leader changed: this machine is too busy for a reliable measurement");
   if (way === "snapshot") for (const { server } of others) await server.command("journal", "compact");
-  await note("one is gone", after(steadyMs));
+  await note("one node down", after(steadyMs));
   const startMs = performance.now();
   const listening = comeBack().then(() => performance.now() - startMs);
-  await note("it catches up", () => hasCaughtUp(others, away));
+  await note("catching up", () => hasCaughtUp(others, away));
   const caughtUpMs = performance.now() - startMs;
   await note("afterwards", after(steadyMs));
   const isStill = await hasCaughtUp(others, away);
   const elections = (await termOf(leader)) - term;
   for (const { server } of [away, other, leader]) await server.kill();
   printTable(
-    `${show(missed)} entries behind, ${show(perSecond)} a second meanwhile, ${show(timers)} timers: ${way}`,
-    ["while", "entries/s", "committed after p50", "p99", "longest stall of the leader", "leader, MB", "follower, MB"],
+    `Catch-up (${way}): ${show(missed)} entries behind, ${show(perSecond)} entries/s of load, ${show(timers)} timers`,
+    ["phase", "entries/s", "commit latency p50", "p99", "longest leader stall", "leader, MB", "follower, MB"],
     phases.map(({ name, load, leaderMb, followerMb }) => [
       ...[name, show((load.committed * 1_000) / load.forMs)],
       ...[load.p50Ms, load.p99Ms, load.stallMs].map((ms) => `${show(ms, 1)} ms`),
@@ -170,8 +170,8 @@ async function measure(way: string, missed: number, perSecond: number, timers: n
   );
   const seconds = (ms: number): string => `${show(ms / 1_000, 1)} s`;
   console.log(`
-The two others had committed ${show((fill.committed * 1_000) / fill.forMs)} entries a second. The follower listened ${seconds(await listening)} after its start,
-and had caught up after ${seconds(caughtUpMs)}; ${seconds(steadyMs)} later it ${isStill ? "still had" : "had not"}. Elections: ${elections}.`);
+The other two nodes committed ${show((fill.committed * 1_000) / fill.forMs)} entries/s. The follower was listening ${seconds(await listening)} after it started,
+and caught up after ${seconds(caughtUpMs)}; ${seconds(steadyMs)} later it ${isStill ? "was still caught up" : "had fallen behind"}. Elections: ${elections}.`);
 }
 
 const [way = "killed", missed = "1000000", perSecond = "5000", timers = "1000"] = process.argv.slice(2);

@@ -1,10 +1,12 @@
 /**
- * What a small board pays: resident memory above bare Node, and bytes that 100 timers a minute write to the disk in a day, as an SD card
- * wears out by them. `node dist/bench/board.js [--minutes N]`; the figures of docs/operations/hardware.md come from here.
+ * Measures what matters on a small board: RSS over bare Node.js, and the bytes written per day by 100 timers that each fire once a minute,
+ * since writes wear out an SD card. The numbers in docs/operations/hardware.md come from here.
  *
- * The timers come one after another, as they would over a minute. Each write counts with all blocks of 4 KiB that it touches, as it is
- * synced before the next; what the file system writes for itself is not in it. The kernel's own count takes whole folios, up to 64 KiB.
- * A day is as many of these minutes and as many checkpoints as it has.
+ * Usage: `node dist/bench/board.js [--minutes N]`
+ *
+ * The timers are spread evenly over the minute. Each write is synced before the next, so we count every 4 KiB block it touches. File system
+ * metadata isn't included. We don't use the kernel's counter, because it counts whole folios of up to 64 KiB. The daily total is
+ * extrapolated from the measured minutes and one checkpoint.
  */
 
 import { execFileSync, fork } from "node:child_process";
@@ -19,12 +21,11 @@ import type { Disk } from "../src/ports.ts";
 const timers = 100;
 const blockBytes = 4_096;
 const minutesADay = 1_440;
-/** Kron writes one every ten minutes unless much has changed. */
+/** Kron writes a checkpoint every ten minutes under light load. */
 const checkpointsADay = 144;
 
 const { values } = parseArgs({ options: { minutes: { type: "string", default: "10" }, role: { type: "string" } } });
 
-/** What one runtime wrote and took. */
 interface Measured {
   readonly rssBytes: number;
   readonly minuteBytes: number;
@@ -43,8 +44,8 @@ else process.send?.(await measure(settings[Number(values.role)]?.[1] ?? {}));
 async function compare(): Promise<void> {
   const script = "setTimeout(() => console.log(process.memoryUsage().rss), 1000)";
   const bareBytes = Number(execFileSync(process.execPath, ["-e", script], { encoding: "utf8" }));
-  console.log(`bare Node: ${megabytes(bareBytes)}`);
-  // At once, as they are idle most of the time.
+  console.log(`bare Node.js: ${megabytes(bareBytes)}`);
+  // The processes are mostly idle, so they can run concurrently.
   const all = settings.map((_, role) => {
     const child = fork(fileURLToPath(import.meta.url), ["--role", String(role), "--minutes", values.minutes]);
     return new Promise<Measured>((resolve) => child.once("message", resolve as (message: unknown) => void));
@@ -52,14 +53,14 @@ async function compare(): Promise<void> {
   for (const [at, found] of (await Promise.all(all)).entries()) {
     const dayBytes = found.minuteBytes * minutesADay + found.checkpointBytes * checkpointsADay;
     console.log(
-      `${settings[at]?.[0]}: ${megabytes(found.rssBytes - bareBytes)} above bare Node, ${megabytes(dayBytes)} a day ` +
-        `(a minute ${kilobytes(found.minuteBytes)}, a checkpoint ${kilobytes(found.checkpointBytes)})`,
+      `${settings[at]?.[0]}: ${megabytes(found.rssBytes - bareBytes)} over bare Node.js, ${megabytes(dayBytes)} written per day ` +
+        `(${kilobytes(found.minuteBytes)} per minute, ${kilobytes(found.checkpointBytes)} per checkpoint)`,
     );
   }
 }
 
 async function measure(options: KronOptions): Promise<Measured> {
-  // Not in the temporary directory, which may be in memory.
+  // Avoid the temporary directory, which may be a RAM disk.
   mkdirSync(".bench", { recursive: true });
   const dataDir = mkdtempSync(join(".bench", "board-"));
   const logger = { debug: ignore, info: ignore, warn: ignore, error: ignore };
@@ -85,12 +86,12 @@ async function measure(options: KronOptions): Promise<Measured> {
   return { rssBytes, minuteBytes: (after - before) / minutes, checkpointBytes };
 }
 
-/** Once a minute, at the second of `at`. */
+/** Returns a cron expression that fires once a minute, on the same second as `at`. */
 function cronOf(at: Date): string {
   return `${at.getUTCSeconds()} * * * * *`;
 }
 
-/** The real disk, with the bytes of the blocks that were written. */
+/** Wraps the real disk to count bytes written, rounded up to whole blocks. */
 function countingDisk(): { readonly disk: Disk; readonly writtenBytes: () => number } {
   let blocks = 0;
   const disk: Disk = {
@@ -117,5 +118,5 @@ function kilobytes(bytes: number): string {
 }
 
 function ignore(): void {
-  // Only the cost of the timers counts.
+  // Intentionally empty, so that we measure only Kron's overhead.
 }

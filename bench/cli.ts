@@ -1,6 +1,8 @@
 /**
- * How long commands take, from the start of the process to its end, beside bare Node: `node dist/bench/cli.js [rounds]`. All
- * are run in turn, round by round, so that whatever else the machine does meets them alike.
+ * Measures the total run time of CLI commands, compared with bare Node.js. The commands are interleaved, so background noise affects them
+ * equally.
+ *
+ * Usage: `node dist/bench/cli.js [rounds]`
  */
 
 import { spawn, spawnSync } from "node:child_process";
@@ -15,7 +17,7 @@ import { median, printTable, quantile, show } from "./support/figures.ts";
 const program = fileURLToPath(new URL("../lib/kron.js", import.meta.url));
 const timers = 1_000;
 
-/** Has a process say at its end, on descriptor 3, how many microseconds of a processor it took. */
+/** A preload module that writes the process's CPU time, in microseconds, to file descriptor 3 on exit. */
 const tellCpu = `data:text/javascript,${encodeURIComponent(`
   import { writeSync } from "node:fs";
   process.on("exit", () => {
@@ -66,15 +68,15 @@ async function main(): Promise<void> {
   });
   await once(runtime.stderr, "data");
   const commands = [
-    measured("bare Node", "--eval", "0"),
+    measured("bare Node.js", "--eval", "0"),
     measured("`kron --version`", program, "--version"),
     measured("`kron --help`", program, "--help"),
     measured("`kron help timer add`", program, "help", "timer", "add"),
     measured('`kron explain "0 9 * * 1-5"`', program, "explain", "0 9 * * 1-5"),
-    measured("`kron timer status`, from files", program, "timer", "status", "timer-7", "--data-dir", closed),
-    measured("`kron timer status`, of a runtime", program, "timer", "status", "timer-7", "--data-dir", open),
-    measured("`kron timer list`, from files", program, "timer", "list", "--data-dir", closed),
-    measured("`kron timer list`, of a runtime", program, "timer", "list", "--data-dir", open),
+    measured("`kron timer status`, offline", program, "timer", "status", "timer-7", "--data-dir", closed),
+    measured("`kron timer status`, live", program, "timer", "status", "timer-7", "--data-dir", open),
+    measured("`kron timer list`, offline", program, "timer", "list", "--data-dir", closed),
+    measured("`kron timer list`, live", program, "timer", "list", "--data-dir", open),
   ];
   for (let round = 0; round < rounds; round++) for (const command of commands) run(command);
   runtime.kill();
@@ -85,8 +87,8 @@ async function main(): Promise<void> {
     const p50Ms = median(tookMs);
     return [name, show(p50Ms), show(quantile(tookMs, 0.9)), show(p50Ms - bareMs), show(median(cpuMs))];
   });
-  const columns = ["ms", "p50", "p90", "more than bare Node", "of a processor"];
-  printTable(`Commands beside ${show(timers)} timers, ${rounds} rounds`, columns, rows);
+  const columns = ["ms", "p50", "p90", "over bare Node.js", "CPU"];
+  printTable(`CLI commands with ${show(timers)} timers, ${rounds} rounds`, columns, rows);
 }
 
 await main();

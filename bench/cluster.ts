@@ -1,9 +1,11 @@
 /**
- * Three servers that are one cluster, each a process of its own on this machine: `node dist/bench/cluster.js [seconds] [rounds]`.
+ * Benchmarks a cluster of three server processes on this machine:
  *
- * Runs that one worker carries out, durable on a majority when they are claimed and when they are reported,
- * beside a server alone that does the same in turn; what all of them take of memory, beside an embedded runtime that executes callbacks for as long; and how long it takes
- * until another node leads when the leader is killed. All share two things that real nodes do not: processors and a disk.
+ * - Throughput of one worker, compared with a single server. Both claims and reports are committed by a majority.
+ * - Memory use, compared with an embedded runtime that runs callbacks for the same length of time.
+ * - Failover time after the leader is killed.
+ *
+ * Unlike real nodes, these share CPUs and a disk. Usage: `node dist/bench/cluster.js [seconds] [rounds]`
  */
 
 import { type ChildProcess, fork } from "node:child_process";
@@ -22,12 +24,12 @@ const timers = 5_000;
 const callers = 64;
 const concurrency = 1_000;
 const kills = 20;
-/** After so long a process should have given back what it no longer needs. */
+/** Long enough for an idle process to return unused memory to the OS. */
 const restMs = 40_000;
 const quiet = (): void => undefined;
 const silent = { debug: quiet, info: quiet, warn: quiet, error: quiet };
 
-/** Starts a server that joins `members`, or is the first of a cluster; they reach each other without anything between. */
+/** Starts a server that joins `members`, or bootstraps a cluster if there are none. Nodes connect directly, without a test proxy. */
 async function startNode(members: readonly ServerProcess[]): Promise<ServerProcess> {
   const places = members.map(({ place }) => place);
   const node = new ServerProcess({ dataDir: directory(), env: {}, place: await openPlace(), members: places });
@@ -39,7 +41,7 @@ function directory(): string {
   return join(scratchDirectory(), ".kron");
 }
 
-/** Gives a server timers that are always due. */
+/** Creates timers that are always due. */
 async function fill({ url }: ServerProcess): Promise<void> {
   const client = new Client(url, { token });
   let next = 0;
@@ -51,7 +53,7 @@ async function fill({ url }: ServerProcess): Promise<void> {
   client.close();
 }
 
-/** Runs a second that one worker process carries out. */
+/** Returns one worker's throughput in runs per second. */
 async function rate(url: string, forMs: number): Promise<number> {
   const worker = new Worker(url, { token, concurrency, logger: silent });
   let count = 0;
@@ -68,14 +70,14 @@ async function rate(url: string, forMs: number): Promise<number> {
   return result;
 }
 
-/** Memory of a process in MB: all that is resident, and what of it are pages of files, which others may share. */
+/** Returns a process's RSS in MB, and the file-backed part of it, which other processes may share. */
 function memoryOf({ pid }: ChildProcess): { readonly allMb: number; readonly filesMb: number } {
   const status = readFileSync(`/proc/${pid}/status`, "utf8");
   const mb = (name: string): number => Number(new RegExp(`${name}:\\s+(\\d+)`).exec(status)?.[1]) / 1_024;
   return { allMb: mb("VmRSS"), filesMb: mb("RssFile") };
 }
 
-/** An embedded runtime, in a process of its own. It executes callbacks of as many timers for `forMs` when it is told to. */
+/** Forks an embedded runtime. When it receives a message, it runs callbacks on the same number of timers for `forMs`. */
 async function startEmbedded(forMs: number): Promise<ChildProcess> {
   const args = ["embedded", join(scratchDirectory(), ".kron"), String(forMs)];
   const child = fork(fileURLToPath(import.meta.url), args);
@@ -95,7 +97,7 @@ async function beEmbedded(directory: string, forMs: number): Promise<void> {
   process.send?.("ran");
 }
 
-/** Milliseconds from the death of the leader until another node takes changes. */
+/** Returns the milliseconds from killing the leader until another node accepts writes. */
 async function failover(nodes: readonly ServerProcess[]): Promise<number> {
   const leader = await leaderOf(nodes);
   const startMs = performance.now();
@@ -106,7 +108,7 @@ async function failover(nodes: readonly ServerProcess[]): Promise<number> {
   return tookMs;
 }
 
-/** Who takes how much memory, at one moment after another. */
+/** Samples the RSS of several processes over time. */
 class MemoryTable {
   readonly #processes: readonly (readonly [name: string, process: ChildProcess])[];
   readonly #moments: string[] = [];
@@ -127,7 +129,7 @@ class MemoryTable {
   print(): void {
     const files = this.#processes.map(([, process]) => show(memoryOf(process).filesMb));
     const rows = this.#rows.map((row, at) => [...row, files[at] ?? ""]);
-    printTable("Resident memory, MB", ["process", ...this.#moments, "of it pages of files"], rows);
+    printTable("Resident memory, MB", ["process", ...this.#moments, "file-backed"], rows);
   }
 }
 
@@ -140,8 +142,8 @@ async function measure(forMs: number, rounds: number): Promise<void> {
   await waitMs(1_000);
   const leader = await leaderOf(nodes);
   const memory = new MemoryTable([
-    ["an embedded runtime", runtime],
-    ["a server alone", alone.process.child],
+    ["embedded runtime", runtime],
+    ["single server", alone.process.child],
     ...nodes.map((node) => [node === leader ? "leader" : "follower", node.process.child] as const),
   ]);
   memory.note("idle");
@@ -158,8 +160,8 @@ async function measure(forMs: number, rounds: number): Promise<void> {
   await waitMs(restMs);
   memory.note(`${restMs / 1_000} s later`);
   printTable(
-    "Durable runs of one worker",
-    ["three nodes", "a server alone"],
+    "Worker throughput, durable runs/s",
+    ["three nodes", "single server"],
     [[show(median(rates.cluster)), show(median(rates.alone))]],
   );
   memory.print();
@@ -169,9 +171,7 @@ async function measure(forMs: number, rounds: number): Promise<void> {
   for (let kill = 0; kill < kills; kill += 1) times.push(await failover(nodes));
   for (const node of nodes) await node.kill();
   const [p50, p99] = [0.5, 0.99].map((share) => show(quantile(times, share)));
-  console.log(
-    `\nFrom the death of a leader to the next one that takes changes: p50 ${p50} ms, p99 ${p99} ms, ${kills} times.`,
-  );
+  console.log(`\nFailover after killing the leader: p50 ${p50} ms, p99 ${p99} ms (${kills} samples).`);
 }
 
 const [first, second, third] = process.argv.slice(2);

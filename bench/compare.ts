@@ -1,8 +1,9 @@
 /**
- * Compares this build with others: runs and jobs a second. The builds take turns, so a change of the machine's speed affects all of them.
- * `node dist/bench/compare.js [--seconds 20] [--load callbacks] <directory of a built clone> …`; the time is for each load.
+ * Compares this build's throughput with other builds. The builds are interleaved, so changes in machine speed affect them equally.
  *
- * A cold load gets a new process in each turn. A warm load keeps its process, and its turns are short, so its figures vary much less.
+ * Usage: `node dist/bench/compare.js [--seconds 20] [--load callbacks] <path to a built clone> …`. `--seconds` applies to each workload.
+ *
+ * A cold workload gets a new process for every sample. A warm one reuses its process and takes short samples, so it's much less noisy.
  */
 
 import { spawn } from "node:child_process";
@@ -25,7 +26,7 @@ const { values, positionals: others } = parseArgs({
 const program = fileURLToPath(new URL("./support/build-load.js", import.meta.url));
 const builds = [fileURLToPath(new URL("../..", import.meta.url)), ...others];
 
-/** A process with one load on one build. It stands still between its turns. */
+/** A process that runs one workload on one build. It blocks between samples. */
 interface Loaded {
   takeTurn(): Promise<Figures>;
   end(): Promise<unknown>;
@@ -37,7 +38,7 @@ async function start(build: string, load: string): Promise<Loaded> {
   const lines = createInterface(child.stdout)[Symbol.asyncIterator]();
   const nextLine = async (): Promise<string> => {
     const { done, value } = await lines.next();
-    if (done === true) throw new Error(`The load "${load}" has failed on ${build}`);
+    if (done === true) throw new Error(`Workload "${load}" failed on ${build}`);
     return value;
   };
   await nextLine();
@@ -53,14 +54,14 @@ async function start(build: string, load: string): Promise<Loaded> {
   };
 }
 
-/** The figures of each build, by round. */
+/** Returns results indexed by build, then by round. */
 async function measure(load: string): Promise<Figures[][]> {
   const kept: Loaded[] = [];
   if (warmLoads.includes(load)) for (const build of builds) kept.push(await start(build, load));
   const results = builds.map((): Figures[] => []);
   const untilMs = performance.now() + Number(values.seconds) * 1_000;
   for (let round = 0; performance.now() < untilMs; round++) {
-    // Each round begins with another build.
+    // Rotate which build goes first.
     for (let turn = round; turn < round + builds.length; turn++) {
       const at = turn % builds.length;
       const loaded = kept[at] ?? (await start(builds[at] ?? "", load));
@@ -72,7 +73,7 @@ async function measure(load: string): Promise<Figures[][]> {
   return results;
 }
 
-/** The median, and the range of the middle half. */
+/** Formats the median and the interquartile range. */
 function spread(figures: readonly number[], digits = 0): string {
   const [low, middle, high] = [0.25, 0.5, 0.75].map((share) => show(quantile(figures, share), digits));
   return `${middle} (${low} to ${high})`;
@@ -90,8 +91,8 @@ for (const load of values.load) {
     }),
   );
   printTable(
-    `${load}: medians of ${own.length} rounds, and the middle half`,
-    ["measured", "build", "a second", "processor µs each", "speed of this ÷ that"],
+    `${load}: median and interquartile range of ${own.length} rounds`,
+    ["metric", "build", "ops/s", "CPU µs/op", "speed, this ÷ that"],
     rows,
   );
 }

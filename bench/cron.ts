@@ -1,9 +1,10 @@
 /**
- * Due times per second, and memory per timer, beside croner and cron-parser. Run: `node --expose-gc dist/bench/cron.js`
+ * Compares cron evaluation speed and memory per timer with croner and cron-parser.
  *
- * All three answer the same questions in one process: the due time after each of a fixed series of instants
- * spread over 2026, for the same expression and zone. Printed are medians of several rounds. Memory is what the
- * heap grows by for 100,000 timers over 100 distinct expressions, the array that holds them included.
+ * Usage: `node --expose-gc dist/bench/cron.js`
+ *
+ * Each library computes the next due time after the same instants, for the same expression and time zone. Rates are medians of several
+ * rounds. Memory is heap growth for timers that share 100 distinct expressions, including the array that holds them.
  */
 
 import { CronExpressionParser } from "cron-parser";
@@ -26,7 +27,7 @@ const expressions = [
 
 const zones = systemZones();
 const zone = zones.get(zoneName);
-/** 1,024 instants over 2026, in no order, so that no cache of one month can help. */
+/** 1,024 instants spread over 2026, shuffled so that a per-month cache can't help. */
 const instants = Array.from({ length: 1024 }, (_, index) => Date.UTC(2026, 0, 1) + ((index * 389) % 1024) * 30_796_875);
 const dates = instants.map((instant) => new Date(instant));
 
@@ -53,19 +54,19 @@ function median(values: readonly number[]): number {
   return sorted[Math.floor(sorted.length / 2)] ?? Number.NaN;
 }
 
-/** Undefined when the peer does not know the grammar of `expression`. */
+/** Returns undefined if the library doesn't support the expression's syntax. */
 function rateOfPeer(make: () => Ask): number | undefined {
   try {
     return ratePerSecond(make());
   } catch {
-    // A peer that refuses the expression has no rate; the table shows a dash.
+    // The table shows a dash.
     return undefined;
   }
 }
 
 function printRates(): void {
   console.log(`next(), ${zoneName}, per second (median of ${rounds} rounds of ${roundMs} ms)`);
-  console.log(row("expression", "kron", "croner", "cron-parser", "kron walking on"));
+  console.log(row("expression", "kron", "croner", "cron-parser", "kron, in order"));
   for (const expression of expressions) {
     const cron = compileCron(expression, { zone });
     const kron = ratePerSecond((index) => cron.next(instants[index] ?? 0));
@@ -97,17 +98,17 @@ function printCost(): void {
       return performance.now() - startMs;
     },
   );
-  console.log(`\nfirst next() in a zone not seen before: ${median(perZoneMs).toFixed(2)} ms (median of 5 zones)`);
+  console.log(`\nfirst next() in a new time zone: ${median(perZoneMs).toFixed(2)} ms (median of 5 zones)`);
   const startMs = performance.now();
   for (let index = 0; index < 20_000; index += 1)
     compileCron(`${index % 60} ${index % 24} 1-15/2 */3 MON-FRI`, { zone });
   console.log(`compileCron(): ${rounded(20_000_000 / (performance.now() - startMs))} per second`);
   const count = compileCron("* * * * * *", { zone });
   const perCount = ratePerSecond(() => count.count(Date.UTC(2020, 0, 1), Date.UTC(2030, 0, 1)));
-  console.log(`count() over ten years of every second: ${(1e6 / perCount).toFixed(1)} µs`);
+  console.log(`count() of an every-second schedule over ten years: ${(1e6 / perCount).toFixed(1)} µs`);
 }
 
-/** Heap bytes that each of `timers` results of `make` adds; needs `--expose-gc` to be true. */
+/** Returns the heap bytes retained per result of `make`. Only accurate with `--expose-gc`. */
 function bytesEach(timers: number, make: (index: number) => unknown): number {
   globalThis.gc?.();
   const before = process.memoryUsage().heapUsed;
@@ -137,7 +138,7 @@ function printMemory(): void {
   console.log(`\nheap bytes per timer, 100 distinct expressions${note}`);
   console.log(`kron ${kron} (100,000 timers), croner ${croner} (1,000), cron-parser ${parser} (1,000)`);
   const alone = bytesEach(10_000, (index) => compileCron(hundred[index % 100] ?? "", { zone }));
-  console.log(`kron, each timer compiled for itself: ${alone} (10,000)`);
+  console.log(`kron, without sharing compiled expressions: ${alone} (10,000)`);
 }
 
 function row(...cells: readonly string[]): string {

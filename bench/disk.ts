@@ -1,7 +1,7 @@
 /**
- * The disk under a runtime that has been running for long: runs of 1,000 timers with the default retention, the size
- * of the directory as they pass, bytes written a run, and what checkpoints cost in runs a second.
- * `node dist/bench/disk.js [runs] [rounds]`
+ * Measures disk use over a long run with default retention: directory size, bytes written per run, and the throughput cost of checkpoints.
+ *
+ * Usage: `node dist/bench/disk.js [runs] [rounds]`
  */
 
 import { mkdtempSync, readdirSync, readFileSync, rmSync, statSync } from "node:fs";
@@ -12,7 +12,7 @@ import { median, printTable, show } from "./support/figures.ts";
 
 const runsWanted = Number(process.argv[2] ?? 10_000_000);
 const rounds = Number(process.argv[3] ?? 3);
-/** Timers whose directory is watched, and timers that keep the runtime busy. */
+/** `timers` is for the directory size measurement, and `busyTimers` for throughput. */
 const timers = 1_000;
 const busyTimers = [5_000, 20_000];
 const inFlight = 4_096;
@@ -26,7 +26,7 @@ interface Work {
   end(): Promise<void>;
 }
 
-/** Timers that are due again as soon as they may, which is 10 ms after their finish. */
+/** Starts a runtime whose timers are due again 10 ms after each run finishes. */
 async function begin(timers: number, options: KronOptions): Promise<Work> {
   const directory = mkdtempSync(join(tmpdir(), "kron-bench-"));
   const kron = new Kron({ dataDir: join(directory, "data"), concurrency: inFlight, ...options });
@@ -51,12 +51,12 @@ async function begin(timers: number, options: KronOptions): Promise<Work> {
 
 function directoryMb(path: string): number {
   let bytes = 0;
-  // A segment may be dropped between the two looks.
+  // A segment may be deleted between the listing and the stat.
   for (const name of readdirSync(path)) bytes += statSync(join(path, name), { throwIfNoEntry: false })?.size ?? 0;
   return bytes / 2 ** 20;
 }
 
-/** Bytes that this process had written to files, as the kernel counts them; none where it does not. */
+/** Returns the bytes this process has written according to the kernel, or NaN without /proc. */
 function writtenBytes(): number {
   try {
     const counted = /^wchar: (\d+)$/m.exec(readFileSync("/proc/self/io", "latin1"));
@@ -87,13 +87,12 @@ async function steadyState(): Promise<void> {
   }
   await work.end();
   console.log(`\n${show((runsWanted * 1_000) / (performance.now() - beganMs))} runs/s`);
-  printTable(`The directory under ${timers} timers`, ["runs", "directory MB", "bytes written a run"], rows);
+  printTable(`Data directory with ${timers} timers`, ["runs", "directory MB", "bytes written/run"], rows);
 }
 
-/** What one life of a busy runtime gave, in the seconds that were measured. */
 interface Rate {
   readonly perSecond: number;
-  /** Of all threads. Other work on the machine disturbs it less than the rate. */
+  /** Includes all threads. Less sensitive to background load than `perSecond`. */
   readonly cpuUsPerRun: number;
 }
 
@@ -111,7 +110,7 @@ async function rate(timers: number, options: KronOptions): Promise<Rate> {
   return { perSecond, cpuUsPerRun: (user + system) / runs };
 }
 
-/** Pairs, one of each kind in turn, so that whatever else the machine does meets both alike. */
+/** Alternates between checkpoints off and on, so background noise affects both equally. */
 async function rates(timers: number): Promise<void> {
   const on: Rate[] = [];
   const off: Rate[] = [];
@@ -133,9 +132,9 @@ async function rates(timers: number): Promise<void> {
     ];
   };
   printTable(
-    `${show(timers)} timers, checkpoints off and on (goal: 90 % of the runs)`,
-    ["", "off", "on", "on, of off", "median of pairs", "pairs"],
-    [row("runs/s", 0, ({ perSecond }) => perSecond), row("CPU µs a run", 2, ({ cpuUsPerRun }) => cpuUsPerRun)],
+    `Checkpoint overhead with ${show(timers)} timers (goal: 90 % of the throughput without checkpoints)`,
+    ["", "off", "on", "on ÷ off", "median of pairs", "range of pairs"],
+    [row("runs/s", 0, ({ perSecond }) => perSecond), row("CPU µs/run", 2, ({ cpuUsPerRun }) => cpuUsPerRun)],
   );
 }
 

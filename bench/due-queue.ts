@@ -1,7 +1,7 @@
 /**
- * What the due queue costs with many timers: `node dist/bench/due-queue.js [timers]` (default 1,000,000).
+ * Measures the due queue's memory use and nanoseconds per operation (median of five rounds).
  *
- * Prints nanoseconds an operation, the median of five rounds, and the memory of the arrays.
+ * Usage: `node dist/bench/due-queue.js [timers]` (default: 1,000,000)
  */
 
 import { DueQueue } from "../src/core/plan/due-queue.ts";
@@ -9,7 +9,7 @@ import { DueQueue } from "../src/core/plan/due-queue.ts";
 const timers = Number(process.argv[2] ?? 1_000_000);
 const rounds = 5;
 
-/** A small generator of uniform 32-bit numbers (xorshift), so that rounds are alike. */
+/** A seeded xorshift generator of 32-bit integers, which makes rounds repeatable. */
 function makeRandom(seed: number): () => number {
   let state = seed;
   return () => {
@@ -59,7 +59,7 @@ function bytesEach(): number {
   return (process.memoryUsage().arrayBuffers - before) / timers;
 }
 
-console.log(`${timers} timers, node ${process.version}, ${bytesEach().toFixed(1)} bytes a timer`);
+console.log(`${timers} timers, node ${process.version}, ${bytesEach().toFixed(1)} bytes per timer`);
 const all = Array.from({ length: rounds }, (_, index) => round(index + 1));
 for (const name of Object.keys(all[0] ?? {})) {
   console.log(`${name.padEnd(18)} ${median(all.map((one) => one[name] ?? Number.NaN)).toFixed(1)} ns`);

@@ -1,8 +1,9 @@
 /**
- * Timeliness: 10,000 timers due at one instant, 10,000 due within one second, and one timer on an idle process.
- * `node dist/bench/due.js [rounds]`
+ * Measures start latency for 10,000 timers due at the same instant, 10,000 due within one second, and a single timer in an idle process.
  *
- * The first burst of a process runs code that has never run before, so it is shown apart from the later ones.
+ * Usage: `node dist/bench/due.js [rounds]`
+ *
+ * The first burst in a process runs before the JIT has warmed up, so it's reported separately.
  */
 
 import { mkdtempSync, rmSync } from "node:fs";
@@ -24,7 +25,7 @@ interface Burst {
   readonly ranOnce: boolean;
 }
 
-/** Milliseconds from the due time to the callback, whose start is durable by then. */
+/** Measures from the due time until the callback is called, which includes syncing the start record. */
 async function measureBurst(kron: Kron, name: string, withinMs: number): Promise<Burst> {
   const startMs = Date.now() + 1_000;
   const lateness: number[] = [];
@@ -93,17 +94,17 @@ const single = await measureSingle(join(root, "single"));
 const floor = await floorLatenciesUs(root, 512, 2_000);
 rmSync(root, { recursive: true });
 printTable(
-  "10,000 timers due together, 10,000 slots",
-  ["", "start durable p50", "p99", "all finished", "each exactly once"],
+  "Start latency with 10,000 timers and 10,000 slots",
+  ["", "p50", "p99", "all finished", "each ran once"],
   [
-    row("at one instant, first burst of the process", [first]),
-    row("at one instant, later bursts", later),
+    row("same instant, first burst", [first]),
+    row("same instant, later bursts", later),
     row("within one second", spread),
   ],
 );
 printTable(
-  `One timer on an idle process, ${singles} times`,
-  ["start durable p50", "p99", "floor: write + fdatasync p50", "p99"],
+  `Start latency of one timer in an idle process, ${singles} samples`,
+  ["p50", "p99", "baseline: write + fdatasync p50", "p99"],
   [
     [
       `${show(quantile(single, 0.5), 1)} ms`,

@@ -1,7 +1,7 @@
 /**
- * What the ids of ended jobs cost: `node --expose-gc dist/bench/ended-ids.js [ids]` (default 1,000,000).
+ * Measures the tombstones of finished jobs: memory use, time per operation, and the time for a full pass.
  *
- * Prints their memory, the time of one operation, and that of the passes over all of them.
+ * Usage: `node --expose-gc dist/bench/ended-ids.js [ids]` (default: 1,000,000)
  */
 
 import { outcomeCode, Status } from "../src/core/model/outcome.ts";
@@ -13,7 +13,7 @@ const idOf = (n: number): string => `invoice:${n}`;
 
 async function usedBytes(): Promise<number> {
   globalThis.gc?.();
-  // The memory of arrays is freed a moment after the collection.
+  // Array buffers are freed shortly after the collection.
   await new Promise((resolve) => setTimeout(resolve, 100));
   globalThis.gc?.();
   const { heapUsed, arrayBuffers } = process.memoryUsage();
@@ -37,11 +37,11 @@ function printOnce(name: string, work: () => void): void {
   console.log(`${name.padEnd(18)} ${millisecondsOf(work).toFixed(1)} ms`);
 }
 
-console.log(`${count} ended ids, node ${process.version}`);
+console.log(`${count} tombstones, node ${process.version}`);
 const before = await usedBytes();
 const [status, lastOutcome] = [Status.COMPLETED, outcomeCode("SUCCEEDED")];
 const ends: NamedEnd[] = [];
-// The engine forgets a thousand timers at a time.
+// The engine evicts timers in batches of 1,000.
 printEach("add", (n) => {
   ends.push({ id: idOf(n), lastRow: n, status, lastOutcome, rowCount: 1, taskCheck: 0 });
   if (n % 1_000 === 0 || n === count) ids.add(ends.splice(0), "secret");
@@ -61,4 +61,4 @@ printOnce("load all", () =>
     for (const group of groups) take(...group);
   }),
 );
-printOnce("drop a thirtieth", () => ids.drop(count / 30, 0));
+printOnce("prune 1/30", () => ids.drop(count / 30, 0));

@@ -1,9 +1,10 @@
 /**
- * What the two profiles of a cluster cost and give: `node dist/bench/failover.js [times] [idle seconds] [profile]`.
+ * Compares the two cluster profiles, using three server processes on this machine.
  *
- * Three servers, each a process of its own on this machine, do nothing for a while, and are asked what processor time that took and how
- * often they woke up. Then their leader is killed, and frozen, which looks to the others as a machine that is gone does: how long
- * until another node takes changes?
+ * We measure CPU use and wake-ups while idle, then failover time after the leader is killed or suspended. To its peers, a suspended leader
+ * looks like a machine that has lost power.
+ *
+ * Usage: `node dist/bench/failover.js [samples] [idle seconds] [profile]`
  */
 
 import { readFileSync } from "node:fs";
@@ -17,9 +18,9 @@ import { printTable, quantile, show } from "./support/figures.ts";
 type Profile = "standard" | "edge";
 type Nodes = readonly ServerProcess[];
 
-/** Past what follows a start. */
+/** Long enough for startup activity to die down. */
 const settleMs = 5_000;
-/** A tick of the processor times in /proc (USER_HZ). */
+/** The unit of CPU times in /proc (USER_HZ). */
 const tickMs = 10;
 
 async function startNode(members: Nodes, profile: Profile): Promise<ServerProcess> {
@@ -35,7 +36,7 @@ async function startNode(members: Nodes, profile: Profile): Promise<ServerProces
   return node;
 }
 
-/** Processor time of a process in milliseconds, and how often its main thread went to sleep. */
+/** Returns a process's CPU time and its main thread's voluntary context switches. */
 function usage({ process }: ServerProcess): { readonly cpuMs: number; readonly sleeps: number } {
   const fields = readFileSync(`/proc/${process.child.pid}/stat`, "utf8").split(") ")[1]?.split(" ") ?? [];
   const status = readFileSync(`/proc/${process.child.pid}/status`, "utf8");
@@ -45,7 +46,7 @@ function usage({ process }: ServerProcess): { readonly cpuMs: number; readonly s
   };
 }
 
-/** Percent of a processor and wake-ups a second, of the leader and of the followers. */
+/** Returns CPU use and wake-ups per second for each node, leader first. */
 async function idle(nodes: Nodes, forMs: number): Promise<string[]> {
   const leader = await leaderOf(nodes);
   const inOrder = [leader, ...nodes.filter((node) => node !== leader)];
@@ -59,7 +60,7 @@ async function idle(nodes: Nodes, forMs: number): Promise<string[]> {
   });
 }
 
-/** Milliseconds from the loss of the leader until another node takes changes; all are there again then. */
+/** Returns the milliseconds from losing the leader until another node accepts writes. Restores the cluster before returning. */
 async function lose(nodes: Nodes, how: "killed" | "frozen"): Promise<number> {
   const leader = await leaderOf(nodes);
   const others = nodes.filter((node) => node !== leader);
@@ -73,7 +74,7 @@ async function lose(nodes: Nodes, how: "killed" | "frozen"): Promise<number> {
   await until(async () => {
     const seen = await nodesOf(next);
     return (seen.length === nodes.length && seen.every(({ health }) => health === "ok")) || undefined;
-  }, "all are well");
+  }, "all nodes are healthy");
   return tookMs;
 }
 
@@ -93,10 +94,6 @@ for (const profile of ["standard", "edge"] as const) {
   }
   for (const node of nodes) await node.kill();
 }
-printTable(
-  "Nodes without work: of one processor, and wake-ups",
-  ["profile", "leader", "follower", "follower"],
-  idleRows,
-);
-printTable(`Until another node takes changes, ${times} times`, ["profile", "leader", "p50", "p99"], lossRows);
+printTable("Idle nodes: CPU use and wake-ups", ["profile", "leader", "follower", "follower"], idleRows);
+printTable(`Failover time, ${times} samples`, ["profile", "leader", "p50", "p99"], lossRows);
 process.exit(0);

@@ -1,6 +1,8 @@
 /**
- * Reading history: the last 10 rows of a timer with 1,000,000 recorded runs, in the runtime and by the command line,
- * beside a timer with ten. `node dist/bench/history.js [runs]`
+ * Measures reading a timer's last 10 history entries through the API and the CLI. It compares a timer that has 1,000,000 runs with one that
+ * has 10.
+ *
+ * Usage: `node dist/bench/history.js [runs]`
  */
 
 import { execFileSync } from "node:child_process";
@@ -15,7 +17,7 @@ const runs = Number(process.argv[2] ?? 1_000_000);
 const inFlight = 4_000;
 const looks = 1_000;
 
-/** Microseconds of each of so many looks at the newest ten rows. */
+/** Returns the latency of each query in microseconds. */
 async function look(kron: Kron, id: string): Promise<number[]> {
   const tooksUs: number[] = [];
   while (tooksUs.length < looks) {
@@ -67,4 +69,4 @@ const rows = timers.map(([id, count], at) => {
   return [show(count), show(median(tookUs)), show(quantile(tookUs, 0.99)), show(median(commands))];
 });
 rmSync(directory, { recursive: true });
-printTable("The last 10 rows of a timer's history", ["rows", "p50 µs", "p99 µs", "`kron timer history` ms"], rows);
+printTable("Reading a timer's last 10 history entries", ["rows", "p50 µs", "p99 µs", "`kron timer history` ms"], rows);

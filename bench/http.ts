@@ -1,8 +1,10 @@
 /**
- * A server over HTTP beside a bare handler of the same framework: `node dist/bench/http.js [seconds]`.
+ * Compares the HTTP server with a bare Fastify handler. Each runs in its own process, and their rounds are interleaved.
  *
- * Both are processes of their own, and take turns. The bare handler reads the same bodies as JSON and answers with JSON, and does
- * nothing else: no token, no schema, no timers, no disk. Changes of the server are durable, on the audit log's disk too.
+ * The bare handler only parses the JSON body and responds with JSON. The server also authenticates, validates, and syncs both the journal
+ * and the audit log.
+ *
+ * Usage: `node dist/bench/http.js [seconds]`
  */
 
 import { type ChildProcess, spawn } from "node:child_process";
@@ -41,7 +43,7 @@ async function bare(): Promise<void> {
   console.log(`:${(app.server.address() as { port: number }).port}`);
 }
 
-/** How often `work` is done in a second by `callers` connections, each of which does it again and again. */
+/** Calls `work` in a loop on each of `callers` connections. Returns the operations completed per second. */
 async function rate(
   port: number,
   work: (connection: RawConnection, caller: number) => Promise<number>,
@@ -69,7 +71,7 @@ async function create(connection: RawConnection): Promise<number> {
   return 1;
 }
 
-/** Polls for up to `batch` runs and completes them; the number of runs. */
+/** Polls for up to `batch` runs, completes them, and returns how many there were. */
 async function cycle(connection: RawConnection, caller: number): Promise<number> {
   const worker = { worker_id: `w${caller}` };
   const body = JSON.stringify({ ...worker, tasks: ["busy"], max: batch, wait_ms: 1_000 });
@@ -86,7 +88,7 @@ interface Claimed {
   readonly due_at: string;
 }
 
-/** Milliseconds from when a run is due to when the worker that waits for it has it. */
+/** Returns the delay, in milliseconds, from each run's due time until a polling worker receives it. */
 async function lateness(port: number, count: number): Promise<number[]> {
   const [worker, client] = [await RawConnection.open(port, token), await RawConnection.open(port, token)];
   const late: number[] = [];
@@ -105,7 +107,7 @@ async function lateness(port: number, count: number): Promise<number[]> {
   return late;
 }
 
-/** A figure that the server tells of its process. */
+/** Reads one of the server's Prometheus metrics. */
 async function figure(
   port: number,
   name: "process_resident_memory_bytes" | "process_cpu_seconds_total",
@@ -119,7 +121,7 @@ interface Cost {
   readonly cpuUs: number;
 }
 
-/** `rate` of a server, and the microseconds of the processor that each thing took there. */
+/** Like `rate`, but also returns the server's CPU time per operation. */
 async function costed(port: number, work: typeof cycle): Promise<Cost> {
   const before = await figure(port, "process_cpu_seconds_total");
   const startMs = performance.now();
@@ -169,16 +171,18 @@ async function measure(): Promise<void> {
   ];
   printTable(
     `${callers} connections`,
-    ["what", "per second", "goal", "CPU of the server, µs each"],
+    ["operation", "per second", "goal", "server CPU, µs/op"],
     [
       ["requests to a bare handler", show(median(made.floor)), "", ""],
       row("timers created", made.server),
-      row(`runs claimed and completed, ${batch} at a time`, cycles, "5,000"),
+      row(`runs claimed and completed, in batches of ${batch}`, cycles, "5,000"),
     ],
   );
   const percentiles = [0.5, 0.99].map((share) => show(quantile(late, share), 1));
-  console.log(`\nFrom due to the waiting worker: p50 ${percentiles[0]} ms, p99 ${percentiles[1]} ms (goal: 20 ms).`);
-  console.log(`A worker that waits takes ${kilobytes} KB of the server's memory (${waitingWorkers} at a time).`);
+  console.log(
+    `\nDelivery latency to a polling worker: p50 ${percentiles[0]} ms, p99 ${percentiles[1]} ms (goal: 20 ms).`,
+  );
+  console.log(`Server memory per idle worker: ${kilobytes} KB (with ${waitingWorkers} workers).`);
 }
 
 await (process.argv[2] === "bare" ? bare() : measure());

@@ -1,6 +1,7 @@
 /**
- * What an idle runtime costs: CPU and wake-ups with 10,000 timers, and resident memory beside bare Node with
- * 10 timers. `node dist/bench/idle.js [seconds] [rounds]`
+ * Measures an idle runtime: CPU use and wake-ups with 10,000 timers, and RSS over bare Node.js with 10.
+ *
+ * Usage: `node dist/bench/idle.js [seconds] [rounds]`
  */
 
 import { execFileSync } from "node:child_process";
@@ -18,7 +19,7 @@ interface Idle {
   readonly rssMb: number;
 }
 
-/** Runs in a process of its own: `timers` timers due in hours, watched for `seconds`. */
+/** Runs in a child process. Schedules timers that aren't due for hours, then measures for `seconds`. */
 async function idle(directory: string, timers: number, seconds: number): Promise<Idle> {
   const clock = systemClock();
   let wakeUps = 0;
@@ -41,7 +42,7 @@ async function idle(directory: string, timers: number, seconds: number): Promise
   const scheduled = [];
   for (let i = 0; i < timers; i++) scheduled.push(kron.schedule(`timer-${i}`, { every: "5h" }, () => undefined));
   await Promise.all(scheduled);
-  // Past the grace for orphans and the start's own wake-ups.
+  // Wait out the orphan check and other startup wake-ups.
   await wait(6_000);
   wakeUps = 0;
   const before = process.cpuUsage();
@@ -88,7 +89,7 @@ async function main(): Promise<void> {
   const rss = median(small.map((one) => one.rssMb));
   printTable(
     "Resident memory, 10 timers",
-    ["Kron", "bare Node", "more"],
+    ["Kron", "bare Node.js", "overhead"],
     [[`${show(rss, 1)} MB`, `${show(median(bare), 1)} MB`, `${show(rss - median(bare), 1)} MB`]],
   );
 }

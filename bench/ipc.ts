@@ -1,9 +1,11 @@
 /**
- * Requests over the socket against the floor of the same kind of socket: `node dist/bench/ipc.js [seconds]`.
+ * Compares IPC calls with a raw echo over the same kind of socket.
  *
- * The server runs in a process of its own and answers with what it was asked. "echo" is a process that writes back
- * the bytes it gets: the same frames, of the same size, neither checked nor decoded, sent by a client that batches
- * as ours does. The two take turns, so that both meet the same machine; figures are medians of five rounds.
+ * The server runs in its own process and returns each request's parameters. The baseline, "echo", is a process that writes back the same
+ * frames without validating or decoding them, for a client that batches writes as ours does. Rounds are interleaved, and results are
+ * medians of five.
+ *
+ * Usage: `node dist/bench/ipc.js [seconds]`
  */
 
 import { type ChildProcess, spawn } from "node:child_process";
@@ -66,7 +68,7 @@ async function child(role: "serve" | "echo", directory: string): Promise<ChildPr
   return started;
 }
 
-/** Requests a second with `inFlight` callers, each of which asks again when it has its answer. */
+/** Returns requests per second, with `inFlight` callers each making calls back to back. */
 async function pipelined(client: IpcClient, method: string, forMs: number): Promise<number> {
   const endMs = performance.now() + forMs;
   let answers = 0;
@@ -109,14 +111,16 @@ async function linkMessages(client: IpcClient, forMs: number): Promise<number> {
   });
 }
 
-/** The frame of one request, as the client builds it. */
+/** Builds a request frame the way the client does. */
 function requestFrame(): Uint8Array {
   const writer = new FrameWriter();
   writer.frame(FRAME_KIND.request, 1, 0, ["echo", 30_000, params], 1 << 20);
   return new Uint8Array(writer.take() ?? new Uint8Array(0));
 }
 
-/** The same over the echo: `count` frames in flight, answered frames of a turn sent again at its end. */
+/**
+ * The echo equivalent of `pipelined`. Keeps `count` frames in flight, resending the echoed ones at the end of each event loop iteration.
+ */
 function echoed(socket: Socket, frame: Uint8Array, count: number, forMs: number): Promise<number> {
   const many = Buffer.concat(Array.from({ length: count }, () => frame));
   const startMs = performance.now();
@@ -171,7 +175,7 @@ async function measure(directory: string, forMs: number): Promise<void> {
   const waits = { calls: [] as number[], echo: [] as number[] };
   await pipelined(client, "echo", 500);
   for (let round = 0; round < rounds; round += 1) {
-    // A socket of its own each time: echoes that were under way at the end of a round belong to no other.
+    // Use a new socket, so that frames still in flight from the last round aren't counted.
     const many = await echoSocket(directory);
     rates.echo.push(await echoed(many, frame, inFlight, forMs));
     many.destroy();
@@ -190,20 +194,24 @@ async function measure(directory: string, forMs: number): Promise<void> {
     `${show((100 * median(values)) / floor)} %`,
   ];
   printTable(
-    `${inFlight} in flight, ${frame.length} bytes a frame`,
-    ["what", "per second", "of the echo"],
+    `Throughput with ${inFlight} in flight, ${frame.length} bytes per frame`,
+    ["operation", "per second", "vs. echo"],
     [
-      row("echo of the frames", rates.echo),
-      row("calls, answered at once", rates.calls),
-      row("calls, answered by a promise", rates.later),
-      row("messages of a link", rates.link),
+      row("raw echo", rates.echo),
+      row("calls, synchronous handler", rates.calls),
+      row("calls, async handler", rates.later),
+      row("link messages", rates.link),
     ],
   );
   const wait = (name: string, values: readonly number[]): string[] => [
     name,
     ...[0.5, 0.99].map((share) => show(quantile(values, share))),
   ];
-  printTable("One at a time, µs", ["what", "p50", "p99"], [wait("echo", waits.echo), wait("call", waits.calls)]);
+  printTable(
+    "Latency of sequential calls, µs",
+    ["operation", "p50", "p99"],
+    [wait("echo", waits.echo), wait("call", waits.calls)],
+  );
   await client.close();
 }
 

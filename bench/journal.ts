@@ -1,16 +1,16 @@
 /**
- * The journal against the floor of its own disk, in one run. "disk" is a bare loop of `write` and `fdatasync` of
- * bytes that are there already, as many as the journal writes for a batch, into a preallocated file. "floor" is
- * the same loop when the callers' entries are first made and packed by msgpackr, with nothing else done to them:
- * what a log must do that is content with that. The journal adds checks, checksums, order, segments, the sidecar
- * and callbacks, and earns some of it back by packing plain entries itself.
+ * Compares journal throughput with two baselines on the same disk:
  *
- *     node dist/bench/journal.js [directory]        default: .bench in the working directory
+ * - "disk" is a bare loop of `write` and `fdatasync` on a preallocated file, writing as many bytes as the journal would for each batch.
+ * - "baseline" also builds the entries and encodes them with msgpackr, which is the least that any log must do.
  *
- * Callers are in a closed loop: each proposes again when its entry is committed. "single" is an entry of one
- * record per caller; "gathered" puts the callers' records into entries of up to 64, as an engine does that
- * collects a turn's changes. Figures are medians; the floor and the journal take turns, so that both meet
- * the same disk. Ends with replay, in records a second.
+ * The journal adds validation, checksums, ordering, segments, the sync marker, and callbacks.
+ *
+ *   node dist/bench/journal.js [directory]        default: .bench in the working directory
+ *
+ * Callers run in a closed loop, each proposing again as soon as its entry commits. "single" uses one entry per record. "batched" groups up
+ * to 64 records per entry, like the engine, which batches each event loop iteration. Rounds are interleaved, and results are medians. The
+ * last measurement is replay speed.
  */
 
 import { randomFillSync } from "node:crypto";
@@ -54,7 +54,7 @@ function entryOf(first: number, count: number): Entry {
   return entry;
 }
 
-/** Bytes on disk of one batch of `callers` records. */
+/** Returns the size on disk of a batch of `callers` records. */
 function batchBytes(callers: number, perEntry: number): number {
   let bytes = 0;
   for (let left = callers; left > 0; left -= perEntry) {
@@ -64,7 +64,7 @@ function batchBytes(callers: number, perEntry: number): number {
   return Math.ceil(bytes / 512) * 512;
 }
 
-/** Records a second of the bare loop; `isPacking` makes and packs the entries of every batch. */
+/** Returns the bare loop's records per second. With `isPacking`, it also builds and encodes each batch's entries. */
 async function runFloor(callers: number, perEntry: number, isPacking: boolean): Promise<number> {
   const file = openSync(join(root, "floor"), "r+");
   const bytes = randomFillSync(Buffer.alloc(batchBytes(callers, perEntry)));
@@ -110,7 +110,7 @@ function open(directory: string): Promise<OpenedJournal> {
   );
 }
 
-/** Records a second of the journal, with `callers` always waiting or proposing. */
+/** Returns the journal's records per second, with `callers` records always in flight. */
 async function runJournal(callers: number, perEntry: number): Promise<number> {
   const directory = join(root, "journal");
   rmSync(directory, { recursive: true, force: true });
@@ -149,7 +149,7 @@ async function runJournal(callers: number, perEntry: number): Promise<number> {
   return committed / seconds;
 }
 
-/** Records a second when a journal of a million records is read back. */
+/** Returns records per second when replaying a journal of a million records. */
 async function runReplay(perEntry: number): Promise<number> {
   const directory = join(root, "journal");
   rmSync(directory, { recursive: true, force: true });
@@ -196,10 +196,10 @@ mkdirSync(root, { recursive: true });
 closeSync(openFilled(join(root, "floor"), floorFileBytes));
 
 console.log(`node ${process.version}, medians of ${rounds} runs of ${runMs} ms, records/s`);
-console.log("entries   callers        disk       floor     journal   of disk  of floor");
+console.log("entries   callers        disk    baseline     journal  vs. disk  vs. base");
 for (const [name, perEntry] of [
   ["single", 1],
-  ["gathered", entryRecordsMax],
+  ["batched", entryRecordsMax],
 ] as const) {
   for (const callers of callerCounts) {
     const disks: number[] = [];
@@ -219,6 +219,6 @@ for (const [name, perEntry] of [
 for (const perEntry of [1, entryRecordsMax]) {
   const runs: number[] = [];
   for (let round = 0; round < rounds; round += 1) runs.push(await runReplay(perEntry));
-  console.log(`replay, ${String(perEntry).padStart(2)} a frame ${perSecond(median(runs))}`);
+  console.log(`replay, ${String(perEntry).padStart(2)} per frame ${perSecond(median(runs))}`);
 }
 rmSync(root, { recursive: true, force: true });

@@ -1,8 +1,10 @@
 /**
- * What kept runs cost: space on the disk, the time and memory of a start, and searches. The runs are real jobs of 20 tasks over 29 days of a
- * virtual clock, with a payload of some 200 bytes and the tag of one of 50,000 customers; 1 % die. A new process measures.
+ * Measures the cost of a large history: disk space, startup time, memory, and search latency.
  *
- * `node dist/bench/kept-runs.js [runs …]`, default 1,000,000 and 10,000,000. The second needs 2 GB in the folder for temporary files.
+ * The history comes from real jobs for 20 tasks, spread over 29 days of virtual time. Each job has a payload of about 200 bytes and is
+ * tagged with one of 50,000 customers, and 1% of them fail. A fresh process takes the measurements.
+ *
+ * Usage: `node dist/bench/kept-runs.js [runs …]`. The defaults are 1,000,000 and 10,000,000, which needs 2 GB of temporary space.
  */
 
 import { execFileSync } from "node:child_process";
@@ -24,11 +26,11 @@ const words = "order invoice refund welcome reminder shipped delayed account pas
 const silent = (): void => undefined;
 const options = { history: { size: 2 ** 34 }, logger: { debug: silent, info: silent, warn: silent, error: silent } };
 
-/** What the measuring process prints. */
+/** The child process's output. */
 interface Measured {
   readonly startMs: number;
   readonly memoryBytes: number;
-  /** By question: the milliseconds of each look. */
+  /** Latencies in milliseconds, by query name. */
   readonly searches: Readonly<Record<string, number[]>>;
   readonly longestPauseMs: number;
 }
@@ -49,7 +51,7 @@ async function fill(dataDir: string, runs: number): Promise<void> {
   const kron = new Kron({ ...options, dataDir, clock, durability: "everysec", concurrency: jobsAtOnce });
   for (let task = 0; task < 20; task++) {
     kron.task<{ fails: boolean }>(`task-${task}`, { retry: false }, ({ payload }) => {
-      if (payload.fails) throw new Error("The mail server refused the address");
+      if (payload.fails) throw new Error("The mail server rejected the address");
     });
   }
   await kron.start();
@@ -66,9 +68,9 @@ async function measure(dataDir: string, runs: number): Promise<Measured> {
   await kron.start();
   const startMs = performance.now() - beganMs;
   const questions: Readonly<Record<string, () => SearchQuery>> = {
-    "failures of the last day": () => ({ outcome: "DEAD", since: "24h" }),
-    "a tag": () => ({ tags: [`customer:${draw(customers)}`] }),
-    "an id": () => ({ id: `job-${draw(runs)}` }),
+    "failures in the last day": () => ({ outcome: "DEAD", since: "24h" }),
+    "by tag": () => ({ tags: [`customer:${draw(customers)}`] }),
+    "by ID": () => ({ id: `job-${draw(runs)}` }),
   };
   const pauses = monitorEventLoopDelay({ resolution: 1 });
   pauses.enable();
@@ -82,11 +84,11 @@ async function measure(dataDir: string, runs: number): Promise<Measured> {
       tooksMs.push(performance.now() - askedMs);
       await new Promise((resolve) => setTimeout(resolve, 1));
     }
-    if (found === 0) throw new Error(`Expected to find ${name}`);
+    if (found === 0) throw new Error(`No results for the query "${name}"`);
     searches[name] = tooksMs;
   }
   pauses.disable();
-  // Buffers are freed after a collection.
+  // Buffers are only freed some time after a collection.
   for (let left = 3; left > 0; left--) await new Promise((resolve) => setTimeout(resolve, 50, globalThis.gc?.()));
   const { heapUsed, arrayBuffers } = process.memoryUsage();
   await kron.shutdown();
@@ -123,9 +125,9 @@ async function report(counts: readonly number[]): Promise<void> {
       rmSync(directory, { recursive: true });
     }
   }
-  const columns = ["runs", "history MB", "bytes a run", "directory MB", "start ms", "memory MB", "longest pause ms"];
-  printTable("Kept runs; memory and pauses are those of the searching process", columns, costs);
-  printTable("A page of up to 100", ["runs", "search for", "first ms", "p50 ms", "p99 ms"], searches);
+  const columns = ["runs", "history MB", "bytes/run", "directory MB", "start ms", "memory MB", "longest stall ms"];
+  printTable("Large history (memory and stalls are measured in the process that searches)", columns, costs);
+  printTable("Search latency, up to 100 results", ["runs", "query", "first ms", "p50 ms", "p99 ms"], searches);
 }
 
 const [first, dataDir = "", runs] = process.argv.slice(2);

@@ -1,8 +1,9 @@
 /**
- * Resident memory with many timers, ids of 20 characters, 100 distinct schedules, no callbacks; and the pause of a
- * full garbage collection. Every figure comes from a process of its own, which opens a directory that another one
- * wrote. The floor: as many ids in a plain Map, to a number and to a small object.
- * `node dist/bench/memory.js [timers] [rounds]` (all of 10,000, 100,000 and 1,000,000 by default)
+ * Measures RSS and the full GC pause with many timers (20-character IDs, 100 distinct schedules, no callbacks). Each measurement comes from
+ * a fresh process that opens a directory written by another. The baselines are plain Maps from the same IDs to a number, and to a small
+ * object.
+ *
+ * Usage: `node dist/bench/memory.js [timers] [rounds]` (default: 10,000, 100,000, and 1,000,000 timers)
  */
 
 import { execFileSync } from "node:child_process";
@@ -17,19 +18,19 @@ const schedules = 100;
 const callers = 4_096;
 const jobsMax = 1_000;
 
-/** What a child tells: bytes resident after the garbage is gone, how long one more collection then took, and the start of Kron before. */
+/** A child's report: RSS after garbage collection, the duration of one more collection, and Kron's startup time. */
 interface Held {
   readonly rssBytes: number;
   readonly gcMs: number;
   readonly startMs?: number;
 }
 
-/** The timers of a directory: due in days, the same after one run each, or jobs that wait for a process with their task. */
+/** What a directory contains: timers due in a few days, the same after one run each, or jobs waiting for a handler. */
 type Kind = "fresh" | "ran" | "jobs";
 
 const titles: Readonly<Record<Kind, string>> = {
   fresh: "Kron",
-  ran: "Kron, each has run once",
+  ran: "Kron, after one run each",
   jobs: "Kron, waiting jobs with payloads",
 };
 
@@ -37,7 +38,7 @@ function idOf(timer: number): string {
   return `customer-${String(timer).padStart(11, "0")}`;
 }
 
-/** Does `work` for all timers, as many at a time as make a good batch. */
+/** Calls `work` for every timer, with enough concurrency to fill write batches. */
 async function forAll(timers: number, work: (timer: number) => Promise<unknown>): Promise<void> {
   let next = 0;
   const caller = async (): Promise<void> => {
@@ -49,7 +50,7 @@ async function forAll(timers: number, work: (timer: number) => Promise<unknown>)
   await Promise.all(Array.from({ length: callers }, caller));
 }
 
-/** Leaves a directory of `timers` timers. */
+/** Creates a data directory with `timers` timers. */
 async function write(directory: string, timers: number, kind: Kind): Promise<void> {
   const kron = new Kron({ dataDir: directory, concurrency: callers, durability: "everysec" });
   await kron.start();
@@ -69,7 +70,7 @@ async function write(directory: string, timers: number, kind: Kind): Promise<voi
   if (kind === "ran") {
     await forAll(timers, async (timer) => {
       await kron.trigger(idOf(timer));
-      // What is triggered waits for a slot, and only so many may.
+      // Throttle, because only a limited number of triggered runs may wait for a slot.
       while (timer - ran > callers) await wait(1);
     });
     while ((await kron.runtime()).running + (await kron.runtime()).waiting > 0) await wait(10);
@@ -78,8 +79,8 @@ async function write(directory: string, timers: number, kind: Kind): Promise<voi
 }
 
 /**
- * Opens the directory, and goes on holding it while it is measured. Jobs that are due find their places within seconds, and V8 returns the
- * memory that this has taken when the process has been idle for half a minute.
+ * Starts Kron on the directory, and measures after `idleMs`. Due jobs are queued within seconds of startup, but V8 only releases the memory
+ * that took after about 30 idle seconds.
  */
 async function load(directory: string, idleMs: number): Promise<Held> {
   const kron = new Kron({ dataDir: directory, orphanAfter: 0 });
@@ -110,7 +111,7 @@ function plainTimer(timer: number): object {
 }
 
 async function settled(): Promise<Held> {
-  // Twice and with a pause, as buffers are given back to the system in the background.
+  // Collect twice with a pause, because buffers are returned to the OS in the background.
   for (let i = 0; i < 2; i++) {
     collect();
     await wait(500);
@@ -122,7 +123,7 @@ async function settled(): Promise<Held> {
 
 function collect(): void {
   const { gc } = globalThis as { gc?: () => void };
-  if (gc === undefined) throw new Error("Expected to run with --expose-gc");
+  if (gc === undefined) throw new Error("Run this with --expose-gc");
   gc();
 }
 
@@ -136,7 +137,7 @@ function inChild(...args: readonly string[]): Held {
   return JSON.parse(output) as Held;
 }
 
-/** As long as it holds nothing it is bare Node, with the modules of this file. */
+/** The child process's entry point. With an unknown `what`, it measures just Node.js and this file's imports. */
 async function beChild(what = "", timersOrDirectory = "", timers = "", kind = "fresh"): Promise<Held> {
   switch (what) {
     case "write":
@@ -200,26 +201,26 @@ function main(): void {
       rmSync(directory, { recursive: true });
     }
     row(
-      "Map to a number",
+      "Map of numbers",
       times(() => inChild("numbers", String(timers))),
       modules,
     );
     row(
-      "Map to an object",
+      "Map of objects",
       times(() => inChild("objects", String(timers))),
       modules,
     );
   }
   rmSync(root, { recursive: true });
-  const beside = `bare Node ${megabytes(bare)}, Kron's modules ${megabytes(modules)}, an idle Kron ${megabytes(idle)}`;
+  const beside = `bare Node.js ${megabytes(bare)}, with Kron's modules ${megabytes(modules)}, idle Kron ${megabytes(idle)}`;
   printTable(
     `Resident memory (${beside})`,
     [
       "timers",
-      "held as",
+      "stored in",
       "RSS",
-      "a timer, above bare Node",
-      "a timer, above the same without timers",
+      "per timer, over bare Node.js",
+      "per timer, over the same process without timers",
       "full GC",
       "start",
     ],

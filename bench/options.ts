@@ -1,4 +1,4 @@
-/** What reading a timer's options costs: `node dist/bench/options.js`. Prints nanoseconds a call, the best of five rounds. */
+/** Measures option parsing in nanoseconds per call (best of five rounds). Usage: `node dist/bench/options.js` */
 
 import { checkPayload } from "../src/core/model/payload.ts";
 import { parseScheduleOptions, type ScheduleOptions } from "../src/core/options/options.ts";

@@ -1,11 +1,11 @@
 /**
- * One-off jobs with a payload, which is what people use a queue for, on Kron and on the queues that Node.js has: `npm run bench:peers`.
+ * `npm run bench:peers`: compares Kron with other Node.js job queues on one-time jobs with a payload.
  *
- *     node dist/bench/peers.js [jobs] [rounds] [jobs at a time, such as 64,4096]
+ *   node dist/bench/peers.js [jobs] [rounds] [concurrency levels, such as 64,4096]
  *
- * Starts Redis and PostgreSQL by itself, and installs the peers' packages into a temporary folder. The peers take turns,
- * so that all are measured on the same machine in the same state. Redis is measured twice: as it is usually set up it
- * can lose the last second; with `always` it promises what Kron and PostgreSQL do.
+ * This starts Redis and PostgreSQL, and installs the other queues in a temporary directory. Rounds are interleaved, so every queue sees the
+ * same conditions. Redis is measured twice: with the common `everysec` setting, which can lose the last second of writes, and with
+ * `always`, which matches the durability of Kron and PostgreSQL.
  */
 
 import { execFileSync } from "node:child_process";
@@ -48,7 +48,7 @@ const contestants = concurrencies.flatMap((concurrency) =>
 
 let measured = 0;
 
-/** Runs one measurement in a process of its own. */
+/** Runs one measurement in a fresh process. */
 function measure<T>(scenario: string, jobs: number, { peer, redisPort, concurrency }: (typeof contestants)[number]): T {
   measured += 1;
   const own = join(directory, `${measured}`);
@@ -72,8 +72,8 @@ try {
     }
   }
   printTable(
-    `${show(jobs)} one-off jobs with a payload, and ${show(jobsAtOnce)} due at one instant; medians of ${rounds} rounds`,
-    ["", "at a time", "both a second", "handed over alone", "carried out alone", "begun late, p50", "begun late, p99"],
+    `${show(jobs)} jobs with a payload, and ${show(jobsAtOnce)} due at the same instant; medians of ${rounds} rounds`,
+    ["", "concurrency", "end to end/s", "enqueued/s", "processed/s", "start delay p50", "start delay p99"],
     contestants.map(({ title, concurrency, flow, throughput, lateness }) => [
       title,
       show(concurrency),

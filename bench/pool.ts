@@ -1,7 +1,8 @@
 /**
- * Durable runs of a module that does nothing: in one thread of this process, in one thread of a host, beside
- * a bare echo of as many bytes over a Unix socket, as a host has one; and how soon a module begins when nothing else is
- * going on. `node dist/bench/pool.js [seconds] [rounds]`
+ * Measures durable runs of a no-op module, on one worker thread in this process and on one in a host process. The baseline is a raw echo
+ * over a Unix socket, like the one a host uses. Also measures dispatch latency in an idle runtime.
+ *
+ * Usage: `node dist/bench/pool.js [seconds] [rounds]`
  */
 
 import { type ChildProcess, spawn } from "node:child_process";
@@ -15,14 +16,14 @@ import { median, printTable, quantile, show } from "./support/figures.ts";
 const seconds = Number(process.argv[2] ?? 3);
 const rounds = Number(process.argv[3] ?? 3);
 const inFlight = 4_096;
-/** Timers that are always due. */
+/** The timers are always due. */
 const timerCounts = [5_000, 20_000];
 const tries = 200;
-/** About the bytes of a run between runtime and host: its order and its end. */
+/** Roughly what a runtime and a host exchange per run: the attempt and its result. */
 const bytesPerRun = 200;
 
 const directory = mkdtempSync(join(tmpdir(), "kron-bench-"));
-/** The module adds a byte to this file for each `runsPerByte` runs. Listening to each run would cost as much as the run. */
+/** The module appends a byte to this file every `runsPerByte` runs. An event listener would cost as much as the run itself. */
 const countPath = join(directory, "count");
 const runsPerByte = 256;
 writeFileSync(countPath, "");
@@ -36,7 +37,7 @@ writeFileSync(
 );
 writeFileSync(join(directory, "clock.mjs"), "export default () => Number(process.hrtime.bigint()) / 1e6;\n");
 
-/** Where the module runs; undefined: a callback, for comparison. */
+/** Where the module runs. Undefined runs a callback instead, for comparison. */
 type Isolate = "thread" | "process" | undefined;
 
 let directories = 0;
@@ -54,14 +55,14 @@ async function withKron<T>(concurrency: number, body: (kron: Kron) => Promise<T>
   }
 }
 
-/** What a round showed: runs per second, and CPU time a run took here and in the host, in microseconds. */
+/** One round's throughput, and the CPU time per run in this process and in the host. */
 interface Rate {
   readonly runsPerSecond: number;
   readonly ownUs: number;
   readonly hostUs: number;
 }
 
-/** With as many in flight as may be. */
+/** Measures throughput with every slot busy. */
 function rate(isolate: Isolate, timers: number): Promise<Rate> {
   return withKron(inFlight, async (kron) => {
     let calls = 0;
@@ -85,7 +86,7 @@ function rate(isolate: Isolate, timers: number): Promise<Rate> {
   });
 }
 
-/** The host of the module, which tells its process id through another export. */
+/** Gets the host's PID by running the module's `pid` export. */
 async function hostPid(kron: Kron): Promise<number> {
   await kron.schedule("pid", { after: 0, module: "none.mjs", export: "pid", isolate: "process" });
   for (;;) {
@@ -95,14 +96,14 @@ async function hostPid(kron: Kron): Promise<number> {
   }
 }
 
-/** CPU time of another process so far, in microseconds; 0 where it cannot be told. */
+/** Returns another process's CPU time in microseconds, or 0 if it's unavailable. */
 function cpuUs(pid: number | undefined): number {
   if (pid === undefined || process.platform !== "linux") return 0;
   const fields = readFileSync(`/proc/${pid}/stat`, "utf8").split(") ")[1]?.split(" ") ?? [];
   return (Number(fields[11]) + Number(fields[12])) * 10_000;
 }
 
-/** Milliseconds from the start of an attempt, durable, to the first line of its module, one at a time. */
+/** Returns the milliseconds from each attempt's durable start until the module's function is called. Attempts run sequentially. */
 function dispatchMs(isolate: "thread" | "process"): Promise<number[]> {
   return withKron(1, async (kron) => {
     const delays: number[] = [];
@@ -120,7 +121,7 @@ function dispatchMs(isolate: "thread" | "process"): Promise<number[]> {
       await kron.trigger("timer");
       await end;
       const [entry] = await kron.history("timer", { limit: 1 });
-      // The first runs wait for the thread to be there and the module to be loaded.
+      // Skip the first runs, which include starting the thread and loading the module.
       if (n >= 10) delays.push(Number(entry?.result) - startedMs);
       await wait(10);
     }
@@ -130,7 +131,7 @@ function dispatchMs(isolate: "thread" | "process"): Promise<number[]> {
 
 const echoScript = "require('node:net').createServer((s) => s.pipe(s)).listen(process.argv[1])";
 
-/** Runs' worth of bytes per second through a process that only sends back what it gets, as many in flight. */
+/** Returns the equivalent runs per second through an echo process, with the same amount of data in flight. */
 async function echo(): Promise<number> {
   directories += 1;
   const path = join(directory, `echo-${directories}`);
@@ -163,7 +164,7 @@ async function connected(path: string, child: ChildProcess): Promise<Socket> {
     if (isThere) return socket;
     await wait(20);
   }
-  throw new Error("The echo did not start");
+  throw new Error("The echo server failed to start");
 }
 
 function wait(ms: number): Promise<void> {
@@ -182,14 +183,14 @@ const echoes: number[] = [];
 for (let round = 0; round < rounds; round++) echoes.push(await echo());
 const rateRows: string[][] = [];
 for (const timers of timerCounts) {
-  rateRows.push(await medianRow("a callback", undefined, timers));
-  rateRows.push(await medianRow("one thread of the process", "thread", timers));
-  rateRows.push(await medianRow("one thread of a host", "process", timers));
+  rateRows.push(await medianRow("callback", undefined, timers));
+  rateRows.push(await medianRow("thread in this process", "thread", timers));
+  rateRows.push(await medianRow("thread in a host process", "process", timers));
 }
-rateRows.push([`echo of ${bytesPerRun} bytes a run over a Unix socket`, "", show(median(echoes)), "", ""]);
+rateRows.push([`Unix socket echo, ${bytesPerRun} bytes/run`, "", show(median(echoes)), "", ""]);
 printTable(
-  `Durable runs of a module that does nothing, ${show(inFlight)} in flight`,
-  ["executed in", "timers", "runs/s", "CPU here, µs a run", "CPU in the host, µs a run"],
+  `Durable runs of a no-op module, ${show(inFlight)} in flight`,
+  ["runs in", "timers", "runs/s", "runtime CPU, µs/run", "host CPU, µs/run"],
   rateRows,
 );
 const rows: string[][] = [];
@@ -197,5 +198,5 @@ for (const isolate of ["thread", "process"] as const) {
   const delays = await dispatchMs(isolate);
   rows.push([isolate, `${show(quantile(delays, 0.5), 2)} ms`, `${show(quantile(delays, 0.99), 2)} ms`]);
 }
-printTable("From the durable start to the module, one at a time", ["isolate", "p50", "p99"], rows);
+printTable("Dispatch latency, from the durable start to the module", ["isolate", "p50", "p99"], rows);
 rmSync(directory, { recursive: true });

@@ -1,8 +1,8 @@
 /**
- * What the core of Raft costs by itself: `node dist/bench/raft-core.js [seconds a row]` (default 2).
+ * Measures the Raft core in isolation. Three nodes in one process exchange messages directly and store entries in memory, with no disk,
+ * sockets, or encoding. A step is one node handling one message. Rates are per second of CPU time.
  *
- * Three nodes in one process hand their messages to each other at once, over storage in memory: no disk, no sockets, nothing
- * encoded. A step is one message heard by one node, with all that it makes the node do. Rates are per second of processor time.
+ * Usage: `node dist/bench/raft-core.js [seconds per row]` (default: 2)
  */
 
 import { NO_MEMBERS } from "../src/raft/core/membership.ts";
@@ -15,7 +15,7 @@ import { printTable, show } from "./support/figures.ts";
 const forMs = Number(process.argv[2] ?? 2) * 1_000;
 const voters = [1, 2, 3];
 const payload = new Uint8Array(100);
-/** How many entries a log keeps, so that memory does not grow with speed. */
+/** Logs are compacted at this interval, so a faster run doesn't use more memory. */
 const keptEntries = 100_000;
 
 interface Member {
@@ -30,7 +30,7 @@ function makeGroup(): Member[] {
   });
 }
 
-/** Lets all nodes work until none has anything to do, and gives the number of steps. */
+/** Runs all nodes until they're idle, and returns the number of steps. */
 function settle(members: readonly Member[]): number {
   let steps = 0;
   for (let isBusy = true; isBusy; ) {
@@ -54,7 +54,7 @@ function deliver(members: readonly Member[], messages: readonly Message[]): void
   for (const message of messages) members[message.to - 1]?.node.step(message);
 }
 
-/** Entries and steps per second with `batch` entries proposed at a time. */
+/** Returns entries and steps per second when proposing `batch` entries per call. */
 function measure(batch: number): readonly [entries: number, steps: number] {
   const members = makeGroup();
   members[0]?.node.campaign();
@@ -89,4 +89,4 @@ const rows = [1, 10, 100, 1_000].map((batch) => {
   const [entries, steps] = measure(batch);
   return [show(batch), show(entries), show(steps)];
 });
-printTable("Three nodes in one process, 100 bytes an entry", ["entries a proposal", "entries/s", "steps/s"], rows);
+printTable("Three nodes in one process, 100 bytes per entry", ["entries/proposal", "entries/s", "steps/s"], rows);

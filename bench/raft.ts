@@ -1,9 +1,9 @@
 /**
- * Three nodes, each a process with a journal of its own, on this machine: entries a second when callers keep many on their way,
- * and how long one takes, beside the same appends to a journal alone in the same run. All three sync to one disk, which real nodes
- * do not, and share its processors; so one entry is timed on disks of their own as well, whose syncs are waited for, not made.
+ * Compares the throughput and commit latency of a three-process Raft log with a standalone journal.
  *
- *     node dist/bench/raft.js [directory]        default: .bench in the working directory
+ * Unlike real nodes, these share one disk and the CPUs. To approximate separate disks, we also measure latency with simulated syncs.
+ *
+ *   node dist/bench/raft.js [directory]        default: .bench in the working directory
  */
 
 import { rmSync } from "node:fs";
@@ -16,13 +16,13 @@ import { type Counter, entryOf, ThreeNodes, TimedLog } from "./support/raft-node
 const rounds = 3;
 const runMs = 1_000;
 const callerCounts = [16, 256, 4_096];
-/** Single entries go in short turns, so that whatever else the machine does is shared by all that is compared. */
+/** Latency is measured in short interleaved rounds, so background noise affects every variant equally. */
 const turns = 15;
 const turnCount = 60;
-/** What a sync takes on disks of boards and small computers, in milliseconds. */
+/** Typical sync times on boards and small computers. */
 const ownSyncMs = [1, 3, 10];
 
-/** Entries a second with `callers` entries always on their way. */
+/** Returns entries per second with `callers` entries always in flight. */
 async function throughput(log: Log, sink: Counter, callers: number): Promise<number> {
   let number = 0;
   let committed = 0;
@@ -41,7 +41,7 @@ async function throughput(log: Log, sink: Counter, callers: number): Promise<num
 
 async function compareThroughput(nodes: ThreeNodes, alone: TimedLog): Promise<void> {
   const perSecond = (value: number): string => show(value).padStart(9);
-  console.log("entries a second   3 nodes  journal alone  processor time an entry, all nodes");
+  console.log("entries/s          3 nodes   journal only  CPU per entry, all nodes");
   for (const callers of callerCounts) {
     const [three, one]: [number[], number[]] = [[], []];
     const costs: number[] = [];
@@ -57,7 +57,7 @@ async function compareThroughput(nodes: ThreeNodes, alone: TimedLog): Promise<vo
   }
 }
 
-/** The median time that `append` takes, in milliseconds, with nothing else under way. */
+/** Returns the median latency of sequential calls to `append`, in milliseconds. */
 async function latency(append: () => Promise<void>): Promise<number> {
   const times: number[] = [];
   for (let count = 0; count < turnCount; count += 1) {
@@ -68,14 +68,14 @@ async function latency(append: () => Promise<void>): Promise<number> {
   return median(times);
 }
 
-/** One entry at a time by each of `ways`, in turn: how long it takes, and how many times as long as the last of them. */
+/** Prints each variant's latency, and its ratio to the last variant. */
 async function compareLatency(ways: Record<string, () => Promise<void>>): Promise<void> {
   const names = Object.keys(ways);
   const times: number[][] = names.map(() => []);
   for (let turn = 0; turn <= turns; turn += 1) {
     for (const [place, append] of Object.values(ways).entries()) {
       const took = await latency(append);
-      // The first turn warms up.
+      // The first round is a warm-up.
       if (turn > 0) times[place]?.push(took);
     }
   }
@@ -93,19 +93,19 @@ async function main(): Promise<void> {
   const alone = await TimedLog.alone(join(root, "alone"));
   await compareThroughput(nodes, alone);
   const bare = await BareReplication.open(join(root, "bare"));
-  console.log("\none entry at a time, p50, all on this disk");
+  console.log("\ncommit latency p50, shared disk");
   await compareLatency({
     "three nodes": () => nodes.leader.commitOne(),
     "three bare processes": () => bare.append(),
-    "journal alone": () => alone.commitOne(),
+    "journal only": () => alone.commitOne(),
   });
   bare.close();
   nodes.close();
   for (const syncMs of ownSyncMs) {
     const apart = await ThreeNodes.start(join(root, `nodes-${syncMs}`), syncMs);
     const own = await TimedLog.alone(join(root, `alone-${syncMs}`), syncMs);
-    console.log(`one entry at a time, p50, each on a disk of its own that syncs in ${syncMs} ms`);
-    await compareLatency({ "three nodes": () => apart.leader.commitOne(), "journal alone": () => own.commitOne() });
+    console.log(`commit latency p50, separate disks with a simulated ${syncMs} ms sync`);
+    await compareLatency({ "three nodes": () => apart.leader.commitOne(), "journal only": () => own.commitOne() });
     apart.close();
   }
   process.exit(0);

@@ -1,6 +1,8 @@
 /**
- * Durable runs: no-op callbacks with durability `always`, timers kept always due, 1, 64 and 4,096 in flight,
- * beside the floor of the same records a run. `node dist/bench/runs.js [seconds] [rounds]`
+ * Measures the throughput of no-op callbacks with `durability: "always"`, at 1, 64, and 4,096 runs in flight. The timers are always due.
+ * The baseline is a bare log that writes the same number of records per run.
+ *
+ * Usage: `node dist/bench/runs.js [seconds] [rounds]`
  */
 
 import { mkdtempSync, rmSync } from "node:fs";
@@ -18,7 +20,7 @@ const rounds = Number(process.argv[3] ?? 3);
 interface Result {
   readonly runsPerSecond: number;
   readonly bytesPerRun: number;
-  /** Two records a run: the same bytes written bare, and each record packed on its own first. */
+  /** Two baselines at two records per run: writing just the bytes, and encoding each record first. */
   readonly diskRunsPerSecond: number;
   readonly floorRunsPerSecond: number;
   readonly cycleP50Us: number;
@@ -48,7 +50,7 @@ async function measure(inFlight: number): Promise<Result> {
   const bytesPerRun = (written.bytes - bytesBefore) / runs;
   const cycles = inFlight === 1 ? await cycleUs(kron) : [];
   await kron.shutdown({ drain: 1_000 });
-  // A batch holds the starts of one half and the ends of the other half of what is in flight.
+  // Each batch holds the starts of half the runs in flight and the results of the other half.
   const batchBytes = Math.max(64, Math.round((bytesPerRun / 2) * inFlight));
   const floor = await floorLatenciesUs(directory, batchBytes, 1_000);
   const floorRunsPerSecond = (await appendFloor(directory, inFlight, 1_000)) / 2;
@@ -64,7 +66,10 @@ async function measure(inFlight: number): Promise<Result> {
   };
 }
 
-/** Microseconds from one durable finish to the next with one in flight: the start record, the callback, the finish record. */
+/**
+ * Returns the microseconds between consecutive durable results with one run in flight. That covers the start record, the callback, and the
+ * result record.
+ */
 async function cycleUs(kron: Kron): Promise<number[]> {
   const cycles: number[] = [];
   let last = 0;
@@ -79,7 +84,7 @@ async function cycleUs(kron: Kron): Promise<number[]> {
   return cycles;
 }
 
-/** The real disk, with what is written of batches added up; preparing segments ahead writes zeros and is left out. */
+/** Wraps the real disk to count the bytes of journal batches. Skips the zeros written to preallocate segments. */
 function counting(written: { bytes: number }): Disk {
   return {
     ...nodeDisk,
@@ -118,11 +123,11 @@ printTable(
   [
     "in flight",
     "runs/s",
-    "bare bytes runs/s",
-    "floor runs/s (as many callers of a bare log)",
-    "of the floor",
+    "raw writes, runs/s",
+    "baseline (bare log), runs/s",
+    "vs. baseline",
     "bytes/run",
-    "p50 start to durable finish (× write + fdatasync)",
+    "p50 from start to durable result (× write + fdatasync)",
   ],
   rows,
 );

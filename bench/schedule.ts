@@ -1,6 +1,7 @@
 /**
- * Durable `schedule()` of new timers, 1, 256 and 4,096 calls in flight.
- * `node dist/bench/schedule.js [timers] [rounds]`
+ * Measures the throughput of creating timers with `schedule()`, at 1, 256, and 4,096 calls in flight.
+ *
+ * Usage: `node dist/bench/schedule.js [timers] [rounds]`
  */
 
 import { mkdtempSync, rmSync } from "node:fs";
@@ -14,7 +15,7 @@ const timers = Number(process.argv[2] ?? 200_000);
 const rounds = Number(process.argv[3] ?? 5);
 const callback = (): void => undefined;
 
-/** Calls settled per second, with `inFlight` callers that each await their last call before the next. */
+/** Returns calls per second, with `inFlight` callers each making calls back to back. */
 async function measure(inFlight: number, count: number, directory: string): Promise<number> {
   const kron = new Kron({ dataDir: join(directory, `data-${inFlight}-${Math.random()}`) });
   await kron.start();
@@ -44,6 +45,6 @@ for (const inFlight of [1, 256, 4_096]) {
 rmSync(directory, { recursive: true });
 printTable(
   "Durable schedule() of new timers",
-  ["in flight", "calls/s", "floor: write + fdatasync of the same records/s"],
+  ["in flight", "calls/s", "baseline (write + fdatasync), records/s"],
   rows,
 );

@@ -1,7 +1,8 @@
 /**
- * Snapshots of 10,000, 100,000 and 1,000,000 timers: cold start of a process, the longest stall of the event loop while
- * a checkpoint is written, and the replay of a long tail. Ids of 20 characters, 100 distinct schedules.
- * `node dist/bench/snapshot.js [rounds]`
+ * Measures snapshots of 10,000, 100,000, and 1,000,000 timers: cold start time, the longest event loop stall during a checkpoint, and
+ * replay of a long journal tail. The timers have 20-character IDs and share a small set of schedules.
+ *
+ * Usage: `node dist/bench/snapshot.js [rounds]`
  */
 
 import { execFileSync } from "node:child_process";
@@ -12,19 +13,19 @@ import { fileURLToPath } from "node:url";
 import { crc32 } from "node:zlib";
 import { median, printTable, show } from "./support/figures.ts";
 
-/** What ships, by a name that the compiler does not follow: its declarations are built later. */
+/** We measure the bundled package. The `string` type stops the compiler from resolving its declarations, which are built later. */
 const shipped: string = "kron-scheduler";
 const { Kron } = (await import(shipped)) as typeof import("../src/index.ts");
 
 const sizes = [10_000, 100_000, 1_000_000];
-/** Of all timers, how many change before a checkpoint, in percent. */
+/** The percentage of timers to change before each checkpoint. */
 const dirtyPercents = [0, 0.1, 1, 10, 100];
 const tailRecords = 1_000_000;
 const inFlight = 10_000;
 
 type Figures = Readonly<Record<string, number>>;
 
-/** No checkpoint comes by itself: those that are measured are asked for. */
+/** Disables automatic checkpoints. */
 const byHand = { checkpoint: { records: 2 ** 40, size: 2 ** 40, every: "30d" } } as const;
 
 function idOf(index: number): string {
@@ -42,7 +43,7 @@ async function scheduleAll(kron: InstanceType<typeof Kron>, count: number): Prom
   await Promise.all(pending);
 }
 
-/** Makes a directory with `count` timers, closed in good order, so that a snapshot holds them all. */
+/** Creates a directory with `count` timers. The clean shutdown puts them all in a snapshot. */
 async function build(dataDir: string, count: number): Promise<Figures> {
   const kron = new Kron({ dataDir, ...byHand });
   await kron.start();
@@ -52,7 +53,7 @@ async function build(dataDir: string, count: number): Promise<Figures> {
   return { shutdownMs: performance.now() - beganMs };
 }
 
-/** A tail of records behind a snapshot: runs of 1,000 timers, and an end without a checkpoint. */
+/** Writes a snapshot of 1,000 timers, appends `records` run records, and exits without a checkpoint. */
 async function buildTail(dataDir: string, records: number): Promise<Figures> {
   const kron = new Kron({ dataDir, concurrency: 1_000, ...byHand });
   await kron.start();
@@ -65,7 +66,7 @@ async function buildTail(dataDir: string, records: number): Promise<Figures> {
   process.exit(0);
 }
 
-/** From the start of the process to a runtime that has started. */
+/** Measures from process start until `start()` resolves. */
 async function start(dataDir: string): Promise<Figures> {
   const kron = new Kron({ dataDir, ...byHand });
   await kron.start();
@@ -73,7 +74,7 @@ async function start(dataDir: string): Promise<Figures> {
   return { startMs, timers: (await kron.runtime()).timers, rssMb: process.memoryUsage().rss / 2 ** 20 };
 }
 
-/** The longest stall while a checkpoint is written of which `percent` of the timers have changed. */
+/** Measures the duration and longest stall of a checkpoint, for each of `dirtyPercents`. */
 async function stall(dataDir: string, count: number): Promise<Figures> {
   const kron = new Kron({ dataDir, ...byHand });
   await kron.start();
@@ -95,7 +96,7 @@ async function stall(dataDir: string, count: number): Promise<Figures> {
 
 let paused = new Set<number>();
 
-/** Changes `changed` timers, spread evenly at random over all. */
+/** Toggles `changed` timers, chosen uniformly at random. */
 async function pauseOrResume(kron: InstanceType<typeof Kron>, count: number, changed: number): Promise<void> {
   const wanted = new Set<number>();
   if (changed === count) for (let i = 0; i < count; i++) wanted.add(i);
@@ -132,13 +133,13 @@ function turn(): Promise<void> {
   return new Promise((resolve) => setImmediate(resolve));
 }
 
-/** Lets what is left of earlier work, garbage above all, pass. */
+/** Collects garbage and lets earlier work finish, so it doesn't skew the next measurement. */
 async function quiet(): Promise<void> {
   globalThis.gc?.();
   for (let i = 0; i < 20; i++) await turn();
 }
 
-/** The floor of a cold start: Node itself, and a read of the files with a checksum over them. */
+/** The cold start baseline: starting Node.js, then reading and checksumming the snapshot files. */
 async function floor(dataDir: string): Promise<Figures> {
   const { readFileSync } = await import("node:fs");
   const nodeMs = performance.now();
@@ -203,8 +204,8 @@ function main(rounds: number): void {
   const headings = [
     "timers",
     "cold start ms",
-    "bare Node ms",
-    "Node + read ms",
+    "bare Node.js ms",
+    "Node.js + read ms",
     "RSS MB",
     "snapshot MB",
     "shutdown ms",
@@ -225,7 +226,7 @@ function printTail(rounds: number): void {
     return { startMs, withoutMs };
   });
   printTable(
-    "Cold start with a tail of records behind the snapshot",
+    "Cold start with a journal tail to replay",
     ["records", "cold start ms", "without the tail ms"],
     [[show(tailRecords), show(medianOf(runs, "startMs")), show(medianOf(runs, "withoutMs"))]],
   );

@@ -1,6 +1,8 @@
 /**
- * Compares this build with others: the start of a small application, and its memory. Each start is a new process, the builds in turn.
- * `node dist/bench/start.js [--rounds 31] <directory of a built clone> …`
+ * Compares a small app's startup time and memory use between this build and others. Each start is a new process, and the builds are
+ * interleaved.
+ *
+ * Usage: `node dist/bench/start.js [--rounds 31] <path to a built clone> …`
  */
 
 import { execFileSync } from "node:child_process";
@@ -11,7 +13,7 @@ import { fileURLToPath, pathToFileURL } from "node:url";
 import { parseArgs } from "node:util";
 import { median, printTable, show } from "./support/figures.ts";
 
-/** Twenty timers, half of them with a cron expression. The time counts from the start of the process. */
+/** An app with 20 timers, half of them cron. Its startup time is measured from process start. */
 const application = `
   const { Kron } = await import(process.argv[1]);
   const kron = new Kron({ dataDir: process.argv[2] });
@@ -28,7 +30,7 @@ const application = `
 
 type Start = readonly [startMs: number, memoryMb: number];
 
-/** Node would read a file of certificates first. That takes long, and would hide a difference. */
+/** Loading extra certificates is slow enough to mask a difference between builds. */
 const env = { ...process.env, NODE_EXTRA_CA_CERTS: undefined };
 
 function start(build: string, dataDir: string): Start {
@@ -44,7 +46,7 @@ const { values, positionals: others } = parseArgs({
 const builds = [fileURLToPath(new URL("../..", import.meta.url)), ...others];
 const results = builds.map(() => ({ first: [] as Start[], later: [] as Start[] }));
 for (let round = 0; round < Number(values.rounds); round++) {
-  // Each round begins with another build.
+  // Rotate which build goes first.
   for (let turn = round; turn < round + builds.length; turn++) {
     const index = turn % builds.length;
     const directory = mkdtempSync(join(tmpdir(), "kron-bench-"));
@@ -64,7 +66,7 @@ const rows = (["first", "later"] as const).flatMap((kind) =>
   }),
 );
 printTable(
-  `Builds in turn, medians of ${values.rounds} rounds`,
+  `Startup, medians of ${values.rounds} rounds`,
   ["start", "build", "ms", "this ÷ that", "memory MB", "this ÷ that"],
   rows,
 );

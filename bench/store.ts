@@ -1,11 +1,11 @@
 /**
- * What a store in PostgreSQL gives and takes: `npm run bench:store -- [rounds] [runs]`.
+ * Benchmarks Kron on PostgreSQL: `npm run bench:store -- [rounds] [runs]`.
  *
- * - Runs a second with 1, 64 and 4,096 jobs under way, beside Graphile Worker and pg-boss on the same server, in turns.
- * - How long no run begins after the process that runs the timers was killed.
- * - The size of the database while `runs` jobs are carried out.
+ * - Throughput with 1, 64, and 4,096 jobs in flight, interleaved with Graphile Worker and pg-boss on the same server.
+ * - Failover time: how long no run starts after the leader is killed.
+ * - Database growth over `runs` jobs.
  *
- * Starts PostgreSQL by itself, and installs the packages of the peers into a temporary folder.
+ * This starts PostgreSQL, and installs the other queues in a temporary directory.
  */
 
 import { type ChildProcess, execFileSync, spawn } from "node:child_process";
@@ -33,12 +33,12 @@ const contestants = {
   "pg-boss": "pg-boss",
 };
 const takeOvers = 4 * rounds;
-/** More than the timers of a replica. */
+/** Must exceed a replica's number of timers. */
 const runsSeen = 200;
 const batchJobs = 1_000;
 const sizeSteps = 10;
 
-/** Runs a second, in a process of its own. */
+/** Measures runs per second in a fresh process. */
 function flowOf(peer: string, jobs: number, postgresUrl: string, packages: string): number {
   const directory = mkdtempSync(join(tmpdir(), "kron-bench-"));
   const setting: Setting = { jobs, concurrency: jobs, directory, packages, redisPort: 0, postgresUrl };
@@ -63,8 +63,8 @@ async function measureFlow(url: string): Promise<void> {
     }
   }
   printTable(
-    `Runs a second on one PostgreSQL, each with a job of its own; medians of ${rounds} rounds`,
-    ["", ...underWay.map((jobs) => `${show(jobs)} under way`)],
+    `End-to-end jobs/s on PostgreSQL; medians of ${rounds} rounds`,
+    ["", ...underWay.map((jobs) => `${show(jobs)} in flight`)],
     Object.entries(contestants).map(([title, peer]) => [
       title,
       ...underWay.map((jobs) => show(median(figures.get(`${peer} ${jobs}`) ?? []))),
@@ -74,7 +74,7 @@ async function measureFlow(url: string): Promise<void> {
 
 interface Replica {
   readonly process: ChildProcess;
-  /** When its runs began. */
+  /** The start time of each run. */
   readonly begunMs: number[];
 }
 
@@ -87,7 +87,7 @@ async function startReplica(url: string): Promise<Replica> {
     if (line === "ready") isReady = true;
     else begunMs.push(Number(line));
   });
-  await until(() => isReady, "the application is ready");
+  await until(() => isReady, "the app is ready");
   return { process: child, begunMs };
 }
 
@@ -97,21 +97,21 @@ async function measureTakeOver(url: string): Promise<void> {
   for (let time = 0; time < takeOvers; time += 1) {
     const next = await startReplica(url);
     const before = owner.begunMs.length;
-    await until(() => owner.begunMs.length > before, "the owner runs timers");
+    await until(() => owner.begunMs.length > before, "the leader is running timers");
     const exited = once(owner.process, "exit");
     const killedMs = Date.now();
     owner.process.kill("SIGKILL");
     await exited;
     const later = (): number[] => next.begunMs.filter((atMs) => atMs >= killedMs);
-    await until(() => later().length > runsSeen, "the other application runs timers");
-    // The owner may have sent it runs just before.
+    await until(() => later().length > runsSeen, "the successor is running timers");
+    // Take the longest gap rather than the first, because the old leader may have dispatched runs just before it died.
     pausesMs.push(Math.max(...later().map((atMs, at, all) => atMs - (all[at - 1] ?? killedMs))));
     owner = next;
   }
   owner.process.kill("SIGKILL");
   const figures = [0.5, 0.9, 1].map((share) => `${show(quantile(pausesMs, share))} ms`);
   printTable(
-    `Time without a run after \`kill -9\` of the owner, ${takeOvers} times`,
+    `Failover time after \`kill -9\` of the leader, ${takeOvers} samples`,
     ["p50", "p90", "longest"],
     [figures],
   );
@@ -141,7 +141,7 @@ async function measureSize(url: string): Promise<void> {
   }
   await kron.shutdown();
   await database.close();
-  printTable("Growth of the database", ["runs", "size"], rows);
+  printTable("Database growth", ["runs", "size"], rows);
 }
 
 const server = await PostgresServer.start();

@@ -1,8 +1,11 @@
 /**
- * What the live view costs: the time to its first screen, its CPU while 10,000 runs go by a second, with the overview and
- * with 100,000 timers listed, and what a runtime at full speed gets done with one attached and without, in turns.
- * `node dist/bench/tui.js [seconds, 0 for the pairs alone] [pairs]`; needs tmux. The first screen comes first, beside bare Node in
- * a terminal; the rest takes two minutes.
+ * Measures the terminal UI:
+ *
+ * - Time to first render, compared with bare Node.js in a terminal.
+ * - CPU use of each view, with 101,000 timers and 10,000 runs per second.
+ * - A saturated runtime's throughput with and without the UI attached.
+ *
+ * Usage: `node dist/bench/tui.js [seconds] [pairs]`. Pass 0 seconds to run only the last part. Needs tmux, and takes about two minutes.
  */
 
 import { type ChildProcess, spawn } from "node:child_process";
@@ -16,16 +19,16 @@ import { Kron } from "../src/index.ts";
 import { hasTmux, Terminal } from "../test/tui/tmux.ts";
 import { median, printTable, quantile, show } from "./support/figures.ts";
 
-/** Clock ticks a second of proc(5). */
+/** The unit of CPU times in /proc (USER_HZ). */
 const ticksPerSecond = 100;
 const silent = (): void => undefined;
 const logger = { debug: silent, info: silent, warn: silent, error: silent };
 
 const wait = (ms: number): Promise<void> => new Promise((resolve) => setTimeout(resolve, ms));
 
-/** A runtime in a process of its own that says how many runs it has done when it is asked. */
+/** Runs in a child process. Prints its run count, time, and CPU time for each line on stdin. */
 async function runtime(directory: string, timers: number, everyMs: number, idle: number): Promise<void> {
-  // A checkpoint every two seconds or so would fall into some slices and not into others.
+  // Disable checkpoints. They would happen about every two seconds, and skew some samples but not others.
   const checkpoint = { records: 2 ** 40, size: 2 ** 40, every: "30d" } as const;
   const kron = new Kron({ dataDir: directory, logger, concurrency: 4_096, durability: "everysec", checkpoint });
   let count = 0;
@@ -46,14 +49,14 @@ async function runtime(directory: string, timers: number, everyMs: number, idle:
   process.stdout.write("ready\n");
 }
 
-/** What a runtime has done over some seconds. */
+/** A runtime's throughput over one sample. */
 interface Pace {
   readonly runsPerSecond: number;
-  /** Of a processor, for each run. */
+  /** CPU time. */
   readonly microsecondsPerRun: number;
 }
 
-/** Such a process. */
+/** Controls a child process that runs `runtime`. */
 class Busy {
   readonly #child: ChildProcess;
   readonly #lines: AsyncIterator<string>;
@@ -64,7 +67,7 @@ class Busy {
       stdio: ["pipe", "pipe", "inherit"],
     });
     const { stdout } = this.#child;
-    if (stdout === null) throw new Error("Expected a pipe");
+    if (stdout === null) throw new Error("The child process has no stdout");
     this.#lines = createInterface(stdout)[Symbol.asyncIterator]();
   }
 
@@ -72,7 +75,7 @@ class Busy {
     await this.#lines.next();
   }
 
-  /** How it gets on over so many seconds. */
+  /** Measures throughput for `seconds`. */
   async pace(seconds: number): Promise<Pace> {
     const [before, fromMs, fromUs] = await this.#count();
     await wait(seconds * 1_000);
@@ -94,14 +97,14 @@ class Busy {
   }
 }
 
-/** Seconds of CPU that a process has used. */
+/** Returns a process's total CPU time. */
 function cpuSeconds(pid: number): number {
   const stat = readFileSync(`/proc/${pid}/stat`, "latin1");
   const fields = stat.slice(stat.lastIndexOf(")") + 2).split(" ");
   return (Number(fields[11]) + Number(fields[12])) / ticksPerSecond;
 }
 
-/** From the start of a terminal, a shell and a program to these words on the screen. */
+/** Returns the time from launching a terminal, shell, and program until `words` appears on screen. */
 async function firstScreenMs(words: string, args: readonly string[], program?: readonly string[]): Promise<number> {
   const startMs = performance.now();
   const terminal = new Terminal(args, { columns: 160, rows: 50, ...(program && { program }) });
@@ -129,8 +132,8 @@ async function steady(directory: string, seconds: number): Promise<void> {
     first.push(await firstScreenMs("in flight", ["tui", "--data-dir", directory]));
   }
   printTable(
-    "First screen beside 101,000 timers",
-    ["bare Node, ms", "kron top, ms"],
+    "Time to first render with 101,000 timers",
+    ["bare Node.js, ms", "kron tui, ms"],
     [[bare, first].map((ms) => show(median(ms)))],
   );
   const terminal = new Terminal(["tui", "--data-dir", directory], { columns: 160, rows: 50 });
@@ -151,10 +154,12 @@ async function steady(directory: string, seconds: number): Promise<void> {
   }
   terminal.close();
   await busy.end();
-  printTable("The live view beside 101,000 timers, 10,000 runs/s asked for", ["what", "figure", "beside"], rows);
+  printTable("Terminal UI with 101,000 timers and a target of 10,000 runs/s", ["metric", "value", "throughput"], rows);
 }
 
-/** Attached and alone in turns; each turn is compared with the mean of those around it, as the machine is not the same all the time. */
+/**
+ * Alternates between attached and detached. Machine speed drifts, so each attached sample is compared with the mean of its two neighbors.
+ */
 async function pairs(directory: string, seconds: number, count: number): Promise<void> {
   const busy = new Busy(directory, 20_000, 10, 0);
   await busy.ready();
@@ -182,9 +187,9 @@ async function pairs(directory: string, seconds: number, count: number): Promise
     ...[0.5, 0.25, 0.75].map((share) => show(quantile(ratios, share), 3)),
   ];
   printTable(
-    `A runtime at full speed (${show(median(rates))} runs/s), with the live view attached beside alone, ${count} pairs of ${seconds} s`,
-    ["attached / alone", "median", "lower quarter", "upper quarter"],
-    [row("runs/s", rateRatios), row("processor time a run", costRatios)],
+    `Saturated runtime (${show(median(rates))} runs/s) with and without the terminal UI, ${count} pairs of ${seconds} s`,
+    ["attached ÷ detached", "median", "p25", "p75"],
+    [row("runs/s", rateRatios), row("CPU/run", costRatios)],
   );
 }
 

@@ -1,11 +1,12 @@
 /**
- * What the dashboard costs with very many timers and runs: the first view of each screen in Chromium, its first answer and later ones, the
- * longest turn of the runtime meanwhile, and what a runtime at full speed gets done with an open screen and without, in turns.
+ * Measures the dashboard with a very large dataset: each screen's first render in Chromium, query latency, the longest event loop stall,
+ * and a saturated runtime's throughput with and without a screen open.
  *
- * `node dist/bench/ui.js [timers] [runs] [pairs] [directory]`; 1,000,000 and 10,000,000 take some minutes. All runs end in these minutes,
- * which is the worst case for each screen. One in a hundred is dead. A given directory is kept, and filled only once.
+ * Usage: `node dist/bench/ui.js [timers] [runs] [pairs] [directory]`. The defaults, 1,000,000 timers and 10,000,000 runs, take several
+ * minutes. If you pass a directory, it's filled once and reused.
  *
- * Each first view and first answer has a new process and a new browser window, so nothing is counted, compiled or cached before.
+ * All the runs finish within those minutes, which is the worst case for every screen, and 1% of them are dead. Each first render and first
+ * query uses a fresh process and page, so nothing is cached or JIT-compiled.
  */
 
 import { fork } from "node:child_process";
@@ -24,16 +25,16 @@ import { median, printTable, show } from "./support/figures.ts";
 
 const [timers = 1_000_000, runs = 10_000_000, pairs = 5] = process.argv.slice(2, 5).map(Number);
 const busy = Array.from({ length: 2_000 }, (_, n) => `busy:${n}`);
-/** The address of each screen, and its operation. */
+/** Maps each screen's route to its operation. */
 const screens = { now: "overview", timeline: "timeline", timers: "timer.table", failures: "failure.list" };
 const sliceMs = 5_000;
 
-/** What the runtime says after each order. */
+/** The child process's response to every command. */
 interface Figures {
   readonly port: number;
   readonly count: number;
   readonly atMs: number;
-  /** Since the order before. */
+  /** The longest event loop delay since the previous command. */
   readonly turnMsMax: number;
 }
 
@@ -44,7 +45,7 @@ async function start(dataDir: string): Promise<Kron> {
   const logger = { debug: silent, info: silent, warn: silent, error: silent };
   const kron = new Kron({ dataDir, logger, concurrency: 4_096, durability: "everysec", history: { size: 2 ** 33 } });
   kron.task("work", { retry: false }, () => {
-    if (++count % 100 === 0) throw new Error(`Order ${count} is not known`);
+    if (++count % 100 === 0) throw new Error(`Unknown order: ${count}`);
   });
   await kron.start();
   return kron;
@@ -87,7 +88,7 @@ async function serve(dataDir: string): Promise<void> {
   report();
 }
 
-/** A runtime with its dashboard, in another process. */
+/** A child process that serves the dashboard. */
 interface Served {
   readonly url: string;
   order(what: "figures" | "resume" | "pause"): Promise<Figures>;
@@ -108,7 +109,7 @@ async function withRuntime<Result>(dataDir: string, use: (served: Served) => Pro
       const fromMs = performance.now();
       const body = JSON.stringify(name === screens.timers ? { sort: "attention", summary: true, lastRuns: true } : {});
       const response = await fetch(`${url}?call=${name}`, { method: "POST", headers: { "x-kron": "1" }, body });
-      if (!response.ok) throw new Error(`Expected ${name} to be answered, got ${await response.text()}`);
+      if (!response.ok) throw new Error(`${name} failed: ${await response.text()}`);
       const { isWhole } = (await response.json()) as { readonly isWhole: boolean };
       return { tookMs: performance.now() - fromMs, isWhole };
     },
@@ -118,7 +119,7 @@ async function withRuntime<Result>(dataDir: string, use: (served: Served) => Pro
   return result;
 }
 
-/** Runs in the page: notes when the first frame with the content of the screen has been drawn, since the request for the page. */
+/** Runs in the page. Records the time from navigation until the first frame with content has been painted. */
 const watchFirstView = `window.firstViewMs = new Promise((resolve) => new MutationObserver((_, observer) => {
   if (document.querySelector("main:not([aria-busy=true]) h1") === null) return;
   observer.disconnect();
@@ -138,7 +139,7 @@ async function measureViews(dataDir: string): Promise<void> {
     rows.push([screen, show(tookMs)]);
   }
   await browser.close();
-  printTable("From the request to the first view in Chromium", ["screen", "ms"], rows);
+  printTable("Time to first render in Chromium", ["screen", "ms"], rows);
 }
 
 async function measureAnswers(name: string, { order, ask }: Served): Promise<string[]> {
@@ -154,7 +155,7 @@ async function measureAnswers(name: string, { order, ask }: Served): Promise<str
 async function measurePaces({ order, ask }: Served): Promise<void> {
   await order("resume");
   const runsPerSecond = async (screen?: string): Promise<number> => {
-    // The first answer walks over all timers.
+    // Leave out the first query, which scans all timers.
     if (screen !== undefined) await ask(screen);
     const before = await order("figures");
     for (const endMs = performance.now() + sliceMs; performance.now() < endMs; await wait(1_000)) {
@@ -171,17 +172,17 @@ async function measurePaces({ order, ask }: Served): Promise<void> {
     paces.push([screen, show(without), show(open), show((100 * open) / without)]);
   }
   await order("pause");
-  printTable("Runs a second at full speed", ["screen", "without", "with it open", "%"], paces);
+  printTable("Throughput of a saturated runtime, runs/s", ["screen", "closed", "open", "%"], paces);
 }
 
 async function measure(dataDir: string): Promise<void> {
   if (!existsSync(dataDir)) await fill(dataDir);
-  if (chromiumPath === undefined) console.log("The first views are left out, as Chromium is not installed.");
+  if (chromiumPath === undefined) console.log("Skipping render times: Chromium isn't installed.");
   else await measureViews(dataDir);
   const rows = [];
   for (const name of Object.values(screens))
     rows.push(await withRuntime(dataDir, (served) => measureAnswers(name, served)));
-  const heads = ["screen", "first answer ms", "all counted ms", "requests", "again ms", "longest turn ms"];
+  const heads = ["screen", "first response ms", "complete ms", "requests", "cached ms", "longest stall ms"];
   printTable(`${show(timers)} timers, ${show(runs)} finished runs`, heads, rows);
   if (pairs > 0) await withRuntime(dataDir, measurePaces);
 }

@@ -1,9 +1,10 @@
 /**
- * Runs that workers carry out for a server, in a process each: `node dist/bench/worker.js [seconds] [rounds]`.
+ * Measures a worker's throughput against a server in another process.
  *
- * 20,000 timers are always due, and the log has durability `always`: a run is a claim and a report, both on the disk before they are
- * answered. "echo" is what HTTP costs alone: a server that gives out the same runs and takes the same reports, and writes
- * nothing. Both take turns, so that they meet the same machine; figures are medians.
+ * The server has 20,000 timers that are always due, and syncs every claim and report before responding. The baseline, "echo", handles the
+ * same HTTP requests without writing anything. Rounds are interleaved, and results are medians.
+ *
+ * Usage: `node dist/bench/worker.js [seconds] [rounds]`
  */
 
 import { type ChildProcess, spawn } from "node:child_process";
@@ -26,7 +27,7 @@ const timers = 20_000;
 const waitingWorkers = 1_000;
 const silent = { debug: () => undefined, info: () => undefined, warn: () => undefined, error: console.error };
 
-/** A server node over `directory`. */
+/** Starts a server on `directory` and returns its address. */
 async function serve(directory: string): Promise<string> {
   const node = await ServerNode.start({
     dataDir: directory,
@@ -40,7 +41,7 @@ async function serve(directory: string): Promise<string> {
   return node.url.slice("http://".length);
 }
 
-/** What gives out runs without end and takes every report, by the same bodies as a server. */
+/** Starts a stub server that hands out unlimited runs and accepts every report, using the real request and response bodies. */
 async function echo(): Promise<string> {
   let number = 0;
   const give = (): object => {
@@ -92,7 +93,7 @@ async function child(role: "serve" | "echo", directory: string): Promise<Child> 
   return { process: started, address: line.toString().trim() };
 }
 
-/** Runs a second that one worker process carries out. */
+/** Returns one worker's throughput in runs per second. */
 async function rate(url: string, concurrency: number, forMs: number): Promise<number> {
   const worker = new Worker(url, { token, concurrency, logger: silent });
   let count = 0;
@@ -100,7 +101,7 @@ async function rate(url: string, concurrency: number, forMs: number): Promise<nu
     count += 1;
   });
   const running = worker.run();
-  // On a busy machine it takes a while until the first of them come.
+  // Warm up first. On a busy machine, the first runs take a while to arrive.
   while (count < 10 * concurrency) await wait(50);
   const [countBefore, startMs] = [count, performance.now()];
   await wait(forMs);
@@ -110,7 +111,7 @@ async function rate(url: string, concurrency: number, forMs: number): Promise<nu
   return result;
 }
 
-/** Milliseconds from when a run was due to when its task began, of a worker that waits for it. */
+/** Returns the delay, in milliseconds, from each run's due time until an idle worker starts it. */
 async function latenciesMs(address: string, count: number): Promise<number[]> {
   const worker = new Worker(address, { token, logger: silent });
   const latencies: number[] = [];
@@ -130,7 +131,6 @@ async function latenciesMs(address: string, count: number): Promise<number[]> {
   return latencies;
 }
 
-/** Bytes that a server process has resident. */
 function residentBytes({ process: { pid } }: Child): number {
   return Number(/VmRSS:\s+(\d+)/.exec(readFileSync(`/proc/${pid}/status`, "utf8"))?.[1]) * 1_024;
 }
@@ -183,7 +183,7 @@ async function measure(directory: string, forMs: number, rounds: number): Promis
       const [own, floor] = [median(rates.server), median(rates.echo)];
       rows.push([show(concurrency), show(own), show(floor), `${show((100 * own) / floor)} %`]);
     }
-    printTable("Durable runs of one worker", ["at a time", "runs/s", "echo", "of the echo"], rows);
+    printTable("Worker throughput, durable runs", ["concurrency", "runs/s", "echo", "vs. echo"], rows);
   } finally {
     for (const { process: started } of [server, echoing]) started.kill("SIGKILL");
   }
@@ -195,9 +195,9 @@ async function measureWaiting(directory: string): Promise<void> {
     const values = await latenciesMs(server.address, 300);
     const latencies = [0.5, 0.99].map((share) => show(quantile(values, share), 1));
     const { kibEach, cpuShare } = await waiting(server);
-    printTable("From due to begun, ms, while the worker waits", ["p50", "p99"], [latencies]);
+    printTable("Start latency with an idle worker, ms", ["p50", "p99"], [latencies]);
     const costs = [show(kibEach), `${show(100 * cpuShare, 1)} %`];
-    printTable(`${show(waitingWorkers)} waiting workers`, ["KiB of the server each", "of a core"], [costs]);
+    printTable(`${show(waitingWorkers)} idle workers`, ["server memory per worker, KiB", "server CPU"], [costs]);
   } finally {
     server.process.kill("SIGKILL");
   }

@@ -1,11 +1,10 @@
-// Runs the whole test suite once under V8's coverage and holds it to the project's thresholds: every line and
-// branch of the folders that must not lose data, 90 % of the lines of everything else that is shipped.
+// Runs the unit and integration tests under V8 coverage and enforces the thresholds: 100% of lines and branches in the directories that
+// must never lose data, and 90% of lines in the rest of the shipped code.
 //
-//     node scripts/coverage.mjs [--no-thresholds] [arguments of dist/test/run.js …]
+//   node scripts/coverage.mjs [--no-thresholds] [arguments for dist/test/run.js …]
 //
-// NODE_V8_COVERAGE is inherited by child processes and worker threads; a process that is killed writes nothing. Campaigns
-// are left out.
-// The counts line of the suite is printed again as the last line. See coverage/ for the reports.
+// Child processes and worker threads inherit NODE_V8_COVERAGE, but a killed process writes no coverage. Reports go to coverage/, and the
+// suite's summary is repeated as the last line of output.
 
 import { spawn, spawnSync } from "node:child_process";
 import { mkdirSync, readdirSync, readFileSync, renameSync, rmSync } from "node:fs";
@@ -13,18 +12,18 @@ import { dirname, join, relative, sep } from "node:path";
 import { fileURLToPath, pathToFileURL } from "node:url";
 import { mergeCoverage } from "./merge-coverage.mjs";
 
-const completeFolders = ["src/primitives/", "src/text/", "src/core/", "src/journal/"];
-const otherLinesPercentMin = 90;
+const fullyCoveredDirectories = ["src/primitives/", "src/text/", "src/core/", "src/journal/"];
+const minLinesPercent = 90;
 
 const root = dirname(dirname(fileURLToPath(import.meta.url)));
-const rawFolder = join(root, "coverage", "v8");
+const rawDirectory = join(root, "coverage", "v8");
 const testArguments = process.argv.slice(2).filter((argument) => argument !== "--no-thresholds");
 const hasThresholds = !process.argv.includes("--no-thresholds");
 
 rmSync(join(root, "coverage"), { recursive: true, force: true });
-mkdirSync(rawFolder, { recursive: true });
-// The source maps are put aside while the suite runs. Otherwise each Node process under coverage reads those of all its modules, and writes
-// them to its report, which takes longer than the coverage itself.
+mkdirSync(rawDirectory, { recursive: true });
+// Hide the source maps while the suite runs. Otherwise every Node.js process copies them into its coverage file, which takes longer than
+// collecting the coverage.
 process.on("exit", () => renameInDist(".js.map-aside", ".js.map"));
 for (const signal of ["SIGINT", "SIGTERM"]) process.on(signal, () => process.exit(1));
 renameInDist(".js.map", ".js.map-aside");
@@ -33,11 +32,11 @@ renameInDist(".js.map-aside", ".js.map");
 const reported = report();
 const shortfalls = reported && hasThresholds ? findShortfalls() : [];
 for (const line of shortfalls) console.log(`coverage: ${line}`);
-if (!reported) console.log("coverage: c8 could not make its report");
+if (!reported) console.log("coverage: c8 failed to generate the report");
 console.log(suite.counts);
 process.exitCode = suite.exitCode === 0 && reported && shortfalls.length === 0 ? 0 : 1;
 
-/** Replaces the ending `from` of files in dist by `to`. */
+/** Renames every file in dist/ that ends in `from` to end in `to`. */
 function renameInDist(from, to) {
   for (const name of readdirSync(join(root, "dist"), { recursive: true })) {
     const path = join(root, "dist", name);
@@ -45,15 +44,15 @@ function renameInDist(from, to) {
   }
 }
 
-/** The suite's exit code and its counts line; everything it prints goes through as it comes. */
+/** Runs the suite, streaming its output. Resolves to its exit code and summary line. */
 function runSuite() {
   const child = spawn(
     process.execPath,
     [join(root, "dist/test/run.js"), "--tier=unit", "--tier=integration", ...testArguments],
     {
       stdio: ["ignore", "pipe", "inherit"],
-      // The joined files of dist/lib cannot be told apart by their sources, so the program is run from what they are made of.
-      env: { ...process.env, NODE_V8_COVERAGE: rawFolder, TEST_KRON_PROGRAM: "dist/bin/kron.js", TEST_WHOLE: "1" },
+      // Run the unbundled build, because coverage of dist/lib can't be attributed to source files.
+      env: { ...process.env, NODE_V8_COVERAGE: rawDirectory, TEST_KRON_PROGRAM: "dist/bin/kron.js", TEST_WHOLE: "1" },
     },
   );
   let tail = "";
@@ -69,33 +68,33 @@ function runSuite() {
   });
 }
 
-/** Has c8 map the raw data back to the sources; false when it fails. */
+/** Runs c8 to map the raw data back to the sources. Returns false on failure. */
 function report() {
   mergeCoverage(
-    rawFolder,
-    ["dist/src/", "dist/bin/"].map((folder) => pathToFileURL(join(root, folder)).href),
+    rawDirectory,
+    ["dist/src/", "dist/bin/"].map((directory) => pathToFileURL(join(root, directory)).href),
   );
   const { status } = spawnSync(
     process.execPath,
     [
       join(root, "node_modules/c8/bin/c8.js"),
-      ...["report", "--temp-directory", rawFolder, "--reports-dir", join(root, "coverage")],
-      // --all: a file that no test loads counts too, as uncovered.
+      ...["report", "--temp-directory", rawDirectory, "--reports-dir", join(root, "coverage")],
+      // With --all, files that no test loads count as uncovered.
       ...["--all", "--src", root, "--include", "dist/src/**/*.js", "--include", "dist/bin/**/*.js"],
       ...typeOnlyFiles().flatMap((file) => ["--exclude", file]),
       ...["--reporter", "json-summary", "--reporter", "html", "--reporter", "text", "--skip-full"],
     ],
     { cwd: root, stdio: "inherit" },
   );
-  rmSync(rawFolder, { recursive: true, force: true });
+  rmSync(rawDirectory, { recursive: true, force: true });
   return status === 0;
 }
 
-/** Built files without code: never loaded, as imports of types vanish, and nothing in them to cover. */
+/** Lists the compiled files that contain only types. They're never loaded, and have nothing to cover. */
 function typeOnlyFiles() {
-  const built = ["dist/src", "dist/bin"].flatMap((folder) => {
+  const built = ["dist/src", "dist/bin"].flatMap((directory) => {
     try {
-      return readdirSync(join(root, folder), { recursive: true }).map((name) => `${folder}/${name}`);
+      return readdirSync(join(root, directory), { recursive: true }).map((name) => `${directory}/${name}`);
     } catch (error) {
       if (error.code === "ENOENT") return [];
       throw error;
@@ -107,7 +106,7 @@ function typeOnlyFiles() {
     .filter((file) => readFileSync(join(root, file), "utf8").replace(comments, "").trim() === "export {};");
 }
 
-/** What falls short of the thresholds, a line each. */
+/** Returns a message for each threshold that isn't met. */
 function findShortfalls() {
   const summary = JSON.parse(readFileSync(join(root, "coverage", "coverage-summary.json"), "utf8"));
   const lines = [];
@@ -115,7 +114,7 @@ function findShortfalls() {
   for (const [path, { lines: ofLines, branches }] of Object.entries(summary)) {
     if (path === "total") continue;
     const file = relative(root, path).split(sep).join("/");
-    if (completeFolders.some((folder) => file.startsWith(folder))) {
+    if (fullyCoveredDirectories.some((directory) => file.startsWith(directory))) {
       if (ofLines.covered < ofLines.total) lines.push(`${file}: ${ofLines.covered} of ${ofLines.total} lines`);
       if (branches.covered < branches.total) lines.push(`${file}: ${branches.covered} of ${branches.total} branches`);
     } else {
@@ -124,7 +123,7 @@ function findShortfalls() {
     }
   }
   const percent = others.total === 0 ? 100 : (100 * others.covered) / others.total;
-  console.log(`coverage: ${percent.toFixed(1)} % of the lines outside ${completeFolders.join(" and ")}`);
-  if (percent < otherLinesPercentMin) lines.push(`that is less than ${otherLinesPercentMin} %`);
+  console.log(`coverage: ${percent.toFixed(1)}% of lines outside ${fullyCoveredDirectories.join(", ")}`);
+  if (percent < minLinesPercent) lines.push(`below the ${minLinesPercent}% threshold`);
   return lines;
 }

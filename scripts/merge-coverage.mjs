@@ -1,23 +1,23 @@
-// Makes one file of the thousands that a suite under V8's coverage leaves: c8 takes several times as long, as it adds them
-// up one by one. Most of what is in them is Node's own, or copies of the source maps.
+// Merges the thousands of V8 coverage files from a test run into one. c8 is several times slower at this, because it merges them one by
+// one, and most of their content is Node.js internals and source maps.
 
 import { readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { mergeProcessCovs } from "@bcoe/v8-coverage";
 
-/** Files whose content is in memory at a time. */
+/** How many files to hold in memory at once. */
 const batchFiles = 100;
 
-/** Leaves in `folder` one file with the sum of all that are there, of the scripts whose address begins with one of `prefixes`. */
-export function mergeCoverage(folder, prefixes) {
-  const names = readdirSync(folder);
+/** Replaces the coverage files in `directory` with one merged file, keeping only scripts whose URL starts with one of `prefixes`. */
+export function mergeCoverage(directory, prefixes) {
+  const names = readdirSync(directory);
   let sum = { result: [] };
   for (let at = 0; at < names.length; at += batchFiles) {
-    const batch = names.slice(at, at + batchFiles).map((name) => readOne(join(folder, name), prefixes));
+    const batch = names.slice(at, at + batchFiles).map((name) => readOne(join(directory, name), prefixes));
     sum = mergeProcessCovs([sum, ...batch]);
   }
-  for (const name of names) rmSync(join(folder, name));
-  writeFileSync(join(folder, "coverage-sum.json"), JSON.stringify(sum));
+  for (const name of names) rmSync(join(directory, name));
+  writeFileSync(join(directory, "coverage-sum.json"), JSON.stringify(sum));
 }
 
 function readOne(path, prefixes) {
@@ -25,7 +25,7 @@ function readOne(path, prefixes) {
     const { result } = JSON.parse(readFileSync(path, "utf8"));
     return { result: result.filter(({ url }) => prefixes.some((prefix) => url.startsWith(prefix))) };
   } catch (error) {
-    // Of a process that was killed while it wrote there is only a part.
+    // A process that's killed while writing leaves a truncated file.
     if (error instanceof SyntaxError) return { result: [] };
     throw error;
   }

@@ -1,6 +1,6 @@
-// Installs a packed tarball as a user would, and uses it: import, require(), and the command.
+// Installs a packed tarball as a user would, and exercises `import`, `require()`, and the CLI.
 //
-//     node scripts/pack-smoke.mjs kron-scheduler-0.1.0.tgz
+//   node scripts/pack-smoke.mjs kron-scheduler-0.1.0.tgz
 
 import assert from "node:assert/strict";
 import { execFileSync, spawnSync } from "node:child_process";
@@ -11,49 +11,49 @@ import { join, resolve } from "node:path";
 const [tarball] = process.argv.slice(2);
 assert.ok(tarball, "Usage: node scripts/pack-smoke.mjs <tarball>");
 
-const folder = mkdtempSync(join(tmpdir(), "kron-pack-"));
+const directory = mkdtempSync(join(tmpdir(), "kron-pack-"));
 try {
-  writeFileSync(join(folder, "package.json"), `{ "name": "user", "version": "1.0.0", "private": true }`);
+  writeFileSync(join(directory, "package.json"), `{ "name": "user", "version": "1.0.0", "private": true }`);
   run("npm", ["install", "--prefer-offline", "--no-audit", "--no-fund", resolve(tarball)]);
-  const installed = join(folder, "node_modules", "kron-scheduler");
+  const installed = join(directory, "node_modules", "kron-scheduler");
   const { version, exports } = JSON.parse(readFileSync(join(installed, "package.json"), "utf8"));
 
   checkContents(installed);
   reportInstallSize();
   for (const entry of Object.keys(exports).filter((name) => !name.endsWith(".json"))) checkEntry(entry);
   checkThreads();
-  const answer = run("npx", ["--no", "--", "kron", "--version"]).trim();
-  assert.equal(answer, version, "kron --version");
+  const printedVersion = run("npx", ["--no", "--", "kron", "--version"]).trim();
+  assert.equal(printedVersion, version, "kron --version");
   const { timers } = JSON.parse(run("npx", ["--no", "--", "kron", "timer", "list", "--data-dir", "data", "--json"]));
   assert.equal(timers.length, 2, "kron timer list");
-  console.log(`kron --version: ${answer}`);
+  console.log(`kron --version: ${printedVersion}`);
   checkMissingPackages();
 } finally {
-  rmSync(folder, { recursive: true, force: true });
+  rmSync(directory, { recursive: true, force: true });
 }
 
 function run(command, args) {
-  return execFileSync(command, args, { cwd: folder, encoding: "utf8", stdio: ["ignore", "pipe", "inherit"] });
+  return execFileSync(command, args, { cwd: directory, encoding: "utf8", stdio: ["ignore", "pipe", "inherit"] });
 }
 
-/** What is shipped: code and declarations, and the documents; nothing of tests or tooling. */
+/** The package must contain only code, type declarations, and docs, with no tests or tooling. */
 function checkContents(installed) {
   const names = readdirSync(installed, { recursive: true, encoding: "utf8" });
-  const strangers = names.filter((name) =>
+  const unexpected = names.filter((name) =>
     /(^|\/)(test|bench|scripts|examples|node_modules|\.ci)(\/|$)|\.tgz$/.test(name),
   );
-  assert.deepEqual(strangers.sort(), ["bench", "bench/RESULTS.md"], "files that should not be in the package");
+  assert.deepEqual(unexpected.sort(), ["bench", "bench/RESULTS.md"], "files that should not be in the package");
   for (const name of ["LICENSE", "README.md", "SECURITY.md"]) assert.ok(names.includes(name), `${name} is missing`);
   const files = filesIn(installed);
   const bytes = files.reduce((sum, { size }) => sum + size, 0);
-  console.log(`${files.length} files with ${bytes} bytes in the package`);
+  console.log(`Package: ${files.length} files, ${bytes} bytes`);
 }
 
 function reportInstallSize() {
-  const { packages } = JSON.parse(readFileSync(join(folder, "node_modules", ".package-lock.json"), "utf8"));
+  const { packages } = JSON.parse(readFileSync(join(directory, "node_modules", ".package-lock.json"), "utf8"));
   const count = Object.keys(packages).length;
-  const bytes = filesIn(join(folder, "node_modules")).reduce((sum, { size }) => sum + size, 0);
-  console.log(`${count} packages with ${bytes} bytes installed`);
+  const bytes = filesIn(join(directory, "node_modules")).reduce((sum, { size }) => sum + size, 0);
+  console.log(`Installed: ${count} packages, ${bytes} bytes`);
 }
 
 function filesIn(path) {
@@ -61,9 +61,9 @@ function filesIn(path) {
   return names.map((name) => statSync(join(path, name))).filter((found) => found.isFile());
 }
 
-/** What runs in files of its own has to be found from the installed package: threads, hosting processes, LMDB's writer. */
+/** Checks that the installed package can find its other entry points: worker threads, host processes, and the LMDB writer. */
 function checkThreads() {
-  writeFileSync(join(folder, "job.mjs"), "export default ({ payload }) => payload.n + 1;\n");
+  writeFileSync(join(directory, "job.mjs"), "export default ({ payload }) => payload.n + 1;\n");
   const script = `
     import { Kron } from "kron-scheduler";
     const kron = new Kron({ snapshot: "lmdb" });
@@ -81,17 +81,17 @@ function checkThreads() {
     console.log(JSON.stringify(ended));
   `;
   assert.equal(run(process.execPath, ["--input-type=module", "--eval", script]).trim(), "[2,2]", "runs of modules");
-  assert.ok(readdirSync(join(folder, "data")).includes("kron.snapshot"), "a snapshot in LMDB");
-  console.log("modules in a thread and in a process, and a snapshot: as they should be");
+  assert.ok(readdirSync(join(directory, "data")).includes("kron.snapshot"), "a snapshot in LMDB");
+  console.log("Modules ran in a thread and in a process, and a snapshot was written");
 }
 
-/** `import` and `require()` must give the same names, without a word on the way. */
+/** `import` and `require()` must expose the same names, and print nothing to stdout. */
 function checkEntry(entry) {
   const specifier = JSON.stringify(join("kron-scheduler", entry));
   const print =
     "console.log(JSON.stringify(Object.keys(m).filter((k) => k !== '__esModule' && k !== 'module.exports')))";
   const evaluate = (args) =>
-    JSON.parse(execFileSync(process.execPath, args, { cwd: folder, encoding: "utf8", timeout: 30_000 }));
+    JSON.parse(execFileSync(process.execPath, args, { cwd: directory, encoding: "utf8", timeout: 30_000 }));
   const imported = evaluate(["--input-type=module", "--eval", `import * as m from ${specifier}; ${print}`]);
   const required = evaluate(["--input-type=commonjs", "--eval", `const m = require(${specifier}); ${print}`]);
   assert.ok(imported.length > 0, `${specifier} exports nothing`);
@@ -102,17 +102,17 @@ function checkEntry(entry) {
 /** The installed packages are the code that runs, so Kron must fail without them. This breaks the installation, so call it last. */
 function checkMissingPackages() {
   const kron = (...args) =>
-    spawnSync("npx", ["--no", "--", "kron", ...args], { cwd: folder, encoding: "utf8", timeout: 60_000 });
+    spawnSync("npx", ["--no", "--", "kron", ...args], { cwd: directory, encoding: "utf8", timeout: 60_000 });
   assert.match(kron("mcp").stderr, /npm install @modelcontextprotocol\/server/);
   for (const [name, args] of [
     ["cron-parser", ["explain", "0 9 * * MON-FRI"]],
     ["msgpackr", ["timer", "list", "--data-dir", "data"]],
   ]) {
     assert.equal(kron(...args).status, 0, `kron ${args[0]} with ${name}`);
-    rmSync(join(folder, "node_modules", name), { recursive: true });
+    rmSync(join(directory, "node_modules", name), { recursive: true });
     const { status, stderr } = kron(...args);
     assert.notEqual(status, 0, `kron ${args[0]} without ${name}`);
     assert.ok(stderr.includes(name), stderr);
   }
-  console.log("fails without cron-parser and msgpackr");
+  console.log("Fails without cron-parser and msgpackr, as it should");
 }

@@ -1,5 +1,5 @@
-// Removes from dist/ what no source makes any more: a stale file could pass for one that the sources still hold. The
-// rest stays, so that a build compiles only what has changed. `--all` removes everything.
+// Deletes files in dist/ whose source no longer exists, so that stale output can't be imported or run as a test. Everything else stays, to
+// keep builds incremental. `--all` deletes all of dist/.
 import { existsSync, readdirSync, rmSync } from "node:fs";
 import { join, relative, sep } from "node:path";
 import { fileURLToPath } from "node:url";
@@ -13,11 +13,11 @@ else if (existsSync(dist)) sweep();
 function sweep() {
   for (const item of readdirSync(dist, { recursive: true, withFileTypes: true })) {
     const path = join(item.parentPath, item.name);
-    const place = relative(dist, path);
-    // These folders are made anew by each build, and the compiler's notes stand beside them.
-    if (!item.isFile() || /^(lib|types)[/\\]/.test(place) || !place.includes(sep)) continue;
-    const source = join(root, place).replace(/(?:\.d)?\.(c?)[jt]s(?:\.map)?$/, ".$1ts");
-    // A module that a script builds has only a declaration.
+    const relativePath = relative(dist, path);
+    // Skip lib/ and types/, which every build regenerates, and top-level files such as the compiler's build info.
+    if (!item.isFile() || /^(lib|types)[/\\]/.test(relativePath) || !relativePath.includes(sep)) continue;
+    const source = join(root, relativePath).replace(/(?:\.d)?\.(c?)[jt]s(?:\.map)?$/, ".$1ts");
+    // The only source of a generated module is its .d.ts file.
     if (!existsSync(source) && !existsSync(source.replace(/\.ts$/, ".d.ts"))) rmSync(path);
   }
 }

@@ -7,7 +7,7 @@ interface Job {
   readonly opts?: object;
 }
 
-/** The part of BullMQ that is used here. */
+/** The subset of BullMQ's API that we use. */
 interface BullMq {
   readonly Queue: new (
     name: string,
@@ -24,7 +24,7 @@ interface BullMq {
   ) => { on(event: "completed", listener: () => void): void; close(): Promise<void> };
 }
 
-/** BullMQ on a Redis that syncs as `redisPort` was set up to. */
+/** Opens BullMQ. `redisPort` selects the Redis server, and with it the fsync policy. */
 export async function openBullMq({ packages, redisPort, concurrency }: Setting): Promise<Peer> {
   const { Queue, Worker } = load<BullMq>(packages, "bullmq");
   const connection = { host: "127.0.0.1", port: redisPort, maxRetriesPerRequest: null };

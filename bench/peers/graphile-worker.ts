@@ -1,7 +1,7 @@
 import { load } from "./packages.ts";
 import { inBatches, type Peer, type Setting } from "./peer.ts";
 
-/** The part of Graphile Worker that is used here. */
+/** The subset of Graphile Worker's API that we use. */
 interface GraphileWorker {
   readonly Logger: new (factory: () => () => void) => object;
   makeWorkerUtils(options: object): Promise<{
@@ -29,7 +29,7 @@ const addManySql = `select 1 from graphile_worker.add_jobs(array(
     json_build_object('identifier', 'job', 'payload', json_build_object('number', number), 'run_at', $2::timestamptz))
   from generate_series(1, $1::int) number))`;
 
-/** Graphile Worker as its documentation makes it fast: a local queue of at least 500, ends told in batches. */
+/** Opens Graphile Worker, tuned as its performance docs recommend: a local queue of at least 500 jobs, and batched completions. */
 export async function openGraphileWorker({ packages, postgresUrl, concurrency }: Setting): Promise<Peer> {
   const { Logger, makeWorkerUtils, run } = load<GraphileWorker>(packages, "graphile-worker");
   const { Pool } = load<Pg>(packages, "pg");

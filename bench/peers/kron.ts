@@ -2,12 +2,12 @@ import { join } from "node:path";
 import { Kron, type KronOptions } from "../../src/index.ts";
 import { inBatches, type Peer, type Setting } from "./peer.ts";
 
-/** Jobs of a task, which begin once the process has its function. */
+/** Opens Kron on local disk. Jobs wait until `work` defines their task. */
 export function openKron({ directory, concurrency }: Setting): Promise<Peer> {
   return open({ dataDir: join(directory, "data"), concurrency });
 }
 
-/** The same with the log in PostgreSQL. */
+/** Opens Kron on PostgreSQL. */
 export function openKronOnPostgres({ postgresUrl, concurrency }: Setting): Promise<Peer> {
   return open({ store: { url: postgresUrl, schema: `kron_${process.pid}` }, concurrency });
 }

@@ -1,4 +1,4 @@
-/** One measurement of one peer in a process of its own: `measure.js <peer> <scenario> <setting as JSON>` prints figures as JSON. */
+/** Runs one scenario against one queue and prints the result as JSON. Usage: `measure.js <peer> <scenario> <settings as JSON>` */
 
 import { mkdirSync } from "node:fs";
 import { join } from "node:path";
@@ -33,17 +33,17 @@ export interface Lateness {
 }
 
 /**
- * Carried out before anything is measured: code that has never run takes several times as long, whichever queue it is of.
- * The queue is closed and opened again in between, because V8 discards compiled code when an object is first used in another way.
+ * Every queue is several times slower until the JIT has warmed up. We warm up twice, reopening the queue in between, because V8 deoptimizes
+ * code the first time an object is used in a new way.
  */
 const warmUps = 2;
 const warmUpJobs = 10_000;
 const flowMs = 5_000;
 const pauseMs = 10;
-/** Jobs due at one instant are handed over before it. */
+/** Leaves time to enqueue all the jobs before they're due. */
 const dueInMs = 8_000;
 
-/** `concurrency` callers each await their job before they hand over the next; then all jobs are carried out. */
+/** Enqueues all the jobs from `concurrency` closed-loop callers, then processes them. The two phases are timed separately. */
 async function throughput(peer: Peer, { jobs, concurrency }: Setting): Promise<Throughput> {
   let added = 0;
   const addingMs = performance.now();
@@ -62,7 +62,7 @@ async function throughput(peer: Peer, { jobs, concurrency }: Setting): Promise<T
   return { addedPerSecond, executedPerSecond: (jobs * 1_000) / (performance.now() - firstMs) };
 }
 
-/** Runs a second while `underWay` jobs are handed over that have not ended: each end hands over the next. */
+/** Measures end-to-end throughput with a constant number of jobs in flight. Each completion enqueues another job. */
 async function flow(peer: Peer, { jobs: underWay }: Setting): Promise<Flow> {
   let ended = 0;
   let added = 0;
@@ -70,7 +70,7 @@ async function flow(peer: Peer, { jobs: underWay }: Setting): Promise<Flow> {
     added += 1;
     void peer.add(added);
   };
-  // Some peers work until they are closed.
+  // For some queues, `work` doesn't resolve until they're closed.
   void peer.work(
     () => undefined,
     () => {
@@ -86,16 +86,13 @@ async function flow(peer: Peer, { jobs: underWay }: Setting): Promise<Flow> {
   return { runsPerSecond: ((ended - before) * 1_000) / (performance.now() - startedMs) };
 }
 
-/**
- * How long after the instant at which they are all due the jobs begin, in a process that has been at work before: the first time warms up,
- * the second is measured.
- */
+/** Measures the start delay of jobs that are all due at the same instant. The first of two bursts is a warm-up. */
 async function lateness(peer: Peer, { jobs }: Setting): Promise<Lateness> {
   let dueMs = 0;
   let delaysMs: number[] = [];
   let ended = 0;
   let allEnded = (): void => undefined;
-  // Some peers work until they are closed.
+  // For some queues, `work` doesn't resolve until they're closed.
   void peer.work(
     () => delaysMs.push(Date.now() - dueMs),
     () => {
@@ -110,7 +107,7 @@ async function lateness(peer: Peer, { jobs }: Setting): Promise<Lateness> {
       allEnded = resolve;
     });
     await peer.addDueAt(dueMs, jobs);
-    if (Date.now() > dueMs) throw new Error("The jobs were due before all had been handed over");
+    if (Date.now() > dueMs) throw new Error("The jobs came due before they had all been enqueued");
     await whenEnded;
   }
   return { p50Ms: quantile(delaysMs, 0.5), p99Ms: quantile(delaysMs, 0.99) };
@@ -143,7 +140,7 @@ if (name !== undefined && text !== undefined) {
   const peer = await open(setting);
   const measure = { flow, lateness, throughput }[scenario ?? ""] ?? throughput;
   console.log(JSON.stringify(await measure(peer, setting)));
-  // Jobs may still be under way.
+  // The flow scenario still has jobs in flight.
   if (scenario !== "flow") await peer.close();
   process.exit(0);
 }

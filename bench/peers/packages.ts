@@ -1,4 +1,4 @@
-/** The peers' packages: not dependencies of the project, but installed for a run of the bench. */
+/** Installs the other queues on demand, so they don't have to be dependencies of this project. */
 
 import { execFileSync } from "node:child_process";
 import { existsSync, mkdirSync, writeFileSync } from "node:fs";
@@ -6,10 +6,10 @@ import { createRequire } from "node:module";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 
-/** The newest versions that run on Node 20. */
+/** The latest versions that support Node.js 20. */
 const versions = { bullmq: "6.7.12", ioredis: "6.2.0", "graphile-worker": "0.17.3", pg: "8.23.1", "pg-boss": "10.4.2" };
 
-/** Installs the packages unless an earlier run did. Returns their folder. */
+/** Installs the packages, unless an earlier run already did, and returns their directory. */
 export function installPackages(): string {
   const names = Object.entries(versions).map(([name, version]) => `${name}@${version}`);
   const folder = join(tmpdir(), `kron-peers-${Object.values(versions).join("-")}`);
@@ -22,7 +22,7 @@ export function installPackages(): string {
   return folder;
 }
 
-/** Loads a package from that folder as `T`, the part of it that the caller uses. */
+/** Loads an installed package. `T` describes the subset of its API that the caller uses. */
 export function load<T>(folder: string, name: string): T {
   return createRequire(join(folder, "package.json"))(name) as T;
 }

@@ -1,29 +1,31 @@
-/** What `bench/peers.ts` asks of each scheduler. */
+/** The interface that each queue implements for `bench/peers.ts`. */
 
 export interface Peer {
-  /** Hands over one job; resolves once it is durable. Nothing begins before `work` is called. */
+  /** Enqueues one job, and resolves once it's durable. No job starts until `work` is called. */
   add(number: number): Promise<void>;
-  /** Hands over `count` jobs that are due at `dueMs`, many at a time. */
+  /** Enqueues `count` jobs that are due at `dueMs`, in batches. */
   addDueAt(dueMs: number, count: number): Promise<void>;
-  /** Carries jobs out, `concurrency` at a time. `began` is called as each begins, `ended` once its end is recorded. */
+  /**
+   * Starts processing up to `concurrency` jobs concurrently. Calls `began` when a job starts, and `ended` once its completion is recorded.
+   */
   work(began: () => void, ended: () => void): Promise<void>;
   close(): Promise<void>;
 }
 
-/** Where the services of a run listen, and how much is to be done. */
+/** The workload size and service addresses for one measurement. */
 export interface Setting {
   readonly jobs: number;
-  /** Callers that hand over jobs, and jobs that are executed, at the same time. */
+  /** Both the number of concurrent producers and the limit on running jobs. */
   readonly concurrency: number;
-  /** A folder of this process alone. */
+  /** A scratch directory for this process. */
   readonly directory: string;
-  /** The folder with the peers' packages in `node_modules`. */
+  /** The directory whose `node_modules` contains the other queues. */
   readonly packages: string;
   readonly redisPort: number;
   readonly postgresUrl: string;
 }
 
-/** Calls `add` for `count` jobs, `size` at a time. */
+/** Splits `count` jobs into batches of up to `size`, and calls `add` for each batch in sequence. */
 export async function inBatches(count: number, size: number, add: (size: number) => Promise<unknown>): Promise<void> {
   for (let done = 0; done < count; done += size) await add(Math.min(size, count - done));
 }

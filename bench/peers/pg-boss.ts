@@ -2,7 +2,7 @@ import { setTimeout as wait } from "node:timers/promises";
 import { load } from "./packages.ts";
 import { inBatches, type Peer, type Setting } from "./peer.ts";
 
-/** The part of pg-boss that is used here. */
+/** The subset of pg-boss's API that we use. */
 type PgBoss = new (
   options: object,
 ) => {
@@ -18,7 +18,7 @@ type PgBoss = new (
 const fetchers = 4;
 const pauseMs = 50;
 
-/** pg-boss with four callers that each fetch at least 500 jobs at once and complete them together, as it has no other way to be fast. */
+/** Opens pg-boss. It's only fast in bulk, so four loops each fetch and complete batches of 500 jobs or more. */
 export async function openPgBoss({ packages, postgresUrl, concurrency }: Setting): Promise<Peer> {
   const Boss = load<PgBoss>(packages, "pg-boss");
   const boss = new Boss({ connectionString: postgresUrl, max: 10 });

@@ -1,4 +1,4 @@
-/** Redis and PostgreSQL of their own for a run of the bench, on free ports of this machine. */
+/** Starts throwaway Redis and PostgreSQL servers on free local ports. */
 
 import { type ChildProcess, spawn } from "node:child_process";
 import { mkdirSync } from "node:fs";
@@ -8,15 +8,15 @@ import { freePort } from "../../test/support/free-port.ts";
 import { findProgram, isListening, PostgresServer } from "../../test/support/postgres-server.ts";
 
 export interface Services {
-  /** Redis that syncs once a second, its usual setting. */
+  /** Redis with `appendfsync everysec`, the common setting. */
   readonly everySecondPort: number;
-  /** Redis that syncs before it answers, as Kron and PostgreSQL do. */
+  /** Redis with `appendfsync always`, which syncs before responding, like Kron and PostgreSQL. */
   readonly alwaysPort: number;
   readonly postgresUrl: string;
   stop(): Promise<void>;
 }
 
-/** Starts all three. Throws an error that says what to install when a program is missing. */
+/** Starts all three servers. If a program is missing, the error says what to install. */
 export async function startServices(directory: string): Promise<Services> {
   const [everySecondPort, alwaysPort] = [await freePort(), await freePort()];
   const running: ChildProcess[] = [];
@@ -44,7 +44,7 @@ export async function startServices(directory: string): Promise<Services> {
 
 function startRedis(directory: string, port: number, sync: string): ChildProcess {
   const program = findProgram("redis-server");
-  if (program === undefined) throw new Error("Expected redis-server here; on Debian: apt-get install redis-server");
+  if (program === undefined) throw new Error("Cannot find redis-server. On Debian, run: apt-get install redis-server");
   mkdirSync(directory, { recursive: true });
   const journal = ["--appendonly", "yes", "--appendfsync", sync, "--save", ""];
   return spawn(program, ["--port", `${port}`, "--bind", "127.0.0.1", "--dir", directory, ...journal], {

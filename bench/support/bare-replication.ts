@@ -1,9 +1,8 @@
 /**
- * The floor of a commit by three nodes on one machine: three processes that write the same bytes to files of their own and sync
- * them, two of them when the first tells them to over TCP. Nothing is encoded, checked or remembered, and there is no Raft. What
- * this takes is due to the disk, which all three sync at once, to the loopback, and to processes that share the processors.
+ * The baseline for a three-node commit on one machine. Three processes write and sync the same bytes to their own files, coordinated over
+ * TCP, with no encoding, validation, or Raft. What's left is the cost of the shared disk, the loopback interface, and the shared CPUs.
  *
- *     append ─▶ sent to both ─▶ written and synced here ─▶ done, once one of the others has answered as well
+ *   append ─▶ send to both followers ─▶ write and sync locally ─▶ done, once either follower has acknowledged
  */
 
 import { type ChildProcess, fork } from "node:child_process";
@@ -13,13 +12,13 @@ import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { openFilled } from "./filled-file.ts";
 
-/** What one small entry takes in the log, and the messages about it between nodes. */
+/** The size of a small entry on disk, and of the messages that replicate and acknowledge it. */
 const diskBytes = 512;
 const messageBytes = 136;
 const answerBytes = 96;
 const fileBytes = 16 * 1024 * 1024;
 
-/** A file with space, to which one write and one sync at a time are added. */
+/** A preallocated file that's synced after every write. */
 class BareFile {
   readonly #file: number;
   readonly #bytes = new Uint8Array(diskBytes).fill(0x5a);
@@ -39,13 +38,13 @@ class BareFile {
   }
 }
 
-/** The first of the three processes. */
+/** The leader's side. */
 export class BareReplication {
   readonly #file: BareFile;
   readonly #children: readonly ChildProcess[];
   readonly #sockets: readonly Socket[];
   readonly #message = new Uint8Array(messageBytes);
-  /** Bytes of answers that have come over each socket. */
+  /** Acknowledgment bytes received on each socket. */
   readonly #answered: number[];
   #sent = 0;
   #synced = 0;
@@ -64,7 +63,7 @@ export class BareReplication {
     }
   }
 
-  /** Starts the other two, each with a file in `directory`, which is made. */
+  /** Creates `directory` and starts both followers, each with its own file there. */
   static async open(directory: string): Promise<BareReplication> {
     mkdirSync(directory, { recursive: true });
     const children = [2, 3].map((id) => fork(fileURLToPath(import.meta.url), ["follow", join(directory, `${id}`)]));
@@ -72,7 +71,7 @@ export class BareReplication {
     return new BareReplication(new BareFile(join(directory, "1")), children, sockets);
   }
 
-  /** Resolves once the bytes are synced here and in one of the other processes. One at a time. */
+  /** Resolves once the bytes are synced here and on one follower. Calls must not overlap. */
   append(): Promise<void> {
     return new Promise((resolve) => {
       this.#onDone = resolve;
@@ -102,7 +101,7 @@ async function connectTo(child: ChildProcess): Promise<Socket> {
   return socket;
 }
 
-/** Answers each message once it is synced; those that come meanwhile share the next write. */
+/** Acknowledges each message once it's synced. Messages that arrive during a sync share the next write. */
 function follow(path: string): void {
   const file = new BareFile(path);
   let waitingBytes = 0;

@@ -1,6 +1,8 @@
 /**
- * One load on one build, for `compare.ts`: `build-load.js <directory of a built clone> <load>`. It prints a line when it is ready. Then it
- * measures once for each byte of its input, and prints the `Figures` as JSON.
+ * Runs one workload against one build, for `compare.ts`. Prints a line when it's ready, then takes a sample for each byte on stdin and
+ * prints the `Figures` as JSON.
+ *
+ * Usage: `build-load.js <path to a built clone> <workload>`
  */
 
 import { mkdtempSync, readSync, rmSync } from "node:fs";
@@ -10,17 +12,17 @@ import { setTimeout as wait } from "node:timers/promises";
 import { pathToFileURL } from "node:url";
 import type { Kron } from "../../src/index.ts";
 
-/** What a load has measured, by the name of the measurement. */
+/** A workload's results, by metric name. */
 export type Figures = Record<string, Figure>;
 
 interface Figure {
   readonly perSecond: number;
-  /** The time of all threads. */
+  /** CPU time per operation, across all threads. */
   readonly processorUs: number;
 }
 
 const jobCount = 30_000;
-/** One-shots are scheduled before they are due. */
+/** Leaves time to schedule all the one-time timers before they're due. */
 const dueInMs = 1_500;
 
 type Measure = () => Promise<Figures>;
@@ -36,7 +38,7 @@ const loads: Record<string, readonly [concurrency: number, prepare: (kron: Kron)
   triggers: [64, (kron) => () => triggers(kron)],
 };
 
-/** Timers that are always due. */
+/** Runs timers that are always due. */
 async function callbacks(kron: Kron, timerCount: number): Promise<Measure> {
   let count = 0;
   const callback = (): void => {
@@ -45,7 +47,7 @@ async function callbacks(kron: Kron, timerCount: number): Promise<Measure> {
   await Promise.all(Array.from({ length: timerCount }, (_, i) => kron.schedule(`timer-${i}`, { every: 10 }, callback)));
   await wait(1_000);
   return async () => {
-    // After the pause all timers are late, and all periodic work is due.
+    // The process was blocked, so every timer is late and all periodic work is due. Clear that backlog first.
     for (count = 0; count < timerCount; ) await wait(10);
     count = 0;
     const stop = stopwatch();
@@ -54,23 +56,23 @@ async function callbacks(kron: Kron, timerCount: number): Promise<Measure> {
   };
 }
 
-/** Jobs that are carried out while further ones are handed over. */
+/** Enqueues and processes jobs concurrently. */
 async function flow(kron: Kron): Promise<Measure> {
   kron.task("job", () => undefined);
   await addAll((i) => kron.enqueue("job", { i }));
   return async () => ({ jobs: await addAll((i) => kron.enqueue("job", { i }), 8_000) });
 }
 
-/** Jobs of a task, which wait until the process has its function. */
+/** Enqueues a backlog, then defines the task and processes it. */
 async function jobs(kron: Kron, count: number): Promise<Figures> {
   const added = await addAll((i) => kron.enqueue("job", { i }), count);
   const stop = stopwatch();
   kron.task("job", () => undefined);
   await succeeded(kron, count);
-  return { "jobs handed over": added, "jobs carried out": stop(count) };
+  return { "jobs enqueued": added, "jobs processed": stop(count) };
 }
 
-/** One-shots with a callback and a payload, all due at one instant. */
+/** Runs one-time timers that have a callback and a payload, all due at the same instant. */
 async function oneShots(kron: Kron): Promise<Figures> {
   const at = new Date(Date.now() + dueInMs);
   let stop: ((count: number) => Figure) | undefined;
@@ -82,11 +84,11 @@ async function oneShots(kron: Kron): Promise<Figures> {
   const added = await addAll((i) => kron.schedule(`job-${i}`, { at, payload: { i } }, callback));
   const isEarly = stop !== undefined;
   await ended;
-  if (isEarly) console.error("One-shots were due before all were scheduled: the machine is too busy to measure");
-  return { "one-shots scheduled": added, "one-shots carried out": (stop ?? stopwatch())(jobCount) };
+  if (isEarly) console.error("Timers came due before they were all scheduled: this machine is too busy");
+  return { "one-time timers scheduled": added, "one-time timers processed": (stop ?? stopwatch())(jobCount) };
 }
 
-/** A backlog of one timer whose runs take 10 ms: 64 slots allow 6,400 a second. */
+/** Triggers one timer many times. Each run takes 10 ms, so 64 slots allow at most 6,400 runs per second. */
 async function triggers(kron: Kron): Promise<Figures> {
   const count = 8_000;
   await kron.schedule("resize", { every: "1000d", overlap: "allow", concurrency: 64 }, () => wait(10));
@@ -97,7 +99,7 @@ async function triggers(kron: Kron): Promise<Figures> {
   return { "triggers of one timer": stop(count) };
 }
 
-/** 64 callers, each of which awaits its job before it adds the next. */
+/** Calls `add` from 64 closed-loop callers. */
 async function addAll(add: (i: number) => Promise<unknown>, total = jobCount): Promise<Figure> {
   let count = 0;
   const stop = stopwatch();
@@ -136,7 +138,7 @@ const kron = new library.Kron({ dataDir: join(directory, "data"), concurrency })
 await kron.start();
 const measure = await prepare(kron);
 console.log("ready");
-// The read blocks, so this process takes no time from the others.
+// A blocking read keeps this process from using CPU while other builds are being measured.
 while (readSync(0, Buffer.alloc(1)) > 0) console.log(JSON.stringify(await measure()));
 await kron.shutdown();
 rmSync(directory, { recursive: true });

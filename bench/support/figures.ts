@@ -1,6 +1,6 @@
-/** Medians and percentiles, and a plain table of them. */
+/** Percentiles and table output for the benchmarks. */
 
-/** The value below which `share` (0 to 1) of the values lie. */
+/** Returns the quantile for `share`, which is between 0 and 1, or NaN if there are no values. */
 export function quantile(values: readonly number[], share: number): number {
   const sorted = [...values].sort((a, b) => a - b);
   return sorted[Math.min(sorted.length - 1, Math.floor(sorted.length * share))] ?? Number.NaN;
@@ -10,12 +10,12 @@ export function median(values: readonly number[]): number {
   return quantile(values, 0.5);
 }
 
-/** A number with thousands separators and at most `digits` decimals. */
+/** Formats a number with thousands separators and at most `digits` decimal places. */
 export function show(value: number, digits = 0): string {
   return value.toLocaleString("en-US", { maximumFractionDigits: digits });
 }
 
-/** Prints rows under a heading as a Markdown table, so that it can stand in RESULTS.md as it is. */
+/** Prints a Markdown table that can be pasted into RESULTS.md. */
 export function printTable(heading: string, columns: readonly string[], rows: readonly (readonly string[])[]): void {
   console.log(`\n### ${heading}\n`);
   console.log(`| ${columns.join(" | ")} |`);

@@ -1,9 +1,9 @@
 import { fdatasyncSync, openSync, writeSync } from "node:fs";
 
-/** Linux caches what is written at once as one page, up to megabytes, and each later write to a large one takes some 30 µs more. */
+/** Linux caches one large write as a single folio of up to several megabytes, which makes each later write to it about 30 µs slower. */
 const pieceBytes = 64 * 1024;
 
-/** A file of at least `bytes` zeros, synced, to be written over: a floor has its space beforehand, as the journal does. */
+/** Creates a synced file of at least `bytes` zeros, and returns its descriptor. Baselines preallocate their space, as the journal does. */
 export function openFilled(path: string, bytes: number): number {
   const file = openSync(path, "w");
   const zeros = new Uint8Array(pieceBytes);

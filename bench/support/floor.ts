@@ -1,7 +1,4 @@
-/**
- * The floor: what the disk itself allows. A bare loop of one write and one fdatasync on a preallocated file,
- * with the bytes already at hand, nothing encoded, checked or remembered.
- */
+/** Baselines for what the disk itself can do: a loop of `write` and `fdatasync` on a preallocated file. */
 
 import { closeSync, fdatasync, rmSync, writeSync } from "node:fs";
 import { join } from "node:path";
@@ -12,9 +9,8 @@ import { openFilled } from "./filled-file.ts";
 const packr = new Packr({ useRecords: false });
 
 /**
- * Records per second when each of `inFlight` callers awaits its record before it makes the next: packed by msgpackr into
- * one buffer, which goes to the disk with one write and one fdatasync; then its callers go on. What a log without any
- * duties does for as many callers.
+ * Returns records per second for a minimal group-commit log with `inFlight` closed-loop callers. Records are encoded with msgpackr into one
+ * buffer, which is flushed with a single write and fdatasync.
  */
 export async function appendFloor(directory: string, inFlight: number, forMs: number): Promise<number> {
   const buffer = new Uint8Array(inFlight * 64);
@@ -54,7 +50,7 @@ export async function appendFloor(directory: string, inFlight: number, forMs: nu
   return rate;
 }
 
-/** Microseconds of each write + fdatasync of `bytes`, for `forMs` of time. */
+/** Writes and syncs `bytes` repeatedly for `forMs`, and returns each latency in microseconds. */
 export async function floorLatenciesUs(directory: string, bytes: number, forMs: number): Promise<number[]> {
   const path = join(directory, "floor");
   const preallocated = Math.max(16 << 20, bytes * 64);

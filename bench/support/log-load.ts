@@ -1,8 +1,8 @@
 /**
- * Loaded into the servers of a cluster before all else (`node --import`): the one that leads fills its log as it is told, each entry a
- * change of one timer, paused and resumed in turn. Clients would need minutes for a million entries, and share most of them.
+ * A load generator that's preloaded into cluster servers with `node --import`. The leader proposes entries directly to its log, each
+ * pausing or resuming one timer. Real clients would take minutes to produce a million entries, because their changes get batched.
  *
- * Whoever connects to `LOG_LOAD_PORT` sends JSON, an `Order` a line, and gets `LoadFigures` for each once that is done.
+ * To control it, connect to `LOG_LOAD_PORT` and send one JSON `Order` per line. Each gets a `LoadFigures` response when it's done.
  */
 
 import { createServer } from "node:net";
@@ -13,26 +13,26 @@ import { Ledger } from "../../src/engine/log-writer.ts";
 import { ReplicatedLog } from "../../src/raft/log/replicated-log.ts";
 import { quantile } from "./figures.ts";
 
-/** To write `count` entries, `inFlight` of them on their way at a time; to write `perSecond` from now on; or to say how it goes. */
+/** Proposes `count` entries with `inFlight` outstanding, sets a steady rate of `perSecond`, or just fetches the stats. */
 export type Order =
   | { readonly count: number; readonly inFlight: number }
   | { readonly perSecond: number }
   | { readonly figures: true };
 
-/** What has been since the last order. */
+/** Stats since the previous command. */
 export interface LoadFigures {
   readonly committed: number;
   readonly forMs: number;
-  /** From the moment an entry was due to be proposed until it was committed. */
+  /** Commit latency, measured from when the entry should have been proposed. */
   readonly p50Ms: number;
   readonly p99Ms: number;
   readonly mostMs: number;
-  /** The longest that the event loop was kept from its timers. */
+  /** The longest event loop delay. */
   readonly stallMs: number;
 }
 
 const stepMs = 5;
-/** Proposals are left out while so many wait. */
+/** Proposals are dropped while this many are pending. */
 const pendingMax = 200_000;
 
 let log: ReplicatedLog | undefined;
@@ -94,7 +94,7 @@ async function follow(order: Order): Promise<LoadFigures> {
   return figures;
 }
 
-/** Keeps `inFlight` entries on their way until `count` have been proposed, or this node leads no more. */
+/** Keeps `inFlight` entries outstanding until `count` have been proposed or this node loses leadership. */
 async function fill(count: number, inFlight: number): Promise<void> {
   let left = count;
   await new Promise<void>((done) => {
@@ -109,7 +109,7 @@ async function fill(count: number, inFlight: number): Promise<void> {
       onCommitted = () => undefined;
       done();
     };
-    // Nobody says that the lead was lost.
+    // Poll too, because we aren't notified of losing leadership.
     const watch = setInterval(goOn, 1_000);
     onCommitted = goOn;
     goOn();
@@ -118,7 +118,7 @@ async function fill(count: number, inFlight: number): Promise<void> {
 
 let timer: NodeJS.Timeout | undefined;
 
-/** Proposes at an even pace while this node leads; what was due while it was busy is made up for. */
+/** Proposes at a steady rate while this node leads, catching up after any stall. */
 function pace(perSecond: number): void {
   clearInterval(timer);
   let dueMs = performance.now();
@@ -126,7 +126,7 @@ function pace(perSecond: number): void {
   timer = setInterval(() => {
     const nowMs = performance.now();
     if (log?.node.isLeading !== true) dueMs = nowMs;
-    // The first has waited longest, and stands for all: to sort more times would keep the server from its work.
+    // Sample only the first entry of each tick, which has waited longest. Sorting more samples would stall the server.
     for (let isFirst = true; dueMs < nowMs; dueMs += everyMs) {
       if ((log?.pendingCount ?? 0) >= pendingMax) continue;
       const entry = propose();

@@ -1,3 +1,3 @@
-/** To be imported first: servers run file by file, and not as the one that ships, so that `log-load.ts` finds their parts. */
+/** Import this first. It makes servers run the unbundled build, so that `log-load.ts` can patch their classes. */
 
 process.env.TEST_KRON_PROGRAM ??= "dist/bin/kron.js";

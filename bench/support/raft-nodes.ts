@@ -1,4 +1,4 @@
-/** Nodes of a cluster without the server on top: a journal, Raft and the connections, each node a process. */
+/** Cluster nodes without the server on top: just a journal, Raft, and the transport. Each node is a separate process. */
 
 import { type ChildProcess, fork } from "node:child_process";
 import { mkdirSync } from "node:fs";
@@ -23,10 +23,10 @@ const fail = (error: Error): void => {
 };
 const logger = { debug: quiet, info: quiet, warn: quiet, error: quiet };
 const key = new Uint8Array(32).fill(7);
-/** Each cluster has ports of its own. */
+/** Each cluster gets its own port range. */
 let nextPort = 20_000 + (process.pid % 20_000);
 
-/** Tells whoever waits what has been committed. */
+/** Counts committed entries and reports each batch to `onSettled`. */
 export class Counter implements LogSink {
   onSettled: (count: number) => void = quiet;
   #count = 0;
@@ -50,12 +50,12 @@ export class Counter implements LogSink {
   }
 }
 
-/** A small entry, such as that a run has begun. */
+/** Returns a small entry, typical of a run's start. */
 export function entryOf(number: number): Entry {
   return [1_763_911_503_123, [20, number, 1_763_911_503_123, 0, 0, 1]];
 }
 
-/** A log that takes entries, and what it tells. */
+/** A log and the sink that counts its commits. */
 export class TimedLog<Kind extends Log = Log> {
   readonly log: Kind;
   readonly sink: Counter;
@@ -65,7 +65,7 @@ export class TimedLog<Kind extends Log = Log> {
     this.sink = sink;
   }
 
-  /** A journal alone; `syncMs` as for `diskOf`. */
+  /** Opens a standalone journal. See `diskOf` for `syncMs`. */
   static async alone(directory: string, syncMs?: number): Promise<TimedLog> {
     const durability = { kind: "always" } as const;
     const journal = await openJournal(
@@ -77,7 +77,7 @@ export class TimedLog<Kind extends Log = Log> {
     return new TimedLog(journal, sink);
   }
 
-  /** Resolves once one more entry is committed. */
+  /** Proposes an entry and resolves when it commits. */
   commitOne(): Promise<void> {
     return new Promise((done) => {
       this.sink.onSettled = (count) => {
@@ -88,7 +88,7 @@ export class TimedLog<Kind extends Log = Log> {
   }
 }
 
-/** A cluster of three: this process leads, and the others are processes of their own. */
+/** A three-node cluster. This process is the leader, and the followers are child processes. */
 export class ThreeNodes {
   readonly leader: TimedLog<ClusterLog>;
   readonly #others: readonly ChildProcess[];
@@ -98,7 +98,7 @@ export class ThreeNodes {
     this.#others = others;
   }
 
-  /** Starts them with their files in `directory`, which is made; resolves when all three vote. `syncMs` as for `diskOf`. */
+  /** Creates `directory` and starts the nodes there. Resolves once all three are voters. See `diskOf` for `syncMs`. */
   static async start(directory: string, syncMs?: number): Promise<ThreeNodes> {
     mkdirSync(directory, { recursive: true, mode: 0o700 });
     const port = nextPort;
@@ -118,7 +118,7 @@ export class ThreeNodes {
     return this.leader.log.membership.status.commit;
   }
 
-  /** Processor time that all nodes have taken, in microseconds. */
+  /** Returns the total CPU time of all nodes, in microseconds. */
   async processorUs(): Promise<number> {
     const times = this.#others.map((other) => {
       return new Promise<number>((resolve) => {
@@ -129,7 +129,7 @@ export class ThreeNodes {
     return ownUs() + (await Promise.all(times)).reduce((sum, us) => sum + us, 0);
   }
 
-  /** Ends the others, and takes no more part in it. */
+  /** Stops the followers and closes the leader's log. */
   close(): void {
     for (const other of this.#others) other.disconnect();
     void this.leader.log.close();
@@ -137,15 +137,15 @@ export class ThreeNodes {
 }
 
 /**
- * The disk of this machine; or, with `syncMs`, one that a node has to itself and that takes so long to sync. Nothing is synced in
- * truth then, as that would wait for the disk which all of them share.
+ * Returns the real disk. With `syncMs`, it simulates a dedicated disk by waiting that long instead of syncing, since real syncs would
+ * contend for the shared one.
  */
 function diskOf(syncMs: number | undefined): Disk {
   if (syncMs === undefined) return nodeDisk;
   return { ...nodeDisk, syncData: (_file, done) => void setTimeout(done, syncMs, null) };
 }
 
-/** Starts a node in this process: the founder of a cluster, or one that asks `leader` to join. */
+/** Starts a node in this process. It joins `leader`, or bootstraps a cluster if that's undefined. */
 async function startNode(
   directory: string,
   port: number,

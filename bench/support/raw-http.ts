@@ -1,8 +1,8 @@
-/** HTTP with as little work as possible on the asking side, so that what is measured is the server. */
+/** A minimal HTTP client, so that the benchmark measures the server and not the client. */
 
 import { connect, type Socket } from "node:net";
 
-/** One connection that is kept; one request at a time. */
+/** A keep-alive connection. Requests must not overlap. */
 export class RawConnection {
   readonly #socket: Socket;
   readonly #head: string;
@@ -15,14 +15,14 @@ export class RawConnection {
     socket.setEncoding("latin1").on("data", (text: string) => this.#take(text));
   }
 
-  /** Connects to this machine; `token` goes with each request. */
+  /** Connects to localhost. `token` is sent with every request. */
   static async open(port: number, token: string): Promise<RawConnection> {
     const socket = connect({ port, host: "127.0.0.1", noDelay: true });
     await new Promise<void>((resolve, reject) => socket.once("connect", resolve).once("error", reject));
     return new RawConnection(socket, `Host: 127.0.0.1\r\nAuthorization: Bearer ${token}\r\n`);
   }
 
-  /** Posts ASCII text; resolves with the body of the answer. Throws when it is refused. */
+  /** Posts an ASCII body and resolves to the response body. Any status other than 200 is an uncaught exception. */
   async post(path: string, body: string): Promise<string> {
     const headers = `${this.#head}Content-Type: application/json\r\nContent-Length: ${body.length}\r\n`;
     this.#socket.write(`POST ${path} HTTP/1.1\r\n${headers}\r\n${body}`);
@@ -43,7 +43,7 @@ export class RawConnection {
     if (this.#buffered.length < bodyAt + length) return;
     const [whole, body] = [this.#buffered, this.#buffered.slice(bodyAt, bodyAt + length)];
     this.#buffered = "";
-    if (!whole.startsWith("HTTP/1.1 200")) throw new Error(`Refused: ${whole}`);
+    if (!whole.startsWith("HTTP/1.1 200")) throw new Error(`Request failed: ${whole}`);
     this.#answered(body);
   }
 }

@@ -1,4 +1,4 @@
-/** The api of a server over a real directory, with nothing in front of it. */
+/** Opens the server API on a real data directory, without HTTP. */
 
 import { openApi, type ServerApi } from "../../src/api/handlers/engine-api.ts";
 import { checkKronOptions } from "../../src/config/kron-options.ts";
@@ -11,13 +11,12 @@ import { systemZones } from "../../src/system/zone-source.ts";
 
 const ignore = (): void => undefined;
 
-/** An open api, and how to close it with its directory. */
 export interface ServedApi {
   readonly api: ServerApi;
   close(): Promise<void>;
 }
 
-/** Opens `dataDir` with durability `always`. */
+/** Opens `dataDir` with `durability: "always"`. */
 export async function openServedApi(dataDir: string): Promise<ServedApi> {
   const logger = { debug: ignore, info: ignore, warn: ignore, error: console.error };
   const settings = checkKronOptions({ dataDir, logger });

@@ -58,7 +58,7 @@ test("a release is checked, published, committed and tagged, and cannot be repea
   );
   writeFileSync(join(folder, "forgotten.txt"), "");
   const again = release(["0.10.0"]);
-  assert.match(again.stderr, /tag v0\.10\.0 exists\n.*to be committed\n.*Expected changes below/);
+  assert.match(again.stderr, /tag v0\.10\.0 already exists\n.*uncommitted changes\n.*lists no changes/);
   assert.is(again.calls, "");
 });
 
