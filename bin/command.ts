@@ -1,4 +1,4 @@
-/** A command of `kron`: its options, its help with examples, and its function, which is loaded when it is called. */
+/** A commander `Command` with examples, notes and a handler that is loaded only when the command runs. */
 
 import { Command, Option } from "commander";
 import { didYouMean } from "../src/primitives/suggest.ts";
@@ -7,13 +7,13 @@ import { CommandError, ExitCode, type ExitCodeValue } from "./exit-codes.ts";
 import { OutputClosed } from "./format/output.ts";
 import { shortened } from "./format/printable.ts";
 
-/** An example: a command line, and its effect. */
+/** A sample command line and its caption. */
 export interface Example {
   readonly line: string;
   readonly does: string;
 }
 
-/** The function of a command. It gets the arguments, and then the options. Without an exit code it has succeeded. */
+/** A command's handler. Receives the positional arguments, then the options. Resolving without an exit code means success. */
 export type Work = (context: CommandContext, ...given: never[]) => Promise<ExitCodeValue> | Promise<void>;
 
 type Words = readonly string[];
@@ -21,9 +21,9 @@ type Parse = (text: string, option: Option, before?: Words) => string | Words;
 
 const gathered = (text: string, before: readonly string[] = []): readonly string[] => [...before, text];
 
-/** A command of the program, or the program itself. */
+/** A subcommand, or the root program. */
 export class KronCommand extends Command {
-  /** Paragraphs after the options in the help. */
+  /** Paragraphs that the help prints after the options. */
   readonly notes: string[] = [];
   readonly #examples: Example[] = [];
   readonly #hiddenAliases: string[] = [];
@@ -34,23 +34,23 @@ export class KronCommand extends Command {
     return new KronCommand(name);
   }
 
-  /** `kron timer add`. */
+  /** The full name, such as `kron timer add`. */
   get path(): string {
     return this.parent instanceof KronCommand ? `${this.parent.path} ${this.name()}` : this.name();
   }
 
-  /** Its examples. A group of commands without its own has the first ones of its first two commands. */
+  /** A group with no examples of its own borrows the first example from each of its first two subcommands. */
   get examples(): readonly Example[] {
     if (this.#examples.length > 0) return this.#examples;
     return this.commands.slice(0, 2).flatMap((one) => (one as KronCommand).examples.slice(0, 1));
   }
 
-  /** Its name, and the aliases that help and hints show. */
+  /** The name and the aliases that appear in help and hints. */
   get shownNames(): string[] {
     return [this.name(), ...this.aliases().filter((alias) => !this.#hiddenAliases.includes(alias))];
   }
 
-  /** Accepts `alias` in place of its name. Help and hints do not show it. */
+  /** Adds an alias that doesn't appear in help or hints. */
   hiddenAlias(alias: string): this {
     this.#hiddenAliases.push(alias);
     return this.alias(alias);
@@ -66,7 +66,7 @@ export class KronCommand extends Command {
     return this;
   }
 
-  /** Keeps the default data directory, even if a service is installed: the command starts a runtime, or uses no directory. */
+  /** Skips the search for an installed service's data directory. For commands that start a runtime or don't use a directory. */
   withoutService(): this {
     this.#findsService = false;
     return this;
@@ -78,32 +78,32 @@ export class KronCommand extends Command {
     return this;
   }
 
-  /** Adds an option with one of `words` as its value, in upper or lower case. */
+  /** Adds an option whose value must be one of `words`, ignoring case. */
   choice(flags: string, description: string, words: readonly string[]): this {
     return this.#withWords(flags, description, words, (text, option) => known(option, text, words));
   }
 
-  /** Adds an option with one or several of `words` as its value, separated by commas. */
+  /** Adds an option that takes a comma-separated list of `words`. */
   choices(flags: string, description: string, words: readonly string[]): this {
     return this.#withWords(flags, description, words, (text, option) =>
       text.split(",").map((word) => known(option, word, words)),
     );
   }
 
-  /** Adds an option whose value is checked later. Help and completion show `words`. */
+  /** Adds an option that suggests `words` in help and completion, but leaves validation to the handler. */
   hinted(flags: string, description: string, words: readonly string[]): this {
     return this.#withWords(flags, description, words, (text) => text);
   }
 
-  /** Adds an option that can be given several times. */
+  /** Adds a repeatable option. */
   repeated(flags: string, description: string, words?: readonly string[]): this {
     if (words === undefined) return this.option(flags, description, gathered);
     return this.#withWords(flags, description, words, (text, _option, before) => gathered(text, before));
   }
 
-  /** Accepts `other` for the option `own`, as scripts for Kron for Python or for cron have it. Help does not show it. */
+  /** Adds `other` as a hidden alias for the option `own`, so that scripts written for Kron for Python or cron keep working. */
   alsoAs(other: string, own: string): this {
-    const option = new Option(`${other} <value>`, `the same as ${own}`).hideHelp();
+    const option = new Option(`${other} <value>`, `Same as ${own}`).hideHelp();
     const name = new Option(own).attributeName();
     return this.addOption(option).on(`option:${option.name()}`, (value: string) => {
       this.setOptionValueWithSource(name, value, "cli");
@@ -111,7 +111,8 @@ export class KronCommand extends Command {
   }
 
   /**
-   * Makes the command call the function `name` of a module, with `first` before the arguments. The options include those of all commands.
+   * Sets the handler to the export `name` of a lazily loaded module. It's called with the context, then `first`, then the positional
+   * arguments, then the options (including global ones).
    */
   does<Name extends string>(
     load: () => Promise<{ readonly [Key in Name]: Work }>,
@@ -119,9 +120,9 @@ export class KronCommand extends Command {
     ...first: readonly unknown[]
   ): this {
     return this.action(async (...given: unknown[]) => {
-      // After the arguments come the options of this command only, and the command.
+      // Commander appends the command's local options and the command itself to the arguments.
       const all = [...first, ...given.slice(0, -2), this.optsWithGlobals()];
-      // The parser has already checked the arguments.
+      // Commander has already validated the arguments.
       await this.#run(async (context) => (await load())[name](context, ...(all as never[])));
     });
   }
@@ -134,16 +135,16 @@ export class KronCommand extends Command {
     );
   }
 
-  /** Notes for durations such as `--every 60`. They are milliseconds, as in the API, but the user may mean seconds. */
+  /** Warns about durations such as `--every 60`. A bare number is in milliseconds, as in the API, but the user probably meant seconds. */
   #unitNotes(): string[] {
     return this.options.flatMap((option) => {
       const text = String(this.getOptionValue(option.attributeName()));
       if (!option.flags.endsWith("<duration>") || !/^[1-9]\d{0,2}$/.test(text)) return [];
-      return [`note: ${option.long} ${text} is ${text} milliseconds; for seconds write ${text}s`];
+      return [`note: ${option.long} ${text} is in milliseconds; for seconds, use ${text}s`];
     });
   }
 
-  /** Runs `work`, writes its output in any case, and sets the exit code of the process. */
+  /** Runs `work` and sets the process's exit code. Flushes buffered output even if `work` throws. */
   async #run(work: (context: CommandContext) => Promise<unknown>): Promise<void> {
     const options: SharedOptions = this.optsWithGlobals();
     const isPython = this.parent?.parent?.args[0] === "job";
@@ -156,17 +157,17 @@ export class KronCommand extends Command {
       if (!output.options.isJson) for (const note of this.#unitNotes()) output.message(note);
       if (store === undefined) await (await import("../src/admin/presence.ts")).whileWrittenAnew(context.dataDir);
       if (this.#findsService && namesNoPlace(options)) {
-        // The shell shows all that a completion prints.
+        // Stay quiet during completion, since any note would land in the middle of the user's command line.
         context = (await import("./connect/installed-services.ts")).atService(context, this.name() === "__complete");
       }
       if (store !== undefined && !(this.#acceptsStore && (this.parent as KronCommand).#acceptsStore)) {
-        throw new CommandError(ExitCode.USAGE, `${this.path} does not work with --store`);
+        throw new CommandError(ExitCode.USAGE, `${this.path} doesn't support --store`);
       }
       const exitCode = await work(context);
       process.exitCode = typeof exitCode === "number" ? exitCode : ExitCode.OK;
       output.flush();
     } catch (error) {
-      // The output before the error is still useful.
+      // Partial output is still useful.
       if (!(error instanceof OutputClosed)) output.flush();
       throw error;
     } finally {

@@ -1,4 +1,4 @@
-/** The context of every command: its directory, its output, and the time. */
+/** The context that every command receives: its data directory, output streams and clock. */
 
 import { numberIn, readCount as readWhole } from "../src/core/options/option-parser.ts";
 import { parseInstant } from "../src/core/time/instant.ts";
@@ -8,7 +8,7 @@ import { backgroundOf, type ColourDepth, colourDepth, hasUnicode } from "../src/
 import { CommandError, ExitCode } from "./exit-codes.ts";
 import { Output } from "./format/output.ts";
 
-/** The options that all commands share, as commander returns them. */
+/** The global options, as commander returns them. */
 export interface SharedOptions {
   readonly dataDir?: string;
   readonly store?: string;
@@ -23,39 +23,39 @@ export interface SharedOptions {
   readonly progress?: boolean;
 }
 
-/** The options of one command: those with a value, and flags. Each command group defines its own in `group.ts`. */
+/** A command's own options: `Text` names those that take a value, and `Flag` the booleans. They're defined in each `group.ts`. */
 export type Options<Text extends string, Flag extends string = never> = {
   readonly [Name in Text]?: string;
 } & { readonly [Name in Flag]?: boolean };
 
-/** The context of one command. */
+/** The resolved global options and output streams for one command. */
 export interface CommandContext {
-  /** The command without the program: `timer add`. */
+  /** The command path without `kron`, such as `timer add`. */
   readonly name: string;
-  /** Whether it was called as `kron job`. Then it prints the labels of Kron for Python. */
+  /** Whether it was invoked as `kron job`, in which case it prints Kron for Python's labels. */
   readonly isPython?: boolean;
-  /** Not used if `store` is set. */
+  /** Ignored if `store` is set. */
   readonly dataDir: string;
   /** The PostgreSQL URL from `--store`. */
   readonly store?: string | undefined;
   readonly output: Output;
-  /** The current time, in epoch milliseconds. Call it after an answer has arrived, which can take seconds. */
+  /** The current time in epoch milliseconds. Call it after the response arrives, since a request can take seconds. */
   readonly nowMs: () => number;
-  /** The zone of `--tz`, `--utc` or `KRON_TZ`; undefined without them. */
+  /** The zone from `--tz`, `--utc` or `KRON_TZ`, if any. */
   readonly zoneName: string | undefined;
-  /** Whether to read only files, even if there is a runtime. */
+  /** Whether to read the stored data even if a runtime is running. */
   readonly isOffline: boolean;
-  /** Receives the progress of long work. */
+  /** Reports the progress of long operations. */
   readonly progress: Progress;
 }
 
-/** For terminals that do not report their width, such as some serial ones. */
+/** For terminals that don't report their width, such as some serial consoles. */
 const widthUnknown = 80;
 
-/** The version of the JSON of all commands. It changes when a field is renamed or removed. */
+/** The version of the JSON output format. Bump it when a field is renamed or removed. */
 export const jsonVersion = 1;
 
-/** Reads the shared options. Throws `KRON_OPTION_INVALID` and a `CommandError`. */
+/** Builds the context from the global options. Throws `KRON_OPTION_INVALID` or a `CommandError`. */
 export function makeContext(options: SharedOptions, name = ""): CommandContext {
   const output = makeOutput(options);
   return {
@@ -70,7 +70,7 @@ export function makeContext(options: SharedOptions, name = ""): CommandContext {
   };
 }
 
-/** Whether the timers are those of the default directory, as neither an option nor `KRON_HOME` says where they are. */
+/** Whether the default data directory applies, because none of `--data-dir`, `--store` and `KRON_HOME` is set. */
 export function namesNoPlace({ dataDir, store }: SharedOptions): boolean {
   return dataDir === undefined && store === undefined && !process.env.KRON_HOME;
 }
@@ -84,10 +84,10 @@ function clockOf({ now }: SharedOptions): () => number {
 function zoneNameOf({ tz, utc }: SharedOptions): string | undefined {
   if (utc !== true) return tz ?? (process.env.KRON_TZ || undefined);
   if (tz === undefined) return "UTC";
-  throw new CommandError(ExitCode.USAGE, "--utc and --tz cannot be used together");
+  throw new CommandError(ExitCode.USAGE, "--utc can't be combined with --tz");
 }
 
-/** The output for `options`, which need not be checked yet. */
+/** Creates the output streams. Safe to call before `options` have been validated. */
 export function makeOutput(options: SharedOptions): Output {
   const { stdout, stderr, env } = process;
   const depth = (isTerminal: boolean): ColourDepth => colourDepth(env, isTerminal, options.color);
@@ -107,7 +107,7 @@ export function makeOutput(options: SharedOptions): Output {
   });
 }
 
-/** A whole number from `min` to `max`, or `fallback` without the option. Throws `KRON_OPTION_INVALID`. */
+/** Parses an integer from `min` to `max`, or returns `fallback` if the option wasn't given. Throws `KRON_OPTION_INVALID`. */
 export function readCount(
   text: string | undefined,
   option: string,

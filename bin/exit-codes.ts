@@ -1,4 +1,4 @@
-/** The exit codes of `kron`, and the errors that lead to them. */
+/** The CLI's exit codes, and how errors map to them. */
 
 import { isKronError, type KronErrorCode } from "../src/primitives/errors.ts";
 
@@ -32,7 +32,7 @@ export const ExitCode = {
 /** One of the exit codes. */
 export type ExitCodeValue = (typeof ExitCode)[keyof typeof ExitCode];
 
-/** The exit codes of errors; all others lead to `FAILURE`. */
+/** Error codes that aren't listed here exit with `FAILURE`. */
 export const byErrorCode: Partial<Record<KronErrorCode, ExitCodeValue>> = {
   KRON_AUDIT_TAMPERED: ExitCode.PROBLEMS,
   KRON_CONFIG_INVALID: ExitCode.USAGE,
@@ -56,7 +56,7 @@ export const byErrorCode: Partial<Record<KronErrorCode, ExitCodeValue>> = {
   KRON_ZONE_INVALID: ExitCode.USAGE,
 };
 
-/** An error of a command itself, with its exit code. */
+/** An error raised by the CLI itself, which carries its own exit code. */
 export class CommandError extends Error {
   readonly exitCode: ExitCodeValue;
   readonly hint: string | undefined;
@@ -69,11 +69,11 @@ export class CommandError extends Error {
   }
 }
 
-/** What can be done about `error`; undefined if that is unknown. */
+/** Returns a suggestion for fixing `error`, if we have one. */
 export function hintOf(error: unknown): string | undefined {
   if (error instanceof CommandError || isKronError(error)) return error.hint;
   const isDenied = error instanceof Error && "code" in error && (error.code === "EACCES" || error.code === "EPERM");
-  return isDenied ? "Run the command as the owner of these files" : undefined;
+  return isDenied ? "Run this command as the user who owns these files" : undefined;
 }
 
 /** The exit code for `error`. */

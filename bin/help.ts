@@ -1,4 +1,4 @@
-/** The layout of help, which is as wide as the terminal and at most a hundred columns, and the errors for wrong command lines. */
+/** Help formatting and usage errors. Help wraps to the terminal's width, up to 100 columns. */
 
 import { type Command, type CommanderError, Help, type HelpConfiguration, type Option } from "commander";
 import { didYouMean } from "../src/primitives/suggest.ts";
@@ -10,40 +10,53 @@ import { printable } from "./format/printable.ts";
 
 const widthDefault = 80;
 const widthMax = 100;
-/** Longer terms have their own line, so that one long term does not narrow all descriptions. */
+/** Longer terms get their own line, so that one of them doesn't squeeze every description. */
 const termWidthMax = 30;
-/** With less space beside its term, a description goes below it. */
+/** With less room than this, descriptions go below their terms. */
 const besideWidthMin = 30;
 
-/** The first commands for new users, at the beginning of `kron --help`. */
+/** Suggestions for new users, at the top of `kron --help`. */
 const firstCommands: readonly Example[] = [
-  { line: "kron top", does: "watch a runtime: what runs, what failed and why" },
-  { line: "kron timer list", does: "all timers, and when each is due" },
-  { line: "kron timer history <timer>", does: "how the runs of a timer ended" },
-  { line: "kron timer add <timer>", does: "run a command, a module or a request at set times" },
-  { line: "kron supervise <app>", does: "run an app, and start it again when it ends" },
-  { line: "kron doctor", does: "check that nothing is lost" },
+  { line: "kron tui", does: "Watch timers and jobs live" },
+  { line: "kron timer list", does: "List timers and their next run times" },
+  { line: "kron history <timer>", does: "Show a timer's recent runs" },
+  { line: "kron supervise app.js", does: "Run an app and restart it if it crashes" },
 ];
 
-/** The layout for all commands of `program`, which are made after it is set. */
+/** Listed at the end of `kron --help`. */
+const exitCodeSummaries = [
+  [ExitCode.OK, "Success"],
+  [ExitCode.FAILURE, "Failure"],
+  [ExitCode.USAGE, "Usage error"],
+  [ExitCode.NOT_FOUND, "Not found"],
+  [ExitCode.UNREACHABLE, "Kron is unreachable"],
+  [ExitCode.LOCKED, "Locked by another process"],
+  [ExitCode.PROBLEMS, "Integrity problems found"],
+  [ExitCode.INCOMPLETE, "Shutdown interrupted active runs"],
+] as const;
+
+/** The help layout. Subcommands inherit it, so set it before adding them. */
 export const helpLayout: HelpConfiguration = {
   showGlobalOptions: true,
   prepareContext({ helpWidth }): void {
     this.helpWidth = Math.min(helpWidth ?? widthDefault, widthMax);
   },
   visibleCommands(command: Command): Command[] {
-    // `kron help …` works for all commands, so `help` is not repeated in each group.
+    // `kron help …` covers every command, so don't list `help` in each group.
     const isTop = command.parent === null;
     return Help.prototype.visibleCommands.call(this, command).filter((one) => isTop || one.name() !== "help");
   },
   subcommandTerm(command: Command): string {
-    return [(command as KronCommand).shownNames.join(", "), ...command.registeredArguments.map(argumentText)].join(" ");
+    // A custom usage that starts with a flag, as in `pause --all`, replaces the arguments.
+    const requiredFlag = /^--\S+/.exec(command.usage());
+    const args = requiredFlag ?? command.registeredArguments.map(argumentText);
+    return [(command as KronCommand).shownNames.join(", "), ...args].join(" ");
   },
   commandUsage(command: Command): string {
     return `${(command as KronCommand).path} ${command.usage()}`;
   },
   optionDescription({ description, argChoices }: Option): string {
-    // The possible values, before the default, unless the description already names them.
+    // List the choices before the default, unless the description already mentions them all.
     const namesChoices = argChoices === undefined || argChoices.every((word) => description.includes(word));
     return namesChoices ? description : description.replace(/( \([^()]*\))?$/, `: ${orList(argChoices)}$1`);
   },
@@ -74,12 +87,12 @@ export const helpLayout: HelpConfiguration = {
   },
 };
 
-/** `a, b or c`. */
+/** For example, `a or b`, or `a, b, or c`. */
 function orList(words: readonly string[]): string {
-  return words.join(", ").replace(/, ([^,]*)$/, " or $1");
+  return words.join(", ").replace(/, ([^,]*)$/, words.length > 2 ? ", or $1" : " or $1");
 }
 
-/** A command line in several lines that a shell still reads as one: broken between words, with a backslash at each end. */
+/** Wraps a command line between words, with backslash continuations so that it can still be pasted into a shell. */
 export function wrappedCommand(line: string, width: number): string[] {
   if (line.length <= width) return [line];
   const words = line.match(/(?:"[^"]*"|'[^']*'|[^ ])+/g) ?? [];
@@ -103,7 +116,7 @@ function argumentText(argument: Command["registeredArguments"][number]): string 
   return argument.required ? `<${name}>` : `[${name}]`;
 }
 
-/** Commands come before options, as new users need them first. */
+/** Lists commands before options, since that's what new users look for. */
 function helpText(command: Command, help: Help, width: number): string {
   const termWidth = help.padWidth(command, help);
   const item = (term: string, description: string): string => help.formatItem(term, termWidth, description, help);
@@ -118,7 +131,7 @@ function helpText(command: Command, help: Help, width: number): string {
     wrapped(help.commandDescription(command), width).join("\n"),
     ...(command.parent === null
       ? section(
-          "Start with:",
+          "Get started:",
           firstCommands.map(({ line, does }) => item(line, does)),
         )
       : []),
@@ -129,8 +142,9 @@ function helpText(command: Command, help: Help, width: number): string {
       ),
     ),
     ...own.flatMap(([title, list]) => section(title, options(list))),
-    ...section("Options of all commands:", options(help.visibleGlobalOptions(command))),
+    ...section("Global options:", options(help.visibleGlobalOptions(command))),
     ...tail(command as KronCommand, width),
+    ...(command.parent === null ? section("Exit codes:", exitCodeLines(width)) : []),
   ];
   return `${parts.join("\n\n")}\n`;
 }
@@ -147,7 +161,15 @@ function rootOf(command: Command): Command {
 
 function tail({ notes, examples }: KronCommand, width: number): string[] {
   const shown = examples.map((one) => exampleText(one, width));
-  return [...notes.map((text) => wrapped(text, width).join("\n")), ["Examples:", ...shown].join("\n")];
+  return [...notes.map((text) => wrapped(text, width).join("\n")), `Examples:\n${shown.join("\n\n")}`];
+}
+
+/** Uses two columns if they fit. */
+function exitCodeLines(width: number): string[] {
+  const lines = exitCodeSummaries.map(([code, summary]) => `  ${code}  ${summary}`);
+  const rows = Math.ceil(lines.length / 2);
+  const paired = lines.slice(0, rows).map((line, at) => line.padEnd(18) + (lines[rows + at] ?? ""));
+  return paired.every((line) => line.length <= width) ? paired : lines;
 }
 
 function exampleText({ line, does }: Example, width: number): string {
@@ -155,7 +177,7 @@ function exampleText({ line, does }: Example, width: number): string {
   return [...comment, ...wrappedCommand(line, width - 2).map((text) => `  ${text}`)].join("\n");
 }
 
-/** The names of these commands in other programs. */
+/** Maps command names from other tools to Kron's equivalents. */
 const otherNames: Readonly<Record<string, readonly string[]>> = {
   show: ["status"],
   get: ["status"],
@@ -168,13 +190,13 @@ const otherNames: Readonly<Record<string, readonly string[]>> = {
   remove: ["cancel", "revoke"],
   start: ["trigger", "resume"],
   dashboard: ["ui"],
-  monit: ["top"],
+  monit: ["tui"],
   stop: ["pause", "shutdown"],
   disable: ["pause"],
   enable: ["resume"],
 };
 
-/** Flags that people try, with ours. The first one that the command has is suggested. */
+/** Maps commonly guessed flags to Kron's equivalents. We suggest the first one that the command has. */
 const otherFlags: Readonly<Record<string, readonly string[]>> = {
   "--expect": ["--expect-within"],
   "--timezone": ["--tz"],
@@ -193,25 +215,25 @@ const otherFlags: Readonly<Record<string, readonly string[]>> = {
   "--retry-cap": ["--retry-max-delay"],
 };
 
-/** What to write for options of pm2 and nodemon, in commands that take an app. */
+/** Hints for pm2 and nodemon options, on commands that take an app. */
 const otherOptions: Readonly<Record<string, string>> = {
-  "--name": "An app is known by its data directory: write --data-dir .kron-api",
-  "--env": "Set the variables before the command: NODE_ENV=production kron …",
-  "--max-memory-restart": "Write --max-memory",
-  "--ignore-watch": "Write --watch-ignore",
-  "--ignore": "Write --watch-ignore",
-  "--ext": "All files are watched; leave some out with --watch-ignore",
-  "--kill-timeout": "Write --drain, with a unit: --drain 5s",
-  "--listen-timeout": "Write --ready-timeout, with a unit: --ready-timeout 5s",
-  "--no-autorestart": "Write --restart never",
-  "--no-daemon": "Leave it out, as the supervisor stays in the foreground",
-  "--cron-restart": "For work at set times, make a timer with kron timer add",
+  "--name": "Apps are identified by their data directory, so use --data-dir .kron-api",
+  "--env": "Set environment variables before the command: NODE_ENV=production kron …",
+  "--max-memory-restart": "Use --max-memory",
+  "--ignore-watch": "Use --watch-ignore",
+  "--ignore": "Use --watch-ignore",
+  "--ext": "Kron watches all files; use --watch-ignore to exclude some",
+  "--kill-timeout": "Use --drain, with a unit: --drain 5s",
+  "--listen-timeout": "Use --ready-timeout, with a unit: --ready-timeout 5s",
+  "--no-autorestart": "Use --restart never",
+  "--no-daemon": "Omit it: the supervisor always runs in the foreground",
+  "--cron-restart": "To run work on a schedule, use kron timer add",
 };
 
-/** Options of a timer that people try with `kron enqueue`. */
+/** Timer options that people try to pass to `kron enqueue`. */
 const laterFlags = ["--after", "--at", "--every", "--cron", "--max-attempts"];
 
-/** Makes `command`, and all commands within it, throw our errors instead of those of the parser. */
+/** Replaces commander's usage errors with our own, for `command` and all of its subcommands. */
 export function explainUsage(command: KronCommand): void {
   command.exitOverride((error) => {
     throw usageError(error, command);
@@ -219,19 +241,19 @@ export function explainUsage(command: KronCommand): void {
   for (const one of command.commands) explainUsage(one as KronCommand);
 }
 
-/** The error for the words after `command`. Help and the version are no errors and stay unchanged. */
+/** Converts a commander error. The ones that it throws after printing help or the version pass through unchanged. */
 function usageError(error: CommanderError, command: KronCommand): CommanderError | CommandError {
   if (error.exitCode === 0) return error;
   const { path } = command;
-  // Without a command, a group has printed its help. With `--json` there is an error instead.
+  // A group without a subcommand has already printed its help. With `--json`, we report an error instead.
   if (error.code === "commander.help") {
-    return isJsonAsked(command) ? usage(`${path} needs a command`, undefined, path) : error;
+    return isJsonAsked(command) ? usage(`${path} requires a subcommand`, undefined, path) : error;
   }
   const name = /'([\s\S]*)'/.exec(error.message)?.[1] ?? "";
   switch (error.code) {
     case "commander.unknownCommand":
       return usage(
-        `Expected a command of ${path}, got "${printable(name)}"`,
+        `Unknown command: ${path} ${printable(name)}`,
         startOfApp(command) ??
           namesakes([name], command) ??
           otherName(name, command) ??
@@ -240,18 +262,14 @@ function usageError(error: CommanderError, command: KronCommand): CommanderError
         path,
       );
     case "commander.unknownOption":
-      return usage(
-        `Expected an option of ${path}, got ${printable(name)}`,
-        otherOption(name, command) ?? optionOfOther(command),
-        path,
-      );
+      return usage(`Unknown option: ${printable(name)}`, otherOption(name, command) ?? optionOfOther(command), path);
     case "commander.excessArguments": {
-      // An unquoted cron expression or id may have been split into several words.
+      // The shell may have split an unquoted cron expression or ID.
       const what = command.registeredArguments.at(-1)?.name();
       const hint =
         what === "timer" || what === "run"
-          ? `This command takes one ${what}: call it once for each. Put an id with blanks in quotes`
-          : what && "Put what belongs together in quotes";
+          ? `This command takes one ${what} at a time. If the ID contains spaces, quote it`
+          : what && "Quote any argument that contains spaces";
       return usage(parserText(error), hint, path);
     }
     default:
@@ -259,7 +277,7 @@ function usageError(error: CommanderError, command: KronCommand): CommanderError
   }
 }
 
-/** The hint for `kron start app.js`, as it is written for pm2. */
+/** The hint for pm2 users who type `kron start app.js`. */
 function startOfApp({ parent, args: [name, app] }: KronCommand): string | undefined {
   return parent === null && name === "start" && app?.includes(".")
     ? `Did you mean \`kron supervise ${printable(app)}\`?`
@@ -271,18 +289,18 @@ function otherOption(name: string, command: KronCommand): string | undefined {
   const names = optionNames(command);
   const ofApp = names.includes("--instances") ? otherOptions[flag] : undefined;
   if (command.name() === "enqueue" && laterFlags.includes(flag))
-    return `A timer has this option: kron timer add <id> --task <task> ${flag} …`;
+    return `That option belongs to timers: kron timer add <id> --task <task> ${flag} …`;
   const meant = otherFlags[flag]?.find((one) => names.includes(one));
   return ofApp ?? (meant === undefined ? didYouMean(flag, names) : `Did you mean ${meant}?`);
 }
 
-/** The hint for an option that may belong to the program that `command` starts. */
+/** The hint for an unknown option that may be meant for the program that `command` runs. */
 function optionOfOther({ registeredArguments }: KronCommand): string | undefined {
   const program = registeredArguments[1]?.name();
-  return program === "args" || program === "command" ? "Write options of another program after --" : undefined;
+  return program === "args" || program === "command" ? "Put the program's own options after --" : undefined;
 }
 
-/** The message of the parser, in the form of our own errors. */
+/** Restyles a commander message to match our own errors. */
 function parserText({ message }: CommanderError): string {
   const text = message
     .replace(/^error: /, "")
@@ -291,14 +309,14 @@ function parserText({ message }: CommanderError): string {
   return `${text.charAt(0).toUpperCase()}${printable(text.slice(1))}`;
 }
 
-/** The name in `command`, or in one of its groups, for a command with the name `name` in other programs. */
+/** Suggests Kron's equivalent of another tool's command, looking in `command` and then in its groups. */
 function otherName(name: string, command: KronCommand): string | undefined {
   const others = Object.hasOwn(otherNames, name) ? (otherNames[name] ?? []) : [];
   const own = commandNames(command).filter((one) => others.includes(one));
   return own.length > 0 ? `Did you mean ${orList(own)}?` : namesakes(others, command);
 }
 
-/** The commands with these names one level further down, for users who left out the group. */
+/** Suggests subcommands one level down, for users who left out the group. */
 function namesakes(names: readonly string[], command: KronCommand): string | undefined {
   const found = command.commands
     .flatMap((noun) => noun.commands)
@@ -307,7 +325,7 @@ function namesakes(names: readonly string[], command: KronCommand): string | und
   return paths.length === 0 ? undefined : `Did you mean ${orList(paths)}?`;
 }
 
-/** Whether the output is for a program. */
+/** Whether `--json` or `--jsonl` was given. */
 export function isJsonAsked(command: KronCommand): boolean {
   const { json, jsonl } = command.optsWithGlobals<SharedOptions>();
   return json === true || jsonl === true;
@@ -315,7 +333,7 @@ export function isJsonAsked(command: KronCommand): boolean {
 
 function usage(message: string, hint: string | undefined, path: string): CommandError {
   const help = path.replace(/^kron\b/, "kron help");
-  return new CommandError(ExitCode.USAGE, message, hint ?? `\`${help}\` lists the commands and options`);
+  return new CommandError(ExitCode.USAGE, message, hint ?? `Run \`${help}\` for usage`);
 }
 
 function commandNames(command: KronCommand): string[] {

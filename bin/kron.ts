@@ -1,7 +1,7 @@
 #!/usr/bin/env node
 /**
- * The `kron` command. `program.ts` and each `group.ts` define commands and options. Their functions are in `commands/`, and are loaded when they
- * are called.
+ * The `kron` executable. Commands and options are defined in `program.ts` and each `group.ts`. Their handlers live in `commands/` and are
+ * loaded on demand.
  */
 
 import { main } from "./main.ts";

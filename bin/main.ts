@@ -1,4 +1,4 @@
-/** Runs one command line. */
+/** Runs a command line and reports any error. */
 
 import { CommanderError } from "commander";
 import { isKronError, messageOf } from "../src/primitives/errors.ts";
@@ -9,7 +9,7 @@ import { type Output, OutputClosed } from "./format/output.ts";
 import { printable, printableJson } from "./format/printable.ts";
 import { makeProgram } from "./program.ts";
 
-/** Runs `words`, without `kron` itself, and sets the exit code of the process. */
+/** Runs the CLI with `words`, the arguments after `kron`, and sets the process's exit code. */
 export async function main(words: readonly string[]): Promise<void> {
   const program = makeProgram();
   try {
@@ -20,17 +20,17 @@ export async function main(words: readonly string[]): Promise<void> {
   }
 }
 
-/** Prints the error, unless that was done, and returns the exit code. */
+/** Prints the error if it hasn't been printed already, and returns the exit code. */
 function endWith(error: unknown, options: SharedOptions): ExitCodeValue {
-  // The reader of the output has ended, as `head` in `| head` does.
+  // The reader closed the pipe, as `| head` does.
   if (error instanceof OutputClosed) return ExitCode.OK;
-  // Help or the version, which were printed.
+  // Commander has already printed the help or the version.
   if (error instanceof CommanderError) return error.exitCode === 0 ? ExitCode.OK : ExitCode.USAGE;
   printError(makeOutput(options), error);
   return exitCodeOf(error);
 }
 
-/** Prints an error with its hint. A stack is printed only for faults of Kron itself. */
+/** Prints an error and its hint. Only unexpected errors get a stack trace. */
 function printError(output: Output, error: unknown): void {
   const exitCode = exitCodeOf(error);
   const message = messageOf(error);
@@ -49,7 +49,7 @@ function printError(output: Output, error: unknown): void {
   }
 }
 
-/** Whether the message of an error is enough, as for missing permissions. All others are faults of the program. */
+/** Whether this is an operational error, such as a permissions problem, rather than a bug in Kron. */
 function isExpected(error: unknown): boolean {
   return isKronError(error) || error instanceof CommandError || (error instanceof Error && "code" in error);
 }

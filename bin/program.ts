@@ -1,4 +1,4 @@
-/** The tree of all commands, their groups in the help, and their common options. */
+/** Assembles the command tree, the global options and the top-level help. */
 
 import { packageVersion } from "../src/system/version.ts";
 import { KronCommand } from "./command.ts";
@@ -9,92 +9,122 @@ import { addServerCommands } from "./commands/server/group.ts";
 import { addTimerCommands } from "./commands/timers/group.ts";
 import { explainUsage, helpLayout, isJsonAsked } from "./help.ts";
 
-/** Creates the tree. The functions of the commands are not loaded yet. */
+/** The sections of the top-level help, in order. */
+const helpGroups: Readonly<Record<string, readonly string[]>> = {
+  "Timers and jobs:": ["timer", "enqueue", "task", "run", "history", "search", "pause", "resume", "explain"],
+  "Monitoring:": ["tui", "ui", "events", "notify", "mcp"],
+  "Processes:": ["supervise", "reload", "restart", "logs", "ps", "runtime", "install-service"],
+  "Configuration:": ["config", "sync"],
+  "Servers and clusters:": ["server", "worker", "cluster", "token", "audit"],
+  "Data:": ["doctor", "journal", "backup", "restore", "export", "import", "store"],
+  "Help:": ["help", "completion"],
+};
+
+/** Creates the command tree without loading any handlers. */
 export function makeProgram(): KronCommand {
   const program = new KronCommand("kron")
-    .description("Show and change the timers of Kron, and keep applications running.")
-    .version(packageVersion(), "-V, --version", "print the version")
-    .helpOption("-h, --help", "print the help of the command")
-    .option("--data-dir <path>", "the data directory (default: $KRON_HOME, else .kron or that of an installed service)")
-    .option("--store <url>", "a PostgreSQL database in place of the data directory")
-    .option("--json", "print JSON")
-    .option("--jsonl", "print a line of JSON for each item of a list, or one for all")
-    .option("--color", "use colours even without a terminal, as FORCE_COLOR=1 does")
-    .option("--no-color", "use no colours, as NO_COLOR=1 does")
+    .description("Durable cron and background jobs for Node.js.")
+    .option("--data-dir <path>", "Data directory (default: $KRON_HOME, else .kron or an installed service's directory)")
+    .option("--store <url>", "Use PostgreSQL instead of a data directory")
+    .option("--offline", "Read from disk even if Kron is running")
+    .option("--json", "Print JSON")
+    .option("--jsonl", "Print JSON Lines, one item per line")
     .option(
       "--tz <zone>",
-      "the time zone of shown times, and of days and cron expressions that you type (KRON_TZ; default: that of this machine, and UTC for cron expressions)",
+      "Time zone for output and for the dates and cron expressions you enter (default: $KRON_TZ, then local time; cron expressions fall back to UTC)",
     )
-    .option("--utc", "the same as --tz UTC")
-    .option("--progress", "report progress even without a terminal")
-    .option("--offline", "read the files, even if there is a runtime")
-    .option("--now <instant>", "the time to use as now")
-    .note(
-      "Exit codes: 0 ok, 1 failure, 2 usage, 3 not found, 4 runtime not reachable, 5 locked, 6 problems found, 7 stopped before runs had ended.",
+    .option("--utc", "Same as --tz UTC")
+    .option("--now <instant>", "Override the current time for this command")
+    .option("--color", "Force color output (same as FORCE_COLOR=1)")
+    .option("--no-color", "Disable color output (same as NO_COLOR=1)")
+    .option("--progress", "Show progress even without a terminal")
+    .version(packageVersion(), "-V, --version", "Print the version")
+    .helpOption("-h, --help", "Show help")
+    .example("kron history nightly-report --since 7d --json", "Show the past week of a timer's runs as JSON")
+    .example(`kron enqueue welcome-email '{"to":"ada@example.org"}' --wait`, "Enqueue a job and wait for its result")
+    .example(
+      'kron explain "0 2 * * *" --tz America/New_York',
+      "Check a cron expression, including daylight saving time changes",
     )
-    .example("kron timer list", "All timers of .kron, or of KRON_HOME")
-    .example("kron timer history nightly-report --since 7d --json", "The history of a timer, as JSON")
-    .example('kron explain "0 2 * * *" --tz Europe/Riga', "What a cron expression means")
-    .example("kron help timer add", "The help of a command, as with --help")
+    .example("kron help timer add", "Get help for a subcommand")
     .configureHelp(helpLayout);
   program.configureOutput({
-    // Errors are printed elsewhere. The rest would be help that the user did not request.
+    // `main` prints errors. Commander's only other stderr output is unrequested help, which would corrupt JSON errors.
     outputError: () => undefined,
     writeErr: (text) => {
       if (!isJsonAsked(program)) process.stderr.write(text);
     },
   });
-  program.commandsGroup("Timers and runs:");
   addTimerCommands(program);
-  program.commandsGroup("Runtimes:");
   addRuntimeCommands(program);
-  program.commandsGroup("In place of cron:");
   addConfigCommands(program);
-  program.commandsGroup("Servers:");
   addServerCommands(program);
-  program.commandsGroup("Data:");
   addDataCommands(program);
-  program.commandsGroup("Help:");
   addHelpCommands(program);
+  groupCommands(program);
   explainUsage(program);
   return program;
 }
 
+/** Files the top-level commands under `helpGroups`. Commander lists commands in array order, so this also sorts them. */
+function groupCommands(program: KronCommand): void {
+  const commands = program.commands as KronCommand[];
+  const order = Object.values(helpGroups).flat();
+  commands.sort((a, b) => order.indexOf(a.name()) - order.indexOf(b.name()));
+  for (const [title, names] of Object.entries(helpGroups)) {
+    for (const command of commands) if (names.includes(command.name())) command.helpGroup(title);
+  }
+}
+
 const completion = () => import("./commands/complete.ts");
 
-/** Shells, with the line to type, when it takes effect, and the file for all users. */
+/** For each shell: the command that loads completions, its caption, and the system-wide install path. */
 const shells = [
-  ["bash", "source <(kron completion bash)", "For this shell; in ~/.bashrc for each", "/etc/bash_completion.d/kron"],
   [
-    ...["zsh", "source <(kron completion zsh)", "For this shell; in ~/.zshrc, behind compinit, for each"],
+    "bash",
+    "source <(kron completion bash)",
+    "Enable it in this shell (add this line to ~/.bashrc to keep it)",
+    "/etc/bash_completion.d/kron",
+  ],
+  [
+    ...[
+      "zsh",
+      "source <(kron completion zsh)",
+      "Enable it in this shell (add this line to ~/.zshrc, after compinit, to keep it)",
+    ],
     "/usr/local/share/zsh/site-functions/_kron",
   ],
-  ["fish", "kron completion fish | source", "For this shell", "/usr/share/fish/vendor_completions.d/kron.fish"],
+  [
+    "fish",
+    "kron completion fish | source",
+    "Enable it in this shell",
+    "/usr/share/fish/vendor_completions.d/kron.fish",
+  ],
 ] as const;
 
 function addHelpCommands(program: KronCommand): void {
   const noun = program
     .command("completion")
-    .description("print a script with which a shell completes kron")
-    .note("It completes commands, options and their words, and the ids of timers and runs of the data directory.");
+    .description("Print a completion script for bash, zsh, or fish")
+    .note("Completes commands, options, and option values, as well as the timer and run IDs in your data directory.");
   for (const [shell, line, does, file] of shells) {
     noun
       .command(shell)
-      .description(`print the script for ${shell}`)
+      .description(`Print the ${shell} completion script`)
       .example(line, does)
-      .example(`kron completion ${shell} > ${file}`, "For all users")
+      .example(`kron completion ${shell} > ${file}`, "Install it for all users")
       .withoutService()
       .does(completion, "completionScript", shell);
   }
   program
     .command("__complete <shell> [words...]", { hidden: true })
-    .description("print words that complete a command line")
+    .description("Print completion candidates for a command line")
     .does(completion, "complete", program);
   program
     .helpCommand(false)
     .command("help [command...]")
-    .description("show what a command does, with examples")
-    .example("kron help timer add", "The same as kron timer add --help")
+    .description("Show help and examples for a command")
+    .example("kron help timer add", "Same as kron timer add --help")
     .action((path: readonly string[]) => {
       let command = program;
       for (const name of path) {

@@ -1,9 +1,9 @@
 /**
- * `kron __complete`: prints words for the completion of a command line. It must be quick, so it reads only small files. After an error it
- * prints no words.
+ * Shell completion: the scripts for bash, zsh and fish, and the `kron __complete` command that they call. Completion has to be fast, so it
+ * skips large data directories. On any error it offers nothing.
  *
- * The library @bomb.sh/tab (0.0.23) cannot replace this file. It completes no paths and cannot wait for ids. Its script for bash executes a
- * `$(…)` in the typed line or in an offered word.
+ * We can't use @bomb.sh/tab (0.0.23) here. It doesn't complete paths or support asynchronous lookups, and its bash script evaluates any
+ * `$(…)` in the command line or in a candidate.
  */
 
 import { statSync } from "node:fs";
@@ -21,20 +21,20 @@ import { ExitCode } from "../exit-codes.ts";
 type Offer = readonly [word: string, description: string];
 
 const offersMax = 200;
-/** A slower answer is dropped. */
+/** Lookups that take longer than this are abandoned. */
 const answerMsMax = 2_000;
-/** Larger snapshots (some 200,000 timers) take too long to read. */
+/** Larger snapshots (about 200,000 timers) take too long to read. */
 const snapshotBytesMax = 32 * 1024 * 1024;
 const readMsMax = 1_000;
 
-/** Prints the script for a shell. */
+/** Prints the completion script for `shell`. */
 export async function completionScript({ output }: CommandContext, shell: string): Promise<void> {
   output.line(scripts[shell]?.trimEnd());
 }
 
 /**
- * Prints words for the scripts below. `given`: all words up to the cursor; in bash the line and
- * its word breaks.
+ * Prints completion candidates for the scripts below. For zsh and fish, `given` holds every word up to the cursor. For bash, it holds the
+ * line and the word-break characters.
  */
 export async function complete(
   context: CommandContext,
@@ -58,22 +58,22 @@ export async function complete(
     }
     output.flush();
   } catch {
-    // An error message would disturb the typing.
+    // An error message would garble the user's command line.
   }
   process.exit(ExitCode.OK);
 }
 
-/** The whole words that begin with the typed text. */
+/** Returns the candidates that start with the typed text. */
 async function matching(context: CommandContext, expected: Expected, typed: string): Promise<readonly Offer[]> {
   const { names, value, first, dataDir } = expected;
   const late = new AbortController();
-  // In a list, the last word is typed, after the others.
+  // In a comma-separated list, only the last item is being completed.
   const listed = value.kind === "words" && value.isList ? typed.lastIndexOf(",") + 1 : 0;
   const before = typed.slice(0, Math.max(expected.before.length, listed));
   const there =
     dataDir === undefined ? context : { ...context, dataDir: dataDirectory(dataDir.replace(/^~(?=\/)/, homedir())) };
   const offers = await Promise.race([
-    // Without words the shell completes nothing.
+    // If the lookup fails, offer nothing.
     offersOf(there, value, typed.slice(before.length), first).catch(() => [] as Offer[]),
     wait(answerMsMax, [] as Offer[], { signal: late.signal, ref: false }),
   ]);
@@ -110,7 +110,7 @@ async function offersOf(
   }
 }
 
-/** The answer of the runtime; undefined if there is none. */
+/** Queries the runtime. Resolves to undefined if it isn't running or the query fails. */
 async function askQuietly<T>(
   context: CommandContext,
   ask: (live: RuntimeConnection) => Promise<T>,
@@ -119,13 +119,13 @@ async function askQuietly<T>(
   try {
     return await withConnection(context, "runtime", ask);
   } catch {
-    // The files are read next.
+    // The caller falls back to the files.
     return undefined;
   }
 }
 
 async function liveTimers({ client }: RuntimeConnection, prefix: string): Promise<Offer[]> {
-  // Sorted by ID, the timers with this prefix come right after the prefix itself.
+  // In ID order, the timers with this prefix immediately follow the prefix itself.
   const { rows } = await client.call("timer.table", { sort: "id", cursor: `0,${prefix}`, limit: offersMax });
   return rows.map(({ id, state }) => [id, state]);
 }
@@ -154,7 +154,7 @@ async function filedRuns(context: CommandContext): Promise<Offer[]> {
 }
 
 function runOffer({ runId, timerId, state }: { readonly runId: string; timerId: string; state: string }): Offer {
-  return [runId, `${state}, of ${timerId}`];
+  return [runId, `${state} (${timerId})`];
 }
 
 async function readQuickly({ dataDir }: CommandContext) {
@@ -164,12 +164,12 @@ async function readQuickly({ dataDir }: CommandContext) {
   const { snapshotPath, storeKinds } = await import("../../src/snapshot/backends/snapshot-files.ts");
   for (const kind of storeKinds) {
     const bytes = statSync(snapshotPath(dataDir, kind), { throwIfNoEntry: false })?.size ?? 0;
-    if (bytes > snapshotBytesMax) throw new Error("It would take too long");
+    if (bytes > snapshotBytesMax) throw new Error("The snapshot is too large to read for completion");
   }
   const clock = systemClock();
   const endMs = clock.monotonicMs() + readMsMax;
   const requireTime = (): void => {
-    if (clock.monotonicMs() > endMs) throw new Error("It takes too long");
+    if (clock.monotonicMs() > endMs) throw new Error("Timed out reading the data directory");
   };
   const directory = await readDirectory(dataDir, nodeDisk, clock, { begin: () => requireTime });
   await directory.snapshot.file?.store.close();
@@ -177,14 +177,14 @@ async function readQuickly({ dataDir }: CommandContext) {
 }
 
 interface BashLine {
-  /** The complete words, without quotes, and the incomplete one. */
+  /** The finished words, unquoted. `typed` is the word at the cursor. */
   readonly words: readonly string[];
   readonly typed: string;
-  /** The form that bash expects for a word, as it replaces only a part of the line. */
+  /** Formats a candidate for bash, which replaces only the text after the last word break or opening quote. */
   readonly reply: (word: string) => string;
 }
 
-/** Splits `line` into words. `breaks`: the characters at which bash begins another part of a word, its `COMP_WORDBREAKS`. */
+/** Splits `line` into words. `breaks` is bash's `COMP_WORDBREAKS`: the characters at which it splits a word for completion. */
 function bashLine(line: string, breaks: string): BashLine {
   const words: string[] = [];
   let [word, quote, headLength, isBegun] = ["", "", 0, false];
@@ -218,13 +218,13 @@ function quotedAs(quote: string, text: string): string {
   return text.replace(/[^\w@%+=:,./\u0080-\uffff-]/g, "\\$&");
 }
 
-/** The possible values. Ids and zones are looked up when needed. */
+/** The kind of value to complete. IDs and time zones are looked up on demand. */
 type Value =
   | { readonly kind: "words"; readonly words: readonly string[]; readonly isList: boolean }
   | { readonly kind: "timers" | "runs" | "logs" | "zones" | "files" | "directories" | "anything" };
 type ValueKind = Exclude<Value["kind"], "words">;
 
-/** The kind of value by its placeholder in the usage, or by the option where the placeholder is not enough. */
+/** Keyed by the placeholder in the usage, or by the flag where the placeholder is ambiguous. */
 const valueKinds: Readonly<Record<string, ValueKind>> = {
   timer: "timers",
   run: "runs",
@@ -242,24 +242,23 @@ const anything: Value = { kind: "anything" };
 
 function valueFor({ flags, long, argChoices }: Option): Value {
   const placeholder = /[<[]([^>\]]*)[>\]]/.exec(flags)?.[1] ?? "";
-  // A placeholder in the plural accepts several words: `--state <states>`.
+  // A plural placeholder, as in `--state <states>`, takes a comma-separated list.
   if (argChoices !== undefined) return { kind: "words", words: argChoices, isList: placeholder.endsWith("s") };
   return { kind: valueKinds[long ?? ""] ?? valueKinds[placeholder] ?? "anything" };
 }
 
 interface Expected {
-  /** The possible commands or options, with their descriptions. */
+  /** Candidate subcommands or options, with their descriptions. */
   readonly names: readonly Offer[];
-  /** The other possible values. */
   readonly value: Value;
-  /** The part of the typed word before the value: `--state=`. */
+  /** The part of the typed word that precedes the value, such as `--state=`. */
   readonly before: string;
-  /** The first argument, which is the timer of a run, and the value of `--data-dir`. */
+  /** The first positional argument. When completing `--run`, this is the timer ID. */
   readonly first: string;
   readonly dataDir: string | undefined;
 }
 
-/** `words`: those before `typed`, with the name of the program. */
+/** Works out what can appear at the cursor. `words` are the words before `typed`, including the program name. */
 function expectedAt(program: KronCommand, words: readonly string[], typed: string): Expected {
   const help = program.createHelp();
   let command: Command = program;
@@ -273,14 +272,14 @@ function expectedAt(program: KronCommand, words: readonly string[], typed: strin
       if (option.long === "--data-dir") dataDir = word;
       option = undefined;
     } else if (word === "--") {
-      // The following words belong to another program.
+      // Everything after `--` belongs to another program.
       return { names: [], value: { kind: "files" }, before: "", first, dataDir };
     } else if (word.startsWith("-")) {
       const found = optionCalled(word);
       if (found?.required === true) option = found;
       else if (word.startsWith("--data-dir=")) dataDir = word.slice("--data-dir=".length);
     } else if (count === 0 && next !== undefined) {
-      // `kron help` is followed by the path of a command.
+      // `kron help` takes a command path, so keep completing from the same command.
       if (word !== "help") command = next;
     } else {
       if (count === 0) first = word;
@@ -311,13 +310,12 @@ function expectedAt(program: KronCommand, words: readonly string[], typed: strin
 }
 
 /**
- * Scripts that complete `kron` in a shell, with the output of `kron __complete`. Its first line can say `files` or
- * `directories`, which the shell lists itself, or `more`: then no space follows.
+ * Completion scripts, keyed by shell. Each one calls `kron __complete`, whose first line of output is a directive: `files` and
+ * `directories` tell the shell to list paths itself, and `more` suppresses the trailing space.
  */
 
-/** By shell. */
 const scripts: Readonly<Record<string, string>> = {
-  // 3.2 and later. It breaks words at `:` and `=` and leaves quotes in them, so the whole line is handed over, and replies come quoted.
+  // Requires bash 3.2. Bash splits words at `:` and `=` and keeps their quotes, so we pass it the whole line and return quoted candidates.
   bash: `# bash completion of kron. To use it: source <(kron completion bash)
 _kron() {
   local kind typed line found=-f
@@ -340,7 +338,7 @@ _kron() {
 
 complete -F _kron kron
 `,
-  // 5 and later. It quotes what it is given by itself.
+  // Requires zsh 5, which quotes candidates itself.
   zsh: `#compdef kron
 # zsh completion of kron. To use it: source <(kron completion zsh)
 _kron() {
@@ -358,7 +356,7 @@ _kron() {
 
 if [ "$funcstack[1]" = _kron ]; then _kron "$@"; else compdef _kron kron; fi
 `,
-  // 3 and later.
+  // Requires fish 3.
   fish: `# fish completion of kron. To use it: kron completion fish | source
 function __kron_complete
   set -l words (commandline -opc)

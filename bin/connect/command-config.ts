@@ -1,4 +1,4 @@
-/** Reads the configuration for commands, with their flags, and prints all problems line by line. */
+/** Loads the configuration for a command, applying its flags, and prints any problems one per line. */
 
 import type { ConfigProblem } from "../../src/config/config-timers.ts";
 import { ambientOptions, type Config, type ConfigRequest, readConfig } from "../../src/config/read-config.ts";
@@ -9,7 +9,7 @@ import type { CommandContext, Options } from "../context.ts";
 import { CommandError, ExitCode } from "../exit-codes.ts";
 import { printable } from "../format/printable.ts";
 
-/** The options of commands that read a configuration: `--config`, and a flag for each option. */
+/** The options of commands that read a configuration: `--config`, plus the flags that override its settings. */
 export type ConfigOptions = Options<
   "config" | "dataDir" | "tz" | "logLevel" | "concurrency" | "durability" | "profile" | "metrics" | "drain",
   "utc"
@@ -17,7 +17,7 @@ export type ConfigOptions = Options<
 
 const problemsShown = 50;
 
-/** The request for the configuration with these options. It can be read several times. */
+/** Builds the input to `readConfig` from a command's options. */
 export function configRequest(options: ConfigOptions): ConfigRequest {
   const { config: path, utc, tz = utc === true ? "UTC" : undefined } = options;
   const texts: Readonly<Record<string, unknown>> = { ...options, timezone: tz };
@@ -25,7 +25,7 @@ export function configRequest(options: ConfigOptions): ConfigRequest {
   return { path, flags, environment: process.env, directory: process.cwd(), clock: systemClock() };
 }
 
-/** Reads the configuration. Rejects with `KRON_CONFIG_INVALID`, or with a `CommandError` after printing all problems. */
+/** Loads the configuration. Rejects with `KRON_CONFIG_INVALID`, or with a `CommandError` after printing the problems. */
 export async function commandConfig({ output }: CommandContext, options: ConfigOptions): Promise<Config> {
   try {
     return await readConfig(configRequest(options));
@@ -41,12 +41,12 @@ export async function commandConfig({ output }: CommandContext, options: ConfigO
       output.message(`${printable(path)}: ${printable(message)}${hint === undefined ? "" : ` (${printable(hint)})`}`);
     }
     if (problems.length > problemsShown) output.message(`… and ${problems.length - problemsShown} more`);
-    const where = file === undefined ? "what was given" : printable(file);
+    const where = file === undefined ? "the flags and environment" : printable(file);
     throw new CommandError(ExitCode.USAGE, `${counted(problems.length, "problem")} in ${where}`);
   }
 }
 
-/** Whether the error is in a flag or a variable, not in a file. */
+/** Whether the problem is in a flag or environment variable rather than in the file. */
 function isAmbient(path: string): boolean {
   return ambientOptions.some(({ flag, variable }) => path === flag || path === variable);
 }

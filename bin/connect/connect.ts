@@ -66,7 +66,7 @@ export async function connect(context: CommandContext, access: Access): Promise<
     if (context.isOffline) {
       throw new CommandError(
         ExitCode.USAGE,
-        "This command needs a running runtime, so it does not work with --offline",
+        "This command needs Kron to be running, so it can't be combined with --offline",
       );
     }
     return { via: "socket", ...(await withStorage(context, (storage) => storage.dial())) };
@@ -100,7 +100,7 @@ export async function withConnection<A extends Access, T>(
       return await work(connection).finally(() => connection.client.close());
     } catch (error) {
       const isStaleRead = access === "read" && via !== "socket" && isKronError(error, "KRON_SNAPSHOT_FAILED");
-      if (access !== "runtime" && via === "socket" && isGone(error)) noteFallback(context, "has ended", error);
+      if (access !== "runtime" && via === "socket" && isGone(error)) noteFallback(context, "has exited", error);
       else if (!isStaleRead || attempt === maxReadAttempts) throw error;
       isOffline = true;
     }
@@ -147,7 +147,7 @@ export async function tryRuntime<T>(
     return await work(runtime);
   } catch (error) {
     if (!isGone(error)) throw error;
-    noteFallback(context, "has ended", error);
+    noteFallback(context, "has exited", error);
     return undefined;
   } finally {
     await runtime.client.close();
@@ -171,7 +171,8 @@ export async function waitForRuntime(
         // A leader may come back after a database outage.
         if (!isKronError(error, "KRON_UNREACHABLE") && !isKronError(error, "KRON_STORE_FAILED")) throw error;
       }
-      if (clock.monotonicMs() >= deadlineMs) throw new KronError("KRON_DEADLINE", "No runtime started in time");
+      if (clock.monotonicMs() >= deadlineMs)
+        throw new KronError("KRON_DEADLINE", "Timed out waiting for Kron to start");
       onAbsent?.();
       await pause(clock, pollMs);
     }
@@ -220,7 +221,7 @@ async function findRuntimeIn(context: CommandContext, storage: Storage): Promise
     return runtime && { via: "socket", ...runtime };
   } catch (error) {
     if (!isKronError(error)) throw error;
-    noteFallback(context, "does not answer", error);
+    noteFallback(context, "isn't responding", error);
     return undefined;
   }
 }
@@ -251,6 +252,6 @@ async function connectOffline(
 }
 
 function noteFallback({ output, store }: CommandContext, what: string, { message }: KronError): void {
-  const where = store === undefined ? "its files" : "the database";
-  output.message(`note: the runtime ${what} (${printable(message)}); this is the state in ${where}`);
+  const where = store === undefined ? "from disk" : "from the database";
+  output.message(`note: Kron ${what} (${printable(message)}); using saved data ${where}`);
 }

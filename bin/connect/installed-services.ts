@@ -1,6 +1,6 @@
 /**
- * Finds the data directory of a service that `kron install-service` has written, for commands that were given none. Otherwise they would
- * make a new directory, in which nothing runs.
+ * Finds the data directory of a service installed by `kron install-service`, for commands that don't specify one. Without this, they would
+ * create a new directory that no runtime is using.
  */
 
 import { existsSync, lstatSync, readdirSync, readFileSync, realpathSync } from "node:fs";
@@ -11,43 +11,43 @@ import { dataDirectory, userOfProcess } from "../../src/journal/fs/ownership.ts"
 import type { CommandContext } from "../context.ts";
 import { printable, shellWord } from "../format/printable.ts";
 
-/** How the units of Kron begin. */
+/** The first line of every unit that we write starts with this. */
 export const unitMark = "# Written by kron install-service.";
 
-/** What a unit says about its service. */
+/** A service, as described by its unit file. */
 export interface InstalledService {
   readonly name: string;
   readonly dataDir: string;
   readonly workingDirectory: string;
-  /** Undefined for a service of this user. */
+  /** Undefined for a user service. */
   readonly user: string | undefined;
 }
 
-/** The folder of the units of this user, or of the system. */
+/** Returns the directory for user units or system units. */
 export function unitDirectory(isUser: boolean): string {
   if (!isUser) return "/etc/systemd/system";
   return join(process.env.XDG_CONFIG_HOME || join(homedir(), ".config"), "systemd", "user");
 }
 
-/** `context`, whose directory is the default, with that of a service if `chooseService` finds one. Says which directory is used. */
+/** Switches `context` from the default data directory to a service's, if `chooseService` finds one. Prints which directory is in use. */
 export function atService(context: CommandContext, isQuiet = false): CommandContext {
   const { dataDir, output } = context;
   if (hasEndpoint(dataDir)) return context;
   const services = [true, false].flatMap(readServices);
   if (services.length === 0 || services.some((one) => one.dataDir === dataDir)) return context;
   const service = chooseService(services, process.cwd(), existsSync(dataDir));
-  const others = services.map((one) => `--data-dir ${shellWord(one.dataDir)} for the service ${one.name}`);
+  const others = services.map((one) => `--data-dir ${shellWord(one.dataDir)} for the ${one.name} service`);
   const note = service === undefined ? `using ${dataDir}; add ${others.join(", or ")}` : usingText(service);
   if (!isQuiet && !output.options.isJson) output.message(`note: ${printable(note)}`);
   if (service === undefined) return context;
-  // The path is read as the service reads it, which may be another user.
+  // Resolve the path as the service's user, who may not be the current one.
   const owner = ownerOf(service);
   return { ...context, dataDir: owner === undefined ? service.dataDir : dataDirectory(service.dataDir, owner) };
 }
 
 /**
- * The service that a command in `folder` means: the one that works there. If there is no data directory in `folder`, also the one that works
- * in the nearest folder above, the only one, or the one with the name `kron`. Undefined if that is not clear.
+ * Picks the service whose working directory is `folder`. If `folder` has no data directory of its own, falls back to the service in the
+ * nearest ancestor, and then to any service. A tie goes to the one named `kron`. Returns undefined if it's still ambiguous.
  */
 export function chooseService(
   services: readonly InstalledService[],
@@ -66,15 +66,15 @@ export function chooseService(
 function usingText(service: InstalledService): string {
   const { name, dataDir, user } = service;
   const isOthers = user !== undefined && (ownerOf(service) ?? userOfProcess()) !== userOfProcess();
-  const how = isOthers ? `; only its user can ask it: sudo -u ${shellWord(user)} kron …` : "";
-  return `using ${dataDir}, the directory of the service ${name}${how}`;
+  const how = isOthers ? `; only its user can connect: sudo -u ${shellWord(user)} kron …` : "";
+  return `using ${dataDir}, the data directory of the ${name} service${how}`;
 }
 
 function ownerOf({ dataDir }: InstalledService): number | undefined {
   try {
     return lstatSync(dataDir).uid;
   } catch {
-    // The service has not been started yet, or its folder is closed to this user.
+    // The service has never started, or we don't have access to its directory.
     return undefined;
   }
 }
@@ -82,18 +82,18 @@ function ownerOf({ dataDir }: InstalledService): number | undefined {
 function readServices(isUser: boolean): InstalledService[] {
   try {
     const folder = unitDirectory(isUser);
-    // Links lead to the units of other programs.
+    // Symlinks point to other programs' units.
     const files = readdirSync(folder, { withFileTypes: true }).filter(
       (one) => one.isFile() && one.name.endsWith(".service"),
     );
     return files.flatMap(({ name }) => readService(folder, name, isUser) ?? []);
   } catch {
-    // There is no systemd here, or this user has no home.
+    // There is no systemd on this machine, or the user has no home directory.
     return [];
   }
 }
 
-/** Undoes the quoting of `systemdUnit`. It reads `ExecStart=` itself, as people may change that line. */
+/** Parses a unit written by `systemdUnit`. The data directory comes from `ExecStart=` itself, since users may edit that line. */
 function readService(folder: string, file: string, isUser: boolean): InstalledService | undefined {
   try {
     const text = readFileSync(join(folder, file), "utf8").replaceAll("%%", "%");
@@ -107,7 +107,7 @@ function readService(folder: string, file: string, isUser: boolean): InstalledSe
     const user = isUser ? undefined : (value("User") ?? "root");
     return { name: file.slice(0, -".service".length), dataDir, workingDirectory, user };
   } catch {
-    // A unit that this user cannot read is not meant.
+    // Skip units that we can't read.
     return undefined;
   }
 }

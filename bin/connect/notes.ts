@@ -10,23 +10,23 @@ import { ExitCode, type ExitCodeValue } from "../exit-codes.ts";
 import { printable } from "../format/printable.ts";
 import { warnOfDamagedHistory } from "../format/times.ts";
 
-/** Prints on standard error what is missing from the answer, and returns the exit code for it. */
+/** Warns on standard error about any damage that may affect the result, and returns the exit code for it. */
 export function reportReading(context: CommandContext, { reading, state, snapshot, history }: Offline): ExitCodeValue {
   const { verdict, skipped } = reading;
   if (skipped !== undefined) context.output.message(`note: ${skippedText(skipped)}`);
   if (snapshot.cause !== undefined) {
     const generation = snapshot.file?.generation;
-    const source = generation === undefined ? "the journal" : "the older snapshot and the journal";
+    const source = generation === undefined ? "the journal" : "the previous snapshot and the journal";
     const why = printable(messageOf(snapshot.cause));
-    const message = `the newest snapshot cannot be used (${why}); this comes from ${source}`;
+    const message = `the latest snapshot is unusable (${why}); using ${source} instead`;
     context.output.message(`kron: ${message}\nhint: run \`kron doctor\``);
   }
   if (history.isDamaged) warnOfDamagedHistory(context);
   if (verdict.kind !== "corrupt") return ExitCode.OK;
   const { segment, offset, firstIndex, lastIndex, fault } = verdict;
   context.output.message(
-    `kron: acknowledged entries ${firstIndex} to ${lastIndex} cannot be read (${segment}:${offset}, ${fault}); ` +
-      `this is the state before them, as of entry ${state.appliedIndex}\nhint: run \`kron doctor\``,
+    `kron: acknowledged entries ${firstIndex} to ${lastIndex} are unreadable (${segment}:${offset}, ${fault}); ` +
+      `showing the state as of entry ${state.appliedIndex}\nhint: run \`kron doctor\``,
   );
   return ExitCode.PROBLEMS;
 }
@@ -40,27 +40,27 @@ function noticeText(notice: DirectoryNotice): string {
   const why = "cause" in notice ? printable(messageOf(notice.cause)) : "";
   switch (notice.kind) {
     case "torn-tail-cut": {
-      const saved = notice.savedAs === undefined ? "" : `, set aside as ${printable(notice.savedAs)}`;
-      return `an unfinished write of ${bytesText(notice.bytes)} ended the journal${saved}`;
+      const saved = notice.savedAs === undefined ? "" : `, saved as ${printable(notice.savedAs)}`;
+      return `removed a torn write (${bytesText(notice.bytes)}) from the end of the journal${saved}`;
     }
     case "damage-skipped":
       return skippedText(notice);
     case "modes-not-kept":
-      return `the file system of ${printable(notice.directory)} has no modes: how it is mounted decides who can read it`;
+      return `${printable(notice.directory)} is on a file system without permissions, so its mount options decide who can read it`;
     case "sidecar-rebuilt":
-      return `${printable(notice.path)} was created again`;
+      return `${printable(notice.path)} was rebuilt`;
     case "drop-failed":
-      return `${printable(notice.file)} could not be removed: ${why}`;
+      return `couldn't remove ${printable(notice.file)}: ${why}`;
     case "snapshot-set-aside": {
-      const source = notice.rebuiltFrom === "journal" ? "the journal" : "the older snapshot and the journal";
-      return `the newest snapshot could not be used and is now ${printable(notice.path)}; it was created again from ${source} (${why})`;
+      const source = notice.rebuiltFrom === "journal" ? "the journal" : "the previous snapshot and the journal";
+      return `the latest snapshot was unusable, so it was moved to ${printable(notice.path)} and rebuilt from ${source} (${why})`;
     }
     case "history-damaged":
       return "some history is damaged";
     case "history-missing":
       return `some history is missing (rows: ${notice.rows})`;
     case "snapshot-in-plain-file":
-      return `a plain file keeps the snapshot: ${printable(notice.reason)}`;
+      return `storing the snapshot in a plain file: ${printable(notice.reason)}`;
     case "checkpoint-failed":
       return `a checkpoint failed: ${why}`;
     default:
@@ -68,9 +68,9 @@ function noticeText(notice: DirectoryNotice): string {
   }
 }
 
-/** Prints that no runtime is running, with the directory: the user may have meant another one. */
+/** Notes that no runtime is running. Includes the location, in case the user meant a different one. */
 export function sayNoRuntime(context: CommandContext, more: string): void {
-  context.output.message(`note: no Kron runtime is running ${printable(locationText(context))}; ${more}`);
+  context.output.message(`note: Kron isn't running ${printable(locationText(context))}; ${more}`);
 }
 
 /** "in /var/lib/kron", or "on this store". */

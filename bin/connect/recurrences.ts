@@ -1,9 +1,12 @@
-/** Computes due times, with the time zones of this machine. Loads cron-parser, which most commands do not need. */
+/**
+ * Computes due times using this machine's time zone data. This is a separate module because it loads cron-parser, which most commands don't
+ * need.
+ */
 
 import { Recurrences } from "../../src/engine/scheduling/recurrences.ts";
 import { systemZones } from "../../src/system/zone-source.ts";
 
-/** Creates it. */
+/** Creates a `Recurrences` that uses the system's time zones. */
 export function makeRecurrences(): Recurrences {
   return new Recurrences(systemZones());
 }

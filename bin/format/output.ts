@@ -1,8 +1,8 @@
 /**
- * The output of commands: data on standard output, messages on standard error.
+ * Command output: data goes to standard output, and messages go to standard error.
  *
- * Output is written synchronously in pieces, so dumps take little memory and lose nothing at the exit. If the reader ends (`| head`),
- * `OutputClosed` ends the command without a message.
+ * Data is buffered and written synchronously in chunks, so large dumps use little memory and nothing is lost on exit. If the reader closes
+ * the pipe (`| head`), `OutputClosed` ends the command silently.
  */
 
 import { type StandardFile, writeStandard } from "../../src/system/process/standard-streams.ts";
@@ -10,33 +10,32 @@ import { type Background, type ColourDepth, type Tone, toneCode, withAsciiSigns 
 import { printableJson } from "./printable.ts";
 import { noProgress, ProgressLine, type ShownProgress } from "./progress.ts";
 
-/** Thrown when the reader of standard output has ended. */
+/** Thrown when the reader has closed standard output. */
 export class OutputClosed extends Error {}
 
-/** The options for the output of all commands. */
+/** Output settings, derived from the global flags and the terminal. */
 export interface OutputOptions {
   readonly isJson: boolean;
-  /** With `isJson`: prints one item of a list in each line, and everything else in one line. */
+  /** With `isJson`, prints JSON Lines: one line per list item, or a single line for anything else. */
   readonly isLines: boolean;
-  /** The colours to use on standard output, and on standard error. */
+  /** The color depth of standard output. `messageDepth` is that of standard error. */
   readonly depth: ColourDepth;
   readonly messageDepth: ColourDepth;
   readonly background?: Background;
-  /** The width of the terminal; undefined if standard output is not a terminal. */
+  /** The terminal's width, or undefined if standard output isn't a terminal. */
   readonly width: number | undefined;
-  /** The same for standard error; also undefined if the terminal cannot move its cursor. */
+  /** The same for standard error. Also undefined if the terminal doesn't support cursor movement. */
   readonly messageWidth: number | undefined;
-  /** Whether to show the progress of long work, and in which characters. */
   readonly showsProgress: boolean;
   readonly isUnicode: boolean;
 }
 
 const gatheredBytes = 64 * 1024;
 
-/** The two streams of a command. */
+/** A command's standard output and standard error. */
 export class Output {
   readonly options: OutputOptions;
-  /** The shown progress. Other output replaces it. */
+  /** The progress bar. Other output clears it first. */
   readonly progress: ShownProgress;
   #gathered: string[] = [];
   #size = 0;
@@ -48,25 +47,25 @@ export class Output {
     this.progress = showsProgress ? new ProgressLine(screen) : noProgress;
   }
 
-  /** Adds a line of data. Throws `OutputClosed`. */
+  /** Buffers a line of data. Throws `OutputClosed`. */
   line(text = ""): void {
     this.#gathered.push(text, "\n");
     this.#size += text.length + 1;
     if (this.#size >= gatheredBytes) this.flush();
   }
 
-  /** Adds a value as one line of JSON. Throws `OutputClosed`. */
+  /** Buffers a value as one line of JSON. Throws `OutputClosed`. */
   jsonLine(value: object): void {
     this.line(jsonText(value));
   }
 
-  /** Adds a value as JSON that people can also read, or in one line with `isLines`. Throws `OutputClosed`. */
+  /** Buffers a value as indented JSON, or as a single line with `isLines`. Throws `OutputClosed`. */
   json(value: object): void {
     if (this.options.isLines) this.jsonLine(value);
     else this.line(printableJson(JSON.stringify(value, jsonValue, 2)));
   }
 
-  /** Adds an object whose last field is a list, with an item in each line; with `isLines` only the items. Throws `OutputClosed`. */
+  /** Buffers `head` with a final field that lists one item per line. With `isLines`, prints only the items. Throws `OutputClosed`. */
   jsonList(
     head: { readonly version: number; readonly [name: string]: unknown },
     name: string,
@@ -87,17 +86,17 @@ export class Output {
     this.line("  ]\n}");
   }
 
-  /** Writes unchanged bytes, after the collected output. Throws `OutputClosed`. */
+  /** Flushes the buffer, then writes raw bytes. Throws `OutputClosed`. */
   bytes(bytes: Uint8Array): void {
     this.flush();
     this.progress.clear();
     writeFully(1, bytes);
   }
 
-  /** Writes the collected output. Throws `OutputClosed`. */
+  /** Writes the buffered data. Throws `OutputClosed`. */
   flush(): void {
     if (this.#size === 0) return;
-    // Output to a file or pipe does not touch the shown progress.
+    // Output to a file or pipe doesn't disturb the progress bar.
     if (this.options.width !== undefined) this.progress.clear();
     const bytes = Buffer.from(this.#fitted(this.#gathered.join(""), this.options.width), "utf8");
     this.#gathered = [];
@@ -105,24 +104,24 @@ export class Output {
     writeFully(1, bytes);
   }
 
-  /** Writes a message to standard error, after the data before it. */
+  /** Flushes buffered data, then writes a message to standard error. */
   message(text: string): void {
     this.flush();
     this.progress.clear();
     writeMessage(`${this.#fitted(text, this.options.messageWidth)}\n`);
   }
 
-  /** `text` for a line, in colour if that is enabled. */
+  /** Colors `text` for standard output, if color is enabled. */
   toned(tone: Tone, text: string): string {
     return painted(tone, text, this.options.depth, this.options.background);
   }
 
-  /** `text` for a message, in colour if that is enabled. */
+  /** Colors `text` for standard error, if color is enabled. */
   tonedMessage(tone: Tone, text: string): string {
     return painted(tone, text, this.options.messageDepth, this.options.background);
   }
 
-  /** `text` as a terminal of this `width` can show it. Files, pipes and JSON get it unchanged. */
+  /** Replaces Unicode symbols with ASCII on terminals that can't display them. Files, pipes and JSON are left alone. */
   #fitted(text: string, width: number | undefined): string {
     const { isUnicode, isJson } = this.options;
     return isUnicode || isJson || width === undefined ? text : withAsciiSigns(text);
@@ -133,7 +132,7 @@ function writeMessage(text: string): void {
   try {
     writeFully(2, Buffer.from(text, "utf8"));
   } catch (error) {
-    // Nobody reads the messages, but the data may still be needed.
+    // Standard error is closed, but someone may still be reading the data.
     if (!(error instanceof OutputClosed)) throw error;
   }
 }
@@ -143,7 +142,7 @@ function painted(tone: Tone, text: string, depth: ColourDepth, background: Backg
   return code === "" ? text : `\u001b[${code}m${text}\u001b[0m`;
 }
 
-/** A value as JSON in one line, safe for a terminal. */
+/** Serializes a value as one line of JSON that is safe to print. */
 export function jsonText(value: unknown): string {
   return printableJson(JSON.stringify(value, jsonValue));
 }
@@ -152,16 +151,16 @@ function writeFully(file: StandardFile, bytes: Uint8Array): void {
   try {
     writeStandard(file, bytes);
   } catch (error) {
-    if ((error as NodeJS.ErrnoException).code === "EPIPE") throw new OutputClosed("Nobody reads the output");
+    if ((error as NodeJS.ErrnoException).code === "EPIPE") throw new OutputClosed("The output pipe was closed");
     throw error;
   }
 }
 
-/** Converts values that JSON lacks: 64-bit integers and bytes in payloads, and undefined members. */
+/** A replacer for values that JSON can't represent: undefined, and the bigints and bytes in payloads. */
 function jsonValue(this: unknown, key: string, value: unknown): unknown {
   if (value === undefined) return null;
   if (typeof value === "bigint") return value.toString();
-  // `value` is the result of a Buffer's `toJSON`; this is the Buffer.
+  // `value` has already been through Buffer's `toJSON`, so get the original from its parent.
   const given = (this as Readonly<Record<string, unknown>>)[key];
   return given instanceof Uint8Array ? { base64: Buffer.from(given).toString("base64") } : value;
 }

@@ -1,16 +1,19 @@
-/** Prints the result of a command: as text, or as JSON that begins with the same fields for all commands. */
+/** Prints a command's result as text, or as JSON with a standard header. */
 
 import { type CommandContext, jsonVersion } from "../context.ts";
 import { printTable, type Table } from "./table.ts";
 
-/** Prints `facts` as JSON if that was requested, otherwise calls `print`. */
+/** Prints `facts` as JSON with `--json` or `--jsonl`, and calls `print` otherwise. */
 export function answer(context: CommandContext, facts: object, print: () => void): void {
   const { output } = context;
   if (output.options.isJson) output.json({ ...jsonHeader(context), ...facts });
   else print();
 }
 
-/** The same for a list, which comes after `facts` under the name `field`. As text it is a table, or `none` if it is empty. */
+/**
+ * Like `answer`, for a list. In JSON, the items follow `facts` under the key `field`. As text, they're a table, or `none` if there are no
+ * items.
+ */
 export function answerList(
   context: CommandContext,
   facts: object,

@@ -1,49 +1,51 @@
-/** Makes text from outside (ids, errors, payloads) safe for a terminal, and measures its width. */
+/** Sanitizes untrusted text (IDs, errors, payloads, program output) before it's printed to a terminal. */
 
 import { StringDecoder } from "node:string_decoder";
 import { escapeCharacter, unsafeOnTerminal } from "../../src/primitives/describe.ts";
 
 const unsafeInJson = /[\u007f-\u009f\u061c\u200e\u200f\u2028-\u202e\u2066-\u2069]/g;
 
-/** `text`, with control characters written as `\n`, `\u001b` and the like. */
+/** Escapes control characters as `\n`, `\u001b` and so on. */
 export function printable(text: string): string {
   return text.replace(unsafeOnTerminal, escaped);
 }
 
-/** JSON text with escaped control characters. It still has the same value. */
+/** Escapes the control characters that `JSON.stringify` leaves in place. The result parses to the same value. */
 export function printableJson(json: string): string {
   return json.replace(unsafeInJson, escapeCharacter);
 }
 
-/** `text` made safe and cut to `charactersMax`, with an ellipsis if it was cut. */
+/** Sanitizes `text` and truncates it to `charactersMax` characters, ending with an ellipsis if it was too long. */
 export function shortened(text: string, charactersMax: number): string {
   const characters = [...printable(text)];
   if (characters.length <= charactersMax) return characters.join("");
   return `${characters.slice(0, charactersMax - 1).join("")}…`;
 }
 
-/** Control characters with a short escape. */
 const shortEscapes: Readonly<Record<string, string>> = { "\n": "\\n", "\r": "\\r", "\t": "\\t" };
 
 function escaped(character: string): string {
   return shortEscapes[character] ?? escapeCharacter(character);
 }
 
-/** A string as one word of a POSIX shell, with quotes only if it needs them. */
+/** Uppercases the first letter. */
+export function capitalize(text: string): string {
+  return text.charAt(0).toUpperCase() + text.slice(1);
+}
+
+/** Quotes a string as a single POSIX shell word, if it needs quoting. */
 export function shellWord(text: string): string {
   return /^[\w@%+=:,./-]+$/.test(text) ? text : `'${text.replaceAll("'", "'\\''")}'`;
 }
 
-// Makes the output of programs safe for a terminal. Colours stay, all other control characters are shown as text.
-
-// `ESC [ … m` (ECMA-48, SGR) only sets colours and weights.
+// `ESC [ … m` (SGR in ECMA-48) only sets colors and text styles, so it's safe to pass through.
 const colourStart = "\u001b\\[[0-9;:]{0,64}";
 const colourPattern = new RegExp(`(${colourStart}m)`, "u");
-/** The possible beginning of a colour, or a carriage return that a line feed may follow. */
+/** Matches a trailing partial color sequence, or a carriage return that may be followed by a newline. */
 const unfinishedPattern = new RegExp(`(${colourStart}|\u001b|\r)$`, "u");
 const colourEnd = "\u001b[0m";
 
-/** Makes a stream of bytes printable, chunk by chunk. */
+/** Sanitizes a program's output for a terminal, chunk by chunk. Colors can be kept, and all other control characters are escaped. */
 export class TerminalText {
   readonly #keepsColours: boolean;
   readonly #decoder = new StringDecoder("utf8");
@@ -55,14 +57,14 @@ export class TerminalText {
     this.#keepsColours = keepsColours;
   }
 
-  /** The next bytes as text. An incomplete character or colour is kept for later. */
+  /** Sanitizes the next chunk. Holds back an incomplete character or color sequence until the rest arrives. */
   push(bytes: Uint8Array): string {
     const text = this.#pending + this.#decoder.write(Buffer.from(bytes));
     this.#pending = unfinishedPattern.exec(text)?.[0] ?? "";
     return this.#safe(text.slice(0, text.length - this.#pending.length));
   }
 
-  /** The rest, with colours switched off and the last line ended. */
+  /** Returns any remaining text, resets the colors, and terminates the last line. */
   end(): string {
     const text = this.#safe(this.#pending + this.#decoder.end());
     this.#pending = "";
@@ -89,7 +91,7 @@ export class TerminalText {
   }
 }
 
-/** Line feeds and tabs stay. */
+/** Keeps newlines and tabs. */
 function printableLines(text: string): string {
   return text.replace(/[^\n\t]+/g, printable);
 }

@@ -1,30 +1,31 @@
 /**
- * Shows the progress of long work on standard error: on a terminal a line that is redrawn, elsewhere with `--progress` a line from time to
- * time.
+ * Shows the progress of long operations on standard error. A terminal gets a single line that is redrawn. With `--progress`, a file or pipe
+ * gets a new line every few seconds.
  *
- * Such work often blocks the event loop, so signals end the process at once. Therefore the cursor is below the line.
+ * These operations often block the event loop, so we can't clean up in a signal handler. The cursor stays below the line, which leaves the
+ * terminal usable if the process is killed.
  */
 
 import type { CancelWait, Clock, Progress } from "../../src/ports.ts";
 import { bytesText, displayWidth, durationText, fitted, groupedNumber } from "../../src/text/format.ts";
 
-/** The place where progress is shown. */
+/** Where progress is drawn. */
 export interface ProgressScreen {
-  /** The width of the terminal; undefined for a pipe or a file, which gets whole lines. */
+  /** The terminal's width, or undefined for a file or pipe. */
   readonly width: number | undefined;
   readonly isUnicode: boolean;
   write(text: string): void;
 }
 
-/** The part of a clock that progress needs. */
+/** The subset of `Clock` that progress reporting uses. */
 export type ProgressClock = Pick<Clock, "monotonicMs" | "wakeAfter">;
 
-/** Not `systemClock()`, whose file also has randomness: every command loads this file, and few need `node:crypto`. */
+/** We avoid `systemClock()` because its module imports `node:crypto`, which would slow down every command's startup. */
 const realClock: ProgressClock = {
   monotonicMs: () => performance.now(),
   wakeAfter(delayMs, wake) {
     const timer = setTimeout(wake, delayMs);
-    // Showing progress does not keep the process running.
+    // Don't keep the process alive just to show progress.
     timer.unref();
     return () => clearTimeout(timer);
   },
@@ -33,11 +34,11 @@ const realClock: ProgressClock = {
 const quietMs = 300;
 const drawEveryMs = 100;
 const lineEveryMs = 2_000;
-/** Steps between two reads of the clock. */
+/** How many `add` calls to let pass between clock reads. */
 const stepsPerUpdate = 8;
 const lineWidth = 100;
 
-/** Shows nothing. */
+/** A progress reporter that does nothing. */
 export const noProgress: ShownProgress = {
   begin: () => undefined,
   add: () => undefined,
@@ -45,15 +46,15 @@ export const noProgress: ShownProgress = {
   end: () => undefined,
 };
 
-/** Progress that may be on the screen. */
+/** A progress reporter that can be erased from the screen. */
 export interface ShownProgress extends Progress {
-  /** Removes the line, so that other output can take its place. It returns with the next progress. */
+  /** Erases the line to make room for other output. It reappears on the next update. */
   clear(): void;
-  /** Removes the line for ever. */
+  /** Erases the line permanently. */
   end(): void;
 }
 
-/** Shows the progress of one command, one part of it after another. */
+/** Shows a command's progress, one phase at a time. */
 export class ProgressLine implements ShownProgress {
   readonly #screen: ProgressScreen;
   readonly #clock: ProgressClock;
@@ -89,7 +90,7 @@ export class ProgressLine implements ShownProgress {
     this.#cancelWake = undefined;
     if (!this.#isShown) return;
     this.#isShown = false;
-    // CUU, then ED: goes up to the line, and deletes everything below.
+    // CUU, then ED: move up to the progress line and erase to the end of the screen.
     this.#screen.write("\u001b[1A\r\u001b[J");
   }
 
@@ -98,7 +99,7 @@ export class ProgressLine implements ShownProgress {
     this.#dueMs = Number.POSITIVE_INFINITY;
   }
 
-  /** While the work waits, this updates the line. */
+  /** Keeps the line updating while the operation is waiting on I/O. */
   #wakeLater(): CancelWait {
     return this.#clock.wakeAfter(
       drawEveryMs,
@@ -121,21 +122,21 @@ export class ProgressLine implements ShownProgress {
       write(`${progressLine(work, lineWidth, false)}\n`);
       return;
     }
-    // One column stays free, as some terminals break a full line.
+    // Leave the last column empty, since some terminals wrap a full line.
     const line = progressLine(work, width - 1, isUnicode);
-    // EL: deletes the rest of an earlier, longer line.
+    // EL: erase what's left of a longer previous line.
     write(`${this.#isShown ? "\u001b[1A\r" : ""}${line}\u001b[K\n`);
     this.#isShown = true;
   }
 }
 
-/** The current work. */
+/** A snapshot of the current phase. */
 export interface WorkDone {
-  /** Its name: `reading the journal`. */
+  /** The phase's label, such as `reading the journal`. */
   readonly what: string;
   readonly unit: string;
   readonly done: number;
-  /** Undefined if it is unknown. */
+  /** Undefined if the total isn't known. */
   readonly total: number | undefined;
   readonly elapsedMs: number;
 }
@@ -144,7 +145,7 @@ const gap = "  ";
 const barWidthMin = 10;
 const barWidthMax = 40;
 
-/** The line, at most `width` columns wide. If it is too long, first the amount is left out, then the bar, then the rate. */
+/** Formats a progress line to fit in `width` columns. To make room, it drops the amount, then the bar, then the rate. */
 export function progressLine(work: WorkDone, width: number, isUnicode: boolean): string {
   const start = [work.what, shareText(work)].filter((part) => part !== "");
   const [amount, rate, left] = [amountText(work), rateText(work), leftText(work)];
@@ -168,10 +169,10 @@ function fractionOf({ done, total }: WorkDone): number | undefined {
   return total === undefined || total <= 0 ? undefined : Math.min(1, done / total);
 }
 
-/** Never 100 % before the end. */
+/** Rounds down, so it only shows 100% when the work is done. */
 function shareText(work: WorkDone): string {
   const fraction = fractionOf(work);
-  return fraction === undefined ? "" : `${String(Math.floor(fraction * 100)).padStart(3)} %`;
+  return fraction === undefined ? "" : `${String(Math.floor(fraction * 100)).padStart(3)}%`;
 }
 
 function amountText({ done, total, unit }: WorkDone): string {

@@ -1,7 +1,8 @@
 /**
- * Tables, and lists with labels. On a terminal, columns shrink, then the least important are left out; elsewhere everything is printed.
+ * Tables and labeled lists. To fit a terminal, columns shrink and then the least important ones are dropped. Files and pipes get
+ * everything.
  *
- * Ids are never cut, as users copy them: after a long id the row continues on the next line.
+ * IDs are never truncated, because users copy them. A row with a long ID continues on the next line.
  */
 
 import { displayWidth, fitted, wrapped } from "../../src/text/format.ts";
@@ -9,40 +10,40 @@ import type { Tone } from "../../src/text/palette.ts";
 import type { Output } from "./output.ts";
 import { printable } from "./printable.ts";
 
-/** A column: its heading, and its treatment if there is too little space. */
+/** A column's heading, and how it adapts to a narrow terminal. */
 export interface Column {
   readonly heading: string;
-  /** The width to which it may shrink before other columns are left out. Columns without one shrink only after that. */
+  /** How far the column may shrink before other columns are dropped. Columns without this shrink only as a last resort. */
   readonly widthMin?: number;
-  /** Columns with the highest are left out first. Without one, or with 0, a column stays. */
+  /** Columns with the highest number are dropped first. Omit it, or use 0, for an essential column. */
   readonly priority?: number;
   readonly align?: "left" | "right";
-  /** Whether it has arguments for other commands, and is never cut. */
+  /** Whether the values are IDs, which are never truncated. */
   readonly isId?: boolean;
 }
 
-/** Any text, with an optional tone. */
+/** A cell's text, with an optional color. */
 export type Cell = string | readonly [text: string, tone: Tone];
 
-/** The content of a table. */
+/** A table's columns and rows. */
 export interface Table {
   readonly columns: readonly Column[];
   readonly rows: readonly (readonly Cell[])[];
 }
 
-/** Writes text in a tone. */
+/** Applies a tone's color to text. */
 export type Paint = (tone: Tone, text: string) => string;
 
 const gap = "  ";
 
-/** The table without the columns from `from` on that have only `-`. */
+/** Removes the columns that contain only `-`, starting at index `from`. */
 export function withoutEmptyColumns({ columns, rows }: Table, from = 0): Table {
   const isKept = columns.map((_, at) => at < from || rows.some((row) => row[at] !== "-"));
   const kept = <Item>(items: readonly Item[]): Item[] => items.filter((_, at) => isKept[at]);
   return { columns: kept(columns), rows: rows.map(kept) };
 }
 
-/** Prints the table in the width of the terminal, with the headings first. Throws `OutputClosed`. */
+/** Prints a table with its headings, fitted to the terminal. Throws `OutputClosed`. */
 export function printTable(output: Output, table: Table, indent = ""): void {
   const { width } = output.options;
   const room = width === undefined ? undefined : Math.max(1, width - indent.length);
@@ -50,7 +51,7 @@ export function printTable(output: Output, table: Table, indent = ""): void {
   for (const line of tableLines(table, room, paint)) output.line(indent + line);
 }
 
-/** The lines of a table, at most `width` columns wide except for longer ids. Nothing is cut if that is undefined. */
+/** Yields a table's lines, at most `width` columns wide unless an ID is longer. If `width` is undefined, nothing is truncated. */
 export function* tableLines(
   { columns, rows }: Table,
   width: number | undefined,
@@ -58,7 +59,7 @@ export function* tableLines(
 ): Generator<string> {
   const headings = columns.map(({ heading }): Cell => [heading, "strong"]);
   const natural = columns.map(({ heading }) => displayWidth(heading));
-  // Cells are read twice, as keeping them takes longer in a long table.
+  // Measuring each cell twice is faster than caching the results for a long table.
   for (const row of rows) {
     for (const at of columns.keys()) natural[at] = Math.max(natural[at] ?? 0, readCell(row[at]).width);
   }
@@ -68,7 +69,7 @@ export function* tableLines(
   for (const row of rows) yield* linesOf(columns, widths, row, paint);
 }
 
-/** The width of each column; 0 for those that are left out. */
+/** Returns each column's width, with 0 for dropped columns. */
 function fittingWidths(columns: readonly Column[], natural: readonly number[], width: number): number[] {
   const least = (at: number): number => columns[at]?.widthMin ?? natural[at] ?? 0;
   const kept = new Set(columns.keys());
@@ -85,12 +86,12 @@ function fittingWidths(columns: readonly Column[], natural: readonly number[], w
   for (;;) {
     const shrunk = shrink(widths(), width, short);
     if (shrunk !== undefined) return shrunk;
-    // There is not even space for one character of each. The first columns are the most important.
+    // There isn't room for even one character per column, so drop columns from the right.
     kept.delete(Math.max(...kept));
   }
 }
 
-/** Narrows the widest columns until all fit; undefined if they cannot shrink enough. */
+/** Shrinks the widest columns until the table fits. Returns undefined if it can't. */
 function shrink(widths: number[], width: number, least: (at: number) => number): number[] | undefined {
   const shown = widths.filter((own) => own > 0);
   let over = shown.reduce((sum, own) => sum + own, gap.length * (shown.length - 1)) - width;
@@ -106,7 +107,7 @@ function shrink(widths: number[], width: number, least: (at: number) => number):
   return widths;
 }
 
-/** Of several with the same priority, the last. */
+/** Ties go to the rightmost column. */
 function leastImportant(columns: readonly Column[], kept: ReadonlySet<number>): number | undefined {
   let found: number | undefined;
   let highest = 1;
@@ -119,11 +120,11 @@ function leastImportant(columns: readonly Column[], kept: ReadonlySet<number>): 
   return found;
 }
 
-/** A row: one line, and a further one after each id that is longer than its column. */
+/** Renders a row, starting a new line after any ID that overflows its column. */
 function linesOf(columns: readonly Column[], widths: readonly number[], row: readonly Cell[], paint: Paint): string[] {
   const lines: string[] = [];
   let shown = "";
-  // Spaces are kept back until text follows.
+  // Defer padding until more text follows, to avoid trailing spaces.
   let spaces = "";
   let column = 0;
   for (const [at, width] of widths.entries()) {
@@ -164,20 +165,20 @@ function plain(_tone: Tone, text: string): string {
   return text;
 }
 
-/** A label and its text, which must be printable. */
+/** A label and its value. The value must already be sanitized. */
 export type LabelledText = readonly [label: string, text: string];
 
-/** The column of texts after labels of up to ten letters. */
+/** Fits labels of up to ten characters. */
 const labelWidth = 11;
-/** With less space beside the labels, the terminal breaks the lines. */
+/** With less room than this, we leave wrapping to the terminal. */
 const textWidthMin = 16;
 
-/** Prints the list, its texts in column `column`. Throws `OutputClosed`. */
+/** Prints labels and values, with the values aligned at `column`. Throws `OutputClosed`. */
 export function printLabelled(output: Output, list: readonly LabelledText[], column = labelWidth): void {
   for (const [label, text] of list) printHanging(output, label.padEnd(column), text);
 }
 
-/** Prints `start` and then `text`, whose further lines are aligned with its beginning. Throws `OutputClosed`. */
+/** Prints `start` followed by `text`, wrapped with a hanging indent. Throws `OutputClosed`. */
 export function printHanging(output: Output, start: string, text: string): void {
   const { width } = output.options;
   const indent = displayWidth(start);

@@ -1,6 +1,6 @@
 /**
- * The terminal of a command that runs until it is stopped. The command never waits for the terminal, nor for a pipe in its place. It
- * stops when the terminal is closed.
+ * Output, signal handling and logging for long-running commands. They never block on a slow terminal or pipe, and they shut down when their
+ * terminal closes.
  */
 
 import type { EventEmitter } from "node:events";
@@ -25,22 +25,22 @@ import { jsonText } from "./output.ts";
 import { printable } from "./printable.ts";
 import { type DisplayZone, localTime } from "./times.ts";
 
-/** A stream of a terminal, a pipe or a socket has a handle. That of a file has none. */
+/** Terminal, pipe and socket streams have a handle. File streams don't. */
 type Stream = NodeJS.WriteStream & { readonly _handle?: { setBlocking?(isBlocking: boolean): void } };
 
 /**
- * From now on, no write to standard output or standard error waits: not of the log, and not `console.log()` of a task. `dropped` gets the
- * number of lines that a reader has missed. On Windows, writes still wait.
+ * Makes all later writes to standard output and standard error non-blocking, including a handler's `console.log()`. `dropped` is called
+ * with the number of lines that a slow reader missed. Writes still block on Windows.
  */
 export function neverWaitForOutput(dropped: (lineCount: number) => void): void {
-  // The command continues when the reader is gone.
+  // Keep running if the reader goes away.
   for (const stream of [process.stdout, process.stderr]) stream.on("error", () => undefined);
   if (process.platform === "win32") return;
   const queueOf = (file: StandardFile, stream: Stream): OutputQueue =>
     new OutputQueue({ write: (bytes) => writeAtOnce(file, stream, bytes), clock: systemClock(), dropped });
   const output = queueOf(1, process.stdout);
   const [first, second] = [fstatSync(1), fstatSync(2)];
-  // One queue for one reader keeps the lines whole and in order.
+  // If both streams go to the same place, share a queue so that lines stay intact and in order.
   const messages = first.dev === second.dev && first.ino === second.ino ? output : queueOf(2, process.stderr);
   divertStandard((file, bytes) => (file === 1 ? output : messages).add(bytes));
   divertStream(process.stdout, output);
@@ -50,28 +50,31 @@ export function neverWaitForOutput(dropped: (lineCount: number) => void): void {
   });
 }
 
-/** The actions of `listenToSignals`, where SIGHUP can be a reason to stop. */
+/** The handlers for `listenToSignals`, extended for SIGHUP. */
 export interface CommandSignalActions extends Omit<SignalActions, "stop"> {
   readonly stop: (signal: NodeJS.Signals) => void;
-  /** SIGHUP, without a terminal. Without this, that signal ends the process, as is the default. */
+  /** Called on SIGHUP when there is no terminal. If omitted, the signal kills the process as usual. */
   readonly reload?: () => void;
 }
 
-/** As `listenToSignals`. In a terminal, SIGHUP says that it was closed, and stops the command. Returns a function that ends this. */
+/**
+ * Like `listenToSignals`, but in a terminal, SIGHUP means that it was closed and stops the command. Returns a function that removes the
+ * handlers.
+ */
 export function listenToCommandSignals({ reload, ...actions }: CommandSignalActions): () => void {
   let isStopping = false;
-  // SIGHUP is never the first or second signal: the shell and the system both send it.
+  // SIGHUP never counts as a second signal, because both the shell and the kernel send it.
   const stop = (signal: NodeJS.Signals): void => {
     if (isStopping) return;
     isStopping = true;
     actions.stop(signal);
   };
   const terminals = [0, 1, 2].filter((file) => isatty(file));
-  // Only the `nohup` of Linux also takes standard input from the terminal.
+  // Only Linux's `nohup` also redirects standard input, so elsewhere a terminal on stdin proves nothing.
   const isInTerminal = terminals.some((file) => file !== 0 || process.platform === "linux");
   const hangUp = isInTerminal ? stop : reload;
   if (hangUp !== undefined) process.on("SIGHUP", hangUp);
-  // Node restores the settings of its terminals at the exit, and aborts if one was closed.
+  // Node.js restores terminal settings on exit, and aborts if the terminal has been closed.
   process.on("exit", () => {
     for (const file of terminals) if (!isatty(file)) closeSync(file);
   });
@@ -82,7 +85,9 @@ export function listenToCommandSignals({ reload, ...actions }: CommandSignalActi
   };
 }
 
-/** Other processes may share the file and its mode. So this sets the mode for each write, and leaves a terminal as they expect it. */
+/**
+ * Other processes may share this file and its blocking mode, so we set the mode before each write and restore it afterward for terminals.
+ */
 function writeAtOnce(file: StandardFile, stream: Stream, bytes: Uint8Array): number {
   stream._handle?.setBlocking?.(false);
   try {
@@ -97,33 +102,33 @@ function divertStream(stream: Stream, queue: OutputQueue): void {
     queue.add(typeof chunk === "string" ? Buffer.from(chunk, encoding) : Buffer.from(chunk));
     done();
   };
-  // Without it, the stream passes several pieces to `_write` one by one.
+  // Without `_writev`, the stream passes buffered chunks to `_write` one at a time.
   Object.assign(stream, { _writev: undefined });
 }
 
-/** What an `OutputQueue` needs. */
+/** The dependencies of an `OutputQueue`. */
 export interface OutputQueueParts {
-  /** Writes what the reader takes at once, and returns the number of bytes. Throws if nothing can be written, as to a closed pipe. */
+  /** Writes as much as possible without blocking, and returns the byte count. Throws if the write fails, as it does on a closed pipe. */
   readonly write: (bytes: Uint8Array) => number;
   readonly clock: Clock;
-  /** Called after lines were dropped, when the reader has all the rest. */
+  /** Called when the reader has caught up after lines were dropped. */
   readonly dropped: (lineCount: number) => void;
 }
 
-/** Above this, the oldest output is dropped. The newest stays, as it has the reason when something ends. */
+/** Beyond this, the oldest output is dropped. We keep the newest because it explains a crash. */
 export const queueBytesMax = 8 * 1024 * 1024;
-/** The memory that a piece takes beside its bytes. */
+/** The estimated memory overhead of each chunk. */
 const pieceBytes = 256;
 const retryMsMax = 100;
-/** The end of the process waits this long for a reader that takes nothing, and `finishMsMax` in all. */
+/** On exit, we wait this long for a stalled reader, and at most `finishMsMax` in total. */
 const finishIdleMs = 1_000;
 const finishMsMax = 5_000;
 const lineFeed = 0x0a;
 
-/** Passes pieces of output on in their order. */
+/** A bounded queue that writes output in order without blocking. */
 export class OutputQueue {
   readonly #parts: OutputQueueParts;
-  /** The rest of the piece that is being written. It is never dropped, so no line is cut. */
+  /** The remainder of a partially written chunk. It's never dropped, so lines aren't cut in half. */
   #current: Uint8Array | undefined;
   readonly #waiting: Uint8Array[] = [];
   #waitingBytes = 0;
@@ -134,7 +139,7 @@ export class OutputQueue {
     this.#parts = parts;
   }
 
-  /** Writes `bytes` now or later. The caller must not change them afterwards. */
+  /** Writes `bytes` now or queues them. The caller must not modify them afterward. */
   add(bytes: Uint8Array): void {
     if (bytes.length === 0) return;
     while (this.#waiting.length > 0 && this.#waitingBytes + bytes.length > queueBytesMax) this.#dropOldest();
@@ -143,7 +148,7 @@ export class OutputQueue {
     this.#flush(1);
   }
 
-  /** Writes the rest before the process ends, unless the reader takes too long. `pause` stops the thread for a moment. */
+  /** Drains the queue synchronously before exit, unless the reader is too slow. `pause` blocks the thread briefly. */
   finish(pause: () => void): void {
     const { clock } = this.#parts;
     const startMs = clock.monotonicMs();
@@ -167,7 +172,7 @@ export class OutputQueue {
     this.#cancelRetry = this.#parts.clock.wakeAfter(delayMs, retry, false);
   }
 
-  /** Writes until the reader takes no more. Returns whether it took anything. */
+  /** Writes until the queue is empty or the write would block. Returns whether anything was written. */
   #writeAvailable(): boolean {
     let hasTaken = false;
     for (let piece = this.#current ?? this.#next(); piece !== undefined; piece = this.#current ?? this.#next()) {
@@ -186,7 +191,7 @@ export class OutputQueue {
     try {
       return this.#parts.write(piece);
     } catch {
-      // The reader is gone, or the disk is full. The process continues without this output.
+      // The reader is gone or the disk is full. Discard the output and keep running.
       return piece.length;
     }
   }
@@ -203,10 +208,10 @@ export class OutputQueue {
   }
 }
 
-// The log of a runtime on standard error: lines of JSON for programs, and short lines for a terminal or the journal of systemd.
+// Logging to standard error: JSON Lines for machines, or compact text for a terminal or journald.
 
 const fieldCharactersMax = 300;
-/** The format of `formatInstant`. */
+/** Matches the output of `formatInstant`. */
 const instantPattern = /^\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{3}Z$/;
 
 const runLevels: Readonly<Record<RunEventType, LogLine["level"]>> = {
@@ -224,17 +229,17 @@ const runLevels: Readonly<Record<RunEventType, LogLine["level"]>> = {
   RUN_CANCELLED: "info",
 };
 
-/** The logger of a runtime, a server or a worker; `zone` is for times on a terminal. From now on, output never holds up the process. */
+/** Creates the logger for a runtime, server or worker, and makes output non-blocking. `zone` applies to the timestamps in text logs. */
 export function runtimeLogger(level: LogLevel, zone: DisplayZone): Logger {
   const logger = formattingLogger(level, zone);
-  neverWaitForOutput((lines) => logger.warn({ lines }, "Output was dropped, as it was not read in time"));
+  neverWaitForOutput((lines) => logger.warn({ lines }, "Dropped output that wasn't read fast enough"));
   return logger;
 }
 
 function formattingLogger(level: LogLevel, zone: DisplayZone): Logger {
   const format = logFormat(process.env);
   if (format === "json") return defaultLogger({ KRON_LOG_LEVEL: level, KRON_LOG_FORMAT: format });
-  // The journal adds the time and level to each line.
+  // journald adds the time and level to each line.
   const beginning = (line: LogLine): string =>
     format === "journal"
       ? journalPriorities[line.level]
@@ -242,7 +247,7 @@ function formattingLogger(level: LogLevel, zone: DisplayZone): Logger {
   return stderrLogger(level, (line) => beginning(line) + lineForPeople(line, zone));
 }
 
-/** A line for people, without its line feed. */
+/** Formats a log line as text, without a trailing newline. */
 function lineForPeople({ fields, message }: LogLine, zone: DisplayZone): string {
   const parts = Object.entries(fields)
     .filter(([, value]) => value !== undefined)
@@ -250,7 +255,7 @@ function lineForPeople({ fields, message }: LogLine, zone: DisplayZone): string 
   return [printable(message), ...parts].join(" ");
 }
 
-/** Logs the events of the runtime. */
+/** Logs the runtime's events. */
 export function logEvents(kron: EventEmitter<KronEvents>, logger: Logger): void {
   kron.on("run", ({ type, timerId, runId, attempt, durationMs, error, reason }) => {
     const fields = { timerId, runId, attempt, durationMs, error: error?.message, code: error?.code, reason };
@@ -264,29 +269,29 @@ export function logEvents(kron: EventEmitter<KronEvents>, logger: Logger): void 
   kron.on("pause", ({ type, tenant, untilMs, reason }) => {
     logger.warn(present({ tenant, until: untilMs && formatInstant(untilMs), reason }), type);
   });
-  kron.on("clock", ({ deltaMs }) => logger.warn({ deltaMs }, "The clock was set, or the machine slept"));
+  kron.on("clock", ({ deltaMs }) => logger.warn({ deltaMs }, "The system clock changed, or the machine was suspended"));
   kron.on("writable", (isWritable) => {
-    if (isWritable) logger.info({}, "The disk accepts changes again");
-    else logger.error({}, "The disk is full or refuses changes; new work is refused meanwhile");
+    if (isWritable) logger.info({}, "The disk is writable again");
+    else logger.error({}, "The disk is full or unwritable; rejecting new work until it recovers");
   });
 }
 
-/** Waits for the shutdown of `what`, which gives the number of attempts that it had to stop. Logs the result, and returns the exit code. */
+/** Waits for `shutdown`, which resolves to the number of interrupted attempts. Logs the result and returns the exit code. */
 export async function logShutdown(logger: Logger, what: string, shutdown: Promise<number>): Promise<ExitCodeValue> {
-  const again = "they run again after the next start";
+  const again = "they'll be retried on the next start";
   try {
     const attempts = await shutdown;
-    if (attempts === 0) logger.info({}, `The ${what} has stopped`);
-    else logger.warn({ attempts }, `The ${what} has stopped. Some attempts took too long; ${again}`);
+    if (attempts === 0) logger.info({}, `${what} stopped`);
+    else logger.warn({ attempts }, `${what} stopped, interrupting runs that exceeded the drain timeout; ${again}`);
     return attempts === 0 ? ExitCode.OK : ExitCode.INCOMPLETE;
   } catch (error) {
     if (!isKronError(error, "KRON_SHUTDOWN_TIMEOUT")) throw error;
-    logger.warn({ ...error.details }, `Some attempts did not stop in time; ${again}`);
+    logger.warn({ ...error.details }, `Some runs didn't stop in time; ${again}`);
     return ExitCode.INCOMPLETE;
   }
 }
 
-/** The `fields` that are not undefined. */
+/** Returns `fields` without its undefined values. */
 export function present(fields: Readonly<Record<string, unknown>>): object {
   return Object.fromEntries(Object.entries(fields).filter(([, value]) => value !== undefined));
 }

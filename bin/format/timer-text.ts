@@ -1,4 +1,4 @@
-/** Short texts for timers, the ends of their runs, and events, without secrets: the same in commands and in the live view. */
+/** Formats timers, runs and events for both the CLI and the terminal dashboard, without revealing secrets. */
 
 import { oneShotMisfire, type TargetSpec, type TimerDefinition } from "../../src/core/model/definition.ts";
 import { lookupId } from "../../src/core/model/ids.ts";
@@ -27,7 +27,7 @@ import { printable, shortened } from "./printable.ts";
 import type { LabelledText } from "./table.ts";
 import { type DisplayZone, localTime } from "./times.ts";
 
-/** `0 9 * * MON-FRI Europe/Rome`, `every 10s`, `after 1h`, `at once`, `at 2026-11-24 07:00:00 CET`. */
+/** For example: `0 9 * * MON-FRI Europe/Rome`, `every 10s`, `after 1h`, `immediately` or `at 2026-11-24 07:00:00 CET`. */
 export function scheduleText(
   { schedule }: Pick<TimerDefinition, "schedule">,
   anchorMs: number,
@@ -42,13 +42,13 @@ export function scheduleText(
     case "every":
       return `every ${formatDuration(schedule.everyMs)}`;
     case "after":
-      return schedule.afterMs === 0 ? "at once" : `after ${formatDuration(schedule.afterMs)}`;
+      return schedule.afterMs === 0 ? "immediately" : `after ${formatDuration(schedule.afterMs)}`;
     default:
       return `at ${localTime(anchorMs, zone, true)}`;
   }
 }
 
-/** The policies in one line. */
+/** Formats a timer's policies on one line. */
 export function policyText(definition: TimerDefinition): string {
   const { overlap, misfire, retry, timeoutMs, jitterMs, concurrency } = definition;
   const parts = [
@@ -78,18 +78,18 @@ function withinText(withinMs: number): string {
 
 const reasons: Readonly<Record<string, string>> = {
   ...missReasons,
-  overlap: "the run before had not ended",
+  overlap: "the previous run hadn't finished",
   "timer-cancelled": "the timer was cancelled",
-  requested: "by a user",
-  replaced: "a later run replaced it",
+  requested: "requested by a user",
+  replaced: "replaced by a later run",
 } satisfies Record<MissReason | CancelReason | "overlap", string>;
 
-/** Why an occurrence did not run, or a run was cancelled. */
+/** Explains why an occurrence was missed, skipped or cancelled. */
 export function reasonText(reason: string): string {
   return reasons[reason] ?? printable(reason);
 }
 
-/** `module ./report.js (export run, process)`, `command pg_dump "a b"`, `POST https://…`; undefined for a callback. */
+/** For example: `module ./report.js (export run, process)`, `command pg_dump "a b"` or `POST https://…`. Undefined for a callback. */
 export function targetText(target: TargetSpec): string | undefined {
   switch (target.kind) {
     case "module": {
@@ -109,37 +109,37 @@ export function targetText(target: TargetSpec): string | undefined {
   }
 }
 
-/** The command of a timer as its user typed it; for a shell only that text. Undefined for other targets. */
+/** Formats a command target the way the user typed it, omitting any shell wrapper. Undefined for other targets. */
 export function commandText(target: TargetSpec): string | undefined {
   if (target.kind !== "command") return undefined;
   const { command, shell } = target;
   return printable(shell || command.at(-2) === "-c" ? (command.at(-1) ?? "") : command.map(word).join(" "));
 }
 
-/** Quoted if a shell would not read it as one word. */
+/** Quotes an argument that a shell wouldn't read as a single word. */
 function word(text: string): string {
   return /^[\w@%+=:,./-]+$/.test(text) ? text : JSON.stringify(text);
 }
 
-/** An event to print. `DROPPED`: the number of events that were not read fast enough. */
+/** An event to print. `DROPPED` stands in for events that the reader missed. */
 export interface ShownEvent {
   readonly type: EventType | "DROPPED";
   readonly event: unknown;
-  /** The log entry of the event; undefined for events that are not in the log. */
+  /** The event's log index. Undefined for events that aren't logged. */
   readonly index?: number | undefined;
 }
 
 const eventCharactersMax = 200;
 const typeWidth = 19;
-/** The width of a time with milliseconds, in a zone whose name has three letters. */
+/** The width of a timestamp with milliseconds and a three-letter zone. */
 const timeWidth = 27;
 
-/** An event as JSON. */
+/** Converts an event to its JSON output format. */
 export function eventJson({ type, event, index }: ShownEvent): object {
   return { version: jsonVersion, ...(index !== undefined && { index }), type, ...membersOf(event) };
 }
 
-/** `2026-11-24 07:00:00.250 UTC  RUN_FAILED  nightly  run_… attempt 1 in 25ms: Error: boom`. */
+/** For example: `2026-11-24 07:00:00.250 UTC  RUN_FAILED  nightly  run_… attempt 1 in 25ms: Error: boom`. */
 export function eventLine({ type, event }: ShownEvent, zone: DisplayZone, output: Output): string {
   const members = membersOf(event);
   const { atMs, timerId } = members;
@@ -156,7 +156,7 @@ function membersOf(event: unknown): Readonly<Record<string, unknown>> {
   return members;
 }
 
-/** The details of an event, without its type, time and timer. */
+/** Formats everything about an event except its type, time and timer. */
 export function eventDetail(members: Readonly<Record<string, unknown>>): string {
   const { runId, attempt, durationMs, error, reason, result, message, count, fraction, note, deltaMs } = members;
   const parts: string[] = [];
@@ -167,7 +167,7 @@ export function eventDetail(members: Readonly<Record<string, unknown>>): string 
   if (typeof count === "number") parts.push(counted(count, "timerId" in members ? "occurrence" : "event"));
   if (typeof reason === "string") parts.push(`(${reasonText(reason)})`);
   if (typeof deltaMs === "number") parts.push(`by ${deltaMs} ms`);
-  if (typeof fraction === "number") parts.push(`${Math.round(fraction * 100)} %`);
+  if (typeof fraction === "number") parts.push(`${Math.round(fraction * 100)}%`);
   for (const text of [message, note]) if (typeof text === "string") parts.push(shortened(text, eventCharactersMax));
   if (isPlainObject(error)) {
     parts.push(shortened(`${String(error.name)}: ${String(error.message)}`, eventCharactersMax));
@@ -175,7 +175,7 @@ export function eventDetail(members: Readonly<Record<string, unknown>>): string 
   return parts.join(" ");
 }
 
-/** The result of a run: data as JSON, and for a command its exit code and last line, as in `exit code 0: 118 files copied`. */
+/** Formats a run's result as JSON or, for a command, as its exit code and last line of output: `exit code 0: 118 files copied`. */
 export function resultText(result: unknown, charactersMax: number): string {
   if (!isPlainObject(result) || typeof result.exitCode !== "number" || typeof result.stdout !== "string") {
     return shortened(jsonText(result), charactersMax);
@@ -184,28 +184,28 @@ export function resultText(result: unknown, charactersMax: number): string {
   return shortened(`exit code ${result.exitCode}${last === "" ? "" : `: ${last}`}`, charactersMax);
 }
 
-// Runs in words: the same in `kron search`, in histories and in the live view. Payloads are shown without members that may be secrets.
+// Run formatting for `kron search`, the history commands and the dashboard. Payload fields that may be secrets are redacted.
 
 const headCharactersMax = 80;
 const detailCharactersMax = 120;
 const valueCharactersMax = 2_000;
 
-/** The id of an item's timer with its tenant, as commands take it. */
+/** Returns the item's tenant-qualified timer ID, in the form that commands accept. */
 export function scopedIdOf({ tenant, timerId }: SearchItem): string {
   return lookupId(tenant, timerId) ?? "";
 }
 
-/** The beginning of a payload as JSON; undefined for none. */
+/** Returns a redacted, truncated JSON preview of a payload, or undefined if there is no payload. */
 export function payloadHead(payload: unknown, charactersMax = headCharactersMax): string | undefined {
   return payload === undefined ? undefined : shortened(jsonText(redacted(payload)), charactersMax);
 }
 
-/** An error in one line. */
+/** Formats an error on one line. */
 export function errorHead({ name, message }: ErrorInfo, charactersMax = detailCharactersMax): string {
   return shortened(`${name}: ${message}`, charactersMax);
 }
 
-/** What is worth saying about a finished occurrence in one line; empty if nothing is. */
+/** Summarizes anything notable about a history entry on one line. May be empty. */
 export function entryDetail(entry: HistoryEntry): string {
   const parts: string[] = [];
   if (entry.isManual) parts.push(byHand(entry));
@@ -225,14 +225,14 @@ export function entryDetail(entry: HistoryEntry): string {
   return parts.join(", ");
 }
 
-/** The same for anything that a search has found. Its error comes first. */
+/** Summarizes a search result on one line, preferring its error. */
 export function itemDetail({ entry, run, error, delayedBy }: SearchItem): string {
   if (error !== undefined) return errorHead(error);
   if (entry !== undefined) return entryDetail(entry);
   return printable(delayedBy ?? progressText(run?.progress) ?? "");
 }
 
-/** Everything about an item, as lines with labels. `time` writes an instant. */
+/** Lists every detail of a search result as labeled lines. `time` formats a timestamp. */
 export function itemLines(item: SearchItem, time: (ms: number) => string): LabelledText[] {
   const { entry, run, task, tags, error, delayedBy } = item;
   const known = entry ?? run;
@@ -251,11 +251,11 @@ export function itemLines(item: SearchItem, time: (ms: number) => string): Label
     ["payload:", payloadHead(item.payload, valueCharactersMax)],
     ["run:", item.runId && `${item.runId}${known?.isManual ? `, ${byHand(known)}` : ""}`],
     ["due:", time(known?.scheduledAtMs ?? item.atMs)],
-    ["began:", known?.lateMs === undefined ? undefined : lateText(known)],
+    ["started:", known?.lateMs === undefined ? undefined : lateText(known)],
     ["running:", run?.state === "running" && startedAtMs !== undefined ? `since ${time(startedAtMs)}` : undefined],
     ["retry:", run?.retryAtMs === undefined ? undefined : time(run.retryAtMs)],
     ["finished:", entry && time(entry.finishedAtMs)],
-    ["took:", entry?.durationMs === undefined ? undefined : tookText(entry.durationMs)],
+    ["duration:", entry?.durationMs === undefined ? undefined : tookText(entry.durationMs)],
     ["process:", process && processLine(process)],
     ["worker:", workerId && printable(workerId)],
     ["progress:", progressText(known?.progress)],
@@ -267,18 +267,18 @@ export function itemLines(item: SearchItem, time: (ms: number) => string): Label
     ...log.map((line, at) => [at === 0 ? "log:" : "", printable(logLineText(line, time))] as const),
     [
       "",
-      droppedLineCount === undefined ? undefined : `(${counted(droppedLineCount, "line")} after the first 10 not kept)`,
+      droppedLineCount === undefined ? undefined : `(${counted(droppedLineCount, "line")} dropped after the first 10)`,
     ],
   ];
   return lines.flatMap(([label, text]) => (text === undefined ? [] : [[label, text] as const]));
 }
 
-/** `2026-11-24 07:00:00 CET warn skipped a line customer="ada"`. It may have control characters. */
+/** For example: `2026-11-24 07:00:00 CET warn skipped a line customer="ada"`. The result isn't sanitized. */
 export function logLineText({ atMs, level, message, fields }: LogLine, time: (ms: number) => string): string {
   return `${time(atMs)} ${level} ${message} ${membersText(fields ?? {})}`.trimEnd();
 }
 
-/** Strings are quoted, so that they stay on one line: `exitCode=2 stderr="…"`. */
+/** Quotes strings to keep them on one line: `exitCode=2 stderr="…"`. */
 function membersText(members: Readonly<Record<string, unknown>>): string {
   return Object.entries(members)
     .map(([name, value]) => `${name}=${jsonText(value)}`)
@@ -286,7 +286,7 @@ function membersText(members: Readonly<Record<string, unknown>>): string {
 }
 
 function byHand({ startedBy }: RunFacts): string {
-  return startedBy === undefined ? "by hand" : `by hand (${printable(startedBy)})`;
+  return startedBy === undefined ? "triggered manually" : `triggered manually (${printable(startedBy)})`;
 }
 
 function lateText({ lateMs = 0, waitedFor }: RunFacts): string {
@@ -298,9 +298,9 @@ function processLine({ name, host, pid }: ProcessName): string {
   return printable(`${name} on ${host} (pid ${pid})`);
 }
 
-/** `50 %, half of the files`, or as JSON what a worker in another language has sent. */
+/** For example, `50%, half of the files`. Progress from workers in other languages can have any shape, and is shown as JSON. */
 function progressText(progress: unknown): string | undefined {
   const { fraction, note } = (progress ?? {}) as { readonly fraction?: unknown; readonly note?: unknown };
   if (typeof fraction !== "number") return payloadHead(progress);
-  return shortened(`${Math.round(fraction * 100)} %${note === undefined ? "" : `, ${note}`}`, detailCharactersMax);
+  return shortened(`${Math.round(fraction * 100)}%${note === undefined ? "" : `, ${note}`}`, detailCharactersMax);
 }

@@ -1,4 +1,4 @@
-/** Times on the command line: the zone in which they are shown, their text, and times that users type. */
+/** Formats and parses times in the CLI's display time zone. */
 
 import type { HistoryGaps } from "../../src/core/model/history.ts";
 import { pauseText } from "../../src/core/state/pauses.ts";
@@ -12,18 +12,18 @@ import type { Provenance } from "../connect/connect.ts";
 import type { CommandContext } from "../context.ts";
 import { printable } from "./printable.ts";
 
-/** A zone with the usual names of its times. */
+/** A time zone that also knows its abbreviations. */
 export interface DisplayZone extends Zone {
-  /** `CET`, `CEST`, `UTC`, or the offset if there is no usual name: `+09:00`. It may change when clocks change. */
+  /** The abbreviation in effect at `ms`, such as `CET` or `CEST`, or an offset such as `+09:00` if there is none. */
   label(ms: number): string;
 }
 
-/** `2026-11-24 07:00:00 CET`, with milliseconds if there are any and `precise` is set. */
+/** For example, `2026-11-24 07:00:00 CET`. With `precise`, includes nonzero milliseconds. */
 export function localTime(ms: number, zone: DisplayZone, precise = false): string {
   return `${clockTime(ms, zone, precise)} ${zone.label(ms)}`;
 }
 
-/** `2026-11-24 07:00:00 +01:00`: the same for programs, with the offset. */
+/** Like `localTime`, but with a numeric offset for JSON output: `2026-11-24 07:00:00 +01:00`. */
 export function localTimeJson(ms: number, zone: Zone, precise = false): string {
   return `${clockTime(ms, zone, precise)} ${offsetText(zone.offsetMs(ms))}`;
 }
@@ -34,7 +34,7 @@ function clockTime(ms: number, zone: Zone, precise: boolean): string {
   return `${text.slice(0, 10)} ${text.slice(11, 19)}${fraction}`;
 }
 
-/** `+01:00`; with seconds only for historical offsets that have some. */
+/** For example, `+01:00`. Includes seconds only for historical offsets that have them. */
 export function offsetText(offsetMs: number): string {
   const seconds = Math.round(Math.abs(offsetMs) / 1_000);
   const parts = [Math.floor(seconds / 3_600), Math.floor(seconds / 60) % 60];
@@ -42,41 +42,41 @@ export function offsetText(offsetMs: number): string {
   return (offsetMs < 0 ? "-" : "+") + parts.map((part) => String(part).padStart(2, "0")).join(":");
 }
 
-/** The distance between two instants, in its two largest units: `in 3h 12m`, `5m ago`, `now`. */
+/** Formats a time relative to `nowMs` in its two largest units: `in 3h 12m`, `5m ago` or `now`. */
 export function relativeTime(ms: number, nowMs: number, { ahead = "in ", past = " ago" } = {}): string {
   const distance = durationText(Math.abs(ms - nowMs));
   if (distance === "0s") return "now";
   return ms > nowMs ? ahead + distance : distance + past;
 }
 
-/** Local time and distance together: `2026-11-24 07:00:00 CET  in 3h 12m`. */
+/** Formats both the local and relative time: `2026-11-24 07:00:00 CET  in 3h 12m`. */
 export function fullTime(ms: number, zone: DisplayZone, nowMs: number, precise = false): string {
   return `${localTime(ms, zone, precise)}  ${relativeTime(ms, nowMs)}`;
 }
 
-/** The same within a sentence: `2026-11-24 07:00:00 CET (in 3h 12m)`. */
+/** Like `fullTime`, for use in a sentence: `2026-11-24 07:00:00 CET (in 3h 12m)`. */
 export function timeInText(ms: number, zone: DisplayZone, nowMs: number): string {
   return `${localTime(ms, zone)} (${relativeTime(ms, nowMs)})`;
 }
 
-/** Throws `KRON_ZONE_INVALID`, with the name of the flag or variable `what`, unless there is a zone `name`. */
+/** Throws `KRON_ZONE_INVALID` if `name` isn't a time zone. `what` names the flag or environment variable in the error. */
 export function checkZone(name: string, what: string): void {
   systemZones().get(name, what);
 }
 
-/** Says that `expression` was read in UTC, if no zone was given and this machine has another one. */
+/** Warns that `expression` is interpreted in UTC, if no zone was given and the machine isn't on UTC. */
 export function noteUtc({ zoneName, output }: CommandContext, expression: string): void {
   if (zoneName !== undefined || output.options.isJson || !dependsOnZone(expression)) return;
   const local = localZoneName();
   if (local !== "UTC")
-    output.message(`note: the expression is read in UTC; for the time of this machine add --tz ${local}`);
+    output.message(`note: the expression is interpreted in UTC; add --tz ${local} to use local time`);
 }
 
-/** ICU only knows the short name of a zone in the English of a country that uses it. The first locale with a name counts. */
+/** ICU only has a zone's abbreviation in the locales of countries that use it. The first match wins. */
 const locales = ["en-US", "en-GB", "en-AU", "en-IN", "en-ZA"] as const;
 const namePattern = /^[A-Z]{3,5}$/;
 
-/** The zone for shown times: the requested one, or that of this machine. Throws `KRON_ZONE_INVALID`. */
+/** Returns the zone to display times in: the requested one, or else the machine's. Throws `KRON_ZONE_INVALID`. */
 export function displayZone(context: CommandContext, zones = systemZones()): DisplayZone {
   return labelledZone(zoneOf(context, zones));
 }
@@ -86,13 +86,13 @@ function zoneOf({ zoneName }: CommandContext, zones: Zones): Zone {
   try {
     return zones.get(localZoneName());
   } catch (error) {
-    // The machine may have a zone that Node does not know. Then UTC is used.
+    // Fall back to UTC if Node.js doesn't recognize the machine's zone.
     if (error instanceof KronError) return zones.get("UTC");
     throw error;
   }
 }
 
-/** `zone` with its names, which are looked up once for each span of time. */
+/** Adds abbreviations to `zone`, cached for each period between clock changes. */
 export function labelledZone(zone: Zone): DisplayZone {
   const labels = new Map<number, string>();
   return {
@@ -121,17 +121,17 @@ function labelOf(zone: Zone, ms: number): string {
   return offsetText(offsetMs);
 }
 
-/** As `parseMoment`, with days in the zone of shown times. */
+/** Like `parseMoment`, with dates interpreted in the display zone. */
 export function readMoment(text: string, option: string, context: CommandContext, isAfter = false): number {
   return parseMoment(text, option, presentOf(context), isAfter);
 }
 
-/** The time and the zone by which typed times are read. The zone is looked up only if a day is typed. */
+/** The current time and zone for parsing user input. The zone is loaded lazily, since only dates need it. */
 export function presentOf(context: CommandContext): Present {
   return { nowMs: context.nowMs(), zone: { offsetMs: (atMs) => displayZone(context).offsetMs(atMs) } };
 }
 
-/** Prints a note for each pause, as no run begins meanwhile. */
+/** Prints a note for each active pause, to explain why nothing is starting. */
 export function notePauses(context: CommandContext, { runtime: { pauses = [] } }: Provenance): void {
   if (context.output.options.isJson) return;
   const time = (ms: number): string => timeInText(ms, displayZone(context), context.nowMs());

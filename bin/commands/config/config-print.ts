@@ -1,4 +1,4 @@
-/** `kron config print`: prints the options of a configuration, and where each was set. Secrets are left out. */
+/** `kron config print`: shows each setting and where it came from, with secrets redacted. */
 
 import type { ConfiguredTimer } from "../../../src/config/config-timers.ts";
 import type { Config } from "../../../src/config/read-config.ts";
@@ -13,14 +13,14 @@ import { answer } from "../../format/print-result.ts";
 import { printable } from "../../format/printable.ts";
 import { type Cell, type Column, printTable, type Table } from "../../format/table.ts";
 
-/** The value of an option, and where it comes from. */
+/** A setting's value and where it came from. */
 export interface ShownOption {
   readonly value: unknown;
   readonly origin: string;
   readonly place: string;
 }
 
-/** The defaults that do not depend on the runtime. */
+/** The defaults that are known without starting a runtime. */
 const defaults: Readonly<Record<string, unknown>> = {
   durability: "always",
   profile: "standard",
@@ -33,10 +33,10 @@ const defaults: Readonly<Record<string, unknown>> = {
 const columns: readonly Column[] = [
   { heading: "OPTION" },
   { heading: "VALUE", widthMin: 12 },
-  { heading: "FROM", widthMin: 10, priority: 1 },
+  { heading: "SOURCE", widthMin: 10, priority: 1 },
 ];
 
-/** Prints the configuration. */
+/** Prints the resolved configuration and the timers that it declares. */
 export async function configPrint(context: CommandContext, options: ConfigOptions): Promise<void> {
   const { output } = context;
   const config = await commandConfig(context, options);
@@ -53,7 +53,7 @@ export async function configPrint(context: CommandContext, options: ConfigOption
   });
 }
 
-/** The options as the user wrote them, except that those with secrets come from the redacted definition. */
+/** Returns the options as the user wrote them, substituting the redacted version of any that can hold secrets. */
 function redactedOptions({ options, definition }: ConfiguredTimer): unknown {
   const { command, env, http } = scheduleOptionsOf(redactDefinition(definition), 0);
   const replaced = Object.entries({ command, env, http }).filter(
@@ -62,7 +62,7 @@ function redactedOptions({ options, definition }: ConfiguredTimer): unknown {
   return redacted({ ...options, ...Object.fromEntries(replaced) });
 }
 
-/** Options in one line each. */
+/** Builds a table with one row per setting. */
 export function optionsTable(shown: Readonly<Record<string, ShownOption>>): Table {
   const rows = Object.entries(shown).map(([name, { value, origin, place }]): Cell[] => {
     const from = origin === "flag" || origin === "environment" ? place : origin;

@@ -1,6 +1,5 @@
 /**
- * Reads a crontab, line by line, as Debian's cron does (crontab(5)): comments, blank lines, variables and entries. `crontab-timers.ts`
- * converts variables and entries for Kron.
+ * Parses a crontab the way Debian's cron does (crontab(5)). `crontab-timers.ts` then converts the entries to timers.
  *
  *     line     = blank | "#" … | variable | entry
  *     variable = name "=" value                 quotes around either are removed
@@ -8,10 +7,10 @@
  *
  * The flags come from cronie and OpenBSD. They only control syslog and mail, so they're dropped.
  *
- * A variable applies to the entries below it. Nothing is expanded in values.
+ * A variable applies to the entries below it. Values aren't expanded.
  */
 
-/** An error in a line. Both numbers count from 1, columns in UTF-16 units. */
+/** An error in a crontab. `line` and `column` are 1-based, and columns count UTF-16 code units. */
 export interface CrontabProblem {
   readonly line: number;
   readonly column: number;
@@ -19,36 +18,36 @@ export interface CrontabProblem {
   readonly hint?: string;
 }
 
-/** A line that sets a variable. */
+/** A variable assignment. */
 export interface CrontabVariable {
   readonly line: number;
   readonly name: string;
   readonly value: string;
 }
 
-/** A line that runs a command. */
+/** A scheduled command. */
 export interface CrontabEntry {
   readonly line: number;
-  /** The five fields as they were written, or a nickname. */
+  /** The five fields exactly as written, or a nickname such as `@daily`. */
   readonly expression: string;
-  /** The column of the expression, from 1. */
+  /** The 1-based column where the expression starts. */
   readonly column: number;
-  /** The user of the command; only in a crontab of the system. */
+  /** The user to run the command as. Only system crontabs have this field. */
   readonly user: string | undefined;
-  /** The column of the user, from 1; 0 without one. */
+  /** The 1-based column where the user starts, or 0 if there is no user. */
   readonly userColumn: number;
-  /** The rest of the line as it was written, with `%`. */
+  /** The rest of the line, with `%` and its escapes still unprocessed. */
   readonly command: string;
-  /** The variables above it. The last one with a name counts. */
+  /** The variables assigned above this entry. The last assignment wins. */
   readonly variables: ReadonlyMap<string, string>;
 }
 
-/** A crontab that has been read. */
+/** A parsed crontab. */
 export interface Crontab {
   readonly entries: readonly CrontabEntry[];
   readonly variables: readonly CrontabVariable[];
   readonly problems: readonly CrontabProblem[];
-  /** Lines that ended in a carriage return, which was removed. */
+  /** Lines from which a trailing carriage return was stripped. */
   readonly returnLines: readonly number[];
 }
 
@@ -59,19 +58,19 @@ interface Head {
   readonly restColumn: number;
 }
 
-/** Longer lines are refused, as an argument of a command cannot be longer either. */
+/** Longer lines are rejected, since they couldn't be passed as a command argument anyway. */
 export const lineCharactersMax = 64 * 1024;
 const fieldCount = 5;
 const variablePattern = /^[ \t]*(?:"([^"]*)"|'([^']*)'|([^\s"'=]+))[ \t]*=[ \t]*(.*)$/;
-/** A word that is a field of times, and no command or user. `mon` in lower case is also a program. */
+/** Matches a word that looks like a time field rather than a command or user. Case-sensitive, because `mon` is also a program. */
 const sixthField = /^(?:[*?\d][*\d,/#-]*|(?:SUN|MON|TUE|WED|THU|FRI|SAT)(?:[-,#]\w+)*)(?:[ \t]|$)/;
 const namePattern = /^[A-Za-z_][A-Za-z0-9_]*$/;
 
-/** Reads a whole crontab. With `isSystem`, each command has a user before it. All errors are collected. */
+/** Parses a crontab, collecting every error. With `isSystem`, each entry has a user field before the command. */
 export function readCrontab(text: string, isSystem: boolean): Crontab {
   const reader = new CrontabReader(isSystem);
   const lines = text.split("\n");
-  // The text after the last line feed is a line only if it is not empty.
+  // A trailing newline doesn't start another line.
   if (lines.at(-1) === "") lines.pop();
   lines.forEach((line, index) => {
     reader.take(line, index + 1);
@@ -97,9 +96,9 @@ class CrontabReader implements Crontab {
     const start = text.search(/[^ \t]/);
     if (start < 0 || text[start] === "#") return;
     if (text.length > lineCharactersMax) {
-      this.#problem(line, lineCharactersMax + 1, `Expected at most ${lineCharactersMax} characters in a line`);
+      this.#problem(line, lineCharactersMax + 1, `Line is too long (limit: ${lineCharactersMax} characters)`);
     } else if (text.includes("\0")) {
-      this.#problem(line, text.indexOf("\0") + 1, "Expected text, got a NUL character");
+      this.#problem(line, text.indexOf("\0") + 1, "Line contains a NUL character");
     } else if (!this.#takeVariable(text, line)) {
       this.#takeEntry(text, text[start] === "-" ? start + 1 : start, line);
     }
@@ -108,10 +107,10 @@ class CrontabReader implements Crontab {
   #takeVariable(text: string, line: number): boolean {
     const [, doubleQuoted, singleQuoted, bare, rest = ""] = variablePattern.exec(text) ?? [];
     const name = doubleQuoted ?? singleQuoted ?? bare;
-    // A field of an entry cannot have "=", so "5 * * * * A=b c" is an entry.
+    // The pattern allows no spaces in a bare name, so "5 * * * * A=b c" is an entry.
     if (name === undefined) return false;
     if (!namePattern.test(name)) {
-      this.#problem(line, text.search(/[^ \t]/) + 1, `Expected the name of a variable before "=", got "${name}"`);
+      this.#problem(line, text.search(/[^ \t]/) + 1, `Invalid variable name: "${name}"`);
       return true;
     }
     const value = unquoted(rest);
@@ -126,14 +125,14 @@ class CrontabReader implements Crontab {
     const { expression, column } = head;
     if (!expression.startsWith("@") && sixthField.test(head.rest)) {
       const message = `Expected ${fieldCount} fields, got a sixth: ${splitWord(head.rest).word}`;
-      this.#problem(line, head.restColumn, message, "A crontab has no field for seconds; remove the first one");
+      this.#problem(line, head.restColumn, message, "Crontabs have no seconds field, so remove the first field");
       return;
     }
     const words = this.#isSystem ? splitWord(head.rest) : undefined;
     const command = (words ?? head).rest.replace(/^(-[nq]+[ \t]+)+/, "");
     if (command.trim() === "") {
       const expected = this.#isSystem && (words?.word ?? "") === "" ? "a user and a command" : "a command";
-      this.#problem(line, text.length + 1, `Expected ${expected} after ${expression}, got nothing`);
+      this.#problem(line, text.length + 1, `Missing ${expected} after ${expression}`);
       return;
     }
     const user = words?.word;
@@ -148,7 +147,7 @@ class CrontabReader implements Crontab {
     for (let count = 0; count < wanted; count++) {
       if (at >= text.length) {
         const got = `${count} ${count === 1 ? "field" : "fields"}`;
-        const hint = "Fields are: minute hour day-of-month month day-of-week";
+        const hint = "The fields are: minute hour day-of-month month day-of-week";
         this.#problem(line, text.length + 1, `Expected ${wanted} fields and a command, got ${got}`, hint);
         return undefined;
       }
@@ -163,7 +162,7 @@ class CrontabReader implements Crontab {
   }
 }
 
-/** A value without the white space around it, and without the quotes around all of it. */
+/** Trims a value and strips one pair of matching quotes. */
 function unquoted(text: string): string {
   const value = text.trim();
   const quote = value[0];
@@ -192,17 +191,17 @@ function isBlank(letter: string | undefined): boolean {
   return letter === " " || letter === "\t";
 }
 
-/** A command as cron runs it. */
+/** A crontab command after `%` processing. */
 export interface CrontabCommand {
-  /** The text for the shell. */
+  /** The command line to pass to the shell. */
   readonly shellText: string;
-  /** The standard input; undefined for an empty one. */
+  /** The command's standard input, or undefined if it's empty. */
   readonly input: string | undefined;
 }
 
 /**
- * Splits at the first `%` without a backslash; later ones are line feeds. As Debian's cron, `\\` is one backslash in
- * the command, and the input ends in a line feed.
+ * Splits a command at its first unescaped `%`. The rest becomes standard input, where further `%` signs are newlines. As in Debian's cron,
+ * `\\` in the command becomes a single backslash, and the input always ends with a newline.
  */
 export function splitCommand(command: string): CrontabCommand {
   let shellText = "";
@@ -231,7 +230,7 @@ export function splitCommand(command: string): CrontabCommand {
   return { shellText, input: input.endsWith("\n") ? input : `${input}\n` };
 }
 
-/** Whether the shell puts the command into the background and ends before it. */
+/** Whether the command ends with `&`, so that the shell exits without waiting for it. */
 export function endsInBackground(shellText: string): boolean {
   return /(?:^|[^&>|\\])&\s*$/.test(shellText);
 }

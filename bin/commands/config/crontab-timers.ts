@@ -1,4 +1,4 @@
-/** Makes a timer of each entry of a crontab, with the same times and the same behaviour as under cron. */
+/** Converts crontab entries to timers with the same schedule and behavior that they have under cron. */
 
 import type { TimerDefinition } from "../../../src/core/model/definition.ts";
 import type { ScheduleOptions } from "../../../src/core/options/options.ts";
@@ -9,55 +9,53 @@ import { isKronError } from "../../../src/primitives/errors.ts";
 import { shellWord } from "../../format/printable.ts";
 import { type CrontabEntry, type CrontabProblem, endsInBackground, splitCommand } from "./crontab-lines.ts";
 
-/** What to do about users in a crontab of the system. */
+/** How to handle system crontab entries that belong to another user. */
 export type UserChoice = "refuse" | "same" | "runuser";
 
-/** The settings besides the crontab. */
+/** Everything the conversion depends on apart from the crontab itself. */
 export interface CrontabSettings {
-  /** The zone for entries without `CRON_TZ`. */
+  /** The time zone for entries without `CRON_TZ`. */
   readonly zone: string;
-  /** The directory of commands without `HOME`. */
+  /** The working directory for entries without `HOME`. */
   readonly home: string;
-  /** The user whose commands Kron runs. */
+  /** The user that Kron runs as. */
   readonly user: string;
   readonly users: UserChoice;
-  /** The path of `runuser`, as the PATH of a crontab may not include it. */
+  /** The path to `runuser`, which may not be on the crontab's PATH. */
   readonly runuser: string;
-  /** The users in /etc/passwd. A command that begins with one of them may be meant for that user. */
+  /** The users in /etc/passwd. A command that starts with a user name suggests a system crontab. */
   readonly localUsers: Pick<ReadonlySet<string>, "has">;
-  /** The home directory of another user; undefined if there is no such user. */
+  /** Returns a user's home directory, or undefined if the user doesn't exist. */
   readonly homeOf: (user: string) => string | undefined;
-  /** Whether commands can start there. */
   readonly isDirectory: (path: string) => boolean;
-  /** The beginning of all ids. */
   readonly idPrefix: string;
 }
 
-/** A timer and its entry. */
+/** A timer and the entry that it came from. */
 export interface CrontabTimer {
   readonly id: string;
   readonly options: ScheduleOptions;
   readonly entry: CrontabEntry;
 }
 
-/** Reads options as `schedule(id, options)` does, and throws the same errors. */
+/** Validates options the way `schedule(id, options)` does, and throws the same errors. */
 export type CheckTimer = (id: string, options: ScheduleOptions) => Omit<CrontabJob, "name">;
 
-/** Timers, and the errors of other entries. */
+/** The converted timers, and the entries that couldn't be converted. */
 export interface CrontabTimers {
   readonly timers: readonly CrontabTimer[];
   readonly problems: readonly CrontabProblem[];
-  /** Entries whose dates never come, such as 31 February, which is a usual way to switch one off. */
+  /** Entries with an impossible date such as February 31, which is a common way to disable one. */
   readonly neverDue: readonly CrontabEntry[];
 }
 
-/** Variables for cron itself, not for commands. */
+/** Variables that configure cron itself and aren't passed to commands. */
 const cronVariables: ReadonlySet<string> = new Set([
   ...["CRON_TZ", "MAILTO", "MAILFROM", "CONTENT_TYPE", "CONTENT_TRANSFER_ENCODING", "RANDOM_DELAY"],
 ]);
 const defaultShell = "/bin/sh";
 const defaultPath = "/usr/bin:/bin";
-/** The sizes of the fields. A greater step only matches the first value, like a step of that size. */
+/** The number of values in each field. A larger step matches only the first value, just like a step of this size. */
 const fieldSizes = [60, 24, 31, 12, 7] as const;
 /** The bounds of an open random range in each field. Days stop at 28 so that the job runs every month. */
 const randomBounds = [
@@ -67,10 +65,13 @@ const randomBounds = [
   [1, 12],
   [0, 6],
 ] as const;
-/** Users of Debian with the names of programs. */
+/** Debian system users that share their name with a program. */
 const programs: ReadonlySet<string> = new Set(["backup", "list", "lp", "mail", "man", "news", "sync"]);
 
-/** Makes a timer of each entry, in order. `known`: existing timers of this crontab; `taken`: ids of others. */
+/**
+ * Converts entries to timers, in order. `known` holds the timers from an earlier import of this crontab, and `taken` the IDs used by other
+ * sources.
+ */
 export function crontabTimers(
   entries: readonly CrontabEntry[],
   settings: CrontabSettings,
@@ -118,18 +119,20 @@ function optionsOf(entry: CrontabEntry, settings: CrontabSettings): ScheduleOpti
     cron: hashRandomRanges(stepsOfCron(entry.expression)),
     timezone: variables.get("CRON_TZ") || settings.zone,
     ...(user === undefined ? plainCommand(text, shell) : { command: commandOfUser(user, settings, env, shell, text) }),
-    // Another user may have access to a home directory that Kron's own has not, so the command itself changes to it.
+    // Kron may not be allowed into another user's home directory, so that command changes directory itself.
     cwd: user === undefined && settings.isDirectory(home) ? home : "/",
     ...(Object.keys(env).length > 0 && { env }),
     ...(input !== undefined && { payload: input }),
-    // As in cron: a run starts even if the one before still runs. Missed runs are not made up for, and failed ones not retried.
+    // Match cron: runs may overlap, missed runs are skipped, and failures aren't retried.
     overlap: "allow",
     misfire: "skip",
     retry: false,
   };
 }
 
-/** Converts steps to their meaning in Debian's cron: `5/15` is 5, and a step beyond the end of the field only matches the first value. */
+/**
+ * Rewrites steps to mean what they do in Debian's cron: `5/15` is just 5, and a step larger than the field matches only its first value.
+ */
 function stepsOfCron(expression: string): string {
   return expression.replace(/(?<![^\s,])(\w+)\/\S+/g, "$1").replace(/\/(\d+)/g, (whole, step, offset) => {
     const size = fieldSizes[fieldIndexAt(expression, offset)] ?? 1;
@@ -153,17 +156,17 @@ function plainCommand(text: string, shell: string): Pick<ScheduleOptions, "comma
   return shell === defaultShell ? { command: text, shell: true } : { command: [shell, "-c", text] };
 }
 
-/** The command of a background job. It gets its own session, so that it survives the end of the job and of Kron. Its output is dropped. */
+/** Wraps a background command in its own session, so that it outlives both the run and Kron. Its output is discarded. */
 function leftBehind(text: string, shell: string): string {
   return `$(command -v setsid) ${shellWord(shell)} -c ${shellWord(text)} >/dev/null 2>&1`;
 }
 
-/** The variables that cron sets for the commands of a user. */
+/** The environment variables that cron sets for a user's commands. */
 function userVariables(user: string, { homeOf }: CrontabSettings): Record<string, string> {
   return { HOME: homeOf(user) ?? "/", LOGNAME: user, SHELL: defaultShell, PATH: defaultPath };
 }
 
-/** With only these variables, as those of the runtime may be secrets. */
+/** Builds a `runuser` command line. It passes on only the variables in `env`, because the runtime's environment may hold secrets. */
 function commandOfUser(
   user: string,
   { runuser }: CrontabSettings,
@@ -179,7 +182,7 @@ function commandOfUser(
 function environmentOf({ variables }: CrontabEntry): Record<string, string> {
   const env: Record<string, string> = {};
   for (const [name, value] of variables) {
-    // cron takes this literally, so it must not become a reference to a variable of the runtime.
+    // cron takes values literally, so escape anything that Kron would expand as an environment variable.
     if (!cronVariables.has(name)) env[name] = value.replace(/\$\{env:/g, "$$$&");
   }
   return env;
@@ -189,7 +192,7 @@ function otherUser({ user }: CrontabEntry, settings: CrontabSettings): string | 
   return user === undefined || user === settings.user || settings.users === "same" ? undefined : user;
 }
 
-/** Also detects a file that was read as the other kind, with or without a user in each line. */
+/** Validates the entry's user. Also detects a system crontab being parsed as a user crontab, and vice versa. */
 function judgeUser(
   { line, user, userColumn, column, expression, command }: CrontabEntry,
   settings: CrontabSettings,
@@ -197,23 +200,23 @@ function judgeUser(
   if (user === undefined) {
     const [word = ""] = command.split(/[ \t]/, 1);
     if (!settings.localUsers.has(word) || programs.has(word)) return undefined;
-    const message = `Expected a command, got ${word}, which is a user`;
+    const message = `Expected a command, got the user name ${word}`;
     return {
       line,
       column: column + expression.length + 1,
       message,
-      hint: "Add --system for a crontab with a user in each line",
+      hint: "Add --system if each line has a user field",
     };
   }
   const place = { line, column: userColumn };
   if (user === settings.user) return undefined;
   if (settings.homeOf(user) === undefined) {
-    const hint = "Remove --system for a crontab without users";
-    return { ...place, message: `Expected a user of this machine, got ${user}`, hint };
+    const hint = "Remove --system if the lines have no user field";
+    return { ...place, message: `User ${user} doesn't exist on this machine`, hint };
   }
   if (settings.users !== "refuse") return undefined;
-  const message = `Expected commands of ${settings.user}, who runs Kron here, got one of ${user}`;
-  const hint = "Use --users runuser where Kron runs as root, or --users same to run them all as that user";
+  const message = `This entry runs as ${user}, but Kron runs as ${settings.user}`;
+  const hint = "Use --users runuser if Kron runs as root, or --users same to run everything as Kron's user";
   return { ...place, message, hint };
 }
 
@@ -222,35 +225,35 @@ function isNeverDue(expression: string, error: unknown): boolean {
   try {
     return parseCron(stepsOfCron(expression), 0).kind === "fields";
   } catch {
-    // The expression does not follow the grammar, and the first error says so.
+    // It's a syntax error after all, which the original error already reports.
     return false;
   }
 }
 
 function problemOf({ line, column, variables }: CrontabEntry, error: unknown): CrontabProblem {
   if (!isKronError(error)) throw error;
-  // The zone of the machine was checked before.
+  // The default zone has already been validated, so the bad one must come from CRON_TZ.
   const isVariable = error.code === "KRON_ZONE_INVALID";
   const offset = error.code === "KRON_CRON_INVALID" ? error.details?.offset : undefined;
   return {
     line,
     column: column + (typeof offset === "number" ? offset : 0),
-    message: isVariable ? `Expected an IANA time zone in the line CRON_TZ=${variables.get("CRON_TZ")}` : error.message,
+    message: isVariable ? `Expected an IANA time zone, got CRON_TZ=${variables.get("CRON_TZ")}` : error.message,
     ...(error.hint !== undefined && { hint: error.hint }),
   };
 }
 
-// Finds the timer of each entry, as a crontab has no ids. An entry belongs to the timer with the same command and times, otherwise to one
-// with the same program and times, otherwise to one with the same command. The rest are new.
+// Crontab entries have no IDs, so a re-import has to match them to existing timers. We match on command and schedule first, then on program
+// name and schedule, then on command alone. Unmatched entries become new timers.
 
 interface CrontabJob {
-  /** The id, without the number that tells jobs of one program apart. */
+  /** The ID without the suffix that distinguishes entries for the same program. */
   readonly name: string;
   readonly definition: TimerDefinition;
   readonly payload: unknown;
 }
 
-/** An id for each of `jobs`, in their order. `known` are the timers of the same crontab, `taken` the ids of others. */
+/** Assigns each job an ID, in order. `known` holds this crontab's existing timers, and `taken` the IDs used by other sources. */
 function crontabIds(
   jobs: readonly CrontabJob[],
   known: ReadonlyMap<string, Omit<CrontabJob, "name">>,
@@ -284,7 +287,7 @@ function exactKey(job: CrontabJob): string {
 }
 
 function commandKey({ definition: { target }, payload }: CrontabJob): string {
-  // A runtime does not return secrets, so they are left out on both sides.
+  // The runtime never returns secrets, so compare the redacted forms.
   const shown = redactTarget(target);
   return JSON.stringify([shown.kind === "command" ? shown.command : shown, payload]);
 }

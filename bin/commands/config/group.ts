@@ -3,31 +3,31 @@
 import { KronCommand } from "../../command.ts";
 import { withConfig } from "../process/group.ts";
 
-/** Adds the commands that replace cron: configuration, sync, service. */
+/** Adds the configuration commands to `program`. */
 export function addConfigCommands(program: KronCommand): void {
-  const config = program.command("config").description("the configuration, kron.config.{ts,js,mjs,json}");
+  const config = program.command("config").description("Show settings and where each one comes from");
   withConfig(config.command("print"))
-    .description("show the value of each option, and where it was set")
-    .example("kron config print --config /etc/kron/kron.config.mjs", "With another configuration")
+    .description("Show each setting's value and where it comes from")
+    .example("kron config print --config /etc/kron/kron.config.mjs", "Inspect a specific config file")
     .withoutService()
     .does(() => import("./config-print.ts"), "configPrint");
   withSync(withConfig(program.command("sync")))
-    .description("make the timers match the configuration")
-    .option("--allow-empty", "prune even if the configuration declares no timers")
-    .example("kron sync --dry-run", "See what would be changed")
-    .example("kron sync --prune", "Change timers, and cancel those that were removed")
+    .description("Apply the timers in kron.config.{ts,js,mjs,json}")
+    .option("--allow-empty", "Allow --prune even if the config file declares no timers")
+    .example("kron sync --dry-run", "Preview the changes")
+    .example("kron sync --prune", "Apply the changes and cancel timers that were removed from the file")
     .withoutService()
     .does(() => import("./sync.ts"), "sync");
   program
     .command("notify")
-    .description("messages about runs that fail or do not happen")
+    .description("Send a test alert to each notification channel")
     .command("test")
-    .description("send a test to each channel of the option notify")
-    .option("--config <file>", "the configuration (default: kron.config.{ts,js,mjs,json} in the working directory)")
+    .description("Send a test alert to each notification channel")
+    .option("--config <file>", "Config file (default: kron.config.{ts,js,mjs,json} in the working directory)")
     .note(
-      "A runtime sends with the rules that it uses. Without one, this command sends with those of the configuration, or else of the last start. It exits with 1 if a test is not delivered.",
+      "If Kron is running, it sends the alerts using its current rules. Otherwise, this command uses the rules in the config file or, if there are none, the rules from the last start. Exits with 1 if an alert isn't delivered.",
     )
-    .example("kron notify test", "One message to each channel")
+    .example("kron notify test", "Check that every channel works")
     .withoutService()
     .does(() => import("./notify-test.ts"), "notifyTest");
   addServiceCommand(program);
@@ -36,29 +36,38 @@ export function addConfigCommands(program: KronCommand): void {
 /** Adds the flags that `kron sync` and `kron import crontab` share. */
 export function withSync(command: KronCommand): KronCommand {
   return command
-    .option("--dry-run", "only show the changes")
-    .option("--prune", "cancel timers that were removed from this file")
-    .option("--adopt", "take over timers that another file declared");
+    .option("--dry-run", "Show the changes without applying them")
+    .option("--prune", "Cancel timers that were removed from the file")
+    .option("--adopt", "Adopt timers that were declared by another file");
 }
 
 function addServiceCommand(program: KronCommand): void {
   const install = program
     .command("install-service [args...]")
     .withoutStore()
-    .description("write a systemd service that keeps a runtime or an app running")
-    .option("--config <file>", "the configuration (default: kron.config.{ts,js,mjs,json} in the working directory)")
-    .option("--app <file>", "run this application with kron supervise, instead of kron runtime start")
-    .option("--user", "write a user service instead of a system service")
-    .option("--name <name>", "the name of the service (default: kron)")
-    .option("--run-as <user>", "the user of a system service (default: root; with --app the owner of its folder)")
-    .option("--exec <path>", "the kron to execute (default: this one, with this Node)")
-    .option("--dry-run", "only print the unit")
-    .option("--force", "replace an existing unit")
-    .example("kron install-service --user --dry-run", "Read the unit first")
-    .example("kron install-service --config /etc/kron/kron.config.mjs --run-as kron", "A system service")
-    .example("kron install-service --app app.js --name shop -i 4 -- --port 8080", "A service for an application")
+    .description("Write a systemd unit for the scheduler or an app")
+    .option("--config <file>", "Config file (default: kron.config.{ts,js,mjs,json} in the working directory)")
+    .option("--app <file>", "Run this app with `kron supervise` instead of running `kron runtime start`")
+    .option("--user", "Install a user service instead of a system service")
+    .option("--name <name>", "Service name (default: kron)")
+    .option(
+      "--run-as <user>",
+      "User to run a system service as (default: root, or with --app, the owner of the app's directory)",
+    )
+    .option("--exec <path>", "Path to the kron executable (default: the current kron and Node.js)")
+    .option("--dry-run", "Print the unit without writing it")
+    .option("--force", "Overwrite an existing unit")
+    .example("kron install-service --user --dry-run", "Preview the unit")
+    .example(
+      "kron install-service --config /etc/kron/kron.config.mjs --run-as kron",
+      "Run the scheduler as a system service",
+    )
+    .example(
+      "kron install-service --app app.js --name shop -i 4 -- --port 8080",
+      "Run four instances of an app as a service",
+    )
     .note(
-      "With --app it takes the options and arguments of kron supervise. Other commands then find the service by themselves.",
+      "With --app, this command accepts the same options and arguments as `kron supervise`. Once a service is installed, other commands find its data directory automatically.",
     )
     .withoutService();
   const supervise = program.commands.find((one) => one.name() === "supervise");

@@ -1,4 +1,4 @@
-/** `kron import crontab`: converts each crontab to a configuration. The code of `kron sync` applies it, or `--as-config` prints it. */
+/** `kron import crontab`: converts each crontab to a configuration, then applies it like `kron sync` or prints it with `--as-config`. */
 
 import { execFileSync } from "node:child_process";
 import { existsSync, readdirSync, readFileSync, statSync } from "node:fs";
@@ -35,10 +35,10 @@ import {
 import { type SyncOptions, syncConfig } from "./sync.ts";
 import { withTimerStore } from "./timer-store.ts";
 
-/** If a directory service does not answer in this time, the user counts as unknown. */
+/** If the directory service takes longer than this, the user is treated as unknown. */
 const getentMsMax = 30_000;
 
-/** Without `prune` and `--no-prune`, timers whose entries were removed from a file are cancelled. */
+/** If neither `--prune` nor `--no-prune` is given, we prune unless the crontab came from standard input. */
 type ImportCrontabOptions = SyncOptions &
   Options<"home" | "prefix", "user" | "system" | "skipInvalid" | "asConfig"> & { readonly users?: UserChoice };
 
@@ -49,7 +49,7 @@ interface Reading {
   readonly differences: readonly CrontabDifference[];
 }
 
-/** Imports crontabs, or prints the changes. `files` may have directories, whose files are read as by cron. */
+/** Imports crontabs, or previews the changes. A directory in `files` is scanned the way cron scans /etc/cron.d. */
 export async function importCrontab(
   context: CommandContext,
   files: readonly string[],
@@ -58,7 +58,10 @@ export async function importCrontab(
   const recurrences = makeRecurrences();
   const settings = settingsOf(options, recurrences, context.zoneName);
   if ((files.length === 0) !== (options.user === true)) {
-    throw new CommandError(ExitCode.USAGE, "Expected either files, - for standard input, or --user for `crontab -l`");
+    throw new CommandError(
+      ExitCode.USAGE,
+      "Pass either crontab files (- for standard input) or --user to read `crontab -l`",
+    );
   }
   const readings = await convert(context, files, options.system === true, settings, recurrences);
   const wrong = readings.filter(({ problems }) => problems.length > 0);
@@ -74,7 +77,7 @@ export async function importCrontab(
   for (const reading of readings) {
     const { source, timers, problems, differences } = reading;
     const config = { ...readConfigTimers(declared(timers), undefined, recurrences), source: source.name };
-    // An entry that cannot be read may belong to any timer, so none is cancelled then.
+    // An invalid entry could correspond to any existing timer, so it isn't safe to prune.
     const prune = (options.prune ?? source.isLasting) && problems.length === 0;
     const facts = { entries: timers.map(({ id, entry: { line } }) => ({ id, line })), problems, differences };
     if (readings.length > 1 && !output.options.isJson) output.line(`${printable(source.name)}:`);
@@ -85,7 +88,7 @@ export async function importCrontab(
   return exitCode;
 }
 
-/** Converts the crontabs. An entry that has a timer from an earlier import keeps its id. */
+/** Converts the crontabs. Entries that were imported before keep their IDs. */
 async function convert(
   context: CommandContext,
   files: readonly string[],
@@ -122,13 +125,13 @@ function declared(timers: readonly CrontabTimer[]): object {
 function settingsOf(options: ImportCrontabOptions, recurrences: Recurrences, named?: string): CrontabSettings {
   const { home = homedir(), prefix = "cron:" } = options;
   const zone = named ?? localZoneName();
-  // Reports a wrong zone once, not for each entry.
+  // Validate the zone up front, so that it's reported once rather than for every entry.
   try {
     recurrences.compile("", { kind: "cron", expression: "@daily", timezone: zone, dst: "vixie", dayMatch: "or" });
   } catch (error) {
     if (!isKronError(error, "KRON_ZONE_INVALID") || named !== undefined) throw error;
-    const message = `Expected this machine to have an IANA time zone, got TZ=${process.env.TZ ?? zone}`;
-    throw new CommandError(ExitCode.USAGE, message, "Name the zone of the crontab, such as --tz Europe/Riga");
+    const message = `This machine's time zone isn't an IANA zone: TZ=${process.env.TZ ?? zone}`;
+    throw new CommandError(ExitCode.USAGE, message, "Pass the crontab's time zone, such as --tz Europe/Riga");
   }
   const { username, uid } = userInfo();
   const runuser = ["/usr/sbin/runuser", "/sbin/runuser", "/usr/bin/runuser"].find((path) => existsSync(path));
@@ -147,17 +150,17 @@ function settingsOf(options: ImportCrontabOptions, recurrences: Recurrences, nam
   };
 }
 
-/** The home directories of the users in /etc/passwd. */
+/** Reads each user's home directory from /etc/passwd. */
 function localHomes(): ReadonlyMap<string, string | undefined> {
   try {
     return homesIn(readFileSync("/etc/passwd", "utf8"));
   } catch {
-    // Windows and sandboxes have no such file. Then no user is known.
+    // Windows and some sandboxes don't have this file.
     return new Map();
   }
 }
 
-/** Finds the home directory of a user: in /etc/passwd, or with `getent`, which also knows users of a directory service such as LDAP. */
+/** Returns a home directory lookup that tries /etc/passwd, then `getent`, which also covers directory services such as LDAP. */
 function homesOfUsers(local: ReadonlyMap<string, string | undefined>): (user: string) => string | undefined {
   const others = new Map<string, string | undefined>();
   return (user) => {
@@ -168,7 +171,7 @@ function homesOfUsers(local: ReadonlyMap<string, string | undefined>): (user: st
 }
 
 function homeByGetent(user: string): string | undefined {
-  // `getent` would take this for an option.
+  // `getent` would parse it as an option.
   if (user.startsWith("-")) return undefined;
   try {
     const output = execFileSync("getent", ["passwd", user], {
@@ -177,12 +180,12 @@ function homeByGetent(user: string): string | undefined {
     });
     return homesIn(output.toString("utf8")).get(user);
   } catch {
-    // `getent` does not know the user, or does not exist here.
+    // The user doesn't exist, or `getent` isn't installed.
     return undefined;
   }
 }
 
-/** Reads lines of passwd(5). */
+/** Parses passwd(5) lines into a map from user name to home directory. */
 function homesIn(lines: string): Map<string, string | undefined> {
   const fields = lines.split("\n").map((line) => line.split(":"));
   return new Map(fields.map(([user = "", , , , , home]) => [user, home]));
@@ -190,7 +193,7 @@ function homesIn(lines: string): Map<string, string | undefined> {
 
 function reportProblems(context: CommandContext, wrong: readonly Reading[], isConfig = false): ExitCodeValue {
   const { output } = context;
-  // The problems are the result, as in `kron doctor`. But they must not end in the file of a configuration.
+  // Problems go to stdout, as in `kron doctor`, except with `--as-config`, where stdout is probably redirected to a config file.
   const print = (text: string): void => (isConfig ? output.message(text) : output.line(text));
   let count = 0;
   for (const { source, problems } of wrong) {
@@ -202,26 +205,26 @@ function reportProblems(context: CommandContext, wrong: readonly Reading[], isCo
   }
   if (output.options.isJson) return ExitCode.USAGE;
   const place = wrong.length > 1 ? `${wrong.length} crontabs` : `the ${printable(wrong[0]?.source.name ?? "")}`;
-  const hint = "Add --skip-invalid to import the other entries";
-  throw new CommandError(ExitCode.USAGE, `${counted(count, "problem")} in ${place}, nothing was changed`, hint);
+  const hint = "Add --skip-invalid to import the valid entries";
+  throw new CommandError(ExitCode.USAGE, `${counted(count, "problem")} in ${place}; nothing was changed`, hint);
 }
 
 function problemText({ line, column, message, hint }: CrontabProblem): string {
   return `line ${line}, column ${column}: ${printable(message)}${hint === undefined ? "" : ` (${printable(hint)})`}`;
 }
 
-/** Prints the skipped entries, and the differences from cron. */
+/** Prints the skipped entries and the differences from cron. */
 function printNotes({ output }: CommandContext, { problems, differences }: Reading, isOneOfMany: boolean): void {
   for (const problem of problems) output.message(`skipped: ${problemText(problem)}`);
   if (problems.length > 0) {
     const [entries, they] = problems.length === 1 ? ["1 entry", "it is"] : [`${problems.length} entries`, "they are"];
-    output.line(`skipped: ${entries}; no timers are removed until ${they} corrected`);
+    output.line(`skipped: ${entries}; no timers will be removed until ${they} fixed`);
   }
-  // Differences for all entries are printed once if there is only one crontab.
+  // The general differences are only printed when importing a single crontab.
   const shown = isOneOfMany ? differences.filter(({ lines }) => lines.length > 0) : differences;
   output.line();
   if (shown.length === 0) return;
-  output.line("Compared with cron:");
+  output.line("How this compares with cron:");
   for (const { lines, message } of shown) {
     const where = lines.length === 0 ? "" : ` (${lines.length === 1 ? "line" : "lines"} ${lines.join(", ")})`;
     output.line(`  - ${message}${where}`);
@@ -229,13 +232,13 @@ function printNotes({ output }: CommandContext, { problems, differences }: Readi
   if (isOneOfMany) output.line();
 }
 
-/** The text of a crontab, and the name under which its timers are marked. */
+/** A crontab's contents, and the source name recorded on its timers. */
 interface CrontabSource {
   readonly text: string;
   readonly name: string;
-  /** Whether the lines have a user before the command. */
+  /** Whether entries have a user field. */
   readonly isSystem: boolean;
-  /** Whether the next import will have the same crontab under this name, so that removed entries can be recognised. */
+  /** Whether this name will refer to the same crontab on the next import, which lets us detect removed entries. */
   readonly isLasting: boolean;
 }
 
@@ -243,7 +246,10 @@ const bytesMax = 1024 * 1024;
 const crontabMsMax = 30_000;
 const standardInput = 0;
 
-/** Reads the crontabs; without `files` that of the user. Missing files in `marked` count as empty. Throws `CommandError`. */
+/**
+ * Reads the given crontabs, or the current user's if `files` is empty. A file that was imported from a directory before (per `marked`) and
+ * has since been deleted is treated as empty. Throws `CommandError`.
+ */
 function crontabSources(
   files: readonly string[],
   user: string,
@@ -262,7 +268,7 @@ function crontabSources(
     }
     const path = resolve(file);
     if (statSync(path, { throwIfNoEntry: false })?.isDirectory() !== true) return [crontabFile(path, isSystem)];
-    // As in cron: a file with a dot in its name is a backup, or from a package manager.
+    // Like cron, skip names with a dot, which are backups or package manager leftovers.
     const present = readdirSync(path).filter((name) => /^[\w-]+$/.test(name));
     const gone = marked.filter((name) => dirname(name) === `crontab ${path}` && !present.includes(basename(name)));
     return [
@@ -296,36 +302,34 @@ function listed(): Uint8Array {
     });
   } catch (error) {
     const { code, stderr, message } = error as NodeJS.ErrnoException & { readonly stderr?: Buffer };
-    const why = code === "ENOENT" ? "there is no command crontab" : stderr?.toString("utf8").trim() || message;
-    throw new CommandError(ExitCode.NOT_FOUND, `Expected crontab -l to print a crontab: ${printable(why)}`);
+    const why = code === "ENOENT" ? "crontab isn't installed" : stderr?.toString("utf8").trim() || message;
+    throw new CommandError(ExitCode.NOT_FOUND, `Cannot run crontab -l: ${printable(why)}`);
   }
 }
 
 function decoded(bytes: Uint8Array, name: string): string {
   if (bytes.length > bytesMax) {
-    throw new CommandError(ExitCode.USAGE, `Expected at most ${counted(bytesMax, "byte")} in ${printable(name)}`);
+    throw new CommandError(ExitCode.USAGE, `${printable(name)} is too large (limit: ${counted(bytesMax, "byte")})`);
   }
   try {
     return new TextDecoder("utf-8", { fatal: true }).decode(bytes);
   } catch {
-    // The decoder gives no further reason.
-    throw new CommandError(ExitCode.USAGE, `Expected ${printable(name)} to be UTF-8`);
+    // The decoder's error has no useful detail.
+    throw new CommandError(ExitCode.USAGE, `${printable(name)} isn't valid UTF-8`);
   }
 }
 
-// The differences between cron and Kron, for the entries of a crontab.
-
-/** A difference. `lines` are the entries that it concerns; none if it concerns all. */
+/** A note on how Kron's behavior compares with cron's. `lines` lists the affected entries, and is empty if it applies to all of them. */
 interface CrontabDifference {
   readonly code: string;
   readonly lines: readonly number[];
   readonly message: string;
 }
 
-/** The spans in which a step must go round evenly: minutes of an hour, hours of a day. */
+/** Minutes per hour and hours per day. A step that doesn't divide these evenly produces uneven intervals. */
 const evenSpans = [60, 24] as const;
 
-/** The differences. Those for every entry come first. */
+/** Lists the differences that apply to this crontab, general ones first. */
 export function crontabDifferences(
   { variables, returnLines }: Crontab,
   { timers, neverDue }: Pick<CrontabTimers, "timers" | "neverDue">,
@@ -360,7 +364,7 @@ function general({ zone, home }: CrontabSettings): CrontabDifference[] {
   return [
     all(
       "time-zone",
-      `Times are in ${zone}, or in the CRON_TZ of the crontab. They stay so if the machine changes its zone; with cron they would not`,
+      `Times are in ${zone} unless the crontab sets CRON_TZ. Unlike cron, Kron keeps using that zone if the machine's zone changes`,
     ),
     all("clock-changes", texts.clockChanges),
     all("overlap", texts.overlap),
@@ -368,44 +372,46 @@ function general({ zone, home }: CrontabSettings): CrontabDifference[] {
     all("failure", texts.failure),
     all("output", texts.output),
     all("environment", texts.environment),
-    all("directory", `Commands start in ${home}, or in the HOME that the crontab sets, as under cron`),
+    all("directory", `Commands start in ${home} unless the crontab sets HOME, as they do under cron`),
     all("granularity", texts.granularity),
   ];
 }
 
 const texts = {
   clockChanges:
-    'Clock changes are handled as in Debian\'s cron (dst: "vixie"); a clock that is set by hand never repeats a run',
+    'Daylight saving time works as in Debian\'s cron (dst: "vixie"). Setting the clock manually never repeats a run',
   overlap:
-    'overlap: "allow", as cron starts a run even if the one before has not ended; Kron\'s own default is "delay"',
+    'overlap: "allow", because cron starts a run even if the previous one is still going. Kron normally defaults to "delay"',
   missed:
-    'misfire: "skip", as cron skips due times that passed while the machine was off; they are recorded as missed. Kron\'s own default runs the latest one',
-  failure: "retry: false, as cron has no retries. A run whose exit code is not 0 is dead; cron ignores the code",
-  output: "Output is not mailed, but kept with the run: see `kron run logs`",
+    'misfire: "skip", because cron skips runs that came due while the machine was off. Kron records them as missed; normally it would run the latest one',
+  failure:
+    "retry: false, because cron doesn't retry. A nonzero exit code marks the run as dead, whereas cron ignores it",
+  output: "Output is stored with the run instead of being emailed; see `kron run logs`",
   environment:
-    "Commands get the environment of the runtime, with its PATH, and the variables of the crontab. Under cron they get only HOME, LOGNAME, SHELL, PATH=/usr/bin:/bin and /etc/environment. A service of `kron install-service` also reads that file",
-  granularity: "Runs start at second 0 of the minute, and at most as many at a time as the option concurrency allows",
+    "Commands inherit Kron's environment, including PATH, plus the crontab's variables. cron only sets HOME, LOGNAME, SHELL, PATH=/usr/bin:/bin, and the contents of /etc/environment. Services written by `kron install-service` load that file too",
+  granularity: "Runs start at the top of the minute, subject to the `concurrency` limit",
   mailTo: "MAILTO and MAILFROM have no effect",
-  cronTz: "CRON_TZ is the time zone of these entries; Debian's cron only passes it to the commands",
-  tz: "TZ is set for the commands, but does not affect when they run, as under cron",
-  randomDelay: "RANDOM_DELAY has no effect; use the option jitter",
-  shell: "SHELL executes the command, started by Kron's shell",
-  literalValue: "A $ in a value stays as it is: neither cron nor Kron inserts variables",
-  reboot: "@reboot means each start of the runtime, not only of the machine",
-  percent: "% ends the command, and what follows is its standard input; \\% is a percent sign, as under cron",
-  unevenStep: "Steps begin again with each hour or day, as under cron; for equal intervals use `every`",
-  neverDue: "These dates never occur, so there is no timer for them",
+  cronTz: "CRON_TZ sets the time zone for these entries; Debian's cron only passes it to the commands",
+  tz: "TZ is passed to the commands but doesn't affect when they run, as under cron",
+  randomDelay: "RANDOM_DELAY has no effect; use the `jitter` option instead",
+  shell: "These commands run in the crontab's SHELL instead of /bin/sh",
+  literalValue: "A $ in a value is literal: neither cron nor Kron expands variables",
+  reboot: "@reboot runs every time Kron starts, not just when the machine boots",
+  percent:
+    "% ends the command, and the rest of the line becomes its standard input. Use \\% for a literal percent sign, as under cron",
+  unevenStep: "Steps restart every hour or day, as under cron; use `every` for evenly spaced runs",
+  neverDue: "These dates never occur, so no timer is created",
   otherReading:
-    "Debian's cron reads these times differently: it ignores what follows the 5 in 5#2 and 5/15, and refuses fri-sun. For Kron, 5#2 is the second Friday, fri-sun is Friday to Sunday, and 5/15 is 5",
-  background: "Background processes continue after the command, and after Kron, has ended; their output is not kept",
-  writes: "These commands write files; a service of `kron install-service` allows that for jobs of a crontab",
-  carriageReturn: "A carriage return at the end of the line was removed; cron would pass it to the command",
+    "Debian's cron interprets these schedules differently: it ignores everything after the 5 in 5#2 and 5/15, and rejects fri-sun. In Kron, 5#2 is the second Friday, fri-sun is Friday through Sunday, and 5/15 is 5",
+  background: "Background processes keep running after the command and Kron exit, and their output isn't stored",
+  writes: "These commands write files, which services written by `kron install-service` allow for imported crontabs",
+  carriageReturn: "A trailing carriage return was removed; cron would have passed it to the command",
 } as const;
 
 function userText({ user, users }: CrontabSettings): string {
   return users === "runuser"
-    ? "Commands of other users are executed with runuser, for which Kron must run as root, with the same variables as under cron"
-    : `Commands of other users are executed as ${user}`;
+    ? "Other users' commands run through runuser, with the same environment as under cron. This requires Kron to run as root"
+    : `Other users' commands run as ${user}`;
 }
 
 function otherUsers(entries: readonly CrontabEntry[], settings: CrontabSettings): number[] {
@@ -424,9 +430,9 @@ function hasUnevenStep({ expression }: CrontabEntry): boolean {
   });
 }
 
-/** A `>` to a file. */
+/** Matches output redirection to a file. */
 const redirection = />\s*(?![\s&>]|\/dev\/null)/;
-/** The names in their order, to recognise a range that goes around the end. */
+/** Day and month names in order, for detecting a range that wraps around. */
 const names = "sunmontuewedthufrisatjanfebmaraprmayjunjulaugsepoctnovdec";
 
 function isReadOtherwise({ expression }: CrontabEntry): boolean {

@@ -1,4 +1,4 @@
-/** `kron install-service`: writes a systemd service that keeps a runtime or an application running. */
+/** `kron install-service`: writes a systemd unit that runs a standalone runtime or a supervised app. */
 
 import { spawnSync } from "node:child_process";
 import { existsSync, lstatSync, mkdirSync, realpathSync, statSync, writeFileSync } from "node:fs";
@@ -20,16 +20,16 @@ type InstallServiceOptions = ConfigOptions &
   SuperviseOptions &
   Options<"name" | "exec" | "app" | "runAs", "user" | "dryRun" | "force">;
 
-/** An option of `kron supervise`, which is passed on to the service. */
+/** A `kron supervise` option that is forwarded to the service's command line. */
 interface PassedOption {
   readonly option: Option;
-  /** Whether `kron runtime start` lacks it. */
+  /** Whether the option requires `--app`, because `kron runtime start` doesn't have it. */
   readonly needsApp: boolean;
 }
 
 const namePattern = /^[A-Za-z0-9_][A-Za-z0-9_.-]{0,99}$/;
 
-/** Writes the unit, or prints it. */
+/** Writes the unit file, or prints it with `--dry-run`. */
 export async function installService(
   context: CommandContext,
   passed: readonly PassedOption[],
@@ -44,7 +44,7 @@ export async function installService(
   const isWritten = options.dryRun !== true;
   if (isWritten) write(path, text, options.force === true);
   const next = nextSteps(unit);
-  // The data directory is that of the service, not of this command.
+  // Skip the usual JSON header, whose `dataDir` would be this command's rather than the service's.
   const head = { version: jsonVersion, command: context.name, name, isUser, path };
   if (output.options.isJson) {
     output.json({ ...head, ...(isWritten ? { outcome: "written", next } : { outcome: "would be written", text }) });
@@ -53,7 +53,7 @@ export async function installService(
     output.line(`data directory: ${printable(dataDirOf(unit))}`);
     if (unit.dataDir === undefined && existsSync(join(context.dataDir, sidecarName))) {
       const here = printable(shellWord(context.dataDir));
-      output.message(`note: the service does not run the timers in ${here}; for these add --data-dir ${here} --force`);
+      output.message(`note: the service won't run the timers in ${here}; to use them, add --data-dir ${here} --force`);
     }
     output.line("next:");
     for (const step of next) output.line(`  ${printable(step)}`);
@@ -68,14 +68,17 @@ async function unitOptions(
 ): Promise<UnitOptions> {
   const { name = "kron", user = false, app, runAs } = options;
   if (!namePattern.test(name)) {
-    throw new CommandError(ExitCode.USAGE, `Expected --name of letters, digits, _ . and -, got "${printable(name)}"`);
+    throw new CommandError(
+      ExitCode.USAGE,
+      `Expected --name to contain only letters, digits, _, . and -, got "${printable(name)}"`,
+    );
   }
   if (runAs !== undefined && (user || !namePattern.test(runAs))) {
-    throw new CommandError(ExitCode.USAGE, "Expected --run-as to name a user, and not together with --user");
+    throw new CommandError(ExitCode.USAGE, "--run-as takes a user name, and can't be combined with --user");
   }
   if (app === undefined && args.length > 0) {
-    const hint = `For an application: kron install-service --app ${printable(shellWord(args[0] ?? ""))}`;
-    throw new CommandError(ExitCode.USAGE, "Expected --app with arguments", hint);
+    const hint = `To run an app, use: kron install-service --app ${printable(shellWord(args[0] ?? ""))}`;
+    throw new CommandError(ExitCode.USAGE, "Positional arguments require --app", hint);
   }
   const work = app === undefined ? await runtimeWork(context, options) : await appWork(context, app, args, options);
   return {
@@ -94,20 +97,20 @@ type Work = Pick<
   "searchPath" | "command" | "workingDirectory" | "appFolder" | "drainMs" | "dataDir" | "hasCrontab"
 >;
 
-/** Checks the configuration now, as an error in it would prevent the start of the service. */
+/** Validates the configuration now, since an error would keep the service from starting. */
 async function runtimeWork(context: CommandContext, options: InstallServiceOptions): Promise<Work> {
   const { file, drainMs, layers, dataDir, source } = await commandConfig(context, options);
   const command = ["runtime", "start", ...(file === undefined ? [] : ["--config", linked(file)])];
   const workingDirectory = linked(file === undefined ? "." : dirname(file));
   const isGiven = layers.get("dataDir") !== undefined;
-  // Timers made from a crontab, or a configuration that was printed from one.
+  // Detect timers imported from a crontab, either directly or through `--as-config`.
   const { name = "kron", user: isUser = false } = options;
   const sources = [source, ...readMarks(dataDirOf({ dataDir: isGiven ? dataDir : undefined, isUser, name })).keys()];
   const hasCrontab = sources.some((one) => one.startsWith("crontab "));
   return { command, workingDirectory, drainMs, dataDir: isGiven ? dataDir : undefined, hasCrontab };
 }
 
-/** Checks the options now, as `kron supervise` would. */
+/** Validates the options now, the way `kron supervise` will. */
 async function appWork(
   context: CommandContext,
   script: string,
@@ -122,21 +125,24 @@ async function appWork(
     workingDirectory: folder,
     appFolder: writableFolder(folder),
     ...(app.isCommand && { searchPath: searchPathFor(app.script) }),
-    // First the runs have this time, and then the app.
+    // Runs get one drain timeout, and then the app gets another.
     drainMs: 2 * app.policy.stopTimeoutMs,
     dataDir: config.layers.has("dataDir") ? config.dataDir : undefined,
     hasCrontab: false,
   };
 }
 
-/** The `PATH` of systemd lacks the folders of nvm and pnpm. This one finds `command`, and the Node that runs now. */
+/** systemd's default `PATH` lacks the nvm and pnpm directories. Returns one that includes `command` and the current Node.js. */
 function searchPathFor(command: string): string {
   const found = process.env.PATH?.split(delimiter).find((one) => isAbsolute(one) && existsSync(join(one, command)));
   const usual = ["/usr/local/sbin", "/usr/local/bin", "/usr/sbin", "/usr/bin", "/sbin", "/bin"];
   return [...new Set([dirname(process.execPath), linked(found ?? dirname(process.execPath)), ...usual])].join(":");
 }
 
-/** The project that `script` belongs to: the working directory if that is one, else the nearest one above it, else its own folder. */
+/**
+ * Finds the project root for `script`: the working directory if it's a package that contains the script, else the nearest package above the
+ * script, else the script's own directory.
+ */
 function appFolder(script: string, here: string): string {
   const isProject = (folder: string): boolean => existsSync(join(folder, "package.json"));
   if (isProject(here) && script.startsWith(here + sep)) return here;
@@ -146,14 +152,14 @@ function appFolder(script: string, here: string): string {
   return dirname(script);
 }
 
-/** The user for an app, which has to write in `folder`. It is root only if that is asked for. */
+/** Returns the owner of `folder`, so that the app can write to it. Throws for root, which requires an explicit `--run-as root`. */
 function ownerOf(folder: string): string {
   const { uid } = statSync(folder);
   if (uid === 0) {
-    const hint = `Give the folder to a user (chown -R shop ${shellWord(folder)}), or add --run-as <user>; --run-as root allows root`;
+    const hint = `Change its owner (chown -R shop ${shellWord(folder)}), or add --run-as <user>. To run as root anyway, use --run-as root`;
     throw new CommandError(
       ExitCode.USAGE,
-      `Expected a user for the app, as ${printable(folder)} belongs to root`,
+      `Cannot choose a user for the app, because ${printable(folder)} is owned by root`,
       hint,
     );
   }
@@ -161,38 +167,41 @@ function ownerOf(folder: string): string {
   return status === 0 ? stdout.trim() : String(uid);
 }
 
-/** The words for the options that were given. Paths become absolute, as the service may work in another folder. */
+/** Converts the options back to command-line arguments. Paths become absolute, since the service may have a different working directory. */
 function passedWords(passed: readonly PassedOption[], options: InstallServiceOptions): string[] {
-  // The unit gets no variables, and its time for a stop depends on this one.
+  // The unit doesn't inherit our environment, and its stop timeout is derived from this value, so pass it as a flag.
   const given: Readonly<Record<string, unknown>> = { drain: process.env.KRON_DRAIN || undefined, ...options };
   return passed.flatMap(({ option, needsApp }) => {
     const { long = "", flags, negate } = option;
     const value = given[option.attributeName()];
     if (value === undefined || value === negate) return [];
-    if (needsApp && options.app === undefined) throw new CommandError(ExitCode.USAGE, `Expected --app with ${long}`);
+    if (needsApp && options.app === undefined) throw new CommandError(ExitCode.USAGE, `${long} requires --app`);
     if (typeof value === "boolean") return [long];
     const texts = [value].flat().map(String);
     return texts.map((text) => `${long}=${/<(path|file)>/.test(flags) ? linked(text) : text}`);
   });
 }
 
-/** The absolute path, by way of a link such as `current`. The service must not stay with the release of today. */
+/** Makes a path absolute without resolving symlinks such as `current`, so that the service isn't pinned to today's release. */
 function linked(path: string): string {
   return resolveLinked(linkedDirectory(""), path);
 }
 
-/** systemd follows a link only when the service starts. The next release lies beside this one, and must be writable after a reload. */
+/**
+ * systemd resolves symlinks only when the service starts. For a symlinked release, returns the parent directory, so that the next release
+ * is still writable after a reload.
+ */
 function writableFolder(folder: string): string {
   return lstatSync(folder).isSymbolicLink() ? dirname(realpathSync(folder)) : folder;
 }
 
-/** The program to execute: the current `kron`, or another. */
+/** Returns the command that runs `kron`: `exec` if given, or else the current installation. */
 function program(exec: string | undefined): string[] {
   if (exec === undefined) {
     return [process.execPath, linked(realpathSync(process.argv[1] ?? ""))];
   }
   if (isAbsolute(exec)) return [exec];
-  const hint = "systemd does not use PATH: give the full path";
+  const hint = "systemd doesn't search your PATH, so pass the full path";
   throw new CommandError(ExitCode.USAGE, `Expected --exec to be an absolute path, got "${printable(exec)}"`, hint);
 }
 
@@ -203,9 +212,9 @@ function write(path: string, text: string, force: boolean): void {
   } catch (error) {
     const { code, message } = error as NodeJS.ErrnoException;
     if (code === "EEXIST") {
-      throw new CommandError(ExitCode.FAILURE, `${printable(path)} exists already`, "Add --force to replace it");
+      throw new CommandError(ExitCode.FAILURE, `${printable(path)} already exists`, "Add --force to overwrite it");
     }
-    const hint = code === "EACCES" ? "Run it as root, or add --user for a user service" : undefined;
+    const hint = code === "EACCES" ? "Run this command as root, or add --user to install a user service" : undefined;
     throw new CommandError(ExitCode.FAILURE, `Cannot write ${printable(path)}: ${message}`, hint);
   }
 }
@@ -219,62 +228,64 @@ function nextSteps({ name, isUser, dataDir, runAs }: UnitOptions): string[] {
     `${control} enable --now ${name}.service`,
     `${control} status ${name}.service`,
     `journalctl ${isUser ? "--user " : ""}-u ${name}.service -f`,
-    ...(isUser ? ["loginctl enable-linger    # so that it runs while you are not logged in"] : []),
+    ...(isUser ? ["loginctl enable-linger    # keeps the service running after you log out"] : []),
   ];
 }
 
-/** The settings of a service. */
+/** Everything needed to render a unit file. */
 export interface UnitOptions {
   readonly name: string;
   readonly isUser: boolean;
-  /** The program, absolute, and its arguments. */
+  /** The executable's absolute path, followed by its arguments. */
   readonly command: readonly string[];
-  /** The arguments of an application, which come after all options. */
+  /** The app's own arguments, which go last. */
   readonly args: readonly string[];
   readonly workingDirectory: string;
-  /** The folder in which an application may write. */
+  /** The directory that the app may write to. */
   readonly appFolder?: string;
-  /** `PATH`, if that of systemd is not enough. */
+  /** Overrides systemd's default `PATH`. */
   readonly searchPath?: string;
-  /** The data directory that the user has chosen; undefined for the default. */
+  /** Undefined to use the default data directory. */
   readonly dataDir: string | undefined;
-  /** The user of a system service; undefined for root. */
+  /** The user that a system service runs as. Undefined means root. */
   readonly runAs: string | undefined;
-  /** How long the runtime waits for attempts when it stops. */
+  /** How long a shutdown waits for running attempts. */
   readonly drainMs: number;
-  /** The path of `kill`. */
   readonly killPath: string;
-  /** Whether it has jobs of a crontab, which get the same rights as under cron. */
+  /** Whether the service runs imported crontab entries, which need the same permissions that they had under cron. */
   readonly hasCrontab: boolean;
 }
 
-/** systemd creates the default of a system service. A user's has its full path, as `%S` differs between versions of systemd. */
+/**
+ * systemd creates the default directory for a system service. A user service gets an explicit path, because `%S` varies between systemd
+ * versions.
+ */
 function dataDirOf({ dataDir, isUser, name }: Pick<UnitOptions, "dataDir" | "isUser" | "name">): string {
   const states = isUser ? process.env.XDG_STATE_HOME || join(homedir(), ".local", "state") : "/var/lib";
   return dataDir ?? join(states, name);
 }
 
-/** Time for a stop in addition to the drain: attempts that are asked to stop, then killed, and the last checkpoint. */
+/** Added to the drain timeout, to allow for aborting and killing attempts and for the final checkpoint. */
 const stopMarginSeconds = 20;
 const watchdogSeconds = 30;
 
 /**
- * The text of a systemd service (systemd.syntax(7), systemd.exec(5)), with the quoting that its values need:
+ * Renders a systemd unit (systemd.syntax(7), systemd.exec(5)). Each setting has its own quoting rules:
  *
- * - `%` begins a specifier everywhere, so it is doubled;
- * - words of `ExecStart=` are in double quotes with escapes as in C, and `$` begins a variable in all but the first;
- * - `ReadWritePaths=` has quotes too, but knows no escapes besides `\\` and `\"`;
- * - `WorkingDirectory=` is the rest of the line as it is, and a backslash at its end would join the next line to it.
+ * - `%` starts a specifier everywhere, so it's doubled.
+ * - `ExecStart=` words take double quotes and C-style escapes, and `$` starts a variable in all but the first word.
+ * - `ReadWritePaths=` also takes quotes, but its only escapes are `\\` and `\"`.
+ * - `WorkingDirectory=` takes the rest of the line verbatim, and a trailing backslash would continue it onto the next line.
  */
 export function systemdUnit(options: UnitOptions): string {
   const sections = [head(options), service(options), hardening(options), install(options)];
   return `${sections.map((lines) => lines.join("\n")).join("\n\n")}\n`;
 }
 
-/** A word of `ExecStart=`; `isProgram` for the first. Throws `KRON_OPTION_INVALID` if systemd refuses the path. */
+/** Quotes one word of `ExecStart=`. Set `isProgram` for the first. Throws `KRON_OPTION_INVALID` if systemd would reject the path. */
 export function execWord(text: string, isProgram: boolean): string {
   if (isProgram && /[\p{Cc}"'\\]/u.test(text)) {
-    throw unwritable(text, "a program without quotes, backslashes and control characters in its path");
+    throw unwritable(text, "an executable path without quotes, backslashes, or control characters");
   }
   const escaped = text
     .replace(/[\\"]/g, "\\$&")
@@ -284,28 +295,28 @@ export function execWord(text: string, isProgram: boolean): string {
   return /^[\w@%+=:,./$-]+$/.test(word) ? word : `"${word}"`;
 }
 
-/** A path of `ReadWritePaths=`. Throws `KRON_OPTION_INVALID` for one with control characters. */
+/** Quotes a path for `ReadWritePaths=`. Throws `KRON_OPTION_INVALID` if it contains control characters. */
 export function listedPath(path: string): string {
   refuseControls(path, "a path");
   const escaped = path.replace(/[\\"]/g, "\\$&").replace(/%/g, "%%");
   return /^[\w@%+=:,./-]+$/.test(escaped) ? escaped : `"${escaped}"`;
 }
 
-/** The value of `WorkingDirectory=`. Throws `KRON_OPTION_INVALID` for one that cannot be written as it is. */
+/** Escapes a path for `WorkingDirectory=`. Throws `KRON_OPTION_INVALID` if it can't be written verbatim. */
 export function plainPath(path: string): string {
   refuseControls(path, "a working directory");
   if (/^\s|[\s\\]$/u.test(path))
-    throw unwritable(path, "a working directory without a backslash or a space at its end");
+    throw unwritable(path, "a working directory that doesn't end with a backslash or a space");
   return path.replace(/%/g, "%%");
 }
 
 function head({ name, isUser }: UnitOptions): string[] {
   return [
-    `${unitMark} To change it, use systemctl edit, or run that again with --force.`,
+    `${unitMark} To change it, use systemctl edit, or rerun that command with --force.`,
     "",
     "[Unit]",
-    `Description=Kron, timers and jobs (${name})`,
-    // The service manager of a user has neither of these targets.
+    `Description=Kron scheduler (${name})`,
+    // These targets don't exist in a user's service manager.
     ...(isUser ? [] : ["Wants=network-online.target", "After=network-online.target time-sync.target"]),
   ];
 }
@@ -316,12 +327,12 @@ function service(options: UnitOptions): string[] {
   const words = [...command, "--data-dir", dataDirOf(options), ...args].map((word, at) => execWord(word, at === 0));
   return [
     "[Service]",
-    "# The runtime reports when it is ready, reloads and stops, and that it still runs.",
+    "# Kron notifies systemd when it's ready, reloading, or stopping, and pings the watchdog.",
     "Type=notify",
     ...(runAs === undefined && !isUser
       ? ["NotifyAccess=main"]
       : [
-          "# Only root can report for the main process. Jobs could also do so, but have the same user.",
+          "# Only root can notify on behalf of the main process. This lets jobs notify too, but they run as the same user.",
           "NotifyAccess=all",
         ]),
     `WatchdogSec=${watchdogSeconds}s`,
@@ -329,21 +340,21 @@ function service(options: UnitOptions): string[] {
     `ExecReload=${killPath} -HUP $MAINPID`,
     `WorkingDirectory=${plainPath(workingDirectory)}`,
     ...(options.searchPath === undefined ? [] : [`Environment=${listedPath(`PATH=${options.searchPath}`)}`]),
-    ...(hasCrontab ? ["# The same as cron sets for its jobs.", "EnvironmentFile=-/etc/environment"] : []),
+    ...(hasCrontab ? ["# cron loads this file for its jobs too.", "EnvironmentFile=-/etc/environment"] : []),
     ...(runAs === undefined || isUser ? [] : [`User=${runAs}`]),
     ...(dataDir === undefined && !isUser ? [`StateDirectory=${name}`, "StateDirectoryMode=0700"] : []),
-    "# After a crash, reading a very large journal takes a while.",
+    "# Replaying a very large journal after a crash can take a while.",
     "TimeoutStartSec=5min",
-    `# Running work has ${Math.ceil(drainMs / 1_000)} s to finish (drain), then it is stopped. This must be longer.`,
+    `# Must be longer than the drain timeout, which gives active runs ${Math.ceil(drainMs / 1_000)} s to finish.`,
     `TimeoutStopSec=${Math.ceil(drainMs / 1_000) + stopMarginSeconds}s`,
     ...(hasCrontab
-      ? ["# The runtime stops its jobs. Background processes that @reboot jobs started continue.", "KillMode=process"]
-      : ["# Only the runtime gets SIGTERM, and stops its jobs. Remaining processes are killed.", "KillMode=mixed"]),
+      ? ["# Kron stops its own jobs. Background processes started by @reboot jobs keep running.", "KillMode=process"]
+      : ["# Only Kron gets SIGTERM, and it stops its own jobs. Any remaining processes are killed.", "KillMode=mixed"]),
     "Restart=on-failure",
     "RestartSec=2s",
-    "# Starting again does not help with a wrong configuration or a damaged directory.",
+    "# Restarting won't fix an invalid configuration or a corrupt data directory.",
     "RestartPreventExitStatus=2 6",
-    "# Stopped, but some attempts took too long. They are retried.",
+    "# Exit code 7 is a shutdown that interrupted active runs. They'll be retried.",
     "SuccessExitStatus=7",
   ];
 }
@@ -351,7 +362,7 @@ function service(options: UnitOptions): string[] {
 function hardening({ isUser, dataDir, appFolder, hasCrontab }: UnitOptions): string[] {
   if (hasCrontab) {
     return [
-      "# Jobs of a crontab can do the same as under cron: write files, use sudo, send mail.",
+      "# No sandboxing, so crontab jobs can still write files, use sudo, and send mail.",
       "# To restrict them: ProtectSystem=strict with ReadWritePaths=, ProtectHome=read-only, PrivateTmp=yes, NoNewPrivileges=yes",
     ];
   }
@@ -359,26 +370,26 @@ function hardening({ isUser, dataDir, appFolder, hasCrontab }: UnitOptions): str
     path === undefined ? [] : `ReadWritePaths=${listedPath(path)}`,
   );
   if (isUser) {
-    return ["# Jobs cannot become another user. Remove this line for jobs that use sudo.", "NoNewPrivileges=yes"];
+    return ["# Jobs can't gain privileges. Remove this line if they use sudo.", "NoNewPrivileges=yes"];
   }
   return [
-    "# These limits also apply to jobs. To change them for yours: systemctl edit --full.",
-    "# Jobs that use sudo or other setuid programs: NoNewPrivileges=no and RestrictSUIDSGID=no",
+    "# These restrictions also apply to your jobs. To change them, run systemctl edit --full.",
+    "# If jobs use sudo or other setuid programs, set NoNewPrivileges=no and RestrictSUIDSGID=no.",
     "NoNewPrivileges=yes",
     "RestrictSUIDSGID=yes",
-    "# The system is read-only. For jobs that write elsewhere: ReadWritePaths=/srv/backups, one line for each path",
+    "# The file system is read-only. Add a line such as ReadWritePaths=/srv/backups for each path that jobs write to.",
     "ProtectSystem=strict",
     ...writable,
-    "# Homes are read-only. For jobs that write there: ProtectHome=no, or ReadWritePaths= of that home",
+    "# Home directories are read-only. If jobs write to one, add it to ReadWritePaths= or set ProtectHome=no.",
     "ProtectHome=read-only",
-    "# The service has its own /tmp. For jobs that share files there: PrivateTmp=no",
+    "# The service gets a private /tmp. If jobs share files through /tmp, set PrivateTmp=no.",
     "PrivateTmp=yes",
     "ProtectKernelTunables=yes",
     "ProtectKernelModules=yes",
     "ProtectControlGroups=yes",
     "RestrictRealtime=yes",
     "LockPersonality=yes",
-    "# MemoryDenyWriteExecute= stays off: Node compiles while it runs.",
+    "# Leave MemoryDenyWriteExecute= off, because it breaks the Node.js JIT compiler.",
   ];
 }
 
@@ -392,6 +403,6 @@ function refuseControls(path: string, what: string): void {
 
 function unwritable(path: string, expected: string): KronError {
   return new KronError("KRON_OPTION_INVALID", `Expected ${expected}, got ${JSON.stringify(path)}`, {
-    hint: "A unit of systemd cannot have such a path; use a link with a simpler name",
+    hint: "systemd can't handle this path, so use a symlink with a simpler name",
   });
 }

@@ -1,4 +1,4 @@
-/** `kron notify test`: sends a test to each channel of the option `notify`, as a real notification goes. */
+/** `kron notify test`: sends a test alert to each channel in the `notify` option, the same way a real alert is sent. */
 
 import { outcomesOf, sendTestNotifications } from "../../../src/admin/test-notifications.ts";
 import { ask } from "../../../src/api/contract/call-operation.ts";
@@ -9,7 +9,7 @@ import { CommandError, ExitCode, type ExitCodeValue } from "../../exit-codes.ts"
 import { answer } from "../../format/print-result.ts";
 import { printable } from "../../format/printable.ts";
 
-/** Sends the tests by the runtime or, without one, from this process. Exits with 1 if one is not delivered. */
+/** Sends the alerts through the runtime, or from this process if none is running. Exits with 1 if any alert isn't delivered. */
 export async function notifyTest(context: CommandContext, options: Options<"config">): Promise<ExitCodeValue> {
   const config = await commandConfig(context, options);
   const place = { ...context, dataDir: config.dataDir };
@@ -20,8 +20,8 @@ export async function notifyTest(context: CommandContext, options: Options<"conf
   const channels =
     byRuntime ?? (await sendTestNotifications(config, () => withStorage(place, (storage) => storage.readState())));
   if (channels.length === 0) {
-    const hint = "Give new Kron() or kron.config.* the option notify, then start the runtime again";
-    throw new CommandError(ExitCode.NOT_FOUND, "There are no rules for notifications", hint);
+    const hint = "Set the `notify` option in new Kron() or kron.config.*, then restart Kron";
+    throw new CommandError(ExitCode.NOT_FOUND, "No notification rules are configured", hint);
   }
   answer(place, { via: byRuntime === undefined ? "files" : "socket", channels }, () => {
     for (const { rule, channel, error } of channels) {

@@ -1,4 +1,4 @@
-/** `kron sync`: makes the recorded timers match the configuration, and prints the changes without secrets. */
+/** `kron sync`: updates the stored timers to match the configuration, and prints the changes with secrets redacted. */
 
 import { type SyncRequest, type SyncResult, syncTimers } from "../../../src/config/sync.ts";
 import type { OptionChange, SyncStep } from "../../../src/core/plan/sync-plan.ts";
@@ -18,14 +18,23 @@ import { scheduleText } from "../../format/timer-text.ts";
 import { type DisplayZone, displayZone } from "../../format/times.ts";
 import { withTimerStore } from "./timer-store.ts";
 
-/** The options of all commands that sync. */
+/** The options shared by `kron sync` and `kron import crontab`. */
 export type SyncOptions = Options<never, "dryRun" | "prune" | "adopt">;
 
 const columns: readonly Column[] = [
   { heading: "ACTION" },
   { heading: "TIMER", widthMin: 24, isId: true },
-  { heading: "WHAT", widthMin: 12 },
+  { heading: "DETAIL", widthMin: 12 },
 ];
+/** How the summary describes each kind of step, before and after it's applied. */
+const stepLabels: Readonly<Record<string, readonly [planned: string, done: string]>> = {
+  create: ["to create", "created"],
+  update: ["to update", "updated"],
+  prune: ["to prune", "pruned"],
+  keep: ["to keep", "kept"],
+  refuse: ["rejected", "rejected"],
+  forget: ["to untrack", "untracked"],
+};
 const textCharactersMax = 100;
 
 const stepTones: Readonly<Record<SyncStep["kind"], Tone>> = {
@@ -39,7 +48,7 @@ const stepTones: Readonly<Record<SyncStep["kind"], Tone>> = {
   forget: "dim",
 };
 
-/** Syncs, or prints the changes. */
+/** Applies the configuration, or previews the changes with `--dry-run`. */
 export async function sync(
   given: CommandContext,
   options: ConfigOptions & SyncOptions & Options<never, "allowEmpty">,
@@ -47,19 +56,19 @@ export async function sync(
   const { prune = false, allowEmpty = false } = options;
   const config = await commandConfig(given, options);
   if (config.file === undefined) {
-    const hint = "Create one, or give its path with --config";
-    throw new CommandError(ExitCode.USAGE, "Expected a configuration in the working directory, got none", hint);
+    const hint = "Create a kron.config.{ts,js,mjs,json} file, or pass --config";
+    throw new CommandError(ExitCode.USAGE, "No config file found in the working directory", hint);
   }
   if (prune && config.timers.length === 0 && !allowEmpty) {
-    const message = `Expected timers in ${config.file} before others are pruned, got none`;
-    throw new CommandError(ExitCode.USAGE, message, "To cancel all timers, add --allow-empty");
+    const message = `${config.file} declares no timers, so --prune would cancel all of its existing ones`;
+    throw new CommandError(ExitCode.USAGE, message, "If that's what you want, add --allow-empty");
   }
   const configured = { ...given, dataDir: config.dataDir };
   const context = config.layers.has("dataDir") || given.store !== undefined ? configured : atService(configured);
   return await syncConfig(context, config, options);
 }
 
-/** Makes the timers of `context` match a configuration, and prints the steps. `more` are further facts for JSON. */
+/** Syncs the timers with a configuration and prints the steps. `more` holds extra fields for the JSON output. */
 export async function syncConfig(
   context: CommandContext,
   { source, timers }: Pick<SyncRequest, "source" | "timers">,
@@ -76,32 +85,31 @@ export async function syncConfig(
   return result.steps.some(({ kind }) => kind === "refuse") ? ExitCode.FAILURE : ExitCode.OK;
 }
 
-/** The counts of a result, by kind of step. */
+/** Counts the steps of each kind. */
 function stepCounts({ steps }: SyncResult): Record<string, number> {
   const counts: Record<string, number> = { create: 0, update: 0, unchanged: 0, prune: 0, keep: 0, refuse: 0 };
   for (const { kind } of steps) counts[kind] = (counts[kind] ?? 0) + 1;
   return counts;
 }
 
-/** Prints the steps that change something or need attention, and the counts of all. */
+/** Prints the steps that change something or need attention, then a summary of all steps. */
 function printSteps(context: CommandContext, result: SyncResult): void {
   const { output } = context;
   const table = stepsTable(result, displayZone(context));
   if (table.rows.length > 0) printTable(output, table);
   const parts = Object.entries(stepCounts(result))
     .filter(([, count]) => count > 0)
-    .map(([kind, count]) => `${count} ${kind}`);
+    .map(([kind, count]) => `${count} ${stepLabels[kind]?.[result.isDone ? 1 : 0] ?? kind}`);
   const summary = parts.length === 0 ? "no timers" : parts.join(", ");
   output.line(result.isDone ? `done: ${summary}` : `nothing was changed: ${summary}`);
 }
 
-/** The steps that people should see, one in each line. */
+/** Builds a table of the steps that are worth showing. */
 export function stepsTable({ steps }: SyncResult, zone: DisplayZone): Table {
   const shown = steps.filter((step) => step.kind !== "forget" && (step.kind !== "unchanged" || step.isUnsure));
   return { columns, rows: shown.map((step) => [[step.kind, stepTones[step.kind]], step.id, whatText(step, zone)]) };
 }
 
-/** The steps for JSON. */
 function stepsJson({ steps }: SyncResult): object[] {
   return steps.map((step) => {
     switch (step.kind) {
@@ -126,20 +134,20 @@ function whatText(step: SyncStep, zone: DisplayZone): string {
       return scheduleText(step.declared.definition, step.declared.atMs ?? 0, zone);
     case "update": {
       const changes = step.changes.map(redactedChange).map(changeText).join("; ");
-      return step.adopts ? `takes over a timer that was created in another way: ${changes}` : changes;
+      return step.adopts ? `adopts a timer that was created elsewhere: ${changes}` : changes;
     }
     case "unchanged":
-      return "except for secrets, which only the runtime can compare";
+      return "secrets weren't compared, because Kron isn't running";
     case "finished":
-      return "ran once, and is not created again";
+      return "already ran, so it won't be recreated";
     case "keep":
       return step.why === "not-asked"
-        ? "is no longer declared; --prune would cancel it"
-        : "is no longer declared, but was changed in another way since";
+        ? "no longer declared; use --prune to cancel it"
+        : "no longer declared, but has since been modified elsewhere";
     case "refuse":
       return step.why === "callback"
-        ? "belongs to an application, which runs it with a callback; use another id"
-        : printable(`is declared by ${step.source}; --adopt takes it over`);
+        ? "an app already uses this ID for a callback; choose another ID"
+        : printable(`already declared by ${step.source}; use --adopt to move it to this file`);
     default:
       return "";
   }

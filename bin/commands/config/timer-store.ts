@@ -4,7 +4,7 @@ import { type OpenStore, offlineTimerStore, runtimeTimerStore } from "../../../s
 import { tryRuntime, withConnection, withStorage } from "../../connect/connect.ts";
 import type { CommandContext } from "../../context.ts";
 
-/** Calls `work` with the timers of the runtime, or else the stored ones. A dry run takes no lock, and can't change anything. */
+/** Calls `work` with the runtime's timers, or with the stored ones if it isn't running. A dry run takes no lock and can't make changes. */
 export async function withTimerStore<Result extends object | number>(
   context: CommandContext,
   isDryRun: boolean,

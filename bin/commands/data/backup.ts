@@ -1,4 +1,4 @@
-/** `kron backup <file>`: writes a whole data directory to one file, from which `kron restore` makes a new directory. */
+/** `kron backup <file>`: copies all of Kron's data into one file, which `kron restore` turns into a new data directory. */
 
 import { realpathSync } from "node:fs";
 import { basename, dirname, join, resolve } from "node:path";
@@ -15,7 +15,7 @@ import { printable } from "../../format/printable.ts";
 import { printLabelled } from "../../format/table.ts";
 import { displayZone, fullTime } from "../../format/times.ts";
 
-/** Writes the backup and prints its contents. */
+/** Writes the backup and prints a summary of it. */
 export async function backup(
   context: CommandContext,
   file: string,
@@ -34,50 +34,50 @@ export async function backup(
   if (snapshotCause !== undefined) {
     const why = messageOf(snapshotCause);
     output.message(
-      `note: the newest snapshot cannot be used (${printable(why)}); nothing is missing: run \`kron doctor\``,
+      `note: the latest snapshot is unusable (${printable(why)}), but the backup is complete; run \`kron doctor\``,
     );
   }
   if (isInPart)
-    output.message("warning: some history is damaged or missing, so the backup lacks it; run `kron doctor`");
+    output.message("warning: some history is damaged or missing and isn't in the backup; run `kron doctor`");
   const { asOfEntry, asOfMs, timers, unfinishedRuns, bytes } = written;
   const history = isInPart ? "all readable history" : "all history";
   answer(context, { file: path, ...written, sha256, isHistoryDamaged: isInPart }, () =>
     printLabelled(output, [
       ["written:", printable(path)],
       ["as of:", `entry ${asOfEntry}, ${fullTime(asOfMs, zone, nowMs())}`],
-      ["timers:", `${timers}, with ${unfinishedRuns} unfinished runs and ${history}`],
+      ["timers:", `${timers}, with ${counted(unfinishedRuns, "unfinished run")} and ${history}`],
       ["bytes:", String(bytes)],
       ["sha-256:", sha256],
     ]),
   );
 }
 
-/** The path of the backup. Throws a `CommandError` if it cannot be used. */
+/** Validates the destination and returns its real path. Throws a `CommandError` if it can't be used. */
 function checkTarget(dataDir: string | undefined, file: string, isForced: boolean): string {
   if (file === "-") {
     throw new CommandError(
       ExitCode.USAGE,
-      "Expected the path of a file, got -: Kron reads a backup again to check it, so it cannot be a stream",
-      "Write a file and copy it; or use `kron export`, which prints lines of JSON",
+      "Cannot back up to standard output, because Kron rereads the backup to verify it",
+      "Back up to a file, or use `kron export` to stream JSON Lines",
     );
   }
   const path = resolve(file);
   const directory = dirname(path);
   if (nodeDisk.stat(directory) === undefined && !nodeDisk.exists(directory)) {
-    throw new CommandError(ExitCode.NOT_FOUND, `There is no directory ${printable(directory)}`);
+    throw new CommandError(ExitCode.NOT_FOUND, `Directory not found: ${printable(directory)}`);
   }
   const real = join(realpathSync(directory), basename(path));
-  // Kron would take a file in this directory for one of its own.
+  // Kron could mistake a backup in the data directory for one of its own files.
   if (dataDir !== undefined && `${real}/`.startsWith(`${realpathSync(dataDir)}/`)) {
-    throw new CommandError(ExitCode.USAGE, `Expected a path outside of the data directory, got ${printable(path)}`);
+    throw new CommandError(ExitCode.USAGE, `Expected a path outside the data directory, got ${printable(path)}`);
   }
   const found = nodeDisk.stat(real);
   if (found === undefined) return real;
   if (found.kind !== "file") {
-    const message = `Expected a plain file or nothing at ${printable(path)}, got something else`;
+    const message = `${printable(path)} exists and isn't a regular file`;
     throw new CommandError(ExitCode.FAILURE, message);
   }
   if (isForced) return real;
-  const message = `${printable(path)} exists already`;
-  throw new CommandError(ExitCode.FAILURE, message, "Choose another name, or replace it with --force");
+  const message = `${printable(path)} already exists`;
+  throw new CommandError(ExitCode.FAILURE, message, "Choose another name, or add --force to overwrite it");
 }

@@ -1,4 +1,4 @@
-/** `kron doctor`: checks from the files that no acknowledged change and no occurrence is lost. Writes nothing. */
+/** `kron doctor`: verifies from the stored data that no acknowledged change or occurrence has been lost. Read-only. */
 
 import { basename } from "node:path";
 import type { Examined, Report, ReportLine } from "../../../src/admin/doctor/doctor.ts";
@@ -29,11 +29,11 @@ import { delayOf } from "../timers/task-list.ts";
 
 type Diagnosis = Examined & { readonly zone: DisplayZone };
 
-/** The beginning of a message is the most useful part. */
+/** Longer messages are truncated. */
 const messageCharactersMax = 400;
 const indent = "  ";
 
-/** Examines the data directory or store, and prints the results. */
+/** Checks the data directory or store and prints a report. Exits with 6 if it finds problems. */
 export async function doctor(context: CommandContext): Promise<ExitCodeValue> {
   const { output } = context;
   const own = await askRuntime(context);
@@ -62,28 +62,31 @@ function print(context: CommandContext, examined: Diagnosis, own: OwnView | unde
     `${runtime.state}${pid}, started ${times(audit.startCount)}, ${times(audit.crashCount)} after a crash`,
   );
   const answer = ownViewText(own);
-  if (answer !== undefined) line("answers", answer);
+  if (answer !== undefined) line("status", answer);
   const time = (ms: number): string => timeInText(ms, examined.zone, nowMs());
   for (const pause of state.pauses.all) line("paused", printable(pauseText(pause, time)));
   const segments = store === undefined ? `${counted(reading.segments, "segment")}, ` : "";
-  line("journal", `${segments}${reading.entries} entries, ${bytesText(reading.bytes)}: ${verdictText(reading)}`);
+  line(
+    "journal",
+    `${segments}${reading.entries} ${reading.entries === 1 ? "entry" : "entries"}, ${bytesText(reading.bytes)}: ${verdictText(reading)}`,
+  );
   line("snapshots", snapshotsText(snapshots, examined.zone, nowMs()));
   line("history", keptText(examined, nowMs()));
-  for (const dropped of examined.history.dropped) line("dropped", droppedText(dropped, examined.zone, nowMs()));
-  if (examined.history.lostRows > 0) line("lost", `${counted(examined.history.lostRows, "row")}, written off`);
+  for (const dropped of examined.history.dropped) line("pruned", droppedText(dropped, examined.zone, nowMs()));
+  if (examined.history.lostRows > 0) line("lost", `${counted(examined.history.lostRows, "row")}, unrecoverable`);
   line("next start", startText(start));
   if (disk !== undefined) {
     const { usedBytes, freeBytes, totalBytes } = disk;
-    line("disk", `${bytesText(usedBytes)} used here, ${bytesText(freeBytes)} of ${bytesText(totalBytes)} free`);
+    line("disk", `${bytesText(usedBytes)} used by Kron, ${bytesText(freeBytes)} of ${bytesText(totalBytes)} free`);
   }
   line("replayed", replayedText(examined));
   line(
     "occurrences",
-    `${tally.ran + tally.missed + tally.skipped} checked: ${tally.ran} became runs, ${tally.missed} missed, ${tally.skipped} skipped`,
+    `${tally.ran + tally.missed + tally.skipped} checked: ${tally.ran} ran, ${tally.missed} missed, ${tally.skipped} skipped`,
   );
   line(
     "runs",
-    `${runs.scheduled + runs.manual} (${runs.manual} by hand): ${runs.succeeded} succeeded, ${runs.dead} dead, ${runs.cancelled} cancelled, ${state.runs.size} not finished`,
+    `${runs.scheduled + runs.manual} (${runs.manual} manual): ${runs.succeeded} succeeded, ${runs.dead} dead, ${runs.cancelled} cancelled, ${state.runs.size} unfinished`,
   );
   line("attempts", `${runs.attempts}: ${runs.failed} failed, ${runs.timedOut} timed out, ${runs.lost} lost`);
   printPending(output, pending, { ...examined, tasks: tasksOf(own) }, nowMs());
@@ -95,13 +98,13 @@ function print(context: CommandContext, examined: Diagnosis, own: OwnView | unde
 function printPending(output: Output, pending: Pending, looked: Looked, nowMs: number): void {
   const { table, left } = pendingTable(pending, looked, nowMs);
   if (table.rows.length === 0) return;
-  const counts = `${counted(pending.runCount, "run")}, ${counted(pending.dueTimerCount, "timer")} with due times`;
-  section(output, output.toned("strong", `without an outcome yet (${counts})`), undefined);
+  const counts = `${counted(pending.runCount, "run")}, ${counted(pending.dueTimerCount, "timer")} due`;
+  section(output, output.toned("strong", `unfinished (${counts})`), undefined);
   printTable(output, table, indent);
   if (left > 0) output.line(`${indent}… and ${left} more`);
 }
 
-/** Prints a heading with lines below it; nothing without lines. */
+/** Prints a heading and its lines. Prints nothing for an empty array, and only the heading for undefined. */
 function section(output: Output, title: string, lines: readonly string[] | undefined): void {
   if (lines?.length === 0) return;
   output.line();
@@ -113,7 +116,7 @@ function snapshotsText(snapshots: readonly ExaminedSnapshot[], zone: DisplayZone
   if (snapshots.length === 0) return "none";
   return snapshots
     .map(({ path, meta, fileBytes, error }) => {
-      if (error !== undefined || meta === undefined) return `${basename(path)} cannot be used`;
+      if (error !== undefined || meta === undefined) return `${basename(path)} is unusable`;
       const when = timeInText(meta.writtenAtMs, zone, nowMs);
       return `${basename(path)} as of entry ${meta.appliedIndex}, ${bytesText(fileBytes)}, written ${when}`;
     })
@@ -124,10 +127,10 @@ const seriesWords: Readonly<Record<Series, string>> = {
   dead: "dead runs",
   jobs: "jobs",
   timers: "recurring timers",
-  busy: "timers that are due more than twice an hour",
+  busy: "timers that run more than twice an hour",
 };
 
-/** The rows that only the journal has, not counting those already dropped. */
+/** Counts the history rows that exist only in the journal, excluding pruned ones. */
 function journalRowsOf({ history, state: { historyCount } }: Diagnosis): number {
   const accounted = history.kept.reduce((sum, { rows }) => sum + rows, goneRowsOf(history) + history.missingRows);
   return Math.max(0, historyCount - Math.max(history.count, accounted));
@@ -137,7 +140,7 @@ function keptText(examined: Diagnosis, nowMs: number): string {
   const { history, zone } = examined;
   const parts = history.kept.map(
     ({ series, rows, bytes, sinceMs }) =>
-      `${counted(rows, "row")} of ${seriesWords[series]} (${bytesText(bytes)}), the first ${timeInText(sinceMs, zone, nowMs)}`,
+      `${counted(rows, "row")} for ${seriesWords[series]} (${bytesText(bytes)}), since ${timeInText(sinceMs, zone, nowMs)}`,
   );
   const journalRows = journalRowsOf(examined);
   if (journalRows > 0) parts.push(`${counted(journalRows, "row")} in the journal`);
@@ -145,21 +148,22 @@ function keptText(examined: Diagnosis, nowMs: number): string {
 }
 
 function droppedText({ series, reason, rows, untilMs }: Dropped, zone: DisplayZone, nowMs: number): string {
-  const why = reason === "age" ? "they were older than history.age" : "history was larger than history.size";
-  return `${counted(rows, "row")} of ${seriesWords[series]}, the last ${timeInText(untilMs, zone, nowMs)}: ${why}`;
+  const why = reason === "age" ? "older than history.age" : "history.size was exceeded";
+  return `${counted(rows, "row")} for ${seriesWords[series]}, up to ${timeInText(untilMs, zone, nowMs)}: ${why}`;
 }
 
 function startText(start: Start): string {
-  if (!start.isPossible) return `NOT POSSIBLE: ${printable(start.why)}`;
-  if (start.from === "journal") return "possible, from the journal";
-  const which = start.from === "snapshot" ? "the newest snapshot" : "the older snapshot";
-  return `possible, from ${which} and the journal after entry ${start.baseIndex}`;
+  if (!start.isPossible) return `WILL FAIL: ${printable(start.why)}`;
+  if (start.from === "journal") return "OK, from the journal";
+  const which = start.from === "snapshot" ? "the latest snapshot" : "the previous snapshot";
+  return `OK, from ${which} and the journal after entry ${start.baseIndex}`;
 }
 
 function replayedText({ audit, state, baseIndex, isSnapshotRight }: Diagnosis): string {
   const records = sum(audit.records);
-  const from = baseIndex === 0 ? "" : ` after entry ${baseIndex}, where a snapshot ends,`;
-  const agrees = isSnapshotRight === true && baseIndex !== state.appliedIndex ? "; the newest snapshot agrees" : "";
+  const from = baseIndex === 0 ? "" : ` after the snapshot at entry ${baseIndex}`;
+  const agrees =
+    isSnapshotRight === true && baseIndex !== state.appliedIndex ? "; the result matches the latest snapshot" : "";
   return `${counted(records, "record")}${from} into ${counted(state.timers.size, "timer")}; ${sum(audit.refused)} had no effect${agrees}`;
 }
 
@@ -239,7 +243,7 @@ function startJson(start: Start): object {
   return { possible: true, from: start.from, behindEntry: start.baseIndex, why: null };
 }
 
-/** The answer of the runtime, or the reason why there is none. */
+/** The runtime's own status, or the reason it's unreachable. */
 type OwnView =
   | {
       readonly isReachable: true;
@@ -249,7 +253,7 @@ type OwnView =
     }
   | { readonly isReachable: false; readonly why: string };
 
-/** Asks the runtime for its state; undefined without a socket, or if the socket is left from a killed runtime. */
+/** Queries the runtime's status. Resolves to undefined if there is no socket, or only a stale one left by a killed process. */
 async function askRuntime(context: CommandContext): Promise<OwnView | undefined> {
   const { isOffline, dataDir, store } = context;
   if (isOffline || (store === undefined && !hasEndpoint(dataDir))) return undefined;
@@ -264,7 +268,7 @@ async function askRuntime(context: CommandContext): Promise<OwnView | undefined>
       const beganMs = clock.monotonicMs();
       await client.call("runtime.status");
       const answeredInMs = clock.monotonicMs() - beganMs;
-      // Only the leader of a cluster knows them, and there may be none now.
+      // In a cluster, only the leader knows the tasks, and there may not be one right now.
       const tasks = await client.call("task.list").catch(() => undefined);
       return { isReachable: true, answeredInMs, status, tasks };
     } finally {
@@ -277,21 +281,21 @@ async function askRuntime(context: CommandContext): Promise<OwnView | undefined>
   }
 }
 
-/** A runtime that does not answer may hang, which its files cannot show. */
+/** An unresponsive runtime may be hung, which the files alone wouldn't reveal. */
 function reportSilence(own: OwnView | undefined, runtime: RuntimePresence, report: Report): void {
   if (own === undefined || own.isReachable || runtime.state !== "running") return;
   report.note(
     "runtime-silent",
-    `The runtime${runtime.pid === undefined ? "" : ` of process ${runtime.pid}`} does not answer: ${own.why}`,
+    `Kron${runtime.pid === undefined ? "" : ` (process ${runtime.pid})`} isn't responding: ${own.why}`,
   );
 }
 
 function ownViewText(own: OwnView | undefined): string | undefined {
   if (own === undefined) return undefined;
-  if (!own.isReachable) return `no: ${printable(own.why)}`;
+  if (!own.isReachable) return `not responding: ${printable(own.why)}`;
   const { state, running, concurrency, waiting, due } = own.status;
-  const runs = `${running} of at most ${concurrency} attempts running, ${waiting} waiting, ${due} timers due`;
-  return `in ${tookText(own.answeredInMs)}: ${state}, ${runs}`;
+  const runs = `${running} running (limit: ${concurrency}), ${waiting} waiting, ${counted(due, "timer")} due`;
+  return `${state} (responded in ${tookText(own.answeredInMs)}): ${runs}`;
 }
 
 function ownViewJson(own: OwnView | undefined): object | null {
@@ -314,14 +318,14 @@ function ownViewJson(own: OwnView | undefined): object | null {
   };
 }
 
-/** The files, and the tasks if the runtime has said what it knows of them. */
+/** The stored state, plus the task list if the runtime provided one. */
 type Looked = Pick<Diagnosis, "state" | "zone" | "runtime"> & { readonly tasks?: readonly TaskView[] | undefined };
 
 function tasksOf(own: OwnView | undefined): readonly TaskView[] | undefined {
   return own?.isReachable === true ? own.tasks : undefined;
 }
 
-/** The most lines of a section as text; `--json` has all. */
+/** The text output truncates the table of unfinished work to this many rows. */
 const linesMax = 20;
 
 const columns: readonly Column[] = [
@@ -330,10 +334,10 @@ const columns: readonly Column[] = [
   { heading: "AGO" },
   { heading: "COUNT", align: "right", priority: 2 },
   { heading: "RUN", priority: 4 },
-  { heading: "WHY", widthMin: 20, priority: 1 },
+  { heading: "REASON", widthMin: 20, priority: 1 },
 ];
 
-/** The first pending occurrences as a table, and the number of the others. */
+/** Builds a table of the first unfinished runs and due timers. `left` is the number that didn't fit. */
 export function pendingTable(
   pending: Pending,
   looked: Looked,
@@ -426,7 +430,7 @@ function whyLate(looked: Looked, slot: number): string {
   return `no process has the task ${quote(target.task)}, all slots are taken, or a limit delays it`;
 }
 
-/** What the runtime says about the task of the timer, as `delayOf`. */
+/** The reason that the timer's task is delayed, according to the runtime. See `delayOf`. */
 function taskDelay({ state, tasks }: Looked, slot: number): string | undefined {
   const { target } = state.definitionOf(slot);
   return target.kind === "task" && tasks !== undefined ? delayOf(target.task, tasks) : undefined;

@@ -1,4 +1,4 @@
-/** `kron export`: prints all timers as lines of JSON, and with `--history` their history. */
+/** `kron export`: prints every timer as JSON Lines, followed by the run history with `--history`. */
 
 import { headLine, historyLine, timerLine } from "../../../src/admin/export.ts";
 import type { Offline } from "../../../src/admin/offline.ts";
@@ -10,7 +10,7 @@ import { type CommandContext, jsonVersion, type Options } from "../../context.ts
 import type { ExitCodeValue } from "../../exit-codes.ts";
 import { notePrunedHistory } from "../../format/times.ts";
 
-/** Prints the lines, the timers sorted by id, then the history, newest first. */
+/** Prints a header line, the timers sorted by ID, and then the history, newest first. */
 export async function exportLines(
   context: CommandContext,
   { history: hasHistory = false, secrets = false }: Options<never, "history" | "secrets">,
@@ -18,7 +18,7 @@ export async function exportLines(
   return withStorage(context, async (storage) => printExport(context, await storage.read(), hasHistory, secrets));
 }
 
-/** Closes `source`. */
+/** Closes `source` when it's done. */
 async function printExport(
   context: CommandContext,
   source: Offline,
@@ -52,18 +52,18 @@ async function printExport(
     await source.close();
   }
   if (unfinished > 0) {
-    const what = unfinished === 1 ? "one run has not ended: it is" : `${unfinished} runs have not ended: they are`;
-    output.message(`note: ${what} not in the export; \`kron backup\` keeps them`);
+    const what = unfinished === 1 ? "1 unfinished run isn't" : `${unfinished} unfinished runs aren't`;
+    output.message(`note: ${what} included in the export; use \`kron backup\` for a full copy`);
   }
   const endedCount = state.endedIds.size;
   if (endedCount > 0) {
     output.message(
-      `note: older jobs that have ended are not in the export (${endedCount}); \`kron backup\` keeps them`,
+      `note: the export omits ${counted(endedCount, "older finished job")}; use \`kron backup\` for a full copy`,
     );
   }
   if (redacted > 0) {
     output.message(
-      `note: ${counted(redacted, "timer")} had secrets, which are not in the export; fill them in before you import it, or export with --secrets`,
+      `note: secrets were redacted from ${counted(redacted, "timer")}; fill them in before importing, or export with --secrets`,
     );
   }
   return reportReading(context, source);
@@ -74,7 +74,7 @@ function timersOf(state: State): { readonly id: string; readonly slot: number }[
   const found = [];
   for (let slot = 0; slot < timers.slotCount; slot++) {
     const id = timers.idOf(slot);
-    // A notification belongs to the rules of its runtime.
+    // Skip notification timers, which belong to this runtime's rules.
     if (id !== undefined && state.definitionOf(slot).notification === undefined) found.push({ id, slot });
   }
   return found;

@@ -7,131 +7,139 @@ const journal = () => import("./journal.ts");
 const stores = () => import("./store.ts");
 const storeUrl = "--store postgres://app@db.internal/app";
 
-/** Adds the commands about data on disk. */
+/** Adds the data commands to `program`. */
 export function addDataCommands(program: KronCommand): void {
   program
     .command("doctor")
-    .description("check that nothing is lost, and that every occurrence has an outcome")
-    .example("kron doctor --data-dir /var/lib/app/.kron", "Check a directory, also beside its runtime")
-    .example("kron doctor --json", "For monitoring; exit code 6 says that there are problems")
+    .description("Check for corruption and unaccounted-for runs")
+    .example("kron doctor --data-dir /var/lib/app/.kron", "Check a data directory (safe while Kron is running)")
+    .example("kron doctor --json", "Run it from a monitoring script; exit code 6 means problems were found")
     .does(() => import("./doctor.ts"), "doctor");
   addJournalCommands(program);
   program
     .command("backup <file>")
-    .description("write everything to one file, also beside a runtime")
-    .option("--force", "replace an existing file")
-    .option("--uncommitted", "for a node whose cluster is lost: include changes that no majority has confirmed")
-    .example("kron backup /mnt/backups/kron-2026-11-24.bak", "One file; the runtime continues meanwhile")
+    .description("Back up to a file (safe while Kron is running)")
+    .option("--force", "Overwrite an existing file")
+    .option(
+      "--uncommitted",
+      "Include changes that a majority never confirmed (for recovering a node whose cluster is gone)",
+    )
+    .example("kron backup /mnt/backups/kron-2026-11-24.bak", "Back up without stopping Kron")
     .does(() => import("./backup.ts"), "backup");
   program
     .command("restore <file>")
     .withoutStore()
-    .description("make a new data directory from a backup")
+    .description("Restore a backup into a new data directory")
     .example(
       "kron restore /mnt/backups/kron-2026-11-24.bak --data-dir ./restored",
-      "A new directory beside the old one",
+      "Restore without touching the current data directory",
     )
     .withoutService()
     .does(() => import("./restore.ts"), "restore");
   program
     .command("export")
-    .description("print all timers as lines of JSON")
-    .option("--history", "print their history too")
-    .option("--secrets", "include the secrets of commands and requests")
-    .example("kron export > timers.jsonl", "All timers, in a file that you can edit")
-    .example("kron export --history --secrets | gzip > all.jsonl.gz", "With history and secrets")
+    .description("Export timers as JSON Lines")
+    .option("--history", "Include run history")
+    .option("--secrets", "Include the secrets in commands and HTTP requests")
+    .example("kron export > timers.jsonl", "Export all timers to a file you can edit")
+    .example("kron export --history --secrets | gzip > all.jsonl.gz", "Include history and secrets")
     .does(() => import("./export.ts"), "exportLines");
   addImportCommands(program);
   addStoreCommands(program);
 }
 
 function addJournalCommands(program: KronCommand): void {
-  // Kron for Python has `kron log compact`.
-  const noun = program.command("journal").hiddenAlias("log").description("the files with all changes of a directory");
+  // The `log` alias comes from Kron for Python's `kron log compact`.
+  const noun = program.command("journal").alias("log").description("Verify, dump, compact, or repair the journal");
   noun
     .command("verify")
-    .description("check all bytes of the journal and the snapshots")
-    .example("kron journal verify --data-dir /mnt/copy/.kron", "Check a copy")
+    .description("Verify every checksum in the journal and snapshots")
+    .example("kron journal verify --data-dir /mnt/copy/.kron", "Verify a copy of a data directory")
     .does(journal, "journalVerify");
   noun
     .command("dump")
-    .description("print every entry as a line of JSON")
-    .option("--from <index>", "begin at this entry")
-    .option("--to <index>", "end with this entry")
-    .option("-n, --limit <count>", "how many entries at most")
-    .example("kron journal dump --from 1000 --limit 10", "Ten entries, with the names of their fields")
+    .description("Print journal entries as JSON Lines")
+    .option("--from <index>", "First entry to print")
+    .option("--to <index>", "Last entry to print")
+    .option("-n, --limit <count>", "Maximum number of entries")
+    .example("kron journal dump --from 1000 --limit 10", "Print ten entries, starting at entry 1000")
     .does(journal, "journalDump");
   noun
     .command("compact")
     .withoutStore()
-    .description("write a checkpoint, and delete parts of the journal that are no longer needed")
-    .example("kron journal compact", "Make the directory as small as possible")
+    .description("Write a checkpoint and delete obsolete journal segments")
+    .example("kron journal compact", "Reclaim disk space")
+    .example("kron log compact", "The same command, under its Kron for Python name")
     .does(() => import("./journal.ts"), "journalCompact");
   noun
     .command("repair")
     .withoutStore()
-    .description("cut a damaged journal before the damage; takes the lock of the directory")
-    .option("--accept-loss", "delete acknowledged entries that cannot be read")
-    .example("kron journal repair", "See what is damaged, and change nothing")
-    .example("kron journal repair --accept-loss", "Cut the journal, if there is no backup")
+    .description("Truncate a corrupt journal (Kron must be stopped)")
+    .option("--accept-loss", "Discard acknowledged entries that can't be read")
+    .example("kron journal repair", "See what's damaged without changing anything")
+    .example("kron journal repair --accept-loss", "Truncate the journal, if you have no backup to restore")
     .does(journal, "journalRepair");
 }
 
 function addImportCommands(program: KronCommand): void {
   const imports = program
     .command("import [file]")
-    .description("create the timers of an export, from a file or standard input")
-    .choice("--on-conflict <choice>", "what to do about existing timers (default: fail)", [
+    .description("Import timers from an export or a crontab")
+    .choice("--on-conflict <choice>", "What to do if a timer already exists (default: fail)", [
       ...["fail", "skip", "replace"],
     ])
-    .option("--dry-run", "only check the lines")
-    .example("kron import timers.jsonl --dry-run", "Check everything first")
-    .example("kron export --data-dir old --secrets | kron import --data-dir new", "From one directory to another")
+    .option("--dry-run", "Validate the input without importing it")
+    .example("kron import timers.jsonl --dry-run", "Validate an export before importing it")
+    .example(
+      "kron export --data-dir old --secrets | kron import --data-dir new",
+      "Copy timers from one data directory to another",
+    )
     .does(() => import("./import.ts"), "importLines");
-  // This command has priority over `kron import [file]`, where a file with the name `crontab` is `./crontab`.
+  // This subcommand takes precedence over `kron import [file]`. To import a file named `crontab`, pass `./crontab`.
   withSync(imports.command("crontab [files...]"))
     .alsoAs("--zone", "--tz")
-    .description(
-      "make timers from the entries of crontabs: files, /etc/cron.d, standard input (-) or `crontab -l` (--user)",
-    )
-    .option("--user", "read the output of `crontab -l`")
-    .option("--system", "each line has a user before the command (default for /etc/crontab and /etc/cron.d)")
+    .description("Import crontab entries from files, directories, standard input (-), or `crontab -l` (--user)")
+    .option("--user", "Read your own crontab with `crontab -l`")
+    .option("--system", "Expect a user field on each line (automatic for /etc/crontab and /etc/cron.d)")
     .choice(
       "--users <choice>",
-      "commands of other users: refuse them, run them as the same user, or with runuser (default for root)",
+      "How to handle other users' entries: refuse (reject them), same (run as Kron's user), or runuser (run as that user; the default for root)",
       ["refuse", "same", "runuser"],
     )
-    .option("--home <directory>", "the working directory of commands (default: the home of the user)")
-    .option("--prefix <text>", "the beginning of all ids (default: cron:)")
-    .option("--no-prune", "keep timers whose entries were removed (default for standard input only)")
-    .option("--skip-invalid", "ignore lines that cannot be read")
-    .option("--as-config", "print a configuration (kron.config.json) and change nothing")
-    .example("kron import crontab --user --dry-run", "The timers for your own crontab")
-    .example("kron import crontab /etc/crontab /etc/cron.d", "The crontabs of the system; each job runs as its user")
-    .example("kron import crontab ./crontab --as-config > kron.config.json", "Make a configuration instead")
+    .option("--home <directory>", "Working directory for commands (default: your home directory)")
+    .option("--prefix <text>", "Prefix for timer IDs (default: cron:)")
+    .option("--no-prune", "Keep timers whose entries were removed (the default for standard input)")
+    .option("--skip-invalid", "Skip invalid lines instead of failing")
+    .option("--as-config", "Print a kron.config.json instead of importing")
+    .example("kron import crontab --user --dry-run", "Preview the timers for your own crontab")
+    .example(
+      "kron import crontab /etc/crontab /etc/cron.d",
+      "Import the system crontabs, running each entry as its own user",
+    )
+    .example("kron import crontab ./crontab --as-config > kron.config.json", "Convert a crontab to a config file")
     .does(() => import("../config/import-crontab.ts"), "importCrontab");
 }
 
 function addStoreCommands(program: KronCommand): void {
-  const store = program.command("store").description("a PostgreSQL database with timers (--store)");
+  const store = program.command("store").description("Set up or check a PostgreSQL store");
   store
     .command("status")
-    .description("show which process runs the timers, and the size of the database")
-    .example(`kron store status ${storeUrl}`, "The owner and the size")
+    .description("Show the current leader and the size of the store")
+    .example(`kron store status ${storeUrl}`, "See which process is the leader")
     .withoutService()
     .does(stores, "storeStatus");
   store
     .command("check")
-    .description("check that the database keeps what it confirms; exits with 6 if not")
-    .example(`kron store check ${storeUrl}`, "Before the first start")
+    .description("Check the database's durability settings (exits with 6 if they're unsafe)")
+    .example(`kron store check ${storeUrl}`, "Check a database before you first start Kron")
     .withoutService()
     .does(stores, "storeCheck");
   store
     .command("migrate")
-    .description("make the tables of Kron in a database")
+    .description("Create Kron's tables")
     .example(
       `kron store migrate ${storeUrl.replace("app@", "admin@")}`,
-      "As a database user with the right to make tables",
+      "Run it as a database user who can create tables",
     )
     .withoutService()
     .does(stores, "storeMigrate");

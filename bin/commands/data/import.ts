@@ -1,4 +1,4 @@
-/** `kron import [file]`: creates the timers of an export, with the operations that other commands use. */
+/** `kron import [file]`: recreates the timers in an export through the regular API operations. */
 
 import { createReadStream } from "node:fs";
 import { type ImportedTimer, ImportReader, type NumberedLine } from "../../../src/admin/import.ts";
@@ -19,10 +19,10 @@ type OnConflict = "fail" | "skip" | "replace";
 type Tally = Record<"created" | "replaced" | "skipped", number>;
 
 const conflictsShown = 20;
-/** The most bytes of payloads that wait for the disk at a time. */
+/** Limits the payload bytes that are waiting to be written at any one time. */
 const groupBytesMax = 8 * 1024 * 1024;
 
-/** Imports the timers, or prints the changes. */
+/** Imports the timers, or only reports what would change with `--dry-run`. */
 export async function importLines(
   context: CommandContext,
   file: string | undefined,
@@ -37,7 +37,7 @@ export async function importLines(
     await importInto(context, reader.timers, { onConflict, isDryRun: dryRun }, tally);
   } catch (error) {
     const done = dryRun ? 0 : tally.created + tally.replaced;
-    const note = `note: up to ${counted(done, "timer")} were imported before this; continue with --on-conflict skip`;
+    const note = `note: up to ${counted(done, "timer")} may already be imported; rerun with --on-conflict skip to continue`;
     if (done > 0) context.output.message(note);
     throw error;
   }
@@ -45,7 +45,7 @@ export async function importLines(
   return ExitCode.OK;
 }
 
-/** Imports timers into the directory of `context`, and counts them in `tally`. */
+/** Writes the timers, updating `tally` as it goes so that the counts survive a failure. */
 function importInto(
   context: CommandContext,
   timers: readonly ImportedTimer[],
@@ -67,7 +67,7 @@ function importInto(
   });
 }
 
-/** Whether anything has changed. */
+/** Creates or replaces one timer, and resolves to whether anything changed. */
 async function write(
   asked: Caller,
   { id, options, fromMs, isPaused }: ImportedTimer,
@@ -75,13 +75,13 @@ async function write(
 ): Promise<boolean> {
   const scheduled = asked.call("timer.schedule", { id, options, isDeclared: true, imported: { fromMs, isPaused } });
   if (!exists) return (await scheduled).action !== "unchanged";
-  // Both calls are sent at once, so that the timer does not run between them.
+  // Send both calls together, so that the timer can't fire between them.
   const status = isPaused ? asked.call("timer.pause", { id }) : asked.call("timer.resume", { id, catchUp: true });
   const [{ action }, { changed }] = await Promise.all([scheduled, status.catch(ignoreEnded)]);
   return action !== "unchanged" || changed;
 }
 
-/** A one-shot that has ended here can be neither paused nor resumed. */
+/** A job that has already finished here can't be paused or resumed. */
 function ignoreEnded(error: unknown): { readonly changed: false } {
   if (isKronError(error, "KRON_TIMER_STATE")) return { changed: false };
   throw error;
@@ -92,8 +92,8 @@ function conflictError(ids: readonly string[]): CommandError {
   const more = ids.length > shown.length ? ` and ${ids.length - shown.length} more` : "";
   return new CommandError(
     ExitCode.FAILURE,
-    `Expected no timer to exist already, got ${counted(ids.length, "conflict")}: ${shown.join(", ")}${more}; nothing was changed`,
-    "Use --on-conflict skip to keep them, or --on-conflict replace to change them",
+    `${counted(ids.length, "timer")} already ${ids.length === 1 ? "exists" : "exist"}: ${shown.join(", ")}${more}; nothing was changed`,
+    "Use --on-conflict skip to keep existing timers, or --on-conflict replace to overwrite them",
   );
 }
 
@@ -103,7 +103,7 @@ function reportProblems(context: CommandContext, reader: ImportReader): ExitCode
   answer(context, { outcome: "refused", problemCount, problems }, () => {
     for (const { line, message } of problems) output.message(`line ${line}: ${printable(message)}`);
     if (problemCount > problems.length) output.message(`… and ${problemCount - problems.length} more`);
-    throw new CommandError(ExitCode.USAGE, `${counted(problemCount, "problem")} in the import, nothing was changed`);
+    throw new CommandError(ExitCode.USAGE, `${counted(problemCount, "problem")} in the import; nothing was changed`);
   });
   return ExitCode.USAGE;
 }
@@ -113,27 +113,27 @@ function report(context: CommandContext, reader: ImportReader, tally: Tally, isD
   const { historyLines, finishedTimers, moved } = reader;
   const outcome = isDryRun ? "would be imported" : "imported";
   const notes = [
-    [finishedTimers, "timer", " with nothing left to do (completed, dead, missed, cancelled)"],
-    [historyLines, "line", " of history: an import creates only timers, and `kron restore` also restores history"],
+    [finishedTimers, "timer", " that had already finished (completed, dead, missed, or cancelled)"],
+    [historyLines, "line", " of history; to restore history too, use `kron backup` and `kron restore`"],
   ] as const;
   answer(context, { outcome, ...tally, moved, finishedTimers, historyLines }, () => {
     output.line(`${outcome}: ${tally.created} created, ${tally.replaced} replaced, ${tally.skipped} skipped`);
     for (const [count, what, why] of notes) {
-      if (count > 0) output.message(`note: left out ${counted(count, what)}${why}`);
+      if (count > 0) output.message(`note: ignored ${counted(count, what)}${why}`);
     }
     if (moved > 0)
-      output.message(`note: ${counted(moved, "due time")} moved, as this machine has other time zone rules`);
+      output.message(`note: ${counted(moved, "due time")} changed, because this machine has different time zone rules`);
   });
 }
 
-/** The longest line, in bytes: the largest payload fits even if every character is escaped. */
+/** Large enough for the biggest payload, even if every character is escaped. */
 const lineBytesMax = 4 * 1024 * 1024;
 
 const newline = 0x0a;
 
-/** The lines of a file, or of standard input for `-`, without blank ones. Throws a `CommandError` if they cannot be read. */
+/** Yields the nonblank lines of a file, or of standard input for `-`. Throws a `CommandError` if they can't be read. */
 export async function* linesOf(path: string, progress: Progress): AsyncGenerator<NumberedLine> {
-  // The size of a pipe or device is unknown.
+  // Pipes and devices have no known size.
   progress.begin("reading lines", "bytes", path === "-" ? undefined : nodeDisk.stat(path)?.bytes || undefined);
   const source: AsyncIterable<Buffer> = path === "-" ? process.stdin : createReadStream(path);
   const decoder = new TextDecoder("utf-8", { fatal: true });
@@ -142,7 +142,7 @@ export async function* linesOf(path: string, progress: Progress): AsyncGenerator
   let bytes = 0;
   const take = (part: Buffer): void => {
     bytes += part.length;
-    if (bytes > lineBytesMax) throw unreadable(number, `it is longer than ${counted(lineBytesMax, "byte")}`);
+    if (bytes > lineBytesMax) throw unreadable(number, `is too long (limit: ${counted(lineBytesMax, "byte")})`);
     parts.push(part);
   };
   const text = (): string => {
@@ -182,11 +182,11 @@ function decode(decoder: InstanceType<typeof TextDecoder>, bytes: Uint8Array, nu
   try {
     return decoder.decode(bytes);
   } catch {
-    // The decoder gives no further reason.
-    throw unreadable(number, "it is no UTF-8");
+    // The decoder's error has no useful detail.
+    throw unreadable(number, "isn't valid UTF-8");
   }
 }
 
 function unreadable(number: number, why: string): CommandError {
-  return new CommandError(ExitCode.USAGE, `Expected a line of JSON at line ${number}: ${why}; nothing was changed`);
+  return new CommandError(ExitCode.USAGE, `Line ${number} ${why}; nothing was changed`);
 }

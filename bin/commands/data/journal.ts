@@ -1,4 +1,4 @@
-/** `kron journal verify`, `dump`, `repair` and `compact`: commands for the journal itself. */
+/** `kron journal verify`, `dump`, `repair` and `compact`. */
 
 import { basename } from "node:path";
 import { readingJson, skippedText, snapshotsJson, verdictText } from "../../../src/admin/doctor/next-start.ts";
@@ -26,7 +26,7 @@ import { answer } from "../../format/print-result.ts";
 import { printable } from "../../format/printable.ts";
 import { type LabelledText, printLabelled } from "../../format/table.ts";
 
-/** Checks every frame and value, and whether all acknowledged entries exist. */
+/** Verifies every journal frame and snapshot value, and checks that no acknowledged entry is missing. */
 export async function journalVerify(context: CommandContext): Promise<ExitCodeValue> {
   const { output } = context;
   const { reading, records, snapshots, start } = await withStorage(context, (storage) => storage.verify());
@@ -36,13 +36,16 @@ export async function journalVerify(context: CommandContext): Promise<ExitCodeVa
     const isApart = !start.isPossible && reading.verdict.kind !== "corrupt";
     printLabelled(output, [
       context.store === undefined ? ["segments:", `${segments} (${bytesText(bytes)})`] : ["size:", bytesText(bytes)],
-      ["entries:", `${entries}${entries === 0 ? "" : ` (${firstIndex} to ${lastIndex})`}, ${records} records`],
-      ["synced:", `up to entry ${durableIndex} at least`],
+      [
+        "entries:",
+        `${entries}${entries === 0 ? "" : ` (${firstIndex} to ${lastIndex})`}, ${counted(records, "record")}`,
+      ],
+      ["synced:", `at least through entry ${durableIndex}`],
       ...snapshots.map((snapshot): LabelledText => ["snapshot:", snapshotText(snapshot)]),
       ["verdict:", verdictText(reading)],
       ...(reading.skipped === undefined ? [] : [["skipped:", skippedText(reading.skipped)] as const]),
-      ...(isDamaged && start.isPossible ? [["start:", "possible, and nothing is lost"] as const] : []),
-      ...(isApart ? [["together:", printable(start.why)] as const] : []),
+      ...(isDamaged && start.isPossible ? [["start:", "OK, no data was lost"] as const] : []),
+      ...(isApart ? [["start:", `WILL FAIL: ${printable(start.why)}`] as const] : []),
     ]);
   });
   const hasProblem = snapshots.some(({ error }) => error !== undefined);
@@ -54,10 +57,10 @@ function snapshotText({ path, error, meta, verified }: ExaminedSnapshot): string
   if (error !== undefined) return `${name}: BAD: ${printable(messageOf(error))}`;
   if (meta === undefined || verified === undefined) return `${name}: empty`;
   const values = `${counted(verified.values, "value")} (${bytesText(verified.bytes)})`;
-  return `${name}: as of entry ${meta.appliedIndex}, ${values}, every checksum is good`;
+  return `${name}: as of entry ${meta.appliedIndex}, ${values}, all checksums OK`;
 }
 
-/** Prints the entries from `from` to `to` as lines of JSON, with the names of their fields. */
+/** Prints the entries from `from` through `to` as JSON Lines, with named fields. */
 export async function journalDump(
   context: CommandContext,
   options: Options<"from" | "to" | "limit">,
@@ -70,10 +73,10 @@ export async function journalDump(
   let count = 0;
   const visit: EntryVisitor = (index, term, entry, where) => {
     if (index > to || count >= limit) return false;
-    // These entries were dropped after a snapshot, now or earlier. That matters if they were requested.
+    // A gap means that entries were compacted away, possibly during this dump. Only mention it if the user asked for them.
     if (index > next && (options.from !== undefined || next > 1)) {
       const dropped = `entries ${next} to ${index - 1} are no longer in the journal`;
-      output.message(`kron: ${dropped}; a snapshot has replaced them`);
+      output.message(`kron: ${dropped}; they were compacted into a snapshot`);
     }
     next = index + 1;
     count += 1;
@@ -83,26 +86,26 @@ export async function journalDump(
   const reading = await withStorage(context, (storage) => storage.scan(next, visit));
   if (reading?.verdict.kind !== "corrupt") return ExitCode.OK;
   const { segment, offset, firstIndex, lastIndex } = reading.verdict;
-  const lost = `acknowledged entries ${firstIndex} to ${lastIndex} cannot be read (${segment}:${offset})`;
-  output.message(`kron: ${lost}, the dump ends before them`);
+  const lost = `acknowledged entries ${firstIndex} to ${lastIndex} are unreadable (${segment}:${offset})`;
+  output.message(`kron: ${lost}, so the dump stops before them`);
   return ExitCode.PROBLEMS;
 }
 
 function entryJson(index: number, term: number, [atMs, ...records]: Entry, where: EntryWhere | undefined): object {
-  // The log may hold any whole number, also one that is no date.
+  // The log can hold any integer, including ones outside the range of `Date`.
   const at = atMs <= 8.64e15 ? formatInstant(atMs) : null;
   return { version: jsonVersion, index, term, atMs, at, ...where, records: records.map(recordJson) };
 }
 
-/** Entries that neither the journal nor the snapshot has any more. */
+/** A range of entries that survives in neither the journal nor the snapshot. */
 interface Lost {
   readonly firstIndex: number;
   readonly lastIndex: number;
 }
 
 /**
- * Cuts a damaged journal before the damage, with `--accept-loss`. Without it, prints what would be lost. Rejects with `KRON_DIR_LOCKED`, or
- * if the snapshot cannot be used either.
+ * With `--accept-loss`, truncates a corrupt journal just before the damage. Otherwise, only prints what would be lost. Rejects with
+ * `KRON_DIR_LOCKED` if the directory is in use, and also rejects if the snapshot is unusable.
  */
 export async function journalRepair(
   context: CommandContext,
@@ -115,11 +118,11 @@ export async function journalRepair(
   const facts = { outcome, damage, skipped, lost: lost ?? null, snapshotIndex, lastIndex, setAside };
   answer(context, facts, () => printRepair(context, report, lost));
   if (outcome !== "loss not accepted") return ExitCode.OK;
-  output.message("hint: restore a backup, or delete the damaged entries with `kron journal repair --accept-loss`");
+  output.message("hint: restore a backup, or discard the damaged entries with `kron journal repair --accept-loss`");
   return ExitCode.PROBLEMS;
 }
 
-/** Entries in the snapshot are not lost, even if they are damaged in the journal. */
+/** Entries that the snapshot covers aren't lost, even if they're damaged in the journal. */
 function lostOf({ knownIndex, lastIndex }: RepairReport): Lost | undefined {
   return knownIndex > lastIndex ? { firstIndex: lastIndex + 1, lastIndex: knownIndex } : undefined;
 }
@@ -128,34 +131,36 @@ function printRepair({ output }: CommandContext, report: RepairReport, lost: Los
   const { outcome, damage, skipped, lastIndex, setAside } = report;
   if (skipped !== undefined) output.message(`note: ${skippedText(skipped)}`);
   if (damage === undefined) {
-    output.line("nothing to do: no confirmed changes are missing");
+    output.line("nothing to repair: no acknowledged changes are missing");
     return;
   }
   const { firstIndex, lastIndex: lastDamaged, segment, offset, fault } = damage;
-  const text = lost === undefined ? "nothing is" : `entries ${lost.firstIndex} to ${lost.lastIndex} are`;
-  output.line(`damage:    entries ${firstIndex} to ${lastDamaged}, from ${segment}:${offset} on (${fault})`);
+  const text = lost === undefined ? "nothing was" : `entries ${lost.firstIndex} to ${lost.lastIndex} were`;
+  output.line(`damage:    entries ${firstIndex} to ${lastDamaged}, starting at ${segment}:${offset} (${fault})`);
   output.line(`kept:      ${lastIndex === 0 ? "nothing" : `everything up to entry ${lastIndex}`}`);
-  if (lost === undefined) output.line("           the snapshot holds the damaged entries");
-  for (const path of setAside) output.line(`set aside: ${printable(path)}`);
-  output.line(outcome === "repaired" ? `repaired, ${text} lost` : "nothing was changed");
+  if (lost === undefined) output.line("           the snapshot covers the damaged entries");
+  for (const path of setAside) output.line(`saved as:  ${printable(path)}`);
+  output.line(outcome === "repaired" ? `repaired; ${text} lost` : "nothing was changed");
 }
 
-// `kron journal compact`: writes both generations of the snapshot, and drops the segments that they replace. The runtime does this. Without
-// one, this process does it with the lock of the directory, and runs no timers. It then also restores damaged history.
-
-/** A checkpoint of a million timers takes seconds; a slow disk may take minutes. */
+/** A checkpoint of a million timers takes seconds, or minutes on a slow disk. */
 const compactMsMax = 3_600_000;
 
-/** Prints the saved space. Rejects with `KRON_DIR_LOCKED`, and as the start of a runtime does. */
+/**
+ * Writes both snapshot generations, deletes the segments that they replace, and prints the sizes before and after.
+ *
+ * A running runtime does the work itself. Otherwise, this process locks the directory and compacts it without running any timers, and also
+ * restores damaged history. Rejects with `KRON_DIR_LOCKED`, or with any error that starting a runtime could raise.
+ */
 export async function journalCompact(context: CommandContext): Promise<void> {
   const { dataDir, output, progress } = context;
   checkDirectory(dataDir);
   const onHistoryRestored = (restoredRows: number, lostRows: number): void => {
     const restored = counted(restoredRows, "row");
-    output.message(`note: history was damaged; the journal has restored ${restored}, and ${lostRows} are lost`);
+    output.message(`note: history was damaged; ${restored} restored from the journal, ${lostRows} lost`);
   };
   const byRuntime = await tryRuntime(context, ({ client }): Promise<Compacted> => {
-    progress.begin("the runtime compacts", "");
+    progress.begin("waiting for Kron to compact", "");
     return client.call("journal.compact", null, { deadlineMs: compactMsMax });
   });
   const { asOfEntry, before, after } =
@@ -165,13 +170,13 @@ export async function journalCompact(context: CommandContext): Promise<void> {
     `${sizeOf(before)} before, ${sizeOf(after)} after`;
   answer(context, { via, asOfEntry, before, after }, () =>
     printLabelled(output, [
-      ["snapshot:", `as of entry ${asOfEntry}, and an older one of the same size`],
+      ["snapshot:", `as of entry ${asOfEntry}, plus a fallback copy of the same size`],
       [
         "journal:",
         sizes(({ segments, journalBytes }) => `${counted(segments, "segment")} (${bytesText(journalBytes)})`),
       ],
       ["snapshots:", sizes(({ snapshotBytes }) => bytesText(snapshotBytes))],
-      ["in all:", sizes(({ journalBytes, snapshotBytes }) => bytesText(journalBytes + snapshotBytes))],
+      ["total:", sizes(({ journalBytes, snapshotBytes }) => bytesText(journalBytes + snapshotBytes))],
     ]),
   );
 }

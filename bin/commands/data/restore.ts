@@ -1,4 +1,4 @@
-/** `kron restore <file>`: makes a data directory from a backup. */
+/** `kron restore <file>`: creates a data directory from a backup. */
 
 import { resolve } from "node:path";
 import { openBackup } from "../../../src/admin/backup.ts";
@@ -16,7 +16,7 @@ import { printable } from "../../format/printable.ts";
 import { printLabelled } from "../../format/table.ts";
 import { displayZone, fullTime } from "../../format/times.ts";
 
-/** Restores the backup in `file` to the data directory, which must be empty or missing. */
+/** Restores the backup in `file` into the data directory, which must be empty or not exist yet. */
 export async function restore(context: CommandContext, file: string): Promise<void> {
   const { dataDir, output, nowMs } = context;
   requireVacant(dataDir);
@@ -30,20 +30,20 @@ export async function restore(context: CommandContext, file: string): Promise<vo
     const unfinishedRuns = state.runs.size;
     const facts = { file: path, source, uuid, snapshot: kind, asOfEntry, asOfMs, timers, unfinishedRuns };
     answer(context, facts, () => {
-      const lost = `${counted(unfinishedRuns, "run")}; running attempts run again after the next start`;
+      const lost = `${counted(unfinishedRuns, "run")}; any that were running will rerun on the next start`;
       printLabelled(output, [
         ["restored:", printable(dataDir)],
         ["as of:", `entry ${asOfEntry}, ${fullTime(asOfMs, displayZone(context), nowMs())}`],
         ["timers:", String(timers)],
         ...(unfinishedRuns > 0 ? [["unfinished: ", lost] as const] : []),
-        ["journal:", `${uuid}, instead of ${source}`],
+        ["journal:", `${uuid} (the original was ${source})`],
       ]);
       output.message(
-        "note: this is a copy. Do not run both it and the original, as each would run every timer. Runs that the original executed after the backup are executed again",
+        "note: don't run this copy alongside the original, or every timer will run twice. Anything the original ran after the backup will run again",
       );
       if (hasAlerts(state)) {
         output.message(
-          "note: the first start removes notification rules and heartbeats that it doesn't declare again. To keep them, delete kron.origin in the restored directory",
+          "note: the first start removes any notification rules and heartbeats that it doesn't redeclare. To keep them, delete kron.origin from the restored directory",
         );
       }
       noteMissing(context, state);
@@ -55,7 +55,7 @@ export async function restore(context: CommandContext, file: string): Promise<vo
 
 const missingShownMax = 10;
 
-/** Names the timers whose folder, program or module is not on this machine. */
+/** Warns about timers whose working directory, program or module doesn't exist on this machine. */
 function noteMissing({ output }: CommandContext, state: State): void {
   const { timers } = state;
   const missingOf = missingOfSlots(state, { baseDir: ".", searchPath: process.env.PATH });
@@ -63,25 +63,26 @@ function noteMissing({ output }: CommandContext, state: State): void {
   for (let slot = 0; slot < timers.slotCount; slot++) {
     const missing = missingOf(slot);
     if (missing === undefined || ++count > missingShownMax) continue;
-    output.message(printable(`note: ${timers.idOf(slot)}: ${missing}; the timer fails until it is there`));
+    output.message(printable(`note: ${timers.idOf(slot)}: ${missing}; the timer will fail until that's fixed`));
   }
-  if (count > missingShownMax) output.message(`note: the same for ${counted(count - missingShownMax, "more timer")}`);
+  if (count > missingShownMax)
+    output.message(`note: the same applies to ${counted(count - missingShownMax, "more timer")}`);
 }
 
-/** Throws a `CommandError` unless `directory` is missing or empty. */
+/** Throws a `CommandError` unless `directory` is empty or doesn't exist. */
 function requireVacant(directory: string): void {
   const found = nodeDisk.stat(directory);
   if (found === undefined) return;
-  // `rm -r data/*` leaves this file. The restored directory replaces it.
+  // `rm -r data/*` leaves this file behind, and the restore overwrites it anyway.
   const isFile = (name: string): boolean => name !== ".gitignore";
   const names = found.kind === "directory" ? nodeDisk.list(directory).filter(isFile).sort() : undefined;
   if (names?.length === 0) return;
   const shown = names?.slice(0, 3).map(printable).join(", ");
   const got =
-    shown === undefined ? "it is not a directory" : `it holds ${shown}${names?.[3] === undefined ? "" : ", …"}`;
+    shown === undefined ? "it isn't a directory" : `it isn't empty (${shown}${names?.[3] === undefined ? "" : ", …"})`;
   throw new CommandError(
     ExitCode.FAILURE,
-    `Expected no directory, or an empty one, at ${printable(directory)}: ${got}`,
-    "Restore to a new path with --data-dir, or move the existing files away",
+    `Cannot restore into ${printable(directory)}: ${got}`,
+    "Choose a new path with --data-dir, or move the existing files elsewhere",
   );
 }

@@ -1,4 +1,4 @@
-/** `kron store status`, `check` and `migrate`: commands about a database with timers. */
+/** `kron store status`, `check` and `migrate`: administration of a PostgreSQL store. */
 
 import { readStore, type StoreSettings } from "../../../src/config/store-options.ts";
 import { Database } from "../../../src/postgres/database.ts";
@@ -11,7 +11,7 @@ import { type CommandContext, jsonVersion } from "../../context.ts";
 import { CommandError, ExitCode, type ExitCodeValue } from "../../exit-codes.ts";
 import { printLabelled } from "../../format/table.ts";
 
-/** Prints which process runs the timers, and how much there is. */
+/** Prints the store's leader, size and entry count. */
 export function storeStatus(context: CommandContext): Promise<void> {
   return withStore(context, async (database, schema) => {
     const facts = await readStoreFacts(database, schema);
@@ -27,7 +27,7 @@ export function storeStatus(context: CommandContext): Promise<void> {
   });
 }
 
-/** Checks the settings of the server. */
+/** Checks the database server's settings. Exits with 6 if any problem is serious. */
 export function storeCheck(context: CommandContext): Promise<ExitCodeValue> {
   return withStore(context, async (database) => {
     const problems = await findProblems(database);
@@ -40,7 +40,7 @@ export function storeCheck(context: CommandContext): Promise<ExitCodeValue> {
   });
 }
 
-/** Creates missing tables. */
+/** Creates any missing tables. */
 export function storeMigrate(context: CommandContext): Promise<void> {
   return withDatabase(context, async (database, place) => {
     const { schema } = place;
@@ -48,18 +48,18 @@ export function storeMigrate(context: CommandContext): Promise<void> {
     const tools = { clock: systemClock(), random: systemRandom() };
     await migrate(database, place, tools);
     await makeOutbox(database, place, tools.clock);
-    const text = `${schema}: the tables ${isNew ? "are made" : "were there"}`;
+    const text = `${schema}: ${isNew ? "tables created" : "tables already exist"}`;
     print(context, { schema, tables: schemaVersion, isNew }, () => context.output.line(text));
   });
 }
 
-/** As `answer`, without a data directory. */
+/** Like `answer`, but the JSON has no `dataDir` field. */
 function print({ name, output }: CommandContext, facts: object, toPeople: () => void): void {
   if (output.options.isJson) output.json({ version: jsonVersion, command: name, ...facts });
   else toPeople();
 }
 
-/** As `withDatabase`, for a database with tables. */
+/** Like `withDatabase`, but rejects if Kron's tables don't exist. */
 function withStore<T>(context: CommandContext, work: (database: Database, schema: string) => Promise<T>): Promise<T> {
   return withDatabase(context, async (database, { schema }) => {
     if ((await readSecret(database, schema)) === undefined) throw noTables(schema);
@@ -72,8 +72,8 @@ async function withDatabase<T>(
   work: (database: Database, settings: StoreSettings) => Promise<T>,
 ): Promise<T> {
   if (store === undefined) {
-    const hint = "Write --store postgres://user@host/database";
-    throw new CommandError(ExitCode.USAGE, "Expected the option --store with the URL of the database", hint);
+    const hint = "Add --store postgres://user@host/database";
+    throw new CommandError(ExitCode.USAGE, "This command requires --store", hint);
   }
   const settings = readStore(store);
   const database = Database.open(settings.place);

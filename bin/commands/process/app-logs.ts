@@ -1,4 +1,4 @@
-/** `kron logs`: prints the last lines of a supervised app's output, and with `-f` new ones. */
+/** `kron logs`: prints the tail of a supervised app's output, and follows it with `-f`. */
 
 import { existsSync } from "node:fs";
 import { join } from "node:path";
@@ -12,7 +12,7 @@ import { CommandError, ExitCode } from "../../exit-codes.ts";
 import type { Output } from "../../format/output.ts";
 import { printable, TerminalText } from "../../format/printable.ts";
 
-/** Exits with 3 if there is no output. */
+/** Prints the app's log. Exits with 3 if there is none, unless following. */
 export async function appLogs(
   context: CommandContext,
   { limit, follow = false }: Options<"limit", "follow">,
@@ -24,8 +24,8 @@ export async function appLogs(
   if (!follow && !existsSync(path)) {
     throw new CommandError(
       ExitCode.NOT_FOUND,
-      `There is no output of an app in ${printable(dataDir)}`,
-      "Start the app with kron supervise; kron run logs <timer> shows the output of runs",
+      `No app output found in ${printable(dataDir)}`,
+      "Start the app with `kron supervise`. To see a run's output, use `kron run logs <timer>`",
     );
   }
   const renderer = logRenderer(output);
@@ -35,18 +35,18 @@ export async function appLogs(
   renderer.end();
 }
 
-/** Removes prefixes such as `<4>`, which only the journal of systemd reads. */
+/** Strips priority prefixes such as `<4>`, which are meant for journald. */
 function withoutPriorities(bytes: Uint8Array): Uint8Array {
   const text = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength).toString("latin1");
   return Buffer.from(text.replaceAll(/^<[0-7]>/gm, ""), "latin1");
 }
 
-// The output of `kron run logs` and `kron logs`: unchanged, safe for a terminal, or as lines of JSON.
+// Renderers for `kron run logs` and `kron logs`. Output is passed through raw, sanitized for a terminal, or wrapped as JSON Lines.
 
-/** Prints the pieces of one log. */
+/** Prints a log incrementally. */
 export interface LogRenderer {
   show(piece: RunLogPiece): void;
-  /** The log has ended. */
+  /** Flushes any buffered text at the end of the log. */
   end(): void;
 }
 
@@ -55,14 +55,13 @@ interface ShownRun {
   readonly runId: string;
 }
 
-/** The longest part of a line in JSON. */
+/** In JSON output, an unterminated line longer than this is split into parts. */
 const lineCharsMax = 64 * 1024;
-/** A log may have any number as a time. Readable times have a year of four digits. */
+/** A log can hold any number as a timestamp, but we can only format four-digit years. */
 const yearMsMax = Date.UTC(9999, 0);
 
 /**
- * The renderer for `output`. The output of an app belongs to no run. For a run, `timeText` returns the time for the line before each
- * attempt.
+ * Creates the renderer that suits `output`. Omit `run` for an app's output. `timeText` formats the timestamp in each attempt's header line.
  */
 export function logRenderer(output: Output, run?: ShownRun, timeText: (ms: number) => string = String): LogRenderer {
   return output.options.isJson ? new JsonRenderer(output, run) : new TextRenderer(output, run, timeText);
@@ -72,7 +71,7 @@ class TextRenderer implements LogRenderer {
   readonly #output: Output;
   readonly #run: ShownRun | undefined;
   readonly #timeText: (ms: number) => string;
-  /** Undefined if the output is a file or another program, which gets the original bytes. */
+  /** Undefined when writing to a file or pipe, which gets the raw bytes. */
   readonly #safe: TerminalText | undefined;
 
   constructor(output: Output, run: ShownRun | undefined, timeText: (ms: number) => string) {
@@ -103,14 +102,14 @@ class TextRenderer implements LogRenderer {
         return `--- ${this.#run?.runId}, attempt ${mark.attempt}, ${time}`;
       }
       case "cut":
-        return `--- output cut at ${mark.bytesMax} bytes`;
+        return `--- output truncated at ${mark.bytesMax} bytes`;
       default:
-        return `--- ${mark.bytes} bytes of output could not be written`;
+        return `--- ${mark.bytes} bytes of output couldn't be saved`;
     }
   }
 }
 
-/** A line of JSON for each line of output, and for each attempt. */
+/** Prints one JSON line for each line of output and each marker. */
 class JsonRenderer implements LogRenderer {
   readonly #output: Output;
   readonly #run: ShownRun | undefined;

@@ -1,4 +1,4 @@
-/** `kron events`: prints the latest events from the journal, and with `-f` also new ones, even across restarts of the runtime. */
+/** `kron events`: prints recent events from the journal. With `-f`, follows new ones, even across runtime restarts. */
 
 import { isGone } from "../../../src/admin/storage.ts";
 import type { FeedItem } from "../../../src/api/contract/results.ts";
@@ -14,7 +14,7 @@ import { CommandError, ExitCode, type ExitCodeValue } from "../../exit-codes.ts"
 import { eventJson, eventLine, type ShownEvent } from "../../format/timer-text.ts";
 import { displayZone, localTime, readMoment } from "../../format/times.ts";
 
-/** A type may also be a name for `kron.on()`, which stands for several types. */
+/** Each `type` is an event type, or a `kron.on()` event name that covers several types. */
 type EventsOptions = Options<"limit" | "since" | "after" | "to" | "timer", "follow"> & {
   readonly type?: readonly string[];
 };
@@ -29,10 +29,10 @@ const everything: Past = {
   limit: undefined,
 };
 const allTypes = Object.keys(eventTypes) as EventType[];
-/** The most events on the way. The runtime keeps some more, and drops the rest. */
+/** The most events in flight. The runtime buffers some more and drops the rest. */
 const window = 4_096;
 
-/** Prints events. */
+/** Prints past events, or follows new ones with `-f`. */
 export async function events(context: CommandContext, options: EventsOptions): Promise<ExitCodeValue> {
   const { output } = context;
   await requireStorage(context);
@@ -45,14 +45,14 @@ export async function events(context: CommandContext, options: EventsOptions): P
   };
   if (options.follow !== true) return await showPast(context, { ...filter, ...past }, show);
   if (context.isOffline) {
-    throw new CommandError(ExitCode.USAGE, "-f needs a running runtime, so it does not work with --offline");
+    throw new CommandError(ExitCode.USAGE, "-f needs Kron to be running, so it can't be combined with --offline");
   }
-  if (options.to !== undefined) throw new CommandError(ExitCode.USAGE, "-f and --to cannot be used together");
+  if (options.to !== undefined) throw new CommandError(ExitCode.USAGE, "-f can't be combined with --to");
   const isPastWanted = [options.limit, options.since, options.after].some((option) => option !== undefined);
   return follow(context, filter, isPastWanted ? past : undefined, show);
 }
 
-/** Without options, the last twenty. */
+/** Converts the options to a range of past events. Defaults to the last 20. */
 function pastOf({ limit, since, after, to }: EventsOptions, context: CommandContext): Past {
   const index = (text: string | undefined, option: string, fallback: number): number =>
     text === undefined ? fallback : readCount(text, option, 0, 0, Number.MAX_SAFE_INTEGER);
@@ -78,7 +78,7 @@ async function showPast(context: CommandContext, wanted: ReplayQuery, show: Show
     count += 1;
     show(event);
   });
-  // A timer without events prints nothing. If the timer does not exist, that would be misleading.
+  // Empty output would be misleading for a timer that doesn't exist, so report that as an error.
   if (count === 0 && timerId !== undefined && offline.state.endedIds.get(timerId) === undefined) {
     (await import("../../../src/engine/commands/find-timer.ts")).findTimer(offline.state, timerId);
   }
@@ -97,14 +97,14 @@ async function replay(context: CommandContext, wanted: ReplayQuery, show: Show) 
   if (pruned === undefined) return reading;
   if (output.options.isJson) show({ type: "DROPPED", event: pruned });
   output.message(
-    `note: events up to ${localTime(pruned.prunedUntilMs, displayZone(context))} (entries ${pruned.firstIndex} to ${pruned.lastIndex}) were pruned from the journal; \`kron history\` shows how those runs ended`,
+    `note: events up to ${localTime(pruned.prunedUntilMs, displayZone(context))} (entries ${pruned.firstIndex} to ${pruned.lastIndex}) were pruned from the journal; \`kron history\` shows the outcomes of those runs`,
   );
   return reading;
 }
 
 /**
- * Prints `past`, then new events until the process is stopped. Events between two runtimes are read from the journal, so none is lost or
- * repeated. Rejects with errors of the runtime, except its absence.
+ * Prints `past`, then follows new events until the process is stopped. After a reconnect, it catches up from the journal, so no event is
+ * lost or repeated. Waits while no runtime is running, and rejects on any other error.
  */
 async function follow(context: CommandContext, filter: Filter, past: Past | undefined, show: Show): Promise<never> {
   const { output } = context;
@@ -126,7 +126,7 @@ async function follow(context: CommandContext, filter: Filter, past: Past | unde
   };
   let isTold = false;
   const onAbsent = (): void => {
-    if (!isTold) sayNoRuntime(context, "waiting for one");
+    if (!isTold) sayNoRuntime(context, "waiting for it to start");
     isTold = true;
   };
   for (;;) {
@@ -139,8 +139,8 @@ async function follow(context: CommandContext, filter: Filter, past: Past | unde
       }
     } catch (error) {
       if (!isGone(error)) throw error;
-      const how = isKronError(error, "KRON_STOPPED") ? "has stopped" : "is gone";
-      output.message(`note: the runtime ${how}; waiting for the next`);
+      const how = isKronError(error, "KRON_STOPPED") ? "has stopped" : "is no longer reachable";
+      output.message(`note: Kron ${how}; waiting for it to restart`);
     } finally {
       await client.close();
     }

@@ -1,4 +1,4 @@
-/** The commands about processes: runtimes, supervised applications, workers. */
+/** Defines the commands for running and monitoring runtimes, supervised apps and workers. */
 
 import { logLevels } from "../../../src/core/model/run-details.ts";
 import { eventTypeNames, eventTypes } from "../../../src/engine/events/event-types.ts";
@@ -20,96 +20,99 @@ async function loadMcp(): Promise<typeof import("./mcp.ts")> {
   }
 }
 
-/** Types of events, and the names of `kron.on()` that stand for several. */
+/** Every event type, plus the `kron.on()` event names that cover several types. */
 const eventWords = [...eventTypeNames, ...new Set(Object.values(eventTypes))].filter(
   (word, at, all) => all.findIndex((one) => one.toUpperCase() === word.toUpperCase()) === at,
 );
 
-/** Adds these commands to `program`. */
+/** Adds the process and monitoring commands to `program`. */
 export function addRuntimeCommands(program: KronCommand): void {
-  const runtime = program.command("runtime").description("the process that runs the timers of a directory");
+  const runtime = program.command("runtime").description("Start, inspect, or shut down the scheduler");
   withConfig(runtime.command("start"))
-    .description("run timers that need no application: modules, commands, requests")
+    .description("Start a standalone scheduler for command, HTTP, and module timers")
     .note(
-      "At SIGTERM and SIGINT running attempts may finish (--drain), then the runtime ends. A second signal ends it at once. At SIGHUP it reads the configuration again; in a terminal it ends.",
+      "SIGTERM or SIGINT starts a graceful shutdown (see --drain), and a second signal exits immediately. SIGHUP reloads the configuration, or shuts down if Kron is running in a terminal.",
     )
     .note(
-      "Exit codes: 0 stopped, 1 failed, 2 wrong configuration, 5 another process holds the directory, 6 the directory is damaged, 7 stopped, but attempts took too long, 130 and 143 a second signal.",
+      "Exit codes: 0 clean shutdown, 1 failure, 2 invalid configuration, 5 data directory locked, 6 data directory corrupt, 7 shutdown interrupted active runs, 130 or 143 forced by a second signal.",
     )
-    .example("kron runtime start", "With kron.config.* of this directory, if there is one")
-    .example("kron runtime start --config /etc/kron/kron.config.mjs --log-level debug", "With another configuration")
+    .example("kron runtime start", "Start with the kron.config.* in this directory, if there is one")
+    .example(
+      "kron runtime start --config /etc/kron/kron.config.mjs --log-level debug",
+      "Use a specific config file, with debug logging",
+    )
     .withoutService()
     .does(() => import("./runtime-start.ts"), "runtimeStart");
   runtime
     .command("status")
-    .description("show the state of the runtime")
-    .example("kron runtime status --json", "State, load and memory, as JSON")
+    .description("Show the scheduler's status")
+    .example("kron runtime status --json", "Get its state, load, and memory use as JSON")
     .does(processes, "runtimeStatus");
   runtime
     .command("trust-clock")
-    .description("accept a clock that is earlier than the log, and move timers back to it")
+    .description("Trust a clock that's behind the journal, and move timers back to match it")
     .note("Check the clock first. If it's really behind, jobs will run early once it's corrected.")
-    .example("kron runtime trust-clock", "After correcting a clock that was ahead")
+    .example("kron runtime trust-clock", "Run this after correcting a clock that was ahead")
     .does(processes, "trustClock");
   withDrain(runtime.command("shutdown"))
-    .description("shut the runtime down; running attempts may finish")
-    .example("kron runtime shutdown --drain 30s", "Give running attempts half a minute to finish");
+    .description("Shut down the scheduler gracefully")
+    .example("kron runtime shutdown --drain 30s", "Give active runs 30 seconds to finish");
   program
-    .command("top")
-    .hiddenAlias("tui")
-    .description("watch a runtime live, and control its timers and runs; ? shows the keys")
-    .example("kron top", "The runtime of this directory")
-    .example("kron top --data-dir /var/lib/app/.kron --tz Europe/Riga", "The runtime of another directory")
+    .command("tui")
+    .alias("top")
+    .description("Open the terminal dashboard (press ? for keys)")
+    .example("kron tui", "Watch timers and jobs live")
+    .example("kron tui --data-dir /var/lib/app/.kron --tz Europe/Riga", "Watch another data directory")
     .does(() => import("./tui.ts"), "tui", undefined);
   program
     .command("ui")
-    .description("open the dashboard in a browser: what ran, what will run, what failed and why")
-    .option("--allow-changes", "also let the browser pause, resume, cancel and run timers")
-    .option("--port <port>", "listen on this port of 127.0.0.1 (default: a free one)")
-    .option("--no-open", "only print the link")
-    .note("Each link works once. While no runtime is running, the dashboard shows the files.")
-    .example("kron ui", "The runtime of this directory, for reading")
-    .example("kron ui --allow-changes --port 7380 --no-open", "For a tunnel such as ssh -L 7380:127.0.0.1:7380")
+    .description("Open the web dashboard")
+    .option("--allow-changes", "Enable actions such as pausing, cancelling, and triggering timers")
+    .option("--port <port>", "Port to listen on, at 127.0.0.1 (default: any free port)")
+    .option("--no-open", "Print the link without opening a browser")
+    .note("Each link works only once. If Kron isn't running, the dashboard shows saved data.")
+    .example("kron ui", "Open a read-only dashboard")
+    .example(
+      "kron ui --allow-changes --port 7380 --no-open",
+      "Serve it over a tunnel, such as ssh -L 7380:127.0.0.1:7380",
+    )
     .does(() => import("./ui.ts"), "ui");
   program
     .command("events")
-    .description("show the latest events, or with -f new ones as they happen")
-    .option("-f, --follow", "show new events as they happen, even across restarts of the runtime")
-    .option("-n, --limit <count>", "how many of the last ones (default: 20, with -f none)")
-    .option("--since <when>", "events since an instant, a day, or a duration ago: 15m")
-    .option(
-      "--after <index>",
-      "events after this entry of the journal, such as the index of the last event that you have handled",
-    )
-    .option("--to <index>", "events up to this entry of the journal")
-    .choices("--type <types>", "only these types, separated by commas; run means all events of runs", eventWords)
-    .option("--timer <id>", "only those of one timer")
-    .example("kron events -f --type RUN_FAILED,RUN_DEAD", "New failures")
-    .example("kron events -f --since 10m", "The last ten minutes, then new events")
-    .example("kron events -n 100 --timer backup --jsonl", "The last hundred of one timer, as JSON")
+    .description("Show recent events (-f to follow)")
+    .option("-f, --follow", "Follow new events, even across restarts")
+    .option("-n, --limit <count>", "Number of recent events to show (default: 20, or none with -f)")
+    .option("--since <when>", "Show events since a timestamp, a date, or a duration ago, such as 15m")
+    .option("--after <index>", "Show events after this journal index, such as that of the last event you processed")
+    .option("--to <index>", "Show events up to this journal index")
+    .choices("--type <types>", "Filter by type (comma-separated; `run` matches every run event)", eventWords)
+    .option("--timer <id>", "Filter by timer")
+    .example("kron events -f --type RUN_FAILED,RUN_DEAD", "Watch for failures")
+    .example("kron events -f --since 10m", "Show the last ten minutes, then follow")
+    .example("kron events -n 100 --timer backup --jsonl", "Get a timer's last 100 events as JSON Lines")
     .does(() => import("./events.ts"), "events");
   program
     .command("mcp")
-    .description("let an agent read timers and runs, by the Model Context Protocol on stdin and stdout")
-    .option("--allow-changes", "also let it create, change and trigger timers")
-    .repeated("--allow <kind>", "let its timers execute these targets, besides tasks; may be given again", [
+    .description("Start an MCP server on stdio for AI agents")
+    .option("--allow-changes", "Let the agent create, update, and trigger timers")
+    .repeated("--allow <kind>", "Target kinds that the agent may schedule besides tasks (repeatable)", [
       "http",
       "command",
       "module",
     ])
-    .note("The agent's program starts this command. Write it into the list of MCP servers there.")
-    .example("kron mcp --data-dir /var/lib/app/.kron", "Only reads, and dry runs")
-    .example("kron mcp --allow-changes --allow command", "The agent may schedule commands")
+    .note("You don't normally run this yourself. Add it to the list of MCP servers in your agent's settings.")
+    .example("kron mcp --data-dir /var/lib/app/.kron", "Allow only reads and dry runs")
+    .example("kron mcp --allow-changes --allow command", "Let the agent schedule commands")
     .does(loadMcp, "mcp");
   addSuperviseCommands(program);
   addWorkerCommand(program);
 }
 
-/** Makes `command` shut a runtime down, or a server. */
+/** Sets up `command` as the shutdown command for a runtime or server. */
 export function withDrain(command: KronCommand): KronCommand {
   return command
-    .option("--drain <duration>", "how long runs may take before they are stopped (default: the drain of the runtime)")
-    .note("It names the runs that were cut short, and then exits with 7.")
+    .option("--drain <duration>", "How long to wait for active runs (default: the drain timeout Kron was started with)")
+    .note("If the shutdown interrupts any runs, this command lists them and exits with 7.")
     .does(processes, "runtimeShutdown");
 }
 
@@ -117,68 +120,81 @@ function addSuperviseCommands(program: KronCommand): void {
   program
     .command("supervise <app> [args...]")
     .withoutStore()
-    .description("run an application and keep it alive")
+    .description("Run an app and restart it if it crashes")
     .option(
       "-i, --instances <count>",
-      "the number of processes, or max for one a processor; each run goes to one of them (default: 1)",
+      "Number of app processes, or max for one per CPU; each run goes to only one of them (default: 1)",
     )
-    .option("--watch", "reload the app when a source file in its directory changes")
-    .repeated("--watch-path <path>", "reload the app when this file or folder changes; may be given again")
+    .option("--watch", "Reload the app when a source file in its directory changes")
+    .repeated("--watch-path <path>", "Reload the app when this file or directory changes (repeatable)")
     .repeated(
       "--watch-ignore <pattern>",
-      "do not watch this name or path, such as uploads or '*.json'; may be given again",
+      "Ignore changes to this name or path, such as uploads or '*.json' (repeatable)",
     )
-    .option("--max-memory <size>", "reload an instance that takes more memory for three seconds, such as 512MB")
-    .choice("--restart <when>", "when to start the app again (default: on-failure)", restartPolicies)
-    .option("--max-restarts <count>", "give up after more restarts in 5 minutes (default: 10)")
+    .option("--max-memory <size>", "Reload an instance that exceeds this much memory for 3 seconds, such as 512MB")
+    .choice("--restart <when>", "When to restart the app (default: on-failure)", restartPolicies)
+    .option("--max-restarts <count>", "Give up after this many restarts in 5 minutes (default: 10)")
     .option(
       "--restart-delay <duration>",
-      "the delay before the second restart in a row; it doubles each time (default: 1s)",
+      "Delay before the second consecutive restart; doubles each time (default: 1s)",
     )
-    .option("--wait-ready", "wait until the app reports that it is ready, and end it if it does not in time")
-    .option("--ready-timeout <duration>", "how long the app may take to become ready (default: 30s)")
-    .option("--drain <duration>", "how long runs, and then the app, may take to end (KRON_DRAIN; default: 10s)")
-    .option("--concurrency <count>", "how many attempts run at a time (default: 64)")
-    .hinted("--durability <how>", "always, group:<duration> or everysec (default: always)", durabilityWords)
-    .option("--metrics <address>", "serve metrics for Prometheus there, such as 127.0.0.1:9464 (KRON_METRICS)")
-    .option("--config <file>", "the options of the runtime (default: kron.config.* in the working directory)")
-    .repeated("--node-arg <arg>", "an option of Node for the app; may be given again")
+    .option("--wait-ready", "Require the app to report that it's ready, and stop it if it times out")
+    .option("--ready-timeout <duration>", "How long to wait for the app to become ready (default: 30s)")
+    .option(
+      "--drain <duration>",
+      "On shutdown, how long to wait for active runs, and again for the app (default: $KRON_DRAIN or 10s)",
+    )
+    .option("--concurrency <count>", "Maximum concurrent runs (default: 64)")
+    .hinted(
+      "--durability <how>",
+      "When to sync to disk: always, group:<duration>, or everysec (default: always)",
+      durabilityWords,
+    )
+    .option(
+      "--metrics <address>",
+      "Serve Prometheus metrics at this address, such as 127.0.0.1:9464 (env: KRON_METRICS)",
+    )
+    .option("--config <file>", "Config file for the scheduler (default: kron.config.* in the working directory)")
+    .repeated("--node-arg <arg>", "Option to pass to Node.js when starting the app (repeatable)")
     .note(
-      "Write arguments of the app that begin with a dash after --. At SIGTERM and SIGINT running attempts may finish, then app and supervisor end. A second signal ends them at once. SIGHUP reloads the app; in a terminal it ends them.",
+      "Put the app's own options after --. SIGTERM or SIGINT starts a graceful shutdown, and a second signal exits immediately. SIGHUP reloads the app, or shuts down if the supervisor is running in a terminal.",
     )
     .note(
-      "Exit codes: 0 stopped, 1 the app or the runtime failed and is not started again, 2 usage, 5 another process holds the directory, 7 stopped, but attempts took too long, 130 and 143 a second signal.",
+      "Exit codes: 0 clean shutdown, 1 the app or scheduler failed and won't be restarted, 2 usage error, 5 data directory locked, 7 shutdown interrupted active runs, 130 or 143 forced by a second signal.",
     )
-    .example("kron supervise app.js", "Keep it alive")
-    .example("kron supervise app.js -i 4 --max-memory 512MB -- --port 8080", "Four processes that share the work")
-    .example("kron supervise app.js --watch", "Reload it when a file changes, while you write it")
+    .example("kron supervise app.js", "Keep an app running")
+    .example(
+      "kron supervise app.js -i 4 --max-memory 512MB -- --port 8080",
+      "Run four instances with a memory limit, passing --port to the app",
+    )
+    .example("kron supervise app.js --watch", "Reload on file changes during development")
     .withoutService()
     .does(() => import("./supervise.ts"), "supervise");
   program
     .command("reload")
     .withoutStore()
-    .description("replace a supervised app: start the new one, wait until it is ready, then end the old one")
-    .example("kron reload", "After you have installed a new version")
+    .description("Reload a supervised app with zero downtime")
+    .example("kron reload", "After a deploy, start the new version and stop the old one once it's ready")
     .does(processes, "renew", "reload");
   program
     .command("restart")
     .withoutStore()
-    .description("end a supervised app, then start it again")
-    .example("kron restart", "If two processes cannot run at the same time")
+    .description("Stop a supervised app, then start it again")
+    .example("kron restart", "Use this instead of reload if the old and new processes can't overlap")
     .does(processes, "renew", "restart");
   program
     .command("ps")
-    .description("list the processes of a runtime: its own, and those of its apps")
-    .example("kron ps", "Processes with their state and memory")
+    .description("List Kron's process and its app processes")
+    .example("kron ps", "Show each process's state and memory use")
     .does(processes, "ps");
   program
     .command("logs")
     .withoutStore()
-    .description("show the last lines that a supervised app has printed")
-    .option("-f, --follow", "also show new lines")
-    .option("-n, --limit <count>", "how many of the last lines (default: 20)")
-    .note("For the output of a run, use kron run logs.")
-    .example("kron logs -f", "The last lines, then new ones")
+    .description("Show a supervised app's output (-f to follow)")
+    .option("-f, --follow", "Follow new output")
+    .option("-n, --limit <count>", "Number of recent lines to show (default: 20)")
+    .note("To see a run's output, use `kron run logs`.")
+    .example("kron logs -f", "Show recent output, then follow")
     .does(() => import("./app-logs.ts"), "appLogs");
 }
 
@@ -186,54 +202,62 @@ function addWorkerCommand(program: KronCommand): void {
   program
     .command("worker")
     .withoutStore()
-    .description("a process that executes tasks for a server")
+    .description("Start a worker that runs a server's jobs")
     .command("start <tasks>")
-    .description("execute the tasks that a module exports")
+    .description("Run jobs using the task handlers that a module exports")
     .repeated(
       "--server <url>",
-      "the server; given again, other nodes of its cluster (KRON_SERVER; default: that of the data directory)",
+      "Server URL; repeat it for each cluster node (default: $KRON_SERVER, else the data directory's server)",
     )
-    .option("--concurrency <count>", "how many runs the worker executes at a time (default: 16)")
-    .option("--token-file <path>", "the file with the token, which may change (default: the variable KRON_TOKEN)")
-    .option("--id <id>", "a name that no other worker has (default: host, process and a random part)")
-    .option("--lease <duration>", "how long the worker keeps its runs without a heartbeat (default: 30s)")
-    .option(
-      "--drain <duration>",
-      "how long running attempts may take to finish at a shutdown (KRON_DRAIN; default: 10s)",
-    )
-    .option("--tls-ca <file>", "the authorities that may sign the certificate of the server, in PEM")
-    .option("--tls-cert <file>", "the certificate of this worker, in PEM")
-    .option("--tls-key <file>", "its key, in PEM")
-    .hinted("--log-level <level>", "log this level and higher ones (KRON_LOG_LEVEL; default: info)", logLevels)
+    .option("--concurrency <count>", "Maximum concurrent runs (default: 16)")
+    .option("--token-file <path>", "Read the token from this file, picking up changes (default: use $KRON_TOKEN)")
+    .option("--id <id>", "Unique worker ID (default: host name, PID, and a random suffix)")
+    .option("--lease <duration>", "How long the worker keeps its runs without a heartbeat (default: 30s)")
+    .option("--drain <duration>", "How long to wait for active runs on shutdown (default: $KRON_DRAIN or 10s)")
+    .option("--tls-ca <file>", "CA certificates for verifying the server (PEM)")
+    .option("--tls-cert <file>", "Client certificate (PEM)")
+    .option("--tls-key <file>", "Client private key (PEM)")
+    .hinted("--log-level <level>", "Minimum log level (default: $KRON_LOG_LEVEL or info)", logLevels)
     .note(
-      "The module exports its tasks by default, as { name: function }, or each function under its name. The token comes from KRON_TOKEN or --token-file, as other users can see the arguments of a command.",
+      "Export each handler by name, or export a default object that maps task names to handlers. Pass the token in KRON_TOKEN or with --token-file. There's no flag for the token itself, because other users can see command-line arguments.",
     )
     .note(
-      "At SIGTERM and SIGINT the worker takes no more runs, and running ones may finish (--drain). A second signal ends it at once.",
+      "On SIGTERM or SIGINT, the worker stops claiming runs and waits for active ones (see --drain). A second signal exits immediately.",
     )
     .note(
-      "Exit codes: 0 stopped, 1 failed, 2 usage, 4 there is no server, 7 stopped, but runs took too long, 130 and 143 a second signal.",
+      "Exit codes: 0 clean shutdown, 1 failure, 2 usage error, 4 no server found, 7 shutdown interrupted active runs, 130 or 143 forced by a second signal.",
     )
-    .example("kron worker start tasks.js", "Execute the tasks of the server of this directory")
-    .example("kron worker start tasks.js --server https://kron.example.org:7379 --concurrency 50", "50 runs at a time")
+    .example("kron worker start tasks.js", "Connect to the server that's running in this directory")
+    .example(
+      "kron worker start tasks.js --server https://kron.example.org:7379 --concurrency 50",
+      "Connect to a remote server and run 50 jobs at a time",
+    )
     .withoutService()
     .does(() => import("./worker-start.ts"), "workerStart");
 }
 
-/** The values of `--durability` besides `group:<duration>`. */
+/** The fixed values of `--durability`, which also accepts `group:<duration>`. */
 const durabilityWords = ["always", "everysec"] as const;
 
-/** Adds the options of every command that reads a configuration. */
+/** Adds the options shared by every command that reads a config file. */
 export function withConfig(command: KronCommand): KronCommand {
   return command
-    .option("--config <file>", "the configuration (default: kron.config.{ts,js,mjs,json} in the working directory)")
-    .hinted("--log-level <level>", "log this level and higher ones (KRON_LOG_LEVEL)", logLevels)
-    .option("--concurrency <count>", "how many attempts run at a time (KRON_CONCURRENCY)")
-    .hinted("--durability <how>", "always, group:<duration> or everysec (KRON_DURABILITY)", durabilityWords)
-    .hinted("--profile <name>", "standard, or edge for small boards with SD cards (KRON_PROFILE)", ["standard", "edge"])
-    .option("--metrics <address>", "serve metrics for Prometheus there, such as 127.0.0.1:9464 (KRON_METRICS)")
+    .option("--config <file>", "Config file (default: kron.config.{ts,js,mjs,json} in the working directory)")
+    .hinted("--log-level <level>", "Minimum log level (env: KRON_LOG_LEVEL)", logLevels)
+    .option("--concurrency <count>", "Maximum concurrent runs (env: KRON_CONCURRENCY)")
+    .hinted(
+      "--durability <how>",
+      "When to sync to disk: always, group:<duration>, or everysec (env: KRON_DURABILITY)",
+      durabilityWords,
+    )
+    .hinted(
+      "--profile <name>",
+      "Tuning profile: standard, or edge for small boards with SD cards (env: KRON_PROFILE)",
+      ["standard", "edge"],
+    )
     .option(
-      "--drain <duration>",
-      "how long running attempts may take to finish at a shutdown (KRON_DRAIN; default: 10s)",
-    );
+      "--metrics <address>",
+      "Serve Prometheus metrics at this address, such as 127.0.0.1:9464 (env: KRON_METRICS)",
+    )
+    .option("--drain <duration>", "How long to wait for active runs on shutdown (default: $KRON_DRAIN or 10s)");
 }

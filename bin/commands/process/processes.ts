@@ -1,4 +1,7 @@
-/** `kron runtime status` and `shutdown`, `kron ps`, `kron reload` and `kron restart`: commands about a runtime and its processes. */
+/**
+ * Commands that inspect or control a running runtime: `kron runtime status`, `shutdown` and `trust-clock`, and `kron ps`, `reload` and
+ * `restart`.
+ */
 
 import { findLockHolder } from "../../../src/admin/presence.ts";
 import type { ProcessView, RuntimeStatus } from "../../../src/api/contract/results.ts";
@@ -20,7 +23,7 @@ import { printable } from "../../format/printable.ts";
 import { type Cell, type Column, type LabelledText, printLabelled } from "../../format/table.ts";
 import { displayZone, fullTime } from "../../format/times.ts";
 
-/** Prints the state of the runtime. Exits with 4 if there is none. */
+/** Prints the runtime's status. Exits with 4 if it isn't running. */
 export function runtimeStatus(context: CommandContext): Promise<void> {
   return withConnection(context, "runtime", async ({ status }) => {
     const { dataDir, ...runtime } = status;
@@ -30,7 +33,7 @@ export function runtimeStatus(context: CommandContext): Promise<void> {
       const time = (ms: number): string => fullTime(ms, zone, context.nowMs());
       const untilMs = status.clockDistrustedUntilMs;
       const lines: readonly LabelledText[] = [
-        ["state", status.isWritable ? state : `${state}, and the disk is full: changes are refused`],
+        ["state", status.isWritable ? state : `${state}, but the disk is full, so changes are rejected`],
         ...(untilMs === null ? [] : [["clock", `${distrustText(untilMs)}. ${distrustHint}`] as const]),
         ...status.pauses.map((pause) => ["paused", printable(pauseText(pause, time))] as const),
         ["process", `${pid}, ${mode}, Kron ${printable(version)}`],
@@ -38,12 +41,17 @@ export function runtimeStatus(context: CommandContext): Promise<void> {
           ? ["data_dir", printable(dataDir)]
           : ["store", printable(String(redacted(context.store)))],
         ["started", time(startedAtMs)],
-        ["timers", `${timers}, ${due} due and not started`],
-        ["runs", `${running} of at most ${concurrency} running, ${waiting} waiting`],
+        ["timers", `${timers} (${due} due)`],
+        ["runs", `${running} running (limit: ${concurrency}), ${waiting} waiting`],
         ["memory", bytesText(status.rssBytes)],
         ["journal", `entry ${status.lastIndex}, ${time(status.lastAtMs)}`],
         ...(abandoned > 0
-          ? [["not stopped", `${counted(abandoned, "attempt")} did not stop when asked, and may still run`] as const]
+          ? [
+              [
+                "abandoned",
+                `${counted(abandoned, "attempt")} ignored the abort signal and may still be running`,
+              ] as const,
+            ]
           : []),
         ...namedProcesses(status).map(([name, one]) => [name, processText(one)] as const),
       ];
@@ -63,7 +71,7 @@ export function trustClock(context: CommandContext): Promise<void> {
   });
 }
 
-/** The apps and the hosts of modules, each with its name. */
+/** Lists the app and module host processes with their display names. */
 function namedProcesses({ apps, hosts }: RuntimeStatus): (readonly [name: string, process: ProcessView])[] {
   return [
     ...apps.map((app) => [typeof app.instance === "number" ? `app-${app.instance}` : "app", app] as const),
@@ -71,13 +79,13 @@ function namedProcesses({ apps, hosts }: RuntimeStatus): (readonly [name: string
   ];
 }
 
-/** `ready, process 4711, 2 callbacks, 1 running attempt, started again once`. */
+/** For example, `ready, process 4711, 2 callbacks, 1 running attempt, restarted once`. */
 export function processText({ state, pid, callbacks, running, restarts = 0 }: ProcessView): string {
   const parts = [printable(state)];
   if (pid !== null) parts.push(`process ${pid}`);
   if (callbacks !== undefined) parts.push(counted(callbacks, "callback"));
   if (running !== undefined) parts.push(counted(running, "running attempt"));
-  if (restarts > 0) parts.push(`started again ${restarts === 1 ? "once" : `${restarts} times`}`);
+  if (restarts > 0) parts.push(`restarted ${restarts === 1 ? "once" : `${restarts} times`}`);
   return parts.join(", ");
 }
 
@@ -91,7 +99,7 @@ const columns: readonly Column[] = [
   { heading: "RESTARTS", align: "right", priority: 4 },
 ];
 
-/** Lists the processes of a runtime, its own first. Exits with 4 if there is no runtime. */
+/** Lists the runtime's process, then its app and host processes. Exits with 4 if it isn't running. */
 export function ps(context: CommandContext): Promise<void> {
   return withConnection(context, "runtime", async ({ status }) => {
     // The processes of a store may be on other machines, so their PIDs can't be looked up here.
@@ -120,10 +128,10 @@ async function readProcess(name: string, view: ProcessView, isLocal: boolean) {
   return { name, pid, state, startedAtMs: view.startedAtMs ?? view.attachedAtMs ?? null, rssBytes, running, restarts };
 }
 
-/** Time for graces, the last checkpoint, and closing, in addition to the time for runs. */
+/** Added to the drain timeout, to allow for grace periods, the final checkpoint and closing files. */
 const closingMs = 30_000;
 
-/** Requests the shutdown, and waits until the directory is free. Names the runs that were cut short, and then exits with 7. */
+/** Requests a shutdown and waits for the directory lock to be released. If any runs were interrupted, lists them and exits with 7. */
 export function runtimeShutdown(context: CommandContext, { drain }: Options<"drain">): Promise<ExitCodeValue> {
   const { output } = context;
   const givenMs = drain === undefined ? undefined : readDrain(drain, "--drain");
@@ -133,21 +141,21 @@ export function runtimeShutdown(context: CommandContext, { drain }: Options<"dra
     if (live.status.running > 0 && state === "running" && output.options.showsProgress) {
       output.message(`waiting up to ${formatDuration(askedMs)} for ${counted(live.status.running, "running attempt")}`);
     }
-    // A shutdown that has begun before keeps its own time. A supervisor also gives that time to its app.
+    // A shutdown that's already in progress keeps its own timeout. A supervisor then waits that long again for its app.
     const deadlineMs = Math.min(waitMsMax, Math.max(askedMs, drainMs) + closingMs);
     const { running, cutRuns } = await live.client.call("runtime.shutdown", { drainMs: askedMs }, { deadlineMs });
     await waitForRelease(context, live, drainMs + closingMs);
-    // `kron server shutdown` is the same command.
+    // `kron server shutdown` shares this handler, and reports the same command name in JSON.
     answer({ ...context, name: "runtime shutdown" }, { pid, running, outcome: "stopped", cutRuns }, () => {
-      const cut = cutRuns.length === 0 ? "" : `, and cut ${counted(cutRuns.length, "run")} short:`;
-      output.line(`the runtime of process ${pid} has stopped${cut}`);
-      for (const { timerId, runId } of cutRuns) output.line(`  ${runId} of ${printable(timerId)}`);
+      const cut = cutRuns.length === 0 ? "" : `, interrupting ${counted(cutRuns.length, "run")}:`;
+      output.line(`Kron (process ${pid}) has stopped${cut}`);
+      for (const { timerId, runId } of cutRuns) output.line(`  ${runId} (${printable(timerId)})`);
     });
     return cutRuns.length === 0 ? ExitCode.OK : ExitCode.INCOMPLETE;
   });
 }
 
-/** The runtime closes its socket first, and releases the lock of the directory last. */
+/** The runtime closes its socket before it releases the directory lock, so wait for both. */
 async function waitForRelease(
   { dataDir, store }: CommandContext,
   { client, status }: RuntimeConnection,
@@ -161,25 +169,27 @@ async function waitForRelease(
   if (await until(systemClock(), isReleased, ms)) return;
   throw new CommandError(
     ExitCode.FAILURE,
-    `Process ${status.pid} still uses the directory after ${ms} ms`,
-    "It may still write its last checkpoint; `kron runtime status` shows its state",
+    `Process ${status.pid} hasn't released the data directory after ${ms} ms`,
+    "It may still be writing its final checkpoint; check with `kron runtime status`",
   );
 }
 
-/** Makes the supervisor replace its app. Exits with 1 if the new one does not become ready; after a reload the old one is still there. */
+/**
+ * Reloads or restarts the supervised app. Exits with 1 if the new process doesn't become ready. A failed reload leaves the old one running.
+ */
 export function renew(context: CommandContext, how: "reload" | "restart"): Promise<void> {
   return withConnection(context, "runtime", async ({ client, status }) => {
     const renewed = client.call(`supervisor.${how}`, null, { deadlineMs: 0 }).catch((error: unknown) => {
       if (!isKronError(error, "KRON_IPC_METHOD_UNKNOWN")) throw error;
       throw new CommandError(
         ExitCode.FAILURE,
-        "The directory belongs to a runtime inside an application, not to `kron supervise`",
-        "Only apps that `kron supervise` started can be reloaded and restarted",
+        "Kron isn't running under `kron supervise`",
+        "Only apps started with `kron supervise` can be reloaded or restarted",
       );
     });
     const { instances } = (await renewed) as { readonly instances: number };
     answer(context, { pid: status.pid, instances }, () =>
-      context.output.line(`${instances === 1 ? "the app is" : `${instances} instances of the app are`} ${how}ed`),
+      context.output.line(`${instances === 1 ? "app" : `${instances} app instances`} ${how}ed`),
     );
   });
 }

@@ -1,4 +1,4 @@
-/** `kron runtime start`: a separate runtime, for timers that need no application. */
+/** `kron runtime start`: a standalone runtime, for timers that don't need an app. */
 
 import { recordedOf, timerStore } from "../../../src/admin/timer-store.ts";
 import type { ConfigProblem } from "../../../src/config/config-timers.ts";
@@ -22,7 +22,7 @@ import { ExitCode, type ExitCodeValue } from "../../exit-codes.ts";
 import { listenToCommandSignals, logEvents, logShutdown, present, runtimeLogger } from "../../format/terminal.ts";
 import { displayZone } from "../../format/times.ts";
 
-/** Runs until it is stopped. */
+/** Runs the runtime in the foreground until it's stopped. */
 export async function runtimeStart(context: CommandContext, options: ConfigOptions): Promise<ExitCodeValue> {
   const clock = systemClock();
   const config = await commandConfig(context, options);
@@ -41,7 +41,7 @@ export async function runtimeStart(context: CommandContext, options: ConfigOptio
     force: (signal) =>
       logger.error(
         { signal },
-        "Second signal: the process ends at once, and running attempts run again after the next start",
+        "Received a second signal; exiting immediately. Interrupted runs will be retried on the next start",
       ),
     reload: () => service.reload(),
   });
@@ -58,7 +58,7 @@ interface ServiceParts {
   readonly logger: Logger;
   readonly notifier: ServiceNotifier;
   readonly context: CommandContext;
-  /** Reads the configuration again. Rejects with `KRON_CONFIG_INVALID`. */
+  /** Rereads the configuration. Rejects with `KRON_CONFIG_INVALID`. */
   readonly readConfig: () => Promise<Config>;
 }
 
@@ -66,23 +66,23 @@ type Ending =
   | { readonly kind: "asked"; readonly by: string; readonly drainMs?: number }
   | { readonly kind: "failed"; readonly error: KronError };
 
-/** How often systemd gets the state of the runtime. This timer also keeps the process running. */
+/** How often we send a status line to systemd. This timer also keeps the process alive. */
 const statusMs = 30_000;
 
-/** Stops at SIGTERM and SIGINT, at the request of a client, and when it fails. SIGHUP reads the configuration again. */
+/** Runs a runtime until it gets a signal or a shutdown request, or fails. SIGHUP reloads the configuration. */
 class RuntimeService {
   readonly #parts: ServiceParts;
   readonly #kron: Kron;
-  /** Finds a timer with its definition, once the runtime has started. */
+  /** Looks up a timer and its definition. Finds nothing until the runtime has started. */
   #find = async (_id: string): Promise<TimerRow | null> => null;
   readonly #ending: Promise<Ending>;
   #config: Config;
   #end: (ending: Ending) => void = () => undefined;
-  /** The reloads, one after another. */
+  /** Serializes reloads. */
   #reloads: Promise<void> = Promise.resolve();
   #isStarted = false;
   #isEnding = false;
-  /** The number of attempts that the end of the runtime has stopped. */
+  /** The number of attempts that the shutdown has interrupted. */
   #stoppedCount = 0;
 
   constructor(config: Config, parts: ServiceParts) {
@@ -93,7 +93,7 @@ class RuntimeService {
     const { dataDir: _, ...options } = runtime;
     const { store } = parts.context;
     const place = store === undefined ? { dataDir } : { store };
-    // Modules must not be able to crash the runtime.
+    // Run modules in a separate process, so that they can't crash the runtime.
     this.#kron = new Kron({ ...options, ...place, isolate: "process", baseDir, logger: parts.logger });
     this.#ending = new Promise((resolve) => {
       this.#end = (ending) => {
@@ -103,7 +103,7 @@ class RuntimeService {
     });
   }
 
-  /** Starts, runs until it is stopped, and closes. Rejects with the error that prevented the start. */
+  /** Starts the runtime, waits for a stop, and shuts it down. Rejects if it fails to start. */
   async run(): Promise<ExitCodeValue> {
     const { clock, logger, notifier } = this.#parts;
     logEvents(this.#kron, logger);
@@ -125,9 +125,9 @@ class RuntimeService {
       void outliveOwnFiles(linkedDirectory(""));
       const view = await this.#kron.runtime();
       if (view.dataDir !== undefined) reserve(view.dataDir, notifier.isOn ? "kron runtime start" : undefined);
-      logger.info({ dataDir: view.dataDir, timers: view.timers, config: this.#config.file }, "The runtime is ready");
+      logger.info({ dataDir: view.dataDir, timers: view.timers, config: this.#config.file }, "Kron is ready");
       notifier.ready(statusText(view.timers, view.running));
-      // A drain may take longer than the timeout of the watchdog.
+      // Keep pinging while draining, which can outlast the watchdog timeout.
       notifier.watch(() => this.#kron.state === "running" || this.#kron.state === "draining");
       const tick = (): void => {
         void this.#tellStatus();
@@ -138,7 +138,7 @@ class RuntimeService {
       await this.#reloads;
       return await this.#close(ending);
     } catch (error) {
-      // The runtime was started, so it must be closed after any error.
+      // The runtime may have started, so shut it down before rethrowing.
       await this.#kron.shutdown({ drain: 0 }).catch(() => undefined);
       throw error;
     } finally {
@@ -153,12 +153,12 @@ class RuntimeService {
     await runtime.ready();
   }
 
-  /** Begins to stop; `by` is the origin of the request. */
+  /** Starts a graceful shutdown. `by` says what requested it. */
   stop(by: string): void {
     this.#end({ kind: "asked", by });
   }
 
-  /** Reads the configuration again and updates the timers. Logs changed options that need a restart. */
+  /** Rereads the configuration and syncs the timers. Logs any changed options that need a restart. */
   reload(): void {
     this.#reloads = this.#reloads.then(() => this.#reload());
   }
@@ -167,7 +167,7 @@ class RuntimeService {
     const { logger, notifier } = this.#parts;
     if (this.#isEnding) return;
     if (!this.#isStarted) {
-      logger.info({}, "The runtime is still starting, and will read the new configuration");
+      logger.info({}, "Ignoring the reload, because Kron is still starting");
       return;
     }
     notifier.reloading();
@@ -177,11 +177,11 @@ class RuntimeService {
       const config = await this.#parts.readConfig();
       this.#config = { ...config, dataDir: before.dataDir };
       const waiting = changedOptions(before, config);
-      if (waiting.length > 0) logger.warn({ options: waiting }, "These options take effect with the next start");
+      if (waiting.length > 0) logger.warn({ options: waiting }, "These options won't take effect until Kron restarts");
       const { steps } = await this.#sync();
-      logger.info({ timers: steps.length }, "The configuration was read again");
+      logger.info({ timers: steps.length }, "Configuration reloaded");
     } catch (error) {
-      outcome = "The reload failed, so the old configuration stays in use";
+      outcome = "Reload failed; keeping the previous configuration";
       this.#tellFailure(error);
     }
     const { timers, running } = await this.#kron.runtime();
@@ -198,9 +198,12 @@ class RuntimeService {
     });
     for (const step of result.steps) {
       if (step.kind === "refuse")
-        logger.error({ timerId: step.id, why: step.why }, "A declared timer cannot be created, as its id is in use");
+        logger.error(
+          { timerId: step.id, why: step.why },
+          "Cannot create a declared timer, because its ID is already in use",
+        );
       if (step.kind === "keep")
-        logger.info({ timerId: step.id }, "A timer is no longer declared; `kron sync --prune` cancels it");
+        logger.info({ timerId: step.id }, "Timer is no longer declared; run `kron sync --prune` to cancel it");
     }
     return result;
   }
@@ -217,13 +220,13 @@ class RuntimeService {
     const stay = this.#isStarted ? undefined : exitSoon();
     const tell = ({ running }: { readonly running: number }): void => {
       if (running > 0) stay?.();
-      logger.info({ by: ending.by, running, drainMs }, "The runtime stops; running attempts may finish");
+      logger.info({ by: ending.by, running, drainMs }, "Shutting down; waiting for active runs to finish");
       notifier.stopping(`Stopping: ${counted(running, "attempt")} running`);
     };
-    // The shutdown does not wait for this, as the process that runs the timers of a store may be away.
+    // Don't hold up the shutdown for this, because a store's leader may be unreachable.
     this.#kron.runtime().then(tell, () => undefined);
     const stopped = this.#kron.shutdown({ drain: drainMs }).then(() => this.#stoppedCount);
-    return await logShutdown(logger, "runtime", stopped);
+    return await logShutdown(logger, "Kron", stopped);
   }
 
   async #tellStatus(): Promise<void> {
@@ -235,12 +238,12 @@ class RuntimeService {
     const { logger } = this.#parts;
     const problems = isKronError(error, "KRON_CONFIG_INVALID") ? error.details?.problems : undefined;
     for (const problem of (problems ?? []) as readonly ConfigProblem[])
-      logger.error({ ...problem }, "The configuration is wrong");
-    logger.error({ err: error }, "The new configuration was refused, so the old one stays in use");
+      logger.error({ ...problem }, "Invalid configuration");
+    logger.error({ err: error }, "Reload failed; keeping the previous configuration");
   }
 }
 
-/** Changed options that need a restart. Timers, their zone and the time for a shutdown do not. */
+/** Lists the changed options that need a restart. Timers, their time zone and the drain timeout don't. */
 function changedOptions(before: Config, after: Config): string[] {
   const names = [...Object.keys(before.runtime), ...Object.keys(after.runtime)] as (keyof Config["runtime"])[];
   const changed = [...new Set(names)].filter(
@@ -253,7 +256,7 @@ function statusText(timers: number, running: number): string {
   return `${counted(timers, "timer")}, ${counted(running, "attempt")} running`;
 }
 
-/** The timers of `kron`, which is started, as a store. */
+/** Adapts a started `kron` to the `TimerStore` interface. */
 function storeOf(kron: Kron, find: (id: string) => Promise<TimerRow | null>): TimerStore {
   return timerStore({
     find: async (id) => recordedOf(await find(id)),

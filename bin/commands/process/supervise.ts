@@ -1,4 +1,4 @@
-/** `kron supervise`: a supervisor as a process of the command line, from its signals to its exit code. */
+/** `kron supervise`: runs a supervisor in the foreground, handling its signals and exit code. */
 
 import { existsSync, readFileSync, type Stats, statSync } from "node:fs";
 import { basename, dirname, join, parse, resolve } from "node:path";
@@ -24,12 +24,12 @@ import { ExitCode, type ExitCodeValue } from "../../exit-codes.ts";
 import { printable, shellWord } from "../../format/printable.ts";
 import { listenToCommandSignals, neverWaitForOutput } from "../../format/terminal.ts";
 
-/** How long to wait for killed processes. */
+/** How long to wait for killed processes to exit. */
 const forceMs = 10_000;
 
 const exitCodes = { clean: ExitCode.OK, failed: ExitCode.FAILURE, "cut-short": ExitCode.INCOMPLETE } as const;
 
-/** Supervises `script` until it is stopped, or the app has ended. */
+/** Supervises `script` until the supervisor is stopped or the app exits without being restarted. */
 export async function supervise(
   context: CommandContext,
   script: string,
@@ -38,7 +38,7 @@ export async function supervise(
 ): Promise<ExitCodeValue> {
   const { app, config } = await readSupervised(context, script, args, options);
   const { dataDir } = config;
-  // Commands and modules run in the current release, as the app does.
+  // Keep symlinks unresolved, so that commands and modules run from the current release, like the app.
   const baseDir = resolveLinked(app.workingDirectory, config.baseDir);
   const logger = defaultLogger({ ...process.env, KRON_LOG_LEVEL: config.logLevel });
   const runtime = ofConfiguration(checkKronOptions({ ...config.runtime, dataDir, baseDir, logger }));
@@ -47,10 +47,10 @@ export async function supervise(
     process.stderr.write(`${format === "journal" ? journalPriorities[level] : ""}kron: ${printable(line)}\n`);
   };
   neverWaitForOutput((lines) =>
-    print(`${lines} lines were not read in time; \`kron logs\` has those of the app`, "warn"),
+    print(`output wasn't read fast enough (lines dropped: ${lines}); \`kron logs\` still has the app's output`, "warn"),
   );
   const { clock } = runtime;
-  // Removed from the environment here, so that the app cannot send messages for the service.
+  // The notifier removes systemd's variables from the environment, so that the app can't send notifications for the service.
   const notifier = new ServiceNotifier({ environment: process.env, pid: process.pid, clock, logger });
   const signals = new Signals(print);
   try {
@@ -72,8 +72,9 @@ export async function supervise(
     });
     reserve(dataDir, notifier.isOn ? "kron supervise" : undefined);
     const name = app.isCommand ? [app.script, ...args].join(" ") : app.script;
-    print(`supervising ${name} in process ${process.pid}, with the timers of ${dataDir}`);
-    if (config.timers.length > 0) print(`the timers of ${config.file} are created by kron sync, not by supervise`);
+    print(`supervising ${name} (supervisor pid ${process.pid}, data directory ${dataDir})`);
+    if (config.timers.length > 0)
+      print(`supervise doesn't create the timers in ${config.file}; run kron sync to apply them`);
     for (const note of habitNotes(app, process.argv)) print(note, "warn");
     signals.attach(supervisor);
     const end = await supervisor.whenEnded();
@@ -84,7 +85,7 @@ export async function supervise(
   }
 }
 
-/** Checks all that `supervise` is given, and starts nothing. Rejects with an error about the first wrong option. */
+/** Validates the arguments and configuration for `supervise` without starting anything. Rejects on the first invalid option. */
 export async function readSupervised(
   context: CommandContext,
   script: string,
@@ -98,7 +99,7 @@ export async function readSupervised(
   if (!app.isCommand) checkIsFile(app.script);
   for (const path of app.watchPaths ?? []) checkIsWatchable(path);
   const config = await commandConfig(context, options);
-  // The configuration has read `--drain` and `KRON_DRAIN` too.
+  // `config.drainMs` already reflects `--drain` and `KRON_DRAIN`.
   return { app: { ...app, policy: { ...app.policy, stopTimeoutMs: config.drainMs } }, config };
 }
 
@@ -106,38 +107,38 @@ function notify(notifier: ServiceNotifier, phase: SupervisorPhase, script: strin
   switch (phase) {
     case "ready":
       notifier.ready(`Supervising ${script}`);
-      // Sending the message is enough: it shows that the event loop works.
+      // No further check is needed: sending the ping proves that the event loop is running.
       notifier.watch(() => true);
       break;
     case "reloading":
       notifier.reloading();
       break;
     default:
-      notifier.stopping("Stopping: waiting for runs, then for the app");
+      notifier.stopping("Stopping: waiting for active runs, then for the app");
   }
 }
 
-/** Usually another app of the same folder holds the directory. */
+/** The usual cause is another app in the same project using the default data directory. */
 function lockedError({ message, details, cause }: KronError, script: string): KronError {
   const own = `--data-dir .kron-${parse(script).name}`;
   return new KronError("KRON_DIR_LOCKED", message, {
     cause,
     details,
-    hint: `Give another app a directory of its own: kron supervise ${script} ${own}`,
+    hint: `Each app needs its own data directory: kron supervise ${script} ${own}`,
   });
 }
 
 function checkIsWatchable(path: string): void {
   if (existsSync(path)) return;
-  throw new KronError("KRON_OPTION_INVALID", `Expected --watch-path to be a file or folder, ${path} is not there`, {
-    hint: "Give a folder, not a pattern; --watch-ignore leaves files out",
+  throw new KronError("KRON_OPTION_INVALID", `--watch-path not found: ${path}`, {
+    hint: "Pass a file or directory, not a glob. Use --watch-ignore to exclude files",
   });
 }
 
-/** The first signal asks the supervisor to stop, the second forces it, and a third ends this process. SIGHUP reloads. */
+/** The first signal starts a graceful shutdown, the second forces it, and the third exits immediately. SIGHUP reloads. */
 class Signals {
   readonly close: () => void;
-  /** Set if the end was forced. */
+  /** Set once the shutdown has been forced. */
   exitCode: ExitCodeValue | undefined;
   #supervisor: Supervisor | undefined;
   #isStopping = false;
@@ -146,26 +147,26 @@ class Signals {
     this.close = listenToCommandSignals({
       stop: (signal) => {
         this.#isStopping = true;
-        print(`${signal}: stopping; a second signal ends it at once`);
+        print(`${signal}: shutting down; send it again to force`);
         void this.#supervisor?.stop();
       },
       ignores: (signal) => {
         if (this.exitCode !== undefined) return false;
         this.exitCode = signal === "SIGINT" ? ExitCode.FORCED_BY_SIGINT : ExitCode.FORCED_BY_SIGTERM;
-        print(`${signal} again: ending at once`);
+        print(`${signal} again: forcing shutdown`);
         systemClock().wakeAfter(forceMs, () => process.exit(this.exitCode), false);
         this.#supervisor?.force();
         return true;
       },
       reload: () => {
         print("SIGHUP: reloading");
-        // The reason of a failure was already reported.
+        // The supervisor has already reported the failure.
         this.#supervisor?.reload().catch(() => undefined);
       },
     });
   }
 
-  /** Passes signals to the supervisor from now on, also one that came before. */
+  /** Starts forwarding signals to the supervisor, including any that arrived before it started. */
   attach(supervisor: Supervisor): void {
     this.#supervisor = supervisor;
     if (this.exitCode !== undefined) supervisor.force();
@@ -173,32 +174,34 @@ class Signals {
   }
 }
 
-// The app of `kron supervise`, as people name it for Node and pm2. What does not work here gets a line that says what to write.
+// The rest of this file resolves the app argument the way Node.js and pm2 users expect, and suggests alternatives for what we don't
+// support.
 
 type Fields = Readonly<Record<string, unknown>>;
 
 const extensions = ["", ".js", ".mjs", ".cjs", ".ts"];
 const otherLanguage = /\.(py|rb|php|sh)$/;
 const ecosystemName = /^(ecosystem|pm2|process)\b.*\.config\.[cm]?js$|^ecosystem\.[cm]?js$|\.(json5?|ya?ml)$/;
-/** Packages with timers in the memory of each process. */
+/** Packages that schedule in memory, and so fire once in every process. */
 const timerPackages = ["node-cron", "node-schedule", "cron", "croner", "@nestjs/schedule", "toad-scheduler"];
-/** The values of other variables may be secrets. */
+/** Only these values appear in hints, since others may be secrets. */
 const shownVariables = ["NODE_ENV", "PORT", "HOST", "TZ"];
 
 /**
- * The file that `script` means, as for Node: without its extension, or as a folder with `main` or an index. Links are not resolved. Gives
- * `script` if there is none. Rejects with `KRON_OPTION_INVALID` for an ecosystem file of pm2, and for a program in another language.
+ * Resolves `script` the way Node.js does: the extension is optional, and a directory resolves to its `main` or index file. Symlinks aren't
+ * resolved. Returns `script` unchanged if nothing matches. Rejects with `KRON_OPTION_INVALID` for a pm2 ecosystem file or a program in
+ * another language.
  */
 export async function findEntry(script: string): Promise<string> {
   const entry = resolveEntry(script);
   if (entry === undefined || script === "") return script;
   if (ecosystemName.test(basename(entry))) {
-    const message = `Expected the file of an app, got the configuration ${entry}`;
+    const message = `Expected an app's entry point, got the config file ${entry}`;
     throw new KronError("KRON_OPTION_INVALID", message, { hint: await ecosystemHint(entry) });
   }
   if (otherLanguage.test(entry)) {
-    const hint = "Only Node apps are supervised. To run another program at set times, use kron timer add";
-    throw new KronError("KRON_OPTION_INVALID", `Expected the file of a Node app, got ${entry}`, { hint });
+    const hint = "Kron only supervises Node.js apps. To run another program on a schedule, use kron timer add";
+    throw new KronError("KRON_OPTION_INVALID", `Expected a Node.js app, got ${entry}`, { hint });
   }
   return entry;
 }
@@ -221,13 +224,13 @@ export function checkIsFile(path: string): void {
   if (found?.isFile() === true) return;
   const { scripts } = manifestIn(found === undefined ? "." : path) ?? {};
   const other = isPlainObject(scripts) && "start" in scripts ? ", or kron supervise npm start" : "";
-  const message = `Expected the app to be a file, ${path} is ${found ? "a folder without a main file" : "not there"}`;
+  const message = found ? `Cannot find an entry point in the directory ${path}` : `App not found: ${path}`;
   throw new KronError("KRON_OPTION_INVALID", message, {
-    hint: `Name the file that starts it: kron supervise server.js${other}`,
+    hint: `Pass the app's entry point: kron supervise server.js${other}`,
   });
 }
 
-/** Lines about what would go wrong without an error. `words` is the command line. */
+/** Returns warnings about setups that would misbehave silently. `words` is the command line. */
 export function habitNotes(
   app: Pick<SuperviseSettings, "script" | "args" | "instances">,
   words: readonly string[],
@@ -238,38 +241,37 @@ export function habitNotes(
   const notes: string[] = [];
   if (app.instances > 1 && used.some((name) => name.endsWith("socket.io")))
     notes.push(
-      'socket.io: instances have no sticky sessions; connect with transports: ["websocket"], or use one instance',
+      'socket.io: sticky sessions aren\'t supported; connect with transports: ["websocket"], or run a single instance',
     );
   const timers = timerPackages.find((name) => used.includes(name));
   if (timers !== undefined) {
-    const each = app.instances > 1 ? "in each instance, and " : "";
+    const each = app.instances > 1 ? "in every instance, and " : "";
     notes.push(
-      `${timers}: its timers run ${each}in the old and the new process during a reload; those of kron.schedule() run once`,
+      `${timers}: its timers fire ${each}in both the old and new processes during a reload; use kron.schedule() to run them only once`,
     );
   }
   const watched = words.includes("--watch") ? words[words.indexOf("--watch") + 1] : undefined;
   if (watched !== undefined && app.args.length > 0 && statsOf(watched)?.isDirectory() === true)
-    notes.push(`--watch takes no path; to watch ${watched}, write --watch-path ${shellWord(watched)}`);
+    notes.push(`--watch doesn't take a path; to watch ${watched}, use --watch-path ${shellWord(watched)}`);
   return notes;
 }
 
-/** The commands for the apps of an ecosystem file. */
+/** Suggests the equivalent `kron supervise` command for each app in an ecosystem file. */
 async function ecosystemHint(path: string): Promise<string> {
   const more = "see docs/migrate/pm2.md";
-  // A file that cannot be loaded gets the general hint.
+  // If the file can't be loaded, fall back to the generic hint.
   const loaded = await loadConfigFile({ path, directory: process.cwd(), clock: systemClock() }).catch(() => undefined);
   const apps = [Object(loaded?.exported).apps ?? loaded?.exported]
     .flat()
     .filter((app): app is Fields => isPlainObject(app) && typeof app.script === "string");
-  if (apps.length === 0)
-    return `Name the file that starts the app: kron supervise server.js; for the options of pm2 ${more}`;
+  if (apps.length === 0) return `Pass the app's entry point: kron supervise server.js; for pm2's options, ${more}`;
   const nodeApps = apps.filter((app) => isNodeApp(app, dirname(path)));
   const commands = nodeApps.map((app) => `\`${commandOf(app, dirname(path), apps.length > 1)}\``);
   const others = [...new Set(nodeApps.flatMap(Object.keys))].filter((name) => !translated.includes(name));
   const unsupported = apps.filter((app) => !nodeApps.includes(app)).map(({ name, script }) => name ?? script);
   return [
-    commands.length > 0 && `Write ${commands.join(" and ")}`,
-    others.length > 0 && `for ${others.join(", ")} ${more}`,
+    commands.length > 0 && `Use ${commands.join(" and ")}`,
+    others.length > 0 && `for ${others.join(", ")}, ${more}`,
     unsupported.length > 0 &&
       `Kron only supervises Node.js apps, so use another process manager for ${unsupported.join(", ")}`,
   ]
@@ -297,7 +299,7 @@ function listOf(value: unknown): string[] {
 
 const each = (option: string, value: unknown): string[] => listOf(value).flatMap((one) => [option, one]);
 
-/** The options of Kron for each field of an app. */
+/** Translates each field of a pm2 app to Kron's flags. */
 const optionsOf: Readonly<Record<string, (value: unknown, app: Fields) => readonly string[]>> = {
   instances: (value) => ["-i", String(value)],
   watch: (value) => (value === false ? [] : each("--watch-path", value === true ? "." : value)),
@@ -331,7 +333,7 @@ function manifestIn(folder: string): Fields | undefined {
   try {
     return Object(JSON.parse(readFileSync(join(folder, "package.json"), "utf8")));
   } catch {
-    // There is none, or Node will say what is wrong with it.
+    // It's missing or invalid. If that matters, Node.js will report it.
     return undefined;
   }
 }
@@ -340,7 +342,7 @@ function statsOf(path: string): Stats | undefined {
   try {
     return statSync(path);
   } catch {
-    // A part of the path is missing, or is a file.
+    // Part of the path doesn't exist or isn't a directory.
     return undefined;
   }
 }

@@ -1,4 +1,4 @@
-/** The data source of the live view: a runtime over its socket, or the files. All strings are safe to show. */
+/** The terminal dashboard's data source. Every string that it returns is safe to print. */
 
 import type { OperationClient } from "../../../src/admin/offline-client.ts";
 import { ask, askTimer } from "../../../src/api/contract/call-operation.ts";
@@ -55,14 +55,14 @@ import { type DisplayZone, localTime } from "../../format/times.ts";
 const nextRuns = 10;
 const historyEntries = 50;
 const compactMsMax = 3_600_000;
-/** The most events on the way and in the queue of the runtime, which drops the rest. So the view shows recent ones. */
+/** The most events that can be in flight, or queued in the runtime. The rest are dropped, which keeps the view current. */
 const eventsAhead = 64;
 
-/** A runtime over its socket, or the files if there is none. */
+/** Reads from a runtime over its socket, or from the stored data if none is running. */
 export class LiveSource implements Source {
   readonly #client: OperationClient;
   readonly #asks: Asks;
-  /** Shown in place of the temporary directory of its owner. */
+  /** The redacted store URL, shown instead of the leader's temporary directory. */
   readonly #store: string | undefined;
 
   constructor(client: OperationClient, { dataDir, store }: CommandContext, zone: DisplayZone) {
@@ -95,7 +95,7 @@ export class LiveSource implements Source {
       }
       case "timer.retry": {
         const { runId } = await client.call(action.kind, { id: action.timerId, by: userName() });
-        return `${printable(action.timerId)}: retries ${runId}`;
+        return `${printable(action.timerId)}: retrying ${runId}`;
       }
       case "selection.change": {
         const { kind, input } = action;
@@ -113,7 +113,7 @@ export class LiveSource implements Source {
         return compactText(await client.call(action.kind, null, { deadlineMs: compactMsMax }));
       case "supervisor.reload":
         await client.call(action.kind, null, { deadlineMs: 0 });
-        return "The app is reloaded";
+        return "App reloaded";
       default: {
         const { changed } = await client.call(action.kind, { id: action.timerId });
         return `${printable(action.timerId)}: ${operations[action.kind].messages[changed ? 0 : 1]}`;
@@ -122,7 +122,7 @@ export class LiveSource implements Source {
   }
 
   onClose(listener: (why: string) => void): void {
-    this.#client.onClose((error) => listener(printable(error?.message ?? "It has closed the connection")));
+    this.#client.onClose((error) => listener(printable(error?.message ?? "Kron closed the connection")));
   }
 
   close(): Promise<void> {
@@ -130,7 +130,7 @@ export class LiveSource implements Source {
   }
 }
 
-/** The requests for each kind of data. */
+/** A fetch function for each kind of data. */
 type Asks = {
   readonly [Name in DataName]: (query: Query<Name>, signal: AbortSignal) => Promise<Answer<Name>>;
 };
@@ -218,7 +218,7 @@ function asksOf(client: OperationClient, dataDir: string | undefined, zone: Disp
   };
 }
 
-/** Only the oldest runs are shown, as there may be very many. */
+/** There can be very many unfinished runs, so we only show the oldest. */
 const runsMax = 500;
 
 const foundMax = 200;
@@ -234,12 +234,12 @@ function foundFacts(item: SearchItem, zone: DisplayZone): FoundFacts {
   };
 }
 
-/** The live view names a timer by its id in the log. */
+/** The dashboard identifies timers by their tenant-qualified ID. */
 function withTenant(run: RunView): RunView {
   return { ...run, timerId: lookupId(run.tenant, run.timerId) ?? "" };
 }
 
-/** After a dry run, the question for exactly the timers that it has found. Otherwise the result. */
+/** After a dry run, returns a confirmation prompt for exactly the timers that it matched. Otherwise, describes the result. */
 function selectionOutcome(input: InputOf<"selection.change">, result: OutputOf<"selection.change">): string | Question {
   const ids = result.timers.filter(({ changed }) => changed).map(({ timerId }) => timerId);
   if (!result.isDryRun || ids.length === 0) return selectionText(result);
@@ -249,15 +249,15 @@ function selectionOutcome(input: InputOf<"selection.change">, result: OutputOf<"
   return { question: `${verb} ${timersText(ids.length)} (${first})?`, action };
 }
 
-/** After a dry run, the question with its counts. Otherwise the result. */
+/** After a dry run, returns a confirmation prompt with its counts. Otherwise, describes the result. */
 function pauseOutcome(
   { kind, input }: Extract<Action, { readonly kind: "all.pause" | "all.resume" }>,
   { changed, timerCount, passedCount, runCount, missedCount }: OutputOf<"all.pause">,
 ): string | Question {
   const isPause = kind === "all.pause";
-  if (!isPause && !changed) return "There is no pause of everything";
-  const due = `${counted(passedCount, "due time")}: ${runCount} to run ${isPause ? "afterwards" : "now"}, ${missedCount} missed`;
-  if (input.dryRun !== true) return isPause ? "Everything is paused" : `Everything is resumed. ${due}`;
+  if (!isPause && !changed) return "No global pause is in effect";
+  const due = `${counted(passedCount, "occurrence")} ${isPause ? "will come" : "came"} due: ${runCount} to run ${isPause ? "afterward" : "now"}, ${missedCount} missed`;
+  if (input.dryRun !== true) return isPause ? "Paused all timers and jobs" : `Resumed all timers and jobs. ${due}`;
   const question = `${isPause ? "Pause" : "Resume"} ${timersText(timerCount)}? ${due}.`;
   return { question, action: { kind, input: { ...input, dryRun: false } } };
 }
@@ -269,7 +269,7 @@ function compactText({ before, after }: OutputOf<"journal.compact">): string {
 
 const linesMax = 40;
 
-/** Undefined if there is no output, or it cannot be read. */
+/** Returns the tail of the timer's latest output, or undefined if there is none or it's unreadable. */
 function lastOutput(dataDir: string, timerId: string): OutputFacts | undefined {
   try {
     const [newest] = listRunLogs(dataDir, timerId);
@@ -277,14 +277,14 @@ function lastOutput(dataDir: string, timerId: string): OutputFacts | undefined {
     const lines = lastLinesOf(newest.path, linesMax).filter((line) => line !== "");
     return { runId: newest.runId, lines: lines.map((line) => printable(line.replaceAll("\t", "  "))) };
   } catch {
-    // The directory may belong to another user. The rest can still be shown.
+    // The directory may belong to another user. We can still show everything else.
     return undefined;
   }
 }
 
 const noteLengthMax = 200;
 
-/** The figures, with the memory of each process, which is looked up here: it costs the runtime nothing. */
+/** Adds each process's memory use to the stats. We look it up here to keep that cost out of the runtime. */
 async function statsFacts(stats: RuntimeStats, store: string | undefined): Promise<RuntimeStats> {
   const { status } = stats;
   const texts = { dataDir: printable(store ?? status.dataDir), version: printable(status.version) };
@@ -309,7 +309,7 @@ function failureFacts(row: TableTimer, zone: DisplayZone): FailureFacts {
   return { timer: timerFacts(row, zone), atMs: failedAtMs, error, lines: errorLines(lastError) };
 }
 
-/** All that is known of an error: its stack, or name and message where it has none, then its code and details. */
+/** Formats an error's stack (or its name and message, if it has none), then its code and details. */
 function errorLines(error: ErrorInfo | undefined): string[] {
   if (error === undefined) return [];
   const { name, message, stack = `${name}: ${message}`, code, details = {} } = error;
@@ -321,7 +321,7 @@ function errorLines(error: ErrorInfo | undefined): string[] {
     .map(printable);
 }
 
-/** What there is to say about a timer besides its state. */
+/** The labeled lines on a timer's detail view. */
 function definitionLines(
   { definition, anchorMs, timer }: TimerRow,
   zone: DisplayZone,
@@ -329,13 +329,16 @@ function definitionLines(
   const { payload, lastError } = timer;
   const counts = [
     ...[`${timer.succeededCount} succeeded`, `${timer.deadCount} dead`, `${timer.missedCount} missed`],
-    ...[`${timer.skippedCount} skipped`, `${timer.retriesIn7Days} retries in 7 days`],
+    ...[
+      `${timer.skippedCount} skipped`,
+      `${timer.retriesIn7Days} ${timer.retriesIn7Days === 1 ? "retry" : "retries"} in 7 days`,
+    ],
   ];
   return [
     ["schedule", scheduleText(definition, anchorMs, zone)],
-    ["executes", targetText(definition.target) ?? "a callback of the application"],
+    ["target", targetText(definition.target) ?? "app callback"],
     ...(timer.tags.length === 0 ? [] : [["tags", printable(timer.tags.join(", "))] as const]),
-    ["so far", counts.join(", ")],
+    ["totals", counts.join(", ")],
     ...(lastError === undefined ? [] : [["last error", errorHead(lastError, noteLengthMax)] as const]),
     ...policyText(definition)
       .split("; ")
@@ -346,7 +349,6 @@ function definitionLines(
   ];
 }
 
-/** An entry of the history. */
 function historyFacts(entry: HistoryEntry): HistoryFacts {
   const { outcome, isManual, finishedAtMs, durationMs, attempts, count, failures } = entry;
   return {
@@ -374,10 +376,9 @@ function noteOf({ outcome, reason, failures, result, resultNote }: HistoryEntry)
   return resultNote === undefined ? "" : printable(resultNote);
 }
 
-/** Something that happened. */
 function eventFacts(item: EventOrGap): EventFacts {
   if (item.kind === "dropped") {
-    const text = `${item.count} more came too fast to be shown`;
+    const text = `${counted(item.count, "event")} arrived too fast to display`;
     return { type: "DROPPED", atMs: undefined, timerId: undefined, runId: undefined, text };
   }
   const members = isPlainObject(item.event) ? item.event : {};
@@ -387,7 +388,7 @@ function eventFacts(item: EventOrGap): EventFacts {
     atMs: typeof atMs === "number" ? atMs : undefined,
     timerId: typeof timerId === "string" ? timerId : undefined,
     runId: typeof runId === "string" ? runId : undefined,
-    // Which run it is stands in a column of its own.
+    // The run ID has its own column.
     text: eventDetail({ ...members, runId: undefined }),
     ...(item.type === "PROGRESS" && typeof fraction === "number" && { fraction }),
   };

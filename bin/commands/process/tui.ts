@@ -1,4 +1,4 @@
-/** `kron top` and `kron cluster`: the live view of a runtime. It always restores the terminal. */
+/** `kron tui` and `kron cluster`: the terminal dashboard. It restores the terminal however it exits. */
 
 import { existsSync } from "node:fs";
 import { setPriority } from "node:os";
@@ -14,41 +14,41 @@ import { displayZone } from "../../format/times.ts";
 import { LiveSource } from "./tui-source.ts";
 
 const signals = ["SIGINT", "SIGTERM", "SIGHUP"] as const;
-/** On a busy machine, the runtime should come before the live view: nice(2). */
+/** On a busy machine, the runtime should get the CPU before the dashboard does. See nice(2). */
 const niceness = 10;
 
 /**
- * Shows the runtime until the user quits, or its files while there is none. Exits with 4 if there are no files either. With `view`
- * `cluster`, exits with 4 if there is no runtime, and with 1 if it belongs to no cluster.
+ * Runs the dashboard until the user quits, showing stored data while no runtime is running. Exits with 4 if there is no stored data either.
+ * The `cluster` view needs a runtime (exit code 4) that is part of a cluster (exit code 1).
  */
 export async function tui(context: CommandContext, view: ViewName | undefined): Promise<ExitCodeValue> {
   const { stdin, stdout, env } = process;
   if (!stdin.isTTY || !stdout.isTTY || env.TERM === "dumb") {
     const others =
-      view === "cluster" ? "`kron server nodes`" : "`kron runtime status`, `kron timer list` or `kron events -f`";
+      view === "cluster" ? "`kron server nodes`" : "`kron runtime status`, `kron timer list`, or `kron events -f`";
     if (!stdin.isTTY || !stdout.isTTY) {
       throw new CommandError(ExitCode.USAGE, "This command needs a terminal", `In a script, use ${others}`);
     }
     throw new CommandError(
       ExitCode.USAGE,
-      "Expected a terminal that can move its cursor, got TERM=dumb",
-      `Use ${others}`,
+      "This command needs a terminal with cursor movement, but TERM=dumb",
+      `Use ${others} instead`,
     );
   }
   if (context.output.options.isJson) {
-    throw new CommandError(ExitCode.USAGE, "This command is for terminals, and has no --json");
+    throw new CommandError(ExitCode.USAGE, "This command is interactive and doesn't support --json");
   }
   const { dataDir, store } = context;
   const zone = displayZone(context);
-  // Fails if the runtime belongs to no cluster.
+  // Fail early if the runtime isn't part of a cluster.
   if (view === "cluster") await withConnection(context, "runtime", ({ client }) => client.call("cluster.status"));
   const reconnect = async (): Promise<LiveSource> =>
     new LiveSource((await connect(context, "runtime")).client, context, zone);
   const hasData = store !== undefined || existsSync(dataDir);
   if (!hasData && context.isOffline)
-    throw new CommandError(ExitCode.UNREACHABLE, `There is no data directory at ${dataDir}`);
+    throw new CommandError(ExitCode.UNREACHABLE, `Data directory not found: ${dataDir}`);
   const { client, via } = await connect(context, hasData ? "read" : "runtime");
-  // The view reads the files again later. A line of progress would then be drawn over it.
+  // The dashboard rereads the files periodically, and a progress bar would draw over it.
   context.output.progress.end();
   yieldToOthers();
   const clock = systemClock();
@@ -67,17 +67,17 @@ function yieldToOthers(): void {
   try {
     setPriority(niceness);
   } catch {
-    // Some sandboxes forbid this. The view works anyway.
+    // Some sandboxes forbid this, and it's only an optimization.
   }
 }
 
-/** Restores the terminal after a signal, and then ends the process as the signal would have done. */
+/** On a signal, restores the terminal and then re-raises the signal. */
 function endedBySignal(app: Tui): { close(): void } {
   const listeners = signals.map((signal) => {
     const listener = (): void => {
       app.stop();
       close();
-      // Windows cannot send SIGHUP.
+      // Windows can't send SIGHUP.
       process.kill(process.pid, process.platform === "win32" ? "SIGTERM" : signal);
     };
     process.once(signal, listener);
@@ -89,7 +89,7 @@ function endedBySignal(app: Tui): { close(): void } {
   return { close };
 }
 
-/** Does what Ctrl-Z does, which the terminal does not do in raw mode; `fg` continues. */
+/** Implements Ctrl-Z, which the terminal doesn't handle in raw mode. Resolves when the process is resumed. */
 function suspendProcess(): Promise<void> {
   return new Promise((resolve) => {
     process.once("SIGCONT", resolve);

@@ -1,4 +1,4 @@
-/** `kron ui`: the dashboard on 127.0.0.1. It asks the runtime of the directory or store, and the files while there is none. */
+/** `kron ui`: serves the web dashboard on 127.0.0.1. It queries the runtime, or the stored data while none is running. */
 
 import { spawn } from "node:child_process";
 import { existsSync, mkdtempSync, readdirSync, rmSync, statSync, writeFileSync } from "node:fs";
@@ -16,10 +16,11 @@ import { type CommandContext, type Options, readCount } from "../../context.ts";
 import { CommandError, ExitCode } from "../../exit-codes.ts";
 import { printable } from "../../format/printable.ts";
 
-/** Serves the dashboard until a signal comes. Exits with 3 if there is neither a runtime nor its files. */
+/** Serves the dashboard until SIGINT or SIGTERM. Exits with 3 if there is neither a runtime nor stored data. */
 export async function ui(context: CommandContext, options: Options<"port", "allowChanges" | "open">): Promise<void> {
   const { output, dataDir, store } = context;
-  if (output.options.isJson) throw new CommandError(ExitCode.USAGE, "This command is for people, and has no --json");
+  if (output.options.isJson)
+    throw new CommandError(ExitCode.USAGE, "This command is interactive and doesn't support --json");
   const port = readCount(options.port, "--port", 0, 0, 65_535);
   const canChange = options.allowChanges === true;
   const sources = new Sources(context);
@@ -43,13 +44,13 @@ export async function ui(context: CommandContext, options: Options<"port", "allo
       ask: (name, input, signal) => sources.ask(name, input, signal),
       onLink(link) {
         removeRedirect?.();
-        show(link, "For another browser");
+        show(link, "Link for another browser");
       },
     });
     const stopped = new Promise((resolve) => process.once("SIGINT", resolve).once("SIGTERM", resolve));
-    show(server.link, "The dashboard");
-    const role = canChange ? "" : " It is for reading; --allow-changes adds the buttons.";
-    output.message(`Each link works once.${role} Ctrl-C ends it.`);
+    show(server.link, "Dashboard");
+    const role = canChange ? "" : " Read-only. Use --allow-changes to enable actions.";
+    output.message(`Each link works once.${role} Press Ctrl-C to stop.`);
     if (options.open !== false && process.stdout.isTTY) removeRedirect = openBrowser(server.link);
     await stopped;
     await server.close();
@@ -87,18 +88,21 @@ function openBrowser(link: string): (() => void) | undefined {
   }
 }
 
-/** A connection to a runtime, or its files as they were read. */
+/** A connection to a runtime, or a point-in-time view of the stored data. */
 interface Source {
   readonly client: OperationClient;
-  /** When it must be opened again, by `performance.now()`. */
+  /** When to reopen it, on the `performance.now()` clock. */
   staleAtMs: number;
-  /** Whether the files are as they were when they were read. */
+  /** Whether the files are unchanged since they were read. */
   isCurrent(): boolean;
   readonly calls: Set<Promise<unknown>>;
   close(): Promise<void>;
 }
 
-/** Files that have changed are read again after this time, or after 20 times as long as the reading took. That also finds a runtime that has started. */
+/**
+ * Changed files are reread after this long, or after 20 times the duration of the last read if that's longer. Reopening also detects a
+ * runtime that has since started.
+ */
 const filesMsMin = 2_000;
 
 /** Keeps one source open, and replaces it when it goes stale. */
@@ -137,7 +141,7 @@ class Sources {
     const known = this.#opening;
     const source = await known?.catch(() => undefined);
     if (source !== undefined && (performance.now() < source.staleAtMs || source.isCurrent())) return source;
-    // Another call may have opened it again meanwhile.
+    // Another call may have reopened it while we were waiting.
     const latest = this.#opening;
     if (latest !== undefined && latest !== known) return latest;
     this.#opening = (async () => {
@@ -165,7 +169,7 @@ async function openSource(context: CommandContext): Promise<Source> {
   return source;
 }
 
-/** Differs after each change of the files in a directory. */
+/** Returns a string that changes whenever a file in the directory does. */
 function filesText(dataDir: string): string {
   const names = existsSync(dataDir) ? readdirSync(dataDir) : [];
   return names.map((name) => `${name} ${statSync(join(dataDir, name), { throwIfNoEntry: false })?.mtimeMs}`).join();

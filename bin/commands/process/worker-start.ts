@@ -1,4 +1,4 @@
-/** `kron worker start`: a worker as a process of the command line, from its signals to its exit code. */
+/** `kron worker start`: runs a worker in the foreground, handling its signals and exit code. */
 
 import { readFileSync } from "node:fs";
 import { join, resolve } from "node:path";
@@ -29,7 +29,7 @@ type WorkerStartOptions = ServerOptions &
   Options<"concurrency" | "id" | "lease" | "drain" | "tlsCa" | "tlsCert" | "tlsKey" | "logLevel">;
 type ServerOptions = Options<"tokenFile"> & { readonly server?: readonly string[] };
 
-/** Runs until it is stopped. */
+/** Runs the worker until it's stopped. */
 export async function workerStart(
   context: CommandContext,
   path: string,
@@ -57,20 +57,20 @@ export async function workerStart(
   let stopped: Promise<void> = Promise.resolve();
   const silence = listenToCommandSignals({
     stop: (signal) => {
-      logger.info({ signal, drainMs }, "The worker stops; running attempts may finish");
-      notifier.stopping("Stopping: waiting for runs");
+      logger.info({ signal, drainMs }, "Shutting down; waiting for active runs to finish");
+      notifier.stopping("Stopping: waiting for active runs");
       stopped = worker.shutdown({ drain: drainMs });
-      // The caller that waits for the end gets the error.
+      // The `await` below handles the error.
       stopped.catch(() => undefined);
     },
   });
   try {
-    logger.info({ id: worker.id, server, tasks: [...tasks.keys()] }, "The worker begins");
-    notifier.ready(`Working for ${server.join(", ")}`);
+    logger.info({ id: worker.id, server, tasks: [...tasks.keys()] }, "Worker started");
+    notifier.ready(`Processing jobs from ${server.join(", ")}`);
     notifier.watch(() => true);
     await worker.run();
     await stopped;
-    logger.info({}, "The worker has stopped");
+    logger.info({}, "Worker stopped");
     return ExitCode.OK;
   } catch (error) {
     if (!isKronError(error, "KRON_SHUTDOWN_TIMEOUT")) throw error;
@@ -82,7 +82,7 @@ export async function workerStart(
   }
 }
 
-/** The server has the history of runs. This logs their results for the user of this process. */
+/** Wraps a handler to log each attempt's outcome locally. The run history itself is on the server. */
 function logged(task: Callback, logger: Logger): Callback {
   return async (context) => {
     const { timerId, runId, attempt } = context;
@@ -102,16 +102,18 @@ function tlsOf({ tlsCa, tlsCert, tlsKey }: WorkerStartOptions) {
   return { ca: read(tlsCa), cert: read(tlsCert), key: read(tlsKey) };
 }
 
-/** A token file is read again after this time, as tokens are replaced before they expire. */
+/** How often the token file is reread, so that tokens can be rotated before they expire. */
 const tokenAgeMsMax = 5_000;
 
 interface WorkerServer {
   readonly server: readonly string[];
-  /** Undefined if there is none. */
   readonly token: string | (() => string) | undefined;
 }
 
-/** The server of `options`, `KRON_SERVER`, or the one in `dataDir`. Throws a `CommandError` if there is none. */
+/**
+ * Resolves the server and token from the flags, the environment, or a server running in `dataDir`. Throws a `CommandError` if there is no
+ * server.
+ */
 function findServer(
   options: ServerOptions,
   environment: Readonly<Record<string, string | undefined>>,
@@ -122,8 +124,8 @@ function findServer(
   const given = options.server ?? servers.split(/[\s,]+/).filter((address) => address !== "");
   const found = given.length > 0 ? undefined : readWords(join(dataDir, httpFileName));
   if (given.length === 0 && found === undefined) {
-    const hint = "Name it with --server https://kron.example.org:7379, or start one here with `kron server start`";
-    throw new CommandError(ExitCode.UNREACHABLE, `Expected the address of a server, as none runs for ${dataDir}`, hint);
+    const hint = "Pass --server https://kron.example.org:7379, or start one here with `kron server start`";
+    throw new CommandError(ExitCode.UNREACHABLE, `No server is running in ${dataDir}`, hint);
   }
   const file = options.tokenFile;
   const own = found === undefined ? undefined : readWords(join(dataDir, clusterTokenName));
@@ -133,15 +135,14 @@ function findServer(
   };
 }
 
-/** The token in a file, which is read again regularly. */
+/** Returns a function that reads the token from a file, caching it for `tokenAgeMsMax`. */
 function tokenIn(path: string, clock: Clock): () => string {
   let token = "";
   let readAtMs = Number.NEGATIVE_INFINITY;
   return () => {
     if (clock.monotonicMs() - readAtMs < tokenAgeMsMax) return token;
     const found = readWords(path);
-    if (found === undefined)
-      throw new KronError("KRON_TOKEN_INVALID", `Expected a token in ${path}, but the file is empty`);
+    if (found === undefined) throw new KronError("KRON_TOKEN_INVALID", `Token file ${path} is empty or missing`);
     token = found;
     readAtMs = clock.monotonicMs();
     return token;
@@ -157,7 +158,7 @@ function readWords(path: string): string | undefined {
   }
 }
 
-/** The value of a flag, else of its variable, with the name of the one that counts. */
+/** Returns a flag's value or else its environment variable's, along with the name of the one that was used. */
 function flagOrVariable(
   text: string | undefined,
   flag: string,
@@ -167,7 +168,7 @@ function flagOrVariable(
   return text === undefined ? [process.env[variable] || otherwise, variable] : [text, flag];
 }
 
-const hint = 'Write export default { "send-mail": async ({ payload, signal }) => { … } }';
+const hint = 'For example: export default { "send-mail": async ({ payload, signal }) => { … } }';
 
 /** Loads the module at `path` and returns its tasks. Rejects with `KRON_MODULE_UNUSABLE`. */
 export async function loadTasks(path: string): Promise<ReadonlyMap<string, Callback>> {
@@ -176,18 +177,18 @@ export async function loadTasks(path: string): Promise<ReadonlyMap<string, Callb
   } catch (cause) {
     if (cause instanceof KronError) throw cause;
     const why = messageOf(cause);
-    throw new KronError("KRON_MODULE_UNUSABLE", `Expected the module ${path} to load, but: ${why}`, { cause, hint });
+    throw new KronError("KRON_MODULE_UNUSABLE", `Cannot load ${path}: ${why}`, { cause, hint });
   }
 }
 
 /**
- * The tasks among the exports of a module: the members of an object that it exports by default, and each function that it exports under a
- * name. Throws `KRON_MODULE_UNUSABLE` when there are none, or something else is among them.
+ * Collects a module's tasks: the properties of its default export, plus its named function exports. Throws `KRON_MODULE_UNUSABLE` if there
+ * are none, or if the default export isn't an object of functions.
  */
 export function tasksOf(exports: object, path: string): ReadonlyMap<string, Callback> {
   const { default: main, ...named } = exports as Readonly<Record<string, unknown>>;
   const tasks = new Map<string, Callback>();
-  // A CommonJS module always has an object as default export.
+  // A CommonJS module's `module.exports` arrives as the default export.
   if (main !== undefined && !isPlainObject(main)) {
     throw unusable(path, `its default export is ${describe(main)}, not an object of functions`);
   }
@@ -196,13 +197,13 @@ export function tasksOf(exports: object, path: string): ReadonlyMap<string, Call
     tasks.set(name, task as Callback);
   }
   for (const [name, task] of Object.entries(named)) {
-    // Other exports, for tests for instance, are ignored.
+    // Ignore named exports that aren't functions.
     if (typeof task === "function" && name !== "module.exports") tasks.set(name, task as Callback);
   }
-  if (tasks.size === 0) throw unusable(path, "it exports no function");
+  if (tasks.size === 0) throw unusable(path, "it exports no functions");
   return tasks;
 }
 
 function unusable(path: string, why: string): KronError {
-  return new KronError("KRON_MODULE_UNUSABLE", `Expected ${path} to export tasks: ${why}`, { hint });
+  return new KronError("KRON_MODULE_UNUSABLE", `Cannot load tasks from ${path}: ${why}`, { hint });
 }

@@ -1,4 +1,4 @@
-/** `kron audit verify`, `tail` and `query`: read the audit log of a server from its files, and check each record by the chain of hashes. */
+/** `kron audit verify`, `tail` and `query`. They read a server's audit log from disk, checking each record against the hash chain. */
 
 import { join } from "node:path";
 import { checkDirectory } from "../../../src/admin/presence.ts";
@@ -25,7 +25,7 @@ import { readMoment } from "../../format/times.ts";
 
 const pollMs = 500;
 
-/** Checks that the log is unchanged, and prints its gaps. Rejects with `KRON_AUDIT_TAMPERED`. */
+/** Verifies the hash chain and prints any gaps. Rejects with `KRON_AUDIT_TAMPERED`. */
 export async function auditVerify(context: CommandContext, options: Options<"known">): Promise<void> {
   const { dataDir, output, progress } = context;
   checkDirectory(dataDir);
@@ -38,34 +38,34 @@ export async function auditVerify(context: CommandContext, options: Options<"kno
   const last = { lastSeq: end?.seq ?? 0, lastHash: end?.hash ?? null };
   answer(context, { records, firstSeq, expiredSeq, ...last, unfinishedBytes, gaps, isBehind }, () => {
     output.line(`Audit chain verified: ${records} records OK`);
-    for (const { seq, ts, reason } of gaps) output.line(printable(`gap: record ${seq} of ${ts} says: ${reason}`));
-    if (isBehind) output.line(`gap: the disk has refused the records after record ${last.lastSeq}`);
+    for (const { seq, ts, reason } of gaps) output.line(printable(`gap: record ${seq} at ${ts}: ${reason}`));
+    if (isBehind) output.line(`gap: the records after ${last.lastSeq} couldn't be written to disk`);
     const isExpired = firstSeq <= expiredSeq + 1;
-    const why = isExpired
-      ? "older ones were removed, to keep the size of --audit-size"
-      : "the earlier files are missing";
-    if (firstSeq > 1) output.message(`note: it begins with record ${firstSeq}; ${why}`);
+    const why = isExpired ? "older records were removed to stay within --audit-size" : "the earlier files are missing";
+    if (firstSeq > 1) output.message(`note: the log starts at record ${firstSeq}; ${why}`);
     if (unfinishedBytes > 0) {
       const cut = counted(unfinishedBytes, "byte");
-      output.message(`note: ${cut} of an unfinished write follow; the next start moves them to another file`);
+      output.message(
+        `note: the log ends with a torn write (${cut}), which the next start will move to a separate file`,
+      );
     }
   });
 }
 
 /** A missing log must not pass for an intact one: it may have been deleted, or the directory may be the wrong one. */
 function noAuditLog(dataDir: string): CommandError {
-  const hint = "A server writes one from its first request on. Check --data-dir, or find out who deleted the log";
-  return new CommandError(ExitCode.NOT_FOUND, `There is no audit log in ${printable(dataDir)}`, hint);
+  const hint = "A server creates one on its first request. Check --data-dir, or find out who deleted the log";
+  return new CommandError(ExitCode.NOT_FOUND, `No audit log found in ${printable(dataDir)}`, hint);
 }
 
 function readKnown(text: string): ChainEnd {
   const [, seq, hash] = /^(\d{1,15}):([0-9a-f]{64})$/.exec(text) ?? [];
   if (seq !== undefined && hash !== undefined) return { seq: Number(seq), hash };
   const got = shortened(text, 100);
-  throw new CommandError(ExitCode.USAGE, `Expected --known to be a number and a hash, such as 4711:9f86…, got ${got}`);
+  throw new CommandError(ExitCode.USAGE, `Expected --known to be <seq>:<hash>, such as 4711:9f86…, got ${got}`);
 }
 
-/** Prints the records that match. Rejects with `KRON_AUDIT_TAMPERED`, after printing the records before the fault. */
+/** Prints the matching records. If the chain is broken, prints the records before the break, then rejects with `KRON_AUDIT_TAMPERED`. */
 export async function auditQuery(
   context: CommandContext,
   { actor, action, since, before, to }: Options<"actor" | "action" | "since" | "before" | "to">,
@@ -74,7 +74,7 @@ export async function auditQuery(
   checkDirectory(dataDir);
   const sinceMs = since === undefined ? Number.NEGATIVE_INFINITY : readMoment(since, "--since", context);
   let beforeMs = before === undefined ? Number.POSITIVE_INFINITY : readMoment(before, "--before", context);
-  // `--to` of Kron for Python includes the instant or day.
+  // `--to` comes from Kron for Python, where the bound is inclusive.
   if (to !== undefined) beforeMs = readMoment(to, "--to", context, true);
   const bytes = auditBytes(nodeDisk, dataDir);
   if (bytes === 0) throw noAuditLog(dataDir);
@@ -86,12 +86,12 @@ export async function auditQuery(
   }
 }
 
-/** Prints the last records and, unless `follow` is false, new ones until the process is stopped. Rejects with `KRON_AUDIT_TAMPERED`. */
+/** Prints the latest records, then follows new ones unless `follow` is false. Rejects with `KRON_AUDIT_TAMPERED`. */
 export async function auditTail(context: CommandContext, options: Options<"limit", "follow">): Promise<void> {
   const { dataDir, output } = context;
   checkDirectory(dataDir);
   const limit = readCount(options.limit, "--limit", 20, 0, 100_000);
-  // Reads at least the last record, as new ones must follow it.
+  // Always read the last record, since new records are verified against it.
   const there = besideWriter(() => [...readAudit(nodeDisk, dataDir, { last: Math.max(1, limit) })]);
   if (there.length === 0 && options.follow === false) throw noAuditLog(dataDir);
   for (const record of limit === 0 ? [] : there) printRecord(output, record);
@@ -107,11 +107,11 @@ export async function auditTail(context: CommandContext, options: Options<"limit
   }
 }
 
-/** The records after `seen`, also if new files have begun meanwhile. */
+/** Returns the records after `seen`, even if the log has been rotated since. */
 export function addedSince(disk: Disk, dataDir: string, seen: ChainEnd): AuditRecord[] {
   const added = readAdded(disk, dataDir, seen);
   const isGap = added[0] !== undefined && added[0].seq > seen.seq + 1;
-  // A file that began after the listing hides the records before it. The next read has them.
+  // A rotation during the read can hide some records. Reading again finds them.
   return isGap ? readAdded(disk, dataDir, seen) : added;
 }
 
@@ -126,7 +126,7 @@ function readAdded(disk: Disk, dataDir: string, seen: ChainEnd): AuditRecord[] {
   }
 }
 
-/** Prints a record as it is in the file; with `--json` or `--jsonl` with the version of the format. */
+/** Prints a record as it appears in the file. `--json` and `--jsonl` add the format version. */
 function printRecord(output: Output, record: AuditRecord): void {
   if (output.options.isJson) output.jsonLine({ version: jsonVersion, ...record });
   else output.line(printableJson(auditLine(record)));

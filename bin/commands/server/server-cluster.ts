@@ -1,7 +1,4 @@
-/**
- * `kron server status`, `nodes`, `transfer` and `leave`: commands about a server and its cluster. They use the socket, so no token is
- * needed.
- */
+/** `kron server status`, `nodes`, `transfer` and `leave`. They use the local socket, so they don't need a token. */
 
 import type { ClusterView, NodeView } from "../../../src/core/views/cluster-view.ts";
 import type { NodeStatus } from "../../../src/runtime/modes/server-node.ts";
@@ -14,12 +11,12 @@ import { printable } from "../../format/printable.ts";
 import { printLabelled, printTable } from "../../format/table.ts";
 import { displayZone, fullTime } from "../../format/times.ts";
 
-/** Prints the state of the server in the directory. Exits with 4 if there is none. */
+/** Prints the status of the server in the data directory. Exits with 4 if there is none. */
 export function serverStatus(context: CommandContext): Promise<void> {
   return withConnection(context, "runtime", async ({ client, status }) => {
     if (status.mode !== "server") {
-      const found = `Expected a server, but the directory is locked by process ${status.pid}, ${status.mode}`;
-      throw new CommandError(ExitCode.UNREACHABLE, found, "`kron runtime status` shows its state");
+      const found = `No server is running here: the data directory is in use by process ${status.pid} (${status.mode})`;
+      throw new CommandError(ExitCode.UNREACHABLE, found, "Use `kron runtime status` instead");
     }
     const server = (await client.call("server.status")) as NodeStatus;
     answer(context, { server }, () => printStatus(context, server));
@@ -46,7 +43,7 @@ function printStatus(context: CommandContext, status: NodeStatus): void {
   printNodes(output, cluster);
 }
 
-/** Prints the members of the cluster, and how many entries each lacks. */
+/** Prints the cluster's members and their replication lag, then any timers that a node would be unable to run. */
 export function serverNodes(context: CommandContext): Promise<void> {
   return withConnection(context, "runtime", async ({ client }) => {
     const { output } = context;
@@ -57,7 +54,7 @@ export function serverNodes(context: CommandContext): Promise<void> {
       for (const { nodeId, count, timers } of missing) {
         if (count === 0) continue;
         output.line();
-        output.line(`Node ${nodeId} could not run ${counted(count, "timer")}:`);
+        output.line(`Node ${nodeId} wouldn't be able to run ${counted(count, "timer")}:`);
         for (const { timerId, missing } of timers) output.line(`  ${printable(timerId)}: ${printable(missing)}`);
         if (count > timers.length) output.line(`  … and ${count - timers.length} more`);
       }
@@ -70,13 +67,13 @@ const healthTones = { ok: "good", behind: "warn", silent: "bad" } as const satis
   string
 >;
 
-/** Prints a line for each node. Facts that only the leader has are empty on other nodes. */
+/** Prints one row per node. Columns that only the leader knows are blank on followers. */
 function printNodes(output: CommandContext["output"], { nodeId, nodes }: ClusterView): void {
   const headings = ["NODE", "ROLE", "HEALTH", "TERM", "MATCH", "LAG", "CLOCK", "ADDRESS", "HTTP"];
   printTable(output, {
     columns: headings.map((heading) => ({ heading })),
     rows: nodes.map(({ id, role, health, term, match, lag, clockOffsetMs, address, http }) => [
-      id === nodeId ? `${id} (this one)` : String(id),
+      id === nodeId ? `${id} (this node)` : String(id),
       role,
       health === null ? "" : [health, healthTones[health]],
       ...[term, match, lag].map((count) => (count === null ? "" : String(count))),
@@ -87,22 +84,22 @@ function printNodes(output: CommandContext["output"], { nodeId, nodes }: Cluster
   });
 }
 
-/** Makes another node the leader: the given one, or the one with the most entries. */
+/** Transfers leadership to the given node, or to the most up-to-date one. */
 export function serverTransfer(context: CommandContext, node?: string): Promise<void> {
   const asked = node === undefined ? {} : { node: readNode(node) };
   return withConnection(context, "runtime", async ({ client }) => {
     const { leaderId: nodeId } = await client.call("cluster.transfer", asked);
-    answer(context, { nodeId }, () => context.output.line(`node ${nodeId} leads`));
+    answer(context, { nodeId }, () => context.output.line(`node ${nodeId} is now the leader`));
   });
 }
 
-/** Removes a node for good: the given one, or this one. */
+/** Permanently removes the given node, or this one, from the cluster. */
 export function serverLeave(context: CommandContext, node?: string): Promise<void> {
   const named = node === undefined ? undefined : readNode(node);
   return withConnection(context, "runtime", async ({ client }) => {
     const nodeId = named ?? (await client.call("cluster.status")).nodeId;
     await client.call("cluster.remove", { node: nodeId });
-    const text = `node ${nodeId} has left the cluster; it can join again only as a new node, with an empty directory`;
+    const text = `node ${nodeId} has left the cluster; it can only rejoin as a new node, with an empty data directory`;
     answer(context, { nodeId }, () => context.output.line(text));
   });
 }
@@ -110,6 +107,6 @@ export function serverLeave(context: CommandContext, node?: string): Promise<voi
 function readNode(text: string): number {
   const node = Number(text);
   if (Number.isSafeInteger(node) && node > 0) return node;
-  const message = `Expected the number of a node, got ${printable(text)}`;
-  throw new CommandError(ExitCode.USAGE, message, "`kron server nodes` lists them");
+  const message = `Expected a node number, got ${printable(text)}`;
+  throw new CommandError(ExitCode.USAGE, message, "Run `kron server nodes` to list the nodes");
 }

@@ -1,4 +1,4 @@
-/** `kron server start`: a server node as a process of the command line, from its signals to its exit code. */
+/** `kron server start`: runs a server node in the foreground, handling its signals and exit code. */
 
 import { EventEmitter } from "node:events";
 import { checkKronOptions, ofConfiguration } from "../../../src/config/kron-options.ts";
@@ -21,24 +21,24 @@ import { printable } from "../../format/printable.ts";
 import { listenToCommandSignals, logEvents, logShutdown, present, runtimeLogger } from "../../format/terminal.ts";
 import { displayZone } from "../../format/times.ts";
 
-/** Why a server ends: at a request, which may include the time for runs, or because it has failed. */
+/** Why a server is stopping: a request, which may override the drain timeout, or a failure. */
 type Ending = { readonly by: string; readonly drainMs?: number } | "failed";
 
-/** A server between two openings of its directory. */
+/** One incarnation of the server, from opening its data directory to closing it. */
 interface Life {
   readonly server: ServerNode;
-  /** `behind`: the directory must be opened again. */
+  /** Resolves to `behind` if the directory has to be reopened. */
   readonly ending: Promise<Ending | "behind">;
 }
 
-/** Runs until it is stopped. */
+/** Runs the server until it's stopped. */
 export async function serverStart(context: CommandContext, options: ConfigOptions & NodeFlags): Promise<ExitCodeValue> {
   const node = readNodeFlags(options, process.env);
   const { dataDir, baseDir, drainMs, logLevel = "info", ...config } = await commandConfig(context, options);
   const zone = displayZone(context);
   const logger = runtimeLogger(logLevel, zone);
   if (options.clusterToken !== undefined)
-    logger.warn({}, "Other users of this machine can see the token of --cluster-token: use --cluster-token-file");
+    logger.warn({}, "Other users on this machine can see --cluster-token; use --cluster-token-file instead");
   const runtime = ofConfiguration(checkKronOptions({ ...config.runtime, dataDir, baseDir, logger }));
   const notifier = new ServiceNotifier({ environment: process.env, pid: process.pid, clock: runtime.clock, logger });
   let end: (ending: Ending) => void = () => undefined;
@@ -51,10 +51,10 @@ export async function serverStart(context: CommandContext, options: ConfigOption
   const silence = listenToCommandSignals({
     stop: (by) => {
       if (!isOpen) stay = exitSoon();
-      opening.abort(new KronError("KRON_STOPPED", "Stopped before the directory was open"));
+      opening.abort(new KronError("KRON_STOPPED", "Stopped while opening the data directory"));
       end({ by });
     },
-    reload: () => logger.info({}, "SIGHUP has no effect: the server reads changed tokens and certificates by itself"),
+    reload: () => logger.info({}, "Ignoring SIGHUP: the server reloads tokens and certificates automatically"),
   });
   const events = new EventEmitter<KronEvents>();
   logEvents(events, logger);
@@ -74,7 +74,7 @@ export async function serverStart(context: CommandContext, options: ConfigOption
     const behind = new Promise<"behind">((resolve) => {
       onBehind = () => resolve("behind");
     });
-    // Events that are not logged need not be sent.
+    // Routine run events are only logged at debug level, so don't emit them otherwise.
     const wantsUsualRuns = logRanks[logLevel] <= logRanks.debug;
     const server = await ServerNode.start({
       dataDir,
@@ -88,7 +88,7 @@ export async function serverStart(context: CommandContext, options: ConfigOption
       unavailable,
       signal: opening.signal,
     }).catch((error: unknown) => {
-      // After a stop, other errors are its consequences, such as those of closed connections.
+      // After a stop, other errors (such as closed connections) are just side effects.
       opening.signal.throwIfAborted();
       throw error;
     });
@@ -99,15 +99,19 @@ export async function serverStart(context: CommandContext, options: ConfigOption
     const life = await open();
     announce(context, life.server);
     void outliveOwnFiles(linkedDirectory(""));
-    if (config.timers.length > 0) logger.info({ file: config.file }, "`kron sync` creates its timers");
+    if (config.timers.length > 0)
+      logger.info(
+        { file: config.file },
+        "The server doesn't create the timers in its config file; run `kron sync` to apply them",
+      );
     notifier.ready(`Serving ${life.server.url}`);
     const { server, ending } = await serve(life, open, notifier, logger);
     stay();
-    notifier.stopping("Stopping: waiting for runs");
+    notifier.stopping("Stopping: waiting for active runs");
     return await stop(server, ending, drainMs, logger);
   } catch (error) {
     if (error !== opening.signal.reason) throw error;
-    logger.info({}, "The server stops while it waits for other nodes");
+    logger.info({}, "Server stopped while waiting for other nodes");
     return ExitCode.OK;
   } finally {
     silence();
@@ -115,7 +119,7 @@ export async function serverStart(context: CommandContext, options: ConfigOption
   }
 }
 
-/** Starts the server as another node of the cluster with the nodes at `join`. */
+/** Starts a server and joins the cluster through the nodes at `join`. */
 export function serverJoin(
   context: CommandContext,
   join: readonly string[],
@@ -124,7 +128,7 @@ export function serverJoin(
   return serverStart(context, { ...options, join });
 }
 
-/** Runs the server until it ends for good. A node that has fetched the state of its cluster closes, and opens again with that state. */
+/** Runs the server until it stops permanently. A node that has fetched a snapshot from the cluster closes and reopens to load it. */
 async function serve(
   first: Life,
   open: (unavailable?: UnavailableServer) => Promise<Life>,
@@ -137,16 +141,16 @@ async function serve(
   for (let life = first; ; ) {
     const ending = await life.ending;
     if (ending !== "behind") return { server, ending };
-    logger.info({}, "This node has loaded the state of the cluster, and opens its directory again");
+    logger.info({}, "Fetched a snapshot from the cluster; reopening the data directory");
     isOpening = true;
     life = await open(await server.stepAside());
     server = life.server;
     isOpening = false;
-    logger.info({ url: server.url }, "The server listens again");
+    logger.info({ url: server.url }, "Server is listening again");
   }
 }
 
-/** The address, for people and scripts. Standard output has nothing else. */
+/** Prints the address and token path. Scripts parse these lines, so nothing else goes to standard output. */
 function announce({ output }: CommandContext, { url, tokenPath }: ServerNode): void {
   output.line(`kron server listening on ${printable(url)}`);
   if (tokenPath !== undefined) output.line(`token: ${printable(tokenPath)}`);
@@ -159,7 +163,7 @@ async function stop(server: ServerNode, ending: Ending, ownDrainMs: number, logg
     return ExitCode.FAILURE;
   }
   const { by, drainMs = ownDrainMs } = ending;
-  logger.info({ by, ...server.figures, drainMs }, "The server stops; running attempts may finish");
+  logger.info({ by, ...server.figures, drainMs }, "Shutting down; waiting for active runs to finish");
   const stopped = server.stop(drainMs).then(() => server.cutRuns.length);
-  return await logShutdown(logger, "server", stopped);
+  return await logShutdown(logger, "Server", stopped);
 }

@@ -1,4 +1,4 @@
-/** `kron token create | list | revoke`: change `kron.tokens.json`. A running server notices this by itself. */
+/** `kron token create`, `list` and `revoke`. They work on `kron.tokens.json`, which a running server reloads automatically. */
 
 import { fchmodSync, fstatSync } from "node:fs";
 import { join } from "node:path";
@@ -38,13 +38,13 @@ const columns: readonly Column[] = [
   { heading: "ROLE" },
   { heading: "TENANT", priority: 2 },
   { heading: "STATE" },
-  { heading: "FROM", priority: 3 },
-  { heading: "UNTIL", priority: 1 },
+  { heading: "VALID FROM", priority: 3 },
+  { heading: "EXPIRES", priority: 1 },
 ];
 
 const stateTones: Readonly<Record<string, Tone>> = { valid: "good", expired: "dim" };
 
-/** Makes a token and prints it. Standard output has nothing else, so that a script can read it. */
+/** Creates a token and prints it. Nothing else goes to standard output, so scripts can capture it. */
 export async function tokenCreate(context: CommandContext, name: string, options: TokenCreateOptions): Promise<void> {
   const { dataDir, output, nowMs } = context;
   const token = readNewToken(name, options, nowMs());
@@ -59,25 +59,27 @@ export async function tokenCreate(context: CommandContext, name: string, options
   });
   answer(context, { name, role: token.role, tenant: token.tenant, token: secret }, () => {
     output.line(secret);
-    output.message("kron: save this token: it is shown only once");
+    output.message("kron: save this token now; it won't be shown again");
     if (isFirst) {
-      output.message("kron: the server now accepts only tokens made like this, no longer the cluster token");
+      output.message(
+        "kron: from now on, the server accepts only tokens created with this command, not the cluster token",
+      );
     }
   });
 }
 
-/** The shell creates the new file of `>` and lets everybody read it. */
+/** A file that the shell creates for `>` is usually world-readable. */
 function keepOutputPrivate(): void {
   const stdout = 1;
   try {
     const found = fstatSync(stdout);
     if (found.isFile() && found.size === 0) fchmodSync(stdout, 0o600);
   } catch {
-    // The file belongs to another user, or there is no output.
+    // The file belongs to another user, or standard output is closed.
   }
 }
 
-/** Lists the tokens of a directory. */
+/** Lists the tokens in the data directory. */
 export async function tokenList(context: CommandContext): Promise<void> {
   const { dataDir, output, nowMs } = context;
   checkDirectory(dataDir);
@@ -92,11 +94,11 @@ export async function tokenList(context: CommandContext): Promise<void> {
     return { columns, rows: entries.map((entry) => rowOf(entry, zone, nowMs())) };
   });
   const plain = entries.filter(({ isPlain }) => isPlain).length;
-  const note = `note: the file holds ${counted(plain, "token")} as plain text; of new ones it keeps only a hash`;
+  const note = `note: the token file holds ${counted(plain, "token")} in plain text; new tokens are stored as hashes`;
   if (plain > 0) output.message(note);
 }
 
-/** Revokes all tokens with a name. */
+/** Revokes every token with the given name. */
 export async function tokenRevoke(context: CommandContext, name: string): Promise<void> {
   const { dataDir, output } = context;
   checkDirectory(dataDir);
@@ -109,7 +111,7 @@ export async function tokenRevoke(context: CommandContext, name: string): Promis
     return { removed: without.removed, left: without.tokens.entries.length };
   });
   answer(context, { name, removed }, () => output.line(`revoked ${counted(removed, "token")}`));
-  const note = `note: now all requests are refused. Without ${tokenFileName}, the cluster token is valid again`;
+  const note = `note: no tokens remain, so all requests will be rejected. Delete ${tokenFileName} to accept the cluster token again`;
   if (left === 0) output.message(note);
 }
 
@@ -131,15 +133,15 @@ function instantJson(ms: number): string | null {
 
 function unknownToken(name: string, entries: readonly TokenEntry[]): CommandError {
   const names = entries.map((entry) => entry.name);
-  const hint = didYouMean(name, names) ?? "`kron token list` shows all tokens";
-  return new CommandError(ExitCode.NOT_FOUND, `There is no token "${printable(name)}"`, hint);
+  const hint = didYouMean(name, names) ?? "Run `kron token list` to see all tokens";
+  return new CommandError(ExitCode.NOT_FOUND, `Token "${printable(name)}" not found`, hint);
 }
 
 const lockName = "kron.tokens.lock";
 const waitMsMax = 5_000;
 const pauseMs = 50;
 
-/** Calls `change` while no other process changes the tokens of `directory`, which is created if it is missing. */
+/** Calls `change` while holding the token file's lock. Creates `directory` if needed. */
 async function withTokensLocked<Result>(directory: string, change: () => Result): Promise<Result> {
   prepareDirectory(directory, nodeDisk);
   // The file is left in place: removing it would let two processes each hold "the" lock.
@@ -149,7 +151,7 @@ async function withTokensLocked<Result>(directory: string, change: () => Result)
   let file = openLocked(path);
   while (file === undefined) {
     if (clock.monotonicMs() > endMs) {
-      throw new CommandError(ExitCode.LOCKED, `Expected to change the tokens, but ${printable(path)} is locked`);
+      throw new CommandError(ExitCode.LOCKED, `Cannot change tokens: ${printable(path)} is locked by another process`);
     }
     await pause(clock, pauseMs);
     file = openLocked(path);
@@ -161,34 +163,37 @@ async function withTokensLocked<Result>(directory: string, change: () => Result)
   }
 }
 
-/** Options of `kron token create`. */
+/** The options of `kron token create`. */
 export type TokenCreateOptions = Options<"tenant" | "expires" | "notBefore" | "keepOld"> & {
   readonly role?: Role;
 };
 
-/** The settings of a new token, from the options at `nowMs`. Throws a `CommandError`, and errors of durations and instants. */
+/**
+ * Parses the options for a new token. Durations are relative to `nowMs`. Throws a `CommandError`, or a duration or timestamp parse error.
+ */
 export function readNewToken(name: string, options: TokenCreateOptions, nowMs: number): NewToken {
   const { role, tenant = null, notBefore, expires } = options;
   for (const [what, text] of [
-    ["the name", name],
+    ["token name", name],
     ["--tenant", tenant],
   ] as const) {
     const why = text === null ? undefined : whyNoName(text);
-    if (why !== undefined) throw new CommandError(ExitCode.USAGE, `Expected ${what} to be short and visible: ${why}`);
+    if (why !== undefined) throw new CommandError(ExitCode.USAGE, `Invalid ${what}: ${why}`);
   }
   if (role === undefined) {
-    const hint = "Use --role reader, worker, operator or admin; docs/operations/tokens.md says what each can do";
-    throw new CommandError(ExitCode.USAGE, "Expected --role", hint);
+    const hint =
+      "Use --role reader, worker, operator, or admin; see docs/operations/tokens.md for what each role can do";
+    throw new CommandError(ExitCode.USAGE, "--role is required", hint);
   }
   const notBeforeMs = notBefore === undefined ? undefined : readLater(notBefore, "--not-before", nowMs);
   const expiresAtMs = expires === undefined ? undefined : readLater(expires, "--expires", nowMs);
   if (expiresAtMs !== undefined && expiresAtMs <= Math.max(nowMs, notBeforeMs ?? nowMs)) {
-    throw new CommandError(ExitCode.USAGE, "Expected --expires to be in the future, and after --not-before");
+    throw new CommandError(ExitCode.USAGE, "--expires must be in the future, and later than --not-before");
   }
   return { name, role, tenant, notBeforeMs, expiresAtMs };
 }
 
 function readLater(text: string, option: string, nowMs: number): number {
-  // A number alone could be an instant as well as a duration.
+  // A bare number is ambiguous, so treat it as a timestamp rather than a duration.
   return /^\d{4}-|^\d+$/.test(text) ? parseInstant(text, option) : nowMs + parseDuration(text, option);
 }

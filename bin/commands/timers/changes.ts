@@ -1,4 +1,4 @@
-/** The commands that change one timer or run. With `--wait` they print how the run has ended. */
+/** Commands that change a single timer or run, and the `--wait` support that `kron enqueue` shares. */
 
 import { isGone } from "../../../src/admin/storage.ts";
 import { ask } from "../../../src/api/contract/call-operation.ts";
@@ -27,7 +27,7 @@ import { errorHead, reasonText } from "../../format/timer-text.ts";
 import { readPayloadOption } from "./payload-json.ts";
 import { findDelay } from "./task-list.ts";
 
-/** Makes a change from the table of operations, also without a runtime, and prints whether it had an effect. */
+/** Applies a change from the operations table and prints whether it had any effect. Works whether or not a runtime is running. */
 export async function timerChange(
   context: CommandContext,
   name: TimerChange,
@@ -54,17 +54,17 @@ export async function timerChange(
 export function timerRetry(context: CommandContext, id: string): Promise<void> {
   return withConnection(context, "runtime", async (live) => {
     const result = await live.client.call("timer.retry", { id, by: userName() });
-    const how = result.isNewRun ? "a new run of it" : "the next attempt of";
+    const how = result.isNewRun ? "new run" : "the next attempt of";
     print(context, live, result, `${printable(id)}: ${how} ${result.runId} ${begun(result)}`);
   });
 }
 
-/** Cancels a waiting run, or asks a running one to stop. */
+/** Cancels a pending run, or signals a running one to stop. */
 export function runCancel(context: CommandContext, runId: string): Promise<void> {
   return withConnection(context, "runtime", async (live) => {
     const result = await live.client.call("run.cancel", { runId });
-    const what = result.state === "cancelled" ? "cancelled" : "its attempt was asked to stop";
-    print(context, live, result, `${result.runId} of ${printable(result.timerId)}: ${what}`);
+    const what = result.state === "cancelled" ? "cancelled" : "signaled to stop";
+    print(context, live, result, `${result.runId} (${printable(result.timerId)}): ${what}`);
   });
 }
 
@@ -73,13 +73,13 @@ function print(context: CommandContext, live: RuntimeConnection, result: object,
 }
 
 function begun({ state }: { readonly state: "running" | "waiting" }): string {
-  return state === "running" ? "has begun" : "is waiting to start";
+  return state === "running" ? "has started" : "is waiting to start";
 }
 
-/** The options of commands that start a run. */
+/** The `--wait` options of commands that start a run. */
 export type WaitOptions = Options<"waitTimeout", "wait">;
 
-/** Runs a timer now. */
+/** Triggers a timer now, and waits for the run's outcome with `--wait`. */
 export async function timerTrigger(
   context: CommandContext,
   id: string,
@@ -90,7 +90,7 @@ export async function timerTrigger(
   return await withConnection(context, "runtime", async (live) => {
     const asked = { id, by: userName(), ...(payload !== undefined && { payload: loggedPayload(payload) }) };
     const triggered = await live.client.call("timer.trigger", asked);
-    // The run exists, also if the runtime has stopped since.
+    // The run was created even if the runtime has stopped since, so ignore errors here.
     const delayedBy =
       triggered.state === "waiting" ? await findDelay(context, live, id).catch(() => undefined) : undefined;
     const line = (what: string): string => `${printable(id)}: ${triggered.runId} ${what}`;
@@ -104,9 +104,9 @@ export async function timerTrigger(
 }
 
 const textCharactersMax = 400;
-/** After a runtime has stopped, the time between two checks for a new one. */
+/** How long to wait before reconnecting after the runtime stops. */
 const againMs = 200;
-/** The time between two looks for failed attempts. */
+/** How often to poll for failed attempts. */
 const lookMs = 1_000;
 
 interface AwaitedRun {
@@ -114,16 +114,16 @@ interface AwaitedRun {
   readonly runId?: string;
 }
 
-/** The longest wait; undefined without `--wait`. */
+/** Returns the wait timeout, or undefined without `--wait`. */
 export function readWaitMs({ wait = false, waitTimeout }: WaitOptions): number | undefined {
   if (wait) return parseDuration(waitTimeout ?? "24h", "--wait-timeout", { minMs: 1, maxMs: waitMsMax });
   if (waitTimeout === undefined) return undefined;
-  throw new CommandError(ExitCode.USAGE, "Expected --wait-timeout only together with --wait");
+  throw new CommandError(ExitCode.USAGE, "--wait-timeout requires --wait");
 }
 
 /**
- * The end of a run: `runId`, or the one that is due or running, or the latest. Tells of each attempt that fails meanwhile. If the runtime
- * stops, waits for its next start.
+ * Waits for a run to finish, printing each failed attempt along the way. Without a `runId`, waits for the timer's due or active run, or
+ * else returns its latest. Keeps waiting across runtime restarts.
  */
 export async function waitForEnd(
   context: CommandContext,
@@ -140,7 +140,7 @@ export async function waitForEnd(
     try {
       client ??= (await waitForRuntime(context, { timeoutMs: endMs - clock.monotonicMs() })).client;
       const leftMs = Math.max(1, endMs - clock.monotonicMs());
-      // The wait gets the same error.
+      // `run.wait` fails with the same error, and we handle it there.
       failures.follow(client, waiting.signal).catch(() => undefined);
       const end = await ask(client, "run.wait", { id: run.timerId, runId: run.runId }, { deadlineMs: leftMs });
       failures.tell(end.failures.filter(({ attempt }) => attempt < end.attempts));
@@ -158,12 +158,12 @@ export async function waitForEnd(
   }
   throw new CommandError(
     ExitCode.FAILURE,
-    `Expected ${run.runId ?? printable(run.timerId)} to end within ${formatDuration(timeoutMs)}, but it has not`,
-    "It continues; `kron run list` shows it, and `kron run cancel` ends it",
+    `${run.runId ?? printable(run.timerId)} didn't finish within ${formatDuration(timeoutMs)}`,
+    "It hasn't been cancelled. Check on it with `kron run list`, or stop it with `kron run cancel`",
   );
 }
 
-/** Prints each failed attempt of a run once. */
+/** Prints each of a run's failed attempts exactly once. */
 class FailureNotes {
   readonly #context: CommandContext;
   readonly #run: AwaitedRun;
@@ -174,7 +174,7 @@ class FailureNotes {
     this.#run = run;
   }
 
-  /** Looks at the run until `signal` is aborted. */
+  /** Polls the run until `signal` aborts. */
   async follow(client: RuntimeClient, signal: AbortSignal): Promise<void> {
     const { timerId, runId } = this.#run;
     for (; !signal.aborted; await pause(systemClock(), lookMs, signal)) {
@@ -186,7 +186,7 @@ class FailureNotes {
     }
   }
 
-  /** `retryAtMs`: when the attempt after the last of them is due. */
+  /** Prints any failures that are new. `retryAtMs` is when the next attempt is due. */
   tell(failures: readonly AttemptView[], retryAtMs?: number): void {
     const { output, nowMs } = this.#context;
     for (const failure of failures) {
@@ -194,23 +194,23 @@ class FailureNotes {
       if (attempt <= this.#toldAttempt || output.options.isJson) continue;
       this.#toldAttempt = attempt;
       const waitMs = retryAtMs === undefined || failure !== failures.at(-1) ? 0 : retryAtMs - nowMs();
-      const next = waitMs > 0 ? `, next in ${formatDuration(Math.ceil(waitMs / 1_000) * 1_000)}` : "";
+      const next = waitMs > 0 ? `, retrying in ${formatDuration(Math.ceil(waitMs / 1_000) * 1_000)}` : "";
       const why = errorHead(error, textCharactersMax);
       output.message(`${printable(this.#run.timerId)}: attempt ${attempt} failed${next}: ${why}`);
     }
   }
 }
 
-/** 0 if the run has succeeded, or without `--wait`. */
+/** Returns 0 if the run succeeded or we didn't wait for it, and 1 otherwise. */
 export function exitCodeOfEnd(end: HistoryEntry | undefined): ExitCodeValue {
   return end === undefined || end.outcome === "SUCCEEDED" ? ExitCode.OK : ExitCode.FAILURE;
 }
 
-/** The outcome, with the result or the error. */
+/** Formats a run's outcome with its result or error. */
 export function endText({ outcome, attempts, durationMs, result, reason, failures }: HistoryEntry): string {
   const parts: string[] = [outcome];
   if (durationMs !== undefined && attempts > 0) parts.push(`in ${tookText(durationMs)}`);
-  if (attempts > 1) parts.push(`at attempt ${attempts}`);
+  if (attempts > 1) parts.push(`on attempt ${attempts}`);
   if (reason !== undefined) parts.push(`(${reasonText(reason)})`);
   const error = failures.at(-1)?.error;
   if (result !== undefined) return `${parts.join(" ")}: ${shortened(jsonText(result), textCharactersMax)}`;

@@ -1,4 +1,4 @@
-/** `kron enqueue <task>`: executes a task once. */
+/** `kron enqueue <task>`: enqueues a job. */
 
 import { readJob } from "../../../src/core/options/job-options.ts";
 import { parseScheduleOptions } from "../../../src/core/options/options.ts";
@@ -14,7 +14,7 @@ import { type FlagValues, flagOf, optionsFromFlags } from "./option-flags.ts";
 import { readPayloadOption } from "./payload-json.ts";
 import { findDelay } from "./task-list.ts";
 
-/** Makes a job, and with `--wait` waits for its end. Rejects with errors in its options. */
+/** Enqueues a job, and waits for its result with `--wait`. Rejects if its options are invalid. */
 export async function enqueue(
   context: CommandContext,
   task: string,
@@ -24,7 +24,7 @@ export async function enqueue(
   const timeoutMs = readWaitMs(flags);
   const payload = readPayloadOption(text, "the payload");
   const options = optionsFromFlags(flags);
-  // Checked here first, so that errors are the same with and without a runtime.
+  // Validate locally first, so that errors are the same whether or not a runtime is running.
   const job = readJob(task, payload, { ...options, id: flags.id }, systemRandom());
   const named = (option: string): string => (option === "payload" ? option : flagOf(option));
   const { id: timerId } = parseScheduleOptions(job.id, { ...job.options, after: 0 }, () => undefined, named);
@@ -34,7 +34,7 @@ export async function enqueue(
     const [made] = await connection.client.call("job.enqueue", { jobs });
     const result = { action: made?.action, via: connection.via, delayedBy: undefined, end: undefined };
     if (connection.via === "files") return result;
-    // The job exists, also if the runtime has stopped since.
+    // The job was created even if the runtime has stopped since, so ignore errors here.
     const delayedBy = await findDelay(context, connection, timerId).catch(() => undefined);
     const end = timeoutMs === undefined ? undefined : await waitForEnd(context, connection, { timerId }, timeoutMs);
     return { ...result, delayedBy, end };
@@ -42,7 +42,7 @@ export async function enqueue(
   const { output } = context;
   answer(context, { timerId, action, via, delayedBy, end }, () => {
     output.line(`${printable(timerId)}: ${end === undefined ? action : endText(end)}`);
-    if (via === "files") sayNoRuntime(context, "the job begins when one starts");
+    if (via === "files") sayNoRuntime(context, "the job will run once it starts");
   });
   return exitCodeOfEnd(end);
 }

@@ -1,4 +1,6 @@
-/** `kron explain "<cron>"`: explains an expression in words, with its fields, its next due times, and the effect of clock changes. */
+/**
+ * `kron explain "<cron>"`: describes an expression in plain English, with its fields, its next run times and the effect of clock changes.
+ */
 
 import { type ClockChange, effectOf, effectWords, zoneChanges } from "../../../src/core/time/clock-changes.ts";
 import { compileCron, type DayMatch, type DstPolicy } from "../../../src/core/time/cron.ts";
@@ -14,12 +16,12 @@ import { type CommandContext, jsonVersion, type Options, readCount } from "../..
 import { printable } from "../../format/printable.ts";
 import { type DisplayZone, fullTime, labelledZone, localTime, localTimeJson, noteUtc } from "../../format/times.ts";
 
-/** `timer` is the id that decides the value of `H`. */
+/** `timer` is the ID that seeds `H`. */
 type ExplainOptions = Options<"limit" | "timer"> & { readonly dst?: DstPolicy; readonly dayMatch?: DayMatch };
 
 const yearMs = 366 * 86_400_000;
 
-/** Explains `expression` in the zone of `--tz`, UTC by default, as `schedule()` has it. */
+/** Explains `expression` in the `--tz` zone. Like `schedule()`, it defaults to UTC. */
 export async function explain(context: CommandContext, expression: string, options: ExplainOptions): Promise<void> {
   const count = readCount(options.limit, "--limit", 10, 0, 100_000);
   const zones = systemZones();
@@ -47,7 +49,7 @@ interface Explained extends CronSettings {
   readonly description: string;
   readonly fields: Readonly<Record<string, string>> | undefined;
   readonly next: readonly number[];
-  /** The time from which these were searched. */
+  /** The time that `next` and `changes` are relative to. */
   readonly nowMs: number;
   readonly changes: readonly ClockChange[];
 }
@@ -78,15 +80,15 @@ function work(
   return { ...base, fields: cronFieldTexts(parsed.fields), changes };
 }
 
-/** An interval, as `every` accepts it. */
+/** Matches an interval in the format that `every` accepts. */
 const interval = /^(?:\d+(?:\.\d+)?(?:ms|[wdhms]))+$/;
 
 function intervalWords(everyMs: number): string {
   const every = formatDuration(everyMs);
-  return `Every ${every}, counted from the end of each run; with overlap "skip", from the due time.`;
+  return `Every ${every}, measured from the end of each run (or from its due time, with overlap "skip").`;
 }
 
-/** Runs `body`. For an error in the expression, first shows its place on standard error. */
+/** Runs `body`. On a syntax error, underlines the offending part of the expression on standard error before rethrowing. */
 function explainWithPlace(context: CommandContext, expression: string, body: () => Explained): Explained {
   try {
     return body();
@@ -113,12 +115,12 @@ function print({ output }: CommandContext, explained: Explained): void {
   }
   if (next.length > 0) {
     output.line();
-    output.line(`next ${next.length === 1 ? "time" : `${next.length} times`} in ${zone.name}:`);
+    output.line(`next ${next.length === 1 ? "run" : `${next.length} runs`} in ${zone.name}:`);
     for (const atMs of next) output.line(`  ${fullTime(atMs, shown, explained.nowMs)}`);
   }
   if (changes.length > 0) {
     output.line();
-    output.line("clock changes in the next year that affect it:");
+    output.line("clock changes that affect it in the next year:");
     for (const change of changes) output.line(`  ${changeText(change, shown)}`);
   }
 }
@@ -150,7 +152,7 @@ function printJson({ output }: CommandContext, explained: Explained): void {
 
 const weekdays = ["SUN", "MON", "TUE", "WED", "THU", "FRI", "SAT"];
 
-/** The names and values of the fields, in the order of a seven-field expression. */
+/** Formats each field's values, in the order of a seven-field expression. */
 function cronFieldTexts(fields: CronFields): Readonly<Record<string, string>> {
   const { monthDays, weekDays } = fields;
   const days = [
@@ -184,7 +186,7 @@ function joined(parts: readonly string[]): string {
   return parts.filter((part) => part !== "").join(",");
 }
 
-/** `every`, or numbers and ranges: `0,15,30,45`, `9-17`. */
+/** Formats a set as `every`, or as values and ranges such as `0,15,30,45` or `9-17`. */
 function rangesText(set: BitSet, size: number, min: number, name: (value: number) => string = String): string {
   if (set.size === size) return "every";
   const parts: string[] = [];

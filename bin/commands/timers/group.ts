@@ -1,4 +1,4 @@
-/** The commands about timers, runs and tasks. */
+/** Defines the commands for timers, jobs, runs and tasks. */
 
 import { selectionActions, timerChanges } from "../../../src/api/contract/operations.ts";
 import { cronOnlyNames, jobPolicies, policies } from "../../../src/core/options/option-table.ts";
@@ -6,6 +6,7 @@ import { scheduleChoices } from "../../../src/core/options/options.ts";
 import { targetOptionNames } from "../../../src/core/options/target-options.ts";
 import { runStates, timerStates } from "../../../src/core/views/views.ts";
 import type { KronCommand } from "../../command.ts";
+import { capitalize } from "../../format/printable.ts";
 import { addOptionFlags } from "./option-flags.ts";
 
 const timers = () => import("./timers.ts");
@@ -14,188 +15,207 @@ const changes = () => import("./changes.ts");
 
 const policyNames = policies.filter(({ flag }) => flag !== false).map(({ name }) => name);
 
-/** Adds these commands to `program`. */
+/** Adds the timer and job commands to `program`. */
 export function addTimerCommands(program: KronCommand): void {
-  // Kron for Python has `kron job`.
-  const timer = program.command("timer").alias("job").description("show, create and change timers");
+  // The `job` alias comes from Kron for Python.
+  const timer = program.command("timer").alias("job").description("List, add, update, trigger, and cancel timers");
   addReads(timer);
   addChanges(timer);
   addSchedule(timer);
-  // The command takes a timer, so people also look for it here.
+  // `kron run logs` takes a timer, so people also look for it here.
   addLogs(timer.command("logs <timer>", { hidden: true }));
   addSearch(program);
   addRuns(program);
   addPauses(program);
   addOptionFlags(program.command("explain <cron>"), cronOnlyNames)
-    .description("explain a cron expression: its meaning, its next due times, and clock changes")
-    .option("-n, --limit <count>", "how many due times to show (default: 10)")
-    .option("--timer <id>", "the timer whose id decides the value of H")
-    .example('kron explain "0 2 * * *" --tz Europe/Riga', "With the clock changes of Riga")
-    .example('kron explain "H/15 * * * *" --timer ping --limit 3', "With the value of H for one timer")
+    .description("Explain a cron expression and preview its schedule")
+    .option("-n, --limit <count>", "Number of upcoming runs to show (default: 10)")
+    .option("--timer <id>", "Timer ID to derive the value of H from")
+    .example('kron explain "0 2 * * *" --tz Europe/Riga', "Check an expression, including daylight saving time changes")
+    .example('kron explain "H/15 * * * *" --timer ping --limit 3', "See what H resolves to for a specific timer")
     .withoutService()
     .does(() => import("./explain.ts"), "explain");
 }
 
 function withHistory(command: KronCommand): KronCommand {
   return command
-    .description("show how the occurrences of a timer, or of all, ended, the newest first")
-    .option("-n, --limit <count>", "how many at most (default: 100)")
-    .option("--since <when>", "finished at or after an instant, a day, or this long ago: 2026-11-24T00:00Z, 24h")
-    .option("--before <when>", "finished before an instant, a day, or this long ago")
+    .description("Show run history, newest first")
+    .option("-n, --limit <count>", "Maximum number of runs to show (default: 100)")
+    .option(
+      "--since <when>",
+      "Show runs that finished since a timestamp, a date, or a duration ago, such as 2026-11-24 or 24h",
+    )
+    .option("--before <when>", "Show runs that finished before a timestamp, a date, or a duration ago")
     .does(timers, "timerHistory");
 }
 
 function addSearch(program: KronCommand): void {
   program
     .command("search [words...]")
-    .description("find runs and jobs of all timers, the newest first")
-    .option("-n, --limit <count>", "how many at most (default: 100)")
-    .option("-l, --long", "show everything about each: attempts, process, log lines")
-    .option("--cursor <cursor>", "continue an earlier search")
+    .description("Search runs and jobs, newest first")
+    .option("-n, --limit <count>", "Maximum number of results (default: 100)")
+    .option("-l, --long", "Show full details, including attempts, process, and log lines")
+    .option("--cursor <cursor>", "Continue a previous search")
     .note(
-      "Words: dead, succeeded, cancelled, missed, skipped, finished, scheduled, paused, waiting, running, retrying, late.",
+      "Keywords: dead, succeeded, cancelled, missed, skipped, finished, scheduled, paused, waiting, running, retrying, late.",
     )
+    .note("Filters: task:mail tag:customer:4711 id:mail:17 id:mail:* error:timeout since:yesterday until:2h late:5m.")
     .note(
-      "With a value: task:mail tag:customer:4711 id:mail:17 id:mail:* error:timeout since:yesterday until:2h late:5m.",
+      "Any other word is matched against IDs, tags, errors, payloads, and log lines. A single result is shown in full.",
     )
-    .note(
-      "Any other word is looked for in ids, tags, errors, payloads and log lines. A single result is shown in full.",
-    )
-    .example("kron search 4711", "All that mentions 4711")
-    .example('kron search "dead mail since:yesterday"', "Dead runs since yesterday that mention mail")
-    .example("kron search tag:customer:4711 --long", "Everything about the jobs with this tag")
+    .example("kron search 4711", "Find everything that mentions 4711")
+    .example('kron search "dead mail since:yesterday"', "Find dead runs since yesterday that mention mail")
+    .example("kron search tag:customer:4711 --long", "Show full details for the jobs with a tag")
     .does(() => import("./search.ts"), "search");
   withHistory(program.command("history [timer]"))
-    .example("kron history --since 12h", "What ran last night")
-    .example("kron history nightly-report", "The same as kron timer history");
+    .example("kron history --since 12h", "See what ran overnight")
+    .example("kron history nightly-report", "Show one timer's runs (same as kron timer history)");
 }
 
 function addReads(timer: KronCommand): void {
   timer
     .command("list")
-    .description("list all timers, sorted by id")
-    .choices("--state <states>", "only those in these states, separated by commas", timerStates)
-    .option("--task <name>", "only the jobs and timers of this task")
-    .repeated("--tag <tag>", "only those with this tag; may be given again")
-    .option("--prefix <text>", "only those whose id begins with this")
-    .option("--since <when>", "only those created at or after an instant, a day, or this long ago: yesterday, 24h")
-    .option("-n, --limit <count>", "how many at most (default: all)")
-    .example("kron timer list", "All timers of .kron, or of KRON_HOME")
-    .example("kron timer list --state dead,orphaned", "Only those that need attention")
-    .example("kron timer list --task mail --since 1h --limit 20", "Jobs of the last hour, with their payloads")
-    .example("kron timer list --data-dir /var/lib/app/.kron --tz Europe/Riga", "The timers of another directory")
+    .description("List timers, sorted by ID")
+    .choices("--state <states>", "Filter by state (comma-separated)", timerStates)
+    .option("--task <name>", "Filter by task")
+    .repeated("--tag <tag>", "Filter by tag (repeatable)")
+    .option("--prefix <text>", "Filter by ID prefix")
+    .option(
+      "--since <when>",
+      "Show timers created since a timestamp, a date, or a duration ago, such as yesterday or 24h",
+    )
+    .option("-n, --limit <count>", "Maximum number of timers to show (default: all)")
+    .example("kron timer list", "List all timers and their next run times")
+    .example("kron timer list --state dead,orphaned", "Find timers that need attention")
+    .example("kron job list --task mail --since 1h --limit 20", "List the past hour's mail jobs and their payloads")
+    .example(
+      "kron timer list --data-dir /var/lib/app/.kron --tz Europe/Riga",
+      "List the timers in another data directory",
+    )
     .does(timers, "timerList");
   timer
     .command("status <timer>")
-    .description("show a timer, with its unfinished runs")
-    .example("kron timer status nightly-report", "Its schedule, options, counts and runs")
+    .description("Show a timer's details and unfinished runs")
+    .example("kron timer status nightly-report", "Show a timer's schedule, policies, and run counts")
     .does(timers, "timerStatus");
   withHistory(timer.command("history [timer]"))
-    .example("kron timer history nightly-report --limit 5", "The last five")
-    .example("kron timer history nightly-report --since 24h --json", "The last day, as JSON");
+    .example("kron timer history nightly-report --limit 5", "Show the last five runs")
+    .example("kron timer history nightly-report --since 24h --json", "Get the past day's runs as JSON");
   timer
     .command("next <timer>")
-    .description("show the next due times of a timer")
-    .option("-n, --limit <count>", "how many due times to show (default: 10)")
-    .example(
-      "kron timer next nightly-report -n 3 --tz Europe/Riga",
-      "The next three due times, in the time zone of Riga",
-    )
+    .description("Show a timer's upcoming run times")
+    .option("-n, --limit <count>", "Number of upcoming runs to show (default: 10)")
+    .example("kron timer next nightly-report -n 3 --tz Europe/Riga", "Show the next three runs in Riga time")
     .does(timers, "timerNext");
 }
 
 function addChanges(timer: KronCommand): void {
-  for (const { name, verb, summary, does, options, example } of timerChanges) {
+  for (const { name, verb, summary, options, example } of timerChanges) {
     const action = selectionActions.find((one) => one === verb);
     const command = action
       ? addAction(timer, action)
       : timer.command(`${verb} <timer>`).does(changes, "timerChange", name);
-    command.description(does).example(["kron timer", verb, "nightly-report", ...example].join(" "), summary);
-    for (const option of options) command.option(...option);
+    command.description(summary).example(["kron timer", verb, "nightly-report", ...example].join(" "), summary);
+    for (const [flags, description] of options) command.option(flags, capitalize(description));
     if (verb === "cancel")
-      command.hiddenAlias("rm").example("kron timer cancel nightly-report --abort", "Also ask its run to stop");
-    if (action) command.example(`kron timer ${verb} --prefix report: --dry-run`, "Only list what would change");
+      command
+        .hiddenAlias("rm")
+        .example("kron timer cancel nightly-report --abort", "Also signal its active runs to stop");
+    if (action)
+      command.example(
+        `kron timer ${verb} --prefix report: --dry-run`,
+        "Preview the change for every timer with a prefix",
+      );
   }
   addAction(timer, "retry")
-    .description("start the next attempt of a failed run now, or a new run if the last one is dead")
+    .description("Retry a failed run now, or start a new run if the last one is dead")
     .example("kron timer retry nightly-report", "Retry a failed run now")
-    .example("kron timer retry --task mail --state dead --error ECONNREFUSED", "All jobs that died of one cause");
+    .example(
+      "kron timer retry --task mail --state dead --error ECONNREFUSED",
+      "Retry all mail jobs that died with the same error",
+    );
   withWait(addAction(timer, "trigger"), "run")
-    .description("run a timer now, in addition to its schedule")
-    .option("--payload <json>", "a payload for this run, in place of the timer's own")
-    .example("kron timer trigger nightly-report", "Run it now, in addition to its schedule")
-    .example(`kron timer trigger report --payload '{"day":"2026-11-24"}' --wait`, "With a payload; print how it ended");
+    .description("Run a timer now, in addition to its schedule")
+    .option("--payload <json>", "Override the timer's payload for this run")
+    .example("kron timer trigger nightly-report", "Run a timer now")
+    .example(
+      `kron timer trigger report --payload '{"day":"2026-11-24"}' --wait`,
+      "Pass a payload and wait for the result",
+    );
 }
 
-/** Adds a command that changes one timer, several, or a selection. */
+/** Adds a command that acts on timers by ID or by filter. */
 function addAction(timer: KronCommand, action: (typeof selectionActions)[number]): KronCommand {
   return timer
     .command(`${action} [timer...]`)
-    .optionsGroup("Many timers, which fit all of:")
-    .option("--all", "select every timer")
-    .option("--prefix <text>", "the beginning of their ids")
-    .repeated("--tag <tag>", "one of their tags; may be given again")
-    .option("--task <name>", "their task")
-    .choices("--state <states>", "their states, separated by commas (default: those that have not ended)", timerStates)
-    .option("--error <text>", "a part of their last error")
-    .option("-n, --limit <count>", "change at most this number of timers, in the order of their ids")
-    .option("--cursor <cursor>", "continue after an earlier command with --limit")
-    .option("--dry-run", "only list what would change")
+    .optionsGroup("Bulk selection (timers must match every filter):")
+    .option("--all", "Select every timer")
+    .option("--prefix <text>", "Filter by ID prefix")
+    .repeated("--tag <tag>", "Filter by tag (repeatable)")
+    .option("--task <name>", "Filter by task")
+    .choices("--state <states>", "Filter by state (comma-separated; default: unfinished states)", timerStates)
+    .option("--error <text>", "Filter by text in the last error")
+    .option("-n, --limit <count>", "Change at most this many timers, in ID order")
+    .option("--cursor <cursor>", "Continue a previous command that reached its --limit")
+    .option("--dry-run", "Show what would change without changing it")
     .optionsGroup("Options:")
     .does(() => import("./selection.ts"), "changeTimers", action);
 }
 
 function withWait(command: KronCommand, what: string): KronCommand {
   return command
-    .option("--wait", `wait for the end of the ${what}; exits with 1 unless it succeeded`)
-    .option("--wait-timeout <duration>", "how long to wait at most (default: 24h)");
+    .option("--wait", `Wait for the ${what} to finish, and exit with 1 unless it succeeds`)
+    .option("--wait-timeout <duration>", "Maximum time to wait (default: 24h)");
 }
 
 function addLogs(command: KronCommand): void {
   command
-    .description("show the output of a timer's newest run, or of the run with this id")
-    .option("--run <id>", "the output of another run")
-    .option("-f, --follow", "follow the output until the run has ended")
-    .example("kron run logs backup", "The output of its newest run")
-    .example("kron run logs backup -f", "Follow the output of its newest run")
-    .example("kron run logs run_00000000a1", "The output of one run")
+    .description("Show a run's output, given a run ID or a timer (for its latest run)")
+    .option("--run <id>", "Show this run instead of the latest")
+    .option("-f, --follow", "Follow the output until the run finishes")
+    .example("kron run logs backup", "Show the output of a timer's latest run")
+    .example("kron run logs backup -f", "Follow it live")
+    .example("kron run logs run_00000000a1", "Show the output of a specific run")
     .does(() => import("./run-logs.ts"), "runLogs");
 }
 
 function addRuns(program: KronCommand): void {
-  const run = program.command("run").description("runs, and their output");
+  const run = program.command("run").description("List or cancel unfinished runs, or show run output");
   run
     .command("list")
-    .description("list the runs that have not ended")
-    .choices("--state <states>", "only those in these states, separated by commas", runStates)
-    .option("--timer <id>", "only those of one timer")
-    .example("kron run list --state running,retrying", "Without those that wait for their first attempt")
-    .example("kron run list --timer backup --json", "Those of one timer, as JSON")
+    .description("List unfinished runs")
+    .choices("--state <states>", "Filter by state (comma-separated)", runStates)
+    .option("--timer <id>", "Filter by timer")
+    .example("kron run list --state running,retrying", "List runs that are active or waiting to retry")
+    .example("kron run list --timer backup --json", "Get a timer's unfinished runs as JSON")
     .does(timers, "runList");
   addLogs(run.command("logs <timer>"));
   run
     .command("cancel <run>")
-    .description("cancel a waiting run, or ask a running one to stop")
+    .description("Cancel a pending run, or signal an active one to stop")
     .example("kron run cancel run_00000000a1", "Cancel a run")
     .does(changes, "runCancel");
   program
     .command("task")
-    .description("named functions of applications and workers")
+    .description("List tasks and their job counts")
     .command("list")
-    .description("show which process has each task, and how many of its jobs wait, run or are dead")
-    .example("kron task list", "All tasks, also those that no process has")
+    .description("List tasks, the processes that handle them, and their job counts")
+    .example("kron task list", "List every task, including any that no process handles")
     .does(() => import("./task-list.ts"), "taskList");
   addEnqueue(program);
 }
 
 function addEnqueue(program: KronCommand): void {
   const enqueue = withWait(program.command("enqueue <task> [payload]"), "job")
-    .description("execute a task once, now, with a payload in JSON")
-    .option("--id <id>", "the id of the job; an existing job is not made again (default: a new id)")
-    .note("The job waits until a process has the task.")
-    .example(`kron enqueue remind '{"to":"ada"}'`, "Once, now")
-    .example(`kron enqueue charge '{"order":42}' --id charge:42`, "The same command again makes no second job")
-    .example("kron enqueue report --wait --wait-timeout 10m", "Print the outcome and the result")
+    .description("Enqueue a job, with an optional JSON payload")
+    .option("--id <id>", "Job ID; enqueuing an existing ID does nothing (default: generated)")
+    .note("The job waits until a process registers a handler for the task.")
+    .example(`kron enqueue remind '{"to":"ada"}'`, "Enqueue a job with a payload")
+    .example(
+      `kron enqueue charge '{"order":42}' --id charge:42`,
+      "Deduplicate with an ID, so the command is safe to repeat",
+    )
+    .example("kron enqueue report --wait --wait-timeout 10m", "Wait up to ten minutes for the result")
     .does(() => import("./enqueue.ts"), "enqueue");
   const names = jobPolicies.map(({ name }) => name).filter((name) => name !== "payload");
   addOptionFlags(enqueue.optionsGroup("Job options:"), names);
@@ -207,61 +227,69 @@ function addPauses(program: KronCommand): void {
     program
       .command(`${verb} [timers...]`)
       .usage("--all [options]")
-      .option("--all", `required; \`kron timer ${verb}\` takes single timers`)
-      .option("--tenant <name>", "only the timers of this tenant")
-      .option("--dry-run", "change nothing, and print the effect");
+      .option("--all", `Required (to ${verb} individual timers, use \`kron timer ${verb}\`)`)
+      .option("--tenant <name>", "Apply only to this tenant's timers")
+      .option("--dry-run", "Show the effect without changing anything");
   add("pause")
-    .description("pause everything: no run begins, and new jobs wait")
-    .option("--for <duration>", "how long the pause lasts (default: until it is resumed)")
-    .option("--until <instant>", "when it ends, such as 2026-11-24T08:00+01:00")
-    .option("--reason <text>", "shown wherever the pause is shown")
-    .note("Running attempts continue. At the end, the misfire policy of each timer decides about its due times.")
-    .example('kron pause --all --for 2h --reason "move"', "It ends by itself after two hours")
-    .example("kron pause --all --for 2h --dry-run", "How many due times would pass, and which would be missed")
+    .description("Pause all timers and jobs (active runs continue)")
+    .option("--for <duration>", "Resume automatically after this long (default: stay paused until resumed)")
+    .option("--until <instant>", "Resume automatically at this time, such as 2026-11-24T08:00+01:00")
+    .option("--reason <text>", "Reason to display wherever the pause is shown")
+    .note(
+      "You can still enqueue jobs, but nothing new starts. When the pause ends, each timer's misfire policy decides what happens to the runs that came due.",
+    )
+    .example('kron pause --all --for 2h --reason "move"', "Pause for two hours")
+    .example("kron pause --all --for 2h --dry-run", "Preview how many runs would be delayed or missed")
     .does(pauses, "pauseAll");
   add("resume")
-    .description("end the pause of everything")
-    .note("Timers that were paused with kron timer pause stay paused.")
-    .example("kron resume --all", "Print what has passed, and what runs now")
+    .description("Undo `kron pause --all`")
+    .note("Timers paused individually with `kron timer pause` stay paused.")
+    .example("kron resume --all", "Resume, and see which runs came due during the pause")
     .does(pauses, "resumeAll");
 }
 
-/** `kron timer add` and `update`. */
+/** Adds `kron timer add` and `kron timer update`. */
 function addSchedule(timer: KronCommand): void {
   withTimerOptions(timer.command("add <timer> [command...]"))
-    .description("create a timer, or replace all its options")
+    .description("Create a timer, or replace an existing one's options")
     .note(
-      "If the timer exists, it is changed: options that are not given get their defaults. kron timer update keeps them.",
+      "If the timer already exists, any options you omit are reset to their defaults. To keep them, use `kron timer update`.",
     )
     .note("A command runs in the current directory, unless you pass --cwd.")
-    .example('kron timer add backup --cron "0 2 * * *" --tz Europe/Riga -- ./backup.sh --full', "Run a command")
-    .example("kron timer add report --every 15m --module ./jobs/report.js --export run", "Call an export of a module")
-    .example("kron timer add ping --every 1m --timeout 10s --http https://example.org/health", "Send a request")
-    .example("kron timer add digest --every 1d --task send-mail", "Call a task of an application or a worker")
+    .example(
+      'kron timer add backup --cron "0 2 * * *" --tz Europe/Riga -- ./backup.sh --full',
+      "Run a command every night",
+    )
+    .example(
+      "kron timer add report --every 15m --module ./jobs/report.js --export run",
+      "Call a function exported by a module",
+    )
+    .example("kron timer add ping --every 1m --timeout 10s --http https://example.org/health", "Send an HTTP request")
+    .example("kron timer add digest --every 1d --task send-mail", "Run a task that an app or worker handles")
     .example(
       "kron timer add deploy --after 10m --max-attempts 5 --retry-backoff exponential -- ./deploy.sh",
-      "Once, with retries",
+      "Run a command once, with retries",
     )
     .does(adding, "timerAdd");
   withTimerOptions(timer.command("update <timer> [command...]"))
-    .description("change only the given options of a timer")
+    .description("Change some of a timer's options and keep the rest")
     .optionsGroup("Options:")
-    .choices("--unset <options>", "give these options their defaults, separated by commas", policyNames)
+    .choices("--unset <options>", "Reset these options to their defaults (comma-separated)", policyNames)
     .note(
-      "A new schedule, command, module, request or task replaces the old one. So do --env, --tag, and another --misfire with its limits.",
+      "A new schedule or target replaces the old one entirely. The same goes for --env and --tag, and changing --misfire resets its limits.",
     )
-    .example("kron timer update backup --timeout 2h", "All other options stay")
+    .example("kron timer update backup --timeout 2h", "Change only the timeout")
     .example(
       'kron timer update backup --cron "0 3 * * *" --unset jitter',
-      "Another time in the same zone, without jitter",
+      "Change the schedule, keep the time zone, and remove the jitter",
     )
     .does(adding, "timerUpdate");
 }
 
-/** Adds the options of `schedule()`. */
+/** Adds a flag for each option of `schedule()`. */
 function withTimerOptions(command: KronCommand): KronCommand {
-  addOptionFlags(command.optionsGroup("When it is due, one of:"), scheduleChoices);
-  addOptionFlags(command.optionsGroup("How --cron is read, besides --tz:"), cronOnlyNames);
+  addOptionFlags(command.optionsGroup("Schedule (choose one):"), scheduleChoices);
+  addOptionFlags(command.optionsGroup("Cron options (see also --tz):"), cronOnlyNames);
   addOptionFlags(command.optionsGroup("Policies:"), policyNames);
-  return addOptionFlags(command.optionsGroup("What to execute instead of a command:"), targetOptionNames);
+  return addOptionFlags(command.optionsGroup("Target (instead of a command):"), targetOptionNames);
 }

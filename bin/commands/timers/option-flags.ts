@@ -7,6 +7,7 @@ import type { OptionSpec, OptionType } from "../../../src/core/options/option-ty
 import { unreachable } from "../../../src/primitives/assert.ts";
 import type { KronCommand } from "../../command.ts";
 import { CommandError, ExitCode } from "../../exit-codes.ts";
+import { capitalize } from "../../format/printable.ts";
 import { readPayloadOption } from "./payload-json.ts";
 
 /** The values of a command's flags, as commander returns them. */
@@ -68,7 +69,8 @@ function defaultFlag(path: string): string {
 
 function addFlag(command: KronCommand, { long, type, spec: { help, requires } }: Flag): KronCommand {
   // Cron options have their own heading, and `kron explain` takes them without a --cron flag.
-  const description = requires === undefined || requires === "cron" ? help : `with ${flagOf(requires)}: ${help}`;
+  const description =
+    requires === undefined || requires === "cron" ? capitalize(help) : `With ${flagOf(requires)}: ${help}`;
   switch (type.kind) {
     case "boolean":
       return command.option(long, description);

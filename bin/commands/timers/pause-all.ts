@@ -1,4 +1,4 @@
-/** `kron pause --all` and `kron resume --all`: they print what happens to the due times of the pause. */
+/** `kron pause --all` and `kron resume --all`. Both report what happens to the occurrences that come due during the pause. */
 
 import type { InputOf } from "../../../src/api/contract/operations.ts";
 import type { PauseResult } from "../../../src/api/contract/results.ts";
@@ -17,7 +17,7 @@ import { displayZone, timeInText } from "../../format/times.ts";
 
 type ResumeOptions = Options<"tenant", "all" | "dryRun">;
 
-/** Pauses everything, also without a runtime. */
+/** Pauses all timers and jobs. Works whether or not a runtime is running. */
 export async function pauseAll(
   context: CommandContext,
   timers: readonly string[],
@@ -33,17 +33,17 @@ export async function pauseAll(
     const text = pause === undefined ? "" : printable(pauseText(pause, timeOf(context), dryRun ? "would be" : "is"));
     context.output.line(dryRun ? `${text} (dry run)` : text);
     printEffect(context, result, [
-      ["paused:", `${counted(timerCount, "timer")}, and new jobs`],
-      ["running:", `${counted(runningCount, "run")}, not stopped`],
+      ["paused:", `${counted(timerCount, "timer")}, plus any new jobs`],
+      ["running:", `${counted(runningCount, "run")} will continue`],
       [
-        "due times:",
-        dueText(result, pause?.untilMs === undefined ? "in the next hour" : "until the end", "afterwards"),
+        "coming due:",
+        dueText(result, pause?.untilMs === undefined ? "in the next hour" : "during the pause", "afterward"),
       ],
     ]);
   });
 }
 
-/** Ends the pause, also without a runtime. */
+/** Lifts the pause. Works whether or not a runtime is running. */
 export async function resumeAll(
   context: CommandContext,
   timers: readonly string[],
@@ -55,15 +55,15 @@ export async function resumeAll(
   answer(context, { isDryRun: dryRun, ...result }, () => {
     const { output } = context;
     const { changed, pause, waitingCount, pausedCount } = result;
-    const what = tenant === undefined ? "everything" : `everything of the tenant "${printable(tenant)}"`;
-    if (!changed) output.line(`there is no pause of ${what}`);
-    else output.line(dryRun ? `${what} would be resumed (dry run)` : `${what} is resumed`);
+    const what = tenant === undefined ? "all timers and jobs" : `all timers and jobs for tenant "${printable(tenant)}"`;
+    if (!changed) output.line(`nothing to resume: no pause covers ${what}`);
+    else output.line(dryRun ? `would resume ${what} (dry run)` : `resumed ${what}`);
     if (pause !== undefined) output.message(`note: ${printable(pauseText(pause, timeOf(context)))}`);
     if (!changed || pause !== undefined) return;
     printEffect(context, result, [
-      ["due times:", dueText(result, "passed", "now")],
-      ["waited:", `${counted(waitingCount, "run")}, to begin now`],
-      ["stay paused:", `${counted(pausedCount, "timer")}, paused with \`kron timer pause\``],
+      ["came due:", dueText(result, "during the pause", "now")],
+      ["waiting:", `${counted(waitingCount, "run")} can start now`],
+      ["paused:", `${counted(pausedCount, "timer")} still paused by \`kron timer pause\``],
     ]);
   });
 }
@@ -71,10 +71,10 @@ export async function resumeAll(
 function requireAll(verb: string, timers: readonly string[], { all }: ResumeOptions): void {
   if (all === true && timers.length === 0) return;
   const ids = printable(timers.join(" ")) || "<timer>";
-  const hint = `Write \`kron ${verb} --all\` for everything, or \`kron timer ${verb} ${ids}\``;
+  const hint = `Use \`kron ${verb} --all\` to ${verb} everything, or \`kron timer ${verb} ${ids}\``;
   throw new CommandError(
     ExitCode.USAGE,
-    `Expected --all and no timer, got ${timers.length > 0 ? ids : "neither"}`,
+    `kron ${verb} ${timers.length > 0 ? "doesn't take timer IDs" : "requires --all"}`,
     hint,
   );
 }
@@ -112,5 +112,5 @@ function printEffect({ output }: CommandContext, result: PauseResult, lines: rea
   output.line();
   printTable(output, { columns, rows });
   const namedCount = result.timers.reduce((sum, { runCount, missedCount }) => sum + runCount + missedCount, 0);
-  if (namedCount < result.passedCount) output.line(`… and ${result.passedCount - namedCount} of other timers`);
+  if (namedCount < result.passedCount) output.line(`… and ${result.passedCount - namedCount} more from other timers`);
 }

@@ -6,7 +6,7 @@ import { parseExactJson } from "../../../src/primitives/exact-json.ts";
 import { CommandError, ExitCode } from "../../exit-codes.ts";
 import { shortened } from "../../format/printable.ts";
 
-/** The payload, or undefined when `name` was not given. Throws a `CommandError` or `KRON_PAYLOAD_INVALID`. */
+/** Parses the JSON argument called `name`, or returns undefined if it wasn't given. Throws a `CommandError` or `KRON_PAYLOAD_INVALID`. */
 export function readPayloadOption(text: string | undefined, name = "--payload"): unknown {
   if (text === undefined) return undefined;
   let value: unknown;

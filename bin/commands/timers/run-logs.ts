@@ -1,9 +1,9 @@
 /**
- * `kron run logs <timer>`, or with the id of a run: prints the output of a run from its file, and the lines of `context.log` that
- * the run has kept. With `--store`, the file is on the leader's machine, so the leader streams it.
+ * `kron run logs <timer>`, which also accepts a run ID: prints a run's output file and its stored `context.log` lines. With `--store`, the
+ * file is on the leader's machine, so the leader streams it.
  *
- * With `-f` it continues until the run has ended. Without a runtime only the journal shows that. The longer it takes to read the journal,
- * the less often it is read.
+ * With `-f`, it follows the output until the run finishes. If no runtime is reachable, that means polling the journal, so we poll less
+ * often the longer it takes to read.
  */
 
 import { existsSync } from "node:fs";
@@ -33,13 +33,13 @@ import { logRenderer } from "../process/app-logs.ts";
 
 const runPattern = /^run_[0-9a-z]{1,20}$/;
 const quietMs = 1_000;
-/** After reading the journal, the pause is this many times as long as the reading. */
+/** After each poll, wait this multiple of its duration. */
 const pauseShare = 20;
 const waitMs = 300;
-/** The number of runs of a timer that are searched for log lines, newest first. */
+/** How many of a timer's most recent runs to search for log lines. */
 const runsLookedAt = 100;
 
-/** Prints the output of the requested run, otherwise of the newest one with output. */
+/** Prints the output of the requested run, or of the latest run that has any. */
 export async function runLogs(
   context: CommandContext,
   given: string,
@@ -53,7 +53,7 @@ export async function runLogs(
   if (runId === undefined) {
     const { kind } = await targetOf(context, id);
     const unlogged =
-      "(no run has written with context.log; for console.log, look at your application or at `kron logs`)";
+      "(no runs have written to context.log; for console.log output, check your app's logs or `kron logs`)";
     if (!output.options.isJson) output.line(kind === "callback" || kind === "task" ? unlogged : noOutputText(context));
     return;
   }
@@ -61,17 +61,17 @@ export async function runLogs(
   if (shown > 0 || run === undefined) return;
   await targetOf(context, id);
   const hint = didYouMeanRun(runId, await runsWithOutput(context, id));
-  throw new CommandError(ExitCode.NOT_FOUND, `There is no output of ${runId} of timer "${printable(id)}"`, hint);
+  throw new CommandError(ExitCode.NOT_FOUND, `No output found for ${runId} of timer "${printable(id)}"`, hint);
 }
 
 function noOutputText({ dataDir, store }: CommandContext): string {
   if (store !== undefined)
-    return "(no output: with a store, output is only kept by the leader that executed the run, until it exits)";
-  if (existsSync(join(dataDir, voteName))) return "(this node has no output of it: check the nodes that were leaders)";
-  return "(no run has printed anything)";
+    return "(no output: with --store, a run's output stays on the leader that ran it, and only until that process exits)";
+  if (existsSync(join(dataDir, voteName))) return "(no output on this node: check the nodes that have been leader)";
+  return "(no runs have produced output)";
 }
 
-/** The newest runs that fit. */
+/** Returns the most recent runs that match `filter`. */
 async function findRuns(
   context: CommandContext,
   filter: { readonly id?: string; readonly runId?: string },
@@ -81,7 +81,7 @@ async function findRuns(
   return (await query(context, (asked) => fillPage((part) => ask(asked, "search", part), input))).items;
 }
 
-/** The timer of a run. Undefined if `runId` is the id of a timer. */
+/** Returns the ID of the run's timer, or undefined if `runId` is itself a timer ID. */
 async function timerOfRun(context: CommandContext, runId: string): Promise<string | undefined> {
   const { timer } = await query(context, async (asked) => ({
     timer: await ask(asked, "timer.get", { id: runId, orNull: true }),
@@ -89,11 +89,11 @@ async function timerOfRun(context: CommandContext, runId: string): Promise<strin
   if (timer !== null) return undefined;
   const [run] = await findRuns(context, { runId });
   if (run !== undefined) return scopedIdOf(run);
-  const hint = "`kron timer history <timer>` shows the runs of a timer";
-  throw new CommandError(ExitCode.NOT_FOUND, `There is no output of ${runId}`, hint);
+  const hint = "Run `kron timer history <timer>` to list a timer's runs";
+  throw new CommandError(ExitCode.NOT_FOUND, `No output found for ${runId}`, hint);
 }
 
-/** Prints the log of a run, and returns 0 if there was nothing. */
+/** Prints a run's log. Returns 0 if it was empty. */
 async function print(context: CommandContext, timerId: string, runId: string, isFollowing: boolean): Promise<number> {
   const { output } = context;
   const clock = systemClock();
@@ -120,7 +120,7 @@ async function print(context: CommandContext, timerId: string, runId: string, is
       const number = at < firstLinesKept ? at : at + droppedLineCount;
       if (number < lineCount) continue;
       if (number > lineCount && !output.options.isJson)
-        output.message(`--- ${counted(number - lineCount, "line")} not kept`);
+        output.message(`--- ${counted(number - lineCount, "line")} dropped`);
       if (line.attempt !== attempt)
         renderer.show({ kind: "mark", mark: { kind: "attempt", attempt: line.attempt, atMs: line.atMs } });
       renderer.show({ kind: "output", bytes: Buffer.from(`${logLineText(line, (ms) => localTime(ms, zone))}\n`) });
@@ -140,7 +140,7 @@ async function print(context: CommandContext, timerId: string, runId: string, is
   return shown + lineCount;
 }
 
-/** The newest run with output. With `-f` also one without, for whose output it waits. */
+/** Returns the latest run with output. With `-f`, it also considers unfinished runs, and waits for a run if there is none. */
 async function newestRun(context: CommandContext, id: string, isFollowing: boolean): Promise<string | undefined> {
   const logged = (await findRuns(context, { id })).flatMap(({ runId = [], entry, run }) =>
     (entry ?? run)?.log ? runId : [],
@@ -156,7 +156,9 @@ async function newestRun(context: CommandContext, id: string, isFollowing: boole
   }
 }
 
-/** The unfinished runs of a timer; none without a runtime. Throws if the answer is needed and unknown. */
+/**
+ * Returns the IDs of a timer's unfinished runs, or none if no runtime is running. Rejects if the timer doesn't exist, unless `mayBeGone`.
+ */
 async function liveRuns(context: CommandContext, id: string, mayBeGone: boolean): Promise<string[]> {
   try {
     const { seen, runs } = await query(context, async (asked) => ({
@@ -206,11 +208,11 @@ async function runsWithOutput(context: CommandContext, timerId: string): Promise
 
 async function parseRunOption(context: CommandContext, id: string, text: string): Promise<string> {
   if (runPattern.test(text)) return text;
-  const message = `Expected --run to be an id such as run_00000000a1, got ${printable(text)}`;
+  const message = `Expected --run to be a run ID such as run_00000000a1, got ${printable(text)}`;
   throw new CommandError(ExitCode.USAGE, message, didYouMeanRun(text, await runsWithOutput(context, id)));
 }
 
-/** Rejects if there is no such timer. Its output may exist longer than the timer, so call it only without output. */
+/** Rejects if the timer doesn't exist. Output can outlive its timer, so only call this when no output was found. */
 async function targetOf(context: CommandContext, id: string): Promise<TargetSpec> {
   return (await query(context, (asked) => askTimer(asked, id))).definition.target;
 }

@@ -1,4 +1,4 @@
-/** `kron search`, and `kron history` without a timer: find the runs and jobs of all timers. */
+/** `kron search`, and `kron history` without a timer. Both query runs and jobs across all timers. */
 
 import { ask } from "../../../src/api/contract/call-operation.ts";
 import type { InputOf } from "../../../src/api/contract/operations.ts";
@@ -26,7 +26,7 @@ import {
 
 const labelWidth = 12;
 
-/** Prints what the words find: as a table, or with `--long` and for a single item in full. */
+/** Prints the search results as a table, or in full with `--long` or if there is only one. */
 export async function search(
   context: CommandContext,
   words: readonly string[],
@@ -47,10 +47,7 @@ export async function search(
       );
     }
   } else {
-    const none =
-      filter.text === undefined
-        ? "(nothing found)"
-        : `(nothing found with the text ${printable(filter.text.join(", "))})`;
+    const none = filter.text === undefined ? "(no results)" : `(no results for ${printable(filter.text.join(", "))})`;
     answerList(
       context,
       { runtime: seen.runtime, next, searchedToMs, ...historyGapsJson(found) },
@@ -60,14 +57,14 @@ export async function search(
     );
   }
   if (next !== undefined && !output.options.isJson) {
-    output.message(`note: there may be more; raise --limit, or add --cursor ${next}`);
+    output.message(`note: there may be more results; raise --limit, or add --cursor ${next}`);
   }
   notePauses(context, seen);
   noteHistoryGaps(context, seen, found);
   return seen.report();
 }
 
-/** Prints the finished occurrences of all timers, the newest first. */
+/** Prints the run history of all timers, newest first. */
 export async function historyOfAll(
   context: CommandContext,
   range: Pick<InputOf<"search">, "since" | "until" | "limit">,
@@ -78,7 +75,7 @@ export async function historyOfAll(
     context,
     { runtime: seen.runtime, timerId: null, ...historyGapsJson(gaps) },
     ["entries", entries],
-    "(no finished occurrences)",
+    "(no run history)",
     () => itemsTable(items, displayZone(context)),
   );
   notePauses(context, seen);
@@ -95,7 +92,7 @@ const columns: readonly Column[] = [
   { heading: "TIMER", widthMin: 24, isId: true },
   { heading: "STATE" },
   { heading: "TASK", widthMin: 8, priority: 4 },
-  { heading: "TOOK", align: "right", priority: 3 },
+  { heading: "DURATION", align: "right", priority: 3 },
   { heading: "RUN", isId: true, priority: 5 },
   { heading: "PAYLOAD", widthMin: 16, priority: 2 },
   { heading: "DETAIL", widthMin: 24 },

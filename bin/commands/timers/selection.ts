@@ -1,4 +1,4 @@
-/** `kron timer pause`, `resume`, `cancel`, `trigger` and `retry`: for one timer, for several, or for a selection. */
+/** `kron timer pause`, `resume`, `cancel`, `trigger` and `retry`, for timers selected by ID or by filter. */
 
 import type { InputOf } from "../../../src/api/contract/operations.ts";
 import type { SelectionAction, SelectionResult } from "../../../src/api/contract/params.ts";
@@ -19,10 +19,10 @@ type SelectionFlags = Options<
 > &
   WaitOptions & { readonly state?: readonly TimerState[]; readonly tag?: readonly string[] };
 
-/** A large change waits for a long search. */
+/** A bulk change may have to scan every timer first. */
 const deadlineMs = 300_000;
 
-/** Makes the change. Exits with 1 if a timer that was named by its id could not be changed. */
+/** Applies the action. Exits with 1 if a timer that was selected by ID couldn't be changed. */
 export async function changeTimers(
   context: CommandContext,
   action: SelectionAction,
@@ -34,13 +34,13 @@ export async function changeTimers(
   const hasFilter = Object.values(filter).some((value) => value !== undefined);
   const [id] = ids;
   if (id === undefined && !hasFilter) {
-    const hint = `Write kron timer ${action} <id>, or one of --all, --prefix, --tag, --task, --state and --error`;
-    throw new CommandError(ExitCode.USAGE, "Expected a timer or a selection, got none", hint);
+    const hint = `Use kron timer ${action} <id>, or select timers with --all, --prefix, --tag, --task, --state, or --error`;
+    throw new CommandError(ExitCode.USAGE, "No timers selected", hint);
   }
   if (id !== undefined && ids.length === 1 && !hasFilter && dryRun !== true && cursor === undefined)
     return changeOne(context, action, id, options);
   if ((options.payload ?? options.wait ?? options.waitTimeout) !== undefined) {
-    throw new CommandError(ExitCode.USAGE, "Expected --payload and --wait only with one timer, got a selection");
+    throw new CommandError(ExitCode.USAGE, "--payload and --wait only work with a single timer");
   }
   const limit = numberIn(options.limit) as number | undefined;
   const input = { action, ids: id === undefined ? undefined : ids, ...filter, limit, cursor, dryRun, abort, catchUp };
@@ -52,7 +52,7 @@ export async function changeTimers(
     }
     context.output.line(selectionText(result));
     if (result.next !== undefined)
-      context.output.message(printable(`note: for the others, add --cursor ${shellWord(result.next)}`));
+      context.output.message(printable(`note: more timers match; to continue, add --cursor ${shellWord(result.next)}`));
   });
   return id !== undefined && result.timers.some(({ code }) => code !== undefined) ? ExitCode.FAILURE : ExitCode.OK;
 }
@@ -63,7 +63,7 @@ async function changeOne(context: CommandContext, action: SelectionAction, id: s
   return ExitCode.OK;
 }
 
-/** Runs need a runtime. Dry runs only read the files, and the other changes are also made in the files. */
+/** Only starting runs needs a runtime. Dry runs and the other actions also work on the stored data. */
 async function changeIn(context: CommandContext, input: InputOf<"selection.change">): Promise<SelectionResult> {
   const startsRuns = input.action === "trigger" || input.action === "retry";
   const access = input.dryRun === true ? "read" : startsRuns ? "runtime" : "write";

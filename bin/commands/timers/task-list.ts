@@ -1,4 +1,4 @@
-/** `kron task list`: prints which process has each task, and how many runs wait, run and are dead. */
+/** `kron task list`: shows the processes that handle each task, and its job counts by state. */
 
 import { askTimer } from "../../../src/api/contract/call-operation.ts";
 import type { TaskView } from "../../../src/api/contract/results.ts";
@@ -18,7 +18,7 @@ const columns: readonly Column[] = [
   { heading: "DEAD", align: "right" },
 ];
 
-/** Prints the tasks, sorted by name, with the work of all tenants. Exits with 4 if there is no runtime. */
+/** Prints the tasks sorted by name, with counts across all tenants. Exits with 4 if no runtime is running. */
 export function taskList(context: CommandContext): Promise<void> {
   return withConnection(context, "runtime", async (live) => {
     const tasks = await live.client.call("task.list");
@@ -32,34 +32,37 @@ export function taskList(context: CommandContext): Promise<void> {
   });
 }
 
-/** What delays the new run of a timer, if anything. Prints it as a note, unless the output is JSON. */
+/** Returns the reason that a timer's new run can't start, if any. Also prints it as a note, unless the output is JSON. */
 export async function findDelay(
   { output }: CommandContext,
   { client }: RuntimeConnection,
   id: string,
 ): Promise<string | undefined> {
   const { nextRunAtMs, waitingCount, options, delayedBy } = (await askTimer(client, id)).timer;
-  // It has begun, or ended long ago.
+  // The run has already started or finished.
   if (nextRunAtMs === undefined && waitingCount === 0) return undefined;
   const { task } = options;
-  // In a cluster, only the leader knows who has a task, and any node answers `timer.get`.
+  // In a cluster, any node can serve `timer.get`, but only the leader knows which processes handle a task.
   const tasks = task === undefined ? [] : await client.call("task.list");
   const reason = (task && delayOf(task, tasks)) ?? delayedBy;
   if (reason === undefined || output.options.isJson) return reason;
   const known = tasks.filter(hasProcess).map((view) => view.task);
   const hint = task === undefined || known.includes(task) ? undefined : didYouMean(task, known, quote);
-  output.message(`note: the run cannot start yet: ${reason}${hint === undefined ? "" : `. ${hint}`}`);
+  output.message(`note: the run can't start yet: ${reason}${hint === undefined ? "" : `. ${hint}`}`);
   return reason;
 }
 
-/** That no process has the task, or the limit that its runs wait for; undefined for neither. In the words of `TimerView.delayedBy`. */
+/**
+ * Explains why a task's runs are waiting: no process handles it, or a limit has been reached. Uses the same wording as
+ * `TimerView.delayedBy`.
+ */
 export function delayOf(task: string, tasks: readonly TaskView[]): string | undefined {
   const view = tasks.find((one) => one.task === task);
   if (view === undefined || !hasProcess(view)) return `no process has the task ${quote(task)}`;
   return view.delayedBy ?? undefined;
 }
 
-/** Whether a process or worker has the task. */
+/** Whether any process or worker has registered the task. */
 function hasProcess({ pids, workers }: TaskView): boolean {
   return pids.length + workers.length > 0;
 }

@@ -1,4 +1,4 @@
-/** `kron timer add` and `update`: create or change a timer. Their arguments become options of `schedule()`, which checks them. */
+/** `kron timer add` and `update`. Their flags are converted to `schedule()` options and validated the same way. */
 
 import { resolve } from "node:path";
 import { pathToFileURL } from "node:url";
@@ -21,9 +21,9 @@ import { displayZone, noteUtc, timeInText } from "../../format/times.ts";
 import { type FlagValues, flagOf, optionsFromFlags } from "./option-flags.ts";
 
 const clusterNote =
-  "note: it starts in the working directory of the server that is the leader; use --cwd for a directory that all nodes have";
+  "note: the command will run in the leader's working directory; use --cwd to choose a directory that exists on every node";
 
-/** Adds the timer. Rejects with errors in its options, and as the start of a runtime does. */
+/** Creates or replaces a timer. Rejects if its options are invalid, or with any error that starting a runtime could raise. */
 export async function timerAdd(
   context: CommandContext,
   id: string,
@@ -32,7 +32,7 @@ export async function timerAdd(
 ): Promise<void> {
   const given = addedOptions(options, words, context.zoneName);
   const { output } = context;
-  // Checked here first, so that errors are the same with and without a runtime.
+  // Validate locally first, so that errors are the same whether or not a runtime is running.
   const compile = (cron: CronSpec) => makeRecurrences().compile(id, cron);
   const { atMs = Number.POSITIVE_INFINITY, definition } = parseScheduleOptions(id, given, compile, flagOf);
   const isOver = (nextRunAtMs: number | undefined): boolean =>
@@ -50,36 +50,36 @@ export async function timerAdd(
   if (options.cron !== undefined) noteUtc(context, options.cron);
   const { missingHere } = await import("../../../src/runners/preflight.ts");
   const missing = missingHere(definition.target, { baseDir: ".", searchPath: process.env.PATH });
-  if (missing !== undefined) output.message(`note: ${printable(missing)}; the timer fails until it is there`);
+  if (missing !== undefined) output.message(`note: ${printable(missing)}; the timer will fail until that's fixed`);
 }
 
-/** Changes only the given options of a timer. Rejects with errors in them, and as the start of a runtime does. */
+/** Changes only the given options. Rejects if they're invalid, or with any error that starting a runtime could raise. */
 export async function timerUpdate(
   context: CommandContext,
   id: string,
   words: readonly string[],
   options: AddOptions & SharedOptions & { readonly unset?: readonly string[] },
 ): Promise<void> {
-  // `KRON_TZ` does not replace the zone that the timer has.
+  // Only an explicit flag overrides the timer's zone, not `KRON_TZ`.
   const zoneName = options.tz !== undefined || options.utc === true ? context.zoneName : undefined;
   const unset = Object.fromEntries((options.unset ?? []).map((name) => [name, null]));
   const given = { ...unset, ...givenOptions(options, words, zoneName) };
   if (Object.keys(given).length === 0) {
-    const hint = "Write, for instance, --timeout 5m. To change the time zone, write --cron together with --tz";
-    throw new CommandError(ExitCode.USAGE, "Expected at least one option to change, got none", hint);
+    const hint = "Pass an option such as --timeout 5m. To change the time zone, pass both --cron and --tz";
+    throw new CommandError(ExitCode.USAGE, "No options to change", hint);
   }
   const timezone = context.zoneName;
   const update = (client: Caller, asked: RawOptions) => client.call("timer.update", { id, options: asked, timezone });
   await send(context, id, options, given, update).catch((error: unknown) => {
-    // Only the runtime has all options, and its errors name those of `schedule()`.
+    // The runtime validates the merged options, so its errors use `schedule()` option names rather than flags.
     const option = isKronError(error) ? error.details?.option : undefined;
     if (!isKronError(error) || typeof option !== "string") throw error;
-    const hint = [error.hint, `Here ${option} is ${flagOf(option)}`].filter(Boolean).join(". ");
+    const hint = [error.hint, `The flag for ${option} is ${flagOf(option)}`].filter(Boolean).join(". ");
     throw new KronError(error.code, error.message, { hint, details: error.details });
   });
 }
 
-/** Makes the change with `call`, and prints when the timer is due next. `isOver` says whether all its times have passed. */
+/** Applies the change with `call` and prints the timer's next due time. `isOver` checks whether its schedule is entirely in the past. */
 async function send(
   context: CommandContext,
   id: string,
@@ -104,12 +104,14 @@ async function send(
   answer(context, { timerId: id, action, via, nextRunAtMs }, () => {
     const due =
       nextRunAtMs === undefined ? "" : `, due ${timeInText(nextRunAtMs, displayZone(context), context.nowMs())}`;
-    output.line(`${printable(id)}: ${action}${isOver(nextRunAtMs) ? ", but all of its times have passed" : due}`);
-    if (via === "files" && !isOver(nextRunAtMs)) sayNoRuntime(context, "the timer begins when one starts");
+    output.line(
+      `${printable(id)}: ${action}${isOver(nextRunAtMs) ? ", but its schedule is entirely in the past" : due}`,
+    );
+    if (via === "files" && !isOver(nextRunAtMs)) sayNoRuntime(context, "the timer won't run until it starts");
   });
 }
 
-/** Whether the runtime is a node of a cluster with other nodes. */
+/** Whether the runtime is part of a multi-node cluster. */
 async function hasOtherNodes(client: Caller): Promise<boolean> {
   try {
     return (await client.call("cluster.status")).nodes.length > 1;
@@ -119,21 +121,24 @@ async function hasOtherNodes(client: Caller): Promise<boolean> {
   }
 }
 
-/** Options of `kron timer add`, as commander returns them. */
+/** The options of `kron timer add`, as commander returns them. */
 export type AddOptions = FlagValues & Options<"cron" | "cwd" | "module" | "http" | "body" | "success">;
 
-/** The options for `schedule()`; `zoneName` is that of `--tz`. Throws a `CommandError` for arguments that cannot become options. */
+/**
+ * Converts the flags and command to `schedule()` options. `zoneName` comes from `--tz`. Throws a `CommandError` if they're malformed or
+ * incomplete.
+ */
 export function addedOptions(options: AddOptions, words: readonly string[], zoneName?: string): RawOptions {
   const given = givenOptions(options, words, zoneName);
   if (scheduleChoices.filter((name) => given[name] !== undefined).length !== 1) {
-    const hint = 'Write, for instance, --every 1h, or --cron "0 9 * * 1-5" --tz Europe/Riga';
-    throw new CommandError(ExitCode.USAGE, "Expected exactly one of --cron, --every, --after and --at", hint);
+    const hint = 'For example: --every 1h, or --cron "0 9 * * 1-5" --tz Europe/Riga';
+    throw new CommandError(ExitCode.USAGE, "Pass exactly one schedule: --cron, --every, --after, or --at", hint);
   }
   if (targetChoices.filter((name) => given[name] !== undefined).length !== 1) {
     throw new CommandError(
       ExitCode.USAGE,
-      "Expected exactly one of --module, --http, --task and a command to say what is executed",
-      "Write the command last, after --: kron timer add backup --every 1h -- ./backup.sh",
+      "Pass exactly one target: --module, --http, --task, or a command",
+      "Put the command last, after --: kron timer add backup --every 1h -- ./backup.sh",
     );
   }
   return given;
@@ -153,26 +158,22 @@ function givenOptions(options: AddOptions, words: readonly string[], zoneName: s
   return given;
 }
 
-/** The request properties whose flags have a syntax of their own. */
+/** Parses the HTTP flags that have their own syntax. */
 function requestOf({ http: url, body, success }: AddOptions): RawOptions {
   if (url === undefined)
-    throw new CommandError(
-      ExitCode.USAGE,
-      "Expected --method, --header, --body and --success only together with --http",
-    );
+    throw new CommandError(ExitCode.USAGE, "--method, --header, --body, and --success require --http");
   return {
     ...(body !== undefined && { body: bodyOf(body) }),
     ...(success !== undefined && { success: success.split(",").map((code) => code.trim()) }),
   };
 }
 
-/** Text that is a JSON object is sent as JSON, any other as it is. */
+/** A JSON object or array is sent as JSON. Anything else is sent verbatim. */
 function bodyOf(text: string): unknown {
   try {
     const value = parseExactJson(text);
     return typeof value === "object" && value !== null ? value : text;
   } catch {
-    // The text is not JSON.
     return text;
   }
 }
