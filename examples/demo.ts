@@ -87,7 +87,7 @@ function greet(): void {
   ${paint("bold", "Kron")} is running in process ${process.pid}. Its dashboard: ${paint("cyan", dashboard.link)}
 
   Now try: ${paint("cyan", `\`kill -9 ${process.pid}\``)}, then ${paint("cyan", "`npm start`")}: nothing is lost
-           ${paint("cyan", "`npx kron top`")} in another terminal
+           ${paint("cyan", "`npx kron tui`")} in another terminal
 `);
 }
 

@@ -167,7 +167,7 @@ test("a flag takes milliseconds, and the command says so if the number is small"
   const words = ["timer", "add", "t", "--every", "60000", "--timeout", "30", "--task", "t"];
   const { stderr, exitCode } = kron([...words, "--data-dir", scratchDirectory()]);
   assert.is(exitCode, 0);
-  assert.equal(stderr.match(/^note: --.*/gm), ["note: --timeout 30 is 30 milliseconds; for seconds write 30s"]);
+  assert.equal(stderr.match(/^note: --.*/gm), ["note: --timeout 30 is in milliseconds; for seconds, use 30s"]);
 });
 
 test("a flag takes the same kind of value in all commands, and no value is named for a unit", () => {

@@ -5,10 +5,10 @@ import { parsedCommand } from "./command-tree.ts";
 const test = suite("command aliases");
 
 test("accepts the command names of Kron for Python", () => {
-  const lines = ["job list", "job status a", "job history a", "log compact", "timer rm a", "tui"];
+  const lines = ["job list", "job status a", "job history a", "log compact", "timer rm a", "top"];
   assert.equal(
     lines.map((line) => parsedCommand(line.split(" "))),
-    ["timer list", "timer status", "timer history", "journal compact", "timer cancel", "top"].map(
+    ["timer list", "timer status", "timer history", "journal compact", "timer cancel", "tui"].map(
       (name) => `kron ${name}`,
     ),
   );

@@ -32,8 +32,8 @@ test("every command has at least one example, which is a command line of it", ()
 });
 
 test("a wrong example is found", () => {
-  assert.throws(() => parsedCommand(["timer", "lst"]), /a command of kron timer/);
-  assert.throws(() => parsedCommand(["timer", "list", "--stat", "dead"]), /an option of/);
+  assert.throws(() => parsedCommand(["timer", "lst"]), /Unknown command: kron timer lst/);
+  assert.throws(() => parsedCommand(["timer", "list", "--stat", "dead"]), /Unknown option: --stat/);
   assert.throws(() => parsedCommand(["timer", "status"]), /Missing required argument/);
   assert.is(parsedCommand(["timer", "rm", "a"]), "kron timer cancel");
   assert.equal(shellWords("a 'b c' | kron \"d\" > e"), [
@@ -76,14 +76,14 @@ test("an example that was broken is the same command", () => {
 test("commands are in groups, and come before the options", () => {
   const help = makeProgram().helpInformation();
   const places = [
-    "Start with:",
-    "Timers and runs:",
-    "Runtimes:",
-    "In place of cron:",
+    "Get started:",
+    "Timers and jobs:", "Monitoring:",
+    "Processes:",
+    "Configuration:", "Servers and clusters:",
     "Data:",
     "Help:",
     "Options:",
-    "Examples:",
+    "Examples:", "Exit codes:",
   ].map((title) => help.indexOf(`\n${title}\n`));
   assert.ok(places.every((place) => place > 0));
   assert.equal(
@@ -99,7 +99,7 @@ test("kron help shows the help of any command", () => {
   assert.equal(kron(["help", "timer", "add"]), { exitCode: 0, stdout: expected, stderr: "" });
   assert.equal(kron(["job", "help", "add"]).stdout, expected);
   assert.equal(kron(["help"]).stdout, kron(["--help"]).stdout);
-  assert.match(kron(["help", "tui"]).stdout, /^Usage: kron top /);
+  assert.match(kron(["help", "top"]).stdout, /^Usage: kron tui /);
   const { exitCode, stderr } = kron(["help", "timer", "lst"]);
   assert.is(exitCode, 2);
   assert.match(stderr, /Did you mean list\?/);

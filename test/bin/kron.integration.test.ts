@@ -24,14 +24,14 @@ test("--help shows every command, the exit codes and examples", () => {
   for (const word of ["list", "status", "history", "next"]) assert.ok(timer.includes(word), word);
   assert.match(
     kron(["timer", "history", "--help"]).stdout,
-    /--since <when>(.|\n)*Options of all commands:(.|\n)*--tz <zone>/,
+    /--since <when>(.|\n)*Global options:(.|\n)*--tz <zone>/,
   );
 });
 
 test("usage errors lead to exit code 2, with a suggestion", () => {
   const cases: [string[], RegExp][] = [
-    [["jbo"], /^kron: Expected a command of kron, got "jbo"\nhint: Did you mean job\?\n$/],
-    [["timer", "lst"], /a command of kron timer, got "lst"\nhint: Did you mean list\?/],
+    [["jbo"], /^kron: Unknown command: kron jbo\nhint: Did you mean job\?\n$/],
+    [["timer", "lst"], /Unknown command: kron timer lst\nhint: Did you mean list\?/],
     [["timer", "tirgger", "a"], /Did you mean trigger\?/],
     [["timer", "show", "a"], /Did you mean status\?/],
     [["token", "delete", "a"], /Did you mean revoke\?/],
@@ -42,15 +42,15 @@ test("usage errors lead to exit code 2, with a suggestion", () => {
     [["list"], /hint: Did you mean `kron timer list`, `kron run list`, `kron task list` or `kron token list`\?\n$/],
     [["rm", "a"], /hint: Did you mean `kron timer cancel`\?\n$/],
     [["-v"], /got -v\nhint: Did you mean -V\?\n$/],
-    [["explain", "5", "4", "*", "*", "*"], /got 5\nhint: Put what belongs together in quotes\n$/],
-    [["timer", "status", "a", "b"], /got 2\nhint: This command takes one timer: call it once for each/],
-    [["enqueue", "mail", "--after", "1h"], /hint: A timer has this option: kron timer add <id> --task <task> --after/],
+    [["explain", "5", "4", "*", "*", "*"], /got 5\nhint: Quote any argument that contains spaces\n$/],
+    [["timer", "status", "a", "b"], /got 2\nhint: This command takes one timer at a time/],
+    [["enqueue", "mail", "--after", "1h"], /hint: That option belongs to timers: kron timer add <id> --task <task> --after/],
     [["timer", "add", "a", "--expect", "1h"], /hint: Did you mean --expect-within\?/],
-    [["timer", "list", "all"], /got 1\nhint: `kron help timer list` lists the commands and options\n$/],
-    [["frobnicate"], /hint: `kron help` lists the commands and options/],
-    [["timer", "list", "--jsno"], /an option of kron timer list, got --jsno\nhint: Did you mean --json\?/],
+    [["timer", "list", "all"], /got 1\nhint: Run `kron help timer list` for usage\n$/],
+    [["frobnicate"], /hint: Run `kron help` for usage/],
+    [["timer", "list", "--jsno"], /Unknown option: --jsno\nhint: Did you mean --json\?/],
     [["timer", "list", "--sate", "dead"], /got --sate\nhint: Did you mean --state\?/],
-    [["timer", "list", "--wide"], /hint: `kron help timer list` lists the commands and options/],
+    [["timer", "list", "--wide"], /hint: Run `kron help timer list` for usage/],
     [
       ["timer", "list", "--state", "dead,pausd"],
       /--state to be one of scheduled, .*, got "pausd"\nhint: Did you mean paused\?/,
@@ -61,22 +61,22 @@ test("usage errors lead to exit code 2, with a suggestion", () => {
     [["import", "--on-conflict", "replce"], /Did you mean replace\?/],
     [["explain", "* * * * *", "--dst", "vixi"], /Did you mean vixie\?/],
     [["supervise", "a.js", "--restart", "on-fail"], /--restart to be one of always, on-failure, never/],
-    [["supervise", "a.js", "--port", "8080"], /got --port\nhint: Write options of another program after --/],
-    [["supervise", "a.js", "--max-memory-restart=1G"], /hint: Write --max-memory\n/],
+    [["supervise", "a.js", "--port", "8080"], /Unknown option: --port\nhint: Put the program's own options after --/],
+    [["supervise", "a.js", "--max-memory-restart=1G"], /hint: Use --max-memory\n/],
     [["start", "a.js"], /Did you mean `kron supervise a.js`\?/],
     [["timer", "add", "a", "--every", "1h", "pg_dump", "-Fc"], /got -Fc\nhint: .* after --/],
     [["help", "timer", "lst"], /Did you mean list\?/],
-    [["help", "--foo"], /`kron help help` lists the commands and options/],
+    [["help", "--foo"], /Run `kron help help` for usage/],
     [
       ["timer", "status"],
-      /^kron: Missing required argument "timer"\nhint: `kron help timer status` lists the commands and options\n$/,
+      /^kron: Missing required argument "timer"\nhint: Run `kron help timer status` for usage\n$/,
     ],
     [["timer", "status", "a", "b"], /Too many arguments/],
     [["timer", "history", "a", "--limit"], /argument missing/],
     [["job"], /Usage: kron timer /],
     [["log"], /Usage: kron journal /],
-    [["log", "compact", "--store", "postgres://db/app"], /kron journal compact does not work with --store/],
-    [["token", "list", "--store", "postgres://db/app"], /kron token list does not work with --store/],
+    [["log", "compact", "--store", "postgres://db/app"], /kron journal compact doesn't support --store/],
+    [["token", "list", "--store", "postgres://db/app"], /kron token list doesn't support --store/],
     [[], /Usage: kron/],
     [["timer", "list", "--now", "soon"], /Expected --now to be an instant/],
   ];
@@ -93,7 +93,7 @@ test("usage errors are JSON when that is asked for", () => {
     assert.equal([exitCode, stdout], [2, ""], args.join(" "));
     const told = JSON.parse(stderr) as { exitCode: number; error: { message: string } };
     assert.is(told.exitCode, 2);
-    assert.match(told.error.message, /^Expected |needs a command$/);
+    assert.match(told.error.message, /^Expected |^Unknown |requires a subcommand$/);
   }
 });
 

@@ -45,7 +45,7 @@ test("runtime status and doctor show the figures of the runtime", () => {
   const { own } = report.runtime as { own: Record<string, unknown> };
   assert.equal([report.verdict, own.reachable, own.state], ["ok", true, "running"]);
   assert.ok(Number(own.answeredInMs) > 0);
-  assert.match(kron(["doctor", ...at]).stdout, /\nanswers +in .*: running, /);
+  assert.match(kron(["doctor", ...at]).stdout, /\nstatus +running \(responded in .*\): /);
   assert.is((json("doctor", "--offline").runtime as { own: unknown }).own, null);
 });
 
@@ -134,7 +134,7 @@ test("shutdown names the runs that it cut short, and the process ends by itself"
   assert.is(exitCode, 7, stderr);
   assert.match(
     stdout,
-    new RegExp(`^the runtime of process ${runtime.child.pid} has stopped, and cut \\d+ runs? short:`),
+    new RegExp(`^Kron \\(process ${runtime.child.pid}\\) has stopped, interrupting \\d+ runs?:`),
   );
   assert.match(stdout, /^ {2}run_\w+ of endless$/m);
   assert.is(await runtime.end(), 0);
@@ -199,9 +199,9 @@ test("without a runtime, add changes the directory under its lock", () => {
   assert.is(json("timer", "add", "later", "--after", "9m", "--http", "http://127.0.0.1:9/").action, "updated");
   assert.is(timer("later").state, "scheduled");
   const said = kron(["timer", "add", "other", "--every", "1h", ...at, "--", "true"]);
-  assert.match(said.stderr, /^note: no Kron runtime is running in /);
+  assert.match(said.stderr, /^note: Kron isn't running in /);
   const missing = kron(["timer", "add", "other", "--every", "1h", "--module", "/srv/none.js", ...at]);
-  assert.match(missing.stderr, /\nnote: there is no module \/srv\/none.js; the timer fails until it is there\n$/);
+  assert.match(missing.stderr, /\nnote: there is no module \/srv\/none.js; the timer will fail until that's fixed\n$/);
   assert.equal(json("doctor").problems, []);
 });
 

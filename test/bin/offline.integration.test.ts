@@ -64,7 +64,7 @@ test("with a damaged newest snapshot the older one and the journal give the same
     const { exitCode, stdout, stderr } = kron(look(copy, "timer", "history", "busy", "--limit", "2000"));
     assert.is(exitCode, 0);
     assert.is(stdout.split("\n").length, busyRuns + 2);
-    assert.match(stderr, /^kron: the newest snapshot cannot be used \(.*\); this comes from the older snapshot/);
+    assert.match(stderr, /^kron: the latest snapshot is unusable \(.*\); using the previous snapshot/);
     assert.equal(fingerprint(copy), before);
   }
 });
@@ -117,7 +117,7 @@ test("if the journal begins too late, the state of the snapshot is shown, with e
     const { exitCode, stdout, stderr } = kron(look(copy, "timer", "list"));
     assert.is(exitCode, 6);
     assert.match(stdout, /^busy /m);
-    const missing = `acknowledged entries ${lastIndex + 1} to ${lastIndex + 4} cannot be read`;
+    const missing = `acknowledged entries ${lastIndex + 1} to ${lastIndex + 4} are unreadable`;
     assert.ok(stderr.includes(missing), stderr);
   }
 });

@@ -412,7 +412,7 @@ test("kron ui lets in who has its link, and shows the files while no runtime is 
   await kron.start();
   await kron.shutdown();
   const ui = new KronProcess(["ui", "--data-dir", dataDir, "--allow-changes"]);
-  const url = new URL((await ui.printed(/The dashboard: (\S+)\n/)) ?? "");
+  const url = new URL((await ui.printed(/Dashboard: (\S+)\n/)) ?? "");
   await page.goto(url.origin);
   await sees("Each link works once.");
   await page.goto(url.href);

@@ -52,7 +52,7 @@ test("all screens show each tenant, also a new one, and continue after the owner
       await timers.trigger("digest");
     }
     const troubles: unknown[] = [];
-    const link = (await ui.printed(/The dashboard: (\S+)\n/)) ?? "";
+    const link = (await ui.printed(/Dashboard: (\S+)\n/)) ?? "";
     const pages: Page[] = [];
     for (const url of [link, `http://127.0.0.1:${(server.address() as AddressInfo).port}/`]) {
       const page = await browser.newPage(inBerlin);

@@ -323,7 +323,7 @@ test("a worker that was frozen for longer than its lease is fenced: another has 
   );
   const env = { KRON_TOKEN: adminToken };
   const frozen = new KronProcess(["worker", "start", module, "--server", rig.address, "--lease", "1s"], { env });
-  await frozen.said(/The worker begins/);
+  await frozen.said(/Worker started/);
   await client.schedule("slow", { after: 1, task: "slow", retry: { maxAttempts: 2, base: 1 } });
   while ((await client.runs({ timerId: "slow" }))[0]?.state !== "running");
   frozen.child.kill("SIGSTOP");

@@ -66,7 +66,7 @@ test("a command starts in a directory that every node has, unless one is named",
   const add = ["timer", "add", "backup", "--every", "1h", "--data-dir", follower.dataDir];
   const here = await kronBeside([...add, "--", "./backup.sh"]);
   is(here.exitCode, 0, here.stderr);
-  match(here.stderr, /note: it starts in the working directory of the server/);
+  match(here.stderr, /note: the command will run in the leader's working directory/);
   const cwdOf = async (): Promise<unknown> => {
     const { timer } = (await other.command("timer", "status", "backup")) as {
       timer: { options: { cwd?: string } };

@@ -27,7 +27,7 @@ test("a node that was stopped for long has the only other one lead, gets the sta
   const left = nodes.filter((node) => node !== lost);
   await addTimer(left, "again");
   // It gets the state once, and opens its directory with that.
-  await away.process.said(/away for too long(.|\n)*The server listens again/);
+  await away.process.said(/away for too long(.|\n)*Server is listening again/);
   asked.abort();
   ok((await refusals).has("KRON_NODE_BEHIND"), "it says so while it opens its directory");
   await checkCaughtUp("stopped", away);
@@ -98,7 +98,7 @@ async function checkCaughtUp(name: string, node: ServerProcess): Promise<void> {
     const seen = await nodesSeenBy(await leaderOf(nodes));
     return seen.some(({ id, health, lag }) => id === cluster.nodeId && health === "ok" && lag === 0) || undefined;
   }, "the leader sends it what is new, and no state any more");
-  ok((node.process.stderr.match(/The server listens again/g)?.length ?? 0) <= 1, "once is enough");
+  ok((node.process.stderr.match(/Server is listening again/g)?.length ?? 0) <= 1, "once is enough");
   is(node.process.child.exitCode, null);
 }
 

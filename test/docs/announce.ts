@@ -5,5 +5,5 @@ import { Kron } from "../../src/index.ts";
 const { start } = Kron.prototype;
 Kron.prototype.start = async function (this: Kron, ...rest): Promise<void> {
   await start.call(this, ...rest);
-  process.stderr.write("The runtime is ready\n");
+  process.stderr.write("Kron is ready\n");
 };

@@ -57,7 +57,7 @@ export const excluded: readonly Exclusion[] = [
   },
   {
     page: "docs/operations/tui.md",
-    what: "kron top",
+    what: "kron tui",
     why: "needs a terminal; test/tui/tui.integration.test.ts has one",
   },
 ];

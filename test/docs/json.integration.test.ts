@@ -27,7 +27,7 @@ const outputs = new JsonOutputs(types);
 
 /** What continues and is for people, or prints a string of its own. */
 const without = [
-  "kron top",
+  "kron tui",
   "kron mcp",
   "kron ui",
   "kron cluster",

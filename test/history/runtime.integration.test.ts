@@ -59,7 +59,7 @@ test("a clock that is years ahead drops no row until it has lasted", async () =>
   const { stdout } = command(["doctor", "--data-dir", dataDir]);
   assert.match(
     stdout.replaceAll(/\s+/g, " "),
-    /dropped 1 row of recurring timers, the last .*: they were older than history\.age/,
+    /pruned 1 row for recurring timers, up to .*: older than history\.age/,
   );
 });
 

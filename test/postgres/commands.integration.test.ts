@@ -207,7 +207,7 @@ test("the cursor of a search continues across tenants, and a dry run of a retry 
     more = typeof next === "string" ? ["--cursor", next] : undefined;
   }
   equal([counts, retried.size], [["2 + 3", "2 + 1", "1 + 0"], 5]);
-  match(kron(retry).stderr, /for the others, add --cursor '(acme|globex).mail:\d'/);
+  match(kron(retry).stderr, /to continue, add --cursor '(acme|globex).mail:\d'/);
 });
 
 test("an export has the timers of all tenants, and an import puts each where it belongs", async () => {

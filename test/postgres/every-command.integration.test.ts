@@ -36,7 +36,7 @@ function createStore(schema: string): string {
 
 async function startLeader(store: string, config = writeConfig("empty", {})): Promise<KronProcess> {
   const leader = new KronProcess(["runtime", "start", "--config", config, "--store", store], { env });
-  await leader.said(/The runtime is ready/);
+  await leader.said(/Kron is ready/);
   return leader;
 }
 
@@ -113,7 +113,7 @@ const unsupported = [
 ];
 
 /** These keep running, and have tests of their own. `help` opens nothing. */
-const testedElsewhere = ["kron runtime start", "kron top", "kron ui", "kron mcp", "kron help"];
+const testedElsewhere = ["kron runtime start", "kron tui", "kron ui", "kron mcp", "kron help"];
 
 test.skipRest(postgresMissing);
 

@@ -56,7 +56,7 @@ test("it shows, finds and changes the timers of all tenants, also of a new one a
   command(":pause all ");
   await terminal.shows(/Pause \d timers?\?/);
   terminal.press("y");
-  await terminal.shows(/Everything is paused/);
+  await terminal.shows(/Paused all timers and jobs/);
   terminal.press("q");
   await terminal.shows(/ended with 0/);
   terminal.close();

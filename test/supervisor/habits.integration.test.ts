@@ -83,13 +83,13 @@ test("findEntry() refuses an ecosystem file, and gives the commands for its apps
   assert.is(
     await hint("ecosystem.config.cjs"),
     [
-      `Write \`cd ${folder} && kron supervise api.js -i max --watch-path . --max-memory 300M --drain 5000ms --data-dir .kron-api\``,
+      `Use \`cd ${folder} && kron supervise api.js -i max --watch-path . --max-memory 300M --drain 5000ms --data-dir .kron-api\``,
       "and `cd /srv/mail && NODE_ENV=production TOKEN=… kron supervise mail.js --restart never --data-dir .kron-mail -- --queue out`;",
-      "for cron_restart see docs/migrate/pm2.md",
+      "for cron_restart, see docs/migrate/pm2.md",
     ].join(" "),
   );
-  assert.is(await hint("apps.json"), "Write `kron supervise npm -- start`");
-  assert.match(await hint("apps.yml"), /^Name the file/);
+  assert.is(await hint("apps.json"), "Use `kron supervise npm -- start`");
+  assert.match(await hint("apps.yml"), /^Pass the app's entry point/);
 });
 
 test("findEntry() keeps quoted arguments of an ecosystem file, and suggests no command for other languages", async () => {

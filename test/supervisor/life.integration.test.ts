@@ -91,7 +91,7 @@ test("kron runtime shutdown ends a supervisor as SIGTERM does", async () => {
 test("what cannot be supervised is refused before anything is opened", async () => {
   const dataDir = join(scratchDirectory(), "data");
   const none = kron(["supervise", "none.js", "--data-dir", dataDir]);
-  assert.equal([none.exitCode, /none\.js is not there/.test(none.stderr)], [2, true]);
+  assert.equal([none.exitCode, /App not found: .*none\.js/.test(none.stderr)], [2, true]);
   const wrong = kron(["supervise", "-i", "x", "none.js", "--data-dir", dataDir]);
   assert.equal([wrong.exitCode, /--instances/.test(wrong.stderr)], [2, true]);
 });

@@ -77,7 +77,7 @@ test("a new app that does not get ready leaves the old one where it is, and says
 test("kron restart ends the app before it starts another; a runtime in an app cannot be renewed", async () => {
   const supervised = await Supervised.ready();
   const restarted = kron(["restart", "--data-dir", supervised.dataDir]);
-  assert.equal([restarted.exitCode, restarted.stdout], [0, "the app is restarted\n"]);
+  assert.equal([restarted.exitCode, restarted.stdout], [0, "app restarted\n"]);
   await until(() => supervised.appPids.length === 2, "another was started");
   await supervised.stop();
   const none = kron(["reload", "--data-dir", supervised.dataDir]);

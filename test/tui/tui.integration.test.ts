@@ -185,7 +185,7 @@ realTerminal("it shows a supervised app with its restarts and memory, and has it
   terminal.press("L");
   await terminal.shows(/Replace the app by a new process\?/);
   terminal.press("y");
-  await terminal.shows(/The app is reloaded/);
+  await terminal.shows(/App reloaded/);
   await terminal.shows(new RegExp(`app-0 +${before}`), false);
   terminal.close();
   await supervised.stop();

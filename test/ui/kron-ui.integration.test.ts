@@ -28,7 +28,7 @@ async function startApplication() {
 
 async function open(...flags: string[]) {
   const ui = new KronProcess(["ui", ...(flags.includes("--store") ? [] : ["--data-dir", dataDir]), ...flags]);
-  const url = new URL((await ui.printed(/The dashboard: (\S+)\n/)) ?? "");
+  const url = new URL((await ui.printed(/Dashboard: (\S+)\n/)) ?? "");
   const stranger = new Page(Number(url.port), "/");
   const link = url.hash.replace("#link=", "");
   const { token } = (await stranger.post("login", { link })).json as { readonly token: string };
@@ -69,7 +69,7 @@ else {
     const asTerminal = "--import=data:text/javascript,process.stdout.isTTY=true";
     const env = { DISPLAY: ":9", PATH: bin, HOME: bin, NO_COLOR: "1", NODE_OPTIONS: asTerminal };
     const ui = new KronProcess(["ui", "--data-dir", dataDir], { env });
-    const url = new URL((await ui.printed(/The dashboard: (\S+)\n/)) ?? "");
+    const url = new URL((await ui.printed(/Dashboard: (\S+)\n/)) ?? "");
     const link = url.hash.replace("#link=", "");
     const path = await until(
       () => existsSync(argumentsPath) && readFileSync(argumentsPath, "utf8").trim(),

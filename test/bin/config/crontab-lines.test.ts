@@ -107,17 +107,17 @@ test("readCrontab() gathers all that is wrong, with line and column", () => {
     problems.map(({ line, column, message }) => [line, column, message]),
     [
       [1, 8, "Expected 5 fields and a command, got 4 fields"],
-      [2, 10, "Expected a command after 5 0 * * *, got nothing"],
-      [3, 13, "Expected a command after 5 0 * * *, got nothing"],
-      [4, 7, "Expected a command after @daily, got nothing"],
-      [5, 1, 'Expected the name of a variable before "=", got "2bad"'],
-      [6, lineCharactersMax + 1, `Expected at most ${lineCharactersMax} characters in a line`],
-      [7, 12, "Expected text, got a NUL character"],
+      [2, 10, "Missing a command after 5 0 * * *"],
+      [3, 13, "Missing a command after 5 0 * * *"],
+      [4, 7, "Missing a command after @daily"],
+      [5, 1, 'Invalid variable name: "2bad"'],
+      [6, lineCharactersMax + 1, `Line is too long (limit: ${lineCharactersMax} characters)`],
+      [7, 12, "Line contains a NUL character"],
     ],
   );
   const [noUser, noCommand] = readCrontab("@daily\n* * * * * root", true).problems;
-  assert.is(noUser?.message, "Expected a user and a command after @daily, got nothing");
-  assert.is(noCommand?.message, "Expected a command after * * * * *, got nothing");
+  assert.is(noUser?.message, "Missing a user and a command after @daily");
+  assert.is(noCommand?.message, "Missing a command after * * * * *");
 });
 
 test("readCrontab() takes a carriage return off and says where", () => {

@@ -102,7 +102,7 @@ test("users of the system's crontab are refused, ignored or obeyed, as is asked 
       [3, 8],
     ],
   );
-  assert.match(refused.problems[0]?.message ?? "", /ada, who runs Kron here, got one of www-data/);
+  assert.match(refused.problems[0]?.message ?? "", /runs as www-data, but Kron runs as ada/);
 
   const same = make(text, { users: "same" }, true);
   assert.is(same.problems.length, 1, "who is no user is refused in any case: it may be a crontab without users");
@@ -111,7 +111,7 @@ test("users of the system's crontab are refused, ignored or obeyed, as is asked 
   const others = make(text, { users: "runuser" }, true);
   assert.equal(
     others.problems.map(({ message }) => message),
-    ["Expected a user of this machine, got nobody-here"],
+    ["User nobody-here doesn't exist on this machine"],
   );
   const { command, env, cwd } = others.timers[1]?.options ?? {};
   assert.equal((command as string[]).slice(0, 5), ["/usr/sbin/runuser", "-u", "www-data", "--", "/bin/sh"]);
@@ -204,7 +204,7 @@ test("errors of Kron's grammar have their place in the file", () => {
 
 test("a wrong time zone is reported with the variable that has it", () => {
   const { problems } = make("CRON_TZ=GMT+2\n@daily a");
-  assert.is(problems[0]?.message, "Expected an IANA time zone in the line CRON_TZ=GMT+2");
+  assert.is(problems[0]?.message, "Expected an IANA time zone, got CRON_TZ=GMT+2");
 });
 
 test("errors of schedule() are reported too", () => {

@@ -35,13 +35,13 @@ test("entries become timers, with a report of differences, and a second import c
   const at = place(crontab);
   const dry = kron(asked(at, at.file, "--dry-run"));
   assert.is(dry.exitCode, 0, dry.stderr);
-  assert.match(dry.stdout, /nothing was changed: 3 create/);
+  assert.match(dry.stdout, /nothing was changed: 3 to create/);
   const made = kron(asked(at, at.file));
   assert.match(made.stdout, /create\s+cron:poll\.sh\s+\*\/7 \* \* \* \* Europe\/Riga/);
-  assert.match(made.stdout, /done: 3 create/);
+  assert.match(made.stdout, /done: 3 created/);
   assert.match(made.stdout, /overlap: "allow".*\n.*misfire: "skip"/);
   assert.match(made.stdout, /MAILTO.*\(line 2\)/);
-  assert.match(made.stdout, /SHELL executes the command.*\(lines 3, 4, 5\)/);
+  assert.match(made.stdout, /run in the crontab's SHELL.*\(lines 3, 4, 5\)/);
   const again = kronJson(asked(at, at.file));
   assert.is((again.counts as Record<string, number>).unchanged, 3);
   const codes = (again.differences as { code: string }[]).map(({ code }) => code);
@@ -71,11 +71,11 @@ test("a crontab that is imported again is the truth about its timers", () => {
   const typo = kron(asked(at, at.file, "--skip-invalid"));
   assert.match(
     typo.stdout,
-    /done: 2 keep\nskipped: 1 entry; no timers are removed until it is corrected/,
+    /done: 2 kept\nskipped: 1 entry; no timers will be removed until it is fixed/,
     "a typo ends nothing",
   );
   writeFileSync(at.file, "# nothing\n");
-  assert.match(kron(asked(at, at.file)).stdout, /done: 2 prune/);
+  assert.match(kron(asked(at, at.file)).stdout, /done: 2 pruned/);
 });
 
 test("all errors are reported with line and column, and nothing is changed", () => {
@@ -91,7 +91,7 @@ test("all errors are reported with line and column, and nothing is changed", () 
   assert.equal((json.problems as object[]).length, 3);
   const rest = kron(asked(at, at.file, "--skip-invalid"));
   assert.is(rest.exitCode, 0, rest.stderr);
-  assert.match(rest.stdout, /done: 1 create/);
+  assert.match(rest.stdout, /done: 1 created/);
   assert.match(rest.stdout, /skipped: 3 entries/);
 });
 
@@ -110,12 +110,12 @@ test("standard input, `crontab -l` and the system's format are read", () => {
   assert.is(none.exitCode, 3);
   assert.match(none.stderr, /no crontab for ada/);
   const { stderr } = kron(asked(at, "--user"), { PATH: scratchDirectory() });
-  assert.match(stderr, /^kron: Expected crontab -l to print a crontab: there is no command crontab\n/);
+  assert.match(stderr, /^kron: Cannot run crontab -l: crontab isn't installed\n/);
 
   writeFileSync(at.file, "17 * * * * kron-no-such-user run-parts /etc/cron.hourly\n");
   const other = kron(asked(at, at.file, "--system"));
   assert.is(other.exitCode, 2);
-  assert.match(other.stdout, /line 1, column 12: Expected a user of this machine, got kron-no-such-user/);
+  assert.match(other.stdout, /line 1, column 12: User kron-no-such-user doesn't exist/);
   writeFileSync(at.file, "17 * * * * nobody run-parts /etc/cron.hourly\n");
   assert.match(kron(asked(at, at.file, "--system", "--users", "same")).stdout, /cron:cron\.hourly /);
 });
@@ -163,8 +163,8 @@ test("a crontab can be printed as a configuration that says the same", () => {
 test("contradictory options are refused", () => {
   const at = place(crontab);
   for (const [args, told] of [
-    [[], /either files, - .* or --user/],
-    [[at.file, "--user"], /either files/],
+    [[], /either crontab files \(- .* or --user/],
+    [[at.file, "--user"], /either crontab files/],
     [[at.file, "--users", "root"], /--users to be one of refuse, same, runuser/],
     [[at.file, "--tz", "Mars"], /time zone/],
     [[`${at.file}.absent`], /Cannot read/],
@@ -174,9 +174,9 @@ test("contradictory options are refused", () => {
     assert.match(result.stderr, told);
   }
   const plain = ["import", "crontab", "--data-dir", at.dataDir, at.file];
-  assert.match(kron(plain, { TZ: "GMT+2" }, " ").stderr, /this machine .* got TZ=GMT\+2\n.*--tz/);
+  assert.match(kron(plain, { TZ: "GMT+2" }, " ").stderr, /This machine's time zone .*: TZ=GMT\+2\n.*--tz/);
   writeFileSync(at.file, Buffer.from([0xff, 0xfe]));
-  assert.match(kron(asked(at, at.file)).stderr, /to be UTF-8/);
+  assert.match(kron(asked(at, at.file)).stderr, /isn't valid UTF-8/);
 });
 
 test("a file of lines of JSON is still imported beside it", () => {

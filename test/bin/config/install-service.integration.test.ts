@@ -61,10 +61,10 @@ test("a unit is written once, and replaced only with --force", () => {
 test("what would not work is refused before anything is written", () => {
   const { directory, file } = oddPlace();
   for (const [args, told] of [
-    [["--name", "a/b"], /--name of letters/],
+    [["--name", "a/b"], /--name to contain only letters/],
     [["--exec", "kron"], /absolute path/],
     [["--user", "--run-as", "x"], /--run-as/],
-    [["--app", join(directory, "no.js")], /no\.js is not there/],
+    [["--app", join(directory, "no.js")], /App not found: .*no\.js/],
     [["--app", programPath, "--instances", "many"], /--instances/],
     [["--instances", "2"], /--app with --instances/],
     [["app.js"], /--app app\.js/],
@@ -74,7 +74,7 @@ test("what would not work is refused before anything is written", () => {
     assert.match(result.stderr, told);
   }
   const quoted = kron(["install-service", "--dry-run", "--config", file, "--exec", `/opt/"x"/kron`]);
-  assert.match(quoted.stderr, /a program without quotes/);
+  assert.match(quoted.stderr, /an executable path without quotes/);
   writeFileSync(file, '{"timers":{"a":{}}}');
   assert.match(kron(["install-service", "--dry-run", "--config", file]).stderr, /timers\.a/);
 });
@@ -168,12 +168,12 @@ test("commands use the directory of the installed service, and say so", async ()
   };
   const elsewhere = scratchDirectory();
   const add = ["timer", "add", "backup", "--every", "1d", "--", "true"];
-  assert.match(await run(elsewhere, ...add), `note: using ${dataDir}, the directory of the service kron\n`);
+  assert.match(await run(elsewhere, ...add), `note: using ${dataDir}, the data directory of the kron service\n`);
   await run(directory, "sync");
   const { timers } = kronJson(["timer", "list", "--data-dir", dataDir]) as { timers: { id: string }[] };
   assert.equal([timers.map(({ id }) => id), existsSync(join(elsewhere, ".kron"))], [["a", "backup"], false]);
   mkdirSync(join(elsewhere, ".kron"), { mode: 0o700 });
-  assert.match(await run(elsewhere, ...add), /^note: using \S+\.kron; add --data-dir .* for the service kron$/m);
+  assert.match(await run(elsewhere, ...add), /^note: using \S+\.kron; add --data-dir .* for the kron service$/m);
 });
 
 test("chooseService() takes the service of the folder, and guesses none of several", () => {

@@ -89,16 +89,16 @@ test("a sync creates, changes and prunes timers, and doctor finds no problems", 
   const dry = sync(at, "--dry-run");
   assert.is(dry.exitCode, 0, dry.stderr);
   assert.match(dry.stdout, /create\s+backup\s+0 3 \* \* \* Europe\/Riga/);
-  assert.match(dry.stdout, /nothing was changed: 2 create/);
+  assert.match(dry.stdout, /nothing was changed: 2 to create/);
   assert.throws(() => readFileSync(join(at.dataDir, "kron.lock")), /ENOENT/);
 
-  assert.match(sync(at).stdout, /done: 2 create/);
+  assert.match(sync(at).stdout, /done: 2 created/);
   assert.match(sync(at).stdout, /done: 2 unchanged/);
   const changed = { ...backup, cron: "0 4 * * *", env: { PGPASSWORD: "sesame" } };
   writeFileSync(at.file, JSON.stringify({ timers: { backup: changed } }));
   const update = sync(at);
   assert.match(update.stdout, /update\s+backup\s+cron: "0 3 \* \* \*" → "0 4 \* \* \*"; env\.PGPASSWORD: /);
-  assert.match(update.stdout, /keep\s+poll\s+is no longer declared; --prune/);
+  assert.match(update.stdout, /keep\s+poll\s+no longer declared; use --prune/);
   assert.not.match(update.stdout, /hunter2|sesame/);
   const json = kronJson(["sync", "--config", at.file, "--data-dir", at.dataDir, "--prune"]);
   assert.equal(json.steps, [
@@ -137,7 +137,7 @@ test("timers of an application are never touched, and a runtime that cannot be a
   writeFileSync(at.file, JSON.stringify({ timers: { code: backup } }));
   const refused = sync(at, "--prune");
   assert.is(refused.exitCode, 1);
-  assert.match(refused.stdout, /refuse\s+code\s+belongs to an application/);
+  assert.match(refused.stdout, /refuse\s+code\s+an app already uses this ID/);
   assert.equal(states(at), ["code paused", "mine scheduled"]);
 });
 
@@ -163,11 +163,11 @@ test("beside a runtime a sync goes through it", async () => {
   try {
     const asked = async (...more: string[]): Promise<Result> =>
       await kronBeside(["sync", "--config", at.file, "--data-dir", at.dataDir, ...more]);
-    assert.match((await asked("--dry-run")).stdout, /nothing was changed: 2 create/);
+    assert.match((await asked("--dry-run")).stdout, /nothing was changed: 2 to create/);
     assert.is((await runtime.list()).length, 0);
     assert.is((await asked("--offline")).exitCode, 5, "the files are not changed behind its back");
     const made = await asked();
-    assert.match(made.stdout, /done: 2 create/, made.stderr);
+    assert.match(made.stdout, /done: 2 created/, made.stderr);
     assert.match((await asked()).stdout, /done: 2 unchanged/);
     writeFileSync(at.file, JSON.stringify({ timers: { backup: { ...backup, cron: "0 9 * * *" } } }));
     assert.match((await asked("--prune")).stdout, /update\s+backup\s+cron: .*\n.*prune\s+poll/);
@@ -183,7 +183,7 @@ test("the working directory is where a configuration is looked for", () => {
   mkdirSync(join(directory, "empty"));
   const none = kron(["sync", "--data-dir", join(directory, "data")], { KRON_HOME: "" });
   assert.is(none.exitCode, 2);
-  assert.match(none.stderr, /Expected a configuration in the working directory/);
+  assert.match(none.stderr, /No config file found in the working directory/);
 });
 
 test("a flag or a variable that is wrong is called by its name", () => {

@@ -75,7 +75,7 @@ test("words of a command are read back unchanged", () => {
 
 test("a program that systemd would refuse is refused before", () => {
   for (const letter of ['"', "'", "\\", "\n"]) {
-    assert.throws(() => execWord(`/a${letter}b`, true), /Expected a program without quotes/);
+    assert.throws(() => execWord(`/a${letter}b`, true), /Expected an executable path without quotes/);
   }
 });
 
@@ -85,7 +85,7 @@ test("lists of paths and working directories are read back, or refused", () => {
       write(path);
       return false;
     } catch (error) {
-      assert.match(String(error), /Expected (a path|a working directory) without/);
+      assert.match(String(error), /Expected (a path|a working directory) (without|that doesn't end with)/);
       return true;
     }
   };

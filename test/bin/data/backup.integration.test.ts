@@ -70,7 +70,7 @@ test("a restored directory shows the same timers and history, and doctor finds n
   const { exitCode, stdout, stderr } = kron(["restore", backupPath, "--data-dir", dataDir]);
   assert.is(exitCode, 0, stderr);
   assert.match(stdout, /^restored: {2}.*\nas of: {5}entry 33, .*\ntimers: {4}6\njournal: {3}[0-9a-f]{32}, instead of/);
-  assert.match(stderr, /^note: this is a copy\. Do not run both it and the original/);
+  assert.match(stderr, /^note: don't run this copy alongside the original/);
   assert.is(seen(dataDir), seen(example));
   assert.is(kronJson(["doctor", "--data-dir", dataDir]).verdict, "ok");
   assert.equal(readdirSync(dirname(dataDir)), ["data"]);
@@ -88,7 +88,7 @@ test("restore names the timers whose folder is not on this machine", () => {
   const { stderr } = kron(["restore", backUp(source), "--data-dir", fresh()]);
   assert.match(
     stderr,
-    /again\nnote: gone: there is no directory \/no\/such\/folder; the timer fails until it is there\n$/,
+    /again\nnote: gone: there is no directory \/no\/such\/folder; the timer will fail until that's fixed\n$/,
   );
 });
 
@@ -214,15 +214,15 @@ test("backup refuses to replace other files", () => {
   const path = join(directory, "there");
   writeFileSync(path, "precious");
   const cases: [string[], number, RegExp][] = [
-    [["-"], 2, /got -: Kron reads a backup again/],
-    [[path], 1, /exists already\nhint: .*--force/],
-    [[directory, "--force"], 1, /Expected a plain file or nothing/],
-    [[join(example, "kron.snapshot.pages"), "--force"], 2, /outside of the data directory/],
-    [[join(directory, "no", "where")], 3, /There is no directory/],
-    [["/dev/null", "--force"], 1, /Expected a plain file or nothing/],
+    [["-"], 2, /Cannot back up to standard output/],
+    [[path], 1, /already exists\nhint: .*--force/],
+    [[directory, "--force"], 1, /isn't a regular file/],
+    [[join(example, "kron.snapshot.pages"), "--force"], 2, /outside the data directory/],
+    [[join(directory, "no", "where")], 3, /Directory not found/],
+    [["/dev/null", "--force"], 1, /isn't a regular file/],
   ];
   symlinkSync(example, join(directory, "link"));
-  cases.push([[join(directory, "link", "kron.aof"), "--force"], 2, /outside of the data directory/]);
+  cases.push([[join(directory, "link", "kron.aof"), "--force"], 2, /outside the data directory/]);
   for (const [args, exitCode, expected] of cases) {
     const result = kron(["backup", ...args, "--data-dir", example]);
     assert.equal([result.exitCode, result.stdout], [exitCode, ""], result.stderr);
@@ -273,7 +273,7 @@ test("restore refuses a directory that holds anything, and takes an empty one", 
   assert.equal(fingerprint(example), before);
   const file = join(scratchDirectory(), "file");
   writeFileSync(file, "");
-  assert.match(kron(["restore", backupPath, "--data-dir", file]).stderr, /it is not a directory/);
+  assert.match(kron(["restore", backupPath, "--data-dir", file]).stderr, /it isn't a directory/);
   const empty = fresh();
   mkdirSync(empty, { mode: 0o755 });
   assert.is(kron(["restore", backupPath, "--data-dir", empty]).exitCode, 0);

@@ -42,11 +42,11 @@ test("doctor accounts for everything in a directory that is well", async () => {
   assert.is(exitCode, 0, stdout);
   assert.match(stdout, /\nruntime {6}stopped, started once, 0 times after a crash\n/);
   assert.match(stdout, /\njournal {6}1 segment, \d+ entries, 1\.0 MiB: clean, all checksums are correct\n/);
-  assert.match(stdout, /\ndisk {9}\d.* used here, \d.* of \d.* free\n/);
-  assert.match(stdout, /\noccurrences {2}\d+ checked: \d+ became runs, 0 missed, 0 skipped\n/);
+  assert.match(stdout, /\ndisk {9}\d.* used by Kron, \d.* of \d.* free\n/);
+  assert.match(stdout, /\noccurrences {2}\d+ checked: \d+ ran, 0 missed, 0 skipped\n/);
   assert.match(
     stdout,
-    /\nwithout an outcome yet \(0 runs, 1 timer with due times\)\n {2}TIMER .*\n {2}paused .* {2}336 {2}- {4}the timer is paused\n/,
+    /\nunfinished \(0 runs, 1 timer due\)\n {2}TIMER .*\n {2}paused .* {2}336 {2}- {4}the timer is paused\n/,
   );
   assert.match(stdout, /\n\nno problems found\n$/);
   const report = kronJson(["doctor", "--data-dir", directory, "--now", lookedAt]);
@@ -147,7 +147,7 @@ test("doctor says why occurrences have no outcome", async () => {
   );
   const { exitCode, stdout } = kron(look(directory, 2 * minuteMs));
   assert.is(exitCode, 0, stdout);
-  assert.match(stdout, /without an outcome yet \(4 runs, 1 timer with due times\)/);
+  assert.match(stdout, /unfinished \(4 runs, 1 timer due\)/);
   assert.match(
     stdout,
     /\n {2}running .* attempt 1 was running when the process ended; the next start records it as interrupted\n/,
@@ -168,10 +168,10 @@ test("doctor says why occurrences have no outcome", async () => {
     [minuteMs],
   );
   const listed = kron(["timer", "list", "--data-dir", directory]);
-  assert.match(listed.stderr, /^note: no Kron runtime is running in \S+; 1 timer was running when it ended\n$/);
+  assert.match(listed.stderr, /^note: Kron isn't running in \S+; 1 timer was running when it exited\n$/);
   assert.match(
     kron(["timer", "status", "running", "--data-dir", directory]).stdout,
-    /state: +running \(when the process ended\)/,
+    /state: +running \(when the process exited\)/,
   );
   assert.match(
     kron(["timer", "status", "retrying", "--data-dir", directory]).stdout,
@@ -184,9 +184,9 @@ test("a timer that was paused during a run counts among those that were running 
     [0, [Kind.RUNTIME_STARTED, "a"], [Kind.TIMER_CREATED, "t", everyMinute, 0, minuteMs, null]],
     [minuteMs, [Kind.RUN_DUE, 0, minuteMs, 2 * minuteMs, 0, 1], [Kind.TIMER_PAUSED, 0]],
   );
-  assert.match(kron(["timer", "list", "--data-dir", directory]).stderr, /; 1 timer was running when it ended\n$/);
+  assert.match(kron(["timer", "list", "--data-dir", directory]).stderr, /; 1 timer was running when it exited\n$/);
   const { stdout } = kron(["timer", "status", "t", "--data-dir", directory]);
-  assert.match(stdout, /state: +paused \(running when the process ended\)\n/);
+  assert.match(stdout, /state: +paused \(running when the process exited\)\n/);
 });
 
 test("doctor notes what this machine could not run", async () => {
@@ -214,7 +214,7 @@ test("doctor limits the length of its lists", async () => {
   );
   const directory = await forged([0, ...timers]);
   const { stdout } = kron(look(directory, minuteMs));
-  assert.match(stdout, /0 runs, 150 timers with due times/);
+  assert.match(stdout, /0 runs, 150 timers due/);
   assert.match(stdout, /\n {2}… and 130 more\n/);
   assert.is((kronJson(look(directory, minuteMs)).pending as { due: unknown[] }).due.length, 100);
 });

@@ -126,7 +126,7 @@ test("import restores every unfinished timer, and doctor finds no problems", () 
   const dataDir = fresh();
   const { exitCode, stdout, stderr } = importText(dataDir, exportOf(example, "--history"));
   assert.equal([exitCode, stdout], [0, "imported: 4 created, 0 replaced, 0 skipped\n"]);
-  assert.match(stderr, /^note: left out 2 timers with nothing left .*\nnote: left out \d+ lines of history: /);
+  assert.match(stderr, /^note: ignored 2 timers that had already finished .*\nnote: ignored \d+ lines of history; /);
   const kept = (text: string): object[] =>
     timersOf(text)
       .filter(({ status }) => status === "active" || status === "paused")
@@ -255,7 +255,7 @@ test("all errors of an import are reported with their lines, and nothing is chan
     if (line === wrong[17]?.[0]) assert.is(told, undefined);
     else assert.match(told ?? stderr, expected);
   }
-  assert.match(stderr, /\nkron: 18 problems in the import, nothing was changed\n$/);
+  assert.match(stderr, /\nkron: 18 problems in the import; nothing was changed\n$/);
   assert.not(existsSync(dataDir));
   const json = kron(["import", fileOf(text), "--data-dir", dataDir, "--json"]);
   const report = JSON.parse(json.stdout) as { problemCount: number; problems: { line: number }[] };
@@ -276,7 +276,7 @@ test("an incomplete export is refused", () => {
     [timer("a", { every: "1h" }), /"export" in the first line, got "timer"/],
     [JSON.stringify({ kind: "export", format: 2 }), /format 1/],
     [`${exported.trim().split("\n").slice(0, -1).join("\n")}\n`, /Expected 6 timers, as this line says, got 5/],
-    [`${head()}\n${"x".repeat(4 * 1024 * 1024 + 1)}`, /at line 2: it is longer than 4194304 bytes/],
+    [`${head()}\n${"x".repeat(4 * 1024 * 1024 + 1)}`, /Line 2 is too long \(limit: 4194304 bytes\)/],
   ];
   for (const [text, expected] of cases) {
     const { exitCode, stderr } = importText(dataDir, text);
@@ -285,7 +285,7 @@ test("an incomplete export is refused", () => {
   }
   const path = join(scratchDirectory(), "latin1");
   writeFileSync(path, Buffer.from(`${head()}\n{"kind":"timer","id":"\xe4"}`, "latin1"));
-  assert.match(kron(["import", path, "--data-dir", dataDir]).stderr, /line 2: it is no UTF-8/);
+  assert.match(kron(["import", path, "--data-dir", dataDir]).stderr, /Line 2 isn't valid UTF-8/);
   const missing = kron(["import", join(scratchDirectory(), "nowhere"), "--data-dir", dataDir]);
   assert.is(missing.exitCode, 3, missing.stderr);
   assert.not(existsSync(dataDir));
@@ -304,7 +304,7 @@ test("timers that are there already fail an import, are kept, or are replaced", 
   ].join("\n");
   const failed = importText(dataDir, more);
   assert.is(failed.exitCode, 1);
-  assert.match(failed.stderr, /got 3 conflicts: "nightly", "fixed", "paused"; nothing was changed\nhint: /);
+  assert.match(failed.stderr, /3 timers already exist: "nightly", "fixed", "paused"; nothing was changed\nhint: /);
   assert.is(exportOf(dataDir).split("\n").slice(1).join("\n"), before);
   const dry = importText(dataDir, more, "--on-conflict", "replace", "--dry-run");
   assert.equal([dry.exitCode, dry.stdout], [0, "would be imported: 1 created, 3 replaced, 0 skipped\n"]);
@@ -417,7 +417,7 @@ test("secrets are left out of an export, which says so, and an import refuses th
 
   const { stdout, stderr } = kron(["export", "--data-dir", dataDir]);
   assert.not.match(stdout, "hunter2");
-  assert.match(stderr, /^note: 2 timers had secrets, which are not in the export; fill them in before/);
+  assert.match(stderr, /^note: secrets were redacted from 2 timers; fill them in before/);
   const lines = timersOf(stdout);
   assert.equal(
     lines.map(({ id, redacted }) => [id, redacted]),

@@ -50,7 +50,7 @@ test("journal compact deletes unneeded segments, keeps every row, and adds no en
     kronJson(["doctor", "--data-dir", copy]);
     assert.match(
       kron(["journal", "compact", "--data-dir", copy]).stdout,
-      /^snapshot: {2}as of entry \d+, and an older/,
+      /^snapshot: {2}as of entry \d+, plus a fallback copy/,
     );
   }
 });
@@ -78,7 +78,7 @@ test("journal compact moves a torn tail to a file as a start does, and reports i
   appendFileSync(join(copy, "kron.aof"), new Uint8Array(600).fill(0xab));
   const { exitCode, stderr } = kron(["journal", "compact", "--data-dir", copy]);
   assert.is(exitCode, 0, stderr);
-  assert.match(stderr, /^note: an unfinished write of .* ended the journal, set aside as .*kron\.aof\.torn-\d+\n$/);
+  assert.match(stderr, /^note: removed a torn write \(.*\) from the end of the journal, saved as .*kron\.aof\.torn-\d+\n$/);
   kronJson(["doctor", "--data-dir", copy]);
 });
 
@@ -90,7 +90,7 @@ test("journal compact continues from the older generation, and says so", () => {
     assert.is(exitCode, 0, stderr);
     assert.match(
       stderr,
-      /^note: the newest snapshot could not be used and is now .*\.damaged-\d+; it was created again from/,
+      /^note: the latest snapshot was unusable, so it was moved to .*\.damaged-\d+ and rebuilt from/,
     );
     const { notes } = kronJson(["doctor", "--data-dir", copy]) as { notes: { code: string }[] };
     assert.ok(notes.some(({ code }) => code === "set-aside"));
@@ -146,7 +146,7 @@ test("journal verify finds a damaged snapshot, and a journal that lacks its snap
     for (const name of [snapshotName(copy), `${snapshotName(copy)}.1`]) rmSync(join(copy, name));
     const missing = kron(["journal", "verify", "--data-dir", copy]);
     assert.is(missing.exitCode, 6);
-    assert.match(missing.stdout, /\ntogether: {2}Expected a snapshot that holds entries 1 to/);
+    assert.match(missing.stdout, /\nstart: {5}WILL FAIL: Expected a snapshot that holds entries 1 to/);
   }
 });
 

@@ -60,7 +60,7 @@ test("journal verify counts and says that all is well", () => {
   assert.is(exitCode, 0);
   assert.match(
     stdout,
-    /^segments: {2}1 \(1\.0 MiB\)\nentries: {3}\d+ \(1 to \d+\), \d+ records\nsynced: {4}up to entry \d+ at least\nsnapshot: {2}kron\.snapshot\.pages: as of entry \d+, \d+ values \(.*\), every checksum is good\nverdict: {3}clean, all checksums are correct\n$/,
+    /^segments: {2}1 \(1\.0 MiB\)\nentries: {3}\d+ \(1 to \d+\), \d+ records\nsynced: {4}at least through entry \d+\nsnapshot: {2}kron\.snapshot\.pages: as of entry \d+, \d+ values \(.*\), all checksums OK\nverdict: {3}clean, all checksums are correct\n$/,
   );
   const { verdict, entries, lastIndex, uuid } = kronJson(["journal", "verify", "--data-dir", example]);
   assert.equal([verdict, entries], [{ kind: "clean" }, lastIndex]);
@@ -122,13 +122,13 @@ test("a damaged journal is refused, and the entries before the damage are shown"
   assert.is((kronJson(["journal", "verify", "--data-dir", directory], 6).verdict as { kind: string }).kind, "corrupt");
   const dumped = kron(["journal", "dump", "--data-dir", directory]);
   assert.equal([dumped.exitCode, dumped.stdout.split("\n").length], [6, index]);
-  assert.match(dumped.stderr, /the dump ends before them/);
+  assert.match(dumped.stderr, /the dump stops before them/);
   const listed = kron(["timer", "list", "--data-dir", directory]);
   assert.is(listed.exitCode, 6);
   assert.match(listed.stdout, /^TIMER.*\nfixed /);
   assert.match(
     listed.stderr,
-    new RegExp(`^note: .*\nkron: acknowledged ${range} cannot be read .*\nhint: run \`kron doctor\`\n$`),
+    new RegExp(`^note: .*\nkron: acknowledged ${range} are unreadable .*\nhint: run \`kron doctor\`\n$`),
   );
   const examined = kron(["doctor", "--data-dir", directory]);
   assert.is(examined.exitCode, 6);
@@ -152,7 +152,7 @@ test("journal repair requires --accept-loss, then moves the damaged bytes to a f
   assert.is(examined.exitCode, 0, examined.stdout);
   assert.match(examined.stdout, /set-aside: kron\.aof\.torn-\d+ holds bytes/);
   const again = kron(["journal", "repair", "--data-dir", directory]);
-  assert.equal([again.exitCode, again.stdout], [0, "nothing to do: no confirmed changes are missing\n"]);
+  assert.equal([again.exitCode, again.stdout], [0, "nothing to repair: no acknowledged changes are missing\n"]);
 });
 
 test("all commands and a start skip damaged entries that the snapshot has, and say so", async () => {
@@ -171,7 +171,7 @@ test("all commands and a start skip damaged entries that the snapshot has, and s
   }
   const verified = kron(["journal", "verify", "--data-dir", directory]);
   assert.is(verified.exitCode, 6);
-  assert.match(verified.stdout, /start: +possible, and nothing is lost/);
+  assert.match(verified.stdout, /start: +OK, no data was lost/);
   const { problems, start } = kronJson(["doctor", "--data-dir", directory], 6);
   assert.equal(
     (problems as { code: string }[]).map(({ code }) => code),

@@ -24,11 +24,11 @@ test("the line shows the work, its share, amount, speed and remaining time, as s
   assert.equal(
     [120, 80, 60, 59, 40, 20].map((width) => progressLine(journal, width, true)),
     [
-      `reading the journal   45 %  ${"█".repeat(18)}${"░".repeat(22)}  450.0 MiB of 1000.0 MiB  100.0 MiB/s  5s left`,
-      `reading the journal   45 %  ${"█".repeat(13)}${"░".repeat(17)}  100.0 MiB/s  5s left`,
-      "reading the journal   45 %  ████░░░░░░  100.0 MiB/s  5s left",
-      "reading the journal   45 %  100.0 MiB/s  5s left",
-      "reading the journal   45 %  5s left",
+      `reading the journal   45%  ${"█".repeat(18)}${"░".repeat(22)}  450.0 MiB of 1000.0 MiB  100.0 MiB/s  5s left`,
+      `reading the journal   45%  ${"█".repeat(13)}${"░".repeat(17)}  100.0 MiB/s  5s left`,
+      "reading the journal   45%  ████░░░░░░  100.0 MiB/s  5s left",
+      "reading the journal   45%  100.0 MiB/s  5s left",
+      "reading the journal   45%  5s left",
       "reading the journal…",
     ],
   );
@@ -44,13 +44,13 @@ test("work of unknown length shows how much is done, how fast, and the elapsed t
 test("a share is never more than all, nor all before it is, and bars are drawn in ASCII too", () => {
   assert.match(
     progressLine({ ...journal, done: 1_000 * mebibyte - 1 }, 60, false),
-    / 99 % {2}#+\. {2}\S+ MiB\/s {2}1s left$/,
+    / 99% {2}#+\. {2}\S+ MiB\/s {2}1s left$/,
   );
   assert.match(
     progressLine({ ...journal, done: 2_000 * mebibyte }, 60, false),
-    /100 % {2}#+ {2}\S+ MiB\/s {2}1s left$/,
+    /100% {2}#+ {2}\S+ MiB\/s {2}1s left$/,
   );
-  assert.match(progressLine({ ...journal, done: 0 }, 60, false), / {2}0 % {2}\.+/);
+  assert.match(progressLine({ ...journal, done: 0 }, 60, false), / {2}0% {2}\.+/);
 });
 
 test("no line is wider than its room", () => {
@@ -81,8 +81,8 @@ test("a terminal shows nothing for short work, and otherwise a line that is upda
   line.add(50, "bytes");
   line.add(7, "pages");
   await clock.advance(1_000);
-  assert.ok(/^reading {3}50 % /.test(written[0] ?? "") && written[0]?.endsWith("\u001b[K\n"), written[0]);
-  assert.ok(written[1]?.startsWith("\u001b[1A\rreading   50 %"), written[1]);
+  assert.ok(/^reading {3}50% /.test(written[0] ?? "") && written[0]?.endsWith("\u001b[K\n"), written[0]);
+  assert.ok(written[1]?.startsWith("\u001b[1A\rreading   50%"), written[1]);
   assert.ok(written.length <= 11, "at most ten a second");
   line.clear();
   assert.is(written.at(-1), "\u001b[1A\r\u001b[J");
@@ -118,7 +118,7 @@ test("without a terminal a whole line is printed from time to time", async () =>
   line.add(25, "bytes");
   await clock.advance(4_100);
   assert.is(written.length, 2);
-  for (const text of written) assert.match(text, /^reading {3}25 % {2}#+\.+ {2}25 bytes of 100 bytes .*\n$/);
+  for (const text of written) assert.match(text, /^reading {3}25% {2}#+\.+ {2}25 bytes of 100 bytes .*\n$/);
   line.clear();
   assert.is(written.length, 2);
 });

@@ -18,7 +18,7 @@ test("targetText() names the task of a timer, and is empty for a callback", () =
 test("scheduleText() of a job says that it runs at once", () => {
   const text = (after: string) =>
     scheduleText(parseScheduleOptions("t", { after, task: "remind" }, () => undefined).definition, 0, utc);
-  assert.equal([text("0ms"), text("1h")], ["at once", "after 1h"]);
+  assert.equal([text("0ms"), text("1h")], ["immediately", "after 1h"]);
 });
 
 test("policyText() leaves out what has no effect", () => {

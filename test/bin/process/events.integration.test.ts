@@ -116,14 +116,14 @@ test("-f continues with the next runtime, with each event exactly once", async (
   await feed.kill();
   assert.ok(feed.lines.length >= 6);
   assert.equal(feed.lines, all.slice(0, feed.lines.length));
-  assert.match(feed.stderr, /^note: the runtime is gone; waiting for the next\n/);
+  assert.match(feed.stderr, /^note: Kron is no longer reachable; waiting for it to restart\n/);
 });
 
 test("-f waits for a runtime, but not for a missing directory", async () => {
   const dataDir = join(scratchDirectory(), "data");
   await batch.run(["timer", "add", "a", "--every", "1h", "--data-dir", dataDir, "--", "true"]);
   const feed = spawnKron(["events", "-f", "--data-dir", dataDir]);
-  await feed.said(/^note: no Kron runtime is running in .*; waiting for one\n$/);
+  await feed.said(/^note: Kron isn't running in .*; waiting for it to start\n$/);
   const runtime = await startRuntime(dataDir);
   await feed.line(/RUN_SUCCEEDED +ticker/);
   await Promise.all([feed.kill(), runtime.kill()]);

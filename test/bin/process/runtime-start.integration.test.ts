@@ -31,7 +31,7 @@ function start({ directory }: Place, env: Readonly<Record<string, string>> = {},
 }
 
 const often = { every: "50ms", overlap: "skip" };
-const ready = /The runtime is ready/;
+const ready = /Kron is ready/;
 
 test("it runs the timers of the configuration, reloads it, and stops properly", async () => {
   const at = place({ timers: { say: { ...often, command: ["sh", "-c", "echo $NOTIFY_SOCKET > said"] } } });
@@ -44,18 +44,18 @@ test("it runs the timers of the configuration, reloads it, and stops properly", 
   writeFileSync(at.file, JSON.stringify(other));
   run.child.kill("SIGHUP");
   await run.said(/"timerId":"other".*"RUN_SUCCEEDED"/);
-  assert.match(run.stderr, /"options":\["concurrency"\].*take effect with the next start/);
+  assert.match(run.stderr, /"options":\["concurrency"\].*won't take effect until Kron restarts/);
   assert.match(run.stderr, /"timerId":"say".*no longer declared/);
 
   writeFileSync(at.file, '{"timers":{"bad":{"cron":"nonsense","command":["true"]}}}');
   run.child.kill("SIGHUP");
-  await run.said(/"path":"timers\.bad\.cron".*\n.*so the old one stays in use/);
+  await run.said(/"path":"timers\.bad\.cron".*\n.*keeping the previous configuration/);
   const from = run.stderr.length;
   await run.said(/"timerId":"other".*"RUN_SUCCEEDED"/, from);
 
   run.child.kill("SIGTERM");
   assert.equal(await run.ended(), { exitCode: 0, signal: null });
-  assert.match(run.stderr, /"by":"SIGTERM".*\n(.*\n)*.*The runtime has stopped/);
+  assert.match(run.stderr, /"by":"SIGTERM".*\n(.*\n)*.*Kron stopped/);
   assert.is(run.stdout, "");
   const doctor = kronJson(["doctor", "--data-dir", at.dataDir]);
   assert.is((doctor.runtime as { state: string }).state, "stopped");
@@ -116,7 +116,7 @@ test("a run under way is finished, or given up when it takes too long", async ()
   await second.said(/RUN_STARTED/);
   second.child.kill("SIGTERM");
   assert.equal(await second.ended(), { exitCode: 7, signal: null });
-  assert.match(second.stderr, /Some attempts took too long/);
+  assert.match(second.stderr, /interrupting runs that exceeded the drain timeout/);
 });
 
 test("a shutdown by a command gives runs the drain with which the runtime was started", async () => {
@@ -136,7 +136,7 @@ test("a second SIGINT ends it at once, and the next start finds its run lost", a
   const run = start(at, { KRON_LOG_LEVEL: "debug" });
   await run.said(/RUN_STARTED/);
   run.child.kill("SIGINT");
-  await run.said(/The runtime stops/);
+  await run.said(/Shutting down/);
   run.child.kill("SIGINT");
   assert.equal(await run.ended(), { exitCode: 130, signal: null });
   const next = start(at, { KRON_LOG_LEVEL: "debug" });
@@ -181,7 +181,7 @@ test("timers of other configurations and of applications are kept, and reported"
   await app.start();
   await app.shutdown();
   const run = start(at);
-  await run.said(/"timerId":"taken","why":"callback".*cannot be created/);
+  await run.said(/"timerId":"taken","why":"callback".*Cannot create a declared timer/);
   await run.said(ready);
   run.child.kill("SIGTERM");
   assert.is((await run.ended()).exitCode, 0);
@@ -209,7 +209,7 @@ else {
     await receiver.got(/^READY=1\|STATUS=Reloaded\. /);
     writeFileSync(at.file, "{");
     run.child.kill("SIGHUP");
-    await receiver.got(/^READY=1\|STATUS=The reload failed/);
+    await receiver.got(/^READY=1\|STATUS=Reload failed/);
     run.child.kill("SIGTERM");
     await receiver.got(/^STOPPING=1\|STATUS=Stopping: /);
     assert.is((await run.ended()).exitCode, 0);

@@ -54,13 +54,13 @@ test("it executes the tasks of a module, and finishes running ones at a stop", a
   writeFileSync(join(directory, ".kron", "kron.http"), `${server.address}\n`);
   writeFileSync(join(directory, ".kron", "kron.cluster-token"), "secret\n", { mode: 0o600 });
   const worker = new KronProcess(["worker", "start", "tasks.mjs", "--concurrency", "3"], { cwd: directory });
-  await worker.said(/The worker begins/);
+  await worker.said(/Worker started/);
   while (!worker.stdout.includes("mailing ada")) await new Promise((resolve) => setImmediate(resolve));
   worker.child.kill("SIGTERM");
-  await worker.said(/running attempts may finish/);
+  await worker.said(/waiting for active runs to finish/);
   writeFileSync(join(directory, "go"), "");
   assert.equal(await worker.ended(), { exitCode: 0, signal: null });
-  assert.match(worker.stderr, "The worker has stopped");
+  assert.match(worker.stderr, "Worker stopped");
   const sent = (path: string): unknown => server.asked.find((asked) => asked.path === path)?.body;
   assert.equal((sent("/v1/workers/register") as { tasks: unknown }).tasks, ["mail", "other"]);
   assert.is((sent("/v1/runs/complete") as { runs: { result: unknown }[] }).runs[0]?.result, false);
@@ -74,7 +74,7 @@ test("each reason not to start has a message and an exit code", () => {
   const path = join(directory, "empty.mjs");
   const alone = kron(["worker", "start", path, "--data-dir", directory]);
   assert.is(alone.exitCode, 4);
-  assert.match(alone.stderr, "Expected the address of a server");
+  assert.match(alone.stderr, "No server is running in");
   const empty = kron(["worker", "start", path, "--server", "127.0.0.1:1"]);
   assert.is(empty.exitCode, 1);
   assert.match(empty.stderr, "it exports no function");

@@ -42,9 +42,9 @@ test("verify reports a complete log, or the missing records", async () => {
   assert.is((await verify("--known", "nine")).exitCode, 2);
   const path = join(directory, "kron.audit.jsonl");
   appendFileSync(path, '{"seq":5');
-  assert.match((await verify()).stderr, /^note: 8 bytes of an unfinished write follow/);
+  assert.match((await verify()).stderr, /^note: the log ends with a torn write \(8 bytes\)/);
   writeFileSync(path, `${lines.slice(1).join("\n")}\n`);
-  assert.match((await verify()).stderr, /^note: it begins with record 2/);
+  assert.match((await verify()).stderr, /^note: the log starts at record 2/);
   writeFileSync(path, lines.join("\n").replace('"status":403', '"status":200'));
   const { exitCode, stderr } = await verify();
   assert.equal([exitCode, stderr.split("\n")[0]], [6, "kron: TAMPERED: record seq=3 hash mismatch"]);
@@ -69,7 +69,7 @@ test("verify prints the gaps that the server has left", async () => {
   const { stdout } = await batch.run(["audit", "verify", "--data-dir", directory]);
   assert.equal(stdout.trimEnd().split("\n").slice(1), [
     "gap: record 5 of 2026-06-11T00:00:00Z says: 7 records had no room",
-    "gap: the disk has refused the records after record 5",
+    "gap: the records after 5 couldn't be written to disk",
   ]);
 });
 

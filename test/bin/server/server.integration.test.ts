@@ -78,11 +78,11 @@ test("a signal during a shutdown does not shorten the time for runs", async () =
   assert.is(made.status, 200, made.text);
   await until(() => existsSync(begun), "the run has begun");
   const shutdown = kronBeside(["server", "shutdown", "--drain", "20s", "--data-dir", dataDir]);
-  await run.said(/The server stops/);
+  await run.said(/Shutting down/);
   run.child.kill("SIGTERM");
   writeFileSync(end, "");
   assert.equal([(await run.ended()).exitCode, (await shutdown).exitCode], [0, 0]);
-  assert.match(run.stderr, /The server has stopped/);
+  assert.match(run.stderr, /Server stopped/);
 });
 
 test("events() continues after a killed server with all events since the last one", async () => {

@@ -21,7 +21,7 @@ test("a token is made, listed and revoked, and its secret is shown once and kept
   const made = await batch.run(["token", "create", "ci", "--role", "operator", "--data-dir", directory]);
   assert.is(made.exitCode, 0, made.stderr);
   assert.match(made.stdout, /^kron_[\w-]{43}\n$/);
-  assert.match(made.stderr, /no longer the cluster token/);
+  assert.match(made.stderr, /not the cluster token/);
   const file = tokenFileOf(directory);
   assert.not.match(readFileSync(file, "utf8"), /kron_/);
   assert.is(statSync(file).mode & 0o777, 0o600);
@@ -31,9 +31,9 @@ test("a token is made, listed and revoked, and its secret is shown once and kept
   assert.is(
     (await batch.run(["token", "list", "--utc", ...now])).stdout,
     [
-      "NAME  ROLE      TENANT  STATE  FROM  UNTIL",
-      "ci    operator  -       valid  -     -",
-      "shop  worker    shop    valid  -     2026-04-01 00:00:00 UTC",
+      "NAME  ROLE      TENANT  STATE  VALID FROM  EXPIRES",
+      "ci    operator  -       valid  -           -",
+      "shop  worker    shop    valid  -           2026-04-01 00:00:00 UTC",
       "",
     ].join("\n"),
   );
@@ -48,7 +48,7 @@ test("a token is made, listed and revoked, and its secret is shown once and kept
   const again = await batch.run(["token", "revoke", "shpo", "--data-dir", directory]);
   assert.equal([again.exitCode, /shop/.test(again.stderr)], [3, true]);
   const last = await batch.run(["token", "revoke", "shop", "--data-dir", directory]);
-  assert.match(last.stderr, /^note: now all requests are refused/);
+  assert.match(last.stderr, /^note: no tokens remain, so all requests will be rejected/);
 });
 
 test("a file that takes a new token is for its owner alone", () => {
@@ -73,11 +73,11 @@ test("what cannot be a token is refused", () => {
   };
   const role = "admin";
   assert.is(refusal("ci", { role, expires: "2h", notBefore: "1h", tenant: "shop" }), "none");
-  assert.match(refusal("ci", {}), /^Expected --role/);
-  assert.match(refusal("", { role }), /^Expected the name/);
+  assert.match(refusal("ci", {}), /^--role is required/);
+  assert.match(refusal("", { role }), /^Invalid token name/);
   assert.match(refusal("ci", { role, tenant: " " }), /^Expected --tenant/);
   assert.match(refusal("ci", { role, expires: "2026-01-01T00:00Z" }), /to be in the future/);
-  assert.match(refusal("ci", { role, expires: "1h", notBefore: "1h" }), /after --not-before/);
+  assert.match(refusal("ci", { role, expires: "1h", notBefore: "1h" }), /later than --not-before/);
   assert.match(refusal("ci", { role, expires: "soon" }), /--expires/);
 });
 

@@ -132,11 +132,11 @@ test("a request has its method, headers, body and rule of success", () => {
 
 test("what cannot be is refused, and secrets are not repeated", () => {
   for (const [options, words, message] of [
-    [{ every: "1h" }, [], /exactly one of --module, --http, --task and a command/],
+    [{ every: "1h" }, [], /exactly one target: --module, --http, --task, or a command/],
     [{ every: "1h", module: "a" }, ["true"], /exactly one/],
     [{ every: "1h", http: "http://a/", module: "a" }, [], /exactly one/],
     [{ every: "1h", task: "send-mail" }, ["true"], /exactly one/],
-    [{ every: "1h", body: "x" }, ["true"], /only together with --http/],
+    [{ every: "1h", body: "x" }, ["true"], /require --http/],
     [{ every: "1h", concurrency: "1.5" }, ["true"], /--concurrency to be a whole number from 1 to 100000, got "1.5"/],
     [{ every: "1h", payload: "{" }, ["true"], /--payload to be JSON/],
     [{ every: "1h", jitterMode: "random" }, ["true"], /--jitter to be a duration/],
@@ -144,7 +144,7 @@ test("what cannot be is refused, and secrets are not repeated", () => {
     [{ every: "1h", shell: true }, [], /string for the shell/],
     [{ every: "1h", retryBase: "soon" }, ["true"], /Expected --retry-base to be a duration such as "30s"/],
     [{ every: "1h", maxMemory: "1GB" }, ["true"], /Expected --max-memory only together with --module/],
-    [{}, ["true"], /exactly one of --cron, --every, --after and --at/],
+    [{}, ["true"], /exactly one schedule: --cron, --every, --after, or --at/],
   ] as const) {
     assert.match(refusal(options, ...words), message);
   }

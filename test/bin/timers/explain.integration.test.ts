@@ -35,7 +35,7 @@ test("explain says when, lists fields and due times, and what clock changes do",
       "  2026-03-02 03:30:00 EET  in 13h 30m",
       "  2026-03-03 02:30:00 EET  in 1d 12h",
       "",
-      "clock changes in the next year that affect it:",
+      "clock changes that affect it in the next year:",
       "  2026-03-29  EET to EEST: 03:30:00 does not exist; there is one run at 04:00:00 instead",
       "  2026-10-25  EEST to EET: 03:30:00 comes twice; it runs the first time only",
     ),
@@ -43,7 +43,7 @@ test("explain says when, lists fields and due times, and what clock changes do",
 });
 
 test("explain says what an interval counts from", () => {
-  const told = 'Every 15m, counted from the end of each run; with overlap "skip", from the due time.\n';
+  const told = 'Every 15m, measured from the end of each run (or from its due time, with overlap "skip").\n';
   assert.is(kron(["explain", "15m"]).stdout, told);
 });
 
@@ -73,7 +73,7 @@ test("explain --json has a version, a zone and the due times", () => {
 
 test("a command says that it read a cron expression in UTC, unless --tz or KRON_TZ names a zone", () => {
   const riga = { TZ: "Europe/Riga" };
-  const note = "note: the expression is read in UTC; for the time of this machine add --tz Europe/Riga\n";
+  const note = "note: the expression is interpreted in UTC; add --tz Europe/Riga to use local time\n";
   assert.is(kron(["explain", "0 9 * * *"], riga).stderr, note);
   assert.is(kron(["explain", "*/5 * * * *"], riga).stderr, "");
   const add = ["timer", "add", "t", "--cron", "0 9 * * *", "--task", "t", "--data-dir", scratchDirectory()];

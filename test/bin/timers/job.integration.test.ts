@@ -35,7 +35,7 @@ test.before(async () => {
 
 test("timer list prints a table, sorted by id", () => {
   const { exitCode, stdout, stderr } = kron(look("timer", "list"));
-  assert.is(stderr, `note: no Kron runtime is running in ${dataDir}; timers run when one starts\n`);
+  assert.is(stderr, `note: Kron isn't running in ${dataDir}; timers won't run until it starts\n`);
   assert.is(kron(look("timer", "list", "--json")).stderr, "");
   assert.is(exitCode, 0);
   assert.snapshot(
@@ -114,10 +114,10 @@ test("timer history shows how occurrences ended, the newest first", () => {
   assert.snapshot(
     stdout.replace(/run_\w{10}/g, "run_##########"),
     text(
-      "FINISHED                  AGO         OUTCOME    SCHEDULED                 ATTEMPTS   TOOK  RUN             DETAIL",
-      "2026-03-30 03:30:00 EEST  1h 30m ago  SUCCEEDED  2026-03-30 03:30:00 EEST         1  0.0ms  run_##########",
-      "2026-03-29 04:00:00 EEST  1d 1h ago   SUCCEEDED  2026-03-29 04:00:00 EEST         1  0.0ms  run_##########  by hand",
-      "2026-03-29 04:00:00 EEST  1d 1h ago   SUCCEEDED  2026-03-29 04:00:00 EEST         1  0.0ms  run_##########",
+      "FINISHED                  AGO         OUTCOME    SCHEDULED                 ATTEMPTS  DURATION  RUN             DETAIL",
+      "2026-03-30 03:30:00 EEST  1h 30m ago  SUCCEEDED  2026-03-30 03:30:00 EEST         1     0.0ms  run_##########",
+      "2026-03-29 04:00:00 EEST  1d 1h ago   SUCCEEDED  2026-03-29 04:00:00 EEST         1     0.0ms  run_##########  triggered manually",
+      "2026-03-29 04:00:00 EEST  1d 1h ago   SUCCEEDED  2026-03-29 04:00:00 EEST         1     0.0ms  run_##########",
     ),
   );
   const flaky = kron(look("timer", "history", "flaky", "--limit", "1")).stdout;
@@ -125,7 +125,7 @@ test("timer history shows how occurrences ended, the newest first", () => {
     flaky,
     /\n.* DEAD .* 2 .* FAILED: Error: boom \\u001b\[31mred\\nsecond line, exitCode="2" stderr="bad .*\n$/,
   );
-  assert.is(kron(look("timer", "history", "paused")).stdout, "(no finished occurrences)\n");
+  assert.is(kron(look("timer", "history", "paused")).stdout, "(no run history)\n");
 });
 
 test("timer history --since and --before take instants and how long ago", () => {
@@ -157,7 +157,7 @@ test("timer next shows the due times of the schedule", () => {
   assert.is(nightly({ TZ: "No/Where" }), "2026-03-31 00:30:00 UTC  in 22h 30m\n");
   const fixed = kron(look("timer", "next", "fixed"));
   assert.is(fixed.stdout, "2026-03-30 07:00:00 EEST  in 2h\n");
-  assert.match(fixed.stderr, /^note: each due time depends on the end/);
+  assert.match(fixed.stderr, /^note: only the next run time is known/);
   assert.is(kron(look("timer", "next", "gone")).stdout, "(none)\n");
   assert.is(kron(look("timer", "next", "gone", "-n", "x")).exitCode, 2);
 });

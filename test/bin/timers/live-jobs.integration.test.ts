@@ -73,7 +73,7 @@ test("trigger refuses contradictory options before any change", () => {
 test("a wait ends at its deadline, and the run continues", () => {
   const { exitCode, stderr } = kron(["timer", "trigger", "endless", "--wait", "--wait-timeout", "50ms", ...at]);
   assert.is(exitCode, 1);
-  assert.match(stderr, /Expected run_\w+ to end within 50ms, but it has not\nhint: It continues/);
+  assert.match(stderr, /run_\w+ didn't finish within 50ms\nhint: It hasn't been cancelled/);
   assert.is(timer("endless").state, "running");
 });
 
@@ -95,12 +95,12 @@ test("--wait tells of each failed attempt once, while it waits", async () => {
   assert.is(kron([...add, ...at, "--", "false"]).exitCode, 0);
   const waiting = new KronProcess(["timer", "trigger", "failing", "--wait", ...at]);
   for (const attempt of [1, 2]) {
-    await until(() => waiting.stderr.includes(`failing: attempt ${attempt} failed, next in `), "it is told");
+    await until(() => waiting.stderr.includes(`failing: attempt ${attempt} failed, retrying in `), "it is told");
     json("timer", "retry", "failing");
   }
   assert.is((await waiting.ended()).exitCode, 1);
   assert.equal(waiting.stderr.match(/attempt \d failed/g), ["attempt 1 failed", "attempt 2 failed"]);
-  assert.match(waiting.stdout, /DEAD in .* at attempt 3/);
+  assert.match(waiting.stdout, /DEAD in .* on attempt 3/);
 });
 
 test("enqueue makes a job once, and with --wait prints its end", () => {
@@ -131,7 +131,7 @@ test("task list shows the processes of each task, and enqueue warns if there is 
   const made = kron(["enqueue", "duoble", "4", ...at]);
   assert.is(made.exitCode, 0);
   const why = 'no process has the task "duoble"';
-  assert.is(made.stderr, `note: the run cannot start yet: ${why}. Did you mean "double"?\n`);
+  assert.is(made.stderr, `note: the run can't start yet: ${why}. Did you mean "double"?\n`);
   assert.equal([json("enqueue", "duoble", "4").delayedBy, json("enqueue", "double", "4").delayedBy], [why, null]);
   const tasks = (): Record<string, unknown>[] => json("task", "list").tasks as Record<string, unknown>[];
   await until(() => tasks().some(({ task, waitingCount }) => task === "duoble" && waitingCount === 2), "they wait");
@@ -150,8 +150,8 @@ test("task list shows the processes of each task, and enqueue warns if there is 
   kron(["timer", "add", "later", "--after", "1h", "--task", "duoble", "--overlap", "allow", ...at]);
   // For some seconds after its start, a runtime waits for processes with the task.
   const status = (): string => kron(["timer", "status", "later", ...at]).stdout;
-  await until(() => /^state: +orphaned \(no process has its task\)$/m.test(status()), "it is orphaned");
-  assert.match(kron(["timer", "trigger", "later", ...at]).stderr, `note: the run cannot start yet: ${why}. Did you`);
+  await until(() => /^state: +orphaned \(no running process has registered its task\)$/m.test(status()), "it is orphaned");
+  assert.match(kron(["timer", "trigger", "later", ...at]).stderr, `note: the run can't start yet: ${why}. Did you`);
   assert.is(json("timer", "trigger", "later").delayedBy, why);
   assert.match(kron(["doctor", ...at]).stdout, new RegExp(`^ {2}later .* run_\\w+ +${why}$`, "m"));
   kron(["timer", "cancel", "later", ...at]);
@@ -183,7 +183,7 @@ test("enqueue without a runtime writes the job to the files, but cannot wait for
   const elsewhere = ["--data-dir", join(scratchDirectory(), "data")];
   const made = kron(["enqueue", "double", "4", "--id", "four", ...elsewhere]);
   assert.equal([made.exitCode, made.stdout], [0, "four: created\n"]);
-  assert.match(made.stderr, /no Kron runtime is running in \S+; the job begins when one starts/);
+  assert.match(made.stderr, /Kron isn't running in \S+; the job will run once it starts/);
   assert.is(kron(["enqueue", "double", "5", "--id", "four", ...elsewhere]).stdout, "four: unchanged\n");
   const { timer: job } = kronJson(["timer", "status", "four", ...elsewhere]);
   assert.is((job as { payload: unknown }).payload, 4);
@@ -201,7 +201,7 @@ test("run list shows unfinished runs, and run cancel ends them", async () => {
   const runId = String(runs[0]?.runId);
   assert.match(
     kron(["run", "list", ...at]).stdout,
-    new RegExp(`^RUN .*\n(.*\n)*${runId}  endless  running +1/3 +by hand`),
+    new RegExp(`^RUN .*\n(.*\n)*${runId}  endless  running +1/3 +manual`),
   );
   const short = kron(["run", "cancel", runId.replace(/run_0*/, ""), ...at]);
   assert.is(short.exitCode, 3);
@@ -282,8 +282,8 @@ test("add says that a time is too long ago, with and without a runtime", () => {
   for (const where of [at, ["--data-dir", scratchDirectory()]]) {
     const { stdout, stderr } = kron([...once, ...where, "--", process.execPath]);
     assert.equal(
-      [stdout, stderr.includes("the timer begins when")],
-      ["late: created, but all of its times have passed\n", false],
+      [stdout, stderr.includes("the timer won't run until")],
+      ["late: created, but its schedule is entirely in the past\n", false],
     );
   }
 });
@@ -302,20 +302,20 @@ test("add knows that a missed time is skipped", () => {
     "--",
     process.execPath,
   ]);
-  assert.is(stdout, "skipped: created, but all of its times have passed\n");
+  assert.is(stdout, "skipped: created, but its schedule is entirely in the past\n");
 });
 
 test("add says which option is wrong", () => {
   for (const [args, message] of [
-    [["x", "--every", "1h"], /exactly one of --module, --http, --task and a command/],
-    [["x", "--", "true"], /exactly one of --cron, --every, --after and --at/],
+    [["x", "--every", "1h"], /exactly one target: --module, --http, --task, or a command/],
+    [["x", "--", "true"], /exactly one schedule: --cron, --every, --after, or --at/],
     [["x", "--every", "1h", "--max-attempts", "many", "--", "true"], /--max-attempts to be a whole number/],
     [["x", "--cron", "61 * * * *", "--", "true"], /minute/],
     [
       ["x", "--every", "1h", "--env", "SECRET", "--", "true"],
       /Expected --env to be a name and a value, such as --env PORT=8080$/m,
     ],
-    [["x", "--every", "1h", "--method", "POST", "--", "true"], /only together with --http/],
+    [["x", "--every", "1h", "--method", "POST", "--", "true"], /require --http/],
     [["x", "--every", "1h", "--cwd", "/", "--http", "http://a/"], /Expected --cwd only together with a command/],
     [[" ", "--every", "1h", "--", "true"], /timer id/],
   ] as const) {

@@ -72,7 +72,7 @@ test("a timer without output, an unknown one, and an unknown run", async () => {
   const none = kron(["run", "logs", "fixed", "--data-dir", dataDir]);
   assert.equal(
     [none.exitCode, none.stdout],
-    [0, "(no run has written with context.log; for console.log, look at your application or at `kron logs`)\n"],
+    [0, "(no runs have written to context.log; for console.log output, check your app's logs or `kron logs`)\n"],
   );
   const unknown = kron(["run", "logs", "fixd", "--data-dir", dataDir]);
   assert.is(unknown.exitCode, 3);
@@ -80,7 +80,7 @@ test("a timer without output, an unknown one, and an unknown run", async () => {
   assert.is(kron(["run", "logs", "fixd", "-f", "--data-dir", dataDir]).exitCode, 3);
   const run = kron(["run", "logs", "fixed", "--run", "run_0000000001", "--data-dir", dataDir]);
   assert.is(run.exitCode, 3);
-  assert.match(run.stderr, /There is no output of run_0000000001/);
+  assert.match(run.stderr, /No output found for run_0000000001/);
   const wrong = kron(["run", "logs", "fixed", "--run", "../../x", "--data-dir", dataDir]);
   assert.is(wrong.exitCode, 2);
   assert.is(kron(["run", "logs", "fixed", "--data-dir", join(dataDir, "nowhere")]).exitCode, 3);
@@ -88,7 +88,7 @@ test("a timer without output, an unknown one, and an unknown run", async () => {
 
 test("a command that prints nothing is not told about callbacks", async () => {
   const { dataDir } = await commandDirectory("true");
-  assert.is(kron(["run", "logs", "Sends:mail", "--data-dir", dataDir]).stdout, "(no run has printed anything)\n");
+  assert.is(kron(["run", "logs", "Sends:mail", "--data-dir", dataDir]).stdout, "(no runs have produced output)\n");
   // Someone who has imported a crontab types the name of the program.
   assert.match(kron(["run", "logs", "mail", "--data-dir", dataDir]).stderr, /Did you mean "Sends:mail"\?/);
 });
@@ -201,7 +201,7 @@ test("a terminal shows the start of attempts on separate lines", () => {
     renderer.show({ kind: "output", bytes: Buffer.from("\u001b[31mx") });
   }
   renderer.end();
-  const told = ["run_1, attempt 1, now", "output cut at 9 bytes", "7 bytes of output could not be written"];
+  const told = ["run_1, attempt 1, now", "output truncated at 9 bytes", "7 bytes of output couldn't be saved"];
   assert.is(output.text, told.map((text) => `--- ${text}\n\u001b[31mx\u001b[0m\n`).join(""));
 });
 
@@ -237,7 +237,7 @@ test("a mark of a distant time is shown without it", async () => {
   appendFileSync(path, encodeMark({ kind: "cut", bytesMax: 9 }));
   const { exitCode, stderr } = kron(["run", "logs", "strange", "--data-dir", dataDir]);
   assert.is(exitCode, 0);
-  assert.is(stderr, "--- run_0000000001, attempt 1, ?\n--- output cut at 9 bytes\n");
+  assert.is(stderr, "--- run_0000000001, attempt 1, ?\n--- output truncated at 9 bytes\n");
   rmSync(join(dataDir, "logs"), { recursive: true });
 });
 

@@ -53,7 +53,7 @@ test("several results are a table, and a cursor continues after the limit", () =
   const { items, next } = kronJson(look("search", "-n", "2"));
   equal([idsOf(items), idsOf(kronJson(look("search", "--cursor", String(next))).items)], [["later", "new"], ["old"]]);
   equal(idsOf(kronJson(look("search", "succeeded mail", "since:yesterday")).items), ["new"]);
-  is(kron(look("search", "nope")).stdout, "(nothing found with the text nope)\n");
+  is(kron(look("search", "nope")).stdout, "(no results for nope)\n");
   is(kron(look("search", "since:lately")).exitCode, 2);
 });
 
@@ -66,7 +66,7 @@ test("history without a timer shows the ends of all timers", () => {
 test("job list selects by task and time, and shows the beginning of each payload", () => {
   const { stdout, stderr } = kron(look("job", "list", "--task", "mail", "--since", "yesterday", "--limit", "1"));
   match(stdout, /^TIMER .* TASK +PAYLOAD\nlater .* mail +\{"customer":4713\}\n$/);
-  match(stderr, "there are more");
+  match(stderr, "more timers match");
 });
 
 test("run logs prints the lines that a task has logged, by the id of its job or its run", () => {

@@ -4,5 +4,5 @@ import type { PageSetup } from "../page-setup.ts";
 
 /** The page's setting. */
 export const setup: PageSetup = {
-  stays: { "kron server start": /token: /, "kron worker start": /The worker begins/ },
+  stays: { "kron server start": /token: /, "kron worker start": /Worker started/ },
 };

@@ -295,7 +295,7 @@ test("a signal during a start that waits for others ends the process without an 
     await once(server, "connection");
     run.child.kill("SIGTERM");
     equal(await run.end(), 0);
-    match(run.stderr, /The (runtime|server) stops/);
+    match(run.stderr, /Shutting down; waiting for active runs/);
     not.match(run.stderr, /KRON_|"level":[45]0/);
   }
   server.close();
