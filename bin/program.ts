@@ -83,21 +83,21 @@ const shells = [
   [
     "bash",
     "source <(kron completion bash)",
-    "Enable it in this shell (add this line to ~/.bashrc to keep it)",
+    "Enable completion in this shell (add this line to ~/.bashrc to keep it)",
     "/etc/bash_completion.d/kron",
   ],
   [
     ...[
       "zsh",
       "source <(kron completion zsh)",
-      "Enable it in this shell (add this line to ~/.zshrc, after compinit, to keep it)",
+      "Enable completion in this shell (add this line to ~/.zshrc, after compinit, to keep it)",
     ],
     "/usr/local/share/zsh/site-functions/_kron",
   ],
   [
     "fish",
     "kron completion fish | source",
-    "Enable it in this shell",
+    "Enable completion in this shell",
     "/usr/share/fish/vendor_completions.d/kron.fish",
   ],
 ] as const;
@@ -112,7 +112,7 @@ function addHelpCommands(program: KronCommand): void {
       .command(shell)
       .description(`Print the ${shell} completion script`)
       .example(line, does)
-      .example(`kron completion ${shell} > ${file}`, "Install it for all users")
+      .example(`kron completion ${shell} > ${file}`, "Install completion for all users")
       .withoutService()
       .does(completion, "completionScript", shell);
   }

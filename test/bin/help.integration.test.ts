@@ -77,13 +77,16 @@ test("commands are in groups, and come before the options", () => {
   const help = makeProgram().helpInformation();
   const places = [
     "Get started:",
-    "Timers and jobs:", "Monitoring:",
+    "Timers and jobs:",
+    "Monitoring:",
     "Processes:",
-    "Configuration:", "Servers and clusters:",
+    "Configuration:",
+    "Servers and clusters:",
     "Data:",
     "Help:",
     "Options:",
-    "Examples:", "Exit codes:",
+    "Examples:",
+    "Exit codes:",
   ].map((title) => help.indexOf(`\n${title}\n`));
   assert.ok(places.every((place) => place > 0));
   assert.equal(

@@ -22,10 +22,7 @@ test("--help shows every command, the exit codes and examples", () => {
   }
   const timer = kron(["timer", "--help"]).stdout;
   for (const word of ["list", "status", "history", "next"]) assert.ok(timer.includes(word), word);
-  assert.match(
-    kron(["timer", "history", "--help"]).stdout,
-    /--since <when>(.|\n)*Global options:(.|\n)*--tz <zone>/,
-  );
+  assert.match(kron(["timer", "history", "--help"]).stdout, /--since <when>(.|\n)*Global options:(.|\n)*--tz <zone>/);
 });
 
 test("usage errors lead to exit code 2, with a suggestion", () => {
@@ -44,7 +41,10 @@ test("usage errors lead to exit code 2, with a suggestion", () => {
     [["-v"], /got -v\nhint: Did you mean -V\?\n$/],
     [["explain", "5", "4", "*", "*", "*"], /got 5\nhint: Quote any argument that contains spaces\n$/],
     [["timer", "status", "a", "b"], /got 2\nhint: This command takes one timer at a time/],
-    [["enqueue", "mail", "--after", "1h"], /hint: That option belongs to timers: kron timer add <id> --task <task> --after/],
+    [
+      ["enqueue", "mail", "--after", "1h"],
+      /hint: That option belongs to timers: kron timer add <id> --task <task> --after/,
+    ],
     [["timer", "add", "a", "--expect", "1h"], /hint: Did you mean --expect-within\?/],
     [["timer", "list", "all"], /got 1\nhint: Run `kron help timer list` for usage\n$/],
     [["frobnicate"], /hint: Run `kron help` for usage/],
@@ -67,10 +67,7 @@ test("usage errors lead to exit code 2, with a suggestion", () => {
     [["timer", "add", "a", "--every", "1h", "pg_dump", "-Fc"], /got -Fc\nhint: .* after --/],
     [["help", "timer", "lst"], /Did you mean list\?/],
     [["help", "--foo"], /Run `kron help help` for usage/],
-    [
-      ["timer", "status"],
-      /^kron: Missing required argument "timer"\nhint: Run `kron help timer status` for usage\n$/,
-    ],
+    [["timer", "status"], /^kron: Missing required argument "timer"\nhint: Run `kron help timer status` for usage\n$/],
     [["timer", "status", "a", "b"], /Too many arguments/],
     [["timer", "history", "a", "--limit"], /argument missing/],
     [["job"], /Usage: kron timer /],

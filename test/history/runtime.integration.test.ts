@@ -57,10 +57,7 @@ test("a clock that is years ahead drops no row until it has lasted", async () =>
   assert.not.ok(existsSync(join(dataDir, "history", first)));
   await kron.shutdown();
   const { stdout } = command(["doctor", "--data-dir", dataDir]);
-  assert.match(
-    stdout.replaceAll(/\s+/g, " "),
-    /pruned 1 row for recurring timers, up to .*: older than history\.age/,
-  );
+  assert.match(stdout.replaceAll(/\s+/g, " "), /pruned 1 row for recurring timers, up to .*: older than history\.age/);
 });
 
 test("a deleted directory gets its history back", async () => {

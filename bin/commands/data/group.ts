@@ -13,7 +13,7 @@ export function addDataCommands(program: KronCommand): void {
     .command("doctor")
     .description("Check for corruption and unaccounted-for runs")
     .example("kron doctor --data-dir /var/lib/app/.kron", "Check a data directory (safe while Kron is running)")
-    .example("kron doctor --json", "Run it from a monitoring script; exit code 6 means problems were found")
+    .example("kron doctor --json", "Run from a monitoring script; exit code 6 means problems were found")
     .does(() => import("./doctor.ts"), "doctor");
   addJournalCommands(program);
   program
@@ -139,7 +139,7 @@ function addStoreCommands(program: KronCommand): void {
     .description("Create Kron's tables")
     .example(
       `kron store migrate ${storeUrl.replace("app@", "admin@")}`,
-      "Run it as a database user who can create tables",
+      "Connect as a database user who can create tables",
     )
     .withoutService()
     .does(stores, "storeMigrate");

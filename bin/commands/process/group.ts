@@ -46,7 +46,7 @@ export function addRuntimeCommands(program: KronCommand): void {
   runtime
     .command("status")
     .description("Show the scheduler's status")
-    .example("kron runtime status --json", "Get its state, load, and memory use as JSON")
+    .example("kron runtime status --json", "Get the scheduler's state, load, and memory use as JSON")
     .does(processes, "runtimeStatus");
   runtime
     .command("trust-clock")
@@ -74,7 +74,7 @@ export function addRuntimeCommands(program: KronCommand): void {
     .example("kron ui", "Open a read-only dashboard")
     .example(
       "kron ui --allow-changes --port 7380 --no-open",
-      "Serve it over a tunnel, such as ssh -L 7380:127.0.0.1:7380",
+      "Use the dashboard through a tunnel, such as ssh -L 7380:127.0.0.1:7380",
     )
     .does(() => import("./ui.ts"), "ui");
   program

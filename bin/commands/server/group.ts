@@ -17,7 +17,7 @@ export function addServerCommands(program: KronCommand): void {
   server
     .command("status")
     .description("Show the server's status")
-    .example("kron server status --json", "Get its state and load as JSON")
+    .example("kron server status --json", "Get the server's state and load as JSON")
     .does(cluster, "serverStatus");
   server
     .command("nodes")
@@ -51,6 +51,7 @@ export function addServerCommands(program: KronCommand): void {
 function addStarts(server: KronCommand): void {
   withServerOptions(server.command("start"))
     .description("Start a server for remote clients and workers")
+    .optionsGroup("Options:")
     .repeated("--join <address>", "Join a cluster, like `kron server join`; useful in service files (repeatable)")
     .note(
       "The server prints its address on startup. Until you create your own tokens, it also prints the path to the admin token. On SIGTERM or SIGINT, it finishes open requests and its own active runs (see --drain), then exits. A second signal exits immediately.",
@@ -126,7 +127,7 @@ function withServerOptions(command: KronCommand): KronCommand {
     .option("--raft-ca <file>", "CA certificate for verifying other nodes")
     .option("--insecure", "Allow remote connections without TLS, which exposes tokens to the network")
     .repeated("--host-name <name>", "Additional host name to accept in requests without TLS (repeatable)")
-    .optionsGroup("Runtime:");
+    .optionsGroup("Scheduler:");
   return withConfig(command);
 }
 

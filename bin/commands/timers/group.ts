@@ -174,7 +174,7 @@ function addLogs(command: KronCommand): void {
     .option("--run <id>", "Show this run instead of the latest")
     .option("-f, --follow", "Follow the output until the run finishes")
     .example("kron run logs backup", "Show the output of a timer's latest run")
-    .example("kron run logs backup -f", "Follow it live")
+    .example("kron run logs backup -f", "Follow the output live")
     .example("kron run logs run_00000000a1", "Show the output of a specific run")
     .does(() => import("./run-logs.ts"), "runLogs");
 }

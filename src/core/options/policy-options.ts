@@ -183,7 +183,7 @@ const jitterProperties: OptionSpecs = {
   maxDelay: { type: duration, help: "delay each due time by up to this long", flag: "--jitter" },
   mode: {
     type: oneOf("mode", jitterModes),
-    help: "stable derives the delay from the ID; random varies it (default: stable)",
+    help: "how to pick the delay: stable (derived from the ID) or random (default: stable)",
   },
 };
 const jitterNames = new Set(Object.keys(jitterProperties));

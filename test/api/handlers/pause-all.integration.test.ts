@@ -38,7 +38,10 @@ test("a pause is seen by every way in, holds workers, and can be ended without a
   await attached.shutdown();
   await rig.stop();
   match((await kron("doctor")).stdout, shown);
-  match((await kron("resume", "--all", "--dry-run")).stdout, /would resume.*\n.*1 during the pause: 1 to run now, 0 missed/);
+  match(
+    (await kron("resume", "--all", "--dry-run")).stdout,
+    /would resume.*\n.*1 during the pause: 1 to run now, 0 missed/,
+  );
   match((await kron("resume", "--all")).stdout, /^resumed all timers and jobs\n/);
   const wrong = await kron("pause", "job");
   equal([wrong.exitCode, wrong.stderr.includes("kron timer pause job")], [2, true]);

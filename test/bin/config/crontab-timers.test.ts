@@ -175,7 +175,10 @@ test("a line with a field for seconds is refused, and a command that only begins
 test("a crontab of the other kind is recognised by its users", () => {
   assert.match(make("@daily www-data run-parts /etc/x").problems[0]?.hint ?? "", /--system/);
   assert.is(make("@daily mail -s hi ada").problems.length, 0, "a program, too");
-  assert.match(make("@daily rsync -a /home /backup", { users: "same" }, true).problems[0]?.message ?? "", /got rsync/);
+  assert.match(
+    make("@daily rsync -a /home /backup", { users: "same" }, true).problems[0]?.message ?? "",
+    /got the user name rsync/,
+  );
 });
 
 test("a home that is missing stops no command", () => {

@@ -78,7 +78,10 @@ test("journal compact moves a torn tail to a file as a start does, and reports i
   appendFileSync(join(copy, "kron.aof"), new Uint8Array(600).fill(0xab));
   const { exitCode, stderr } = kron(["journal", "compact", "--data-dir", copy]);
   assert.is(exitCode, 0, stderr);
-  assert.match(stderr, /^note: removed a torn write \(.*\) from the end of the journal, saved as .*kron\.aof\.torn-\d+\n$/);
+  assert.match(
+    stderr,
+    /^note: removed a torn write \(.*\) from the end of the journal, saved as .*kron\.aof\.torn-\d+\n$/,
+  );
   kronJson(["doctor", "--data-dir", copy]);
 });
 

@@ -46,10 +46,7 @@ test("a share is never more than all, nor all before it is, and bars are drawn i
     progressLine({ ...journal, done: 1_000 * mebibyte - 1 }, 60, false),
     / 99% {2}#+\. {2}\S+ MiB\/s {2}1s left$/,
   );
-  assert.match(
-    progressLine({ ...journal, done: 2_000 * mebibyte }, 60, false),
-    /100% {2}#+ {2}\S+ MiB\/s {2}1s left$/,
-  );
+  assert.match(progressLine({ ...journal, done: 2_000 * mebibyte }, 60, false), /100% {2}#+ {2}\S+ MiB\/s {2}1s left$/);
   assert.match(progressLine({ ...journal, done: 0 }, 60, false), / {2}0% {2}\.+/);
 });
 

@@ -150,7 +150,10 @@ test("task list shows the processes of each task, and enqueue warns if there is 
   kron(["timer", "add", "later", "--after", "1h", "--task", "duoble", "--overlap", "allow", ...at]);
   // For some seconds after its start, a runtime waits for processes with the task.
   const status = (): string => kron(["timer", "status", "later", ...at]).stdout;
-  await until(() => /^state: +orphaned \(no running process has registered its task\)$/m.test(status()), "it is orphaned");
+  await until(
+    () => /^state: +orphaned \(no running process has registered its task\)$/m.test(status()),
+    "it is orphaned",
+  );
   assert.match(kron(["timer", "trigger", "later", ...at]).stderr, `note: the run can't start yet: ${why}. Did you`);
   assert.is(json("timer", "trigger", "later").delayedBy, why);
   assert.match(kron(["doctor", ...at]).stdout, new RegExp(`^ {2}later .* run_\\w+ +${why}$`, "m"));
