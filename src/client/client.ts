@@ -1,4 +1,4 @@
-/** The public `Client`: timers, runs and workers of a server. */
+/** The public `Client`, which manages a server's timers, runs and workers over HTTP. */
 
 import {
   type EnqueuedJob,
@@ -55,54 +55,54 @@ import { type ConnectionOptions, type ConnectionSettings, readConnection } from 
 import { Backoff, mayPass } from "./http-errors.ts";
 import type { CallTerms, ServerCalls } from "./server-calls.ts";
 
-/** How a client is made. */
+/** Options for `new Client()`. */
 export interface ClientOptions extends ConnectionOptions {
-  /** The tenant to act for, if the token is not bound to one. */
+  /** The tenant to act on behalf of, if the token isn't scoped to one. */
   readonly tenant?: string | undefined;
-  /** How long a request may take, with all its repetitions; default 30 s. */
+  /** The time limit for a request, including retries. Default: 30 seconds. */
   readonly deadline?: DurationInput | undefined;
 }
 
-/** The result of a client's `schedule`. */
+/** The result of `Client.schedule()`. */
 export interface Scheduled {
   readonly timerId: string;
   readonly action: "created" | "updated" | "unchanged";
   readonly timer: TimerView;
 }
 
-/** In a filter of a client. */
+/** Extends a client's filters to other tenants. */
 export interface TenantsFilter {
-  /** Includes those of all tenants, if neither the token nor the client has one. */
+  /** Includes every tenant's items, provided that neither the token nor the client is scoped to a tenant. */
   readonly allTenants?: boolean | undefined;
 }
 
-/** The state of a server and its cluster. */
+/** The status of a server and its cluster. */
 export interface ServerStatus {
   readonly nodeId: string;
-  /** The number of the node that leads. */
+  /** The leader's node ID. */
   readonly leaderId: number | undefined;
   readonly leaderHttp: string | undefined;
   readonly role: "Leader" | "Follower" | "Candidate" | "Learner" | "Shutdown";
-  /** `ready`: takes changes. */
+  /** Only `ready` accepts writes. */
   readonly state: "starting" | "ready" | "read-only" | "draining" | "failed";
-  /** Why it takes no changes. */
+  /** Why the server isn't accepting writes, if it isn't. */
   readonly reason: string | undefined;
   readonly version: string;
   readonly startedAtMs: number;
   readonly uptimeMs: number;
   readonly timers: number;
   readonly workers: number;
-  /** The pauses in effect. */
+  /** The active pauses. */
   readonly pauses: readonly Pause[];
 }
 
-/** Which events are wanted. */
+/** The filter for `events()`. */
 export interface EventsFilter {
   /** Only events of these types, such as `RUN_DEAD`. */
   readonly types?: readonly ApiEventType[] | undefined;
-  /** Only those of this timer. */
+  /** Only this timer's events. */
   readonly timerId?: string | undefined;
-  /** Ends the feed when it is aborted. */
+  /** Abort it to end the stream. */
   readonly signal?: AbortSignal | undefined;
 }
 
@@ -111,9 +111,9 @@ const moreNames: ReadonlySet<string> = new Set(["ifAbsent"]);
 const eventsNames: ReadonlySet<string> = new Set(["types", "timerId", "signal"]);
 const tenantCharsMax = 200;
 const idCharsMax = 200;
-/** A server that has not answered by then may be frozen; the next is asked. */
+/** A server that takes longer than this to respond may be suspended, so we try the next one. */
 const answerMs = 5_000;
-/** How long a server may keep a request for the end of a run. */
+/** How long a server may hold a long poll for a run's result. */
 const waitMs = 20_000;
 
 /**
@@ -134,15 +134,14 @@ export class Client implements Disposable {
   readonly #connection: ConnectionSettings;
   readonly #clock = systemClock();
   readonly #random = systemRandom();
-  /** Maximum time of a request, including all repetitions. */
   readonly #deadlineMs: number;
   readonly #tenant: string | undefined;
   #calls: Promise<ServerCalls> | undefined;
 
-  /** `server` is an address such as `https://host:7379`, or several of one cluster. Nothing is connected before the first call. */
+  /** `server` is an address such as `https://host:7379`, or an array of cluster node addresses. The client connects on its first call. */
   constructor(server: string | readonly string[], options: ClientOptions = {}) {
     try {
-      const { tenant } = readOptions(options, "the options of a client", "", names);
+      const { tenant } = readOptions(options, "the Client options", "", names);
       this.#connection = readConnection(server, options);
       this.#deadlineMs = parseDuration(options.deadline ?? 30_000, "deadline", { minMs: 1 });
       this.#tenant = tenant === undefined ? undefined : readText(tenant, "tenant", tenantCharsMax);
@@ -152,8 +151,11 @@ export class Client implements Disposable {
   }
 
   /**
-   * Creates a timer, or changes the existing one. `options` are those of `kron.schedule`, with `task` for workers. Resolves when the change
-   * is durable. Each call is a request: `after` begins again. With `ifAbsent` it rejects with `KRON_CONFLICT` if the timer exists.
+   * Creates a timer, or updates an existing one. Takes the same options as `kron.schedule()`; set `task` to run it on workers. Resolves
+   * once the change is durable.
+   *
+   * Every call is a request rather than a declaration, so `after` restarts its countdown. With `ifAbsent`, rejects with `KRON_CONFLICT` if
+   * the timer already exists.
    */
   async schedule<Payload = unknown>(
     id: string,
@@ -162,17 +164,17 @@ export class Client implements Disposable {
   ): Promise<Scheduled> {
     const { ifAbsent: isOnlyNew = false } = readOptions(more, "the third argument of schedule()", "", moreNames);
     const ifAbsent = readFlag(isOnlyNew, "ifAbsent") || undefined;
-    // Without an id, a repeated request would ask for another run.
+    // Without a request ID, a retry would restart the countdown or create a second run.
     const requestId = options?.after === undefined ? undefined : randomId(this.#random);
     const asked = withActiveTrace({ ...definitionOf(options), id: readId(id), ifAbsent, requestId });
-    // A repeated request would find the timer that the first one created.
+    // With `ifAbsent`, a retry would conflict with the timer that the first request created.
     const answer = await this.#ask("timer.define", asked, { isRepeatable: ifAbsent === undefined });
     return { timerId: answer.id, action: answer.action ?? "updated", timer: readTimer(answer) };
   }
 
   /**
-   * Executes a task once, as soon as a worker that has it is free. Resolves when the job is durable. With an array, the server makes all
-   * jobs or none. A repeated request makes no second job.
+   * Enqueues a job, which runs as soon as a worker that handles its task is free. Resolves once the job is durable. An array is enqueued
+   * atomically. The client's own retries never create duplicates.
    */
   enqueue<Payload = unknown, Result = unknown>(
     task: string,
@@ -188,43 +190,45 @@ export class Client implements Disposable {
     return typeof first === "string" ? (made[0] as EnqueuedJob) : made;
   }
 
-  /** Changes only the given `options` of a timer; null removes one. */
+  /** Updates only the given `options` of a timer. Null removes an option. */
   async update<Payload = unknown>(id: string, options: TimerChanges<Payload>): Promise<TimerView> {
     const asked = { ...definitionOf(options), id: readId(id), requestId: randomId(this.#random) };
     return readTimer(await this.#ask("timer.update", asked));
   }
 
-  /** Ends a timer permanently, and with `abort` also its running attempts. */
+  /** Cancels a timer permanently. With `abort`, also aborts its running attempts. */
   async cancel(id: string, options: { readonly abort?: boolean | undefined } = {}): Promise<ChangeResult> {
     return this.#changed("timer.cancel", id, options);
   }
 
-  /** Pauses a timer until `resume`. Its current run continues. */
+  /** Pauses a timer until you call `resume()`. A run in progress continues. */
   async pause(id: string): Promise<ChangeResult> {
     return this.#changed("timer.pause", id);
   }
 
-  /** Resumes a paused timer. With `catchUp`, the misfire policy decides about occurrences of the pause. */
+  /** Resumes a paused timer. With `catchUp`, the misfire policy applies to occurrences that passed while it was paused. */
   async resume(id: string, options: { readonly catchUp?: boolean | undefined } = {}): Promise<ChangeResult> {
     return this.#changed("timer.resume", id, options);
   }
 
-  /** Pauses everything, or with a tenant everything of it. No attempt begins until the end. */
+  /** Pauses all timers and jobs, or only the tenant's if the client has one. No attempts start until the pause ends. */
   async pauseAll(options: PauseAllOptions = {}): Promise<PauseResult> {
     return this.#ask("all.pause", readPauseCall("all.pause", options));
   }
 
-  /** Ends that pause. The misfire policies decide about the due times that have passed. */
+  /** Undoes `pauseAll()`. Misfire policies apply to the occurrences that passed during the pause. */
   async resumeAll(options: ResumeAllOptions = {}): Promise<PauseResult> {
     return this.#ask("all.resume", readPauseCall("all.resume", options));
   }
 
-  /** The pauses in effect; with a tenant, those that cover its timers. */
+  /** Lists the active pauses, or only those that affect the client's tenant. */
   async pauses(): Promise<readonly Pause[]> {
     return this.#ask("pause.list", {});
   }
 
-  /** Starts a run now, in addition to the schedule, with the given payload or that of the timer. A repeated request makes no second run. */
+  /**
+   * Runs a timer now, in addition to its schedule, optionally overriding its payload. The client's own retries never create a second run.
+   */
   async trigger<Payload = unknown, Result = unknown>(
     id: string,
     options: { readonly payload?: (Payload & PlainData<Payload>) | undefined; readonly by?: string | undefined } = {},
@@ -239,9 +243,11 @@ export class Client implements Disposable {
   }
 
   /**
-   * Resolves when a run has ended, with any outcome; at once if it has already ended. `id` is that of the run, or of a timer: then it is
-   * the run that is due or running, else the latest. The wait continues after a lost connection. Rejects with the reason of `signal` when
-   * that is aborted, and when no server has answered for the time of `deadline`.
+   * Resolves when a run finishes, whatever the outcome, or immediately if it already has. `id` is a run ID or a timer ID. For a timer, this
+   * waits for its due or running run, or else returns its latest.
+   *
+   * The wait survives lost connections. Rejects with the signal's reason if `signal` is aborted, or with the last connection error if no
+   * server responds within `deadline`.
    */
   async finished<Result = unknown>(id: string, options: FinishedOptions = {}): Promise<RunResult<Result>> {
     const { runId, signal } = readFinished(options);
@@ -264,25 +270,25 @@ export class Client implements Disposable {
     }
   }
 
-  /** A timer, or undefined if there is none with this id. */
+  /** Returns a timer, or undefined if it doesn't exist. */
   async status(id: string): Promise<TimerView | undefined> {
     const found = await this.#ask("timer.get", { id: readId(id) });
     return found ? readTimer(found) : undefined;
   }
 
-  /** The timers of the tenant, or without one those that have none, sorted by id. */
+  /** Lists the tenant's timers, sorted by ID. If the client has no tenant, lists the timers without one. */
   async list(filter: TimersFilter & TenantsFilter = {}): Promise<TimerView[]> {
     const asked = { ...checkFilter("timer.list", filter), payloads: true };
     return (await (await this.#open()).list("timer.list", asked, this.#terms)).map(readTimer);
   }
 
-  /** Finished occurrences of a timer, newest first. */
+  /** Returns a timer's finished occurrences, newest first. */
   async history(id: string, query: HistoryQuery = {}): Promise<HistoryEntry[]> {
     const asked = readHistoryQuery(readId(id), query);
     return (await (await this.#open()).list("timer.history", asked, this.#terms, asked.limit)) as HistoryEntry[];
   }
 
-  /** Finds runs and jobs as `kron.search` does, among those of the timers in `list`. */
+  /** Searches runs and jobs like `kron.search()`, with the same tenant scope as `list()`. */
   async search(query: string | (SearchQuery & TenantsFilter) = {}): Promise<SearchPage> {
     const { allTenants: given = false, ...others } = typeof query === "string" ? { words: query } : query;
     const allTenants = readFlag(given, "allTenants");
@@ -296,35 +302,35 @@ export class Client implements Disposable {
     return fillPage(ask, readSearchQuery(others));
   }
 
-  /** The next `count` (default 10, at most 10,000) due times. */
+  /** Returns a timer's next `count` due times. `count` defaults to 10, and can be up to 10,000. */
   async nextRuns(id: string, count = 10): Promise<ReturnType<ToDate>[]> {
     return (await this.#ask("timer.next", { id: readId(id), count })).map(toDate);
   }
 
-  /** Runs that have not ended, oldest first. They are those of the timers in `list`. */
+  /** Lists unfinished runs, oldest first, with the same tenant scope as `list()`. */
   async runs(filter: RunsFilter & TenantsFilter = {}): Promise<RunView[]> {
     const asked = checkFilter("run.list", filter);
     return (await (await this.#open()).list("run.list", asked, this.#terms)).map(readRun);
   }
 
-  /** A run that has not ended, or undefined. */
+  /** Returns an unfinished run, or undefined if there is none with this ID. */
   async run(runId: string): Promise<RunView | undefined> {
     const found = await this.#ask("run.status", { runId: readId(runId, "runId") });
     return found ? readRun(found) : undefined;
   }
 
-  /** Cancels a run. It is `cancelled`, or `stopping` if a running attempt was asked to stop. */
+  /** Cancels a run. The resulting state is `cancelled`, or `stopping` if a running attempt was signaled to stop. */
   async cancelRun(runId: string): Promise<RunCancelResult> {
-    // A repeated request would not find the run that the first one ended.
+    // A retry wouldn't find the run that the first request cancelled.
     return this.#ask("run.cancel", { runId: readId(runId, "runId") }, { isRepeatable: false });
   }
 
-  /** Repeats a failed run of a timer: starts its next attempt now, or makes a new run if the last one died. */
+  /** Retries a timer's failed run: starts its next attempt now, or creates a new run if the last one is dead. */
   async retry(id: string): Promise<RetryResult> {
     return this.#ask("timer.retry", { id: readId(id), requestId: randomId(this.#random) });
   }
 
-  /** Pauses, resumes, cancels, triggers or retries up to 10,000 timers as one change. A repeated request makes no further runs. */
+  /** Pauses, resumes, cancels, triggers or retries up to 10,000 timers atomically. The client's own retries never create extra runs. */
   async changeSelection(
     action: SelectionAction,
     selection: Selection,
@@ -336,19 +342,19 @@ export class Client implements Disposable {
     });
   }
 
-  /** Starts the next attempt of a run now, if the run waits for it. */
+  /** Starts a retrying run's next attempt now, skipping its backoff. */
   async retryRun(runId: string): Promise<RetryResult> {
     return this.#ask("run.retry", { runId: readId(runId, "runId"), requestId: randomId(this.#random) });
   }
 
-  /** Workers that are alive, and those that were lost recently. */
+  /** Lists live workers and recently lost ones. */
   async workers(): Promise<WorkerInfo[]> {
     return (await this.#ask("worker.list", {})) as WorkerInfo[];
   }
 
   /**
-   * New events, for a `for await` loop. After a lost connection it continues with the next event. If events are missing, it gives an event
-   * `LOST`.
+   * Streams new events for a `for await` loop. After a lost connection, it resumes where it left off. If any events were missed, it yields
+   * a `LOST` event.
    */
   async *events(filter: EventsFilter = {}): AsyncGenerator<ServerEvent, void, void> {
     readOptions(filter, "the filter of events()", "", eventsNames);
@@ -358,17 +364,20 @@ export class Client implements Disposable {
     yield* (await this.#open()).events(asked, this.#tenant, parts);
   }
 
-  /** The state of the server that answers, and of its cluster. */
+  /** Returns the status of the responding server and its cluster. */
   async runtime(): Promise<ServerStatus> {
     return (await this.#ask("cluster.status", {})) as unknown as ServerStatus;
   }
 
-  /** Starts the shutdown of the server that answers. */
+  /** Tells the responding server to shut down. */
   async shutdownRuntime(): Promise<void> {
     await this.#ask("runtime.shutdown", {});
   }
 
-  /** Closes all connections, and open requests fail. Idle connections close by themselves, and do not keep the process running. */
+  /**
+   * Closes all connections, failing any requests in flight. This is optional: idle connections close on their own and don't keep the
+   * process alive.
+   */
   close(): void {
     void this.#calls?.then((calls) => calls.close());
   }
@@ -386,7 +395,7 @@ export class Client implements Disposable {
   }
 
   async #changed(name: TimerChange, id: string, options: object = {}): Promise<ChangeResult> {
-    // Each change of a timer in the table of operations needs a method.
+    // Compile-time check that every single-timer change in the operations table has a method.
     this satisfies Record<VerbOf<TimerChange>, unknown>;
     const input = readCall(name, readId(id), options);
     const once = takesRequestId(name) ? { requestId: randomId(this.#random) } : {};
@@ -406,13 +415,13 @@ export class Client implements Disposable {
   }
 }
 
-/** The filter of a list, with its default. Throws `KRON_OPTION_INVALID`. */
+/** Validates a list filter and fills in its defaults. Throws `KRON_OPTION_INVALID`. */
 function checkFilter<Filter extends TenantsFilter>(name: "timer.list" | "run.list", filter: Filter): Filter {
   readFilter(name, filter, "allTenants");
   return { ...filter, allTenants: readFlag(filter.allTenants ?? false, "allTenants") };
 }
 
-/** In JSON the payload is there once, and not at all if it is undefined. */
+/** The JSON carries the payload only once, and omits it if it's undefined. */
 function readTimer({ action: _, payload, ...timer }: TimerAnswer): TimerView {
   const options = payload === undefined ? timer.options : { ...timer.options, payload };
   return { ...timer, options, payload } as unknown as TimerView;
@@ -422,7 +431,7 @@ function readRun(run: NonNullable<RouteOutput<"run.status">>): RunView {
   return { progress: undefined, ...run } as RunView;
 }
 
-/** The options of a timer or job, if they can be sent. */
+/** Converts timer or job options for sending, and throws if they can't be represented as JSON. */
 function definitionOf(options: TimerChanges): Omit<RouteInput<"timer.define">, "id"> {
   const plain = plainOptions(options);
   checkSent(plain.payload);
@@ -435,7 +444,7 @@ function checkSent(payload: unknown): void {
   checkJsonPayload(payload);
 }
 
-/** The id of a timer or run, which becomes a part of a path. */
+/** Validates a timer or run ID before it goes into a URL path. */
 function readId(id: unknown, what = "id"): string {
   return readText(id, what, idCharsMax);
 }

@@ -1,21 +1,21 @@
-/** Reads the addresses of servers, and the connection options that clients and workers share. */
+/** Parses server addresses and the connection options shared by clients and workers. */
 
 import { optionError, readOptions } from "../core/options/option-parser.ts";
 import { describe } from "../primitives/describe.ts";
 import type { TlsOptions } from "../system/net/http-connections.ts";
 
-/** The token, or a function that returns it. The function is called for new requests, so the token may change. */
+/** A token, or a function that returns one. The function is called for each request, so you can rotate the token. */
 export type TokenSource = string | (() => string | Promise<string>);
 
-/** How servers are reached. */
+/** Options for connecting to a server. */
 export interface ConnectionOptions {
-  /** The bearer token; default: the variable `KRON_TOKEN`. */
+  /** The bearer token. Defaults to the `KRON_TOKEN` environment variable. */
   readonly token?: TokenSource | undefined;
-  /** Certificates, for `https://`. */
+  /** TLS settings for `https://` addresses. */
   readonly tls?: TlsOptions | undefined;
 }
 
-/** The options after they were checked. */
+/** Validated connection options. */
 export interface ConnectionSettings {
   readonly servers: readonly ServerAddress[];
   readonly token: () => string | undefined | Promise<string | undefined>;
@@ -23,15 +23,15 @@ export interface ConnectionSettings {
 }
 
 const tlsNames: ReadonlySet<string> = new Set(["ca", "cert", "key", "servername"]);
-/** Characters that are valid in a header, which the token is sent in. */
+/** The token is sent in a header, so it must consist of valid header characters. */
 const tokenPattern = /^[\x21-\x7e]{1,4096}$/;
 
-/** Reads the addresses and connection options. Throws `KRON_OPTION_INVALID`. */
+/** Parses the addresses and connection options. Throws `KRON_OPTION_INVALID`. */
 export function readConnection(server: unknown, options: ConnectionOptions): ConnectionSettings {
   const { tls = {}, token } = options;
   for (const [name, value] of Object.entries(readOptions(tls, "tls", "tls.", tlsNames))) {
     if (value !== undefined && typeof value !== "string" && !(value instanceof Uint8Array)) {
-      throw optionError(`tls.${name}`, `Expected tls.${name} to be text or bytes, got ${describe(value)}`);
+      throw optionError(`tls.${name}`, `Expected tls.${name} to be a string or a Buffer, got ${describe(value)}`);
     }
   }
   return { servers: readAddresses(server), tls, token: readToken(token) };
@@ -47,7 +47,7 @@ function readToken(source: unknown): ConnectionSettings["token"] {
   return () => token;
 }
 
-/** Checks a token, without the line feed at the end of its file. The error never contains it. */
+/** Validates a token, trimming the trailing newline that token files usually have. Errors never include the token. */
 function checkToken(source: unknown): string {
   const token = typeof source === "string" ? source.trim() : source;
   if (typeof token === "string" && tokenPattern.test(token)) return token;
@@ -55,42 +55,44 @@ function checkToken(source: unknown): string {
     throw optionError(
       "token",
       "Expected a token, got an empty string",
-      "Check the variable or file that it comes from",
+      "Check the environment variable or file that it comes from",
     );
   }
-  const got = typeof token === "string" ? "a string with others, or a long one" : describe(token);
-  throw optionError("token", `Expected token to be of visible ASCII characters, got ${got}`);
+  const got = typeof token === "string" ? "a string that is too long or has other characters" : describe(token);
+  throw optionError("token", `Expected token to be printable ASCII without spaces, got ${got}`);
 }
 
-/** One address. */
+/** A parsed server address. */
 export interface ServerAddress {
   readonly isSecure: boolean;
-  /** A name or IP address, without the brackets of IPv6. */
+  /** A hostname or IP address. IPv6 addresses have no brackets. */
   readonly host: string;
   readonly port: number;
-  /** The path before `/v1`, if a proxy serves the server below a path; usually empty. */
+  /** The path prefix before `/v1`, for a server behind a proxy. Usually empty. */
   readonly basePath: string;
 }
 
-/** The default port. */
 const portDefault = 7379;
 const addressesMax = 100;
 const addressCharsMax = 1_000;
 const hint = 'Write "https://kron.example.org:7379"';
 
-/** Reads one address or several: `https://host:port` or `http://host:port`; `host:port` alone is HTTP. Throws `KRON_OPTION_INVALID`. */
+/**
+ * Parses one address or an array of them. Each is `https://host:port`, `http://host:port`, or `host:port`, which implies HTTP. Throws
+ * `KRON_OPTION_INVALID`.
+ */
 export function readAddresses(value: unknown): readonly ServerAddress[] {
   const given: readonly unknown[] = Array.isArray(value) ? value : [value];
   if (given.length > addressesMax) {
     throw optionError("server", `Expected at most ${addressesMax} addresses, got ${given.length}`, hint);
   }
-  if (given.length === 0) throw optionError("server", "Expected the address of a server, got none", hint);
+  if (given.length === 0) throw optionError("server", "No server address given", hint);
   return given.map(readAddress);
 }
 
 /**
- * The address of a leader that the server `from` named as `host:port`, with the protocol of `from`. Undefined when it cannot be read, or is
- * a wildcard address such as 0.0.0.0.
+ * Parses the `host:port` that the server `from` reported as its leader, reusing that server's protocol. Returns undefined if it's malformed
+ * or a wildcard address such as 0.0.0.0.
  */
 export function leaderAddress(named: unknown, from: ServerAddress): ServerAddress | undefined {
   if (typeof named !== "string" || named.length > addressCharsMax || !/^[^/?#@\s]+:\d+$/.test(named)) return undefined;
@@ -103,17 +105,17 @@ export function leaderAddress(named: unknown, from: ServerAddress): ServerAddres
 function readAddress(value: unknown): ServerAddress {
   const text = typeof value === "string" ? value.trim() : "";
   if (text === "" || text.length > addressCharsMax) {
-    throw optionError("server", `Expected the address of a server, got ${describe(value)}`, hint);
+    throw optionError("server", `Expected a server address, got ${describe(value)}`, hint);
   }
   const url = parse(text.includes("://") ? text : `http://${text}`);
   const isSecure = url?.protocol === "https:";
-  // The error does not contain the address, as it may hold a password.
+  // Leave the address out of the error, because it may contain a password.
   if (url === undefined || !(isSecure || url.protocol === "http:") || url.hostname === "") {
-    throw optionError("server", "Expected an address, got a string that cannot be read as one", hint);
+    throw optionError("server", "The server address isn't a valid HTTP or HTTPS URL", hint);
   }
   if (url.username !== "" || url.password !== "" || url.search !== "" || url.hash !== "") {
-    const expected = "Expected an address without name, password, query or fragment";
-    throw optionError("server", expected, "Give a token instead");
+    const expected = "The server address can't include a username, password, query or fragment";
+    throw optionError("server", expected, "Authenticate with a token instead");
   }
   const basePath = url.pathname.replace(/\/+$/, "");
   return { isSecure, host: hostOf(url), port: portOf(url, text), basePath };
@@ -123,7 +125,7 @@ function hostOf(url: URL): string {
   return url.hostname.replace(/^\[|\]$/g, "");
 }
 
-/** With `http://` or `https://`, the protocol's own default port applies. */
+/** An explicit `http://` or `https://` implies that protocol's default port rather than Kron's. */
 function portOf(url: URL, text: string): number {
   if (url.port !== "") return Number(url.port);
   if (/^https:/i.test(text)) return 443;

@@ -1,4 +1,4 @@
-/** Converts the answer of a server to a value or a `KronError`, and says whether and when a failed request is sent again. */
+/** Converts server responses to values or `KronError`s, and decides whether and when to retry a failed request. */
 
 import { delayMs, type RetryPolicy } from "../core/model/retry.ts";
 import type { Random } from "../ports.ts";
@@ -16,7 +16,7 @@ export interface Refusal {
   readonly required_role?: unknown;
 }
 
-/** Error codes for responses without one, as from proxies. */
+/** Fallback error codes for responses that have none, such as those from proxies. */
 const codesByStatus: ReadonlyMap<number, KronErrorCode> = new Map([
   [400, "KRON_OPTION_INVALID"],
   [401, "KRON_UNAUTHORIZED"],
@@ -24,12 +24,12 @@ const codesByStatus: ReadonlyMap<number, KronErrorCode> = new Map([
   [413, "KRON_PAYLOAD_INVALID"],
 ]);
 const notTaken: Refusal = {
-  message: "Expected a token that the server knows and that has not expired",
-  hint: "Give it as the option token, as KRON_TOKEN or with --token-file; `kron token create` makes one",
+  message: "The token is missing, unknown or expired",
+  hint: "Set the token option, KRON_TOKEN or --token-file. To create a token, run `kron token create`",
 };
 const textCharsMax = 1_000;
 
-/** Temporary errors. All others are final. */
+/** Transient errors. All others are permanent. */
 const passing = [
   "KRON_UNREACHABLE",
   "KRON_DISCONNECTED",
@@ -38,26 +38,26 @@ const passing = [
   "KRON_OUTCOME_UNKNOWN",
 ] as const;
 
-/** Whether the same request may succeed later. */
+/** Whether the same request might succeed later. */
 export function mayPass(error: unknown): boolean {
   return isKronError(error) && passing.some((code) => code === error.code);
 }
 
-/** The JSON of an answer, undefined for an empty one. Throws `KRON_HTTP_FAILED` when it is neither. */
+/** Parses a response's JSON body. Returns undefined if it's empty, and throws `KRON_HTTP_FAILED` if it isn't JSON. */
 export function jsonOf({ status, body }: Pick<HttpAnswer, "status" | "body">): unknown {
   if (body.length === 0) return undefined;
   try {
     return JSON.parse(new TextDecoder("utf-8", { fatal: true }).decode(body));
   } catch (cause) {
-    throw new KronError("KRON_HTTP_FAILED", `Expected JSON from the server, got something else with status ${status}`, {
+    throw new KronError("KRON_HTTP_FAILED", `The server's response isn't valid JSON (status ${status})`, {
       cause,
-      hint: "Something other than Kron may answer at this address; check the option server",
+      hint: "Something other than Kron may be listening at this address. Check the server address",
       details: { status },
     });
   }
 }
 
-/** The error in a response; an empty object when the body is no JSON. */
+/** Parses an error response's body. Returns an empty object if it isn't JSON. */
 export function refusalOf(answer: Pick<HttpAnswer, "status" | "body">): Refusal {
   try {
     const value = jsonOf(answer);
@@ -68,9 +68,9 @@ export function refusalOf(answer: Pick<HttpAnswer, "status" | "body">): Refusal 
   }
 }
 
-/** The `KronError` for an error response. */
+/** Converts an error response to a `KronError`. */
 export function refusedWith(status: number, refusal: Refusal): KronError {
-  // A server tells callers without a valid token nothing else.
+  // The server gives unauthenticated callers no details, so we supply the message.
   const {
     code,
     message: own,
@@ -79,12 +79,12 @@ export function refusedWith(status: number, refusal: Refusal): KronError {
     details,
     required_role: role,
   } = { ...(status === 401 && notTaken), ...refusal };
-  const text = textOf(own) ?? textOf(error) ?? `The server refused with status ${status}`;
+  const text = textOf(own) ?? textOf(error) ?? `The server rejected the request with status ${status}`;
   const known = typeof code === "string" && isKronErrorCode(code) ? code : undefined;
-  // All other answers of Kron with this status have a code.
+  // Every other 404 from Kron has an error code.
   const isNotKron = status === 404 && known === undefined;
-  const tip = isNotKron ? "Check the address of the server, also its path" : hint;
-  const message = role === undefined ? text : `Expected a token of the role ${String(role)}, got another`;
+  const tip = isNotKron ? "Check the server address, including its path" : hint;
+  const message = role === undefined ? text : `This operation requires a token with the ${String(role)} role`;
   return new KronError(known ?? codesByStatus.get(status) ?? "KRON_HTTP_FAILED", message, {
     ...(typeof tip === "string" && { hint: tip }),
     details: { status, ...(typeof details === "object" && details) },
@@ -95,7 +95,7 @@ function textOf(value: unknown): string | undefined {
   return typeof value === "string" && value !== "" ? value.slice(0, textCharsMax) : undefined;
 }
 
-// The wait before a failed request is sent again. It grows with each failure, and random jitter spreads the retries of workers.
+// Exponential backoff for failed requests. Jitter keeps workers from retrying in lockstep.
 
 const policy: RetryPolicy = {
   maxAttempts: Number.MAX_SAFE_INTEGER,
@@ -104,10 +104,10 @@ const policy: RetryPolicy = {
   maxDelayMs: 15_000,
   jitter: true,
 };
-/** The shortest wait, as the jitter can be close to 0. */
+/** A floor for the delay, since full jitter can bring it close to zero. */
 const waitMsMin = 20;
 
-/** Counts failures in a row. */
+/** Tracks consecutive failures to compute retry delays. */
 export class Backoff {
   readonly #seed: number;
   #failures = 0;
@@ -117,7 +117,7 @@ export class Backoff {
     this.#seed = new DataView(bytes.buffer, bytes.byteOffset, 4).getUint32(0);
   }
 
-  /** Notes a failure. Returns the milliseconds to wait before the next try. */
+  /** Records a failure, and returns how many milliseconds to wait before retrying. */
   failed(): number {
     this.#failures += 1;
     return waitMsMin + delayMs(policy, this.#failures + 1, this.#seed);

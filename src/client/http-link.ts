@@ -1,8 +1,9 @@
 /**
- * Sends requests to a cluster over HTTP: finds the node that accepts them, and remembers it.
+ * Sends HTTP requests to a cluster, discovering and caching the leader.
  *
- * Only this file knows about leaders and about repeating requests. A request that was never sent goes to the next address. A request that a
- * follower refused goes to the leader that it names. A request whose answer was lost is repeated only if the caller marks it as repeatable.
+ * This is the only client file that knows about leaders and retries. A request that was never sent moves on to the next address. A request
+ * that a follower rejected goes to the leader it names. A request whose response was lost is retried only if the caller marked it as
+ * repeatable.
  */
 
 import type { IncomingMessage } from "node:http";
@@ -14,76 +15,81 @@ import { pause } from "../system/waiting.ts";
 import { leaderAddress, type ServerAddress } from "./connection-options.ts";
 import { Backoff, jsonOf, mayPass, type Refusal, refusalOf, refusedWith } from "./http-errors.ts";
 
-/** What `HttpLink` needs. */
+/** Dependencies of `HttpLink`. */
 export interface HttpLinkParts {
   readonly addresses: readonly ServerAddress[];
   readonly connections: HttpConnections;
-  /** Called for each request, so that the token may change. */
+  /** Called for each request, so the token can be rotated. */
   readonly token: () => string | undefined | Promise<string | undefined>;
   readonly clock: Clock;
   readonly random: Random;
 }
 
-/** One request of the API. */
+/** An API request. */
 export interface ApiRequest {
   readonly method: "GET" | "POST" | "PUT" | "PATCH" | "DELETE";
-  /** The path, from `/v1/` on, with encoded parts. */
+  /** The URL-encoded path, starting at `/v1/`. */
   readonly path: string;
   readonly body?: unknown;
-  /** Whether it may be sent twice: it only reads, sets a state, or has a request id. */
+  /** Whether it's safe to send twice, because it's a read, is idempotent, or has a request ID. */
   readonly isRepeatable: boolean;
   readonly deadlineMs: number;
   /**
-   * Time for one of several servers to answer before the next one is asked. It doubles with each. A frozen machine accepts connections and
-   * never answers; a disconnected one accepts none. For a request that must not be repeated, this limits only the wait for a connection.
+   * With several servers, how long to wait for one before trying the next. Doubles after each timeout. A suspended machine accepts
+   * connections but never responds, and a disconnected one never accepts them. For a request that isn't repeatable, this only limits the
+   * time to connect.
    */
   readonly answerMs?: number;
-  /** Whether the response is an endless stream. The deadline then applies to its beginning. */
+  /** Whether the response is an unbounded stream. If so, the deadline only applies until it starts. */
   readonly isEndless?: boolean;
-  /** The id of the caller's last event, in a request for events. */
+  /** The `Last-Event-ID` header, for resuming an event stream. */
   readonly lastEventId?: string | undefined;
   readonly signal?: AbortSignal | undefined;
 }
 
 /** A response with a status below 300. */
 export interface ApiAnswer extends Pick<HttpAnswer, "status" | "headers" | "body"> {
-  /** The response itself, if it is endless. */
+  /** The response stream, if the request was for one. */
   readonly stream?: IncomingMessage;
 }
 
-/** Statuses of a server, or of a proxy in front of it, that is temporarily unavailable or has not read the request. */
+/** Statuses that mean the server, or a proxy in front of it, is temporarily unavailable or never read the request. */
 const passingStatuses: ReadonlySet<number> = new Set([408, 429, 502, 503, 504]);
-/** Codes of a node that has lost its cluster and does not know the outcome. They are handled like a lost answer. */
+/** Errors from a node that lost its quorum and doesn't know the outcome. They're treated like a lost response. */
 const unansweredCodes: ReadonlySet<unknown> = new Set<KronErrorCode>(["KRON_OUTCOME_UNKNOWN", "KRON_DEADLINE"]);
-/** The code of a node that cannot serve requests for now. */
+/** The error from a node that temporarily can't serve requests. */
 const idleCode: KronErrorCode = "KRON_NODE_BEHIND";
-/** Redirects that are followed without a pause. Further ones wait, as two nodes may name each other during an election. */
+/** How many redirects to follow before backing off. During an election, two nodes may redirect to each other. */
 const redirectsAtOnce = 3;
 const retryAfterMsMax = 30_000;
 const answerBytesMax = 32 * 1024 * 1024;
-/** How long a server that did not answer is avoided when another one can forward requests to it. */
+/** How long to avoid an unresponsive server if another node can forward requests to it. */
 const hiddenMs = 30_000;
 
-/** Requests to a cluster. */
+/** Routes requests to a cluster's leader, with failover and retries. */
 export class HttpLink {
   readonly #parts: HttpLinkParts;
   #leader: ServerAddress | undefined;
   #next = 0;
-  /** Addresses that did not answer this client, and until when they are avoided. Other nodes may still reach them. */
+  /** Addresses that didn't respond to this client, and until when to avoid them. Other nodes may still be able to reach them. */
   readonly #hidden = new Map<string, number>();
 
   constructor(parts: HttpLinkParts) {
     this.#parts = parts;
   }
 
-  /** Sends a request and returns the JSON of the response. Rejects as `exchange` does. */
+  /** Sends a request and returns the response's JSON. Rejects like `exchange`. */
   async request(request: ApiRequest): Promise<unknown> {
     return jsonOf(await this.exchange(request));
   }
 
   /**
-   * Sends a request and returns the response. Rejects with the error of the server; with `KRON_UNREACHABLE` when nothing listens,
-   * `KRON_OUTCOME_UNKNOWN` when a change has no answer, `KRON_DISCONNECTED` or `KRON_DEADLINE` when a read has none, or `KRON_CANCELLED`.
+   * Sends a request and returns the response. Rejects with the server's error, or with:
+   *
+   * - `KRON_UNREACHABLE` if no server is listening
+   * - `KRON_OUTCOME_UNKNOWN` if a write got no response
+   * - `KRON_DISCONNECTED` or `KRON_DEADLINE` if a read got no response
+   * - `KRON_CANCELLED` if the signal was aborted
    */
   async exchange(request: ApiRequest): Promise<ApiAnswer> {
     const { clock } = this.#parts;
@@ -104,15 +110,15 @@ export class HttpLink {
     }
   }
 
-  /** The address that requests are sent to now. */
+  /** The address that requests currently go to. */
   get target(): ServerAddress {
     const { addresses } = this.#parts;
     return this.#leader ?? (addresses[this.#next % addresses.length] as ServerAddress);
   }
 
   /**
-   * `from` is not the leader: continues with the leader that it named as `host:port`, otherwise with the next address. Returns whether it
-   * named one.
+   * Handles a "not leader" response from `from` by switching to the `host:port` it named, or else to the next address. Returns whether it
+   * named a leader.
    */
   redirect(named: unknown, from: ServerAddress = this.target): boolean {
     const leader = leaderAddress(named, from);
@@ -121,19 +127,19 @@ export class HttpLink {
     return leader !== undefined;
   }
 
-  /** Avoids an address that did not answer. */
+  /** Marks an address as unresponsive. */
   hide(address: ServerAddress): void {
     this.#hidden.set(addressText(address), this.#parts.clock.monotonicMs() + hiddenMs);
   }
 
-  /** Whether the leader that `from` named did not answer lately, so that another node should forward the request. */
+  /** Whether the leader named by `from` was recently unresponsive, in which case another node should forward the request. */
   isHidden(named: unknown, from: ServerAddress): boolean {
     const leader = leaderAddress(named, from);
     const untilMs = leader === undefined ? undefined : this.#hidden.get(addressText(leader));
     return untilMs !== undefined && this.#parts.clock.monotonicMs() < untilMs;
   }
 
-  /** Continues with the next address after `failed`, unless another request has already changed it. */
+  /** Moves on from `failed` to the next address, unless another request already has. */
   leave(failed: ServerAddress): void {
     if (this.target !== failed) return;
     if (this.#leader === undefined) this.#next += 1;
@@ -141,7 +147,7 @@ export class HttpLink {
   }
 }
 
-/** The attempts to send one request. */
+/** The retry loop for one request. */
 class Attempts {
   readonly #link: HttpLink;
   readonly #parts: HttpLinkParts;
@@ -149,15 +155,15 @@ class Attempts {
   readonly #signal: AbortSignal;
   readonly #body: Buffer | undefined;
   readonly #backoff: Backoff;
-  /** Addresses where nothing listens, since a server last answered. */
+  /** Addresses that couldn't be connected to since the last redirect. */
   readonly #unreachable = new Set<string>();
-  /** How the last connection was lost, and what may help. */
+  /** How the last connection was lost, used as the hint for a timeout error. */
   lastLoss: string | undefined;
-  /** Whether a change was sent and has no answer. */
+  /** Whether a write was sent without getting a response. */
   mayHaveChanged = false;
   #redirects = 0;
   #unanswered = 0;
-  /** Whether a follower should forward the request to the leader. */
+  /** Whether to have a follower forward the request to the leader. */
   #isForwarded = false;
 
   constructor(link: HttpLink, parts: HttpLinkParts, request: ApiRequest, signal: AbortSignal) {
@@ -179,14 +185,14 @@ class Attempts {
     }
   }
 
-  /** The response, or undefined when the request has to be sent again. */
+  /** Returns the response, or undefined if the request needs to be retried. */
   async #ask(to: ServerAddress): Promise<ApiAnswer | undefined> {
     const { connections, token } = this.#parts;
     const { method, isEndless = false, lastEventId } = this.#request;
     const bearer = await token();
     const body = this.#body;
     const headers = {
-      // A server answers a request without it in the form of Kron for Python.
+      // Without this header, the server responds in Kron for Python's format.
       "user-agent": "kron",
       accept: isEndless ? "text/event-stream" : "application/json",
       ...(lastEventId !== undefined && { "last-event-id": lastEventId }),
@@ -203,10 +209,10 @@ class Attempts {
       }
       const answer = await readAnswer(stream, answerBytesMax);
       if (!answer.isCut) return answer;
-      throw new KronError("KRON_HTTP_FAILED", `Expected an answer of at most ${answerBytesMax} bytes`);
+      throw new KronError("KRON_HTTP_FAILED", `The server's response is too large (limit: ${answerBytesMax} bytes)`);
     } catch (error) {
       const isLost = error instanceof ExchangeError;
-      // Later requests should not wait for this server.
+      // Keep later requests from waiting on this server.
       if (isLost || isKronError(error, "KRON_DEADLINE")) {
         this.#link.leave(to);
         this.#link.hide(to);
@@ -226,7 +232,7 @@ class Attempts {
     return this.#isForwarded ? `${path}${path.includes("?") ? "&" : "?"}forward=true` : path;
   }
 
-  /** The signals for one server. They abort earlier than the request's own if another server can be asked. */
+  /** Creates the abort signals for one try. If there's another server to fall back on, they fire before the request's own deadline. */
   #attempt(to: ServerAddress): {
     readonly signal: AbortSignal;
     readonly connecting?: AbortSignal;
@@ -241,30 +247,30 @@ class Attempts {
     const own = new AbortController();
     const end = clock.wakeAfter(ms, () => {
       this.#unanswered += 1;
-      own.abort(new ExchangeError(new Error(`no answer within ${ms} ms`), isRepeatable));
+      own.abort(new ExchangeError(new Error(`no response within ${ms} ms`), isRepeatable));
     });
     if (!isRepeatable) return { signal: this.#signal, connecting: own.signal, end };
     return { signal: AbortSignal.any([this.#signal, own.signal]), end };
   }
 
   async #lost(to: ServerAddress, cause: ExchangeError): Promise<void> {
-    const message = `The connection to ${addressText(to)} was lost before the answer came: ${cause.message}`;
-    // A server with TLS closes connections without it.
-    this.lastLoss = to.isSecure ? message : `${message}; if it has TLS, write https://${addressText(to)}`;
+    const message = `The connection to ${addressText(to)} was lost before a response arrived: ${cause.message}`;
+    // A TLS server closes plaintext connections.
+    this.lastLoss = to.isSecure ? message : `${message}. If the server uses TLS, connect to https://${addressText(to)}`;
     if (!this.#request.isRepeatable) throw new KronError("KRON_DISCONNECTED", message, { cause });
     await this.#wait();
   }
 
-  /** Tries each address once. It does not wait for a server that restarts. */
+  /** Gives up once every address has failed, rather than waiting for a server to restart. */
   async #unreached(to: ServerAddress, cause: ExchangeError): Promise<void> {
     const text = addressText(to);
     const isKnown = this.#unreachable.has(text);
     this.#unreachable.add(text);
     if (this.#parts.addresses.every((address) => this.#unreachable.has(addressText(address)))) {
-      const message = `Expected a server at ${text}: ${cause.message.trim()}`;
+      const message = `Cannot connect to a Kron server at ${text}: ${cause.message.trim()}`;
       throw new KronError("KRON_UNREACHABLE", message, { cause, hint: hintFor(cause, text) });
     }
-    // Another request made the link use this address again, so this one waits before it tries again.
+    // Another request switched the link back to this address, so back off before retrying it.
     if (isKnown) await this.#wait();
   }
 
@@ -272,7 +278,7 @@ class Attempts {
     this.lastLoss = undefined;
     const refusal = refusalOf(answer);
     const isUnanswered = unansweredCodes.has(refusal.code) && this.#request.isRepeatable;
-    // A proxy answers 502 or 504 also if the server has got the request.
+    // A proxy can return 502 or 504 even though the server received the request.
     const isOpen = isUnanswered || (refusal.code === undefined && (answer.status === 502 || answer.status === 504));
     if (isOpen && this.#request.method !== "GET") this.mayHaveChanged = true;
     if (refusal.error === "not_leader") await this.#redirected(to, refusal);
@@ -282,10 +288,10 @@ class Attempts {
     } else throw refusedWith(answer.status, refusal);
   }
 
-  /** Only the leader makes changes, so nothing was done yet. Any request may be sent again. */
+  /** Only the leader accepts writes, so nothing has happened yet and any request is safe to resend. */
   async #redirected(to: ServerAddress, { leader_http: named }: Refusal): Promise<void> {
     this.#redirects += 1;
-    // A server answered. Followers may name the old leader until they notice that it is gone.
+    // A server responded, so start over. Followers may keep naming the old leader until they notice that it's gone.
     this.#unreachable.clear();
     if (!this.#isForwarded && this.#link.isHidden(named, to)) {
       this.#isForwarded = true;
@@ -301,7 +307,7 @@ class Attempts {
   }
 }
 
-/** Errors of certificates that no known authority has signed. */
+/** TLS errors for a certificate that no trusted CA has signed. */
 const unsignedCodes: ReadonlySet<unknown> = new Set([
   "DEPTH_ZERO_SELF_SIGNED_CERT",
   "SELF_SIGNED_CERT_IN_CHAIN",
@@ -310,24 +316,25 @@ const unsignedCodes: ReadonlySet<unknown> = new Set([
   "UNABLE_TO_VERIFY_LEAF_SIGNATURE",
 ]);
 
-/** What to do about a server that could not be reached. */
+/** Suggests a fix for a connection failure. */
 function hintFor({ message, cause }: ExchangeError, address: string): string {
   const code = codeOf(cause);
-  if (message.includes("wrong version number")) return `It answers without encryption: write http://${address}`;
-  if (code === "CERT_HAS_EXPIRED") return "Its certificate has expired: renew it on the server";
-  if (code === "ERR_TLS_CERT_ALTNAME_INVALID") return "Use a name or address that its certificate has";
+  if (message.includes("wrong version number")) return `The server doesn't use TLS. Connect to http://${address}`;
+  if (code === "CERT_HAS_EXPIRED") return "The server's certificate has expired. Renew it on the server";
+  if (code === "ERR_TLS_CERT_ALTNAME_INVALID")
+    return "Connect using a hostname or IP address that's listed in the server's certificate";
   if (unsignedCodes.has(code))
-    return "If your own authority has signed its certificate, name it: tls: { ca }, or --tls-ca";
-  return "Start it with `kron server start`, or check the option server";
+    return "If the server's certificate is signed by a private CA, pass the CA with tls: { ca } or --tls-ca";
+  return "Start the server with `kron server start`, or check the server address";
 }
 
-/** Whether an error concerns the server and not the request. Proxies send no code. */
+/** Whether the error is about the server's availability rather than the request. Proxies send no code. */
 function isPassing(code: unknown): boolean {
   return code === undefined || code === idleCode;
 }
 
 function late({ method, path, deadlineMs }: ApiRequest, hint: string | undefined): KronError {
-  return new KronError("KRON_DEADLINE", `No answer to ${method} ${path} came within ${deadlineMs} ms`, {
+  return new KronError("KRON_DEADLINE", `${method} ${path} timed out after ${deadlineMs} ms`, {
     hint,
     details: { deadlineMs },
   });

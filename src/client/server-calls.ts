@@ -1,5 +1,5 @@
 /**
- * Asks operations of servers over HTTP. This module is loaded with the first request, as few applications that load the package create a
+ * Calls server operations over HTTP. This module is loaded on the first request, because most apps that import the package never create a
  * client or worker.
  */
 
@@ -22,9 +22,9 @@ import { Backoff, jsonOf, mayPass } from "./http-errors.ts";
 import { type ApiRequest, HttpLink } from "./http-link.ts";
 import type { WorkerIntroduction, WorkerWire, WorkRequest } from "./task-worker.ts";
 
-/** How long a call may take, and for which tenant it is. */
+/** A call's timeouts, retry safety and tenant. */
 export interface CallTerms extends Pick<ApiRequest, "deadlineMs" | "answerMs" | "signal"> {
-  /** Default true. */
+  /** Defaults to true. */
   readonly isRepeatable?: boolean;
   readonly tenant?: string | undefined;
 }
@@ -34,7 +34,7 @@ type ItemOf<List> = List extends readonly (infer Item)[] ? Item : never;
 const socketsMax = 64;
 const pageItems = 1_000;
 
-/** The connection to one server, or to the nodes of a cluster. Nothing connects before the first call. */
+/** A connection to a server or a cluster. Connects lazily, on the first call. */
 export class ServerCalls {
   readonly link: HttpLink;
   readonly #connections: HttpConnections;
@@ -47,7 +47,7 @@ export class ServerCalls {
     this.link = new HttpLink({ ...parts, addresses: servers });
   }
 
-  /** Rejects as `HttpLink.exchange` does. */
+  /** Calls an operation. Rejects like `HttpLink.exchange`. */
   async ask<Name extends HttpName>(
     name: Name,
     input: RouteInput<Name>,
@@ -57,7 +57,7 @@ export class ServerCalls {
     return fromJson(routes[name].answer, jsonOf(answer)) as RouteOutput<Name>;
   }
 
-  /** All items of a list, page by page, or the first `limit`. */
+  /** Fetches a list page by page, up to `limit` items. */
   async list<Name extends "timer.list" | "timer.history" | "run.list">(
     name: Name,
     input: RouteInput<Name>,
@@ -75,7 +75,7 @@ export class ServerCalls {
     return items;
   }
 
-  /** New events, until the signal is aborted or the reader leaves the loop. */
+  /** Streams new events until the signal is aborted or the consumer exits the loop. */
   events(input: RouteInput<"events">, tenant: string | undefined, parts: FeedParts): AsyncGenerator<ServerEvent> {
     return followEvents(this.link, this.#clock, { ...parts, path: requestOf("events", input, tenant).path });
   }
@@ -86,31 +86,33 @@ export class ServerCalls {
   }
 }
 
-/** The cursor in `Link: </v1/timers?cursor=…>; rel="next"` (RFC 8288). */
+/** Extracts the cursor from `Link: </v1/timers?cursor=…>; rel="next"` (RFC 8288). */
 function nextCursor(link: string | string[] | undefined): string | undefined {
   const found = /<([^>]*)>;\s*rel="?next"?/.exec(String(link ?? ""))?.[1];
   return found === undefined ? undefined : (new URL(found, "http://next").searchParams.get("cursor") ?? undefined);
 }
 
-/** What a feed needs. */
 interface FeedParts {
   readonly random: Random;
   readonly deadlineMs: number;
-  /** Ends the feed. */
+  /** Abort it to end the stream. */
   readonly signal: AbortSignal;
 }
 
 interface Message {
   readonly id: string | undefined;
-  /** Undefined when the server sends only the current position. */
+  /** Undefined if the server only sent its current position. */
   readonly data: string | undefined;
 }
 
-/** The connection counts as lost after this time without data. A server sends a keep-alive every few seconds. */
+/** Treat the connection as lost after this long without data. The server sends a keep-alive every few seconds. */
 const silenceMsMax = 60_000;
 const messageCharsMax = 1024 * 1024;
 
-/** Gives the events of a path until the signal is aborted or the reader leaves the loop. Rejects when the server refuses the request. */
+/**
+ * Yields events, reconnecting as needed, until the signal is aborted or the consumer exits the loop. Throws if the server rejects the
+ * request.
+ */
 async function* followEvents(
   link: HttpLink,
   clock: Clock,
@@ -136,7 +138,7 @@ async function* followEvents(
   }
 }
 
-/** Parses server-sent events (WHATWG HTML, section 9.2), as far as Kron's servers use them. */
+/** Parses the subset of server-sent events (WHATWG HTML, section 9.2) that Kron's server uses. */
 async function* messagesOf(stream: IncomingMessage, clock: Clock, signal: AbortSignal): AsyncGenerator<Message> {
   const end = (): void => void stream.destroy();
   let cancelWait = clock.wakeAfter(silenceMsMax, end, false);
@@ -167,11 +169,11 @@ function fieldOf(block: string, name: string): string | undefined {
 }
 
 const deadlineMs = 10_000;
-/** With several servers, one that has not answered by then may be frozen or disconnected; the next is asked. */
+/** With several servers, one that takes longer than this to respond may be suspended or disconnected, so we try the next. */
 const answerMs = 5_000;
 const times = { deadlineMs, answerMs };
 
-/** The connection of a worker, over HTTP. */
+/** A worker's HTTP transport. */
 export class HttpWorkerWire implements WorkerWire {
   readonly #calls: ServerCalls;
 

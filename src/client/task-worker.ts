@@ -1,9 +1,9 @@
 /**
- * A worker: claims runs of its tasks, executes them, and reports how they ended.
+ * The worker loop: claims runs, executes them, and reports their results.
  *
- * Temporary failures do not end it. Failed requests are repeated with growing waits, and each result is reported until the server has
- * confirmed it. A worker keeps its runs only as long as its lease. If it cannot reach the server for that time, or its process was frozen,
- * it aborts the signals of its runs. It still reports how they end; the server checks the fencing token.
+ * Transient failures don't stop it. Failed requests are retried with backoff, and each result is resent until the server acknowledges it. A
+ * worker holds its runs only for the duration of its lease. If it can't reach the server for that long, or its process was suspended, it
+ * aborts the runs' signals. It still reports their results, and the server uses the fencing token to reject stale ones.
  */
 
 import type {
@@ -28,10 +28,10 @@ import { randomId } from "../system/system.ts";
 import { Conditions, pause, within } from "../system/waiting.ts";
 import { Backoff } from "./http-errors.ts";
 
-/** A request for work. The server knows the tenant by the token. */
+/** A request for work. The server infers the tenant from the token. */
 export type WorkRequest = Omit<ClaimRequest, "tenant" | "signal"> & { readonly requestId: string };
 
-/** The registration of a worker. */
+/** What a worker sends when it registers. */
 export interface WorkerIntroduction {
   readonly id: string;
   readonly tasks: readonly string[];
@@ -42,29 +42,29 @@ export interface WorkerIntroduction {
 }
 
 /**
- * The connection to the server. Every call ends by its deadline and rejects with a `KronError`. The caller repeats it; a repeated request
- * id has the same effect and the same answer.
+ * The transport to the server. Every call has a deadline, and rejects with a `KronError`. The caller retries, and repeating a request ID
+ * has no further effect and returns the same response.
  */
 export interface WorkerWire {
   register(worker: WorkerIntroduction): Promise<void>;
-  /** `holds`: the ids of the worker's runs, whose leases are renewed. Other runs that the server assigned never arrived. */
+  /** `holds` lists the run IDs whose leases to renew. Any other runs that the server assigned never reached this worker. */
   heartbeat(workerId: string, progress: readonly ProgressReport[], holds: readonly string[]): Promise<HeartbeatAnswer>;
-  /** `signal` cancels the request. Runs that were already claimed are released. */
+  /** `signal` cancels the request, releasing any runs already claimed. */
   claim(request: WorkRequest, signal: AbortSignal): Promise<readonly Claim[]>;
   report(workerId: string, reports: readonly Report[], requestId: string): Promise<readonly ReportResult[]>;
-  /** Whether it can send this result, which is plain data. */
+  /** Whether the transport can encode this result, which is already known to be plain data. */
   carries(result: unknown): boolean;
   close(): Promise<void>;
 }
 
-/** Executes the task of a claim. `done` is called once, synchronously or later. */
+/** Executes a claim's task. `done` is called exactly once, possibly synchronously. */
 type Execute = (claim: Claim, done: (end: AttemptEnd) => void) => AttemptHandle;
 
-/** What `TaskWorker` needs. */
+/** Dependencies and settings of `TaskWorker`. */
 export interface TaskWorkerParts extends WorkerIntroduction {
-  /** Maximum number of concurrent runs. */
+  /** The maximum number of concurrent runs. */
   readonly concurrency: number;
-  /** The grace in milliseconds: after it, another run takes the slot. */
+  /** How long an aborted run may keep its slot before the slot is given to another run. */
   readonly graceMs: number;
   readonly wire: WorkerWire;
   readonly execute: Execute;
@@ -73,80 +73,82 @@ export interface TaskWorkerParts extends WorkerIntroduction {
   readonly logger: Logger;
 }
 
-/** An attempt in this process, until its end. */
+/** An attempt that's running in this process. */
 interface TaskRun {
   readonly claim: Claim;
   handle?: AttemptHandle;
   abortReason?: Error;
-  /** Cancels the wait for its timeout, or for the end of its grace. */
+  /** Cancels the pending timeout or grace period. */
   cancelWait?: CancelWait;
-  /** Whether it did not stop in its grace. Its slot is then free. */
+  /** True if it outlived its grace period, which frees its slot. */
   isOverdue?: boolean;
 }
 
-/** A report, and its approximate size in bytes. */
+/** A report and its approximate size in bytes. */
 type SizedReport = readonly [report: Report, bytes: number];
 
-/** How long the server may hold a request for work. Even an empty answer shows an idle worker that the server is still there. */
+/** How long the server may hold a poll. Even an empty response tells an idle worker that the server is still up. */
 const claimWaitMs = 5_000;
-/** A server without due runs should hold the request. If it answers at once, this is the pause before the next one. */
+/** A server with no due runs should hold the poll. If it responds immediately instead, wait this long before polling again. */
 const emptyMs = 1_000;
-/** The most open requests for work, and the most with reports. With two, the server has the next one when it has answered one. */
+/** The maximum number of concurrent polls, and separately of report requests. With two, the server always has the next one queued. */
 const openMax = 2;
-/** The most runs in one request, and about the most bytes of reports, and of progress and lines. The others wait for the next one. */
+/**
+ * Per-request limits on runs, report bytes and output bytes. The byte limits are approximate, and any excess waits for the next request.
+ */
 const runsMax = 1_000;
 const reportBytesMax = 256 * 1024;
 const outputBytesMax = 512 * 1024;
-/** The size of a report without its result or error. */
+/** The size of a report, excluding its result or error. */
 const baseBytes = 100;
-/** Unconfirmed reports per slot. With more, the worker requests no work. */
+/** Backpressure: the worker stops polling once it has this many unacknowledged reports per slot. */
 const reportsPerSlot = 4;
-/** Maximum number of runs that a heartbeat names. Overdue runs can raise the count above the concurrency. */
+/** The maximum number of runs in a heartbeat. Overdue runs can push the count above the concurrency limit. */
 const renewedMax = 10_000;
-/** Progress and log lines are sent with a heartbeat, at the latest after this time. */
+/** Progress and log lines are sent with a heartbeat within this time. */
 const progressMs = 1_000;
-/** Longest time between heartbeats: their answers also report cancelled runs. */
+/** The longest interval between heartbeats, whose responses also deliver cancellations. */
 const beatMsMax = 5_000;
 const beatsPerLease = 3;
-/** A failed heartbeat is repeated after this fraction of the interval. */
+/** A failed heartbeat is retried after the heartbeat interval divided by this. */
 const triesPerBeat = 5;
-/** At a shutdown, runs have this time after their signal was aborted, and then their reports. */
+/** During a shutdown, how long aborted runs get to stop and report their results. */
 const lastMs = 2_000;
-/** Errors that repeating cannot fix: of a registration, and of reports. */
+/** Errors that retrying can't fix, for registrations and for reports respectively. */
 const refusedWorker = ["KRON_UNAUTHORIZED", "KRON_FORBIDDEN", "KRON_OPTION_INVALID", "KRON_ID_INVALID"] as const;
 const refusedReport = ["KRON_PAYLOAD_INVALID", "KRON_OPTION_INVALID"] as const;
 
-/** The error with which the signal is aborted when the server says so, and how its message ends. */
+/** The error code and message suffix for each reason the server can give for stopping a run. */
 const stopErrors = {
-  timeout: ["KRON_RUN_TIMEOUT", "has reached its timeout"],
-  replaced: ["KRON_CANCELLED", "was replaced by a later one"],
+  timeout: ["KRON_RUN_TIMEOUT", "timed out"],
+  replaced: ["KRON_CANCELLED", "was replaced by a newer run"],
   requested: ["KRON_CANCELLED", "was cancelled"],
-  "timer-cancelled": ["KRON_CANCELLED", "was cancelled with its timer"],
+  "timer-cancelled": ["KRON_CANCELLED", "was cancelled along with its timer"],
   lost: ["KRON_LEASE_LOST", "no longer belongs to this worker"],
 } as const satisfies Record<StopOrder["reason"], unknown>;
 
-/** A worker of one server. Its private methods follow the way of a run: the request, the attempt, heartbeats, the report. */
+/** Executes runs for one server or cluster. The private methods follow a run's lifecycle: poll, attempt, heartbeats, report. */
 export class TaskWorker {
   readonly #parts: TaskWorkerParts;
-  /** Active runs by fencing token. A run may have two attempts here, if the first does not stop. */
+  /** Active runs by fencing token. The same run can have two attempts here if the first one doesn't stop. */
   readonly #runs = new BusyMap<number, TaskRun>();
   #overdueCount = 0;
-  /** Lines and progress that the server does not have yet. */
+  /** Log lines and progress that haven't been sent yet. */
   readonly #unsent = new Map<TaskRun, Pick<RunNotes, "log" | "progress">>();
-  /** Aborted when the worker takes no more work, and when it has stopped. */
+  /** Aborted when the worker stops accepting work, and when it has fully stopped, respectively. */
   readonly #stopping = new AbortController();
   readonly #over = new AbortController();
   #isWorking = false;
-  /** The open requests for work, and the number of runs that they ask for. */
+  /** The number of polls in flight, and the total number of runs they request. */
   #askingCount = 0;
   #askedFor = 0;
-  /** Reports that wait for a request, the open requests, and all reports that the server has not confirmed. */
+  /** Queued reports, the number of report requests in flight, and the total number of unacknowledged reports. */
   readonly #reports: SizedReport[] = [];
   #reportingCount = 0;
   #unconfirmedCount = 0;
-  /** The server renews the lease when a request arrives. The worker cannot know that time, so this is when the last answered one was sent. */
+  /** The server renews the lease when a request arrives. We can't know when that was, so we conservatively use its send time. */
   #renewedAtMs = Number.NEGATIVE_INFINITY;
-  /** When the next heartbeat is sent: Infinity if none is planned, -Infinity while one is under way. */
+  /** When the next heartbeat is due: Infinity if none is scheduled, or -Infinity while one is in flight. */
   #beatAtMs = Number.POSITIVE_INFINITY;
   #cancelBeat: CancelWait | undefined;
   #cancelLeaseWatch: CancelWait | undefined;
@@ -157,19 +159,19 @@ export class TaskWorker {
     this.#parts = parts;
   }
 
-  /** Registers the worker. Repeats this until it succeeds, or the server refuses the worker for good. */
+  /** Registers the worker, retrying until it succeeds or the server rejects it permanently. */
   async register(): Promise<void> {
     const { concurrency, graceMs, wire, execute, clock, random, logger, ...introduction } = this.#parts;
     await this.#repeat(() => wire.register(introduction).then(() => this.#noteAnswer()), this.#over, refusedWorker);
   }
 
-  /** Requests work from now on. */
+  /** Starts polling for work. */
   work(): void {
     this.#isWorking = true;
     this.#goOn();
   }
 
-  /** Claims one run, if one is due within `waitMs`. Resolves when the server has confirmed its report. */
+  /** Claims one run, if one becomes due within `waitMs`. Resolves once the server has acknowledged its result. */
   async workOnce(waitMs: number): Promise<boolean> {
     const { signal } = this.#over;
     try {
@@ -183,23 +185,24 @@ export class TaskWorker {
     }
   }
 
-  /** Starts the runs of a request that was sent at `sentAtMs` of monotonic time. */
+  /** Starts the runs returned by a poll that was sent at monotonic time `sentAtMs`. */
   take(claims: readonly Claim[], sentAtMs: number): void {
     const { clock, leaseMs } = this.#parts;
     this.#noteAnswer();
     if (clock.monotonicMs() - sentAtMs >= leaseMs) {
-      // The lease ended before the answer was read, as this process was frozen. Other workers may have these runs, so they are released.
+      // The lease expired before we read the response, as happens when this process is suspended. Other workers may have these runs by now,
+      // so release them.
       for (const { runId, fencingToken } of claims) this.#report({ runId, fencingToken, outcome: "released" }, 0);
       return;
     }
-    // A claim does not renew the leases of earlier runs.
+    // A claim doesn't renew the leases of earlier runs.
     if (this.#runs.size === 0) this.#renewedAtMs = Math.max(this.#renewedAtMs, sentAtMs);
     for (const claim of claims) if (!this.#runs.has(claim.fencingToken)) this.#begin(claim);
     this.#beatWithin(Math.max(0, this.#renewedAtMs + this.#beatMs - clock.monotonicMs()));
     if (this.#cancelLeaseWatch === undefined) this.#watchLease();
   }
 
-  /** Sends the progress of a run with the next heartbeat. */
+  /** Queues a run's progress for the next heartbeat. */
   note(fencingToken: number, progress: unknown): void {
     const run = this.#runs.get(fencingToken);
     if (run === undefined) return;
@@ -207,7 +210,7 @@ export class TaskWorker {
     this.#beatWithin(progressMs);
   }
 
-  /** Sends a log line of a run with the next heartbeat, or with the report of its end. */
+  /** Queues a run's log line for the next heartbeat or its final report. */
   noteLine(fencingToken: number, line: KeptLine): void {
     const run = this.#runs.get(fencingToken);
     if (run === undefined) return;
@@ -217,8 +220,8 @@ export class TaskWorker {
   }
 
   /**
-   * Accepts no more work. Waits `drainMs` for runs to end, then aborts their signals, then abandons them; the server runs them again
-   * after their lease. Rejects with `KRON_SHUTDOWN_TIMEOUT` if it had to abandon runs.
+   * Stops accepting work and waits up to `drainMs` for runs to finish. It then aborts their signals, and finally abandons them, leaving the
+   * server to retry them when their leases expire. Rejects with `KRON_SHUTDOWN_TIMEOUT` if it had to abandon any.
    */
   async stop(drainMs: number): Promise<void> {
     const { clock, wire } = this.#parts;
@@ -227,7 +230,7 @@ export class TaskWorker {
     const done = this.#whenDone();
     let isDone = await within(clock, done, drainMs);
     if (!isDone) {
-      this.#abortAll(new KronError("KRON_STOPPED", "The worker shuts down"));
+      this.#abortAll(new KronError("KRON_STOPPED", "The worker is shutting down"));
       isDone = await within(clock, done, lastMs);
     }
     const left = [...this.#runs.values()];
@@ -236,9 +239,9 @@ export class TaskWorker {
     for (const cancel of [this.#cancelBeat, this.#cancelLeaseWatch, ...left.map((run) => run.cancelWait)]) cancel?.();
     await wire.close();
     if (isDone) return;
-    const message = `Expected all runs to stop; ${left.length} did not, and ${unsent} results were not sent. The server repeats these runs`;
+    const message = `The worker shut down with unfinished work (runs still active: ${left.length}, results not sent: ${unsent}). The server will retry these runs`;
     throw new KronError("KRON_SHUTDOWN_TIMEOUT", message, {
-      hint: "Pass context.signal on to what tasks wait for, or raise drain",
+      hint: "Pass context.signal to whatever your handlers await, or increase `drain`",
       details: { runs: left.slice(0, 20).map(({ claim }) => claim.runId), unsent },
     });
   }
@@ -248,8 +251,8 @@ export class TaskWorker {
   }
 
   /**
-   * Call it when a run or a request has ended. It requests work for the free slots. The server holds a request until a run is due, so an
-   * idle worker costs one open request. While tasks end fast, a second request asks for the slots that became free meanwhile.
+   * Polls for work to fill the free slots. Call it whenever a run or a request finishes. The server holds a poll until a run is due, so an
+   * idle worker costs one open request. When jobs finish quickly, a second poll covers the slots freed in the meantime.
    */
   #goOn(): void {
     const { concurrency } = this.#parts;
@@ -257,7 +260,7 @@ export class TaskWorker {
     if (!this.#isWorking || this.#stopping.signal.aborted || this.#askingCount >= openMax) return;
     if (this.#unconfirmedCount >= concurrency * reportsPerSlot) return;
     const max = Math.min(runsMax, concurrency - this.#runs.size + this.#overdueCount - this.#askedFor);
-    // A second request must ask for more runs than the first. Otherwise each run that ends would cause a request.
+    // A second poll must request more runs than the first. Otherwise every finished run would trigger a request.
     if (max > this.#askedFor) void this.#ask(max);
   }
 
@@ -277,7 +280,7 @@ export class TaskWorker {
     this.#goOn();
   }
 
-  /** Resolves with the number of runs that the server gave. */
+  /** Resolves to the number of runs claimed. */
   async #claim(max: number, waitMs: number, requestId: string, signal: AbortSignal): Promise<number> {
     const { id: workerId, tasks, wire, clock } = this.#parts;
     const sentAtMs = clock.monotonicMs();
@@ -292,10 +295,10 @@ export class TaskWorker {
     const run: TaskRun = { claim };
     this.#runs.set(fencingToken, run);
     run.handle = execute(claim, (end) => this.#end(run, end));
-    // A synchronous task has already ended.
+    // A synchronous handler has already finished.
     if (timeoutMs === 0 || !this.#runs.has(fencingToken)) return;
     run.cancelWait = clock.wakeAfter(timeoutMs, () => {
-      this.#abort(run, new KronError("KRON_RUN_TIMEOUT", `Expected the task "${task}" to end within ${timeoutMs} ms`));
+      this.#abort(run, new KronError("KRON_RUN_TIMEOUT", `Task "${task}" timed out after ${timeoutMs} ms`));
     });
   }
 
@@ -303,7 +306,7 @@ export class TaskWorker {
     for (const run of [...this.#runs.values()]) this.#abort(run, reason);
   }
 
-  /** Aborts the signal of its context, once. */
+  /** Aborts the run's signal, at most once, and starts its grace period. */
   #abort(run: TaskRun, reason: Error): void {
     const { clock, graceMs, logger } = this.#parts;
     const { runId, task, fencingToken } = run.claim;
@@ -311,7 +314,7 @@ export class TaskWorker {
     run.abortReason = reason;
     run.cancelWait?.();
     run.cancelWait = clock.wakeAfter(graceMs, () => {
-      logger.warn({ runId, task }, "A run was asked to stop but continues; its slot is free for another one");
+      logger.warn({ runId, task }, "Run is still executing after being aborted; freeing its slot");
       run.isOverdue = true;
       this.#overdueCount += 1;
       this.#goOn();
@@ -319,7 +322,7 @@ export class TaskWorker {
     run.handle?.abort(reason);
   }
 
-  /** The end of a run that `stop` has abandoned is ignored. */
+  /** Results of runs that `stop` abandoned are ignored. */
   #end(run: TaskRun, end: AttemptEnd): void {
     if (this.#over.signal.aborted) return;
     run.cancelWait?.();
@@ -331,19 +334,19 @@ export class TaskWorker {
     this.#goOn();
   }
 
-  /** A result is left out if it cannot be sent or is larger than history allows. */
+  /** Omits the result if it can't be sent or is too large for the history. */
   #success({ claim: { runId, fencingToken, task } }: TaskRun, result: unknown): SizedReport {
     const { wire, logger } = this.#parts;
     const report = { runId, fencingToken, outcome: "succeeded" } as const;
     const kept = keptResult(result);
     if (kept === undefined) return [report, baseBytes];
     if ("value" in kept && wire.carries(kept.value)) return [{ ...report, result: kept.value }, baseBytes + kept.bytes];
-    const why = "note" in kept ? kept.note : "JSON has no form for bytes and bigints; use text";
-    logger.warn({ runId, task }, `A result was not sent: ${why}`);
+    const why = "note" in kept ? kept.note : "JSON can't represent binary data or bigints, so convert them to strings";
+    logger.warn({ runId, task }, `Handler result was not sent: ${why}`);
     return [report, baseBytes];
   }
 
-  /** The new lines and the progress of an attempt as members of a request, with their approximate size. */
+  /** Removes an attempt's unsent log lines and progress, and returns them as request fields with their approximate size. */
   #takeUnsent(run: TaskRun): readonly [output: Partial<ProgressReport> | undefined, bytes: number] {
     const { log, progress } = this.#unsent.get(run) ?? {};
     if (!this.#unsent.delete(run)) return [undefined, 0];
@@ -358,7 +361,7 @@ export class TaskWorker {
     return Math.min(beatMsMax, this.#parts.leaseMs / beatsPerLease);
   }
 
-  /** Sends the next heartbeat within `ms`, if runs are active. */
+  /** Ensures that a heartbeat is sent within `ms`, if any runs are active. */
   #beatWithin(ms: number): void {
     const atMs = this.#parts.clock.monotonicMs() + ms;
     if (this.#runs.size === 0 || this.#over.signal.aborted || atMs >= this.#beatAtMs) return;
@@ -380,7 +383,7 @@ export class TaskWorker {
     this.#beatWithin(nextMs);
   }
 
-  /** Sends the ids of all runs and their progress. */
+  /** Sends the IDs of all active runs, along with any new progress. */
   async #sendHeartbeat(): Promise<void> {
     const { id, wire, clock } = this.#parts;
     const sentAtMs = clock.monotonicMs();
@@ -408,7 +411,7 @@ export class TaskWorker {
     return reports;
   }
 
-  /** Checks the lease at its end. By then it has been renewed, unless the server did not answer. */
+  /** Checks the lease when it's due to expire. By then it will have been renewed, unless the server isn't responding. */
   #watchLease(): void {
     const { clock, leaseMs } = this.#parts;
     const leftMs = (): number => this.#renewedAtMs + leaseMs - clock.monotonicMs();
@@ -417,11 +420,11 @@ export class TaskWorker {
       this.#cancelLeaseWatch = undefined;
       // Node's timers may fire a millisecond early.
       if (leftMs() > 1) this.#watchLease();
-      else this.#abortAll(new KronError("KRON_LEASE_LOST", `The server did not answer for ${leaseMs} ms`));
+      else this.#abortAll(new KronError("KRON_LEASE_LOST", `The server didn't respond for ${leaseMs} ms`));
     });
   }
 
-  /** Reports of the same turn share a request, and so do those that come while requests are open. */
+  /** Queues a report. Reports from the same tick are batched, as are those that arrive while requests are in flight. */
   #report(report: Report, bytes: number): void {
     this.#unconfirmedCount += 1;
     if (this.#reports.push([report, bytes]) === 1) queueMicrotask(() => this.#sendReports());
@@ -445,12 +448,12 @@ export class TaskWorker {
     }
   }
 
-  /** A refused request is split in two, until the invalid report is found. That is dropped, and its run is tried again after the lease. */
+  /** Bisects a rejected batch to isolate the invalid report. That report is dropped, and its run is retried when its lease expires. */
   async #deliver(reports: readonly Report[]): Promise<void> {
     const { id, wire, random, logger } = this.#parts;
     const requestId = randomId(random);
     const logRefusal = (at: number, reason = "not-active"): void =>
-      logger.warn({ runId: reports[at]?.runId, reason }, "The server refused the report of a run");
+      logger.warn({ runId: reports[at]?.runId, reason }, "The server rejected a run's result");
     const send = async (): Promise<void> => {
       const results = await wire.report(id, reports, requestId);
       for (const [at, { ok, reason }] of results.entries()) if (!ok) logRefusal(at, reason);
@@ -463,7 +466,7 @@ export class TaskWorker {
     });
   }
 
-  /** Repeats a request with growing waits, until it succeeds or `signal` is aborted. Rejects only with one of `finalCodes`. */
+  /** Retries a request with backoff until it succeeds or `signal` is aborted. Only rejects with one of `finalCodes`. */
   async #repeat(
     request: () => Promise<void>,
     { signal }: AbortController,
@@ -483,15 +486,15 @@ export class TaskWorker {
     }
   }
 
-  /** Logs a failure once, not for each repetition. */
+  /** Logs once per outage rather than once per retry. */
   #noteFailure(err: unknown): void {
     if (this.#isFailing) return;
     this.#isFailing = true;
-    this.#parts.logger.warn({ err }, "The server does not answer as expected; the worker tries again until it does");
+    this.#parts.logger.warn({ err }, "Request to the server failed; retrying until it succeeds");
   }
 
   #noteAnswer(): void {
-    if (this.#isFailing) this.#parts.logger.warn({}, "The server answers again");
+    if (this.#isFailing) this.#parts.logger.warn({}, "The server is responding again");
     this.#isFailing = false;
   }
 }

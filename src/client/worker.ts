@@ -1,4 +1,4 @@
-/** The public `Worker`: executes tasks by name for servers on the network. */
+/** The public `Worker`, which runs a remote server's jobs. */
 
 import { hostname } from "node:os";
 import type { Claim } from "../api/contract/work-api.ts";
@@ -33,22 +33,22 @@ import { randomId, systemClock, systemRandom, toDate } from "../system/system.ts
 import { type ConnectionOptions, type ConnectionSettings, readConnection } from "./connection-options.ts";
 import type { TaskWorker } from "./task-worker.ts";
 
-/** How a worker is made. */
+/** Options for `new Worker()`. */
 export interface WorkerOptions extends ConnectionOptions {
-  /** A name that no other worker of the tenant has; default: host name, process id and a random part. */
+  /** The worker's ID, unique within its tenant. Defaults to the hostname, the PID and a random suffix. */
   readonly id?: string | undefined;
-  /** How many runs the worker has at a time, from 1 to 10,000; default 16. */
+  /** The maximum number of concurrent runs, from 1 to 10,000. Default: 16. */
   readonly concurrency?: number | undefined;
   /**
-   * How long the worker keeps its runs without a heartbeat, from 1 s to a day; default 30 s. Tasks that block the event loop for longer
-   * lose their runs.
+   * How long the worker holds its runs without a heartbeat, from 1 second to 1 day. Default: 30 seconds. If a handler blocks the event loop
+   * for longer than this, the worker loses its runs.
    */
   readonly lease?: DurationInput | undefined;
   /** Functions that wrap every attempt, outermost first. Default: none. */
   readonly middleware?: readonly Middleware[] | undefined;
   /** A pino-compatible logger, or `false` to turn logging off. The default writes to stderr. */
   readonly logger?: Logger | false | undefined;
-  /** The clock; a virtual one in tests (`kron-scheduler/testing`). */
+  /** The clock. In tests, pass a virtual clock from `kron-scheduler/testing`. */
   readonly clock?: Clock | undefined;
 }
 
@@ -100,10 +100,10 @@ export class Worker implements AsyncDisposable {
   #isStopped = false;
   #onStopped: () => void = () => undefined;
 
-  /** `server` is an address such as `https://host:7379`, or several of one cluster. */
+  /** `server` is an address such as `https://host:7379`, or an array of cluster node addresses. */
   constructor(server: string | readonly string[], options: WorkerOptions = {}) {
     try {
-      const raw = readOptions(options, "the options of a worker", "", names);
+      const raw = readOptions(options, "the Worker options", "", names);
       this.#connection = readConnection(server, options);
       this.#id = raw.id === undefined ? newWorkerId() : readText(raw.id, "id", idCharsMax);
       this.#concurrency = readCount(raw.concurrency ?? 16, "concurrency", 1, concurrencyMax);
@@ -116,12 +116,12 @@ export class Worker implements AsyncDisposable {
     }
   }
 
-  /** The name of the worker on the server. */
+  /** The ID that the worker registers under. */
   get id(): string {
     return this.#id;
   }
 
-  /** Executes runs of timers with `task: name` with `callback`. Call it before `run()`. */
+  /** Registers the handler for the task `name`. Call this before `run()`. */
   task<Schema extends StandardSchema>(
     name: string,
     options: Omit<WorkerTaskOptions, "payload"> & { readonly payload: Schema },
@@ -132,15 +132,15 @@ export class Worker implements AsyncDisposable {
   task(name: string, ...given: readonly unknown[]): this {
     const { task, options, callback } = readTaskArguments(name, given, this.#tasks);
     if (this.#opening !== undefined) {
-      throw new KronError("KRON_ALREADY_STARTED", `Expected the task "${task}" before the worker began, it has begun`);
+      throw new KronError("KRON_ALREADY_STARTED", `Cannot add task "${task}" after the worker has started`);
     }
-    if (this.#tasks.size === tasksMax) throw optionError("task", `Expected at most ${tasksMax} tasks, got another`);
+    if (this.#tasks.size === tasksMax) throw optionError("task", `Too many tasks (limit: ${tasksMax})`);
     const { schema, limit, attempts } = readTaskOptions(task, options, true);
     const handler = withMiddleware(this.#middleware, task, callback as Callback);
     const { options: left, callback: judged } = takeRetryWhen(attempts, handler);
     if (left.retry !== undefined && (!isPlainObject(left.retry) || Object.keys(left.retry).length > 0)) {
-      const hint = "Give the others with the timer or job: the server decides about them";
-      throw optionError("retry", `Expected no other option of retry than when for the task "${task}"`, hint);
+      const hint = "The server applies the retry policy, so set the other retry options on the timer or job";
+      throw optionError("retry", `Task "${task}" can only set retry.when on a worker`, hint);
     }
     const tags = readTags(left.tags);
     if (tags.length > 0) this.#tags.push([task, ...tags]);
@@ -149,8 +149,8 @@ export class Worker implements AsyncDisposable {
   }
 
   /**
-   * Executes runs until `shutdown()`, and connects again after every failure. Rejects only when the server refuses the worker at first contact,
-   * for instance with `KRON_UNAUTHORIZED`.
+   * Executes runs until `shutdown()` is called, reconnecting after any failure. Only rejects if the server rejects the initial
+   * registration, for example with `KRON_UNAUTHORIZED`.
    */
   async run(): Promise<void> {
     if (this.#stopping !== undefined) throw stopped();
@@ -164,8 +164,8 @@ export class Worker implements AsyncDisposable {
   }
 
   /**
-   * Executes one run and reports its result. Waits for a run for at most `wait` (default 20 s, at most a minute), and gives false when
-   * there was none. Rejects when the server refuses the worker or cannot be reached.
+   * Executes a single run and reports its result. Waits up to `wait` for one (default 20 seconds, maximum 1 minute), and resolves to false
+   * if none arrives. Rejects if the server rejects the worker or is unreachable.
    */
   async runOnce(options: { readonly wait?: DurationInput | undefined } = {}): Promise<boolean> {
     const { wait = 20_000 } = readOptions(options, "the options of runOnce()", "", new Set(["wait"]));
@@ -176,8 +176,10 @@ export class Worker implements AsyncDisposable {
   }
 
   /**
-   * Accepts no more runs and waits for running ones (`drain`, default 10 s), then aborts their signals, then abandons them. `run()` resolves afterwards. Rejects
-   * with `KRON_SHUTDOWN_TIMEOUT` if it had to abandon runs; the server runs them again.
+   * Shuts down gracefully. Stops accepting runs and waits up to `drain` (default 10 seconds) for active ones, then aborts their signals,
+   * and finally abandons them. `run()` resolves afterward.
+   *
+   * Rejects with `KRON_SHUTDOWN_TIMEOUT` if it had to abandon runs, which the server will retry.
    */
   async shutdown(options: { readonly drain?: DurationInput | undefined } = {}): Promise<void> {
     const { drain } = readOptions(options, "the options of shutdown()", "", new Set(["drain"]));
@@ -211,7 +213,7 @@ export class Worker implements AsyncDisposable {
     }
   }
 
-  /** Registers the worker once. A failed registration is repeated with the next call. */
+  /** Registers the worker once. If that fails, the next call tries again. */
   async #register(worker: TaskWorker): Promise<void> {
     this.#registering ??= worker.register();
     try {
@@ -226,14 +228,14 @@ export class Worker implements AsyncDisposable {
     if (this.#stopping !== undefined) throw stopped();
     if (this.#tasks.size === 0) {
       const hint = 'worker.task("send-mail", async (context) => { … })';
-      throw optionError("task", "Expected at least one task before the worker begins, got none", hint);
+      throw optionError("task", "Register at least one task before starting the worker", hint);
     }
     this.#opening ??= this.#make();
     return this.#opening;
   }
 
   async #make(): Promise<TaskWorker> {
-    // Loaded on first use, as few applications that load the package create a worker.
+    // Loaded on first use, because most apps that import the package never create a worker.
     const [{ TaskWorker }, { HttpWorkerWire, ServerCalls }] = await Promise.all([
       import("./task-worker.ts"),
       import("./server-calls.ts"),
@@ -294,14 +296,14 @@ export class Worker implements AsyncDisposable {
 }
 
 function stopped(): KronError {
-  return new KronError("KRON_STOPPED", "The worker has been stopped", { hint: "Create another one with new Worker()" });
+  return new KronError("KRON_STOPPED", "The worker has been shut down", { hint: "Create a new one with new Worker()" });
 }
 
 function newWorkerId(): string {
   return `${hostname().slice(0, 100)}-${process.pid}-${randomId(systemRandom(), 4)}`;
 }
 
-/** The reason of `signal` says why an attempt was asked to stop. */
+/** The signal's reason tells why the attempt was aborted. */
 function endSpan(span: AttemptSpan, end: AttemptEnd, { aborted, reason }: AbortSignal): void {
   if (isKronError(reason, "KRON_RUN_TIMEOUT")) span.end("TIMED_OUT", toLoggedError(reason));
   else if (end.kind === "succeeded") span.end("SUCCEEDED");

@@ -1,5 +1,5 @@
 /**
- * The client's side of a connection. It proves that it knows the token, after the server has done so, then sends
+ * The client side of a connection. Once the server has proved that it knows the token, the client does the same and starts sending
  * requests.
  */
 
@@ -31,16 +31,16 @@ import {
 } from "./protocol.ts";
 import { type LinkCarrier, type Report, Session, SessionLink, type SessionOptions, unexpected } from "./session.ts";
 
-/** What `ClientSession` needs. */
+/** Options for `ClientSession`. */
 export interface ClientSessionOptions extends SessionOptions {
-  /** The shared token; undefined where the connection itself identifies both sides. */
+  /** The shared token, or undefined if the transport already authenticates both sides. */
   readonly token: Uint8Array | undefined;
   readonly hello: ClientHello;
-  /** The highest request number; below 2^48 - 1 in tests only. */
+  /** The highest request number. Only tests lower it from 2^48 - 1. */
   readonly seqMax?: number;
-  /** Called once, when both sides have proved that they know the token. */
+  /** Called once, when the handshake completes. */
   readonly onOpen: (server: ServerHello) => void;
-  /** Called once, when the session has ended for any reason. */
+  /** Called once, when the session ends for any reason. */
   readonly onEnd: (error: KronError | undefined) => void;
 }
 
@@ -55,7 +55,7 @@ type State =
   | { readonly kind: "welcome"; readonly server: ServerHello }
   | { readonly kind: "open" };
 
-/** A session that sends requests. */
+/** The session that sends requests. */
 export class ClientSession extends Session {
   readonly #options: ClientSessionOptions;
   readonly #helloBytes: Uint8Array;
@@ -90,7 +90,7 @@ export class ClientSession extends Session {
     }
     // The challenge sets the epoch.
     if (state.kind !== "challenge" && frame.epoch !== this.writer.epoch) {
-      throw protocolError("Expected the epoch of this session", { fault: "epoch" });
+      throw protocolError("The frame's epoch doesn't match this session", { fault: "epoch" });
     }
     if (state.kind === "open") this.requests.handle(frame);
     else if (frame.seq !== 0 || frame.channel !== CHANNEL.call) throw unexpected(frame);
@@ -120,10 +120,10 @@ export class ClientSession extends Session {
   #challenged(frame: IncomingFrame): void {
     const server = readChallenge(frame.body);
     const { protocolMin, protocolMax } = this.#options.hello;
-    if (frame.epoch === 0) throw protocolError("Expected an epoch that is not 0", { fault: "epoch" });
+    if (frame.epoch === 0) throw protocolError("The challenge has an epoch of 0", { fault: "epoch" });
     if (server.protocol < protocolMin || server.protocol > protocolMax) {
-      const message = `Expected version ${protocolMin} to ${protocolMax} of the protocol, the server chose ${server.protocol}`;
-      throw new KronError("KRON_IPC_VERSION", message, { hint: "Use the same version of Kron on both sides" });
+      const message = `Protocol version mismatch: this client supports ${protocolMin} to ${protocolMax}, but the server chose ${server.protocol}`;
+      throw new KronError("KRON_IPC_VERSION", message, { hint: "Make sure both processes use the same Kron version" });
     }
     this.writer.epoch = frame.epoch;
     const { token } = this.#options;
@@ -136,8 +136,8 @@ export class ClientSession extends Session {
   #prove(state: State & { readonly kind: "proof" }, proof: Uint8Array): void {
     const { token } = state;
     if (!isSameProof(proof, proofOf(token, "server", this.#helloBytes, state.challenge))) {
-      throw new KronError("KRON_UNAUTHORIZED", "Expected the server to know the token of the directory", {
-        hint: "Another program answers at this endpoint; find out which before you continue",
+      throw new KronError("KRON_UNAUTHORIZED", "The server failed to prove that it knows the data directory's token", {
+        hint: "Another program is listening on this endpoint. Identify it before you continue",
       });
     }
     const mine = proofOf(token, "client", this.#helloBytes, state.challenge);
@@ -164,19 +164,18 @@ interface ClientRequestsOptions {
 }
 
 const never = Number.POSITIVE_INFINITY;
-/** The number of a request that was cancelled before it was sent. It stays in the queue until its turn. */
+/** The `seq` of a request that was cancelled before being sent. It stays in the queue and is skipped when its turn comes. */
 const givenUp = -1;
 
 /**
- * The requests of a client: numbers them, sends as many at a time as the server accepts, and passes each answer to
- * its caller. A cancelled request is remembered until its last frame has arrived, as the server may still send frames
- * for it.
+ * Multiplexes a client's requests: numbers them, keeps as many in flight as the server allows, and routes each response to its caller. A
+ * cancelled request is tracked until its last frame arrives, because the server may still send frames for it.
  */
 class ClientRequests implements LinkCarrier {
   readonly #options: ClientRequestsOptions;
   readonly report: Report;
   readonly #open = new BusyMap<number, AnyExchange>();
-  /** Requests that were not sent yet, oldest first, from `#waitingFrom` on. */
+  /** Unsent requests, oldest first, starting at index `#waitingFrom`. */
   #waiting: AnyExchange[] = [];
   #waitingFrom = 0;
   #lastSeq = 0;
@@ -197,25 +196,25 @@ class ClientRequests implements LinkCarrier {
     return this.#options.writer.queuedBytes;
   }
 
-  /** Number of sent requests whose last frame has not arrived. */
+  /** The number of sent requests whose last frame hasn't arrived. */
   get inFlight(): number {
     return this.#open.size;
   }
 
-  /** The server has accepted the client: sends the waiting requests. */
+  /** Call when the handshake completes, to send the queued requests. */
   open(welcome: Welcome): void {
     this.#welcome = welcome;
     this.#sendWaiting();
   }
 
-  /** Sends a request, or puts it in the queue. Its answer or failure goes to `exchange`. */
+  /** Sends or queues a request. Its response or error is delivered to `exchange`. */
   begin(exchange: AnyExchange): void {
     if (this.#endedBy !== undefined) exchange.failed(this.#endedBy);
     else if (this.#hasRoom && this.#waiting.length === this.#waitingFrom) this.#send(exchange);
     else if (this.#waiting.length - this.#waitingFrom >= waitingCallsMax) {
-      exchange.failed(new KronError("KRON_IPC_OVERLOADED", `Expected at most ${waitingCallsMax} requests to wait`));
+      exchange.failed(new KronError("KRON_IPC_OVERLOADED", `Too many queued requests (limit: ${waitingCallsMax})`));
     } else {
-      // A queue that is never empty must drop its processed part now and then.
+      // Compact the queue occasionally, since it may never drain completely.
       if (this.#waitingFrom > this.#waiting.length / 2) {
         this.#waiting = this.#waiting.slice(this.#waitingFrom);
         this.#waitingFrom = 0;
@@ -225,7 +224,7 @@ class ClientRequests implements LinkCarrier {
     }
   }
 
-  /** Cancels a request: informs the server, not the caller. */
+  /** Cancels a request. Notifies the server but not the caller. */
   giveUp(exchange: AnyExchange): void {
     const { seq, channel } = exchange;
     if (seq === 0) exchange.seq = givenUp;
@@ -235,7 +234,7 @@ class ClientRequests implements LinkCarrier {
     }
   }
 
-  /** Lets a stream send more items. */
+  /** Grants a stream credit for `count` more items. */
   grant(seq: number, count: number): void {
     if (this.#open.has(seq)) this.#frame(FRAME_KIND.credit, seq, CHANNEL.stream, [count]);
   }
@@ -253,7 +252,7 @@ class ClientRequests implements LinkCarrier {
     this.#frame(FRAME_KIND.close, seq, CHANNEL.link, error === undefined ? [] : errorBody(error));
   }
 
-  /** Handles a frame of a server that has accepted the client. Throws `KRON_IPC_PROTOCOL`. */
+  /** Handles a frame received after the handshake. Throws `KRON_IPC_PROTOCOL`. */
   handle(frame: IncomingFrame): void {
     const { kind, seq, body } = frame;
     const exchange = this.#open.get(seq);
@@ -298,7 +297,7 @@ class ClientRequests implements LinkCarrier {
     }
   }
 
-  /** Fails requests whose deadline has passed. */
+  /** Fails the requests whose deadline has passed. */
   expire(now: number): void {
     this.#deadlineMs = never;
     for (const exchange of [...this.#waiting.slice(this.#waitingFrom), ...this.#open.values()]) {
@@ -311,7 +310,7 @@ class ClientRequests implements LinkCarrier {
     }
   }
 
-  /** The connection has ended. Fails all requests, and accepts no more. */
+  /** Call when the connection has closed. Fails all current and future requests. */
   abandon(error: KronError | undefined): void {
     const lost = lostBy(error);
     this.#endedBy = lost;
@@ -325,14 +324,14 @@ class ClientRequests implements LinkCarrier {
     }
   }
 
-  /** The output queue has become shorter: sends waiting requests. */
+  /** Call when the output queue shrinks, to send queued requests. */
   drained(): void {
     if (this.#waiting.length > this.#waitingFrom) this.#sendWaiting();
   }
 
   get #hasRoom(): boolean {
     if (this.#welcome === undefined || this.#open.size >= this.#welcome.inFlightMax) return false;
-    // Requests are encoded only when there is room, so that many large ones do not fill the memory.
+    // Only encode requests when there's room, so that many large ones can't exhaust memory.
     return this.queuedBytes <= this.#options.limits.queuedBytesSoft;
   }
 
@@ -356,7 +355,7 @@ class ClientRequests implements LinkCarrier {
     const { channel, method, deadlineMs, params, window } = exchange;
     if (this.#lastSeq >= this.#options.seqMax) {
       exchange.failed(
-        new KronError("KRON_IPC_OVERLOADED", "This connection has used all its numbers", { hint: "Connect again" }),
+        new KronError("KRON_IPC_OVERLOADED", "This connection has run out of request numbers", { hint: "Reconnect" }),
       );
       return;
     }
@@ -391,65 +390,63 @@ class ClientRequests implements LinkCarrier {
 }
 
 function late({ method, deadlineMs }: AnyExchange): KronError {
-  return new KronError("KRON_DEADLINE", `No answer to ${method} came within ${deadlineMs} ms`, {
+  return new KronError("KRON_DEADLINE", `${method} timed out after ${deadlineMs} ms`, {
     details: { method, deadlineMs },
   });
 }
 
 function lostBy(error: KronError | undefined): KronError {
   const why = error === undefined ? "it was closed" : `${error.code}: ${error.message}`;
-  return new KronError("KRON_DISCONNECTED", `The connection was lost before the answer came (${why})`, {
+  return new KronError("KRON_DISCONNECTED", `The connection was lost before a response arrived (${why})`, {
     cause: error,
-    hint: "The request may have been carried out: check before you repeat it",
+    hint: "The request may have been executed, so check before retrying it",
   });
 }
 
-// The open requests of a client: calls, streams and links. Each receives the frames of its request and reports which
-// one is the last.
+// A client's pending requests: calls, streams and links. Each one receives its request's frames and reports which frame is the last.
 
-/** An open request. */
+/** A pending request. */
 export interface Exchange {
   readonly channel: Channel;
   readonly method: string;
   readonly params: unknown;
-  /** The first credit of a stream. */
+  /** A stream's initial credit. */
   readonly window: number;
-  /** Time for the server to answer, in milliseconds; 0 for no limit. */
+  /** How long the server has to respond, in milliseconds. 0 means no limit. */
   readonly deadlineMs: number;
   /** The deadline on the session's clock. */
   deadlineAtMs: number;
-  /** Its number; 0 until it is sent. */
+  /** The request number, or 0 until it's sent. */
   seq: number;
-  /** Takes the answer. Returns true when no frame follows. */
+  /** Receives the response. Returns true if no more frames will follow. */
   answered(value: unknown): boolean;
-  /** The request has failed. No frame follows. */
+  /** Receives the request's error. No more frames follow. */
   failed(error: KronError): void;
 }
 
-/** A call: one answer. */
+/** A call, which has a single response. */
 export interface CallExchange extends Exchange {
   readonly channel: typeof CHANNEL.call;
 }
 
-/** A stream: items, then an end. */
+/** A stream: any number of items, then an end frame. */
 export interface StreamExchange extends Exchange {
   readonly channel: typeof CHANNEL.stream;
-  /** Throws `KRON_IPC_PROTOCOL` when there are more items than credit. */
+  /** Throws `KRON_IPC_PROTOCOL` if the items exceed the granted credit. */
   items(items: readonly unknown[]): void;
   ended(): void;
 }
 
-/** A link: an answer, then messages. */
+/** A link: a response, then messages in both directions. */
 export interface LinkExchange extends Exchange {
   readonly channel: typeof CHANNEL.link;
   /** Set when the request is sent. */
   link: SessionLink | undefined;
 }
 
-/** Any open request. */
 type AnyExchange = CallExchange | StreamExchange | LinkExchange;
 
-/** Replaces a cancelled request: receives its remaining frames and ignores them. */
+/** Creates a stand-in for a cancelled request, which swallows its remaining frames. */
 function abandonedExchange(channel: Channel, seq: number): AnyExchange {
   const ignore = (): void => undefined;
   return {
@@ -468,7 +465,7 @@ function abandonedExchange(channel: Channel, seq: number): AnyExchange {
   } as AnyExchange;
 }
 
-/** The error for a call that `signal` cancelled. */
+/** Returns the error for a call that was cancelled by `signal`. */
 export function cancelledBy(signal: AbortSignal): KronError {
   const { reason } = signal as { reason: unknown };
   if (reason instanceof KronError) return reason;

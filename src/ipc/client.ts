@@ -1,6 +1,4 @@
-/**
- * A client of the runtime that holds a data directory: used by the command line and by apps under a supervisor.
- */
+/** The socket client for the runtime that holds a data directory. Used by the CLI and by supervised apps. */
 
 import { randomBytes } from "node:crypto";
 import { realpathSync } from "node:fs";
@@ -30,21 +28,21 @@ import {
 } from "./protocol.ts";
 import type { EndListener } from "./session.ts";
 
-/** How a call may end early. */
+/** A call's timeout and abort signal. */
 export interface CallOptions {
-  /** Default 30 s; 0 for no deadline. */
+  /** Defaults to 30 seconds. 0 means no deadline. */
   readonly deadlineMs?: number;
   readonly signal?: AbortSignal;
 }
 
-/** How a stream is read. */
+/** Options for reading a stream. */
 export interface StreamOptions {
-  /** Maximum number of unread items; default 256. */
+  /** The maximum number of unread items. Default: 256. */
   readonly window?: number;
   readonly signal?: AbortSignal;
 }
 
-/** A link, and the reply of the server to its opening. */
+/** An open link, and the server's reply to the request that opened it. */
 export interface OpenedLink {
   readonly link: Link;
   readonly reply: unknown;
@@ -52,14 +50,14 @@ export interface OpenedLink {
 
 type Ending = "channel" | "answered" | "failed";
 
-/** What the server has sent about itself. */
+/** What the server reported about itself in the handshake. */
 export type IpcServerInfo = Pick<ServerHello, "uuid" | "mode" | "pid">;
 
 const callMs = 30_000;
 const windowDefault = 256;
 const never = Number.POSITIVE_INFINITY;
 
-/** One connection to the server of a directory. */
+/** A connection to a data directory's server. */
 export class IpcClient {
   readonly server: IpcServerInfo;
   readonly #session: ClientSession;
@@ -75,21 +73,21 @@ export class IpcClient {
   }
 
   /**
-   * Connects to the server of `directory`. Rejects with `KRON_UNREACHABLE` when nothing listens or answers,
-   * `KRON_UNAUTHORIZED` when it does not know the token, `KRON_IPC_VERSION`, `KRON_IPC_FOREIGN`, `KRON_TOKEN_INVALID`,
-   * `KRON_DIR_UNUSABLE`, `KRON_IPC_ENDPOINT`, or with the error that the server sent.
+   * Connects to the server for `directory`. Rejects with `KRON_UNREACHABLE` if nothing is listening or responding, `KRON_UNAUTHORIZED` if
+   * the server doesn't know the token, `KRON_IPC_VERSION`, `KRON_IPC_FOREIGN`, `KRON_TOKEN_INVALID`, `KRON_DIR_UNUSABLE`,
+   * `KRON_IPC_ENDPOINT`, or an error that the server sent.
    */
   static async connect(directory: string, options: IpcClientOptions): Promise<IpcClient> {
     return new IpcClient(await dial(directory, options), options.clock);
   }
 
   /**
-   * Opens a session over a connection on which both sides are known already. Rejects with `KRON_UNREACHABLE`,
-   * `KRON_IPC_VERSION`, or the error that the server sent.
+   * Opens a session over an already authenticated socket. Rejects with `KRON_UNREACHABLE`, `KRON_IPC_VERSION`, or an error that the server
+   * sent.
    */
   static async over(socket: Socket, options: IpcClientOptions): Promise<IpcClient> {
     const { clock, deadlineMs = connectMs } = options;
-    const late = () => new KronError("KRON_UNREACHABLE", `The server did not answer within ${deadlineMs} ms`);
+    const late = () => new KronError("KRON_UNREACHABLE", `The server didn't respond within ${deadlineMs} ms`);
     const opening = openSession(socket, undefined, 0, options);
     const dialled = await openedWithin(opening, clock, deadlineMs, late).catch((error: unknown) => {
       throw refusal("that address", error);
@@ -97,15 +95,14 @@ export class IpcClient {
     return new IpcClient(dialled, clock);
   }
 
-  /** Bytes that the socket has not taken yet. */
+  /** Bytes not yet written to the socket. */
   get queuedBytes(): number {
     return this.#session.queuedBytes;
   }
 
   /**
-   * Calls a method and returns its answer. Rejects with the method's own `KronError`; with `KRON_DEADLINE` or
-   * `KRON_CANCELLED`; with `KRON_DISCONNECTED` when the connection ends first; with `KRON_PAYLOAD_INVALID` when the
-   * parameters cannot be encoded.
+   * Calls a method and returns its response. Rejects with the method's own `KronError`, `KRON_DEADLINE`, `KRON_CANCELLED`,
+   * `KRON_DISCONNECTED` if the connection closes first, or `KRON_PAYLOAD_INVALID` if the parameters can't be encoded.
    */
   call(method: string, params: unknown = null, options: CallOptions = {}): Promise<unknown> {
     return new Promise((resolve, reject) => {
@@ -118,10 +115,7 @@ export class IpcClient {
     });
   }
 
-  /**
-   * Opens a stream of items. When the stream fails, the iterator rejects once with its error. Leaving a `for await`
-   * loop cancels the request.
-   */
+  /** Opens a stream. If it fails, the iterator rejects once with the error. Breaking out of a `for await` loop cancels the request. */
   stream(method: string, params: unknown = null, options: StreamOptions = {}): AsyncIterableIterator<unknown> {
     const { window = windowDefault, signal } = options;
     const { requests } = this.#session;
@@ -140,7 +134,7 @@ export class IpcClient {
     return stream;
   }
 
-  /** Opens a link. Resolves with the server's reply; messages may arrive at once. Rejects as `call` does. */
+  /** Opens a link, and resolves with the server's reply. Messages may start arriving immediately. Rejects like `call`. */
   link(method: string, params: unknown = null, options: CallOptions = {}): Promise<OpenedLink> {
     return new Promise((resolve, reject) => {
       const exchange: LinkExchange = {
@@ -159,12 +153,12 @@ export class IpcClient {
     });
   }
 
-  /** Calls `listener` once, when the connection has ended; with `undefined` when it was closed normally. */
+  /** Calls `listener` once the connection has closed, with `undefined` if it closed normally. */
   onClose(listener: EndListener): void {
     this.#session.onClose(listener);
   }
 
-  /** Closes the connection. Open requests fail with `KRON_DISCONNECTED`. Resolves when the socket is closed. */
+  /** Closes the connection, failing pending requests with `KRON_DISCONNECTED`. Resolves once the socket is closed. */
   close(): Promise<void> {
     this.#session.close();
     return this.#dialled.gone;
@@ -184,7 +178,7 @@ export class IpcClient {
   }
 }
 
-/** Makes `signal` cancel `exchange`, until that has an answer or has failed. */
+/** Wires `signal` to cancel `exchange` until it settles. */
 function cancellable<T extends CallExchange | LinkExchange>(exchange: T, signal: AbortSignal, giveUp: () => void): T {
   const { answered, failed } = exchange;
   const cancel = (): void => {
@@ -205,14 +199,14 @@ function cancellable<T extends CallExchange | LinkExchange>(exchange: T, signal:
 }
 
 const connectMs = 5_000;
-/** Wait before a busy endpoint is tried again. */
+/** The delay before retrying a busy endpoint. */
 const busyMs = 20;
 
-/** Connects to the server of `directory`; rejects as `IpcClient.connect` does. */
+/** Connects to the server for `directory`. Rejects like `IpcClient.connect`. */
 async function dial(directory: string, options: IpcClientOptions): Promise<Dialled> {
   const endpoint = isPrivateDirectory(directory) ? findEndpoint(realpathSync(directory)) : undefined;
   const token = endpoint === undefined ? undefined : readToken(directory);
-  if (endpoint === undefined || token === undefined) throw unreachable(directory, "no process serves it");
+  if (endpoint === undefined || token === undefined) throw unreachable(directory, "no process is serving it");
   const deadlineMs = options.deadlineMs ?? connectMs;
   const { clock } = options;
   const dueMs = clock.monotonicMs() + deadlineMs;
@@ -220,7 +214,7 @@ async function dial(directory: string, options: IpcClientOptions): Promise<Diall
     try {
       return await tryOnce(directory, endpoint, token, dueMs, options);
     } catch (error) {
-      // The queue of a Unix socket can be full for a moment, when many clients connect at once.
+      // A Unix socket's backlog can fill up briefly when many clients connect at once.
       if (!isBusy(error) || clock.monotonicMs() + busyMs >= dueMs) throw refusal(directory, error);
       await pause(clock, busyMs);
     }
@@ -241,20 +235,18 @@ async function tryOnce(
   );
   const opening = openSession(socket, token, port, options);
   const leftMs = Math.max(0, dueMs - clock.monotonicMs());
-  return openedWithin(opening, clock, leftMs, () =>
-    unreachable(directory, `it did not answer within ${deadlineMs} ms`),
-  );
+  return openedWithin(opening, clock, leftMs, () => unreachable(directory, `no response within ${deadlineMs} ms`));
 }
 
-/** A connection that ended before it was open has carried no request, so the server counts as unreachable. */
+/** A connection that closes during the handshake hasn't carried any requests, so we report the server as unreachable. */
 function refusal(directory: string, error: unknown): unknown {
-  // This process was frozen or busy, and can try again.
+  // This process was suspended or busy, so it's worth retrying.
   if (isKronError(error, "KRON_IPC_PROTOCOL") && error.details?.fault === "slow") {
-    return unreachable(directory, "this process was too slow", error);
+    return unreachable(directory, "this process was too slow to complete the handshake", error);
   }
   if (!isKronError(error, "KRON_DISCONNECTED")) return error;
   const code = codeOf(error.cause);
-  const why = typeof code === "string" ? `the connection failed (${code})` : "it hung up";
+  const why = typeof code === "string" ? `the connection failed (${code})` : "the server closed the connection";
   return unreachable(directory, why, error);
 }
 
@@ -263,13 +255,12 @@ function isBusy(error: unknown): boolean {
 }
 
 function unreachable(directory: string, why: string, cause?: unknown): KronError {
-  return new KronError("KRON_UNREACHABLE", `No runtime answers for ${directory}: ${why}`, {
+  return new KronError("KRON_UNREACHABLE", `Cannot reach Kron for ${directory}: ${why}`, {
     cause,
-    hint: "Start the application, or `kron runtime start`; or name another directory",
+    hint: "Start your app or run `kron runtime start`, or specify a different data directory",
   });
 }
 
-/** What `ClientStream` needs from its client. */
 interface StreamSource {
   grant(seq: number, count: number): void;
   giveUp(exchange: StreamExchange): void;
@@ -289,7 +280,7 @@ interface Reader {
 
 const done: IteratorResult<unknown> = { done: true, value: undefined };
 
-/** Items of a stream, in order; at most `window` of them wait here. */
+/** Yields a stream's items in order, buffering at most `window` of them. */
 export class ClientStream implements AsyncIterableIterator<unknown>, StreamExchange {
   readonly channel = CHANNEL.stream;
   readonly method: string;
@@ -304,7 +295,7 @@ export class ClientStream implements AsyncIterableIterator<unknown>, StreamExcha
   #from = 0;
   #readers: Reader[] = [];
   #credit: number;
-  /** Items read since credit was last given. */
+  /** Items consumed since credit was last granted. */
   #taken = 0;
   #end: "open" | "ended" | { readonly error: KronError } = "open";
 
@@ -326,7 +317,7 @@ export class ClientStream implements AsyncIterableIterator<unknown>, StreamExcha
     if (this.#end === "open") return new Promise((resolve, reject) => this.#readers.push({ resolve, reject }));
     if (this.#end === "ended") return Promise.resolve(done);
     const { error } = this.#end;
-    // An iterator has ended after it failed.
+    // An iterator is done after it has thrown.
     this.#end = "ended";
     return Promise.reject(error);
   }
@@ -342,7 +333,7 @@ export class ClientStream implements AsyncIterableIterator<unknown>, StreamExcha
     return Promise.resolve(done);
   }
 
-  /** The reader has cancelled the stream, for this reason. */
+  /** Cancels the stream on the consumer's behalf, failing it with `error`. */
   cancel(error: KronError): void {
     if (this.#end !== "open") return;
     this.#source.giveUp(this);
@@ -351,7 +342,7 @@ export class ClientStream implements AsyncIterableIterator<unknown>, StreamExcha
 
   items(items: readonly unknown[]): void {
     this.#credit -= items.length;
-    if (this.#credit < 0) throw protocolError("Expected no more items than there was credit for", { fault: "credit" });
+    if (this.#credit < 0) throw protocolError("The server sent more items than it had credit for", { fault: "credit" });
     for (const item of items) {
       const reader = this.#readers.shift();
       if (reader === undefined) this.#items.push(item);
@@ -379,7 +370,7 @@ export class ClientStream implements AsyncIterableIterator<unknown>, StreamExcha
   }
 
   answered(): boolean {
-    throw protocolError("Expected items of a stream, got an answer");
+    throw protocolError("Expected stream items, got a response");
   }
 
   #take(): unknown {
@@ -393,7 +384,7 @@ export class ClientStream implements AsyncIterableIterator<unknown>, StreamExcha
     return item;
   }
 
-  /** Credit is given in steps of half a window, so that one frame covers many items. */
+  /** Grants credit half a window at a time, so that one frame covers many items. */
   #count(): void {
     this.#taken += 1;
     if (this.#taken * 2 < this.window || this.#end !== "open") return;
@@ -403,18 +394,15 @@ export class ClientStream implements AsyncIterableIterator<unknown>, StreamExcha
   }
 }
 
-/** What `IpcClient` needs. */
+/** Options for connecting an `IpcClient`. */
 export interface IpcClientOptions {
   readonly clock: Clock;
-  /** How long connecting may take; default 5 s. */
+  /** The connect timeout. Default: 5 seconds. */
   readonly deadlineMs?: number;
   readonly limits?: Partial<IpcLimits>;
-  /**
-   * Receives errors that belong to no request, such as from a listener; default: they are thrown in a turn of their
-   * own.
-   */
+  /** Receives errors that don't belong to a request, such as those thrown by listeners. By default, they're rethrown in a microtask. */
   readonly report?: (error: unknown, what: string) => void;
-  /** Whether the connection keeps the process running; default true. */
+  /** Whether the connection keeps the process alive. Default: true. */
   readonly keepAlive?: boolean;
 }
 
@@ -422,20 +410,20 @@ export interface IpcClientOptions {
 export interface Dialled {
   readonly server: ServerHello;
   readonly session: ClientSession;
-  /** Resolves when its socket is closed. */
+  /** Resolves once the socket is closed. */
   readonly gone: Promise<void>;
 }
 
-/** A session that is being opened. */
+/** A session whose handshake is in progress. */
 export interface Opening {
-  /** Rejects with the error that ended the session before it was open. */
+  /** Rejects if the session ends before the handshake completes. */
   readonly opened: Promise<Dialled>;
   destroy(): void;
 }
 
 /**
- * Opens a session over a socket, which may still be connecting. `token` is undefined where the connection itself
- * identifies both sides. `port` is the port that the client dialled, 0 where it does not matter.
+ * Opens a session over a socket, which may still be connecting. `token` is undefined if the transport already authenticates both sides.
+ * `port` is the port that the client dialed, or 0 if it doesn't apply.
  */
 function openSession(socket: Socket, token: Uint8Array | undefined, port: number, options: IpcClientOptions): Opening {
   const { clock } = options;
@@ -460,7 +448,7 @@ function openSession(socket: Socket, token: Uint8Array | undefined, port: number
   return { opened, destroy: () => socket.destroy() };
 }
 
-/** Waits for the session to be open. After `ms` it ends the session and rejects with the error from `late`. */
+/** Waits for the handshake. After `ms`, destroys the session and rejects with the error from `late`. */
 async function openedWithin(
   { opened, destroy }: Opening,
   clock: Clock,

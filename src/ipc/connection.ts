@@ -1,6 +1,6 @@
 /**
- * Connects a session to a socket. Output is written at the end of each turn, one write at a time; output that is added
- * during a write goes out with the next one. It also runs the session's timer and handles the end of both.
+ * Binds a session to a socket. Output is flushed at the end of each event loop iteration, with one write in flight at a time, and anything
+ * added during a write goes out with the next one. Also drives the session's timer and tears both down.
  */
 
 import type { Socket } from "node:net";
@@ -8,16 +8,16 @@ import type { CancelWait, Clock } from "../ports.ts";
 import { atEndOfTurn, waitMsMax } from "../system/system.ts";
 import type { Session } from "./session.ts";
 
-/** What a connection needs besides its socket and session. */
+/** Options for `Connection`. */
 export interface ConnectionOptions {
   readonly clock: Clock;
-  /** Time to send the remaining output after the session has ended. */
+  /** How long to wait for the peer to close after the session has ended. */
   readonly closeMs: number;
-  /** Called once, when the socket is closed and the session has ended. */
+  /** Called once, when the socket has closed and the session has ended. */
   readonly onGone: () => void;
 }
 
-/** One connection. */
+/** Pumps bytes between a socket and a session. */
 export class Connection {
   readonly #socket: Socket;
   readonly #session: Session;
@@ -46,7 +46,7 @@ export class Connection {
     this.#wake();
   }
 
-  /** Closes the socket at once. Unsent output is lost. */
+  /** Closes the socket immediately, discarding unsent output. */
   destroy(): void {
     this.#socket.destroy();
   }
@@ -58,7 +58,7 @@ export class Connection {
     this.#steer();
   }
 
-  /** Pauses or resumes reading, and arms the timer, as the session now needs. */
+  /** Pauses or resumes reading and re-arms the timer, to match the session's current state. */
   #steer(): void {
     const session = this.#session;
     const isPaused = !session.isEnded && !session.wantsInput;
@@ -100,11 +100,11 @@ export class Connection {
     this.#wake();
   }
 
-  /** All output was sent: closes this half of the socket, and waits a short time for the other side to close too. */
+  /** Called once all output is sent. Half-closes the socket and briefly waits for the peer to close its side. */
   #finish(): void {
     if (this.#isClosing) return;
     this.#isClosing = true;
-    // With unread input, the system would discard sent output on close. So input is read and ignored.
+    // Closing with unread input would make the OS discard our sent output, so drain and ignore the input.
     this.#socket.resume();
     this.#socket.end();
     this.#cancelTimer?.();
@@ -116,8 +116,7 @@ export class Connection {
     this.#cancelTimer?.();
     this.#timerAtMs = atMs;
     const delayMs = Math.min(waitMsMax, Math.max(0, atMs - this.#options.clock.monotonicMs()));
-    // Input that arrived while this process was busy is read first, so that its delay does not count against the other
-    // side.
+    // Read any input that arrived while this process was busy first, so that the delay isn't blamed on the peer.
     this.#cancelTimer = this.#options.clock.wakeAfter(delayMs, () => atEndOfTurn(() => this.#tick()), false);
   }
 

@@ -1,9 +1,9 @@
 /**
- * Finds where a server listens: on `kron.sock` in the data directory, or on a loopback port that `kron.port` names. The
- * port is used where the path is too long for a Unix socket, on Windows, and on file systems without sockets.
+ * Locates a server's endpoint: `kron.sock` in the data directory, or a loopback port recorded in `kron.port`. We fall back to the port if
+ * the path is too long for a Unix socket, on Windows, and on file systems that don't support sockets.
  *
- * The system cuts a path that is too long without an error, so its bytes are counted first. Abstract sockets are not
- * used, as they have no permissions.
+ * The OS silently truncates socket paths that are too long, so we check the length first. We don't use abstract sockets, because they have
+ * no permissions.
  */
 
 import { closeSync, constants, fstatSync, fsyncSync, lstatSync, openSync, readSync, rmSync, writeSync } from "node:fs";
@@ -14,14 +14,14 @@ import { exposure, keepsModes, userOfProcess } from "../journal/fs/ownership.ts"
 import type { Random } from "../ports.ts";
 import { KronError } from "../primitives/errors.ts";
 
-/** The name of the unix socket. */
+/** The Unix socket's file name. */
 export const socketName = "kron.sock";
-/** The name of the file that holds the port. */
+/** The name of the file that records the port. */
 export const portName = "kron.port";
-/** The address of the loopback interface that servers listen on. */
+/** The loopback address that servers listen on. */
 export const loopback = "127.0.0.1";
 
-// The system's limit of 107, minus the suffix that `server.ts` adds while it creates the socket.
+// The OS limit of 107 bytes, minus the suffix that `server.ts` adds while creating the socket.
 const socketPathBytesMax = 103;
 const portFileBytesMax = 1_024;
 
@@ -30,49 +30,49 @@ export type IpcEndpoint =
   | { readonly kind: "unix"; readonly path: string }
   | { readonly kind: "tcp"; readonly host: string; readonly port: number };
 
-/** The path of the Unix socket of `directory`; undefined if the path is too long, or on Windows. */
+/** Returns the directory's Unix socket path, or undefined on Windows or if the path is too long. */
 export function socketPath(directory: string): string | undefined {
   const path = join(directory, socketName);
   return process.platform === "win32" || Buffer.byteLength(path) > socketPathBytesMax ? undefined : path;
 }
 
-/** The name under which the socket at `path` is created. */
+/** Returns the temporary path that the socket is created under before being renamed to `path`. */
 export function firstSocketPath(path: string): string {
   return `${path}.new`;
 }
 
-/** Whether `path` is a socket. Throws `KRON_IPC_ENDPOINT` when it is something else. Links are not followed. */
+/** Whether there is a socket at `path`. Throws `KRON_IPC_ENDPOINT` if something else is there. Doesn't follow symbolic links. */
 export function isSocketAt(path: string): boolean {
   const found = lstatSync(path, { throwIfNoEntry: false });
   if (found === undefined) return false;
   if (found.isSocket()) return true;
   const what = found.isSymbolicLink() ? "a symbolic link" : found.isDirectory() ? "a directory" : "a file";
-  throw new KronError("KRON_IPC_ENDPOINT", `Expected a socket or nothing at ${path}, found ${what}`, {
-    hint: "Find out what put it there, and move it away",
+  throw new KronError("KRON_IPC_ENDPOINT", `${path} should be a socket, but it's ${what}`, {
+    hint: "Find out what created it, then move it out of the way",
   });
 }
 
-/** The endpoint of the server of `directory`, or undefined when no file names one. */
+/** Returns the endpoint of the directory's server, or undefined if there is no socket or port file. */
 export function findEndpoint(directory: string): IpcEndpoint | undefined {
   const path = socketPath(directory);
   if (path !== undefined && isSocketAt(path)) return { kind: "unix", path };
   return readPort(join(directory, portName));
 }
 
-/** The content of `kron.port`. */
+/** Encodes the contents of `kron.port`. */
 export function portFileContent(port: number, pid: number): Uint8Array {
   return Buffer.from(`${JSON.stringify({ port, pid })}\n`);
 }
 
 function readPort(path: string): IpcEndpoint | undefined {
   const refuse = (why: string): KronError =>
-    new KronError("KRON_IPC_ENDPOINT", `Expected a private file with a port at ${path}: ${why}`, {
-      hint: "Find out what put it there, and move it away",
+    new KronError("KRON_IPC_ENDPOINT", `Cannot use the port file ${path}: ${why}`, {
+      hint: "Find out what created it, then move it out of the way",
     });
   const bytes = readPrivateFile(path, portFileBytesMax, refuse);
   if (bytes === undefined) return undefined;
   const endpoint = endpointIn(bytes.toString());
-  if (endpoint === undefined) throw refuse("it holds no port");
+  if (endpoint === undefined) throw refuse("it doesn't contain a valid port");
   return endpoint;
 }
 
@@ -82,36 +82,33 @@ function endpointIn(text: string): IpcEndpoint | undefined {
     if (typeof port !== "number" || !Number.isInteger(port) || port <= 0 || port >= 0x1_0000) return undefined;
     return { kind: "tcp", host: loopback, port };
   } catch {
-    // Invalid JSON has no port.
+    // The caller reports this as an invalid port file.
     return undefined;
   }
 }
 
-/** A machine that has lost its power or network is noticed after this and ten more seconds. */
+/** A peer that loses power or its network is detected about ten seconds after this idle time. */
 const keepAliveMs = 10_000;
 
-/** Prepares a connection to another machine for a session: small frames leave at once, and a lost peer is noticed. */
+/** Configures a remote connection: disables Nagle's algorithm and enables TCP keep-alive. */
 export function prepareRemote(socket: Socket): void {
   socket.setNoDelay(true);
   socket.setKeepAlive(true, keepAliveMs);
 }
 
-// Reads and writes files that only their owner may read.
+// Helpers for files that only their owner can read.
 //
-// Node cannot tell which user is at the other end of a socket. So access is limited by the directory (0700, owned by
-// this user, no symbolic link) and the token in it. Both are checked each time they are used.
+// Node can't identify the user at the other end of a socket, so access control rests on the directory (mode 0700, owned by this user, not a
+// symbolic link) and the token inside it. Both are checked on every use.
 
-/**
- * Whether `directory` exists. Throws `KRON_DIR_UNUSABLE` unless it is a directory of the user `uid` that others cannot
- * enter.
- */
+/** Whether `directory` exists. Throws `KRON_DIR_UNUSABLE` if it exists but isn't a directory that's owned by `uid` and closed to others. */
 export function isPrivateDirectory(directory: string, uid = userOfProcess()): boolean {
   const found = lstatSync(directory, { throwIfNoEntry: false });
   if (found === undefined) return false;
   const refuse = (why: string, hint: string): KronError =>
-    new KronError("KRON_DIR_UNUSABLE", `Expected a private directory at ${directory}: ${why}`, { hint });
+    new KronError("KRON_DIR_UNUSABLE", `Cannot use ${directory} as a private directory: ${why}`, { hint });
   if (!found.isDirectory()) {
-    throw refuse("it is not a directory (symbolic links are not followed)", "Give the real path");
+    throw refuse("it isn't a directory (symbolic links aren't followed)", "Use the real path");
   }
   const why = exposure(found, uid);
   if (why === undefined || !keepsModes(directory)) return true;
@@ -123,8 +120,8 @@ export function isPrivateDirectory(directory: string, uid = userOfProcess()): bo
 }
 
 /**
- * The content of a small private file, or undefined when there is none. `refuse` creates the error for a file that is
- * too large, not a plain file, owned by another user, or open to others.
+ * Reads a small private file, or returns undefined if it doesn't exist. `refuse` creates the error for a file that's too large, not a
+ * regular file, owned by another user, or accessible to others.
  */
 export function readPrivateFile(
   path: string,
@@ -134,19 +131,18 @@ export function readPrivateFile(
 ): Buffer | undefined {
   let file: number;
   try {
-    // Windows has no O_NOFOLLOW: it is undefined there, which `|` treats as 0. O_NONBLOCK: opening a pipe must not
-    // block.
+    // O_NOFOLLOW is undefined on Windows, which `|` treats as 0. O_NONBLOCK keeps a FIFO from blocking the open.
     file = openSync(path, constants.O_RDONLY | constants.O_NOFOLLOW | constants.O_NONBLOCK);
   } catch (cause) {
     const { code } = cause as NodeJS.ErrnoException;
     if (code === "ENOENT") return undefined;
-    throw refuse(code === "ELOOP" ? "it is a symbolic link" : `it cannot be opened (${code})`);
+    throw refuse(code === "ELOOP" ? "it's a symbolic link" : `it can't be opened (${code})`);
   }
   try {
     const found = fstatSync(file);
-    const why = found.isFile() ? exposure(found, uid) : "it is no plain file";
+    const why = found.isFile() ? exposure(found, uid) : "it isn't a regular file";
     if (why !== undefined && !(found.isFile() && !keepsModes(dirname(path)))) throw refuse(why);
-    if (found.size > bytesMax) throw refuse(`it has ${found.size} bytes`);
+    if (found.size > bytesMax) throw refuse(`it's too large (${found.size} bytes)`);
     const bytes = Buffer.alloc(bytesMax);
     return bytes.subarray(0, readSync(file, bytes, 0, bytesMax, 0));
   } finally {
@@ -154,10 +150,10 @@ export function readPrivateFile(
   }
 }
 
-/** Writes a small file (0600) atomically. Only one process may do so at a time. */
+/** Atomically writes a small file with mode 0600. Not safe for concurrent writers. */
 export function writePrivateFile(path: string, content: Uint8Array): void {
   const next = `${path}.next`;
-  // Left by a killed process. The holder of the directory may remove it.
+  // A killed process may have left this behind. We hold the directory lock, so it's safe to remove.
   rmSync(next, { force: true });
   const file = openSync(next, "wx", 0o600);
   try {
@@ -169,25 +165,24 @@ export function writePrivateFile(path: string, content: Uint8Array): void {
   nodeDisk.rename(next, path);
 }
 
-/** The file with the token: random bytes, which only users who can read the directory know. The token itself is never sent. */
+/** The token file holds random bytes that only users with access to the directory can read. The token itself is never sent. */
 const tokenName = "kron.token";
-/** Bytes of a token. */
 const tokenBytes = 32;
 
-/** The token of `directory`, or undefined when it has none. Throws `KRON_TOKEN_INVALID`. */
+/** Reads the directory's token, or returns undefined if it has none. Throws `KRON_TOKEN_INVALID`. */
 export function readToken(directory: string, uid = userOfProcess()): Uint8Array | undefined {
   const path = join(directory, tokenName);
   const refuse = (why: string): KronError =>
-    new KronError("KRON_TOKEN_INVALID", `Expected a private token at ${path}: ${why}`, {
-      hint: "Stop the runtime, remove the file and start it again: it makes a new one",
+    new KronError("KRON_TOKEN_INVALID", `Cannot use the token file ${path}: ${why}`, {
+      hint: "Stop Kron, delete the file, and start Kron again to generate a new one",
     });
   const bytes = readPrivateFile(path, tokenBytes + 1, refuse, uid);
   if (bytes === undefined) return undefined;
-  if (bytes.length !== tokenBytes) throw refuse(`it does not have ${tokenBytes} bytes`);
+  if (bytes.length !== tokenBytes) throw refuse(`it isn't ${tokenBytes} bytes long`);
   return new Uint8Array(bytes);
 }
 
-/** The token of `directory`. It is created when there is none. Only for the process that holds the directory's lock. */
+/** Returns the directory's token, creating it if necessary. The caller must hold the directory lock. */
 export function ensureToken(directory: string, random: Random): Uint8Array {
   const found = readToken(directory);
   if (found !== undefined) return found;
@@ -196,7 +191,7 @@ export function ensureToken(directory: string, random: Random): Uint8Array {
   return token;
 }
 
-/** Writes a token for `directory` that other processes already know. */
+/** Writes an existing token, which other processes already know, to `directory`. */
 export function writeToken(directory: string, token: Uint8Array): void {
   writePrivateFile(join(directory, tokenName), token);
 }

@@ -1,4 +1,4 @@
-/** Reads frames from a socket, and encodes frames for one. */
+/** Frame decoding and encoding for sockets. */
 
 import { packValue, unpackValue } from "../journal/format/codec.ts";
 import {
@@ -14,11 +14,10 @@ import {
 import { KronError } from "../primitives/errors.ts";
 import { batchBytesMax, CHANNEL, kindName, protocolError } from "./protocol.ts";
 
-// The content of a frame is used only after its checksum was verified. Memory is allocated
-// only for bytes that have arrived, and each kind of frame has its own size limit. A frame that lies in one chunk is
-// decoded without a copy.
+// A frame's contents are only used after its checksum has been verified. Memory is only allocated for bytes that have actually arrived, and
+// each frame kind has its own size limit. A frame contained in a single chunk is decoded without copying.
 
-/** A frame with valid checksums and a valid body. Its meaning was not checked yet. Valid until the next one. */
+/** A frame with valid checksums and a well-formed body, not yet checked against the protocol. Only valid until the next frame is read. */
 export interface IncomingFrame {
   kind: number;
   seq: number;
@@ -26,21 +25,21 @@ export interface IncomingFrame {
   channel: number;
   bodyBytes: number;
   body: readonly unknown[];
-  /** The encoded body, for proofs over it; shares memory with the input. */
+  /** Returns the encoded body, for computing proofs. Shares memory with the input. */
   packedBody(): Uint8Array;
 }
 
-/** The size limit for the body of this kind of frame now; undefined when the kind is not allowed. */
+/** Returns the current body size limit for a frame kind, or undefined if that kind isn't allowed. */
 export type BodyCap = (kind: number) => number | undefined;
 
 const nothing = new Uint8Array(0);
 
-/** Collects chunks and returns frames. */
+/** Reassembles frames from socket chunks. */
 export class FrameReader {
   readonly #capOf: BodyCap;
   readonly #header = emptyHeader();
   #isHeaderRead = false;
-  // The unread bytes are bytes[start, end): the last chunk, or an own buffer if a frame began in an earlier chunk.
+  // The unread bytes are `bytes[start, end)`. That's the last chunk, or our own buffer if a frame started in an earlier chunk.
   #bytes: Uint8Array = nothing;
   #start = 0;
   #end = 0;
@@ -60,14 +59,12 @@ export class FrameReader {
     this.#capOf = capOf;
   }
 
-  /**
-   * Bytes that have arrived and were not read. After `next()` returned undefined, they are the beginning of a frame.
-   */
+  /** Bytes received but not yet read. Once `next()` has returned undefined, they're the start of an incomplete frame. */
   get unreadBytes(): number {
     return this.#end - this.#start;
   }
 
-  /** Adds a chunk. It must not change afterwards. */
+  /** Adds a chunk, which must not be modified afterward. */
   push(chunk: Uint8Array): void {
     if (this.#start === this.#end) {
       this.#bytes = chunk;
@@ -92,7 +89,7 @@ export class FrameReader {
     this.#end += chunk.length;
   }
 
-  /** The next complete frame, or undefined while there is none. Throws `KRON_IPC_PROTOCOL`. */
+  /** Returns the next complete frame, or undefined if there is none yet. Throws `KRON_IPC_PROTOCOL`. */
   next(): IncomingFrame | undefined {
     const unread = this.#end - this.#start;
     if (!this.#isHeaderRead) {
@@ -125,22 +122,22 @@ export class FrameReader {
     this.#isOwn = false;
   }
 
-  /** Refuses other protocols by their first bytes, before a whole header has arrived. */
+  /** Rejects other protocols by their first bytes, without waiting for a full header. */
   #refuseStranger(unread: number): void {
     const isOurs =
       (unread < 1 || this.#bytes[this.#start] === 0x4b) && (unread < 2 || this.#bytes[this.#start + 1] === 0x4e);
-    if (!isOurs) throw protocolError("Expected a frame of Kron", { fault: "magic" });
+    if (!isOurs) throw protocolError("The peer isn't speaking Kron's protocol", { fault: "magic" });
   }
 
   #readHeader(): void {
     const header = this.#header;
     const fault = readHeader(this.#bytes, this.#start, header, 0);
-    if (fault !== undefined) throw protocolError(`Expected a good frame header, but: ${fault}`, { fault });
+    if (fault !== undefined) throw protocolError(`Invalid frame header: ${fault}`, { fault });
     if (header.flags !== 0 || header.durable !== 0 || header.prev !== 0) {
       throw protocolError("Expected flags, durable and prev to be 0 on a socket", { fault: "reserved" });
     }
     const cap = this.#capOf(header.kind);
-    if (cap === undefined) throw protocolError(`Did not expect ${kindName(header.kind)} here`, { fault: "kind" });
+    if (cap === undefined) throw protocolError(`Unexpected frame: ${kindName(header.kind)}`, { fault: "kind" });
     if (header.bodyBytes > cap) {
       const message = `Expected at most ${cap} bytes in ${kindName(header.kind)}, got ${header.bodyBytes}`;
       throw protocolError(message, { fault: "length" });
@@ -153,10 +150,10 @@ export class FrameReader {
     const bytes = this.#bytes;
     const bodyEnd = bodyAt + header.bodyBytes;
     if (bodyChecksum(bytes, bodyAt, header.bodyBytes) !== header.bodyCrc) {
-      throw protocolError("Expected a good body, but its checksum is wrong", { fault: "body-checksum" });
+      throw protocolError("Frame body checksum mismatch", { fault: "body-checksum" });
     }
     for (let at = bodyEnd; at < end; at += 1) {
-      if (bytes[at] !== 0) throw protocolError("Expected zeros behind the body", { fault: "padding" });
+      if (bytes[at] !== 0) throw protocolError("Frame padding isn't zero", { fault: "padding" });
     }
     const body = unpack(header.kind, bytes, bodyAt, bodyEnd);
     if (!Array.isArray(body)) throw protocolError("Expected the body to be a tuple", { fault: "body" });
@@ -171,7 +168,7 @@ export class FrameReader {
   }
 }
 
-/** Four times the maximum of a payload. Decoded, they take about 64 MiB. */
+/** Four times the limit for a payload. This many arrays and maps take about 64 MiB once decoded. */
 const containersMax = 2 ** 20;
 
 /** Results preserve `undefined`, so a remote caller gets the same object as a local one. In all other frames it becomes null. */
@@ -188,40 +185,40 @@ function unpack(kind: number, bytes: Uint8Array, start: number, end: number): un
   }
 }
 
-// Encodes frames for a socket. All frames of a turn go into one buffer, which is sent as a whole while the next one
-// fills. Consecutive messages of a link, and items of a stream, share a frame.
+// All frames from one event loop iteration go into one buffer, which is written as a whole while the next one fills. Consecutive link
+// messages or stream items share a frame.
 
 const bufferBytes = 64 * 1024;
 const spareBuffersMax = 8;
-/** Unused buffers of the usual size. They are shared, so that idle connections hold none. */
+/** A pool of standard-size buffers, shared so that idle connections don't hold any. */
 const spareBuffers: Uint8Array[] = [];
 
-/** An array header of three bytes with a 16-bit count, so that the count can be written last. */
+/** A three-byte array header with a 16-bit count, so the count can be filled in last. */
 const batchHeadBytes = 3;
 const batchCountMax = 0xffff;
 
-/** Builds frames into a buffer. */
+/** Encodes frames into a buffer. */
 export class FrameWriter {
   readonly #header = emptyHeader();
   #bytes: Uint8Array = nothing;
   #end = 0;
   #taken: Uint8Array = nothing;
   #takenBytes = 0;
-  /** Offset of the frame that can take more messages, or -1. */
+  /** The offset of the open batch frame, or -1. */
   #batchAt = -1;
   #batchKind = 0;
   #batchSeq = 0;
   #batchChannel = 0;
   #batchCount = 0;
-  /** The epoch of all further frames. */
+  /** The epoch to stamp on subsequent frames. */
   epoch = 0;
 
-  /** Unsent bytes: in the buffer, or taken and not released. */
+  /** Unsent bytes, including those taken but not yet released. */
   get queuedBytes(): number {
     return this.#end + this.#takenBytes;
   }
 
-  /** Adds a frame. Throws `KRON_PAYLOAD_INVALID` when `body` cannot be encoded or is larger than `bytesMax`. */
+  /** Adds a frame. Throws `KRON_PAYLOAD_INVALID` if `body` can't be encoded or exceeds `bytesMax`. */
   frame(kind: number, seq: number, channel: number, body: readonly unknown[], bytesMax: number): void {
     const { bytes, start, end } = packValue(body, allowsUndefined(kind));
     const length = end - start;
@@ -232,7 +229,7 @@ export class FrameWriter {
     this.#finish(this.#end, kind, seq, channel, length);
   }
 
-  /** Adds a frame of the handshake, with an encoded body. */
+  /** Adds a handshake frame whose body is already encoded. */
   packedFrame(kind: number, body: Uint8Array): void {
     this.#closeBatch();
     this.#reserve(frameBytes(body.length));
@@ -240,10 +237,9 @@ export class FrameWriter {
     this.#finish(this.#end, kind, 0, CHANNEL.call, body.length);
   }
 
-  /** Adds one element to the open frame of this kind and request, or to a new one. Throws as `frame` does. */
+  /** Appends an element to the open batch for this kind and request, or starts a new one. Throws like `frame`. */
   append(kind: number, seq: number, channel: number, element: unknown, bytesMax: number): void {
-    // Encoded within an array, as the reader will find it, so that the nesting limit is the same. The array's header is
-    // one byte.
+    // Encode it inside an array, as the reader will see it, so that the same nesting limit applies. The array header is one byte.
     const { bytes, start, end } = packValue([element], allowsUndefined(kind));
     const length = end - start - 1;
     if (length + batchHeadBytes > bytesMax) throw tooLarge(length, bytesMax - batchHeadBytes);
@@ -254,7 +250,7 @@ export class FrameWriter {
     this.#batchCount += 1;
   }
 
-  /** Returns the finished bytes, which must be sent before the next call; undefined when there are none. */
+  /** Returns the encoded bytes, or undefined if there are none. They must be sent before the next call. */
   take(): Uint8Array | undefined {
     if (this.#end === 0) return undefined;
     this.#closeBatch();
@@ -266,14 +262,14 @@ export class FrameWriter {
     return bytes;
   }
 
-  /** The taken bytes were sent: reuses their memory. */
+  /** Call once the taken bytes have been sent, to recycle their buffer. */
   release(): void {
     if (this.#taken.length === bufferBytes && spareBuffers.length < spareBuffersMax) spareBuffers.push(this.#taken);
     this.#taken = nothing;
     this.#takenBytes = 0;
   }
 
-  /** Drops the bytes that were not taken. */
+  /** Discards the bytes that haven't been taken. */
   discard(): void {
     this.#batchAt = -1;
     this.#bytes = nothing;
@@ -314,7 +310,7 @@ export class FrameWriter {
     this.#finish(at, this.#batchKind, this.#batchSeq, this.#batchChannel, length);
   }
 
-  /** Adds padding and header to the frame at `at`, whose body of `length` bytes is in its place. */
+  /** Writes the header and padding for the frame at `at`, whose `length`-byte body is already in place. */
   #finish(at: number, kind: number, seq: number, channel: number, length: number): void {
     const header = this.#header;
     const bytes = this.#bytes;
@@ -343,7 +339,7 @@ export class FrameWriter {
   }
 }
 
-/** Copies short bodies in a loop: creating a view for the native copy takes longer. */
+/** Copies short bodies with a loop, which is faster than creating a view for the native copy. */
 function copy(from: Uint8Array, start: number, end: number, to: Uint8Array, at: number): void {
   if (end - start > 64) to.set(from.subarray(start, end), at);
   else for (let index = start; index < end; index += 1) to[at + index - start] = from[index] as number;

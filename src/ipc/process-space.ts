@@ -1,20 +1,20 @@
-/** Says whether two processes could know each other by their ids, or reach each other over loopback. */
+/** Determines whether two processes share a PID namespace or a loopback interface. */
 
 import { readlinkSync } from "node:fs";
 import { hostname } from "node:os";
 import { readBootId } from "../journal/fs/lock.ts";
 
-/** Identifies the processes among which ids are unique: those of one boot, and of one container. */
+/** Returns an identifier for the scope in which PIDs are unique: one boot of one container. */
 export function processSpace(): string {
   return `${readBootId()} ${namespaceOf("pid")}`;
 }
 
-/** Process ids and networks can differ between containers. Only Linux has them. */
+/** Identifies this process's PID or network namespace, which can differ between containers. Only Linux has namespaces. */
 export function namespaceOf(kind: "net" | "pid"): string {
   try {
     return readlinkSync(`/proc/self/ns/${kind}`).replaceAll(/\D/g, "");
   } catch {
-    // On other systems the host name identifies the machine.
+    // On other systems, the hostname identifies the machine.
     return hostname();
   }
 }

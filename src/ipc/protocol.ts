@@ -1,20 +1,20 @@
 /**
- * The protocol: the frames, the fields of their bodies, and the checks for bodies from the other side.
- * Its document, with a hex example, is docs/internals/ipc-protocol.md.
+ * The wire protocol: frame bodies, their fields, and validation of what the peer sends. It's specified, with a hex example, in
+ * docs/internals/ipc-protocol.md.
  *
  *     client                                   server
- *     HELLO  who I am, nonce        ──▶
- *                                   ◀──        CHALLENGE  who I am, nonce
- *                                   ◀──        PROOF      I know the token
- *     PROOF  so do I                ──▶
+ *     HELLO  identity, nonce        ──▶
+ *                                   ◀──        CHALLENGE  identity, nonce
+ *                                   ◀──        PROOF      of the token
+ *     PROOF  of the token           ──▶
  *                                   ◀──        WELCOME    limits
  *     REQUEST  method, params       ──▶
  *                                   ◀──        RESPONSE or ERROR            a call
- *                                   ◀──        ITEMS … END or ERROR         a stream; CREDIT and CANCEL go up
+ *                                   ◀──        ITEMS … END or ERROR         a stream; the client sends CREDIT and CANCEL
  *                                   ◀──        RESPONSE, then MESSAGES both ways until CLOSE    a link
  *
- * Header fields: seq is the number of the request, 0 for the connection itself; term is the session's epoch,
- * 0 before the challenge; stream is the channel; flags, durable and prev are 0.
+ * Header fields: `seq` is the request number, or 0 for the connection itself. `term` is the session's epoch, or 0 before the challenge.
+ * `stream` is the channel. `flags`, `durable` and `prev` are always 0.
  */
 
 import { wellFormed } from "../core/model/logged-error.ts";
@@ -24,31 +24,29 @@ import { AssertionError } from "../primitives/assert.ts";
 import { cutText } from "../primitives/describe.ts";
 import { isKronError, isKronErrorCode, KronError, messageOf } from "../primitives/errors.ts";
 
-/** The versions this code speaks. */
+/** The range of supported protocol versions. */
 export const protocolMin = 1;
 export const protocolMax = 1;
-/** Bytes of a nonce, and of a proof. */
+/** The length of a nonce, and of a proof. */
 export const nonceBytes = 32;
 
-/** The channel of a request, in the header's stream field. */
+/** A request's channel, carried in the header's `stream` field. */
 export const CHANNEL = { call: 0, stream: 1, link: 2 } as const;
 
-/** One of the channels. */
+/** A `CHANNEL` value. */
 export type Channel = (typeof CHANNEL)[keyof typeof CHANNEL];
 
-/** What a client sends about itself. */
+/** The client's handshake message. */
 export interface ClientHello {
   readonly protocolMin: number;
   readonly protocolMax: number;
   readonly pid: number | undefined;
-  /**
-   * The port that it dialled, 0 for a Unix socket. It prevents a handshake from being forwarded to another endpoint.
-   */
+  /** The port that the client dialed, or 0 for a Unix socket. Prevents a handshake from being relayed to another endpoint. */
   readonly port: number;
   readonly nonce: Uint8Array;
 }
 
-/** What a server sends about itself. */
+/** The server's handshake message. */
 export interface ServerHello {
   readonly protocol: number;
   readonly uuid: string;
@@ -57,7 +55,7 @@ export interface ServerHello {
   readonly nonce: Uint8Array;
 }
 
-/** The limits of the server that the client must know. */
+/** The server limits that the client must respect. */
 export interface Welcome {
   readonly inFlightMax: number;
   readonly requestBytesMax: number;
@@ -67,79 +65,79 @@ export interface Welcome {
 /** A parsed request. */
 export interface Request {
   readonly method: string;
-  /** Time limit in milliseconds, from its arrival; 0 for none. */
+  /** The timeout in milliseconds, measured from arrival. 0 means none. */
   readonly deadlineMs: number;
   readonly params: unknown;
-  /** The number of items that a stream may send first. */
+  /** A stream's initial credit. */
   readonly window: number;
 }
 
 const textBytesMax = 200;
-/** The longest deadline in milliseconds: the limit of a 32-bit timer. */
+/** The longest deadline, which is the limit of a 32-bit timer. */
 export const deadlineMsMax = 2 ** 31 - 1;
 
-/** An error for a broken protocol rule, which closes the connection. */
+/** Creates the error for a protocol violation, which closes the connection. */
 export function protocolError(message: string, details?: Readonly<Record<string, unknown>>): KronError {
   return new KronError("KRON_IPC_PROTOCOL", message, details === undefined ? {} : { details });
 }
 
-/** The body of HELLO. */
+/** Builds a HELLO body. */
 export function helloBody(hello: ClientHello): readonly unknown[] {
   const { pid, port, nonce } = hello;
   return [hello.protocolMin, hello.protocolMax, pid ?? null, port, nonce];
 }
 
-/** Reads the body of HELLO. Additional fields belong to later versions and are ignored. Throws `KRON_IPC_PROTOCOL`. */
+/** Parses a HELLO body, ignoring extra fields from later versions. Throws `KRON_IPC_PROTOCOL`. */
 export function readHello(body: readonly unknown[]): ClientHello {
   const [min, max, pid, port, nonce] = body;
   return {
     protocolMin: whole(min, 0, 0xffff, "the lowest version"),
     protocolMax: whole(max, 0, 0xffff, "the highest version"),
-    pid: pid === null ? undefined : whole(pid, 0, 2 ** 53 - 1, "a process id"),
+    pid: pid === null ? undefined : whole(pid, 0, 2 ** 53 - 1, "a PID"),
     port: whole(port, 0, 0xffff, "a port"),
     nonce: bytesOf(nonce, nonceBytes, "a nonce"),
   };
 }
 
-/** The body of CHALLENGE. */
+/** Builds a CHALLENGE body. */
 export function challengeBody(hello: ServerHello): readonly unknown[] {
   const { protocol, uuid, mode, pid, nonce } = hello;
   return [protocol, uuid, mode, pid, nonce];
 }
 
-/** Reads the body of CHALLENGE, as `readHello` does. */
+/** Parses a CHALLENGE body, like `readHello`. */
 export function readChallenge(body: readonly unknown[]): ServerHello {
   const [protocol, uuid, mode, pid, nonce] = body;
   return {
     protocol: whole(protocol, 0, 0xffff, "a version"),
-    uuid: text(uuid, "a uuid"),
+    uuid: text(uuid, "a UUID"),
     mode: text(mode, "a mode"),
-    pid: whole(pid, 0, 2 ** 53 - 1, "a process id"),
+    pid: whole(pid, 0, 2 ** 53 - 1, "a PID"),
     nonce: bytesOf(nonce, nonceBytes, "a nonce"),
   };
 }
 
-/** Reads the body of PROOF. Throws `KRON_IPC_PROTOCOL`. */
+/** Parses a PROOF body. Throws `KRON_IPC_PROTOCOL`. */
 export function readProof(body: readonly unknown[]): Uint8Array {
   fields(body, 1, "a proof");
   return bytesOf(body[0], nonceBytes, "a proof");
 }
 
-/** The body of WELCOME. */
+/** Builds a WELCOME body. */
 export function welcomeBody(welcome: Welcome): readonly unknown[] {
   return [welcome.inFlightMax, welcome.requestBytesMax, welcome.windowMax];
 }
 
-/** Reads the body of WELCOME, as `readHello` does. */
+/** Parses a WELCOME body, like `readHello`. */
 export function readWelcome(body: readonly unknown[]): Welcome {
   return {
-    inFlightMax: whole(body[0], 1, 0xffff_ffff, "a number of requests"),
-    requestBytesMax: whole(body[1], 1, 0xffff_ffff, "a size of requests"),
+    inFlightMax: whole(body[0], 1, 0xffff_ffff, "an in-flight limit"),
+    requestBytesMax: whole(body[1], 1, 0xffff_ffff, "a request size limit"),
     windowMax: whole(body[2], 1, 0xffff_ffff, "a window"),
   };
 }
 
-/** Reads the body of REQUEST; `channel` says whether it has a window. Throws `KRON_IPC_PROTOCOL`. */
+/** Parses a REQUEST body, which has a window only on the stream channel. Throws `KRON_IPC_PROTOCOL`. */
 export function readRequest(body: readonly unknown[], channel: Channel, windowMax: number): Request {
   fields(body, channel === CHANNEL.stream ? 4 : 3, "a request");
   return {
@@ -150,13 +148,13 @@ export function readRequest(body: readonly unknown[], channel: Channel, windowMa
   };
 }
 
-/** Reads the body of CREDIT. Throws `KRON_IPC_PROTOCOL`. */
+/** Parses a CREDIT body. Throws `KRON_IPC_PROTOCOL`. */
 export function readCredit(body: readonly unknown[], windowMax: number): number {
   fields(body, 1, "a credit");
   return whole(body[0], 1, windowMax, "a credit");
 }
 
-/** Reads the one field of RESPONSE. Throws `KRON_IPC_PROTOCOL`. */
+/** Parses a RESPONSE body, which has a single field. Throws `KRON_IPC_PROTOCOL`. */
 export function readResponse(body: readonly unknown[]): unknown {
   fields(body, 1, "a response");
   return body[0];
@@ -168,7 +166,7 @@ export function readMessages(body: readonly unknown[]): readonly (readonly unkno
   return body as readonly (readonly unknown[])[];
 }
 
-/** The name of a kind of frame, for messages. */
+/** Returns a frame kind's name, for error messages. */
 export function kindName(kind: number): string {
   const found = Object.entries(FRAME_KIND).find(([, value]) => value === kind);
   return found === undefined ? `a frame of kind ${kind}` : found[0].toUpperCase();
@@ -176,7 +174,8 @@ export function kindName(kind: number): string {
 
 /** Checks that a body has exactly `count` fields. Throws `KRON_IPC_PROTOCOL`. */
 export function fields(body: readonly unknown[], count: number, what: string): void {
-  if (body.length !== count) throw protocolError(`Expected ${what} of ${count} fields, got ${body.length}`);
+  if (body.length !== count)
+    throw protocolError(`Expected ${what} with ${count} ${count === 1 ? "field" : "fields"}, got ${body.length}`);
 }
 
 function whole(value: unknown, min: number, max: number, what: string): number {
@@ -197,35 +196,35 @@ function bytesOf(value: unknown, count: number, what: string): Uint8Array {
 const kibi = 1024;
 const mebi = 1024 * kibi;
 
-/** Limits of a server and its connections. Times in milliseconds, sizes in bytes. */
+/** Limits for a server and its connections. Times are in milliseconds, and sizes in bytes. */
 export interface IpcLimits {
-  /** Time for HELLO to arrive after a client has connected, and for the proof after the challenge. */
+  /** The timeout for each handshake step: HELLO after connecting, and PROOF after the challenge. */
   readonly helloMs: number;
-  /** Time for a frame to arrive completely after its first byte. */
+  /** The timeout for a frame to arrive in full after its first byte. */
   readonly frameMs: number;
-  /** Time to send the remaining output when a connection closes. */
+  /** How long a closing connection gets to flush its output. */
   readonly closeMs: number;
-  /** Maximum body size before both sides are authenticated. */
+  /** The maximum body size before the handshake completes. */
   readonly handshakeBytesMax: number;
-  /** Maximum body size of a request, or of messages from a client. */
+  /** The maximum body size for a client's requests and messages. */
   readonly requestBytesMax: number;
-  /** Maximum number of open requests of a connection, including streams and links. Further ones are refused. */
+  /** The maximum number of open requests per connection, including streams and links. Further requests are rejected. */
   readonly inFlightMax: number;
-  /** Maximum credit of a stream. */
+  /** The maximum credit for a stream. */
   readonly windowMax: number;
-  /** With more unsent bytes than this, a server reads no more requests and takes no more items of streams. */
+  /** Above this many unsent bytes, the server stops reading requests and accepting stream items. */
   readonly queuedBytesSoft: number;
-  /** With more unsent bytes than this, the connection is closed with `KRON_IPC_OVERLOADED`. */
+  /** Above this many unsent bytes, the connection is closed with `KRON_IPC_OVERLOADED`. */
   readonly queuedBytesMax: number;
-  /** Maximum size of the messages that a link keeps until it has a listener, in bytes of bodies. */
+  /** How many bytes of messages a link buffers before it has a listener. */
   readonly keptBytesMax: number;
-  /** Maximum number of connections of a server. */
+  /** The maximum number of connections per server. */
   readonly connectionsMax: number;
-  /** Maximum number of connections that are not authenticated. */
+  /** The maximum number of unauthenticated connections. */
   readonly unauthenticatedMax: number;
 }
 
-/** The default limits. */
+/** The limits that apply unless overridden. */
 export const defaultLimits: IpcLimits = {
   helloMs: 2_000,
   frameMs: 10_000,
@@ -241,40 +240,40 @@ export const defaultLimits: IpcLimits = {
   unauthenticatedMax: 64,
 };
 
-/** Maximum body size of a reply or of items. */
+/** The maximum body size for a response or a batch of items. */
 export const replyBytesMax = 16 * mebi;
-/** A frame takes no more messages or items after its body has this size. */
+/** A batch frame is closed once its body reaches this size. */
 export const batchBytesMax = 256 * kibi;
-/** Maximum number of waiting requests of a client. Further ones are refused. */
+/** The maximum number of requests that a client queues. Further requests are rejected. */
 export const waitingCallsMax = 100_000;
 
-// Encodes errors for the socket: `[code, message, hint, details]`, with null for a missing hint or details.
+// Errors are encoded as `[code, message, hint, details]`, with null for a missing hint or details.
 
 const textCharsMax = 4_096;
 const detailsBytesMax = 16_384;
 
-/** The tuple of `error`. Details that cannot be encoded, or are too large, are left out. */
+/** Encodes an error as a tuple, dropping its details if they're too large or can't be encoded. */
 export function errorBody(error: KronError): readonly unknown[] {
   const { code, message, hint, details } = error;
   return [code, cut(message), hint === undefined ? null : cut(hint), carried(details)];
 }
 
-/** Reads an error tuple. Throws `KRON_IPC_PROTOCOL`. */
+/** Parses an error tuple. Throws `KRON_IPC_PROTOCOL`. */
 export function readError(body: readonly unknown[]): KronError {
   fields(body, 4, "an error");
   const [code, message, hint, details] = body;
   if (typeof code !== "string" || typeof message !== "string") throw protocolError("Expected a code and a message");
-  if (hint !== null && typeof hint !== "string") throw protocolError("Expected a hint to be text");
+  if (hint !== null && typeof hint !== "string") throw protocolError("Expected the hint to be a string");
   const more = { ...(hint === null ? {} : { hint }), ...(isDetails(details) ? { details } : {}) };
   if (isKronErrorCode(code)) return new KronError(code, message, more);
-  // A later version may use codes that this one does not know.
+  // A later version may send codes that this one doesn't know.
   return new KronError("KRON_INTERNAL", message, { ...more, details: { ...more.details, code: cut(code) } });
 }
 
-/** Converts any thrown value to a `KronError` for the other side. Values that are none were not expected. */
+/** Converts a thrown value to a `KronError` for the peer. Anything that isn't one already becomes `KRON_INTERNAL`. */
 export function toKronError(thrown: unknown): KronError {
   if (isKronError(thrown)) return thrown;
-  // A failed assertion must end the process, not only this request.
+  // A failed assertion must crash the process, not just fail this request.
   if (thrown instanceof AssertionError) queueMicrotask(() => rethrow(thrown));
   return new KronError("KRON_INTERNAL", messageOf(thrown), { cause: thrown });
 }
@@ -293,7 +292,7 @@ function carried(details: KronError["details"]): unknown {
     const { start, end } = packValue([details]);
     return end - start <= detailsBytesMax ? details : null;
   } catch {
-    // The error is complete without its details.
+    // The error is still useful without its details.
     return null;
   }
 }

@@ -1,6 +1,6 @@
 /**
- * Connections between machines: TLS 1.3 with a key that both sides derive from the token, so that no certificates are needed. The key
- * identifies both sides. The server speaks first, with one line, the greeting. Then the session begins.
+ * Connections between machines, using TLS 1.3 with a pre-shared key derived from the token. The key authenticates both sides, so no
+ * certificates are needed. The server sends a one-line greeting, and then the session starts.
  */
 
 import { createHmac } from "node:crypto";
@@ -17,15 +17,15 @@ import { prepareRemote } from "./endpoint.ts";
 const suite = { ciphers: "TLS_AES_128_GCM_SHA256", minVersion: "TLSv1.3" } as const;
 const backlog = 511;
 
-/** A connection after its greeting. */
+/** A connection whose greeting has been received. */
 export interface Greeted {
   readonly socket: Socket;
   readonly greeting: string;
 }
 
 /**
- * Connects to a server on another machine. Rejects with `KRON_UNREACHABLE`, whose message says why; its cause is
- * the error of the socket.
+ * Connects to a server on another machine. Rejects with `KRON_UNREACHABLE`, with the reason as its message and the socket error as its
+ * cause.
  */
 export async function dialSecure(
   { host, port }: NetworkAddress,
@@ -37,8 +37,8 @@ export async function dialSecure(
     ...suite,
     host,
     port,
-    // Called only if the server shows a certificate instead of the key.
-    checkServerIdentity: () => new Error("The server does not have the key"),
+    // Only called if the server presents a certificate instead of using the pre-shared key.
+    checkServerIdentity: () => new Error("The server doesn't have the shared key"),
     ...(isIP(host) === 0 && { servername: host }),
     pskCallback: () => ({ psk: keyOf(token), identity: "kron" }),
   });
@@ -60,11 +60,12 @@ export async function dialSecure(
   const isInTime = await within(clock, ended, deadlineMs);
   if (received.includes("\n")) return { socket, greeting: received.toString() };
   socket.destroy();
-  const failed = cause === undefined ? "it hung up" : `the connection failed (${codeOf(cause) ?? cause.message})`;
-  throw new KronError("KRON_UNREACHABLE", isInTime ? failed : `it did not answer within ${deadlineMs} ms`, { cause });
+  const failed =
+    cause === undefined ? "it closed the connection" : `the connection failed (${codeOf(cause) ?? cause.message})`;
+  throw new KronError("KRON_UNREACHABLE", isInTime ? failed : `it didn't respond within ${deadlineMs} ms`, { cause });
 }
 
-/** Listens for other machines; port 0 for any free port. Rejects with `KRON_LISTEN_FAILED`. */
+/** Listens for connections from other machines. Port 0 picks a free port. Rejects with `KRON_LISTEN_FAILED`. */
 export function listenSecure(
   address: NetworkAddress,
   token: Uint8Array,
@@ -83,7 +84,7 @@ export function listenSecure(
       reject(
         new KronError("KRON_LISTEN_FAILED", `Cannot listen on ${addressText(address)}: ${cause.message}`, {
           cause,
-          hint: "Give the option store.listen an address of this machine, with a port that no other process uses",
+          hint: "Set store.listen to one of this machine's addresses, with a port that isn't in use",
         }),
       );
     });
@@ -91,7 +92,7 @@ export function listenSecure(
   });
 }
 
-/** The key of the connections between those who know `token`. */
+/** Derives the TLS pre-shared key from the token. */
 function keyOf(token: Uint8Array): Buffer {
   return createHmac("sha256", token).update("kron tls").digest();
 }

@@ -1,4 +1,4 @@
-/** The requests of one client: starts them, and makes sure that each ends exactly once, whatever its method does. */
+/** Dispatches one client's requests, and guarantees that each one completes exactly once, whatever its method does. */
 
 import { FRAME_KIND } from "../journal/format/frame.ts";
 import { BusyMap } from "../primitives/churn-map.ts";
@@ -24,7 +24,7 @@ import {
 } from "./protocol.ts";
 import { type LinkCarrier, type Report, SessionLink, unexpected } from "./session.ts";
 
-/** What `ServerRequests` needs from its session. */
+/** What the session provides to `ServerRequests`. */
 export interface RequestsOptions {
   readonly limits: IpcLimits;
   readonly methods: ReadonlyMap<string, IpcMethod>;
@@ -32,12 +32,12 @@ export interface RequestsOptions {
   readonly writer: FrameWriter;
   readonly now: () => number;
   readonly wake: () => void;
-  /** Whether streams should pause, as too much output is waiting. */
+  /** Whether streams should pause because too much output is queued. */
   readonly isCongested: () => boolean;
   readonly report: Report;
 }
 
-/** A request whose last frame was not sent, or whose method has not settled. */
+/** A request whose last frame hasn't been sent, or whose method hasn't settled. */
 type Open = { isPending: boolean } & (
   | { readonly channel: typeof CHANNEL.call; readonly call: ServerCall }
   | { readonly channel: typeof CHANNEL.stream; readonly call: ServerStream }
@@ -47,18 +47,18 @@ type Open = { isPending: boolean } & (
 const channels = { unary: CHANNEL.call, stream: CHANNEL.stream, link: CHANNEL.link } as const;
 const never = Number.POSITIVE_INFINITY;
 
-/** All requests of one connection. */
+/** Tracks all requests on one connection. */
 export class ServerRequests implements LinkCarrier, StreamCarrier {
   readonly #options: RequestsOptions;
   readonly report: Report;
   readonly #open = new BusyMap<number, Open>();
-  /** The streams among them, which are few. All are checked when there is space for output again. */
+  /** The open requests that are streams. There are few, so we check all of them whenever output space frees up. */
   readonly #streams = new Set<number>();
   #isOver = false;
   #lastSeq = 0;
-  /** Number of requests that have ended for the client while their methods still run. */
+  /** Requests that are finished from the client's point of view, but whose methods are still running. */
   #lingering = 0;
-  /** At or before the earliest deadline. It may belong to a request that has ended. */
+  /** No later than the earliest deadline. It may belong to a request that has since finished. */
   #deadlineMs = never;
 
   constructor(options: RequestsOptions) {
@@ -82,7 +82,7 @@ export class ServerRequests implements LinkCarrier, StreamCarrier {
     return this.#options.isCongested();
   }
 
-  /** Handles a frame of an authenticated client. Throws `KRON_IPC_PROTOCOL`. */
+  /** Handles a frame from an authenticated client. Throws `KRON_IPC_PROTOCOL`. */
   handle(frame: IncomingFrame): void {
     if (frame.kind === FRAME_KIND.request) {
       this.#request(frame);
@@ -91,7 +91,7 @@ export class ServerRequests implements LinkCarrier, StreamCarrier {
     const { kind, seq } = frame;
     if (seq === 0 || seq > this.#lastSeq) throw unexpected(frame);
     const open = this.#open.get(seq);
-    // An ended request may still get frames that the client sent before it knew.
+    // A finished request can still receive frames that the client sent before it found out.
     if (open !== undefined && open.channel !== frame.channel) throw unexpected(frame);
     switch (kind) {
       case FRAME_KIND.cancel:
@@ -119,18 +119,18 @@ export class ServerRequests implements LinkCarrier, StreamCarrier {
     }
   }
 
-  /** Ends requests whose deadline has passed. */
+  /** Cancels the requests whose deadline has passed. */
   expire(now: number): void {
     let earliest = never;
     for (const [seq, open] of this.#open) {
       const at = open.channel === CHANNEL.link && !open.isOpening ? never : open.call.deadlineAtMs;
-      if (at <= now) this.#cancel(seq, open, new KronError("KRON_DEADLINE", "The deadline of the request has passed"));
+      if (at <= now) this.#cancel(seq, open, new KronError("KRON_DEADLINE", "The request's deadline has passed"));
       else if (at < earliest) earliest = at;
     }
     this.#deadlineMs = earliest;
   }
 
-  /** Lets streams send more items, as there is space again. */
+  /** Call when output space frees up, to let streams send more items. */
   offer(): void {
     for (const seq of this.#streams) {
       const open = this.#open.get(seq);
@@ -139,7 +139,7 @@ export class ServerRequests implements LinkCarrier, StreamCarrier {
     }
   }
 
-  /** The connection has ended: aborts all requests, without sending anything. */
+  /** Call when the connection has closed. Aborts all requests without sending anything. */
   abandon(reason: KronError, error: KronError | undefined): void {
     this.#isOver = true;
     for (const [seq, open] of [...this.#open]) {
@@ -171,7 +171,7 @@ export class ServerRequests implements LinkCarrier, StreamCarrier {
     const open = this.#open.get(seq);
     if (open?.channel !== CHANNEL.link) return;
     this.#remove(seq);
-    // The client still waits for the reply to its opening, which is this error.
+    // The client is still waiting for the reply to its opening request, so send the error as that reply.
     if (open.isOpening) this.#sendError(seq, CHANNEL.link, error ?? closedBeforeOpen());
     else this.#send(FRAME_KIND.close, seq, CHANNEL.link, error === undefined ? [] : errorBody(error));
   }
@@ -192,7 +192,7 @@ export class ServerRequests implements LinkCarrier, StreamCarrier {
       return;
     }
     if (this.inFlight >= limits.inFlightMax) {
-      const message = `Expected at most ${limits.inFlightMax} requests in flight`;
+      const message = `Too many requests in flight (limit: ${limits.inFlightMax})`;
       this.#sendError(seq, channel, new KronError("KRON_IPC_OVERLOADED", message));
       return;
     }
@@ -211,7 +211,7 @@ export class ServerRequests implements LinkCarrier, StreamCarrier {
       this.#sendError(seq, CHANNEL.call, this.#judge(thrown, request.method));
       return;
     }
-    // A synchronous answer cannot be cancelled, so the request need not be remembered.
+    // A synchronous response can't be cancelled, so there's no need to track the request.
     if (!isThenable(result)) {
       this.#respond(seq, CHANNEL.call, result);
       return;
@@ -279,7 +279,7 @@ export class ServerRequests implements LinkCarrier, StreamCarrier {
     this.#options.wake();
   }
 
-  /** Removes a request whose last frame was sent or is not needed. False when it was removed before. */
+  /** Removes a request whose last frame was sent or isn't needed. Returns false if it was already removed. */
   #remove(seq: number): boolean {
     const open = this.#open.get(seq);
     if (open === undefined) return false;
@@ -289,7 +289,7 @@ export class ServerRequests implements LinkCarrier, StreamCarrier {
     return true;
   }
 
-  /** Waits for a method. It counts as active until it settles, even if the client no longer waits. */
+  /** Awaits a method. It counts as in flight until it settles, even if the client has stopped waiting. */
   #follow(
     promise: PromiseLike<unknown>,
     seq: number,
@@ -323,25 +323,25 @@ export class ServerRequests implements LinkCarrier, StreamCarrier {
   #closedByClient(seq: number, open: Open | undefined, body: readonly unknown[]): void {
     const error = body.length === 0 ? undefined : readError(body);
     if (open?.channel !== CHANNEL.link) return;
-    // The client needs an answer to know that no more frames follow.
+    // The client needs an acknowledgment to know that no more frames will follow.
     this.closeLink(seq, undefined);
     open.link.closed(error);
     open.call.abort(error ?? closedBeforeOpen());
   }
 
-  /** Calls code of a stream's method. An error ends that stream. */
+  /** Runs a stream method's code, failing the stream if it throws. */
   #guard(open: Open & { channel: typeof CHANNEL.stream }, call: () => void): void {
     try {
       call();
     } catch (thrown) {
       if (isKronError(thrown, "KRON_IPC_PROTOCOL")) throw thrown;
-      open.call.fail(this.#judge(thrown, "of a stream"));
+      open.call.fail(this.#judge(thrown, "(stream callback)"));
     }
   }
 
-  /** The error for the client. Unexpected errors are also reported here. */
+  /** Converts a thrown value to the error for the client, and reports it if it was unexpected. */
   #judge(thrown: unknown, method: string): KronError {
-    if (!isKronError(thrown)) this.report(thrown, `The method ${method} failed`);
+    if (!isKronError(thrown)) this.report(thrown, `Method ${method} failed`);
     return toKronError(thrown);
   }
 
@@ -350,7 +350,7 @@ export class ServerRequests implements LinkCarrier, StreamCarrier {
     try {
       this.#options.writer.frame(FRAME_KIND.response, seq, channel, [value], replyBytesMax);
     } catch (thrown) {
-      this.report(thrown, "The answer of a method could not be sent");
+      this.report(thrown, "Failed to send a method's response");
       if (channel === CHANNEL.link) this.#refuseLink(seq, toKronError(thrown));
       else this.#sendError(seq, channel, toKronError(thrown));
       return;
@@ -370,7 +370,7 @@ export class ServerRequests implements LinkCarrier, StreamCarrier {
   }
 
   #send(kind: number, seq: number, channel: Channel, body: readonly unknown[]): void {
-    // A method may close the connection before it answers or fails.
+    // A method may close the connection before it returns or throws.
     if (this.#isOver) return;
     this.#options.writer.frame(kind, seq, channel, body, replyBytesMax);
     this.#options.wake();
@@ -378,9 +378,9 @@ export class ServerRequests implements LinkCarrier, StreamCarrier {
 }
 
 function unknownMethod(name: string, found: IpcMethod | undefined): KronError {
-  const what = found === undefined ? "has none of this name" : `has it as ${found.kind}`;
-  return new KronError("KRON_IPC_METHOD_UNKNOWN", `Expected a method ${quote(name)}, but this server ${what}`, {
-    hint: "Use the same version of Kron on both sides",
+  const what = found === undefined ? "doesn't exist on this server" : `is a ${found.kind} method on this server`;
+  return new KronError("KRON_IPC_METHOD_UNKNOWN", `Method ${quote(name)} ${what}`, {
+    hint: "Make sure both processes use the same Kron version",
   });
 }
 
@@ -392,7 +392,7 @@ function closedBeforeOpen(): KronError {
   return new KronError("KRON_CANCELLED", "The link was closed");
 }
 
-/** One call. The abort signal is created on first use, as few methods need it. */
+/** A call's context. The abort signal is created lazily, since few methods use it. */
 class ServerCall implements IpcCall {
   readonly peer: IpcPeer;
   readonly deadlineAtMs: number;
@@ -412,19 +412,18 @@ class ServerCall implements IpcCall {
     return this.#controller.signal;
   }
 
-  /** Aborts the signal. */
   abort(reason: KronError): void {
     this.#reason ??= reason;
     this.#controller?.abort(this.#reason);
   }
 }
 
-/** What `ServerStream` needs from its session. */
+/** What the session provides to `ServerStream`. */
 interface StreamCarrier {
-  /** Whether streams should pause, as too much output is waiting. */
+  /** Whether streams should pause because too much output is queued. */
   readonly isCongested: boolean;
   sendItem(seq: number, item: unknown): void;
-  /** Ends the stream for the client, and removes it. */
+  /** Sends the stream's final frame and removes it. */
   finishStream(seq: number, error: KronError | undefined): void;
 }
 
@@ -435,7 +434,7 @@ class ServerStream extends ServerCall implements IpcStream {
   readonly #windowMax: number;
   #granted: number;
   #isOver = false;
-  /** Whether a caller knows that there is no credit, so it must be notified when there is. */
+  /** Whether a caller has seen that there's no credit, and so needs to be notified when there is. */
   #isStarved = false;
   readonly #listeners: (() => void)[] = [];
   #waiters: (() => void)[] = [];
@@ -485,7 +484,7 @@ class ServerStream extends ServerCall implements IpcStream {
     this.#finish(error);
   }
 
-  /** Adds `count` items of credit. Throws `KRON_IPC_PROTOCOL` above the largest window. */
+  /** Adds credit for `count` items. Throws `KRON_IPC_PROTOCOL` if that exceeds the maximum window. */
   grant(count: number): void {
     this.#granted += count;
     if (this.#granted > this.#windowMax) throw protocolError(`Expected a window of at most ${this.#windowMax}`);
@@ -500,7 +499,7 @@ class ServerStream extends ServerCall implements IpcStream {
     for (const listener of this.#listeners) listener();
   }
 
-  /** The stream has ended, and the client knows or has disconnected. */
+  /** Call when the stream has ended, and the client has either been told or disconnected. */
   closed(reason: KronError): void {
     if (this.#isOver) return;
     this.#isOver = true;

@@ -1,4 +1,4 @@
-/** The server's side of a connection: authenticates the client, then executes its requests. */
+/** The server side of a connection: authenticates the client, then executes its requests. */
 
 import { packCopy } from "../journal/format/codec.ts";
 import { FRAME_KIND } from "../journal/format/frame.ts";
@@ -24,16 +24,16 @@ import {
 import { ServerRequests } from "./server-requests.ts";
 import { Session, type SessionOptions, unexpected } from "./session.ts";
 
-/** What `ServerSession` needs. */
+/** Options for `ServerSession`. */
 export interface ServerSessionOptions extends SessionOptions {
-  /** The shared token; undefined where the listener has already identified the client. */
+  /** The shared token, or undefined if the listener has already authenticated the client. */
   readonly token: Uint8Array | undefined;
   readonly identity: Omit<ServerHello, "protocol" | "nonce">;
   readonly methods: ReadonlyMap<string, IpcMethod>;
   readonly random: Random;
-  /** The port of the endpoint, 0 for a unix socket. */
+  /** The endpoint's port, or 0 for a Unix socket. */
   readonly port: number;
-  /** 1 to 2^32 - 1, unique among the connections of this server. */
+  /** From 1 to 2^32 - 1, and unique among this server's connections. */
   readonly epoch: number;
   /** Called once, when the client is authenticated. */
   readonly onAuthenticated: () => void;
@@ -44,7 +44,7 @@ type State =
   | { readonly kind: "proof"; readonly hello: ClientHello; readonly expected: Uint8Array }
   | { readonly kind: "open"; readonly requests: ServerRequests };
 
-/** A session that answers. */
+/** The session that serves requests. */
 export class ServerSession extends Session {
   readonly #options: ServerSessionOptions;
   #state: State = { kind: "hello" };
@@ -56,7 +56,7 @@ export class ServerSession extends Session {
     this.#handshakeDueMs = this.now() + this.limits.helloMs;
   }
 
-  /** Number of active requests, including cancelled ones whose methods still run. */
+  /** The number of active requests, including cancelled ones whose methods are still running. */
   get inFlight(): number {
     return this.#state.kind === "open" ? this.#state.requests.inFlight : 0;
   }
@@ -90,7 +90,7 @@ export class ServerSession extends Session {
   protected override handle(frame: IncomingFrame): void {
     const state = this.#state;
     if (frame.epoch !== (state.kind === "hello" ? 0 : this.#options.epoch)) {
-      throw protocolError("Expected the epoch of this session", { fault: "epoch" });
+      throw protocolError("The frame's epoch doesn't match this session", { fault: "epoch" });
     }
     if (frame.kind === FRAME_KIND.error && frame.seq === 0) this.end(readError(frame.body), false);
     else if (state.kind === "open") state.requests.handle(frame);
@@ -106,7 +106,12 @@ export class ServerSession extends Session {
 
   protected override expire(now: number): void {
     if (this.#state.kind === "open") this.#state.requests.expire(now);
-    else this.close(protocolError(`Expected ${this.#state.kind} within ${this.limits.helloMs} ms`, { fault: "slow" }));
+    else
+      this.close(
+        protocolError(`Timed out after ${this.limits.helloMs} ms waiting for the client's ${this.#state.kind}`, {
+          fault: "slow",
+        }),
+      );
   }
 
   protected override drained(): void {
@@ -140,19 +145,22 @@ export class ServerSession extends Session {
 
   #checkHello(hello: ClientHello): void {
     if (hello.protocolMin > protocolMax || hello.protocolMax < protocolMin) {
-      const message = `Expected version ${protocolMin} to ${protocolMax} of the protocol, the client speaks ${hello.protocolMin} to ${hello.protocolMax}`;
-      throw new KronError("KRON_IPC_VERSION", message, { hint: "Use the same version of Kron on both sides" });
+      const message = `Protocol version mismatch: this server supports ${protocolMin} to ${protocolMax}, but the client supports ${hello.protocolMin} to ${hello.protocolMax}`;
+      throw new KronError("KRON_IPC_VERSION", message, { hint: "Make sure both processes use the same Kron version" });
     }
     const { port } = this.#options;
     if (hello.port !== port) {
-      throw new KronError("KRON_IPC_FOREIGN", `Expected a client of port ${port}, but it dialled ${hello.port}`);
+      throw new KronError(
+        "KRON_IPC_FOREIGN",
+        `The client dialed port ${hello.port}, but this server is on port ${port}`,
+      );
     }
   }
 
   #admit(state: State & { readonly kind: "proof" }, proof: Uint8Array): void {
     if (!isSameProof(proof, state.expected)) {
-      throw new KronError("KRON_UNAUTHORIZED", "Expected the client to know the token", {
-        hint: "Read the token of the directory that the server holds",
+      throw new KronError("KRON_UNAUTHORIZED", "The client failed to prove that it knows the token", {
+        hint: "Use the token from the server's data directory",
       });
     }
     this.#open(state.hello);

@@ -1,6 +1,6 @@
 /**
- * Serves methods to the clients of a data directory. The process that holds the directory's lock creates the server,
- * and closes it before it releases the lock.
+ * Serves methods to a data directory's clients. The process that holds the directory lock creates the server, and must close it before
+ * releasing the lock.
  */
 
 import { once } from "node:events";
@@ -33,27 +33,27 @@ import { ServerSession } from "./server-session.ts";
 
 export type { IpcCall, IpcMethod, IpcPeer, IpcStream } from "./methods.ts";
 
-/** What `IpcServer` needs. */
+/** Options for `IpcServer`. */
 export interface IpcServerOptions {
-  /** Looked up for each request, so methods may be added after `listen`. */
+  /** Looked up on each request, so methods can be added after `listen`. */
   readonly methods: ReadonlyMap<string, IpcMethod>;
   readonly identity: Pick<ServerHello, "uuid" | "mode">;
   readonly clock: Clock;
   readonly random: Random;
   readonly logger: Logger;
   readonly limits?: Partial<IpcLimits>;
-  /** Whether the server keeps the process running; default true. */
+  /** Whether the server keeps the process alive. Default: true. */
   readonly keepAlive?: boolean;
 }
 
-/** A server of one directory. */
+/** The socket server for one data directory. */
 export class IpcServer {
   readonly #directory: string;
   readonly #options: IpcServerOptions;
   readonly #access: Access & { readonly token: Uint8Array };
   readonly #connections: ServerConnections;
   #listening: Listening;
-  /** The calls of `listenAgain`, one after another. */
+  /** Serializes calls to `listenAgain`. */
   #renewals = Promise.resolve();
   #closing: Promise<void> | undefined;
 
@@ -72,12 +72,12 @@ export class IpcServer {
   }
 
   /**
-   * Listens for the clients of `directory`, which must be private and whose lock the caller must hold. Throws
-   * `KRON_DIR_UNUSABLE`, `KRON_TOKEN_INVALID`, or `KRON_IPC_ENDPOINT` when another file has the socket's name.
+   * Starts listening for clients of `directory`, which must be private and locked by the caller. Throws `KRON_DIR_UNUSABLE`,
+   * `KRON_TOKEN_INVALID`, or `KRON_IPC_ENDPOINT` if another file is using the socket's name.
    */
   static async listen(directory: string, options: IpcServerOptions): Promise<IpcServer> {
     if (!isPrivateDirectory(directory)) {
-      throw new KronError("KRON_DIR_UNUSABLE", `Expected a private directory at ${directory}: nothing is there`);
+      throw new KronError("KRON_DIR_UNUSABLE", `The data directory ${directory} doesn't exist`);
     }
     const token = ensureToken(directory, options.random);
     return new IpcServer(directory, await listenIn(directory, options.clock), token, options);
@@ -87,7 +87,9 @@ export class IpcServer {
     return this.#listening.endpoint;
   }
 
-  /** Writes the token and the socket again, after the directory was written anew. Connections stay. A failure is logged. */
+  /**
+   * Recreates the token file and the socket after the directory has been recreated. Existing connections stay open. Failures are logged.
+   */
   listenAgain(): Promise<void> {
     const { clock, logger } = this.#options;
     const renew = async (): Promise<void> => {
@@ -97,12 +99,14 @@ export class IpcServer {
       old.forget();
       this.#listening = await listenIn(this.#directory, clock);
       this.#accept(this.#listening);
-      // Until now, commands could see that a runtime is here.
+      // Close the old listener last, so that the CLI never concludes that nothing is running.
       old.server.close();
     };
     this.#renewals = this.#renewals
       .then(renew)
-      .catch((err: unknown) => logger.warn({ err }, "Commands cannot connect to this process"));
+      .catch((err: unknown) =>
+        logger.warn({ err }, "Failed to recreate the control socket; CLI commands can't connect to this process"),
+      );
     return this.#renewals;
   }
 
@@ -110,28 +114,27 @@ export class IpcServer {
     const { logger, keepAlive = true } = this.#options;
     const access = { ...this.#access, port: endpoint.kind === "tcp" ? endpoint.port : 0 };
     server.on("connection", (socket) => this.#connections.accept(socket, access));
-    server.on("error", (error) => logger.error({ error }, "The socket for commands failed"));
+    server.on("error", (error) => logger.error({ error }, "Control socket error"));
     if (!keepAlive) server.unref();
   }
 
-  /** Number of connections, including those that are not authenticated. */
+  /** The number of connections, including unauthenticated ones. */
   get connectionCount(): number {
     return this.#connections.count;
   }
 
-  /** The methods that clients of the directory can call. */
+  /** The methods that clients can call. */
   get methods(): ReadonlyMap<string, IpcMethod> {
     return this.#access.methods;
   }
 
-  /** Serves a client that another listener has accepted and identified. */
+  /** Serves a client that another listener has already accepted and authenticated. */
   admit(socket: Socket): void {
     this.#connections.accept(socket, { token: undefined, port: 0, methods: this.methods });
   }
 
   /**
-   * Accepts no more connections and informs the clients. Resolves when all connections are closed, after about
-   * `closeMs` at the latest.
+   * Stops accepting connections and notifies the clients. Resolves once all connections are closed, which takes at most twice `closeMs`.
    */
   close(): Promise<void> {
     this.#closing ??= this.#close();
@@ -153,15 +156,15 @@ export class IpcServer {
 const probeMs = 2_000;
 const backlog = 511;
 
-/** Where a server listens, and how to remove its file. */
+/** A listening server and its endpoint. */
 interface Listening {
   readonly server: Server;
   readonly endpoint: IpcEndpoint;
-  /** Removes the file that names the endpoint, unless another process has created a new one. */
+  /** Removes the socket or port file, unless another process has replaced it. */
   readonly forget: () => void;
 }
 
-/** Listens for `directory`. Throws `KRON_IPC_ENDPOINT` when the endpoint is in use. */
+/** Starts listening for `directory`. Throws `KRON_IPC_ENDPOINT` if the endpoint is in use. */
 async function listenIn(directory: string, clock: Clock): Promise<Listening> {
   const server = createServer({ noDelay: true });
   try {
@@ -186,7 +189,10 @@ async function listenFor(directory: string, server: Server, clock: Clock): Promi
   return { server, endpoint: { kind: "unix", path }, forget: forgetting(path) };
 }
 
-/** Checks the file first: the directory may have been deleted or moved, and another process may serve the new one. */
+/**
+ * Returns a function that removes the file if it's still the same one. The directory may have been deleted or moved, with another process
+ * serving its replacement.
+ */
 function forgetting(path: string): () => void {
   const made = lstatSync(path);
   return () => {
@@ -194,26 +200,26 @@ function forgetting(path: string): () => void {
       const found = lstatSync(path, { throwIfNoEntry: false });
       if (found?.ino === made.ino && found.dev === made.dev) rmSync(path, { force: true });
     } catch {
-      // The directory became read-only. Clients and the next start will notice that nothing listens.
+      // The directory has become read-only. Clients and the next start will notice that nothing is listening.
     }
   };
 }
 
-/** False on file systems without sockets, such as exFAT and some shared folders. */
+/** Returns false on file systems that don't support sockets, such as exFAT and some shared folders. */
 async function listensAt(path: string, server: Server): Promise<boolean> {
-  // On close, Node removes the path that it was given, even if another process has created a new socket there. So the
-  // socket is created under another name and renamed.
+  // On close, Node unlinks the path it was given, even if another process has since created a new socket there. To prevent that, we bind to
+  // a temporary name and rename it.
   const made = firstSocketPath(path);
   rmSync(made, { force: true });
   try {
     await listening(server, { path: made, backlog, exclusive: true });
     if (lstatSync(made).isSocket()) {
-      // The directory is private already; this is for programs that check only the socket.
+      // The directory is already private. This is for tools that only check the socket's mode.
       chmodSync(made, 0o600);
       renameSync(made, path);
       return true;
     }
-    // exFAT over FUSE creates a plain file, which accepts no connections.
+    // exFAT over FUSE creates a regular file instead, which can't accept connections.
     await new Promise((resolve) => server.close(resolve));
     rmSync(made, { force: true });
     return false;
@@ -230,29 +236,29 @@ async function listening(server: Server, options: Parameters<Server["listen"]>[0
   });
 }
 
-/** Removes a socket only if nothing listens on it: a killed process has left it. */
+/** Removes a socket left behind by a killed process, after checking that nothing is listening on it. */
 async function removeStale(path: string, clock: Clock): Promise<void> {
   const found = await probe(path, clock);
   if (found === "ENOENT") return;
   if (found !== "ECONNREFUSED") {
-    const message = `Expected no process to listen on ${path}, but a connection got: ${found}`;
+    const message = `The socket ${path} may be in use by another process (connection result: ${found})`;
     throw new KronError("KRON_IPC_ENDPOINT", message, {
-      hint: "Find out which process holds it: it does not hold the lock of the directory",
+      hint: "Find out which process is listening on it without holding the data directory's lock",
     });
   }
   rmSync(path, { force: true });
 }
 
-/** What a connection to `path` gets. */
+/** Tries to connect to `path`, and returns the error code or a description of what happened. */
 async function probe(path: string, clock: Clock): Promise<string> {
   const socket = connect(path);
-  let found = "no answer";
+  let found = "no response";
   const answer = new Promise<void>((resolve) => {
     const note = (what: string): void => {
       found = what;
       resolve();
     };
-    socket.once("connect", () => note("a listener"));
+    socket.once("connect", () => note("connected"));
     socket.once("error", (error: NodeJS.ErrnoException) => note(error.code ?? error.message));
   });
   await within(clock, answer, probeMs);
@@ -260,24 +266,24 @@ async function probe(path: string, clock: Clock): Promise<string> {
   return found;
 }
 
-/** The parts that all connections of a server share. */
+/** Dependencies shared by all of a server's connections. */
 interface ServerConnectionsParts {
   readonly identity: Pick<ServerHello, "uuid" | "mode">;
   readonly clock: Clock;
   readonly random: Random;
   readonly logger: Logger;
   readonly limits: IpcLimits;
-  /** Whether connections keep the process running. */
+  /** Whether connections keep the process alive. */
   readonly keepAlive: boolean;
 }
 
 /** How a connection is authenticated, and which methods it may call. */
 interface Access {
-  /** The shared token; undefined where the listener has already identified the client. */
+  /** The shared token, or undefined if the listener has already authenticated the client. */
   readonly token: Uint8Array | undefined;
-  /** The port that the client must have dialled; 0 if there is none, or for any. */
+  /** The port that the client must report having dialed, or 0 if it doesn't apply. */
   readonly port: number;
-  /** Looked up for each request. */
+  /** Looked up on each request. */
   readonly methods: ReadonlyMap<string, IpcMethod>;
 }
 
@@ -287,14 +293,14 @@ interface Client {
 }
 
 function shuttingDown(): KronError {
-  return new KronError("KRON_STOPPED", "The runtime is shutting down");
+  return new KronError("KRON_STOPPED", "Kron is shutting down");
 }
 
-/** All connections of one server. */
+/** Manages all of a server's connections. */
 class ServerConnections {
   readonly #parts: ServerConnectionsParts;
   readonly #clients = new Set<Client>();
-  /** Refused connections that are still being sent the reason. */
+  /** Rejected connections that are still being sent the reason. */
   readonly #turnedAway = new Set<Socket>();
   readonly #unauthenticated: UnauthenticatedConnections;
   #epoch: number;
@@ -314,15 +320,12 @@ class ServerConnections {
     this.#epoch = new DataView(start.buffer, start.byteOffset, 4).getUint32(0);
   }
 
-  /** Number of connections, including those that are not authenticated. */
+  /** The number of connections, including unauthenticated ones. */
   get count(): number {
     return this.#clients.size;
   }
 
-  /**
-   * Informs the clients, and resolves when all connections are closed, after about `closeMs` at the latest. New
-   * connections are refused.
-   */
+  /** Notifies the clients and rejects new connections. Resolves once all connections are closed, which takes at most twice `closeMs`. */
   async close(): Promise<void> {
     this.#isClosing = true;
     const empty = new Promise<void>((resolve) => {
@@ -331,7 +334,7 @@ class ServerConnections {
     for (const { session } of this.#clients) session.close(shuttingDown());
     for (const socket of this.#turnedAway) socket.destroy();
     if (this.#clients.size === 0) return;
-    // A client that reads nothing keeps its connection open. After twice its time, the connection is cut.
+    // A client that never reads would hold its connection open, so force it closed eventually.
     const { clock, limits } = this.#parts;
     const cancel = clock.wakeAfter(limits.closeMs * 2, () => {
       for (const { connection } of this.#clients) connection.destroy();
@@ -340,7 +343,7 @@ class ServerConnections {
     cancel();
   }
 
-  /** Accepts a connection, or refuses it with the reason. */
+  /** Accepts a connection, or rejects it with a reason. */
   accept(socket: Socket, access: Access): void {
     const { connectionsMax } = this.#parts.limits;
     if (this.#isClosing) this.#turnAway(socket, shuttingDown());
@@ -367,7 +370,7 @@ class ServerConnections {
     const onGone = (): void => {
       this.#clients.delete(client);
       const { endError } = session;
-      if (endError !== undefined) logger.debug({ error: endError }, "A connection of the socket for commands ended");
+      if (endError !== undefined) logger.debug({ error: endError }, "Control socket connection closed");
       if (this.#clients.size === 0) this.#whenEmpty();
     };
     const connection = new Connection(socket, session, { clock, closeMs: limits.closeMs, onGone });
@@ -376,13 +379,13 @@ class ServerConnections {
   }
 
   /**
-   * Sends the reason, and closes the connection when the client has closed it or had time to read. With too many
-   * refused connections, it closes at once.
+   * Sends the reason, then closes the connection once the client has closed it or had time to read. If too many rejected connections are
+   * pending, closes it immediately.
    */
   #turnAway(socket: Socket, why: KronError): void {
     const { clock, limits } = this.#parts;
     socket.on("error", () => {
-      // The refused client may have disconnected already.
+      // The rejected client may have disconnected already.
     });
     const writer = new FrameWriter();
     writer.frame(FRAME_KIND.error, 0, 0, errorBody(why), limits.handshakeBytesMax);
@@ -398,7 +401,7 @@ class ServerConnections {
       cancel();
       this.#turnedAway.delete(socket);
     });
-    // Input is read and ignored: closing with unread input would discard the sent reason.
+    // Drain and ignore input, because closing with unread input would discard the reason we sent.
     socket.resume();
     socket.end(bytes);
   }

@@ -1,7 +1,6 @@
 /**
- * The common part of client and server sessions, without a socket or a clock. Bytes go in through `feed` and come out
- * through `takeOutput`; the time comes from a function. The two subclasses handle the frames. So tests can run every
- * exchange, valid or not, without waiting.
+ * The base class for client and server sessions. It has no socket or clock: bytes go in through `feed` and come out through `takeOutput`,
+ * and time comes from a function. That lets tests run any exchange, valid or not, without waiting. The subclasses handle the frames.
  */
 
 import { FRAME_KIND } from "../journal/format/frame.ts";
@@ -10,13 +9,13 @@ import { isKronError, KronError } from "../primitives/errors.ts";
 import { FrameReader, FrameWriter, type IncomingFrame } from "./frames.ts";
 import { errorBody, type IpcLimits, kindName, protocolError, toKronError } from "./protocol.ts";
 
-/** Receives errors for the log that belong to no request. */
+/** Logs an error that doesn't belong to any request. */
 export type Report = (error: unknown, what: string) => void;
 
-/** Called when a session has ended; with `undefined` after a normal end. */
+/** Called when a session ends, with `undefined` if it ended normally. */
 export type EndListener = (error: KronError | undefined) => void;
 
-/** What every session needs. */
+/** Options common to both kinds of session. */
 export interface SessionOptions {
   readonly limits: IpcLimits;
   /** Monotonic milliseconds. */
@@ -44,32 +43,32 @@ export abstract class Session {
     this.#reader = new FrameReader((kind) => this.bodyCap(kind));
   }
 
-  /** Set by the connection. Called when there is output, or the session has ended. */
+  /** Set by the connection. Called when there's new output or the session has ended. */
   set onWake(wake: () => void) {
     this.#wake = wake;
   }
 
-  /** Whether the session has ended. The remaining output should be sent before the connection closes. */
+  /** Whether the session has ended. Any remaining output should be sent before closing the connection. */
   get isEnded(): boolean {
     return this.#isEnded;
   }
 
-  /** The error that ended it; undefined while it is open, or after a normal end. */
+  /** The error that ended the session. Undefined while it's open or if it ended normally. */
   get endError(): KronError | undefined {
     return this.#endError;
   }
 
-  /** Bytes of output that the socket has not taken. */
+  /** Bytes not yet written to the socket. */
   get queuedBytes(): number {
     return this.writer.queuedBytes;
   }
 
-  /** Bytes that have arrived and do not form a whole frame yet. */
+  /** Bytes received that don't form a complete frame yet. */
   get unreadBytes(): number {
     return this.#reader.unreadBytes;
   }
 
-  /** The time by `now` at which `tick` must be called; infinite for never. */
+  /** When `tick` must next be called, on the `now` clock. Infinity means never. */
   get wakeAtMs(): number {
     return this.#isEnded ? Number.POSITIVE_INFINITY : Math.min(this.#frameDueMs, this.deadlineMs());
   }
@@ -79,24 +78,24 @@ export abstract class Session {
     return true;
   }
 
-  /** Takes bytes from the socket; never throws. `bytes` must not change afterwards. */
+  /** Processes bytes from the socket. Never throws. `bytes` must not be modified afterward. */
   feed(bytes: Uint8Array): void {
     if (this.#isEnded) return;
     this.#reader.push(bytes);
     this.#read();
   }
 
-  /** Processes input that arrived while no input was wanted. */
+  /** Processes input that was buffered while `wantsInput` was false. */
   resume(): void {
     if (!this.#isEnded && this.#reader.unreadBytes > 0) this.#read();
   }
 
-  /** The bytes to send. Call `sent` before the next call. */
+  /** Returns the bytes to send. Call `sent` before calling this again. */
   takeOutput(): Uint8Array | undefined {
     return this.writer.take();
   }
 
-  /** The socket has taken the output. */
+  /** Call once the output has been written to the socket. */
   sent(): void {
     this.writer.release();
     if (!this.#isEnded) this.drained();
@@ -107,18 +106,20 @@ export abstract class Session {
     if (this.#isEnded) return;
     const now = this.now();
     if (now >= this.#frameDueMs) {
-      this.close(protocolError(`Expected a whole frame within ${this.limits.frameMs} ms`, { fault: "slow" }));
+      this.close(
+        protocolError(`Timed out after ${this.limits.frameMs} ms waiting for the rest of a frame`, { fault: "slow" }),
+      );
     } else if (now >= this.deadlineMs()) this.expire(now);
   }
 
-  /** The other side has closed its half of the connection, or the connection has failed. */
+  /** Call when the peer has closed its side of the connection, or the connection has failed. */
   lost(cause?: Error): void {
     if (this.#isEnded) return;
     const where = this.#reader.unreadBytes > 0 ? " in the middle of a frame" : "";
     this.end(new KronError("KRON_DISCONNECTED", `The connection was lost${where}`, { cause }), false);
   }
 
-  /** Ends the session normally, or because of `error`, which the other side is sent. */
+  /** Ends the session, sending `error` to the peer if given. */
   close(error?: KronError): void {
     this.end(error, true);
   }
@@ -139,7 +140,7 @@ export abstract class Session {
       try {
         listener(error);
       } catch (thrown) {
-        this.report(thrown, "A listener of a connection's end failed");
+        this.report(thrown, "A connection's close listener threw an error");
       }
     }
     if (tellsPeer && error !== undefined) {
@@ -148,27 +149,29 @@ export abstract class Session {
     this.#wake();
   }
 
-  /** There is new output: notifies the connection, and checks the limit of unsent bytes. */
+  /** Call after adding output. Enforces the unsent bytes limit and notifies the connection. */
   protected wake(): void {
     if (this.writer.queuedBytes > this.limits.queuedBytesMax && !this.#isEnded) {
-      const message = `Expected at most ${this.limits.queuedBytesMax} bytes to wait for the other side`;
+      const message = `Too much unsent output (limit: ${this.limits.queuedBytesMax} bytes)`;
       this.writer.discard();
-      this.close(new KronError("KRON_IPC_OVERLOADED", message, { hint: "Read what was asked for, or ask for less" }));
+      this.close(
+        new KronError("KRON_IPC_OVERLOADED", message, { hint: "Read responses faster, or request less data" }),
+      );
     }
     this.#wake();
   }
 
-  /** The size limit for the body of this kind of frame now; undefined when the kind is not allowed. */
+  /** Returns the current body size limit for a frame kind, or undefined if that kind isn't allowed. */
   protected abstract bodyCap(kind: number): number | undefined;
-  /** Handles a frame. An error ends the session. */
+  /** Handles a frame. Throwing ends the session. */
   protected abstract handle(frame: IncomingFrame): void;
   /** The time of the next deadline. */
   protected abstract deadlineMs(): number;
-  /** `deadlineMs()` has passed. */
+  /** Called when `deadlineMs()` has passed. */
   protected abstract expire(now: number): void;
-  /** The output queue is empty, or shorter than before. */
+  /** Called when the output queue has shrunk. */
   protected abstract drained(): void;
-  /** The session has ended: all waiting callers must be notified. */
+  /** Called when the session ends. Must notify all waiting callers. */
   protected abstract onEnded(error: KronError | undefined): void;
 
   #read(): void {
@@ -182,7 +185,7 @@ export abstract class Session {
       }
     } catch (thrown) {
       const error = toKronError(thrown);
-      if (!isKronError(thrown)) this.report(thrown, "A frame could not be handled");
+      if (!isKronError(thrown)) this.report(thrown, "Failed to handle a frame");
       this.close(error);
     }
     if (this.#isEnded || this.#reader.unreadBytes === 0 || !this.wantsInput) {
@@ -193,20 +196,20 @@ export abstract class Session {
   }
 }
 
-/** The error for a frame that arrived at the wrong time. */
+/** Creates the error for an out-of-order frame. */
 export function unexpected(frame: IncomingFrame): KronError {
-  return protocolError(`Did not expect ${kindName(frame.kind)} for request ${frame.seq} here`, { fault: "order" });
+  return protocolError(`Unexpected frame for request ${frame.seq}: ${kindName(frame.kind)}`, { fault: "order" });
 }
 
-// One side of a link; client and server use the same code. Sent messages are collected in the session's output,
-// received ones arrive by `receive`.
+// One side of a link, shared by the client and the server. Outgoing messages are batched in the session's output, and incoming ones arrive
+// through `receive`.
 
-/** What `SessionLink` needs from its session. */
+/** What the session provides to `SessionLink`. */
 export interface LinkCarrier {
   readonly queuedBytes: number;
   readonly report: Report;
   sendMessage(seq: number, message: readonly unknown[]): void;
-  /** Informs the other side that the link has ended, and removes it. */
+  /** Tells the peer that the link has closed, and removes it. */
   closeLink(seq: number, error: KronError | undefined): void;
 }
 
@@ -255,30 +258,33 @@ export class SessionLink implements Link {
     this.fail(undefined);
   }
 
-  /** Closes the link, and sends the reason to the other side. */
+  /** Closes the link and sends the reason to the peer. */
   fail(error: KronError | undefined): void {
     if (this.#isClosed) return;
     this.#carrier.closeLink(this.#seq, error);
     this.closed(error);
   }
 
-  /** Receives messages, in a body of `bodyBytes` bytes. */
+  /** Receives the messages from a frame body of `bodyBytes` bytes. */
   receive(messages: Messages, bodyBytes: number): void {
     if (this.#isClosed) return;
     if (this.#listener !== undefined) {
       this.#deliver(messages);
       return;
     }
-    // Small messages take more memory than their encoded bytes, so a fixed amount is added for each.
+    // Small messages take more memory than their encoded size, so add a fixed overhead for each.
     this.#keptBytes += bodyBytes + messages.length * 64;
     if (this.#keptBytes > this.#keptBytesMax) {
       this.fail(
-        new KronError("KRON_IPC_OVERLOADED", `Expected a listener before ${this.#keptBytesMax} bytes had come`),
+        new KronError(
+          "KRON_IPC_OVERLOADED",
+          `The link buffered more than ${this.#keptBytesMax} bytes before it had a listener`,
+        ),
       );
     } else this.#kept.push(messages);
   }
 
-  /** The link has ended, and the other side knows. */
+  /** Call when the link has closed and the peer already knows. */
   closed(error: KronError | undefined): void {
     if (this.#isClosed) return;
     this.#isClosed = true;
@@ -290,7 +296,7 @@ export class SessionLink implements Link {
     try {
       this.#listener?.(messages);
     } catch (thrown) {
-      if (!isKronError(thrown)) this.#carrier.report(thrown, "A listener of a link failed");
+      if (!isKronError(thrown)) this.#carrier.report(thrown, "A link's message listener threw an error");
       this.fail(toKronError(thrown));
     }
   }
@@ -299,7 +305,7 @@ export class SessionLink implements Link {
     try {
       call();
     } catch (thrown) {
-      this.#carrier.report(thrown, "A listener of a link's end failed");
+      this.#carrier.report(thrown, "A link's close listener threw an error");
     }
   }
 }

@@ -43,7 +43,7 @@ export async function askList<Name extends ListName>(
   const timeout = new AbortController();
   const signal = options.signal === undefined ? timeout.signal : AbortSignal.any([options.signal, timeout.signal]);
   const giveUp = (): void =>
-    timeout.abort(new KronError("KRON_DEADLINE", `The runtime has sent nothing for ${pageTimeoutMs} ms`));
+    timeout.abort(new KronError("KRON_DEADLINE", `Kron sent no response for ${pageTimeoutMs} ms`));
   const clock = systemClock();
   const pages = (caller as Pick<IpcClient, "stream">).stream(name, input, { window: prefetchedPages, signal });
   const items: OutputOf<Name>[] = [];

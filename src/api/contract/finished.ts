@@ -1,4 +1,4 @@
-/** The options and the result of `finished()`, for runtimes and clients. */
+/** The options and result of `finished()`, shared by `Kron` and `Client`. */
 
 import type { RunOutcome } from "../../core/model/outcome.ts";
 import { optionError, readOptions, readText } from "../../core/options/option-parser.ts";
@@ -6,47 +6,47 @@ import type { ErrorInfo, HistoryEntry } from "../../core/views/views.ts";
 import type { ScheduleResult, TriggerResult } from "../../engine/commands/commands.ts";
 import { describe } from "../../primitives/describe.ts";
 
-/** How a run ended. */
+/** The result of a finished run. */
 export interface RunResult<Result = unknown> {
-  /** `"SUCCEEDED"`, `"DEAD"` when its last attempt failed, `"CANCELLED"`, or why there was no run. */
+  /** `"SUCCEEDED"`, `"DEAD"` if the last attempt failed, `"CANCELLED"`, or the reason the occurrence never ran. */
   readonly outcome: RunOutcome;
-  /** What the function has returned, up to 16 KiB. */
+  /** The handler's return value, up to 16 KiB. */
   readonly result: Result | undefined;
-  /** Why there is no result, when it could not be kept. */
+  /** Explains why `result` is missing, if it couldn't be stored. */
   readonly resultNote?: string;
   /** The error of the last failed attempt, if the run is dead. */
   readonly error: ErrorInfo | undefined;
 }
 
-/** How long `finished` waits. */
+/** Options for `finished()`. */
 export interface FinishedOptions {
-  /** Ends the wait, not the run: `AbortSignal.timeout(5_000)` for instance. */
+  /** Stops waiting without affecting the run. For example, `AbortSignal.timeout(5_000)`. */
   readonly signal?: AbortSignal | undefined;
-  /** A certain run of the timer. Default: the one that is due or running, else the latest. */
+  /** The run to wait for. Defaults to the timer's due or running run, or else its latest. */
   readonly runId?: string | undefined;
 }
 
 /** The result of `enqueue`. `action` is `"unchanged"` if a job with the same ID and task already existed. */
 export interface EnqueuedJob<Result = unknown> extends ScheduleResult {
-  /** Resolves when the job has ended, with any outcome. */
+  /** Resolves when the job finishes, whatever the outcome. */
   finished(options?: Pick<FinishedOptions, "signal">): Promise<RunResult<Result>>;
 }
 
 /** The result of `trigger`. */
 export interface TriggeredRun<Result = unknown> extends TriggerResult {
-  /** Resolves when the run has ended, with any outcome. */
+  /** Resolves when the run finishes, whatever the outcome. */
   finished(options?: Pick<FinishedOptions, "signal">): Promise<RunResult<Result>>;
 }
 
 const optionNames: ReadonlySet<string> = new Set(["runId", "signal"]);
 const runIdCharsMax = 100;
 
-/** `id`, if it is a string that may name a run. Throws `KRON_OPTION_INVALID`. */
+/** Checks that `id` is a plausible run ID. Throws `KRON_OPTION_INVALID` otherwise. */
 export function readRunId(id: unknown): string {
   return readText(id, "runId", runIdCharsMax);
 }
 
-/** The options of `finished`. Throws `KRON_OPTION_INVALID`. */
+/** Validates the options of `finished()`. Throws `KRON_OPTION_INVALID`. */
 export function readFinished(options: unknown): FinishedOptions {
   const { runId, signal } = readOptions(options, "the options of finished()", "", optionNames);
   if (signal !== undefined && !(signal instanceof AbortSignal)) {
@@ -55,30 +55,30 @@ export function readFinished(options: unknown): FinishedOptions {
   }
   return {
     runId: runId === undefined ? undefined : readRunId(runId),
-    // A new signal for each call: Node warns if one signal has more than ten listeners.
+    // Derive a new signal for each call, because Node warns when one signal has more than ten listeners.
     signal: signal === undefined ? undefined : AbortSignal.any([signal]),
   };
 }
 
 type Finish = (id: string, options: FinishedOptions) => Promise<RunResult>;
 
-/** The end of a run in its history, as a result. */
+/** Converts a history entry to a `RunResult`. */
 export function resultOf({ outcome, result, resultNote, failures }: Omit<HistoryEntry, "timerId">): RunResult {
   const error = outcome === "DEAD" ? failures.at(-1)?.error : undefined;
   return { outcome, result, ...(resultNote !== undefined && { resultNote }), error };
 }
 
-/** The results of `enqueue`, each with its `finished`. */
+/** Adds `finished()` to each result of `enqueue`. */
 export function enqueued(jobs: readonly ScheduleResult[], finish: Finish): readonly EnqueuedJob[] {
   return jobs.map((job) => withFinished(job, (options = {}) => finish(job.timerId, { signal: options.signal })));
 }
 
-/** The result of `trigger`, with its `finished`. */
+/** Adds `finished()` to the result of `trigger`. */
 export function triggered(run: TriggerResult, finish: Finish): TriggeredRun {
   return withFinished(run, (options = {}) => finish(run.timerId, { runId: run.runId, signal: options.signal }));
 }
 
-/** The method is not shown when the result is printed or written as JSON. */
+/** Returns a copy of `result` with a `finished` method that doesn't show up when it's logged or serialized. */
 export function withFinished<Result extends object>(
   result: Result,
   finished: EnqueuedJob["finished"],
@@ -86,7 +86,7 @@ export function withFinished<Result extends object>(
   return Object.assign(new Finishable(finished), result);
 }
 
-/** Has the method in its prototype, as a hidden member of each result would take longer than the rest of the answer. */
+/** Keeps `finished` on the prototype. Defining a non-enumerable property on every result would cost more than building the result. */
 class Finishable {
   readonly #finished: EnqueuedJob["finished"];
 
@@ -94,10 +94,10 @@ class Finishable {
     this.#finished = finished;
   }
 
-  /** A function of its own, so that it can be taken out of the result. */
+  /** A getter rather than a method, so that `finished` still works when destructured. */
   get finished(): EnqueuedJob["finished"] {
     return this.#finished;
   }
 }
-// Without it, a result is printed as the plain object that it is to its user.
+// Without a `constructor`, results print as plain objects.
 Reflect.deleteProperty(Finishable.prototype, "constructor");

@@ -1,6 +1,6 @@
 /**
- * Converts values to the JSON of the HTTP API, and back. `nextRunAtMs: 1767225600000` is `next_run_at: "2026-01-01T00:00:00.000Z"` there,
- * and undefined members are null or missing. Data of users, such as payloads, is not changed.
+ * Converts values to and from the HTTP API's JSON format, where `nextRunAtMs: 1767225600000` becomes `next_run_at:
+ * "2026-01-01T00:00:00.000Z"` and undefined properties are null or omitted. User data, such as payloads, is left untouched.
  */
 
 import { splitScopedId } from "../../core/model/ids.ts";
@@ -9,17 +9,17 @@ import { describe } from "../../primitives/describe.ts";
 import { KronError } from "../../primitives/errors.ts";
 import type { JsonSchema, Schema } from "./schema.ts";
 
-/** Writes `value` as JSON: the members of `schema`, with null for required ones that have no value. */
+/** Encodes the properties of `value` that the schema declares. Required properties without a value become null. */
 export function toJson({ json }: Schema<unknown>, value: unknown): unknown {
   return value === undefined || value === null ? null : codecOf(json).write(value);
 }
 
-/** Reads what `toJson` has written. Null becomes undefined. Throws `KRON_HTTP_FAILED` for a value of another type. */
+/** The inverse of `toJson`. Null becomes undefined. Throws `KRON_HTTP_FAILED` on a type mismatch. */
 export function fromJson<Value>({ json }: Schema<Value>, value: unknown): Value {
-  return codecOf(json).read(value, "the answer") as Value;
+  return codecOf(json).read(value, "the response") as Value;
 }
 
-/** The schema for the JSON of a value. */
+/** Returns the schema that describes a value after `toJson`. */
 export function jsonSchemaOf(schema: JsonSchema): JsonSchema {
   const { items, anyOf, properties, required } = schema as Parts;
   if (items !== undefined) return { ...schema, items: jsonSchemaOf(items) };
@@ -30,12 +30,12 @@ export function jsonSchemaOf(schema: JsonSchema): JsonSchema {
   return { ...schema, properties: Object.fromEntries(members), required: needed };
 }
 
-/** `maxAttempts` as `max_attempts`, and `p50Ms` as `p50_ms`. */
+/** Converts `maxAttempts` to `max_attempts`, and `p50Ms` to `p50_ms`. */
 export function snakeName(name: string): string {
   return name.replace(/[A-Z]|(?<=\D\D)\d+/g, (letter) => `_${letter.toLowerCase()}`);
 }
 
-/** `max_attempts` as `maxAttempts`. */
+/** Converts `max_attempts` to `maxAttempts`. */
 export function camelName(name: string): string {
   return name.replace(/_([a-z])/g, (_, letter: string) => letter.toUpperCase());
 }
@@ -49,7 +49,6 @@ interface Parts {
   readonly required?: readonly string[];
 }
 
-/** How values of one schema are written and read. */
 interface Codec {
   write(value: unknown): unknown;
   read(json: unknown, what: string): unknown;
@@ -57,7 +56,7 @@ interface Codec {
 
 const codecs = new WeakMap<JsonSchema, Codec>();
 
-/** Members with options of Kron that have no schema, because the code that reads them has better error messages. */
+/** Properties that hold Kron options. They have no schema, because the option parser gives better error messages. */
 const optionMembers: ReadonlySet<string> = new Set(["options", "retry", "jitter"]);
 const optionCodec: Codec = {
   write: (value) => renamed(value, snakeName),
@@ -92,7 +91,7 @@ function makeCodec(schema: JsonSchema): Codec {
       if (json === null && (anyOf !== undefined || types.includes("null"))) return undefined;
       if (types.length === 0 || types.some((one) => isOfType(json, one))) return read(json, what);
       throw new KronError("KRON_HTTP_FAILED", `Expected ${what} to be of type ${types[0]}, got ${describe(json)}`, {
-        hint: "Use the same version of Kron on both sides",
+        hint: "Use the same Kron version on the client and the server",
       });
     },
   };
@@ -134,7 +133,7 @@ function objectCodec(properties: Readonly<Record<string, JsonSchema>>, required:
         if (member === undefined || member === null) {
           if (isRequired || member === null) json[own] = null;
         }
-        // The id of a worker includes its tenant.
+        // Worker IDs are prefixed with their tenant internally.
         else json[own] = name === "workerId" ? splitScopedId(String(member)).name : codec.write(member);
       }
       return json;
@@ -143,9 +142,9 @@ function objectCodec(properties: Readonly<Record<string, JsonSchema>>, required:
       const value: Record<string, unknown> = {};
       for (const { name, own, codec, isRequired } of members) {
         const member = (json as Readonly<Record<string, unknown>>)[own];
-        // Other versions of Kron may not have it.
+        // Other Kron versions may not send this property.
         if (member === undefined) continue;
-        // Views have null for no tenant.
+        // Views use null, not undefined, for "no tenant".
         const read = name === "tenant" ? member : codec.read(member, own);
         if (read !== undefined || isRequired) value[name] = read;
       }

@@ -1,8 +1,8 @@
 /**
- * Everything that can be asked of Kron, in one table. The methods on the socket, the HTTP routes, their checks and rights, and the types of
- * all calls follow from it. It also says what only the leader of a cluster does, and what can be answered from files without a runtime.
+ * The table of every operation that Kron supports. Socket methods, HTTP routes, input validation, permissions and call types are all
+ * derived from it. It also records which operations require the cluster leader, and which can be served offline from disk.
  *
- * `handlers.ts` or `service.ts` has a function for each operation with an `input`. The types of the answers are in `results.ts`.
+ * Every operation with an `input` has a handler in `handlers.ts` or `service.ts`. Response types are in `results.ts`.
  */
 
 import { runOutcomes } from "../../core/model/outcome.ts";
@@ -57,39 +57,42 @@ import {
   type ValueOf,
 } from "./schema.ts";
 
-/** One operation. */
+/** An entry in the operations table. */
 export interface Operation {
   readonly summary: string;
-  /** With `stream`, the answer is a series of items, each of them an `output`. */
+  /** A `stream` responds with a series of items, each of type `output`. */
   readonly kind: "read" | "change" | "stream";
-  /** The role that a token needs; `anyone` needs no token. It has no effect on the socket of a directory. */
+  /** The role that a token needs. `anyone` needs no token. Roles aren't enforced on a data directory's socket. */
   readonly role: "reader" | "operator" | "worker" | "admin" | "anyone";
   /**
-   * `tenant`: data of the token's tenant, or of all tenants if the token has none. `server`: the whole server, so tokens with a tenant are
-   * refused. `any`: data of no tenant.
+   * Which data the operation touches.
+   *
+   * - `tenant`: the token's tenant, or all tenants if the token has none.
+   * - `server`: the whole server, so tenant-scoped tokens are rejected.
+   * - `any`: no tenant data.
    */
   readonly scope: "tenant" | "server" | "any";
-  /** Whether only the leader of a cluster can do it. */
+  /** Whether it must run on the cluster leader. */
   readonly byLeader: boolean;
-  /** Whether the answer over HTTP includes every change that any node has acknowledged before. */
+  /** Whether HTTP reads are linearizable: the response reflects every change that any node has already acknowledged. */
   readonly isFresh: boolean;
-  /** Whether it can also be answered from the files of a directory. */
+  /** Whether it can be served offline, from stored data. */
   readonly readsFiles: boolean;
-  /** What the audit log records: all requests; changes, before they are answered; polls that gave work; or only refusals. */
+  /** What the audit log records: every request, changes (before responding), polls that returned work, or only rejections. */
   readonly audit: "all" | "change" | "work" | "refusals";
-  /** The input on the socket of a runtime. Operations without it exist only over HTTP. */
+  /** The input schema on the socket. Operations without one are HTTP-only. */
   readonly input?: ObjectSchema<object>;
   readonly output?: Schema<unknown>;
   /** Marks a stream that sends its `output` items in pages. */
   readonly isList?: true;
   /**
-   * What `kron timer` and the live view print after a change, and after one that had no effect. Only changes of one timer have these messages;
-   * with them, both offer the operation without further code.
+   * What `kron timer` and the terminal UI print after a change, and after a no-op. Only for operations that change a single timer. Setting
+   * this is all it takes to expose the operation in both.
    */
   readonly messages?: readonly [changed: string, unchanged: string];
-  /** For a change with `messages` that needs more than an id: the flags of an example, such as `--count 2`. */
+  /** Example flags, such as `--count 2`, for an operation with `messages` that needs more than an ID. */
   readonly example?: string;
-  /** The request over HTTP. */
+  /** The HTTP method and path. */
   readonly http?: `${"GET" | "POST" | "PUT" | "PATCH" | "DELETE"} /${string}`;
 }
 
@@ -112,107 +115,129 @@ const change = {
   isFresh: false,
   readsFiles: false,
 } as const;
-/** For operations about the process that answers. */
+/** For operations that report on the responding process itself. */
 const here = { isFresh: false, readsFiles: false } as const;
 const work = { ...change, role: "worker", audit: "all" } as const;
 
 const id = text();
 const timerId = text();
 const runId = text();
-const requestId = optional(text("A repeated request with the same id takes effect only once", { min: 1, max: 200 }));
-const by = optional(text("Who asks for it; a new run has this as `startedBy`", { min: 1, max: 100 }));
-const tenant = optional(text("Only of this tenant; empty: only without a tenant"));
-const oneTenant = optional(text("Of this tenant; by default the timers without one"));
-const wait = optional(duration("After this time it stops reading the history, and answers; default 2 s, at most 4 s"));
-const targets = optional(list(text(), "The kinds of targets that the caller may use; default all", 10));
-const limit = optional(count("Default all", 1));
-const moment = (description: string) => optional(either(text(), count("", Number.MIN_SAFE_INTEGER), description));
-const cursor = optional(text("The `next` of a page, to continue after it"));
-const tags = optional(list(text("", { min: 1, max: tagCharsMax }), "Only those with all of these tags", tagsMax));
-/** The limit of `runtime.metrics`. */
-export const maxTimers = optional(count("How many timers have series of their own; default 1,000", 0, 100_000));
-/** In changes that hand work over. */
-export const traceparent = optional(
-  text("The span of the caller, as in W3C Trace Context; a wrong one is ignored", { max: 200 }),
+const requestId = optional(
+  text("Deduplicates requests: repeating a request with the same ID has no further effect", { min: 1, max: 200 }),
 );
-const partOfId = text("A part of the id", { min: 1, max: 200 });
+const by = optional(text("Who made the request. Recorded as the new run's `startedBy`", { min: 1, max: 100 }));
+const tenant = optional(text("Filter by tenant. An empty string matches only items without a tenant"));
+const oneTenant = optional(text("The tenant to query. Defaults to timers without a tenant"));
+const wait = optional(
+  duration("How long to read the history before returning a partial result. Default 2 s, maximum 4 s"),
+);
+const targets = optional(list(text(), "The target kinds that the caller may use. Defaults to all", 10));
+const limit = optional(count("The maximum number of items. Defaults to all", 1));
+const moment = (description: string) => optional(either(text(), count("", Number.MIN_SAFE_INTEGER), description));
+const cursor = optional(text("The previous page's `next` value"));
+const tags = optional(
+  list(text("", { min: 1, max: tagCharsMax }), "Match only items that have all of these tags", tagsMax),
+);
+/** The cardinality limit for `runtime.metrics`. */
+export const maxTimers = optional(
+  count("The maximum number of timers that get their own series. Default 1,000", 0, 100_000),
+);
+/** Accepted by operations that create work. */
+export const traceparent = optional(
+  text("The caller's span, in W3C Trace Context format. Ignored if invalid", { max: 200 }),
+);
+const partOfId = text("Match IDs that contain this substring", { min: 1, max: 200 });
 const searchText = text("", { min: 1, max: 1_000 });
 const timerSorts = ["id", "next", "last", "duration", "state", "failed", "attention"] as const;
 const runBegun = choice(["running", "waiting"]);
 
-const changed = object({ timerId, changed: flag("False if nothing had to change") });
+const changed = object({ timerId, changed: flag("False if the request was a no-op") });
 const retried = object({ timerId, runId, state: runBegun, isNewRun: flag() });
 
-const pausedTenant = optional(text("Only the timers of this tenant; default all", { min: 1, max: 200 }));
-const pauseDryRun = optional(flag("Change nothing, and answer with the effect"));
+const pausedTenant = optional(text("Apply only to this tenant's timers. Defaults to all timers", { min: 1, max: 200 }));
+const pauseDryRun = optional(flag("Report the effect without changing anything"));
 const pause = object({
-  tenant: nullable(text("Null if everything is paused")),
+  tenant: nullable(text("Null if all tenants are paused")),
   sinceMs: instant(),
-  untilMs: optional(instant("When it ends by itself")),
+  untilMs: optional(instant("When the pause expires")),
   reason: optional(text()),
 });
-const passed = { runCount: count("Due times that run at the end"), missedCount: count("Due times that do not run") };
+const passed = {
+  runCount: count("Occurrences that will run when the pause ends"),
+  missedCount: count("Occurrences that will be missed"),
+};
 const pauseResult = object({
-  changed: flag("False if nothing had to change"),
+  changed: flag("False if the request was a no-op"),
   pause: optional(pause),
-  asOfMs: instant("The end of the pause; without one, in an hour"),
-  timerCount: count("Timers and jobs that the pause covers"),
-  pausedCount: count("Timers that are paused on their own, and stay paused"),
-  runningCount: count("Attempts under way, which continue"),
-  waitingCount: count("Runs that begin an attempt at the end"),
-  passedCount: count("Due times that pass"),
+  asOfMs: instant("When the pause ends, or an hour from now if it's indefinite"),
+  timerCount: count("Timers and jobs covered by the pause"),
+  pausedCount: count("Timers that are paused individually and will stay paused"),
+  runningCount: count("Attempts in progress, which keep running"),
+  waitingCount: count("Runs that will start an attempt when the pause ends"),
+  passedCount: count("Occurrences that fall within the pause"),
   ...passed,
-  timers: list(object({ timerId, tenant: nullable(text()), ...passed }), "The 20 that miss the most"),
+  timers: list(
+    object({ timerId, tenant: nullable(text()), ...passed }),
+    "The 20 timers that miss the most occurrences",
+  ),
 }) as Schema<PauseResult>;
-/** The most timers that one change of a selection changes. They must fit into one entry of the log. */
+/** The maximum number of timers in one bulk change, which has to fit in a single log entry. */
 export const selectionMax = 10_000;
 
-/** How many timers have metrics of their own, unless the caller says otherwise. */
+/** The default number of timers that get their own metric series. */
 export const metricsTimersDefault = 1_000;
 
-/** What can be done with a selection of timers. */
+/** The actions that can be applied to a selection of timers. */
 export const selectionActions = ["pause", "resume", "cancel", "trigger", "retry"] as const;
 
-/** The most items in one answer of `search`. */
+/** The maximum number of items in one `search` response. */
 export const searchItemsMax = 1_000;
 
-/** All operations. */
+/** Every operation, by name. */
 export const operations = {
   "timer.schedule": {
     ...change,
-    summary: "Create a timer with a target, or change the options of an existing one",
+    summary: "Create a timer with a target, or update an existing timer's options",
     input: object({
       id,
       options: openObject(
-        'The options of `schedule()`: one of `cron`, `every`, `after` and `at`, one of `task`, `command`, `http` and `module`, and any others. For example `{ "cron": "0 2 * * *", "timezone": "Europe/Rome", "task": "report", "payload": 1 }`',
+        'The same options as `schedule()`: a schedule (`cron`, `every`, `after` or `at`), a target (`task`, `command`, `http` or `module`), and any others. For example: `{ "cron": "0 2 * * *", "timezone": "Europe/Rome", "task": "report", "payload": 1 }`',
       ),
-      isDeclared: optional(flag("Keep an equal one-shot, as before `start()`")),
-      ifAbsent: optional(flag("Refuse if the timer exists")),
+      isDeclared: optional(
+        flag("Treat the call as a declaration, as before `start()`, leaving an identical one-time timer unchanged"),
+      ),
+      ifAbsent: optional(flag("Fail if the timer already exists")),
       requestId,
       targets,
       traceparent,
       imported: optional(
         object({
-          fromMs: optional(count("The instant from which the schedule counts; by default now")),
-          isPaused: flag("Create it paused"),
+          fromMs: optional(count("The instant that the schedule is anchored to. Defaults to now")),
+          isPaused: flag("Create the timer in the paused state"),
         }),
       ),
     }),
-    output: gives<ScheduleResult>("`{ timerId, action }`; a timer without a target is refused, unless it is imported"),
+    output: gives<ScheduleResult>(
+      "`{ timerId, action }`. A timer without a target is rejected unless it's being imported",
+    ),
   },
   "timer.create": {
     ...change,
-    summary: "Create a timer, or replace the definition of an existing one",
+    summary: "Create a timer, or replace an existing timer's definition",
     http: "POST /v1/timers",
   },
-  "timer.define": { ...change, summary: "The same, with the id in the path", http: "PUT /v1/timers/:id" },
+  "timer.define": {
+    ...change,
+    summary: "Create or replace the timer with the ID in the path",
+    http: "PUT /v1/timers/:id",
+  },
   "timer.update": {
     ...change,
-    summary: "Change only the given options. A timer that has ended needs a new schedule",
+    summary: "Update only the given options. A finished timer needs a new schedule",
     input: object({
       id,
-      options: openObject("Options of `schedule()`; null removes one"),
-      timezone: optional(text("For a new `cron` without one")),
+      options: openObject("The same options as `schedule()`. Null removes an option"),
+      timezone: optional(text("The time zone for a new `cron` that doesn't specify one")),
       requestId,
       targets,
     }),
@@ -221,24 +246,27 @@ export const operations = {
   },
   "timer.cancel": {
     ...change,
-    summary: "End a timer permanently; its history stays for a while",
-    input: object({ id, abort: optional(flag("Also stop its active run")) }),
+    summary: "Cancel a timer permanently, keeping its history",
+    input: object({ id, abort: optional(flag("Also abort its active run")) }),
     output: changed,
-    messages: ["cancelled", "was cancelled already"],
+    messages: ["cancelled", "was already cancelled"],
     http: "DELETE /v1/timers/:id",
   },
   "timer.pause": {
     ...change,
-    summary: "Pause a timer until it is resumed",
+    summary: "Pause a timer until you resume it",
     input: object({ id }),
     output: changed,
-    messages: ["paused", "was paused already"],
+    messages: ["paused", "was already paused"],
     http: "POST /v1/timers/:id/pause",
   },
   "timer.resume": {
     ...change,
     summary: "Resume a paused timer",
-    input: object({ id, catchUp: optional(flag("Apply the misfire policy to occurrences that passed meanwhile")) }),
+    input: object({
+      id,
+      catchUp: optional(flag("Apply the misfire policy to occurrences that passed while it was paused")),
+    }),
     output: changed,
     messages: ["resumed", "was not paused"],
     http: "POST /v1/timers/:id/resume",
@@ -248,7 +276,7 @@ export const operations = {
     summary: "Run a timer now, in addition to its schedule",
     input: object({
       id,
-      payload: optional(anything("Replaces the payload of the timer")),
+      payload: optional(anything("Overrides the timer's payload for this run")),
       by,
       requestId,
       targets,
@@ -259,56 +287,58 @@ export const operations = {
   },
   "timer.retry": {
     ...change,
-    summary: "Start the next attempt of a timer's run now. If its last run is dead, start a new run",
+    summary: "Retry a timer's pending run now, or start a new run if its last run is dead",
     input: object({ id, by, requestId }),
     output: retried,
     http: "POST /v1/timers/:id/retry",
   },
   "selection.change": {
     ...change,
-    summary: "Pause, resume, cancel, trigger or retry all timers of a selection, as one change",
+    summary: "Pause, resume, cancel, trigger or retry all matching timers atomically",
     input: object({
       action: choice(selectionActions),
-      ids: optional(list(text(), "Only these timers; each must exist", selectionMax)),
+      ids: optional(list(text(), "Select these timers, all of which must exist", selectionMax)),
       all: optional(flag("Select all timers. Required if there is no other filter")),
-      prefix: optional(text("The beginning of their ids", { min: 1, max: 200 })),
+      prefix: optional(text("Match IDs that start with this prefix", { min: 1, max: 200 })),
       tags,
-      task: optional(text("Only timers of this task", { min: 1, max: 200 })),
-      state: optional(list(choice(timerStates), "Default: those that have not ended, and for retry also dead", 100)),
-      error: optional(text("A part of their last error, in upper or lower case", { min: 1, max: 200 })),
+      task: optional(text("Filter by task", { min: 1, max: 200 })),
+      state: optional(list(choice(timerStates), "Defaults to unfinished timers, plus dead ones for `retry`", 100)),
+      error: optional(
+        text("Match timers whose last error contains this text (case-insensitive)", { min: 1, max: 200 }),
+      ),
       tenant,
-      limit: optional(count("Change at most this number of timers, in the order of their ids", 1, selectionMax)),
-      cursor: optional(text("The `next` of an earlier change with a limit, to continue after its timers")),
-      dryRun: optional(flag("Only say what would change")),
-      abort: optional(flag("With cancel: also stop their active runs")),
-      catchUp: optional(flag("With resume: apply the misfire policy to occurrences that passed meanwhile")),
+      limit: optional(count("The maximum number of timers to change, in ID order", 1, selectionMax)),
+      cursor: optional(text("The `next` value from an earlier request that reached its `limit`")),
+      dryRun: optional(flag("Report what would change without changing anything")),
+      abort: optional(flag("For `cancel`: also abort active runs")),
+      catchUp: optional(flag("For `resume`: apply the misfire policy to occurrences that passed while paused")),
       by,
       requestId,
     }),
     output: object({
       action: choice(selectionActions),
       isDryRun: flag(),
-      matchedCount: count("Timers in the selection"),
-      changedCount: count("Timers that were changed, or would be"),
-      leftCount: count("Timers that were not changed because of `limit`"),
-      next: optional(text("If timers are left: the `cursor` for them")),
+      matchedCount: count("Timers that matched"),
+      changedCount: count("Timers that were changed, or would be in a dry run"),
+      leftCount: count("Timers left unchanged because of `limit`"),
+      next: optional(text("The `cursor` for the remaining timers, if any")),
       timers: list(
         object({
           timerId,
           changed: flag(),
           runId: optional(runId),
-          reason: optional(text("Why it was not changed")),
-          code: optional(text("The error that a change of this timer alone would have")),
+          reason: optional(text("Why the timer wasn't changed")),
+          code: optional(text("The error code that changing this timer individually would return")),
         }),
-        "All that were changed or named in `ids`, and the first 100 others",
+        "Every timer that was changed or listed in `ids`, plus the first 100 others",
       ),
     }),
     http: "POST /v1/selection",
   },
   "timer.get": {
     ...read,
-    summary: "A timer, or null",
-    input: object({ id, orNull: optional(flag("Answer null for an unknown timer, instead of an error")) }),
+    summary: "Get a timer",
+    input: object({ id, orNull: optional(flag("Return null instead of an error if the timer doesn't exist")) }),
     output: gives<TimerRow | null>(
       "`{ id, definition, anchorMs, timer }`, see [Views](docs/internals/ipc-methods.md#views)",
     ),
@@ -316,35 +346,35 @@ export const operations = {
   },
   "timer.next": {
     ...read,
-    summary: "The next due times",
+    summary: "List a timer's upcoming due times",
     input: object({ id, count: optional(count("Default 10", 0, 10_000)) }),
     output: list(instant(), "due times") as Schema<number[]>,
     http: "GET /v1/timers/:id/next",
   },
   "timer.list": {
     ...stream,
-    summary: "Timers, sorted by id",
+    summary: "List timers, sorted by ID",
     input: object({
       tenant,
       state: optional(list(choice(timerStates), "", 100)),
-      prefix: optional(text("The beginning of their ids", { max: 200 })),
+      prefix: optional(text("Match IDs that start with this prefix", { max: 200 })),
       task: optional(text("", { max: 200 })),
       tags,
-      since: moment("Only those that were created from then on, as in `search`"),
+      since: moment("Only timers created at or after this time. Same format as in `search`"),
       limit,
       cursor,
     }),
-    output: gives<TimerRow>("pages `{ items, next }`: timers as in `timer.get`, sorted by id"),
+    output: gives<TimerRow>("pages `{ items, next }`: timers as in `timer.get`, sorted by ID"),
     isList: true,
     http: "GET /v1/timers",
   },
   "timer.history": {
     ...stream,
-    summary: "Finished occurrences, newest first",
+    summary: "List a timer's run history, newest first",
     input: object({
       id,
-      since: moment("Finished from then on, as in `search`"),
-      before: moment("Finished before then"),
+      since: moment("Only runs that finished at or after this time. Same format as in `search`"),
+      before: moment("Only runs that finished before this time"),
       limit,
       cursor,
     }),
@@ -354,24 +384,26 @@ export const operations = {
   },
   "timer.events": {
     ...read,
-    summary: "The events of the latest 1,000 occurrences, oldest first, in the form of Kron for Python",
+    summary: "List the events of the last 1,000 occurrences, oldest first, in Kron for Python's format",
     http: "GET /v1/timers/:id/history",
   },
   overview: {
     ...read,
-    summary: "What needs somebody and why, what runs now, and how late runs began in the last hour",
+    summary: "Get the issues that need attention, the active runs, and start delays over the last hour",
     input: object({ tenant: oneTenant, wait }),
     output: gives<Overview>("`{ needs, running, processes, lastHour, … }`"),
   },
   timeline: {
     ...read,
-    summary: "What ran and what is due, as counts by row and step of time",
+    summary: "Get counts of past and upcoming runs, by row and time bucket",
     input: object({
       tenant: optional(
         text("Empty for the timers without a tenant. If omitted, returns only a forecast for all tenants"),
       ),
-      since: moment("When it begins, as in `search`; by default now is in the middle"),
-      span: optional(duration("The whole length, from 10 s to 62 days; default 48 hours")),
+      since: moment(
+        "The start of the window, in the same format as in `search`. By default, the window is centered on now",
+      ),
+      span: optional(duration("The length of the window, from 10 s to 62 days. Default 48 hours")),
       steps: optional(count("Default 200", 1, 500)),
       match: optional(partOfId),
       wait,
@@ -380,7 +412,7 @@ export const operations = {
   },
   "timer.table": {
     ...read,
-    summary: "A page of the sorted, filtered list of timers",
+    summary: "Get a page of the sorted, filtered timer list",
     input: object({
       tenant,
       sort: optional(
@@ -392,9 +424,11 @@ export const operations = {
       descending: optional(flag()),
       ids: optional(list(text(), "Only these timers, which skips the scan", 500)),
       match: optional(partOfId),
-      task: optional(text("Only timers and jobs of this task", { max: 200 })),
+      task: optional(text("Filter by task", { max: 200 })),
       state: optional(list(choice(timerStates), "", 100)),
-      show: optional(choice(["dead", "running", "paused"], "Only these; `dead` means that the last run died")),
+      show: optional(
+        choice(["dead", "running", "paused"], "Show only these timers. `dead` means that the last run is dead"),
+      ),
       cursor: optional(text("Where the page starts: `next`, a row's `cursor`, `end`, or `0,<id>` when sorted by ID")),
       before: optional(count("Start up to this many rows before the cursor", 0, 500)),
       limit: optional(count("Default 50", 1, 500)),
@@ -408,60 +442,64 @@ export const operations = {
   },
   "failure.list": {
     ...read,
-    summary: "Dead runs, grouped by their error, with what is known about the cause",
+    summary: "List dead runs, grouped by error, with any known cause",
     input: object({
       tenant: oneTenant,
-      span: optional(duration("How far back, from a minute to 31 days; default 24 hours")),
+      span: optional(duration("How far back to look, from 1 minute to 31 days. Default 24 hours")),
       wait,
     }),
     output: gives<FailureList>("`{ count, groups, … }`"),
   },
   "run.explain": {
     ...read,
-    summary: "One run with its payload and output, the runs with the same error, and what came before and after it",
-    input: object({ id, runId: optional(text("Default: the run that has not ended, or else the latest")), wait }),
+    summary: "Get a run with its payload and output, other runs with the same error, and the runs around it",
+    input: object({ id, runId: optional(text("Defaults to the oldest unfinished run, or else the latest run")), wait }),
     output: gives<RunExplained>("`{ entry, run, payload, output, group, … }`"),
   },
   "process.list": {
     ...read,
-    summary: "The processes that execute runs, the nodes of the cluster, and the latest starts",
+    summary: "List the processes that execute runs, the cluster nodes, and recent process starts",
     input: object({ tenant: oneTenant }),
     output: gives<ProcessList>("`{ processes, cluster, starts, … }`"),
   },
   "tenant.list": {
     ...read,
     scope: "server",
-    summary: "The first 1,000 tenants that have timers",
+    summary: "List the first 1,000 tenants that have timers",
     input: object({}),
-    output: gives<readonly string[]>("their names, sorted"),
+    output: gives<readonly string[]>("tenant names, sorted"),
   },
   pulse: {
     ...read,
     audit: "refusals",
-    summary: "The time, and a number that differs after each change",
+    summary: "Get the current time and a revision number that changes with every write",
     input: object({ tenant: oneTenant }),
     output: gives<Pulse>("`{ nowMs, revision, isLive, lastAtMs, lacksLeader, pause }`"),
   },
   "job.enqueue": {
     ...change,
-    summary: "Create jobs. Each executes a task once, now. A job whose id exists is not created again",
+    summary: "Enqueue jobs to run as soon as possible, skipping any whose ID already exists",
     input: object({
-      jobs: list(openObject(), "With `task`, `payload`, `id` and options, as of `enqueue()`", jobsMax),
+      jobs: list(
+        openObject(),
+        "Each job has a `task`, and optionally a `payload`, an `id` and the options of `enqueue()`",
+        jobsMax,
+      ),
       tenant,
       traceparent,
     }),
     output: gives<readonly ScheduleResult[]>(
-      "`[{ timerId, action }]`: `created`, or `unchanged` where a timer had the id",
+      "`[{ timerId, action }]`, where `action` is `created`, or `unchanged` if the ID already existed",
     ),
     http: "POST /v1/jobs",
   },
   "all.pause": {
     ...change,
-    summary: "Pause everything: no attempt begins until the end. Running ones continue, and new jobs wait",
+    summary: "Pause all timers and jobs. Running attempts continue, and new jobs wait",
     input: object({
-      for: optional(duration("How long it lasts, such as `2h`; default until it is resumed")),
-      until: moment("The instant at which it ends, instead of `for`"),
-      reason: optional(text("Shown wherever the pause is shown", { max: 200 })),
+      for: optional(duration("How long to pause, such as `2h`. Defaults to pausing until resumed")),
+      until: moment("When to resume automatically. An alternative to `for`"),
+      reason: optional(text("A note to display with the pause", { max: 200 })),
       dryRun: pauseDryRun,
       tenant: pausedTenant,
     }),
@@ -470,61 +508,68 @@ export const operations = {
   },
   "all.resume": {
     ...change,
-    summary: "End the pause of everything. The misfire policies decide about the due times that have passed",
+    summary: "Resume all timers and jobs, applying misfire policies to occurrences that passed while paused",
     input: object({ dryRun: pauseDryRun, tenant: pausedTenant }),
     output: pauseResult,
     http: "POST /v1/resume",
   },
   "pause.list": {
     ...read,
-    summary: "The pauses of everything and of tenants that are in effect",
-    input: object({ tenant: optional(text("Only those that cover the timers of this tenant")) }),
+    summary: "List active global and per-tenant pauses",
+    input: object({ tenant: optional(text("Only pauses that affect this tenant")) }),
     output: list(pause, "pauses") as Schema<readonly Pause[]>,
     http: "GET /v1/pauses",
   },
   "task.list": {
     ...read,
     byLeader: true,
-    summary: "Which process has each task, and how many runs wait for it",
+    summary: "List tasks, with the processes that handle them and their run counts",
     input: object({}),
     output: gives<readonly TaskView[]>(
-      "`[{ task, pids, workers, waitingCount, … }]`: which process has each task, see docs/guide/json-output.md#timers-and-runs",
+      "`[{ task, pids, workers, waitingCount, … }]`, see docs/guide/json-output.md#timers-and-runs",
     ),
   },
   search: {
     ...read,
-    summary: "Find runs and jobs of all timers: those that have not ended, then the finished ones, newest first",
+    summary: "Search runs and jobs across all timers. Unfinished ones come first, then finished ones, newest first",
     input: object({
       words: optional(
-        text("Such as `dead mail since:yesterday`; also `task:`, `tag:`, `id:`, `error:`, `until:`, `late`", {
-          max: 1_000,
-        }),
+        text(
+          "A query such as `dead mail since:yesterday`. Also supports `task:`, `tag:`, `id:`, `error:`, `until:` and `late`",
+          {
+            max: 1_000,
+          },
+        ),
       ),
-      id: optional(text("The id of a timer or job", { min: 1, max: 200 })),
-      prefix: optional(text("The beginning of the id", { max: 200 })),
-      runId: optional(text("The id of a run", { max: 200 })),
+      id: optional(text("A timer or job ID", { min: 1, max: 200 })),
+      prefix: optional(text("Match IDs that start with this prefix", { max: 200 })),
+      runId: optional(text("A run ID", { max: 200 })),
       task: optional(text("", { max: 200 })),
       tags,
-      outcome: optional(list(choice(runOutcomes), "Finished with one of these", 10)),
-      state: optional(list(choice(searchStates), "Or in one of these states", 10)),
-      text: optional(list(searchText, "Each is in an id, a tag, an error, the payload or a log line", 20)),
-      error: optional(text("A part of an error", { min: 1, max: 1_000 })),
-      since: moment("An instant, a day, `today`, `yesterday`, or how long ago: `24h`"),
+      outcome: optional(list(choice(runOutcomes), "Match runs that finished with any of these outcomes", 10)),
+      state: optional(
+        list(choice(searchStates), "Match items in any of these states. Combined with `outcome` using OR", 10),
+      ),
+      text: optional(
+        list(searchText, "Substrings that must each appear in an ID, tag, error, payload or log line", 20),
+      ),
+      error: optional(text("Match errors that contain this text", { min: 1, max: 1_000 })),
+      since: moment("An instant, a date, `today`, `yesterday`, or an age such as `24h`"),
       until: moment("As `since`"),
-      late: optional(duration("Began at least this long after its due time: `5m`, or milliseconds")),
-      timezone: optional(text("In which days begin; default UTC", { max: 100 })),
+      late: optional(duration("Match runs that started at least this late: a duration such as `5m`, or milliseconds")),
+      timezone: optional(text("The time zone for dates, `today` and `yesterday`. Default UTC", { max: 100 })),
       tenant,
       limit: optional(count("Default 100", 1, searchItemsMax)),
       cursor,
     }),
     output: gives<SearchPage>(
-      "`{ items, next, searchedToMs, prunedUntilMs, isDamaged }`; with `next` there may be more, even after few items",
+      "`{ items, next, searchedToMs, prunedUntilMs, isDamaged }`. If `next` is set there may be more results, even after a short page",
     ),
     http: "GET /v1/search",
   },
   "run.list": {
     ...stream,
-    summary: "Runs that have not ended, oldest first",
+    summary: "List unfinished runs, oldest first",
     input: object({
       tenant,
       state: optional(list(choice(runStates), "", 100)),
@@ -538,21 +583,21 @@ export const operations = {
   },
   "run.status": {
     ...read,
-    summary: "A run that has not ended, or null",
+    summary: "Get an unfinished run, or null if there is none",
     input: object({ runId, tenant }),
     output: gives<RunView | null>("the run, or null"),
     http: "GET /v1/runs/:run_id",
   },
   "run.cancel": {
     ...change,
-    summary: "End a run; an active attempt is asked to stop",
+    summary: "Cancel a run, signaling its active attempt to stop",
     input: object({ runId, tenant }),
     output: object({ timerId, runId, state: choice(["cancelled", "stopping"]) }),
     http: "POST /v1/runs/:run_id/cancel",
   },
   "run.retry": {
     ...change,
-    summary: "Start the next attempt of a run now",
+    summary: "Start a run's next attempt now",
     input: object({ runId, tenant, requestId }),
     output: retried,
     http: "POST /v1/runs/:run_id/retry",
@@ -561,8 +606,8 @@ export const operations = {
     ...read,
     readsFiles: false,
     audit: "work",
-    summary: "How a run has ended, by its id or that of its timer; null if it does not end within `wait_ms`",
-    input: object({ id: text("The id of a timer, or of a run"), runId: optional(runId) }),
+    summary: "Wait for a run's result, by run ID or timer ID. Returns null if it doesn't finish within `wait_ms`",
+    input: object({ id: text("A timer ID or a run ID"), runId: optional(runId) }),
     output: gives<HistoryEntry>(
       "its history entry, once it has finished; `runId` defaults to the run that is due, or else the latest",
     ),
@@ -571,16 +616,16 @@ export const operations = {
   "run.output": {
     ...stream,
     ...here,
-    summary: "What a run has printed",
-    input: object({ timerId, runId, follow: optional(flag("Until the run is over")) }),
+    summary: "Stream a run's output",
+    input: object({ timerId, runId, follow: optional(flag("Keep streaming until the run finishes")) }),
     output: gives<Uint8Array>(
-      "the output of the run, in pieces of at most 64 KiB; with `follow: true` until the run is over",
+      "the run's output, in chunks of up to 64 KiB; with `follow: true`, until the run finishes",
     ),
   },
   "output.list": {
     ...read,
     ...here,
-    summary: "The runs of a timer whose output this process has",
+    summary: "List a timer's runs whose output is available from this process",
     input: object({ timerId }),
     output: gives<readonly string[]>("run IDs, newest first"),
   },
@@ -588,58 +633,58 @@ export const operations = {
   "worker.heartbeat": {
     ...work,
     audit: "refusals",
-    summary: "Renew the leases of a worker; the answer names attempts that it must stop",
+    summary: "Renew a worker's leases. The response lists the attempts that it must stop",
     http: "POST /v1/workers/heartbeat",
   },
   "worker.poll": {
     ...work,
     audit: "work",
-    summary: "Request runs for a worker. The answer comes as soon as one is due",
+    summary: "Long-poll for runs. Responds as soon as one is due",
     http: "POST /v1/workers/poll",
   },
-  "worker.list": { ...read, summary: "Workers, including those that were lost recently", http: "GET /v1/workers" },
+  "worker.list": { ...read, summary: "List workers, including recently lost ones", http: "GET /v1/workers" },
   "run.complete": {
     ...work,
-    summary: "End several attempts, each with its own result",
+    summary: "Report the results of several attempts",
     http: "POST /v1/runs/complete",
   },
-  "run.succeed": { ...work, summary: "End an attempt that succeeded", http: "POST /v1/runs/:run_id/succeed" },
+  "run.succeed": { ...work, summary: "Report that an attempt succeeded", http: "POST /v1/runs/:run_id/succeed" },
   "run.fail": {
     ...work,
-    summary: "End an attempt that failed; the retry policy decides about the next one",
+    summary: "Report that an attempt failed. The retry policy determines whether it's retried",
     http: "POST /v1/runs/:run_id/fail",
   },
   "run.progress": {
     ...work,
     audit: "refusals",
-    summary: "Report the progress of a run, and renew the leases of its worker",
+    summary: "Report a run's progress and renew its worker's leases",
     http: "POST /v1/runs/:run_id/progress",
   },
   events: {
     ...stream,
     isFresh: false,
-    summary: "Events, as server-sent events; `Last-Event-ID` continues after a lost connection",
+    summary: "Stream server-sent events. Use `Last-Event-ID` to resume after a disconnect",
     input: object({
       types: optional(list(choice(eventTypeNames as readonly EventType[]), "", 100)),
       timerId: optional(timerId),
       keep: optional(count("", 1, 4_096)),
       begin: optional(flag()),
-      streamId: optional(text("A unique ID; a later stream with the same ID takes over from this one")),
+      streamId: optional(text("A unique ID. A later stream with the same ID replaces this one")),
     }),
     output: gives<FeedItem>('`{ kind: "event", name, type, event, index }`, or `{ kind: "dropped", count, position }`'),
     http: "GET /v1/events",
   },
   stats: {
     ...stream,
-    summary: "Figures, once a second",
+    summary: "Stream stats once a second",
     input: object({}),
     output: gives<RuntimeStats>(
-      "figures, once a second: `{ atMs, monotonicMs, status, states, totals, lateness, clock, sizes, … }`",
+      "stats, once a second: `{ atMs, monotonicMs, status, states, totals, lateness, clock, sizes, … }`",
     ),
   },
   "runtime.status": {
     ...read,
-    summary: "The state of the runtime",
+    summary: "Get the scheduler's status",
     input: object({}),
     output: gives<RuntimeStatus>(
       "`{ state, mode, dataDir, uuid, pid, version, startedAtMs, … }`, see docs/guide/json-output.md#runtimes",
@@ -649,7 +694,7 @@ export const operations = {
     ...read,
     ...here,
     audit: "refusals",
-    summary: "The metrics of the runtime, of its recurring timers and of its tasks",
+    summary: "Get metrics for the scheduler, its recurring timers and its tasks",
     input: object({ tenant, maxTimers }),
     output: gives<readonly Metric[]>("`[{ kind, name, help, samples }]`, see docs/operations/metrics.md"),
   },
@@ -658,37 +703,37 @@ export const operations = {
     role: "admin",
     scope: "server",
     byLeader: false,
-    summary: "Shut the server down; not for tokens of a tenant",
-    input: object({ drainMs: optional(count("Default: the drain of the runtime", 0, 2 ** 31 - 1)) }),
+    summary: "Shut down the server. Not available to tenant-scoped tokens",
+    input: object({ drainMs: optional(count("Defaults to the configured drain timeout", 0, 2 ** 31 - 1)) }),
     output: gives<{
       readonly pid: number;
       readonly running: number;
       readonly cutRuns: readonly CutRun[];
-    }>("`{ pid, running, cutRuns }` when runs have ended or were stopped; then the connection is closed"),
+    }>("`{ pid, running, cutRuns }` once all runs have finished or been stopped; the connection then closes"),
     http: "POST /v1/runtime/shutdown",
   },
   "notify.test": {
     ...change,
     role: "admin",
     scope: "server",
-    summary: "Send a test to the channel of each rule for notifications",
+    summary: "Send a test alert to each notification rule's channel",
     input: object({}),
     output: gives<readonly TestNotification[]>(
-      "`[{ rule, channel, timerId, error? }]`; `run.wait` tells how each job ends",
+      "`[{ rule, channel, timerId, error? }]`; use `run.wait` to get each job's result",
     ),
   },
   "clock.trust": {
     ...change,
     role: "admin",
     scope: "server",
-    summary: "Accept a clock that is earlier than the log, and move timers back to it",
+    summary: "Trust a clock that is behind the journal, and move timers back to match it",
     input: object({}),
     output: gives<{ readonly changed: boolean }>("`{ changed }`, which is false if the clock was already trusted"),
   },
   "journal.compact": {
     ...change,
     byLeader: false,
-    summary: "Write a snapshot, and remove segments that the journal no longer needs",
+    summary: "Write a snapshot and delete the journal segments that are no longer needed",
     input: object({}),
     output: gives<{ readonly asOfEntry: number; readonly before: DirectorySizes; readonly after: DirectorySizes }>(
       "`{ asOfEntry, before, after }`",
@@ -697,7 +742,7 @@ export const operations = {
   "cluster.status": {
     ...read,
     ...here,
-    summary: "The node that answers, and its cluster",
+    summary: "Get the status of this node and its cluster",
     input: object({}),
     output: gives<ClusterView>(
       "`{ nodeId, leaderId, term, commitIndex, appliedIndex, nodes }`, see docs/operations/cluster.md#status",
@@ -707,38 +752,38 @@ export const operations = {
   "cluster.missing": {
     ...read,
     ...here,
-    summary: "Timers that nodes of the cluster could not run, because something they need is missing there",
-    input: object({ here: optional(flag("Only the node that is asked")) }),
+    summary: "List timers that can't run on some cluster nodes because a prerequisite is missing",
+    input: object({ here: optional(flag("Check only the node that receives the request")) }),
     output: gives<MissingOnNodes>(
-      "`{ nodes: [{ nodeId, count, timers: [{ timerId, missing }] }] }`: the first 10 timers that each could not run",
+      "`{ nodes: [{ nodeId, count, timers: [{ timerId, missing }] }] }`, with up to 10 timers per node",
     ),
   },
   "cluster.transfer": {
     ...change,
     byLeader: false,
-    summary: "Make another node the leader",
-    input: object({ node: optional(count("Default the one with the most entries", 1)) }),
-    output: gives<{ readonly leaderId: number }>("`{ leaderId }` once that node leads"),
+    summary: "Transfer leadership to another node",
+    input: object({ node: optional(count("Defaults to the most up-to-date node", 1)) }),
+    output: gives<{ readonly leaderId: number }>("`{ leaderId }` once that node is the leader"),
   },
   "cluster.remove": {
     ...change,
     byLeader: false,
     summary: "Remove a node from the cluster permanently",
     input: object({ node: count("", 1) }),
-    output: gives<{ readonly nodeId: number }>("`{ nodeId }` once it has left permanently"),
+    output: gives<{ readonly nodeId: number }>("`{ nodeId }` once the node has been removed"),
   },
   "cluster.join": {
     ...change,
     role: "admin",
     scope: "server",
-    summary: "Refused: a node joins by itself, with `kron server join`",
+    summary: "Not supported. Run `kron server join` on the new node instead",
     http: "POST /v1/cluster/join",
   },
   "cluster.leave": {
     ...change,
     role: "admin",
     scope: "server",
-    summary: "Remove a node from the cluster permanently; not for tokens of a tenant",
+    summary: "Remove a node from the cluster permanently. Not available to tenant-scoped tokens",
     http: "POST /v1/cluster/leave",
   },
   "server.health": {
@@ -747,7 +792,7 @@ export const operations = {
     role: "anyone",
     scope: "any",
     audit: "refusals",
-    summary: "Whether the process answers",
+    summary: "Liveness check",
     http: "GET /healthz",
   },
   "server.readiness": {
@@ -756,14 +801,14 @@ export const operations = {
     role: "anyone",
     scope: "any",
     audit: "refusals",
-    summary: "Whether requests should be sent here: status 200 or 503",
+    summary: "Readiness check: 200 if the server can accept requests, otherwise 503",
     http: "GET /readyz",
   },
   "server.metrics": {
     ...read,
     ...here,
     audit: "refusals",
-    summary: "Counters and histograms for Prometheus; a tenant sees its own figures",
+    summary: "Get Prometheus metrics. A tenant-scoped token sees only its own tenant's",
     http: "GET /metrics",
   },
   "server.openapi": {
@@ -771,7 +816,7 @@ export const operations = {
     ...here,
     scope: "any",
     audit: "refusals",
-    summary: "This document",
+    summary: "Get this OpenAPI document",
     http: "GET /v1/openapi.json",
   },
 } as const satisfies Readonly<Record<string, Operation>>;
@@ -779,25 +824,25 @@ export const operations = {
 /** The name of an operation. */
 export type OperationName = keyof typeof operations;
 
-/** Operations on the socket of a runtime. */
+/** The names of the operations available on the socket. */
 export type MethodName<Kind extends Operation["kind"] = Operation["kind"]> = {
   [Name in OperationName]: (typeof operations)[Name] extends { readonly input: unknown; readonly kind: Kind }
     ? Name
     : never;
 }[OperationName];
 
-/** The input of an operation. */
+/** An operation's input type. */
 export type InputOf<Name extends MethodName> = ValueOf<(typeof operations)[Name]["input"]>;
 
-/** A change of one timer that needs no further code, see `Operation.messages`. */
+/** The names of the single-timer changes that the CLI and terminal UI expose automatically. See `Operation.messages`. */
 export type TimerChange = {
   [Name in OperationName]: (typeof operations)[Name] extends { readonly messages: unknown } ? Name : never;
 }[OperationName];
 
-/** `pause` for `timer.pause`: the name of the method and of the command. */
+/** Extracts the method and command name: `pause` from `timer.pause`. */
 export type VerbOf<Name> = Name extends `timer.${infer Verb}` ? Verb : never;
 
-/** The output of an operation, or one of its items. */
+/** An operation's output type, or its item type if it's a stream. */
 export type OutputOf<Name extends MethodName> = ValueOf<(typeof operations)[Name]["output"]>;
 
 /** The operations that return a list in pages. */
@@ -810,19 +855,19 @@ export function isList(name: MethodName): name is ListName {
   return "isList" in operations[name];
 }
 
-/** The whole answer of an operation: its output, or all items of a list. */
+/** An operation's complete response: its output, or every item of a list. */
 export type AnswerOf<Name extends MethodName> = Name extends ListName ? OutputOf<Name>[] : OutputOf<Name>;
 
 /**
- * Answers operations: a connection to a runtime, or the files of a directory. `null` stands for an input without members. For lists, use
- * `call-operation.ts`.
+ * Executes operations, either over a connection to a runtime or offline against stored data. `null` stands for an empty input. For lists,
+ * use `call-operation.ts`.
  */
 export interface Caller {
   call<Name extends MethodName<"read" | "change">>(
     name: Name,
     ...asked: Asking<Name, CallOptions>
   ): Promise<OutputOf<Name>>;
-  /** Only servers and supervisors have these. */
+  /** Only servers and supervisors support these methods. */
   call(
     name: "server.status" | "supervisor.reload" | "supervisor.restart",
     input?: null,
@@ -842,7 +887,7 @@ type Asking<Name extends MethodName, Options> =
     ? [input?: InputOf<Name> | null, options?: Options]
     : [input: InputOf<Name>, options?: Options];
 
-/** The methods on the socket of a runtime. */
+/** The names of the operations available on the socket. */
 export const methodNames = (Object.keys(operations) as OperationName[]).filter(
   (name): name is MethodName => "input" in operations[name],
 );
@@ -853,9 +898,9 @@ export function takesRequestId(name: MethodName): boolean {
 }
 
 /**
- * All changes of one timer that need no further code. `verb` is `pause` for `timer.pause`, and `does` is the summary for its help. `options`
- * are the flags of the command with their descriptions. `needsMore` says whether it needs more than the id of the timer, and
- * `example` has the words for that.
+ * Describes each `TimerChange` for the CLI and terminal UI. `verb` is `pause` for `timer.pause`, `does` is the lowercased summary, and
+ * `options` lists the flags with their descriptions. `needsMore` is true if the command requires more than a timer ID, in which case
+ * `example` has sample arguments.
  */
 export const timerChanges = (Object.keys(operations) as OperationName[])
   .filter((name): name is TimerChange => "messages" in operations[name])
@@ -871,7 +916,7 @@ export const timerChanges = (Object.keys(operations) as OperationName[])
     return { name, verb, summary, does: lowered(summary), options, needsMore, example: example?.split(" ") ?? [] };
   });
 
-/** The members of the input that a user gives as options, with their schemas. */
+/** Returns the input properties that users pass as options, with their schemas. */
 export function optionsOf(name: TimerChange): (readonly [member: string, schema: JsonSchema])[] {
   return Object.entries(operations[name].input.json.properties).filter(
     ([member]) => member !== "id" && member !== "requestId",

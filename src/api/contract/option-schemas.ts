@@ -28,12 +28,12 @@ type Schemas<Name extends string> = Readonly<Record<Name, Optional<unknown>>>;
 /** These run with the server's privileges, or make it send requests. */
 const privilegedNames: readonly string[] = [...ownTargets, "heartbeat"];
 
-/** The options in the body of a timer. */
+/** The option schemas for a timer's request body. */
 export const timerSchemas = Object.fromEntries(
   Object.entries(timerOptions).map(([name, spec]) => [name, optionSchema(name, spec)]),
 ) as Schemas<keyof TimerOptions>;
 
-/** The options in the body of a job, besides `task` and `id`. */
+/** The option schemas for a job's request body, other than `task` and `id`. */
 export const jobSchemas = Object.fromEntries(
   jobPolicies.map((policy) => [policy.name, optionSchema(policy.name, policy)]),
 ) as Schemas<Exclude<keyof JobOptions, "id"> | "payload">;
@@ -42,7 +42,7 @@ function optionSchema(name: string, { type, help, requires }: OptionSpec): Optio
   const description = [
     help.charAt(0).toUpperCase() + help.slice(1),
     requires !== undefined && `Requires \`${requires}\``,
-    privilegedNames.includes(name) && "Needs an admin without a tenant",
+    privilegedNames.includes(name) && "Requires an admin token that isn't scoped to a tenant",
   ];
   // Kron for Python sends null for missing values, and in a PATCH, null removes an option.
   return optional(nullable(typeSchema(type, description.filter(Boolean).join(". "))));

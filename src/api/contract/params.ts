@@ -1,4 +1,7 @@
-/** Reads the input of operations: from requests, which can be any plain data, and from the arguments of `Kron` and `Client`. */
+/**
+ * Parses and validates operation inputs, both from requests (which can hold any plain data) and from the arguments of `Kron` and `Client`
+ * methods.
+ */
 
 import { checkPayload, copyPayload } from "../../core/model/payload.ts";
 import {
@@ -20,12 +23,12 @@ import { type InputOf, type MethodName, operations, optionsOf, type TimerChange 
 
 const textLengthMax = 1_000;
 
-/** Parameters with no other members than `names`. Null means none. */
+/** Rejects properties that aren't in `names`. Null counts as an empty object. */
 function readParams(params: unknown, ...names: readonly string[]): RawOptions {
   return readOptions(withoutNull(params ?? {}), "the parameters", "", new Set(names));
 }
 
-/** Checks the input of an operation by its entry in the table. Throws `KRON_OPTION_INVALID`. */
+/** Validates an operation's input against its schema. Throws `KRON_OPTION_INVALID`. */
 export function readInput<Name extends MethodName>(name: Name, params: unknown): InputOf<Name> {
   const { properties, required } = operations[name].input.json;
   const input = readParams(params, ...Object.keys(properties));
@@ -36,59 +39,62 @@ export function readInput<Name extends MethodName>(name: Name, params: unknown):
   return input as InputOf<Name>;
 }
 
-/** The input of a change of one timer, from the arguments of its method on `Kron` or `Client`. Throws `KRON_OPTION_INVALID`. */
+/** Builds the input for a single-timer change from `Kron` or `Client` method arguments. Throws `KRON_OPTION_INVALID`. */
 export function readCall(name: TimerChange, id: string, options: object): InputOf<TimerChange> {
   const members = optionsOf(name).map(([member]) => member);
   readOptions(options, `the options of ${name.slice("timer.".length)}()`, "", new Set(members));
   return readInput(name, { ...options, id });
 }
 
-/** A time for a request. The runtime reads a text, as it may be relative to its clock. Throws `KRON_OPTION_INVALID`. */
+/**
+ * Formats a time for a request. Strings pass through unparsed, because they may be relative to the runtime's clock. Throws
+ * `KRON_OPTION_INVALID`.
+ */
 export function timeText(time: InstantInput | undefined, what: string): string | undefined {
   return time === undefined || typeof time === "string" ? time : formatInstant(parseInstant(time, what));
 }
 
-/** Which timers are wanted. */
+/** The filter for `list()`. */
 export interface TimersFilter {
-  /** The beginning of their ids. */
+  /** Matches IDs that start with this prefix. */
   readonly prefix?: string | undefined;
   readonly state?: TimerState | undefined;
   readonly task?: string | undefined;
-  /** Only those with all of these tags. */
+  /** Matches timers that have all of these tags. */
   readonly tags?: readonly string[] | undefined;
 }
 
-/** Timers for `changeSelection`. A timer must fit all members, and at least one must be given. */
+/** Selects timers for `changeSelection()`. Set at least one property. A timer must match all of them. */
 export interface Selection {
-  /** Each must exist. */
+  /** Timer IDs, all of which must exist. */
   readonly ids?: readonly string[] | undefined;
   /** Selects all timers. Required if there is no other filter, so that an unset variable can't select everything. */
   readonly all?: boolean | undefined;
-  /** The beginning of their ids. Can't be empty. */
+  /** Matches IDs that start with this prefix. Can't be empty. */
   readonly prefix?: string | undefined;
-  /** They must have all of these. */
+  /** Matches timers that have all of these tags. */
   readonly tags?: readonly string[] | undefined;
   readonly task?: string | undefined;
-  /** Default without `ids`: those that have not ended, and for `retry` also `dead`. */
+  /** Unless `ids` is set, defaults to unfinished timers, plus `dead` ones for `retry`. */
   readonly state?: TimerState | readonly TimerState[] | undefined;
   /** A case-insensitive substring of the name, message or code of the timer's last error. */
   readonly error?: string | undefined;
 }
 
-/** What is done with each timer of a selection. */
+/** The action to apply to each selected timer. */
 export type SelectionAction = "pause" | "resume" | "cancel" | "trigger" | "retry";
 
-/** The options of `changeSelection`. */
+/** Options for `changeSelection()`. */
 export interface SelectionOptions {
-  /** Only says what would change. */
+  /** Reports what would change without changing anything. */
   readonly dryRun?: boolean | undefined;
   /** The maximum number of timers to change, in ID order; up to 10,000. Without it, a larger selection is rejected. */
   readonly limit?: number | undefined;
-  /** The `next` of an earlier change with a limit, to continue after its timers. */
+  /** The `next` value from an earlier call that reached its `limit`. */
   readonly cursor?: string | undefined;
-  /** As of `cancel`. */
+  /** For `cancel`: also aborts active runs. */
   readonly abort?: boolean | undefined;
-  /** As of `resume`. */
+  /** For `resume`: applies the misfire policy to occurrences that passed while paused. */
   readonly catchUp?: boolean | undefined;
 }
 
@@ -96,39 +102,39 @@ export interface SelectionOptions {
 export interface SelectionResult {
   readonly action: SelectionAction;
   readonly isDryRun: boolean;
-  /** Timers in the selection. */
+  /** The number of timers that matched. */
   readonly matchedCount: number;
-  /** Timers that were changed, or would be. */
+  /** The number of timers that were changed, or would be in a dry run. */
   readonly changedCount: number;
-  /** Timers that were not changed because of `limit`. */
+  /** The number of timers left unchanged because of `limit`. */
   readonly leftCount: number;
-  /** If timers are left: the `cursor` for them. Absent if Kron had to repeat a trigger or retry. */
+  /** The `cursor` for the remaining timers, if any. Absent if Kron had to resend a trigger or retry request. */
   readonly next?: string | undefined;
-  /** All that were changed or named in `ids`, and the first 100 others. Empty if Kron had to repeat a trigger or retry. */
+  /** Every timer that was changed or listed in `ids`, plus the first 100 others. Empty if Kron had to resend a trigger or retry request. */
   readonly timers: readonly SelectedTimer[];
 }
 
 /** One timer in the result of `changeSelection`. */
 export interface SelectedTimer {
   readonly timerId: string;
-  /** Whether it was changed, or would be. */
+  /** Whether the timer was changed, or would be in a dry run. */
   readonly changed: boolean;
-  /** The run that a trigger or retry has made, or made due. */
+  /** The run that a trigger or retry created or moved up. */
   readonly runId?: string | undefined;
-  /** Why it was not changed. */
+  /** Why the timer wasn't changed. */
   readonly reason?: string | undefined;
-  /** The code of the error that a change of this timer alone would have. */
+  /** The error code that changing this timer individually would return. */
   readonly code?: string | undefined;
 }
 
 const selectionNames: ReadonlySet<string> = new Set(["ids", "all", "prefix", "tags", "task", "state", "error"]);
 const selectionOptionNames: ReadonlySet<string> = new Set(["dryRun", "limit", "cursor", "abort", "catchUp"]);
 
-/** The input of `selection.change`, from the arguments of `changeSelection`. Throws `KRON_OPTION_INVALID`. */
+/** Builds the `selection.change` input from the arguments of `changeSelection()`. Throws `KRON_OPTION_INVALID`. */
 export function readSelection(action: unknown, selection: unknown, options: unknown): InputOf<"selection.change"> {
   const { state, ...others } = readOptions(selection, "the selection", "", selectionNames);
   const given = readOptions(options, "the options of changeSelection()", "", selectionOptionNames);
-  // Null must not make a selection wider, as it would if it were left out.
+  // Treating null as an omitted filter would silently widen the selection.
   const [name] = Object.entries({ ...others, state }).find(([, value]) => value === null) ?? [];
   if (name !== undefined) throw optionError(name, `Expected ${name} to have a value, got null`);
   return readInput("selection.change", {
@@ -139,14 +145,14 @@ export function readSelection(action: unknown, selection: unknown, options: unkn
   });
 }
 
-/** Which runs are wanted. */
+/** The filter for `runs()`. */
 export interface RunsFilter {
-  /** Only those of this timer. */
+  /** Matches only this timer's runs. */
   readonly timerId?: string | undefined;
   readonly state?: RunView["state"] | undefined;
 }
 
-/** Selects a part of a timer's history: the newest `limit` entries that finished from `since` on and before `before`. */
+/** Selects the newest `limit` history entries that finished at or after `since` and before `before`. */
 export interface HistoryQuery {
   /** From 1 to 100,000; default 100. */
   readonly limit?: number | undefined;
@@ -159,25 +165,25 @@ export interface HistoryQuery {
   readonly before?: InstantInput | undefined;
 }
 
-/** The options of `resumeAll`. */
+/** Options for `resumeAll()`. */
 export interface ResumeAllOptions {
-  /** Changes nothing, and answers with the effect. */
+  /** Reports the effect without changing anything. */
   readonly dryRun?: boolean | undefined;
 }
 
-/** The options of `pauseAll`. Without `for` and `until`, the pause lasts until `resumeAll`. */
+/** Options for `pauseAll()`. Without `for` or `until`, the pause lasts until `resumeAll()`. */
 export interface PauseAllOptions {
   /** How long the pause lasts. */
   readonly for?: DurationInput | undefined;
   /** When the pause ends, at most 100 years ahead. An alternative to `for`. */
   readonly until?: InstantInput | undefined;
-  /** Shown wherever the pause is shown; at most 200 characters. */
+  /** A note to display with the pause, up to 200 characters. */
   readonly reason?: string | undefined;
-  /** Changes nothing, and answers with the effect. */
+  /** Reports the effect without changing anything. */
   readonly dryRun?: boolean | undefined;
 }
 
-/** The input of a pause or its end, from the options of its method on `Kron` or `Client`. Throws `KRON_OPTION_INVALID`. */
+/** Builds the input for `all.pause` or `all.resume` from the method's options. Throws `KRON_OPTION_INVALID`. */
 export function readPauseCall(name: "all.pause" | "all.resume", options: PauseAllOptions): InputOf<"all.pause"> {
   const members = Object.keys(operations[name].input.json.properties).filter((member) => member !== "tenant");
   readOptions(options, `the options of ${name.slice("all.".length)}All()`, "", new Set(members));
@@ -189,7 +195,7 @@ export function readPauseCall(name: "all.pause" | "all.resume", options: PauseAl
   });
 }
 
-/** The options of `update`. Null removes an option, so that it has its default again; only a `payload` can be null. */
+/** Options for `update()`. Null resets an option to its default, except for `payload`, where null is a value. */
 export type TimerChanges<Payload = unknown> = {
   readonly [Name in keyof TimerOptions<Payload>]?: TimerOptions<Payload>[Name] | null;
 };
@@ -199,7 +205,10 @@ const filters = {
   "run.list": { what: "the filter of runs()", names: ["timerId", "state"] },
 };
 
-/** The input of a list, from the filter of its method on `Kron` or `Client`. The caller reads the members `more`. Throws `KRON_OPTION_INVALID`. */
+/**
+ * Builds a list operation's input from a method's filter. `more` names extra properties that the caller handles. Throws
+ * `KRON_OPTION_INVALID`.
+ */
 export function readFilter<Name extends keyof typeof filters>(
   name: Name,
   filter: unknown,
@@ -217,7 +226,7 @@ export function readFilter<Name extends keyof typeof filters>(
 
 const historyNames: ReadonlySet<string> = new Set(["limit", "since", "before"]);
 
-/** The input of `timer.history`, from the arguments of `history`. Throws `KRON_OPTION_INVALID`. */
+/** Builds the `timer.history` input from the arguments of `history()`. Throws `KRON_OPTION_INVALID`. */
 export function readHistoryQuery(id: string, query: HistoryQuery) {
   const { limit = 100, since, before } = readOptions(query, "the query", "", historyNames) as HistoryQuery;
   return {
@@ -228,7 +237,7 @@ export function readHistoryQuery(id: string, query: HistoryQuery) {
   };
 }
 
-/** The options of a timer as plain data, which can be sent to another process. Throws `KRON_OPTION_INVALID` and `KRON_PAYLOAD_INVALID`. */
+/** Converts timer options to plain data that can be sent to another process. Throws `KRON_OPTION_INVALID` or `KRON_PAYLOAD_INVALID`. */
 export function plainOptions(options: TimerChanges): RawOptions {
   if (!isPlainObject(options as unknown)) {
     throw optionError("options", `Expected the options to be an object, got ${describe(options)}`);
@@ -272,12 +281,11 @@ function checkList(
   { items = {}, maxItems = Number.POSITIVE_INFINITY }: MemberSchema,
 ): void {
   if (!Array.isArray(value) || value.length > maxItems) {
-    throw optionError(what, `Expected ${what} to be a list of at most ${maxItems} items, got ${describe(value)}`);
+    throw optionError(what, `Expected ${what} to be an array of at most ${maxItems} items, got ${describe(value)}`);
   }
   for (const item of value) checkMember(item, what, items);
 }
 
-/** Reads the id of a timer or run. Whether it exists is checked later. */
 function readName(
   value: unknown,
   what: string,
@@ -288,7 +296,7 @@ function readName(
   throw optionError(what, `Expected ${what} to be a string${limits}, got ${describe(value)}`);
 }
 
-/** Some clients send null for members that they were not given. */
+/** Some clients send null for omitted properties. */
 function withoutNull(params: unknown): unknown {
   if (typeof params !== "object" || params === null || Array.isArray(params)) return params;
   return Object.fromEntries(Object.entries(params).filter(([, value]) => value !== null));

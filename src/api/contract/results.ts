@@ -1,7 +1,7 @@
 /**
- * What the operations of `operations.ts` answer. Types only. Times are epoch milliseconds.
+ * Response types for the operations in `operations.ts`. Times are epoch milliseconds.
  *
- * Timers, runs and history are in `core/views/views.ts`, as the engine makes them.
+ * The timer, run and history views are in `core/views/views.ts`, because the engine creates them.
  */
 
 import type { HistoryGaps } from "../../core/model/history.ts";
@@ -14,69 +14,69 @@ import type { EventName } from "../../engine/events/event-hub.ts";
 import type { EventPosition } from "../../engine/events/event-position.ts";
 import type { EventType, TypesOf } from "../../engine/events/event-types.ts";
 
-/** One page of a list. `next` is the cursor of the next page, undefined on the last one. */
+/** One page of a list. `next` is the cursor for the next page, or undefined on the last page. */
 export interface Page<Item> {
   readonly items: readonly Item[];
   readonly next: string | undefined;
-  /** Only on the last page of `timer.history`, and only if something may be missing. */
+  /** Set on the last page of `timer.history` if entries may be missing. */
   readonly gaps?: HistoryGaps;
 }
 
-/** The answer of `all.pause` and `all.resume`. The counts are those at `asOfMs`. */
+/** The result of pausing or resuming everything. Counts are as of `asOfMs`. */
 export interface PauseResult {
-  /** False if nothing had to change. */
+  /** False if the call was a no-op. */
   readonly changed: boolean;
-  /** The pause that covers these timers afterwards; absent if none does. */
+  /** The pause that covers these timers after the call, if any. */
   readonly pause?: Pause | undefined;
-  /** The end of the pause: now for `all.resume`, and in an hour for a pause without an end. */
+  /** When the pause ends: now for `all.resume`, or an hour from now for an indefinite pause. */
   readonly asOfMs: number;
-  /** Timers and jobs that the pause covers. */
+  /** Timers and jobs covered by the pause. */
   readonly timerCount: number;
-  /** Timers that are paused on their own, and stay paused. */
+  /** Timers that are paused individually and will stay paused. */
   readonly pausedCount: number;
-  /** Attempts under way, which continue. */
+  /** Attempts in progress, which keep running. */
   readonly runningCount: number;
-  /** Runs that wait for an attempt, and begin it at the end. */
+  /** Runs that will start an attempt when the pause ends. */
   readonly waitingCount: number;
-  /** Due times that pass, also those of jobs. By the misfire policies, `runCount` of them run at the end, and `missedCount` do not. */
+  /** Occurrences that fall within the pause, including jobs. Misfire policies split them into `runCount` and `missedCount`. */
   readonly passedCount: number;
-  /** How many of the `passedCount` due times run when the pause ends. */
+  /** Occurrences in `passedCount` that will run when the pause ends. */
   readonly runCount: number;
-  /** How many of them don't run. */
+  /** Occurrences in `passedCount` that will be missed. */
   readonly missedCount: number;
-  /** Of the timers with such due times, the 20 that miss the most. */
+  /** The 20 affected timers that miss the most occurrences. */
   readonly timers: readonly PausedTimer[];
 }
 
-/** What happens to the due times of one timer that pass in a pause. */
+/** How a pause affects one timer's occurrences. */
 export interface PausedTimer {
   readonly timerId: string;
   readonly tenant: Tenant;
-  /** Due times that run when the pause ends. */
+  /** Occurrences that will run when the pause ends. */
   readonly runCount: number;
-  /** Due times that don't run. */
+  /** Occurrences that will be missed. */
   readonly missedCount: number;
 }
 
-/** A task that a process has, or that a timer on record uses. */
+/** A task that is defined by a process or used by a stored timer. */
 export interface TaskView {
   readonly task: string;
-  /** The process ids of applications that have it; null for an unknown one. */
+  /** The PIDs of the apps that define the task. Null means that the PID is unknown. */
   readonly pids: readonly (number | null)[];
-  /** The ids of the workers that have it. */
+  /** The IDs of the workers that handle the task. */
   readonly workers: readonly string[];
-  /** Runs that are due and have not begun. */
+  /** Runs that are due but haven't started. */
   readonly waitingCount: number;
   readonly runningCount: number;
-  /** Runs that wait for their next attempt. */
+  /** Runs waiting for their next attempt. */
   readonly retryingCount: number;
-  /** Jobs that are dead, and recurring timers whose last run has died. */
+  /** Dead jobs, plus recurring timers whose last run is dead. */
   readonly deadCount: number;
-  /** The limit that the waiting runs have reached, such as `rate 10/1m` or `concurrency`; null for none. */
+  /** The limit that is holding back waiting runs, such as `rate 10/1m` or `concurrency`, or null. */
   readonly delayedBy: string | null;
 }
 
-/** A metric for Prometheus. */
+/** A Prometheus metric. */
 export interface Metric {
   readonly kind: "counter" | "gauge" | "histogram";
   readonly name: string;
@@ -84,14 +84,14 @@ export interface Metric {
   readonly samples: readonly Sample[];
 }
 
-/** One series of a metric. `suffix` follows its name, as `_sum` does for a histogram. */
+/** One series of a metric. `suffix` is appended to the metric name, like a histogram's `_sum`. */
 export interface Sample {
   readonly suffix?: string;
   readonly labels?: Readonly<Record<string, string>> | undefined;
   readonly value: number;
 }
 
-/** An item of `events`. */
+/** An item in the `events` stream. */
 export type FeedItem = { readonly kind: "begin"; readonly index: number } | EventOrGap;
 
 /** An event, or the number of events that were dropped. */
@@ -101,42 +101,42 @@ export type EventOrGap =
       readonly name: EventName;
       readonly type: EventType;
       readonly event: unknown;
-      /** The log entry of the event; missing for events that are not in the log. */
+      /** The index of the event's log entry. Absent for events that aren't in the log. */
       readonly index?: number;
     }
   | {
       readonly kind: "dropped";
       readonly count: number;
-      /** Where the stream continues. */
+      /** Where the stream resumes. */
       readonly position: EventPosition;
     };
 
-/** An overview of the runtime. */
+/** A summary of the scheduler's state. */
 export interface RuntimeView {
   readonly state: "new" | "starting" | "running" | "draining" | "stopped" | "failed";
-  /** The absolute path; undefined before `start()`. */
+  /** The data directory's absolute path, or undefined before `start()`. */
   readonly dataDir: string | undefined;
   /** The number of timers, including finished ones. */
   readonly timers: number;
-  /** Attempts running now. */
+  /** Attempts in progress. */
   readonly running: number;
-  /** The limit on running attempts. */
+  /** The maximum number of concurrent attempts. */
   readonly concurrency: number;
-  /** Runs that wait for a slot or for the run before them. */
+  /** Runs waiting for a slot or for the timer's previous run. */
   readonly waiting: number;
-  /** Timers whose occurrence is due and has not become a run yet. */
+  /** Timers with a due occurrence that hasn't become a run yet. */
   readonly due: number;
-  /** Callbacks that did not stop after their signal was aborted, and may still run. */
+  /** Handlers that ignored their abort signal and may still be running. */
   readonly abandoned: number;
   /** False while the disk is full. */
   readonly isWritable: boolean;
 }
 
-/** A process beside a runtime: an application, or a host of modules. It has the members that are known of its kind. */
+/** An attached app or a module host. Which properties are set depends on the kind of process. */
 export interface ProcessView {
   readonly pid: number | null;
   readonly state: string;
-  /** Of a supervised application: its number. Of a host: what it executes. */
+  /** A supervised app's instance number. Hosts have `key` instead, which identifies what they execute. */
   readonly instance?: number | null;
   readonly key?: string;
   readonly restarts?: number;
@@ -144,16 +144,16 @@ export interface ProcessView {
   readonly running?: number;
   readonly startedAtMs?: number | null;
   readonly attachedAtMs?: number;
-  /** Of an application. */
+  /** Apps only. */
   readonly process?: ProcessName | null;
   readonly tasks?: readonly string[];
-  /** Of an application that does not answer, and gets no runs: about when it spoke last. */
+  /** Roughly when an unresponsive app was last heard from. It gets no new runs while this is set. */
   readonly silentSinceMs?: number;
-  /** Only commands add it, as looking it up would cost the runtime time. */
+  /** Filled in by the CLI, because looking it up would slow the runtime down. */
   readonly rssBytes?: number;
 }
 
-/** The answer of `runtime.status`. Times are epoch milliseconds. */
+/** The `runtime.status` response. Times are epoch milliseconds. */
 export interface RuntimeStatus extends RuntimeView {
   readonly mode: "embedded" | "supervised" | "server";
   readonly dataDir: string;
@@ -161,25 +161,25 @@ export interface RuntimeStatus extends RuntimeView {
   readonly pid: number;
   readonly version: string;
   readonly startedAtMs: number;
-  /** The time for running attempts at a shutdown. */
+  /** The drain timeout: how long running attempts get to finish during a graceful shutdown. */
   readonly drainMs: number;
   readonly rssBytes: number;
   readonly apps: readonly ProcessView[];
   readonly hosts: readonly ProcessView[];
   readonly pauses: readonly Pause[];
-  /** Null without a cluster. */
+  /** Null outside a cluster. */
   readonly cluster: ClusterView | null;
   /** While the clock is distrusted, the time it has to reach. Otherwise null. */
   readonly clockDistrustedUntilMs: number | null;
-  /** The last entry that was applied, and when it was stamped. */
+  /** The index and timestamp of the last applied entry. */
   readonly lastIndex: number;
   readonly lastAtMs: number;
 }
 
-/** An item of `stats`: the figures at one time. */
+/** An item in the `stats` stream: a point-in-time sample. */
 export interface RuntimeStats {
   readonly atMs: number;
-  /** On the monotonic clock, to measure the time between two items. */
+  /** Monotonic time, for measuring the interval between samples. */
   readonly monotonicMs: number;
   readonly status: RuntimeStatus;
   readonly states: Readonly<Record<TimerState, number>>;
@@ -187,88 +187,87 @@ export interface RuntimeStats {
   readonly totals: RunTotals;
   readonly lateness: Lateness;
   readonly clock: ClockSteps;
-  /** Runs that have not ended. */
+  /** Unfinished runs. */
   readonly liveRuns: number;
-  /** The size of the directory. */
+  /** Disk usage of the data directory. */
   readonly sizes: DirectorySizes;
-  /** Free space on the disk of the directory; null if unknown. */
+  /** Free space on the data directory's disk, or null if unknown. */
   readonly freeBytes: number | null;
 }
 
-/** Totals since counting began. Clients use the difference of two items. */
+/** Cumulative counters. Clients compute rates from the difference between samples. */
 export interface RunTotals {
   /** Runs that started their first attempt. */
   readonly started: number;
   readonly succeeded: number;
   /** Attempts that failed, timed out or were lost. */
   readonly failed: number;
-  /** Dead runs. */
   readonly dead: number;
   readonly cancelled: number;
-  /** Occurrences that did not run. */
+  /** Occurrences that were missed. */
   readonly missed: number;
   readonly skipped: number;
 }
 
-/** How late runs began over the last minute. The percentiles are rounded up by at most a fifth; null without runs. */
+/** Start delay over the last minute. Percentiles are rounded up by at most 20%, and are null if there were no runs. */
 export interface Lateness {
   readonly count: number;
   readonly p50Ms: number | null;
   readonly p99Ms: number | null;
 }
 
-/** Steps of the clock since the counting began. */
+/** Clock steps since counting began. */
 export interface ClockSteps {
   readonly count: number;
   readonly lastAtMs: number | null;
   readonly lastDeltaMs: number | null;
 }
 
-/** Bytes by purpose, without the prepared segment and files that were set aside. */
+/** Disk usage, excluding the preallocated segment and quarantined files. */
 export interface DirectorySizes {
   readonly segments: number;
   readonly journalBytes: number;
   readonly snapshotBytes: number;
 }
 
-/** The answer of `cluster.missing`, with all nodes that could be asked. */
+/** The `cluster.missing` response, covering every reachable node. */
 export interface MissingOnNodes {
   readonly nodes: readonly MissingOnNode[];
 }
 
-/** Timers that a node could not run, because something is missing there. */
+/** Timers that a node can't run because it lacks a prerequisite. */
 export interface MissingOnNode {
   readonly nodeId: number;
   readonly count: number;
-  /** The first few. */
+  /** The first few affected timers. */
   readonly timers: readonly { readonly timerId: string; readonly missing: string }[];
 }
 
-/** The test of one rule for notifications. */
+/** A test alert for one notification rule. */
 export interface TestNotification {
-  /** The position of the rule, from 1. */
+  /** The rule's 1-based position. */
   readonly rule: number;
-  /** Such as `web hook` or `task alert`. */
+  /** A description of the channel, such as `task alert`. */
   readonly channel: string;
-  /** The job that sends it. */
+  /** The ID of the job that delivers the alert. */
   readonly timerId: string;
-  /** Why it is not delivered. In the answer of `notify.test`: why no job was made. */
+  /** Why delivery failed. In a `notify.test` response, why the job couldn't be created. */
   readonly error?: string;
 }
 
-// The events that a server sends to clients. Each client reads at its own speed, and gets the number of events that it missed. Types only.
+// Events that a server streams to clients. Each client reads at its own pace, and is told how many events it missed.
 
 /** The event types that the API reports. */
 export type ApiEventType = TypesOf<"timer" | "run" | "missed" | "worker" | "pause">;
 
 /** A durable event. */
 export interface ApiEvent {
-  /** Grows from event to event, also when compared as text. Clients give it back as `since`. */
+  /** Increases with each event, even when compared as a string. Clients pass it as `since` to resume. */
   readonly id: string;
   readonly type: ApiEventType;
   readonly atMs: number;
   readonly tenant: Tenant;
-  /** Not there with events of workers and pauses. */
+  /** Absent from worker and pause events. */
   readonly timerId?: string;
   readonly runId?: string;
   readonly attempt?: number;
@@ -279,53 +278,56 @@ export interface ApiEvent {
   readonly error?: ErrorInfo;
   readonly retryAtMs?: number;
   readonly reason?: string;
-  /** With ALL_PAUSED: the end of the pause. */
+  /** For `ALL_PAUSED`: when the pause expires. */
   readonly untilMs?: number;
   readonly ending?: Ending;
-  /** With RUN_MISSED and RUN_SKIPPED_OVERLAP: how many occurrences, from when to when. */
+  /** For `RUN_MISSED` and `RUN_SKIPPED_OVERLAP`: the number of occurrences, which range from `firstAtMs` to `lastAtMs`. */
   readonly count?: number;
   readonly firstAtMs?: number;
   readonly lastAtMs?: number;
-  /** The worker that the event is about, or that has the run. */
+  /** The worker that the event is about, or that holds the run. */
   readonly workerId?: string;
   readonly fencingToken?: number;
 }
 
 /** A filter for events. */
 export interface EventsQuery {
-  /** Undefined: of all tenants; null: of timers and workers without one. */
+  /** Undefined matches all tenants. Null matches only timers and workers without a tenant. */
   readonly tenant?: Tenant | undefined;
-  /** Undefined: all. */
+  /** Defaults to all types. */
   readonly types?: readonly ApiEventType[] | undefined;
-  /** Only those of the timer of this name. */
+  /** Matches only events for the timer with this name. */
   readonly name?: string | undefined;
-  /** The `id` of the reader's last event, or the result of `position()`. It is valid on every node and after a restart. */
+  /** The `id` of the subscriber's last event, or the result of `position()`. Valid on any node and across restarts. */
   readonly since?: string | undefined;
 }
 
-/** The events that a reader takes in one call. */
+/** The batch of events returned by one `take()`. */
 export interface TakenEvents {
   readonly events: readonly ApiEvent[];
-  /** Events that it missed, because it read too slowly or connected again too late. */
+  /** Events that the subscriber missed by reading too slowly or reconnecting too late. */
   readonly lostCount: number;
-  /** False if more may be missing, as the journal no longer has the entries of that time. */
+  /** False if even more events may be missing, because the journal no longer has their entries. */
   readonly isExact: boolean;
 }
 
-/** A reader's events, at most 1,000 of them at a time. */
+/** One subscriber's events, in batches of up to 1,000. */
 export interface EventFeed {
-  /** The events since the last call, oldest first. */
+  /** Returns the events since the last call, oldest first. */
   take(): TakenEvents;
-  /** The reader's position, for `since`, if it has taken all events; otherwise undefined. */
+  /** Returns a value for `since` if the subscriber has caught up, otherwise undefined. */
   position(): string | undefined;
   close(): void;
 }
 
-/** An event of a timer, run or worker. `LOST`: the reader was too slow for `count` events, or disconnected for too long. */
+/**
+ * A timer, run or worker event. A `LOST` event means that you missed `count` events by reading too slowly or being disconnected for too
+ * long.
+ */
 export interface ServerEvent extends Omit<ApiEvent, "id" | "type" | "atMs"> {
   readonly type: ApiEvent["type"] | "LOST";
-  /** Not there with `LOST`. */
+  /** Absent from `LOST` events. */
   readonly atMs?: number;
-  /** With `LOST`: false when there may have been more than `count`. */
+  /** For `LOST` events: false if more than `count` events may have been missed. */
   readonly isExact?: false;
 }

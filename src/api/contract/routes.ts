@@ -1,8 +1,8 @@
 /**
- * The HTTP request and answer of each operation. Servers, clients and the OpenAPI document use this table.
+ * Each operation's HTTP request and response. The server, the client and the OpenAPI document all use this table.
  *
- * A route follows from its operation. `forms` has the requests and answers that differ from those of the socket: lists, workers, and what
- * clients of Kron for Python expect.
+ * Routes are derived from the operations table. `forms` overrides the ones whose shape differs from the socket's: lists, worker routes, and
+ * routes that Kron for Python clients depend on.
  */
 
 import { KronError } from "../../primitives/errors.ts";
@@ -29,28 +29,28 @@ import {
 import { serverForms } from "./server-schemas.ts";
 import { timerForms } from "./timer-schemas.ts";
 
-/** The parts of a request, and its answer. */
+/** A route's request and response schemas. */
 interface Form {
-  /** The name in the OpenAPI document and in metrics. Default: `pauseTimer` for `timer.pause`. */
+  /** The name in the OpenAPI document and in metrics. Defaults to `pauseTimer` for `timer.pause`, and so on. */
   readonly id?: string;
-  /** The name in the audit log, if it is not that of the operation. Logs keep the names of Kron for Python. */
+  /** The name in the audit log, if it differs from the operation name. Audit logs use Kron for Python's names. */
   readonly action?: string;
-  /** Besides `tenantId`, `consistency` and `forward`, see `querySchema`. */
+  /** Excludes `tenantId`, `consistency` and `forward`, which `querySchema` adds. */
   readonly query?: ObjectSchema<object>;
   readonly body?: ObjectSchema<object>;
   readonly answer?: Schema<unknown>;
-  /** The type of the answer, if it is not JSON. */
+  /** The response's media type, if it isn't JSON. */
   readonly mediaType?: "text/plain; version=0.0.4; charset=utf-8" | "text/event-stream";
 }
 
 const forms = { ...timerForms, ...runForms, ...serverForms } as const satisfies Partial<Record<HttpName, Form>>;
 
-/** An operation over HTTP. */
+/** An operation's HTTP route. */
 export interface Route extends Operation, Form {
   readonly id: string;
   readonly action: string;
   readonly method: "GET" | "POST" | "PUT" | "PATCH" | "DELETE";
-  /** With its parameters as `:name`. */
+  /** Parameters are written as `:name`. */
   readonly path: string;
   readonly answer: Schema<unknown>;
 }
@@ -70,7 +70,7 @@ type ParamsOf<Path extends string> = Path extends `${string}:${infer Name}/${inf
 type ParamName<Name extends string> = Name extends "run_id" ? "runId" : "id";
 type Part<F, Key extends string> = F extends { readonly [K in Key]: infer S } ? ValueOf<S> : object;
 
-/** The input of a route: the parameters of its path, query and body. */
+/** A route's input type, combining its path, query and body parameters. */
 export type RouteInput<Name extends HttpName> =
   FormOf<Name> extends { readonly answer: unknown }
     ? ParamsOf<PathOf<Name>> & Part<FormOf<Name>, "query"> & Part<FormOf<Name>, "body">
@@ -78,11 +78,11 @@ export type RouteInput<Name extends HttpName> =
       ? InputOf<Name>
       : never;
 
-/** The output of a route. */
+/** A route's response type. */
 export type RouteOutput<Name extends HttpName> =
   FormOf<Name> extends { readonly answer: infer S } ? ValueOf<S> : Name extends MethodName ? OutputOf<Name> : never;
 
-/** All routes. */
+/** Every route, by operation name. */
 export const routes: { readonly [Name in HttpName]: Route } = Object.fromEntries(
   Object.entries<Operation>(operations).flatMap(([name, operation]) => {
     const { http, input, output = text() } = operation;
@@ -93,7 +93,7 @@ export const routes: { readonly [Name in HttpName]: Route } = Object.fromEntries
     const form: Form = forms[name as keyof typeof forms] ?? {};
     const own = { ...operation, method, path, id, action: name };
     if (form.answer !== undefined) return [[name, { ...own, ...form }]];
-    // These are in the path, or follow from the token.
+    // These come from the path or the token.
     const asked = input === undefined ? undefined : without(input, "id", "runId", "tenant", "targets");
     const hasMembers = asked !== undefined && Object.keys(asked.json.properties).length > 0;
     const given = hasMembers && (method === "DELETE" || method === "GET" ? { query: asked } : { body: asked });
@@ -101,22 +101,22 @@ export const routes: { readonly [Name in HttpName]: Route } = Object.fromEntries
   }),
 ) as { [Name in HttpName]: Route };
 
-/** The name in the input for a parameter of a path. */
+/** Maps a path parameter to its input property. */
 export function paramName(name: string): "id" | "runId" {
   return name === "run_id" ? "runId" : "id";
 }
 
-/** A request for a route. */
+/** An HTTP request, ready to send. */
 export interface RouteRequest {
   readonly method: Route["method"];
-  /** With its query, encoded. */
+  /** URL-encoded, including the query string. */
   readonly path: string;
   readonly body: unknown;
 }
 
 /**
- * The request for an operation, with the tenant to act for. Unknown members of `input` are sent, too, so that the server refuses them.
- * Throws `KRON_ID_INVALID` if an id is not valid Unicode.
+ * Builds the HTTP request for an operation, optionally on behalf of `tenant`. Unknown properties of `input` are sent too, so that the
+ * server rejects them. Throws `KRON_ID_INVALID` if an ID isn't well-formed Unicode.
  */
 export function requestOf<Name extends HttpName>(name: Name, input: RouteInput<Name>, tenant?: string): RouteRequest {
   const { method, path, query, body } = routes[name];
@@ -148,20 +148,22 @@ function encodedId(id: string): string {
   try {
     return encodeURIComponent(id);
   } catch (cause) {
-    throw new KronError("KRON_ID_INVALID", "Expected an id of well-formed Unicode", { cause });
+    throw new KronError("KRON_ID_INVALID", "IDs must be well-formed Unicode", { cause });
   }
 }
 
-const tenantInQuery = text("The tenant to act for. A token with a tenant can only name its own", { max: 200 });
+const tenantInQuery = text("The tenant to act on behalf of. A tenant-scoped token can only specify its own", {
+  max: 200,
+});
 
 const consistency = choice(
   ["linearizable", "stale"],
-  "`linearizable` (default): the answer includes every change that any node has acknowledged before. `stale`: the state of this node",
+  "`linearizable` (default) reflects every change that any node has already acknowledged. `stale` reads this node's local state",
 );
 
-const forward = flag("If the node does not lead, it forwards the request to the leader");
+const forward = flag("Forward the request to the leader if this node is a follower");
 
-/** The schema of the whole query of a route, as JSON. */
+/** Returns the JSON schema for a route's full query string. */
 export function querySchema({ query, isFresh, byLeader }: Route): JsonSchema {
   return {
     type: "object",

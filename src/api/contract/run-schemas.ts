@@ -1,4 +1,4 @@
-/** Requests and answers about runs and workers over HTTP. Names are those of Kron for Python where it had one. */
+/** HTTP request and response schemas for runs and workers. Field names match Kron for Python wherever it has an equivalent. */
 
 import { runOutcomes } from "../../core/model/outcome.ts";
 import { taskLimitMax } from "../../core/policy/task-limit.ts";
@@ -32,29 +32,32 @@ import {
 } from "./timer-schemas.ts";
 
 const workerId = text("Unique within its tenant; 1 to 200 bytes", { min: 1, max: 200 });
-const tasks = list(text("", { max: 200 }), "The tasks of the worker", 1_000);
-const fencingToken = count("The token of the claim");
+const tasks = list(text("", { max: 200 }), "The tasks that the worker handles", 1_000);
+const fencingToken = count("The fencing token from the claim");
 const requestId = optional(
-  text("A repeated request with the same id has no effect, and gets the same answer", { min: 1, max: 200 }),
+  text("Deduplicates requests: repeating a request with the same ID has no effect and returns the same response", {
+    min: 1,
+    max: 200,
+  }),
 );
-const tenantId = optional(nullable(text("Ignored: the token decides")));
+const tenantId = optional(nullable(text("Ignored. The tenant comes from the token")));
 const progress = anything("At most 4 KiB");
-/** What an attempt has reported since the last request about it. */
+/** Progress and log lines produced since the attempt's previous report. */
 const output = {
   progress: optional(progress),
   log: optional(list(logLine, "New log lines", 100)),
-  droppedLineCount: optional(count("How many new lines are not in `log`")),
+  droppedLineCount: optional(count("The number of new lines omitted from `log`")),
 };
 const done = object({ ok: flag("Always true") });
 
-/** A run that has not ended. */
+/** An unfinished run. */
 const run = object({
   runId: text(),
   timerId: text(),
   tenant: nullable(text()),
   state: choice(runStates),
   isManual: flag(),
-  attempt: count("The running attempt, or the latest; 0 before the first"),
+  attempt: count("The current or most recent attempt number, or 0 before the first attempt"),
   maxAttempts: count("", 1),
   scheduledAtMs: instant(),
   dueAtMs: instant(),
@@ -66,17 +69,17 @@ const run = object({
   workerId: nullable(text()),
   fencingToken: count(),
   leaseEndsAtMs: nullable(instant()),
-  progress: optional(anything("The last progress that it has reported")),
+  progress: optional(anything("The most recently reported progress")),
   failures,
   ...runFacts,
 });
 
-/** What a search has found. */
+/** A search result. */
 const found = object({
   timerId: text(),
   tenant: nullable(text()),
   state: choice(searchStates),
-  atMs: instant("When it has finished; until then its due time"),
+  atMs: instant("When it finished, or its due time if it hasn't finished"),
   tags: list(text()),
   runId: optional(text()),
   outcome: optional(choice(runOutcomes)),
@@ -88,39 +91,41 @@ const found = object({
   run: optional(run),
 });
 
-/** The token, or `tenantId`, says whose runs are searched. */
+/** Over HTTP, the tenant comes from the token or from `tenantId`. */
 const { tenant: _, ...searchMembers } = operations.search.input.members;
 
-/** An attempt given to a worker. */
+/** An attempt claimed by a worker. */
 export const claim = object({
   timerId: text(),
   tenantId: nullable(text()),
   runId: text(),
   task: text(),
-  payload: optional(anything("Missing if there is none; null then in the answer to a request without `max`")),
+  payload: optional(anything("Omitted if there is no payload, or null if the request had no `max`")),
   attempt: count("", 1),
   maxAttempts: count("", 1),
-  fencingToken: count("Greater than all earlier ones; send it with every report"),
-  idempotencyKey: text("The same for all attempts of an occurrence; unique to it"),
-  traceparent: optional(text("The span that has handed the work over, as in W3C Trace Context")),
+  fencingToken: count("Greater than every earlier token. Send it with every report"),
+  idempotencyKey: text("Unique to the occurrence, and the same for all of its attempts"),
+  traceparent: optional(text("The span that enqueued the work, in W3C Trace Context format")),
   isManual: flag(),
   scheduledAtMs: instant(),
   dueAtMs: instant(),
   missedCount: count(),
-  leaseMs: count("The attempt is over if the worker sends no heartbeat for this time"),
-  timeoutMs: count("After this, the server tells the worker to stop. 0: no timeout"),
+  leaseMs: count("The attempt is lost if the worker sends no heartbeat for this long"),
+  timeoutMs: count("After this long, the server tells the worker to stop. 0 means no timeout"),
 });
 
-/** The answer to a request for one run. */
-const oneClaim = object({ ...claim.members, timer: text("Only for Kron for Python: the same as `timer_id`") });
+/** The response to a poll without `max`. */
+const oneClaim = object({ ...claim.members, timer: text("Kron for Python compatibility: an alias of `timer_id`") });
 
-/** The answer to a request for several runs. */
+/** The response to a poll with `max`. */
 export const claims = object({ runs: list(claim) });
 
 const taskLimit = object({
   task: text(),
-  concurrency: optional(count("Runs of the task that the worker executes at a time", 1, taskLimitMax)),
-  rate: optional(text("Starts of the task in a span of time, over all workers: `10/1m`")),
+  concurrency: optional(
+    count("The maximum number of this task's runs that the worker executes concurrently", 1, taskLimitMax),
+  ),
+  rate: optional(text("The task's rate limit across all workers, such as `10/1m`")),
 });
 
 const taskTags = object({ task: text(), tags: list(text()) });
@@ -134,18 +139,18 @@ const heartbeatAnswer = object({
       fencingToken: count(),
       reason: choice(
         ["timeout", "replaced", "requested", "timer-cancelled", "lost"],
-        "`lost`: the worker no longer has the attempt, and its report would be refused",
+        "`lost` means that the worker no longer holds the attempt, so its report would be rejected",
       ),
     }),
-    "Attempts to stop, repeated until they have ended",
+    "Attempts that the worker must stop. Repeated in every response until they finish",
   ),
 });
 
-/** How an attempt ended. */
+/** An attempt's result. */
 const report = object({
   runId: text(),
   fencingToken,
-  outcome: choice(["succeeded", "failed", "released"], "`released`: the worker did not start it"),
+  outcome: choice(["succeeded", "failed", "released"], "`released` means that the worker never started the attempt"),
   result: optional(anything()),
   error: optional(
     object({
@@ -160,7 +165,7 @@ const report = object({
   ...output,
 });
 
-/** They are part of `forms`. */
+/** The run and worker entries of `forms` in `routes.ts`. */
 export const runForms = {
   "run.list": {
     id: "listRuns",
@@ -168,7 +173,7 @@ export const runForms = {
       limit: pageLimit("Default 100"),
       cursor,
       allTenants,
-      timerId: optional(text("Only runs of this timer", { max: 200 })),
+      timerId: optional(text("Filter by timer", { max: 200 })),
       state: optional(choice(runStates)),
     }),
     answer: list(run),
@@ -179,9 +184,9 @@ export const runForms = {
     answer: object({
       items: list(found),
       next: optional(
-        text("The `cursor` that continues after these items. With it there may be more, even after few items"),
+        text("The `cursor` for the next page. If set, there may be more results, even after a short page"),
       ),
-      searchedToMs: optional(instant("About how far back the search has looked")),
+      searchedToMs: optional(instant("Roughly how far back the search reached")),
       prunedUntilMs: optional(instant("Runs that finished up to this time may have been pruned")),
       isDamaged: optional(flag("Some history is damaged or missing")),
     }),
@@ -190,8 +195,8 @@ export const runForms = {
   "run.wait": {
     id: "finished",
     query: object({
-      runId: optional(text("This run of the timer, not the latest", { max: 200 })),
-      waitMs: optional(count("How long to wait for the end, after which the answer is null. Default 0", 0, 60_000)),
+      runId: optional(text("Wait for this run instead of the timer's latest", { max: 200 })),
+      waitMs: optional(count("How long to wait for the run to finish before returning null. Default 0", 0, 60_000)),
     }),
     answer: nullable(occurrence),
   },
@@ -200,10 +205,10 @@ export const runForms = {
     body: object({
       workerId,
       tasks,
-      leaseMs: optional(count("From a second to a day; default 30,000")),
-      leaseSeconds: optional(nullable(number("Only for Kron for Python: in place of `lease_ms`"))),
-      limits: optional(list(taskLimit, "The limits of its tasks", 1_000)),
-      tags: optional(list(taskTags, "The tags that its tasks give to their timers and jobs", 1_000)),
+      leaseMs: optional(count("From 1 second to 1 day. Default 30,000")),
+      leaseSeconds: optional(nullable(number("Kron for Python compatibility: an alternative to `lease_ms`"))),
+      limits: optional(list(taskLimit, "Per-task limits", 1_000)),
+      tags: optional(list(taskTags, "Per-task tags, which apply to each task's timers and jobs", 1_000)),
       process: optional(processName),
       tenantId,
     }),
@@ -213,7 +218,7 @@ export const runForms = {
     id: "heartbeat",
     body: object({
       workerId,
-      holds: optional(list(text(), "All runs that the worker has. The leases of others are not renewed", 10_000)),
+      holds: optional(list(text(), "Every run that the worker holds. Leases on other runs aren't renewed", 10_000)),
       progress: optional(list(object({ runId: text(), fencingToken, ...output }), "", 1_000)),
     }),
     answer: heartbeatAnswer,
@@ -223,12 +228,18 @@ export const runForms = {
     body: object({
       workerId,
       tasks,
-      max: optional(count("The maximum number of runs. Without it, the answer is one run or null", 1, 1_000)),
-      waitMs: optional(count("How long to wait for the first; default 15,000", 0, 60_000)),
+      max: optional(
+        count("The maximum number of runs to claim. If omitted, the response is a single run or null", 1, 1_000),
+      ),
+      waitMs: optional(count("How long to wait for the first run. Default 15,000", 0, 60_000)),
       requestId,
       tenantId,
     }),
-    answer: either(nullable(oneClaim), claims, "With `max`, an object with `runs`; without it, one run or null"),
+    answer: either(
+      nullable(oneClaim),
+      claims,
+      "An object with `runs` if `max` was set, otherwise a single run or null",
+    ),
   },
   "worker.list": {
     id: "listWorkers",
@@ -241,8 +252,8 @@ export const runForms = {
         leaseMs: count(),
         registeredAtMs: instant(),
         lastSeenAtMs: instant(),
-        runningCount: count("Runs it has"),
-        isWaiting: flag("Whether it waits for work"),
+        runningCount: count("The number of runs that the worker holds"),
+        isWaiting: flag("Whether the worker is polling for work"),
       }),
     ),
   },
@@ -257,7 +268,7 @@ export const runForms = {
   },
   "run.succeed": {
     id: "succeedRun",
-    body: object({ workerId, fencingToken, result: optional(anything("Kept in the history, up to 64 KiB")) }),
+    body: object({ workerId, fencingToken, result: optional(anything("Stored in the history, up to 64 KiB")) }),
     answer: done,
   },
   "run.fail": {
@@ -265,8 +276,8 @@ export const runForms = {
     body: object({
       workerId,
       fencingToken,
-      error: text("What went wrong"),
-      noRetry: optional(flag("No further attempts")),
+      error: text("The error message"),
+      noRetry: optional(flag("Mark the run dead instead of retrying it")),
     }),
     answer: done,
   },

@@ -1,8 +1,8 @@
 /**
- * JSON schemas with their TypeScript types. One declaration gives the check of a request, the type for its handler, and its place in the
- * OpenAPI document.
+ * Builders for JSON schemas that carry their TypeScript types. A single declaration provides request validation, the handler's input type,
+ * and the OpenAPI entry.
  *
- * The schemas use only words that JSON Schema 2020-12 (OpenAPI 3.1) and draft 7 (the validator) have in common.
+ * The schemas use only keywords shared by JSON Schema 2020-12 (OpenAPI 3.1) and draft 7 (the validator).
  */
 
 /** A JSON schema. */
@@ -10,10 +10,10 @@ export type JsonSchema = Readonly<Record<string, unknown>>;
 
 declare const valueType: unique symbol;
 
-/** A schema for values of the type `Value`. */
+/** A schema for values of type `Value`. */
 export interface Schema<Value> {
   readonly json: JsonSchema;
-  /** Whether a member with this schema may be missing. */
+  /** Whether a property with this schema may be omitted. */
   readonly isOptional?: boolean;
   readonly [valueType]?: Value;
 }
@@ -22,17 +22,16 @@ export interface Schema<Value> {
 export interface ObjectSchema<Value> extends Schema<Value> {
   readonly json: JsonSchema & {
     readonly properties: Readonly<Record<string, JsonSchema>>;
-    /** Members that must be present. */
     readonly required: readonly string[];
   };
 }
 
-/** A member that may be missing. */
+/** A schema for an optional property. */
 export interface Optional<Value> extends Schema<Value> {
   readonly isOptional: true;
 }
 
-/** The type of the values of a schema. */
+/** The TypeScript type that a schema describes. */
 export type ValueOf<S> = S extends Schema<infer Value> ? Value : never;
 
 type Members = Readonly<Record<string, Schema<unknown>>>;
@@ -40,18 +39,18 @@ type OptionalNames<M extends Members> = {
   [Name in keyof M]: M[Name] extends Optional<unknown> ? Name : never;
 }[keyof M];
 
-/** The object that has the members `M`. */
+/** The object type described by the property schemas `M`. */
 export type ObjectOf<M extends Members> = {
   readonly [Name in Exclude<keyof M, OptionalNames<M>>]: ValueOf<M[Name]>;
 } & { readonly [Name in OptionalNames<M>]?: ValueOf<M[Name]> | undefined };
 
-/** The limits of a string. */
+/** String length limits. */
 export interface TextLimits {
   readonly min?: number;
   readonly max?: number | undefined;
 }
 
-/** A text. Lengths are in code points. */
+/** A string. Lengths are in code points. */
 export function text(description = "", { min, max }: TextLimits = {}): Schema<string> {
   return {
     json: {
@@ -63,27 +62,27 @@ export function text(description = "", { min, max }: TextLimits = {}): Schema<st
   };
 }
 
-/** An instant in epoch milliseconds. In JSON it is a string as in RFC 3339. */
+/** An instant: epoch milliseconds in JavaScript, and an RFC 3339 string in JSON. */
 export function instant(description = ""): Schema<number> {
   return { json: { type: "string", ...described(description), format: "date-time" } };
 }
 
-/** A whole number from `min` to `max`. */
+/** An integer from `min` to `max`, inclusive. */
 export function count(description = "", min = 0, max = Number.MAX_SAFE_INTEGER): Schema<number> {
   return { json: { type: "integer", ...described(description), minimum: min, maximum: max } };
 }
 
-/** Any number. */
+/** A number that is at least `min`. */
 export function number(description = "", min = 0): Schema<number> {
   return { json: { type: "number", ...described(description), minimum: min } };
 }
 
-/** A duration as users write it. `parseDuration` reads it. */
-export function duration(description = "A duration: text, or milliseconds"): Schema<string | number> {
+/** A duration in any format that `parseDuration` accepts. */
+export function duration(description = "A duration string, or milliseconds"): Schema<string | number> {
   return either(text("Such as `30s`, `1h30m` or `PT1H30M`", { max: 100 }), count("Milliseconds"), description);
 }
 
-/** True or false. */
+/** A boolean. */
 export function flag(description = ""): Schema<boolean> {
   return { json: { type: "boolean", ...described(description) } };
 }
@@ -98,7 +97,7 @@ export function anything(description = ""): Schema<unknown> {
   return { json: described(description) };
 }
 
-/** A value that Kron creates itself. It has a type, and needs no check. */
+/** An unvalidated value that Kron produces itself. The schema only carries its TypeScript type. */
 export function gives<Value>(description = ""): Schema<Value> {
   return { json: described(description) };
 }
@@ -110,7 +109,7 @@ export function list<Item>(items: Schema<Item>, description = "", max?: number):
   };
 }
 
-/** An object with exactly these members. */
+/** An object with these properties and no others. */
 export function object<M extends Members>(members: M): ObjectSchema<ObjectOf<M>> & { readonly members: M } {
   const entries = Object.entries(members);
   return {
@@ -124,7 +123,7 @@ export function object<M extends Members>(members: M): ObjectSchema<ObjectOf<M>>
   };
 }
 
-/** An object without some of its members. */
+/** Omits properties from an object schema. */
 export function without<Value, Name extends string>(
   { json }: ObjectSchema<Value>,
   ...left: readonly Name[]
@@ -135,26 +134,26 @@ export function without<Value, Name extends string>(
   return { json: { ...json, properties, required: json.required.filter((name) => name in properties) } };
 }
 
-/** An object with any members. The code that reads them has better error messages than a schema. */
+/** An object with arbitrary properties, for values whose parser gives better error messages than a schema would. */
 export function openObject(description = ""): Schema<Readonly<Record<string, unknown>>> {
   return { json: { type: "object", ...described(description) } };
 }
 
-/** A value of `schema`, or null. In JavaScript it may be undefined instead. */
+/** Also allows null, which may be undefined in JavaScript. */
 export function nullable<Value>(schema: Schema<Value>): Schema<Value | null | undefined> {
   const { json } = schema;
-  // A schema without a type accepts null already.
+  // A schema without a type already accepts null.
   if (typeof json.type !== "string") return json.anyOf === undefined ? schema : either(schema, nothing);
   const choices = json.enum as readonly unknown[] | undefined;
   return { json: { ...json, type: [json.type, "null"], ...(choices !== undefined && { enum: [...choices, null] }) } };
 }
 
-/** A member that may be absent. */
+/** Marks a property as optional. */
 export function optional<Value>(schema: Schema<Value>): Optional<Value> {
   return { ...schema, isOptional: true };
 }
 
-/** A value of either schema. */
+/** A value that matches either schema. */
 export function either<A, B>(one: Schema<A>, other: Schema<B>, description = ""): Schema<A | B> {
   return { json: { ...described(description), anyOf: [one.json, other.json] } };
 }

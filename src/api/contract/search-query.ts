@@ -1,4 +1,4 @@
-/** A search as `Kron`, `Client` and commands make it: its arguments, and the requests that fill one page. */
+/** The client side of search, shared by `Kron`, `Client` and the CLI: argument parsing, and fetching a full page. */
 
 import type { RunOutcome } from "../../core/model/outcome.ts";
 import { optionError, readOptions } from "../../core/options/option-parser.ts";
@@ -9,37 +9,40 @@ import { describe } from "../../primitives/describe.ts";
 import { type InputOf, searchItemsMax } from "./operations.ts";
 import { readInput, timeText } from "./params.ts";
 
-/** What a search looks for. All members that are given must match; of `outcome` and `state` together, one is enough. */
+/** A search query. Every property you set must match, except that `outcome` and `state` are combined with OR. */
 export interface SearchQuery {
-  /** The words of `kron search`, such as `"dead mail since:yesterday"`. */
+  /** A query in `kron search` syntax, such as `"dead mail since:yesterday"`. */
   readonly words?: string | undefined;
-  /** The id of a timer or job. */
+  /** A timer or job ID. */
   readonly id?: string | undefined;
-  /** The beginning of the id. */
+  /** Matches IDs that start with this prefix. */
   readonly prefix?: string | undefined;
   readonly runId?: string | undefined;
   readonly task?: string | undefined;
-  /** Only what has all of these tags. */
+  /** Matches items that have all of these tags. */
   readonly tags?: readonly string[] | undefined;
   /** Only runs that finished with one of these outcomes. */
   readonly outcome?: RunOutcome | readonly RunOutcome[] | undefined;
   /** Only items in one of these states. */
   readonly state?: SearchState | readonly SearchState[] | undefined;
-  /** Each is a part of the id, the task, a tag, an error, the payload or a log line, in any case of letters. */
+  /** Case-insensitive substrings. Each must appear in the ID, the task, a tag, an error, the payload or a log line. */
   readonly text?: string | readonly string[] | undefined;
-  /** A part of the error of any attempt. */
+  /** A substring of any attempt's error. */
   readonly error?: string | undefined;
-  /** Only what has finished, or is due, from then on. Besides instants: `"2026-11-24"`, `"today"`, `"yesterday"`, or `"24h"` ago. */
+  /**
+   * Matches items that finished or are due at or after this time: an instant, a date such as `"2026-11-24"`, `"today"`, `"yesterday"`, or
+   * an age such as `"24h"`.
+   */
   readonly since?: InstantInput | undefined;
-  /** The same up to and including then. */
+  /** The inclusive upper bound. Accepts the same values as `since`. */
   readonly until?: InstantInput | undefined;
-  /** Only what began at least this long after its due time, or has waited as long; true is 1 s. */
+  /** Matches runs that started, or are still waiting, at least this long after their due time. `true` means 1 second. */
   readonly late?: boolean | DurationInput | undefined;
-  /** The zone in which days begin; default the option `timezone` of the runtime, else UTC. */
+  /** The time zone for dates, `"today"` and `"yesterday"`. Defaults to Kron's `timezone` option, or else UTC. */
   readonly timezone?: string | undefined;
-  /** The most items, from 1 to 1,000; default 100. */
+  /** The maximum number of items, from 1 to 1,000. Default: 100. */
   readonly limit?: number | undefined;
-  /** The `next` of an earlier answer, to continue after it. */
+  /** The previous page's `next` value. */
   readonly cursor?: string | undefined;
 }
 
@@ -48,7 +51,7 @@ const names: ReadonlySet<string> = new Set([
   ...["since", "until", "late", "timezone", "limit", "cursor"],
 ]);
 
-/** The input of `search`, from the argument of its method. `timezone` is the default. Throws `KRON_OPTION_INVALID`. */
+/** Builds the `search` input from the method's argument. `timezone` is the fallback time zone. Throws `KRON_OPTION_INVALID`. */
 export function readSearchQuery(query: string | SearchQuery, timezone?: string): InputOf<"search"> {
   const given: SearchQuery = typeof query === "string" ? { words: query } : readOptions(query, "the query", "", names);
   const { outcome, state, text, since, until, late = false, ...others } = given;
@@ -70,7 +73,9 @@ function listOf(value: unknown): unknown {
   return value === undefined ? undefined : [value].flat();
 }
 
-/** Asks until it has `limit` items or nothing is left. One answer may have fewer, as a runtime limits its time and size. */
+/**
+ * Fetches until it has `limit` items or the results run out. A single response may be short, because the runtime caps its time and size.
+ */
 export async function fillPage(
   ask: (input: InputOf<"search">) => Promise<SearchPage>,
   { limit = 100, ...input }: InputOf<"search">,

@@ -1,4 +1,4 @@
-/** Requests and answers about a server and its cluster over HTTP. */
+/** HTTP request and response schemas for the server and its cluster. */
 
 import { maxTimers, operations } from "./operations.ts";
 import {
@@ -18,21 +18,20 @@ import {
 import { errorInfo } from "./timer-schemas.ts";
 
 const serverState = choice(["starting", "ready", "read-only", "draining", "failed"]);
-const reason = nullable(text("Why it accepts no changes"));
+const reason = nullable(text("Why the server isn't accepting writes"));
 
-/** One node of a cluster. */
 const clusterNode = object({
-  id: count("Its number in the cluster"),
-  address: text("Its address for other nodes"),
-  http: text("Its address for clients"),
+  id: count("The node's ID in the cluster"),
+  address: text("The address that other nodes connect to"),
+  http: text("The address that clients connect to"),
   role: choice(["leader", "voter", "learner"]),
-  isUp: flag("Whether the node that answers has a connection to it"),
-  health: nullable(choice(["ok", "behind", "silent"], "As the answering node sees it")),
-  term: nullable(count("The term of its last answer")),
-  match: nullable(count("The last entry known to be on its disk; only the leader knows")),
-  lag: nullable(count("Committed entries that it lacks; only the leader knows")),
+  isUp: flag("Whether the responding node is connected to this node"),
+  health: nullable(choice(["ok", "behind", "silent"], "As seen by the responding node")),
+  term: nullable(count("The term in this node's last response")),
+  match: nullable(count("The last entry known to be on this node's disk. Only reported by the leader")),
+  lag: nullable(count("The number of committed entries that this node lacks. Only reported by the leader")),
   clockOffsetMs: nullable(
-    number("How far its clock is ahead of the leader's; only the leader knows", Number.MIN_SAFE_INTEGER),
+    number("How far this node's clock is ahead of the leader's. Only reported by the leader", Number.MIN_SAFE_INTEGER),
   ),
 });
 
@@ -61,24 +60,24 @@ export const event = object({
   fencingToken: optional(count()),
 });
 
-/** They are part of `forms`. */
+/** The server and cluster entries of `forms` in `routes.ts`. */
 export const serverForms = {
   events: {
     id: "events",
     action: "event.follow",
     query: object({
-      timerId: optional(text("Only events of this timer", { max: 200 })),
-      type: optional(text("Only these types, such as `RUN_DEAD,RUN_FAILED`", { max: 1_000 })),
+      timerId: optional(text("Filter by timer", { max: 200 })),
+      type: optional(text("A comma-separated list of event types, such as `RUN_DEAD,RUN_FAILED`", { max: 1_000 })),
       after: optional(text("As `Last-Event-ID`", { max: 200 })),
     }),
-    answer: text("`id`, `event` and `data` of each event"),
+    answer: text("A stream of events, each with `id`, `event` and `data` fields"),
     mediaType: "text/event-stream",
   },
   "cluster.status": {
     id: "clusterStatus",
     answer: object({
       nodeId: text(),
-      leaderId: nullable(count("The number of the node that leads")),
+      leaderId: nullable(count("The leader's node ID")),
       leaderHttp: nullable(text()),
       role: choice(["Leader", "Follower", "Candidate", "Learner", "Shutdown"]),
       state: serverState,
@@ -89,12 +88,12 @@ export const serverForms = {
       timers: count(),
       workers: count(),
       pauses: operations["pause.list"].output,
-      lastLogIndex: nullable(count("Null for a token of a tenant, as the journal belongs to all")),
-      lastApplied: nullable(openObject("`index` and `term` of the last entry that has taken effect")),
-      term: nullable(count("Null for a server without a cluster")),
-      nodes: list(clusterNode, "Empty for a server without a cluster, and for a token of a tenant"),
+      lastLogIndex: nullable(count("Null for tenant-scoped tokens, because all tenants share the journal")),
+      lastApplied: nullable(openObject("The `index` and `term` of the last applied entry")),
+      term: nullable(count("Null on a standalone server")),
+      nodes: list(clusterNode, "Empty on a standalone server, and for tenant-scoped tokens"),
       raft: text("Always `kron`"),
-      raftNodeId: nullable(count("Its number in the cluster; without a cluster, the digits of its name")),
+      raftNodeId: nullable(count("The node's ID in the cluster. On a standalone server, the digits in its name")),
     }),
   },
   "cluster.join": {
@@ -119,16 +118,16 @@ export const serverForms = {
   "server.openapi": { id: "openApi", answer: anything("OpenAPI 3.1") },
 } as const;
 
-/** The body of a refusal. */
+/** The body of an error response. */
 export const refusal = object({
-  error: text("What went wrong, for programs of Kron for Python too"),
-  code: optional(text("A code of docs/reference/errors.md")),
+  error: text("The error, in a form that Kron for Python clients also understand"),
+  code: optional(text("An error code from docs/reference/errors.md")),
   hint: optional(text()),
   details: optional(openObject()),
-  message: optional(text("An explanation for people")),
+  message: optional(text("A human-readable explanation")),
   requiredRole: optional(text("With `forbidden`")),
-  leaderId: optional(nullable(count("With `not_leader`; null if the leader is unknown"))),
-  leaderHttp: optional(nullable(text("With `not_leader`: the address of the leader"))),
-  state: optional(text("The state of the server, if that is the reason")),
+  leaderId: optional(nullable(count("Set for `not_leader` errors. Null if the leader is unknown"))),
+  leaderHttp: optional(nullable(text("The leader's address. Set for `not_leader` errors"))),
+  state: optional(text("The server's state, if it caused the error")),
   reason: optional(nullable(text())),
 });

@@ -1,4 +1,4 @@
-/** Requests and answers about timers over HTTP. Names are those of Kron for Python where it had one. */
+/** HTTP request and response schemas for timers. Field names match Kron for Python wherever it has an equivalent. */
 
 import { lineLevels, waitReasons } from "../../core/model/run-details.ts";
 import { tagsMax } from "../../core/model/tags.ts";
@@ -23,19 +23,21 @@ import {
   type ValueOf,
 } from "./schema.ts";
 
-// Clients of Kron for Python send null for missing values.
+// Kron for Python clients send null for missing values.
 const maybe = <Value>(schema: Schema<Value>) => optional(nullable(schema));
 
-const tenantId = maybe(text("The tenant of the timer. A token with a tenant can only name its own", { max: 200 }));
+const tenantId = maybe(text("The timer's tenant. A tenant-scoped token can only specify its own", { max: 200 }));
 
-const requestId = optional(text("A repeated request with the same id makes no second run", { min: 1, max: 200 }));
+const requestId = optional(
+  text("Deduplicates requests: repeating a request with the same ID doesn't create another run", { min: 1, max: 200 }),
+);
 
 const definition = object({ ...timerSchemas, tenantId });
 
-/** The body of a request with a timer. */
+/** The request body that defines a timer. */
 export type TimerBody = ValueOf<typeof definition>;
 
-/** An error of an attempt. */
+/** An attempt's error. */
 export const errorInfo = object({
   name: text(),
   message: text(),
@@ -44,68 +46,67 @@ export const errorInfo = object({
   details: optional(anything()),
 });
 
-/** The most items of one page. */
+/** The maximum page size. */
 export const pageItemsMax = 1_000;
 
-/** The cursor of a page in a query. */
+/** The `cursor` query parameter. */
 export const cursor = optional(text("From the `Link` header of the previous page", { max: 2_000 }));
 
-/** Whether a list has the items of all tenants, in a query. */
-export const allTenants = optional(flag("If no tenant is named: `false` leaves out those of tenants"));
+/** The `all_tenants` query parameter. */
+export const allTenants = optional(flag("If no tenant is specified, `false` excludes items that belong to a tenant"));
 
-/** How many items a page has, in a query. */
+/** The `limit` query parameter. `unlessGiven` describes its default. */
 export function pageLimit(unlessGiven: string) {
   return optional(count(unlessGiven, 1, pageItemsMax));
 }
 
-/** How an occurrence can end. */
 const outcomes = ["SUCCEEDED", "DEAD", "CANCELLED", "MISSED", "SKIPPED_OVERLAP"] as const;
 
-/** The states that Kron for Python knows. */
+/** Kron for Python's state names. */
 const pythonStates = ["Scheduled", "Running", "Retrying", "Dead", "Orphaned", "Paused", "Cancelled"] as const;
 
-/** A `TimerView`, and what only HTTP adds. */
+/** A `TimerView` plus the HTTP-only fields. */
 const timer = object({
   id: text("Unique within its tenant"),
   tenant: nullable(text()),
-  state: choice([...timerStates, ...pythonStates], "Only Kron for Python gets those with a capital letter"),
-  options: openObject("A request body that creates the same timer, without the payload and without secrets"),
-  payload: optional(anything("Missing if there is none")),
-  tags: list(text(), "Its own, and those of its task"),
+  state: choice([...timerStates, ...pythonStates], "The capitalized states are only sent to Kron for Python clients"),
+  options: openObject("A request body that would recreate this timer, minus the payload and secrets"),
+  payload: optional(anything("Omitted if there is no payload")),
+  tags: list(text(), "The timer's own tags plus its task's"),
   createdAtMs: instant(),
   nextRunAtMs: nullable(instant()),
   nextRetryAtMs: nullable(instant()),
   lastScheduledAtMs: nullable(instant()),
   lastFinishedAtMs: nullable(instant()),
   lastDurationMs: nullable(number()),
-  lastOutcome: nullable(choice(outcomes, "Of the latest finished occurrence")),
+  lastOutcome: nullable(choice(outcomes, "The outcome of the most recently finished occurrence")),
   lastError: nullable(errorInfo),
   runningCount: count("Running attempts"),
-  waitingCount: count("Runs that wait"),
+  waitingCount: count("Waiting runs"),
   succeededCount: count(),
   deadCount: count(),
   missedCount: count(),
   skippedCount: count(),
   retriesIn7Days: count(),
-  fencingToken: count("Of its latest attempt; never decreases"),
+  fencingToken: count("The latest attempt's fencing token. Never decreases"),
   delayedBy: optional(
     text(
-      "What delays its due run: that no process has its task, a limit of the task, or that all slots are taken. Not in lists",
+      "Why a due run hasn't started: no process handles its task, a task limit was reached, or all slots are busy. Omitted from lists",
     ),
   ),
-  payloadOmitted: optional(flag("In a list: it has a payload of more than 4 KiB, which is not shown here")),
+  payloadOmitted: optional(flag("Set in lists if the payload was omitted for being larger than 4 KiB")),
   action: optional(choice(["created", "updated", "unchanged"], "What the request did")),
-  target: optional(openObject("Only for Kron for Python: `kind`, `task` and `payload`")),
-  lastStatus: optional(text("Only for Kron for Python: the latest event of the timer, such as `RUN_SUCCEEDED`")),
+  target: optional(openObject("Kron for Python compatibility: `kind`, `task` and `payload`")),
+  lastStatus: optional(text("Kron for Python compatibility: the timer's latest event, such as `RUN_SUCCEEDED`")),
 });
 
-/** A timer in an answer. */
+/** A timer in an HTTP response. */
 export type TimerAnswer = ValueOf<typeof timer>;
 
 /** A process that executes runs. */
 export const processName = object({ name: text("", { max: 200 }), host: text("", { max: 300 }), pid: count() });
 
-/** A line that a function has logged. */
+/** A line logged by a handler. */
 export const logLine = object({
   atMs: instant(),
   attempt: count(),
@@ -114,17 +115,22 @@ export const logLine = object({
   fields: optional(openObject()),
 });
 
-/** The members of `RunFacts`. */
+/** The property schemas of `RunFacts`. */
 export const runFacts = {
   process: optional(processName),
-  lateMs: optional(count("How long after its due time the first attempt began")),
-  waitedFor: optional(choice(Object.keys(waitReasons) as WaitReason[], "Only if it began at least a second late")),
-  startedBy: optional(text("Who has started it by hand")),
-  log: optional(list(logLine, "The first 10 lines and the latest, at most 100 in all")),
+  lateMs: optional(count("How long after its due time the first attempt started")),
+  waitedFor: optional(
+    choice(
+      Object.keys(waitReasons) as WaitReason[],
+      "What the run was waiting for. Only set if it started at least a second late",
+    ),
+  ),
+  startedBy: optional(text("Who started the run manually")),
+  log: optional(list(logLine, "The first 10 lines and the most recent ones, up to 100 in total")),
   droppedLineCount: optional(count()),
 };
 
-/** The attempts of a run that did not succeed. */
+/** A run's unsuccessful attempts. */
 export const failures = list(
   object({
     attempt: count("", 1),
@@ -139,7 +145,7 @@ export const failures = list(
   }),
 );
 
-/** One finished occurrence, or several without a run that share an outcome. */
+/** A history entry: one finished occurrence, or several that never ran and share an outcome. */
 export const occurrence = object({
   timerId: text(),
   outcome: choice(outcomes),
@@ -165,13 +171,13 @@ export const occurrence = object({
   ...runFacts,
 });
 
-/** They are part of `forms`. */
+/** The timer entries of `forms` in `routes.ts`. */
 export const timerForms = {
   "timer.create": {
     id: "createTimer",
     body: object({
-      id: optional(text("The id of the timer, 1 to 200 bytes; required", { max: 200 })),
-      name: optional(text("Only for Kron for Python: in place of `id`", { max: 200 })),
+      id: optional(text("The timer's ID, 1 to 200 bytes. Required", { max: 200 })),
+      name: optional(text("Kron for Python compatibility: an alternative to `id`", { max: 200 })),
       ...timerSchemas,
       tenantId,
     }),
@@ -180,7 +186,7 @@ export const timerForms = {
   "timer.define": {
     id: "defineTimer",
     query: object({
-      ifAbsent: optional(flag("Refuse if the timer exists")),
+      ifAbsent: optional(flag("Fail if the timer already exists")),
       traceparent,
       requestId,
     }),
@@ -193,11 +199,13 @@ export const timerForms = {
     body: object({
       jobs: list(
         object({
-          task: text("The name of the task, which a worker must have", { max: 200 }),
-          id: maybe(text("If a timer with this id exists, no job is created. Default: a random id", { max: 200 })),
+          task: text("The task to run. A worker must handle it", { max: 200 }),
+          id: maybe(
+            text("If a timer with this ID already exists, no job is created. Defaults to a random ID", { max: 200 }),
+          ),
           ...jobSchemas,
         }),
-        "Either all are created or none",
+        "The jobs to create. The batch is atomic",
         jobsMax,
       ),
       tenantId,
@@ -210,13 +218,15 @@ export const timerForms = {
     query: object({
       limit: pageLimit("Default: all"),
       cursor,
-      prefix: optional(text("The start of their ids", { max: 200 })),
+      prefix: optional(text("Match IDs that start with this prefix", { max: 200 })),
       state: optional(choice(timerStates)),
       task: optional(text("", { max: 200 })),
-      tags: optional(list(text(), "Only those with all of these tags; repeat the parameter for each", tagsMax)),
-      since: optional(text("Only those that were created from then on, as in `search`")),
+      tags: optional(
+        list(text(), "Match only timers that have all of these tags. Repeat the parameter for each tag", tagsMax),
+      ),
+      since: optional(text("Only timers created at or after this time. Same format as in `search`")),
       allTenants,
-      payloads: optional(flag("Include payloads of more than 4 KiB")),
+      payloads: optional(flag("Include payloads larger than 4 KiB")),
     }),
     answer: list(timer),
   },
@@ -245,8 +255,8 @@ export const timerForms = {
     query: object({
       limit: pageLimit("Default 100"),
       cursor,
-      since: optional(text("Finished from then on, as in `search`")),
-      before: optional(text("Finished before then")),
+      since: optional(text("Only runs that finished at or after this time. Same format as in `search`")),
+      before: optional(text("Only runs that finished before this time")),
     }),
     answer: list(occurrence),
   },

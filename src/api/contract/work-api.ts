@@ -1,9 +1,9 @@
 /**
- * What a server offers to workers: runs of tasks under a lease.
+ * Types for the server's worker API, which hands out task runs under a lease.
  *
- * A claim starts an attempt and gives its worker a lease, which the heartbeats of the worker renew. Other requests do not renew it, because
- * the answer with the run may have been lost. When the lease ends, the attempt is over, and the retry policy decides about the next one.
- * The fencing token of a claim is greater than all earlier ones of all timers. Only the current token can end an attempt. Types only.
+ * A claim starts an attempt and grants the worker a lease. Only heartbeats renew it: other requests don't, because the response that
+ * carried the run may have been lost. When a lease expires, the attempt is lost and the retry policy applies. Each claim's fencing token is
+ * greater than every earlier token across all timers, and only the current token can complete an attempt.
  */
 
 import type { Tenant } from "../../core/model/ids.ts";
@@ -13,36 +13,35 @@ import type { RouteInput, RouteOutput } from "./routes.ts";
 import type { claim } from "./run-schemas.ts";
 import type { ValueOf } from "./schema.ts";
 
-/** The registration of a worker. */
+/** A worker's registration request. */
 export interface WorkerRegistration {
-  /** Unique within its tenant; 1 to 200 bytes, like names of timers. */
+  /** Unique within its tenant. 1 to 200 bytes, like timer names. */
   readonly id: string;
   readonly tenant: Tenant;
-  /** The names of its tasks, at most 1,000. They are only shown to people: each claim names the tasks it is for. */
+  /** Up to 1,000 task names. Informational only, since each claim specifies its own tasks. */
   readonly tasks: readonly string[];
-  /** The length of its leases, from 1 second to 1 day; default 30 seconds. */
+  /** The lease duration, from 1 second to 1 day. Default: 30 seconds. */
   readonly leaseMs?: number | undefined;
-  /** The limits of its tasks. */
   readonly limits?: readonly TaskLimit[] | undefined;
-  /** The tags of those that have some. */
+  /** Omits tasks that have no tags. */
   readonly tags?: readonly TaskTags[] | undefined;
   /** See `processText`. */
   readonly process?: string | undefined;
 }
 
-/** The progress of an attempt, and its new log lines. */
+/** An attempt's progress and new log lines. */
 export type ProgressReport = NonNullable<RouteInput<"worker.heartbeat">["progress"]>[number];
 
-/** The answer to a heartbeat. */
+/** The response to a heartbeat. */
 export type HeartbeatAnswer = Omit<RouteOutput<"worker.heartbeat">, "ok">;
 
-/** An attempt that its worker must stop, and why. The worker still reports how it ended. */
+/** Tells a worker to stop an attempt, and why. The worker still reports the result. */
 export type StopOrder = HeartbeatAnswer["stop"][number];
 
 /** A request for work. */
 export interface ClaimRequest {
   readonly workerId: string;
-  /** Undefined: runs of all tenants; null: of timers without one. */
+  /** Undefined claims runs from all tenants. Null claims only runs without a tenant. */
   readonly tenant?: Tenant | undefined;
   /** At most 1,000 names. */
   readonly tasks: readonly string[];
@@ -50,33 +49,32 @@ export interface ClaimRequest {
   readonly max: number;
   /** How long to wait for the first run, from 0 to 60,000. */
   readonly waitMs: number;
-  /** Aborted when the worker has gone. Runs that were already claimed are released. */
+  /** Aborted when the worker disconnects. Any runs already claimed are released. */
   readonly signal: AbortSignal;
-  /** A repeated id gives the same runs, as far as the worker still has them. It is for lost answers. */
+  /** Lets a worker recover from a lost response: repeating the ID returns the same runs, if the worker still holds them. */
   readonly requestId?: string | undefined;
 }
 
-/** An attempt for a worker. */
+/** An attempt claimed by a worker. */
 export type Claim = ValueOf<typeof claim>;
 
-/** How an attempt ended. */
+/** An attempt's result, as reported by its worker. */
 export type Report = RouteInput<"run.complete">["runs"][number];
 
-/** The result of a report. A refused report has no effect. */
+/** Whether a report was accepted. A rejected report has no effect. */
 export type ReportResult = RouteOutput<"run.complete">["runs"][number];
 
-/** A worker in lists. */
+/** An item in the worker list. */
 export interface WorkerInfo {
   readonly id: string;
   readonly tenant: Tenant;
-  /** `lost`: it sent nothing for the length of its lease. Lost workers are remembered for a while. */
+  /** `lost` means that nothing was heard from it for a full lease. Lost workers stay listed for a while. */
   readonly state: "alive" | "lost";
   readonly tasks: readonly string[];
   readonly leaseMs: number;
   readonly registeredAtMs: number;
   readonly lastSeenAtMs: number;
-  /** The number of its current runs. */
   readonly runningCount: number;
-  /** Whether it waits for work. */
+  /** Whether the worker is polling for work. */
   readonly isWaiting: boolean;
 }

@@ -1,8 +1,11 @@
 /**
- * Keeps the cost of an open screen low, however many timers and runs there are.
+ * Keeps dashboard polling cheap, no matter how many timers and runs there are.
  *
- * A *sum* counts rows of the history, each of them once. The first request reads the newest rows for as long as it may. Later ones read the
- * rows that are new, and continue with the older ones. A sum is dropped when nobody has asked for it for some minutes.
+ * - Queries over the run history use a `FollowedSum`, which folds in each row once. The first request reads backward from the newest row
+ *   until its deadline. Later requests pick up new rows, then continue the backfill.
+ * - Queries over all timers use `walked`, which lets requests share a result when there are many timers.
+ *
+ * Both trade accuracy for latency: an aggregate may be incomplete, and a scan result may be stale.
  */
 
 import type { FinishedRun, HistoryFilter } from "../../core/model/history.ts";
@@ -15,21 +18,24 @@ import { systemClock } from "../../system/system.ts";
 import { TimeSlice } from "../../system/time-slice.ts";
 import type { Asked } from "../handlers/reads.ts";
 
-/** Counts rows. They come in any order. */
+/** Accumulates history rows. The result must not depend on the order in which they arrive. */
 export interface Sum {
   add(row: FinishedRun): void;
 }
 
-/** Each request reads at least this many rows for a sum. A row with an error counts ten times, as reading it takes longer. */
+/** Work that `catchUp` does even after its deadline, so that every request makes progress. One ordinary row costs 1. */
 const rowsMin = 10_000;
 const keptMax = 32;
 const keptMs = 300_000;
-/** From this many timers on, an answer is used again for `reuseFactor` times as long as it took. So a walk takes 5 % of the time. */
+/**
+ * With fewer timers than this, a scan is cheap enough to run on every request. With more, a result stays fresh for `reuseFactor` times its
+ * scan's duration, so each cache key spends about 5% of the time scanning.
+ */
 const timersMany = 20_000;
 const reuseFactor = 20;
-/** The first request waits this much longer than `wait` for its walk. */
+/** How far past its deadline the first request waits for a scan. */
 const walkGraceMs = 150;
-/** Each of these walks takes a time slice in each turn of the event loop, and goes on when its caller has left. */
+/** Every scan takes a time slice from each event loop iteration, and keeps running after its caller disconnects. */
 const walksMax = 64;
 
 const clock = systemClock();
@@ -57,14 +63,16 @@ function drop(all: Kept | undefined, name: string): void {
   all?.delete(name);
 }
 
-/** The wait must not keep the state of an engine that has ended. */
+/** Holds the cache weakly, so a pending timeout can't keep a stopped engine's state from being garbage collected. */
 function dropLater(all: WeakRef<Kept>, name: string): CancelWait {
   return clock.wakeAfter(keptMs, () => drop(all.deref(), name), false);
 }
 
 /**
- * The result of `walk`, which looks at all timers. If there are many, requests with the same `key` share it for a while, and it throws
- * `KRON_QUEUE_FULL` while too many other walks are under way.
+ * Runs `walk`, a pass over all timers. At `timersMany` timers or more, callers with the same tenant and `key` share the scan in flight and
+ * then reuse its result until it goes stale. Failures are not cached.
+ *
+ * @throws `KRON_QUEUE_FULL`, synchronously, if a new shared scan would exceed the tenant's share of `walksMax`.
  */
 export function walked<Result>(
   engine: Engine,
@@ -94,8 +102,9 @@ export function walked<Result>(
 }
 
 /**
- * The result of `walking`. With very many timers, the first request with a `key` gets undefined if that has not come in time. Later requests
- * wait, so that nothing disappears from a screen again.
+ * Keeps a slow scan from blocking the dashboard's first render. At `timersMany` timers or more, the first request for `key` resolves to
+ * undefined if the scan overruns the deadline by `walkGraceMs`. Later requests always wait, so data that is already on screen never
+ * disappears.
  */
 export function unlessFirstIsLate<Result>(
   engine: Engine,
@@ -109,7 +118,7 @@ export function unlessFirstIsLate<Result>(
   return requests.count++ === 0 ? time.within(walking, walkGraceMs) : walking;
 }
 
-/** The time in which a request may read the history. */
+/** A request's time budget, measured on the monotonic clock. */
 export class WaitLimit {
   readonly #endMs: number;
 
@@ -121,7 +130,7 @@ export class WaitLimit {
     return clock.monotonicMs() >= this.#endMs;
   }
 
-  /** The result of `work`; undefined if that has not come `graceMs` after the end of this time. */
+  /** Settles like `work`, or resolves to undefined `graceMs` after the deadline, whichever comes first. Doesn't cancel `work`. */
   within<Result>(work: Promise<Result>, graceMs: number): Promise<Result | undefined> {
     return new Promise((resolve, reject) => {
       const leftMs = Math.max(0, this.#endMs + graceMs - clock.monotonicMs());
@@ -129,17 +138,17 @@ export class WaitLimit {
     });
   }
 
-  /** The first half of the time that is left. */
+  /** Returns a deadline halfway between now and this one, so that one step of a request leaves time for the next. */
   half(): WaitLimit {
     return new WaitLimit((this.#endMs - clock.monotonicMs()) / 2);
   }
 }
 
-/** A sum of the rows that match a filter. */
+/** Feeds an aggregate each history row that matches a filter, once, over as many requests as it takes. */
 export class FollowedSum<Own extends Sum> {
   readonly sum: Own;
   readonly #filter: HistoryFilter;
-  /** The rows that are not counted yet, the newest last. */
+  /** Ranges of row sequence numbers, exclusive at both ends. Used as a stack, so the newest rows are read first. */
   readonly #gaps: { readonly above: number; below: number }[] = [];
   #count = 0;
   #reading: Promise<unknown> = Promise.resolve();
@@ -149,7 +158,10 @@ export class FollowedSum<Own extends Sum> {
     this.#filter = filter;
   }
 
-  /** Counts more rows. Resolves with whether all are counted. Rejects as `HistorySource.read` does. */
+  /**
+   * Resolves to true once the aggregate is up to date, or to false if the deadline cut the read short. Rejects on a disk or database error.
+   * After a timeout or an error, the next call resumes where this one stopped.
+   */
   catchUp({ history }: Pick<Asked, "history">, time: WaitLimit): Promise<boolean> {
     const reading = this.#reading.then(() => this.#read(history, time));
     this.#reading = reading.catch(() => undefined);
@@ -164,7 +176,7 @@ export class FollowedSum<Own extends Sum> {
     for (let gap = this.#gaps.at(-1); gap !== undefined; gap = this.#gaps.at(-1)) {
       for await (const { rows, below } of history.read({ ...this.#filter, ...gap })) {
         for (const row of rows) this.sum.add(row);
-        // Rows that do not match take time, too.
+        // Every row scanned costs 0.1, matching or not. A match adds 1, or 10 for a dead run, whose error makes it slower to read.
         count += (gap.below - below) / 10 + rows.reduce((sum, { outcome }) => sum + (outcome === "DEAD" ? 10 : 1), 0);
         gap.below = below;
         if (count >= rowsMin && time.isOver) return false;
@@ -176,12 +188,12 @@ export class FollowedSum<Own extends Sum> {
   }
 }
 
-/** `ms` rounded down to a multiple of `unitMs`. */
+/** Rounds `ms` down to a multiple of `unitMs`. */
 export function roundedDown(ms: number, unitMs: number): number {
   return Math.floor(ms / unitMs) * unitMs;
 }
 
-/** The value under `key`, which `make` creates if there is none. */
+/** Returns the value for `key`, creating and storing it if it's missing. */
 export function entryOf<Key, Value>(map: Map<Key, Value>, key: Key, make: () => Value): Value {
   const known = map.get(key);
   if (known !== undefined) return known;
@@ -190,7 +202,7 @@ export function entryOf<Key, Value>(map: Map<Key, Value>, key: Key, make: () => 
   return made;
 }
 
-/** Adds `count` to the number under `key`. */
+/** Adds to the counter for `key`, which starts at 0. */
 export function countIn<Key>(map: Map<Key, number>, key: Key, count = 1): void {
   map.set(key, (map.get(key) ?? 0) + count);
 }

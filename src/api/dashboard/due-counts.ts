@@ -1,9 +1,9 @@
 /**
- * Forecasts how many runs are due in each step of a time. It assumes that runs of fixed delays take as long as the last ones, and that all
- * occurrences of a timer have the jitter of its next one.
+ * Forecasts how many runs are due in each time bucket ("step"). It assumes that a fixed-delay timer's runs will take as long as its last
+ * one, and that all of a timer's occurrences have the same jitter as its next one.
  *
- * The cost does not grow with the number of occurrences: a short interval is counted as a rate, and cron timers with the same definition
- * that are due in the same step are computed once.
+ * The cost doesn't grow with the number of occurrences: short intervals are counted as a rate, and cron timers that share a definition and
+ * are next due in the same bucket are computed once.
  */
 
 import { Status } from "../../core/model/outcome.ts";
@@ -15,7 +15,7 @@ import type { TimeSlice } from "../../system/time-slice.ts";
 import { entryOf, roundedDown } from "./aggregates.ts";
 import type { Peak } from "./responses.ts";
 
-/** The steps of a forecast. Nothing is counted before `nowMs`. */
+/** A forecast's time buckets. Nothing before `nowMs` is counted. */
 export interface ForecastSteps {
   readonly fromMs: number;
   readonly stepMs: number;
@@ -23,7 +23,7 @@ export interface ForecastSteps {
   readonly nowMs: number;
 }
 
-/** Cron timers that are due at the same times. */
+/** Cron timers that share their due times. */
 interface SameCron {
   readonly recurrence: Recurrence;
   readonly dueMs: number;
@@ -72,9 +72,9 @@ export function jitteredDueMs(state: State, timerIndex: number): number | undefi
   return dueMs === undefined ? undefined : dueMs + jitterOf(state, timerIndex, dueMs);
 }
 
-/** The forecast for some timers. */
+/** The forecast for a group of timers. */
 export class DueCounts {
-  /** By step, after `finish`. */
+  /** One count per bucket. Set by `finish`. */
   counts: readonly number[] = [];
   #nextAtMs = Number.POSITIVE_INFINITY;
   readonly #engine: Engine;
@@ -82,7 +82,7 @@ export class DueCounts {
   readonly #firstMs: number;
   readonly #untilMs: number;
   readonly #sums: Float64Array;
-  /** Runs a step that begin with each step, and continue in all later ones. */
+  /** Runs per bucket that start at each index and continue through all later buckets. */
   readonly #rates: Float64Array;
   readonly #crons = new Map<number, SameCron>();
 
@@ -95,12 +95,11 @@ export class DueCounts {
     this.#rates = new Float64Array(steps.steps + 1);
   }
 
-  /** The earliest due time of its timers, also before or after the steps. */
+  /** The earliest due time among the timers, even if it's outside the forecast window. */
   get nextAtMs(): number | undefined {
     return Number.isFinite(this.#nextAtMs) ? this.#nextAtMs : undefined;
   }
 
-  /** Counts the timer in `slot`. */
   add(slot: number): void {
     const { data, recurrences } = this.#engine;
     const dueMs = expectedDueMs(data, slot);
@@ -122,7 +121,7 @@ export class DueCounts {
     }
   }
 
-  /** Makes `counts`. */
+  /** Computes `counts`. */
   async finish(slices: TimeSlice): Promise<void> {
     for (const same of this.#crons.values()) {
       this.#addCron(same);
@@ -171,7 +170,7 @@ export class DueCounts {
   }
 }
 
-/** The due times of a timer from `fromMs` on and before `untilMs`, with their jitter; undefined if there are more than `max`. */
+/** Returns a timer's due times in `[fromMs, untilMs)`, including jitter, or undefined if there are more than `max`. */
 export function dueTimes(
   { data, recurrences }: Engine,
   slot: number,
@@ -195,7 +194,7 @@ export function dueTimes(
   return times;
 }
 
-/** A timer with a fixed delay has no next due time while it runs. It will get one. */
+/** Like `nextDueMs`, but estimates the next due time of a fixed-delay timer, which has none while it's running. */
 function expectedDueMs(state: State, slot: number): number | undefined {
   const dueMs = nextDueMs(state, slot);
   if (dueMs !== undefined || state.timers.status.get(slot) !== Status.ACTIVE) return dueMs;
@@ -209,7 +208,7 @@ function periodOf(state: State, slot: number, everyMs: number): number {
   return everyMs + (isFixedDelay(state.definitionOf(slot)) ? Math.round(state.timers.lastTookUs.get(slot) / 1_000) : 0);
 }
 
-/** The first of `atMs`, `atMs + periodMs` and so on that is not before `fromMs`. */
+/** Returns the first of `atMs`, `atMs + periodMs`, and so on that is at or after `fromMs`. */
 function firstFrom(atMs: number, periodMs: number, fromMs: number): number {
   return atMs + Math.max(0, Math.ceil((fromMs - atMs) / periodMs)) * periodMs;
 }

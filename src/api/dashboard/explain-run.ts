@@ -1,4 +1,4 @@
-/** `run.explain`: one run, with all that helps to understand it. */
+/** Implements `run.explain`: a run plus the context needed to diagnose it. */
 
 import { type FinishedRun, newestRun } from "../../core/model/history.ts";
 import { givenPayload } from "../../core/model/payload.ts";
@@ -21,7 +21,7 @@ import type { FailureList, RunExplained } from "./responses.ts";
 const successesMax = 100;
 const outputLinesMax = 200;
 
-/** Without `runId`: the oldest run of the timer that has not ended, or else its latest. Rejects with `KRON_RUN_NOT_FOUND`. */
+/** `runId` defaults to the timer's oldest unfinished run, or else its latest. Rejects with `KRON_RUN_NOT_FOUND`. */
 export async function explainRun(
   watched: Watched,
   subjects: Subjects,
@@ -34,7 +34,7 @@ export async function explainRun(
   const wanted = runId === undefined ? undefined : (parseRunId(runId) ?? -1);
   const slot = data.timers.slotOf(id);
   const live = slot === undefined ? undefined : data.runs.ofSlot(slot).find((run) => (wanted ?? run.id) === run.id);
-  // The state changes while the history is read.
+  // Capture the live run first, because the state can change while we read the history.
   const now = live && {
     run: viewRun(engine, live),
     subject: subjects.ofSlot(live.slot),
@@ -44,9 +44,9 @@ export async function explainRun(
   const own =
     now ?? (row && { entry: viewRow(id, row), subject: subjects.ofRow(row), payload: givenPayload(row.payload) });
   if (own === undefined) {
-    const message = `Expected ${runId === undefined ? "a run" : `the run ${quote(runId)}`} of ${quote(timerId)}, found none`;
+    const message = `${runId === undefined ? "No runs" : `Run ${quote(runId)} not`} found for ${quote(timerId)}`;
     throw new KronError("KRON_RUN_NOT_FOUND", message, {
-      hint: "It has not run yet, or its history is no longer kept",
+      hint: "The timer hasn't run yet, or its history has been pruned",
     });
   }
   const run = live?.id ?? row?.run ?? 0;

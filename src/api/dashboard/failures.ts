@@ -1,6 +1,6 @@
 /**
- * `failure.list`: the dead runs, grouped by their error, with what is known about the cause. A cause is given only if the
- * history proves it, so none is given while rows are still to be read.
+ * Implements `failure.list`: dead runs grouped by error, with any known cause. We only report a cause that the history proves, so there are
+ * none until the aggregate has caught up.
  */
 
 import { cutText, errorPattern } from "../../core/apply/error-pattern.ts";
@@ -25,34 +25,34 @@ const comparedMessagesMax = 8;
 const chartParts = 28;
 const groupsMax = 1_000;
 const subjectsMax = 200;
-/** The most timers and jobs that are remembered as failed. */
+/** The maximum number of timers and jobs tracked as still failing. */
 const openMax = 50_000;
 const shown = { groups: 100, subjects: 10, ids: 1_000, messageChars: 300 };
 
-/** The failures of one subject with one error. */
+/** One timer group's failures with one error. */
 interface Tally {
   readonly subject: Subject;
   readonly byMinute: Map<number, { count: number; firstAtMs: number }>;
   last: DeadRun;
-  /** What `recoveryOf` has found, while the timer had that many dead runs. */
+  /** The cached result of `recoveryOf`, valid while the timer's dead count is unchanged. */
   recovery?: { readonly deadCount: number; readonly sinceMs: number | undefined };
 }
 
-/** The failures with one error. */
+/** All failures with the same error. */
 interface Group {
   readonly key: string;
   readonly errorName: string;
-  /** Of the days before, only the number in each hour is kept. */
+  /** Hourly counts, which are all we store for the earlier days that form the baseline. */
   readonly byHour: Map<number, number>;
   readonly tallies: Map<string, Tally>;
   firstAtMs: number;
-  /** Some of its messages, to find what differs between them. */
+  /** Sample messages, used to find the parts that vary. */
   readonly messages: Set<string>;
-  /** What `startBefore` has found about the time before a start. */
+  /** The cached result of the history lookup in `startBefore`. */
   before?: { readonly startMs: number; readonly hadSucceeded: boolean };
 }
 
-/** The latest failure of a timer or job. */
+/** A timer's or job's most recent failure. */
 interface Open {
   readonly n: number;
   readonly group: Group;
@@ -60,7 +60,7 @@ interface Open {
   readonly run: DeadRun;
 }
 
-/** Names the last error of a dead run, see `FailureGroup.key`. */
+/** Returns a dead run's last error, along with its `FailureGroup.key`. */
 export function errorOf(row: FinishedRun): { readonly key: string; readonly name: string; readonly message: string } {
   const [name, message] = row.detail?.failures?.at(-1)?.error ?? ["Error", ""];
   const text = `${name}: ${errorPattern(message)}`;
@@ -100,7 +100,7 @@ class FailureSum implements Sum {
     countIn(group.byHour, roundedDown(atMs, hourMs));
     group.firstAtMs = Math.min(group.firstAtMs, atMs);
     const isRecent = atMs >= this.#detailsFromMs;
-    // A timer that runs once a week is still failed after some days.
+    // Keep old failures of recurring timers, since a weekly timer is still failing days later.
     if (!isRecent && row.isOneShot) return;
     if (group.messages.size < comparedMessagesMax) group.messages.add(cutText(message, shown.messageChars));
     const name = this.#subjects.nameOf(timerId);
@@ -124,19 +124,19 @@ class FailureSum implements Sum {
   }
 }
 
-/** A time, from its first instant to the one after its last. */
+/** A half-open time range. */
 export interface Period {
   readonly fromMs: number;
   readonly toMs: number;
 }
 
-/** The last `spanMs`, from a full minute on. */
+/** Returns the last `spanMs`, with the start rounded down to the minute. */
 export function lastPeriod({ engine }: Asked, spanMs: number): Period {
   const toMs = engine.clock.nowMs() + 1;
   return { fromMs: roundedDown(toMs - spanMs, minuteMs), toMs };
 }
 
-/** The failures of a period, and the timers that failed before it and have not run since. With `key`, only that group. */
+/** Lists the failures in a period, plus timers that failed earlier and haven't run since. `key` limits the result to one group. */
 export async function failureList(
   asked: Asked,
   subjects: Subjects,
@@ -179,7 +179,7 @@ export async function failureList(
   return { atMs, isWhole, fromMs: period.fromMs, count, groupCount: found.length, groups };
 }
 
-/** The failures after which their timer has had no other end. The others are forgotten. */
+/** Returns the unresolved failures, which are those that are still their timer's latest result. Evicts the rest from the aggregate. */
 async function stillOpen(
   { engine }: Asked,
   sum: FailureSum,
@@ -205,7 +205,7 @@ async function stillOpen(
   return open;
 }
 
-/** Undefined if the group has nothing in the period. */
+/** Returns undefined if the group has no failures in the period. */
 function viewOf(group: Group, open: Map<Tally, DeadRun[]>, period: Period, isWhole: boolean): FailureGroup | undefined {
   const { fromMs, toMs } = period;
   const counts = Array.from({ length: chartParts }, () => 0);
@@ -249,7 +249,7 @@ function viewOf(group: Group, open: Map<Tally, DeadRun[]>, period: Period, isWho
   };
 }
 
-/** Some of many jobs may fail each day. But a timer that fails each night is not well. */
+/** A steady daily failure rate is normal for a high-volume task, but a timer that fails every night still needs attention. */
 export function needsSomebody({ kind, openCount }: DeadSubject, isUsual: boolean): boolean {
   return openCount > 0 && (!isUsual || kind === "timer");
 }
@@ -265,7 +265,7 @@ function isAsOnOtherDays({ key, byHour }: Group, lastDayCount: number, toMs: num
   return isDaily && lastDayCount <= 2 * (median(days) as number);
 }
 
-/** The first line of a message, as `FailureGroup.parts`. */
+/** Splits a message's first line into `FailureGroup.parts`. */
 function differingParts(message: string, messages: readonly string[]): string[] {
   const compared = messages.map(partsOf);
   const parts = [""];
@@ -276,7 +276,7 @@ function differingParts(message: string, messages: readonly string[]): string[] 
   return parts;
 }
 
-/** The first line of a message, cut at the places where its pattern has `…`. */
+/** Splits a message's first line wherever its pattern has a `…`. */
 function partsOf(message: string): string[] {
   const [line = ""] = message.split("\n");
   const [first = "", ...fixed] = errorPattern(line).split("…");
@@ -291,10 +291,13 @@ function partsOf(message: string): string[] {
   return parts;
 }
 
-/** The search for a first success reads at most this many. */
+/** The maximum number of rows to read when looking for the first success. */
 const successesMax = 5_000;
 
-/** When a timer succeeded first after its last failure; undefined if it has not, has failed in another way since, or that is not found. */
+/**
+ * Returns when a timer first succeeded after its last failure. Returns undefined if it hasn't, if it has since failed with another error,
+ * or if the search gave up.
+ */
 async function recoveryOf(
   { engine, history }: Asked,
   tenant: Subjects["tenant"],
@@ -313,7 +316,7 @@ async function recoveryOf(
   };
   const sinceMs = last.atMs + 1;
   if ((await newestRun(history, { timerId, sinceMs, outcomes: ["DEAD"] })) !== undefined) return found(undefined);
-  // History is read from its end. So a timer that runs often is asked for a short time first.
+  // History is read newest first, so start with a short window in case the timer runs often.
   for (let [fromMs, withinMs] = [sinceMs, minuteMs]; fromMs <= lastMs; fromMs += withinMs, withinMs *= 16) {
     let [count, firstMs]: [number, number | undefined] = [0, undefined];
     const successes = history.read({ timerId, sinceMs: fromMs, beforeMs: fromMs + withinMs, outcomes: ["SUCCEEDED"] });
@@ -327,7 +330,10 @@ async function recoveryOf(
   return undefined;
 }
 
-/** The start after which an error came first. The same timers or tasks must have succeeded before it: new work does not fail because of a restart. */
+/**
+ * Returns the process start after which an error first appeared. The same timer or task must have succeeded before that start, since a
+ * restart can't be blamed for new work that fails.
+ */
 async function startBefore(
   { history }: Asked,
   { tenant }: Subjects,

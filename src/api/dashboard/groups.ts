@@ -1,4 +1,4 @@
-/** Decides under which `Subject` a timer or a run is counted, so that a million timers fit on a screen. */
+/** Groups timers and runs by task or ID prefix, so that a million timers fit on one screen. A `Subject` identifies a group. */
 
 import type { FinishedRun } from "../../core/model/history.ts";
 import { lookupId, reservedPrefix, type Tenant } from "../../core/model/ids.ts";
@@ -11,19 +11,19 @@ import { walked } from "./aggregates.ts";
 import { type Prefix, Prefixes } from "./prefixes.ts";
 import type { Subject } from "./responses.ts";
 
-/** From this many timers on, those with the same prefix are one subject. */
+/** A prefix becomes a group once this many timers share it. */
 const sharedFrom = 20;
 const sharedMax = 100;
 const tasksMax = 10_000;
 
-/** What is in a slot. The number of the prefix is added to `TIMER`. */
+/** How a timer was classified. A recurring timer's prefix number is added to `TIMER`. */
 const Found = { FOREIGN: 1, JOB: 2, TIMER: 3 } as const;
 const stampUnit = 2 ** 14;
 
-/** The subject of all that finds no room. */
+/** The overflow group. */
 export const others: Subject = { kind: "others", id: "" };
 
-/** A text that is equal for equal subjects. */
+/** Returns a string that identifies the group, for use as a map key. */
 export function keyOf({ kind, id }: Subject): string {
   return `${kind} ${id}`;
 }
@@ -34,7 +34,7 @@ export interface Scope {
   nameOf(id: string): string;
   /** The inverse of `nameOf`. */
   idOf(name: string): string;
-  /** Visits each timer in time slices, with its subject if it shares one. Resolves to the milliseconds spent, excluding yields. */
+  /** Visits each timer in time slices, passing its group if it shares one. Resolves to the milliseconds spent, excluding yields. */
   walk(context: Asked, visit: (timerIndex: number, shared: Subject | undefined) => void): Promise<number>;
   /** Runs `scan`, or reuses the result of a recent scan with the same `key`. */
   share<Result>(context: Asked, key: readonly unknown[], scan: () => Promise<Result>): Promise<Result>;
@@ -53,16 +53,16 @@ export function allTenants(signal: AbortSignal): Scope {
   };
 }
 
-/** The subjects of one tenant. A task or a prefix is the same object each time. */
+/** One tenant's timer groups. The keys of task and prefix groups are interned. */
 export class Subjects implements Scope {
   readonly tenant: Tenant;
-  /** The prefixes that many timers have, in order. */
+  /** The prefixes that form groups, sorted. */
   prefixes: readonly string[] = [];
   readonly #state: State;
   readonly #known: Prefixes;
   readonly #nameAt: number;
   readonly #byTask = new Map<string, Subject>();
-  /** By slot, what the first walk has found, so that later ones need not read the ids: `stamp * stampUnit + kind`. */
+  /** Each timer's classification from the first scan, so that later scans needn't read IDs. Encoded as `stamp * stampUnit + kind`. */
   readonly #found: Uint32Array;
 
   private constructor(state: State, tenant: Tenant) {
@@ -73,7 +73,7 @@ export class Subjects implements Scope {
     this.#nameAt = (lookupId(tenant, "") as string).length;
   }
 
-  /** Finds the subjects of a tenant. */
+  /** Scans a tenant's timers to find its groups. */
   static of(asked: Asked, tenant: Tenant): Promise<Subjects> {
     const { data } = asked.engine;
     return walked(asked.engine, tenant, ["subjects"], async () => {
@@ -97,7 +97,6 @@ export class Subjects implements Scope {
     });
   }
 
-  /** The name of a timer of this tenant, from its id in the log. */
   nameOf(id: string): string {
     return id.slice(this.#nameAt);
   }
@@ -111,7 +110,7 @@ export class Subjects implements Scope {
     return walked(engine, this.tenant, key, scan);
   }
 
-  /** Calls `visit` for each timer of this tenant, in time slices. `shared` is its subject, unless the timer is a subject of its own. */
+  /** Visits each of the tenant's timers in time slices. `shared` is the timer's group, or undefined if it's listed individually. */
   walk(asked: Asked, visit: (slot: number, shared: Subject | undefined) => void): Promise<number> {
     const state = this.#state;
     return walkAll(asked, (slot) => {
@@ -123,7 +122,7 @@ export class Subjects implements Scope {
     });
   }
 
-  /** The subject of a timer that shares none. */
+  /** Returns the key for a timer that's listed individually. */
   ofTimer(slot: number): Subject {
     return { kind: "timer", id: this.nameOf(this.#state.timers.idOf(slot) ?? "") };
   }
@@ -139,7 +138,7 @@ export class Subjects implements Scope {
     return this.#shared(task) ?? { kind: "timer", id: this.nameOf(row.timerId) };
   }
 
-  /** The subject of a task, or else of the id that was read last. */
+  /** Returns the task's group, or without a task, the prefix group of the most recently read ID. */
   #shared(task: string | undefined): Prefix["subject"] {
     if (task === undefined) return this.#known.found()?.subject;
     let subject = this.#byTask.get(task);
@@ -151,17 +150,17 @@ export class Subjects implements Scope {
   }
 }
 
-/** Calls `visit` with the slot of each timer, as `walkTimers` does. */
+/** Visits every timer in time slices. See `walkTimers`. */
 export function walkAll({ engine }: Asked, visit: (slot: number) => void, signal?: AbortSignal): Promise<number> {
   return walkTimers({ engine, realClock: systemClock() }, visit, signal);
 }
 
-/** A number below 2^16 that differs when another timer has got the slot. */
+/** Returns a number below 2^16 that changes when the index is reused for another timer. */
 function stampOf({ timers }: State, slot: number): number {
   return timers.reference(slot) % 65_521;
 }
 
-/** The task of a job; undefined for other timers. */
+/** Returns a job's task, or undefined for any other timer. */
 function taskOfJob(state: State, slot: number): string | undefined {
   const definition = state.definitionOf(slot);
   return definition.target.kind === "task" && isOneShot(definition) ? definition.target.task : undefined;
@@ -169,12 +168,12 @@ function taskOfJob(state: State, slot: number): string | undefined {
 
 const dead = outcomeCode("DEAD");
 
-/** Whether the latest run of a timer is dead, and nobody has cancelled the timer. It stays so until another run has ended. */
+/** Whether the timer's latest run is dead and the timer hasn't been cancelled. This holds until another run finishes. */
 export function isDead({ timers }: State, slot: number): boolean {
   return timers.lastOutcome.get(slot) === dead && timers.status.get(slot) !== Status.CANCELLED;
 }
 
-/** Whether a timer has a run, or may get one by itself. */
+/** Whether the timer has an unfinished run or may still become due. */
 export function isAlive({ timers }: State, slot: number): boolean {
   return !isDone(timers.status.get(slot)) || timers.liveRuns.get(slot) > 0;
 }

@@ -1,4 +1,4 @@
-/** `overview`: what needs somebody, what runs, and what comes. */
+/** Implements `overview`: the issues that need attention, what's running, and what's coming up. */
 
 import type { TimerDefinition } from "../../core/model/definition.ts";
 import { type FinishedRun, newestRun } from "../../core/model/history.ts";
@@ -28,14 +28,14 @@ import { lastRunsOf, usualOf } from "./last-runs.ts";
 import { isLive, processesOf, type Watched } from "./processes.ts";
 import type { CronTimer, Need, Overview, ProcessRow, RunningSubject, Subject } from "./responses.ts";
 
-/** A run that is due for longer needs somebody. */
+/** A run that has been overdue for longer than this needs attention. */
 export const lateMsMin = minuteMs;
 const crowdMin = 50;
 const subjectsMax = 200;
 const shown = { needs: 20, running: 10, processes: 10, crons: 50 };
 const missed = outcomeCode("MISSED");
 
-/** The overview of a tenant. */
+/** Builds one tenant's overview. */
 export async function overview(watched: Watched, subjects: Subjects, time: WaitLimit): Promise<Overview> {
   const { engine, history } = watched;
   const { tenant } = subjects;
@@ -86,7 +86,7 @@ function failingChannels({ data, clock }: Engine): Need[] {
   );
 }
 
-/** Timers of one subject with something in common. `atMs` and `id` are those of the one with the earliest time. */
+/** Timers in one group that share a condition. `atMs` and `id` belong to the earliest of them. */
 interface Some {
   readonly subject: Subject;
   count: number;
@@ -94,7 +94,7 @@ interface Some {
   id: string;
 }
 
-/** One walk over the timers of a tenant. */
+/** Accumulates the overview's counts during one scan of a tenant's timers. */
 class Survey {
   readonly atMs: number;
   readonly waiting = new Map<string, Some>();
@@ -110,7 +110,7 @@ class Survey {
   readonly #subjects: Subjects;
   readonly #isStopped: boolean;
   readonly #crons = new Set<TimerDefinition>();
-  /** For each minute of the next day: how many timers are due next in it, and their subject if they have one in common. */
+  /** For each minute of the next 24 hours, the number of timers next due in it, and their group if they all share one. */
   readonly #minutes = new Uint32Array(dayMs / minuteMs);
   readonly #minuteSubjects: Subject[] = Array.from(this.#minutes, () => others);
 
@@ -118,7 +118,7 @@ class Survey {
     this.#state = watched.engine.data;
     this.#subjects = subjects;
     this.atMs = watched.engine.clock.nowMs();
-    // Without a runtime, and during a pause of everything, all timers wait. The screen says that once.
+    // Every timer waits while Kron is down or globally paused. The dashboard reports that once, not per timer.
     this.#isStopped = !isLive(watched) || this.#state.pauses.of(subjects.tenant) !== undefined;
   }
 
@@ -172,7 +172,7 @@ class Survey {
       const id = this.#subjects.nameOf(state.timers.idOf(slot) ?? "");
       entryOf(this.zones, schedule.timezone, () => []).push({ id, schedule });
     }
-    // Timers that run every few minutes are always due soon. That is their pace, and no crowd.
+    // Timers that run more often than hourly are always due soon, so they don't count toward a peak.
     if (dueMs > this.atMs + dayMs || (schedule.kind === "every" && schedule.everyMs < hourMs)) return;
     const minute = Math.floor((dueMs + jitterOf(state, slot, dueMs)) / minuteMs) - Math.floor(this.atMs / minuteMs);
     const count = this.#minutes[minute];
@@ -199,8 +199,8 @@ function surveyOf(watched: Watched, subjects: Subjects): Promise<Survey> {
 }
 
 /**
- * Since when a timer has been due without an attempt, if that is before `beforeMs`. A timer that waits for the end of its own run does
- * what its overlap policy says, and does not count.
+ * Returns the time since which a timer has been due without starting an attempt, if that's before `beforeMs`. A timer that's waiting on its
+ * own running attempt doesn't count, because it's following its overlap policy.
  */
 export function waitingSince(state: State, slot: number, beforeMs: number): number | undefined {
   const { timers } = state;
@@ -219,7 +219,7 @@ export function waitingSince(state: State, slot: number, beforeMs: number): numb
 function waitingNeed({ engine }: Watched, { subject, count, atMs, id }: Some, processes: readonly ProcessRow[]): Need {
   const slot = engine.data.timers.slotOf(id);
   const need = { kind: "waiting", subject, count, sinceMs: atMs, isOrphaned: false, silent: [] } as const;
-  // Only the engine that schedules knows the reason. In a cluster that is the leader.
+  // Only the scheduling engine knows the reason. In a cluster, that's the leader.
   if (slot === undefined || !engine.isInService) return need;
   const task = engine.scheduler.tasks.taskOf(slot);
   const holders = processes.filter(({ tasks }) => task !== undefined && tasks.includes(task));
@@ -231,7 +231,7 @@ function waitingNeed({ engine }: Watched, { subject, count, atMs, id }: Some, pr
   };
 }
 
-/** Occurrences that were missed because somebody paused or changed the timer need nobody. The latest of a subject stands for all. */
+/** Reports missed occurrences, except those caused by pausing or changing a timer. The latest miss in each group represents the group. */
 async function missedNeeds({ history }: Asked, survey: Survey): Promise<Extract<Need, { kind: "missed" }>[]> {
   const needs: Extract<Need, { kind: "missed" }>[] = [];
   const latest = [...survey.missed.values()].sort((a, b) => a.atMs - b.atMs).slice(0, shown.needs);
@@ -242,7 +242,7 @@ async function missedNeeds({ history }: Asked, survey: Survey): Promise<Extract<
   return needs;
 }
 
-/** Whether occurrences were missed without anybody having asked for that. */
+/** Whether the occurrences were missed unintentionally, because they were too late or orphaned. */
 export function isMissedByFault({ outcome, detail }: FinishedRun): boolean {
   return outcome === "MISSED" && (detail?.reason === "late" || detail?.reason === "orphaned");
 }
@@ -277,7 +277,7 @@ function progressOf(engine: Engine, run: Run): { readonly timerId: string; reado
   return { timerId, fraction: typeof fraction === "number" && fraction >= 0 && fraction <= 1 ? fraction : undefined };
 }
 
-/** The runs by the minute of their end. */
+/** Counts runs by the minute in which they finished. */
 class HourSum implements Sum {
   readonly minutes = new Map<number, { count: number; readonly delays: Delays }>();
   readonly #state: State;
@@ -292,7 +292,7 @@ class HourSum implements Sum {
       delays: new Delays(),
     }));
     minute.count += 1;
-    // A row has only the start of its last attempt.
+    // A row only records when its last attempt started, so retried runs have no known start delay.
     if (row.attempts !== 1 || row.isManual) return;
     const slot = this.#state.timers.slotOf(row.timerId);
     const jitterMs = slot === undefined ? 0 : jitterOf(this.#state, slot, row.scheduledAtMs);

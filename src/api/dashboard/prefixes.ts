@@ -1,8 +1,8 @@
 /**
- * Finds the tenant and the prefix of ids by their bytes. A walk over a million timers would take three times as long with strings.
+ * Extracts the tenant and prefix from raw ID bytes. Decoding them to strings would make a scan of a million timers three times slower.
  *
- * A prefix ends with the first colon or slash of a name. Without one, it ends before the first digit, if one of `-_.#` stands there:
- * `report-` of `report-17`.
+ * A prefix ends at a name's first colon or slash. Failing that, it ends just before the first digit, provided one of `-_.#` precedes it:
+ * the prefix of `report-17` is `report-`.
  */
 
 import { lookupId, type Tenant, tenantSeparator } from "../../core/model/ids.ts";
@@ -10,9 +10,9 @@ import type { IdTable } from "../../core/state/id-table.ts";
 import { writeUtf8 } from "../../primitives/bytes.ts";
 import type { Subject } from "./responses.ts";
 
-/** A prefix that was counted. */
+/** A prefix and the number of timers that have it. */
 export interface Prefix {
-  /** From 1 on. */
+  /** Starts at 1. */
   readonly number: number;
   readonly text: string;
   readonly bytes: Uint8Array;
@@ -26,16 +26,16 @@ const [colon, slash, zero, nine] = Buffer.from(":/09") as unknown as [number, nu
 const joiners = [...Buffer.from("-_.#")];
 const separator = Buffer.from(tenantSeparator);
 
-/** The prefixes of one tenant. `read` an id, then `count` its prefix, or ask what was `found`. */
+/** Counts one tenant's ID prefixes. Load an ID with `read`, then call `count` or `found`. */
 export class Prefixes {
-  /** In the order of their numbers. */
+  /** Ordered by `number`. */
   readonly all: Prefix[] = [];
   readonly #head: Uint8Array;
   readonly #bytes = Buffer.alloc(idBytesMax);
   readonly #view = new DataView(this.#bytes.buffer, this.#bytes.byteOffset, idBytesMax);
-  /** Of two prefixes with the same hash, only the first is counted. */
+  /** On a hash collision, only the first prefix is counted. */
   readonly #byHash = new Map<number, Prefix>();
-  /** The end of the prefix that was read last, or 0, and its hash. */
+  /** The end offset (0 if none) and hash of the current ID's prefix. */
   #end = 0;
   #hash = 0;
 
@@ -43,24 +43,24 @@ export class Prefixes {
     this.#head = Buffer.from(lookupId(tenant, "") as string);
   }
 
-  /** Reads the id in a slot. Returns whether it is of this tenant. */
+  /** Loads a timer's ID, and returns whether it belongs to this tenant. */
   read(ids: IdTable, slot: number): boolean {
     return this.#scan(ids.copyInto(slot, this.#view, 0));
   }
 
-  /** Reads an id of the log. */
+  /** Loads a tenant-scoped ID from a string. */
   readText(id: string): void {
     this.#scan(writeUtf8(id, this.#view, 0));
   }
 
-  /** The prefix of the id that was read, if it was counted. */
+  /** Returns the current ID's prefix, if it has been counted before. */
   found(): Prefix | undefined {
     const from = this.#head.length;
     const prefix = this.#end === 0 ? undefined : this.#byHash.get(this.#hash);
     return prefix?.bytes.length === this.#end - from && this.#hasAt(from, prefix.bytes) ? prefix : undefined;
   }
 
-  /** Counts the prefix of the id that was read. Returns its number, or 0 if it has none. */
+  /** Counts the current ID's prefix. Returns the prefix's number, or 0 if there is none. */
   count(): number {
     const prefix = this.found() ?? this.#add();
     if (prefix !== undefined) prefix.count += 1;
@@ -94,7 +94,7 @@ export class Prefixes {
     this.#end = isJoined ? digitAt : markEnd;
     let hash = 0;
     for (let at = from; at < this.#end; at++) hash = Math.imul(hash ^ (bytes[at] as number), 0x01000193);
-    // A map is faster with small integers.
+    // Maps are faster with small-integer keys.
     this.#hash = hash >> 2;
     return true;
   }

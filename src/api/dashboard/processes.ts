@@ -1,4 +1,4 @@
-/** `process.list`: who executes runs, who has gone silent, and when processes started. */
+/** Implements `process.list`: which processes execute runs, which are unresponsive, and when they started. */
 
 import { basename } from "node:path";
 import { splitScopedId, type Tenant } from "../../core/model/ids.ts";
@@ -12,15 +12,15 @@ import type { Asked } from "../handlers/reads.ts";
 import type { ServedRuntime } from "../handlers/served-runtime.ts";
 import type { OffTime, ProcessList, ProcessRow, Start } from "./responses.ts";
 
-/** A runtime, or a copy of its files, which has no processes. */
+/** What dashboard queries read: a live runtime, or offline data, which has no processes. */
 export type Watched = Asked &
   Partial<Pick<ServedRuntime, "dataDir" | "phase" | "startedAtMs" | "apps" | "hosts" | "taskHolders" | "cluster">>;
 
 const listedMax = 200;
-/** A shorter time without a runtime is only a restart. */
+/** Shorter downtime counts as an ordinary restart. */
 const offMsMin = 10_000;
 
-/** The processes of a tenant. */
+/** Lists the processes that a tenant can see. */
 export async function processList(watched: Watched, tenant: Tenant): Promise<ProcessList> {
   const all = processesOf(watched, tenant);
   return {
@@ -31,12 +31,12 @@ export async function processList(watched: Watched, tenant: Tenant): Promise<Pro
   };
 }
 
-/** Whether a runtime answers, and not its files. */
+/** Whether the query is being served by a live runtime rather than from offline data. */
 export function isLive({ phase }: Watched): boolean {
   return phase !== undefined && !["new", "stopped"].includes(phase());
 }
 
-/** All processes, the silent ones first. With a tenant, only its workers. None while no runtime is running. */
+/** Returns all processes, unresponsive ones first, or none if Kron isn't running. A tenant sees only its own workers. */
 export function processesOf(watched: Watched, tenant: Tenant): ProcessRow[] {
   if (!isLive(watched)) return [];
   const all = [...(tenant === null ? localProcesses(watched) : []), ...workersOf(watched, tenant)];
@@ -70,19 +70,24 @@ function localProcesses({ engine, phase, startedAtMs, apps, hosts, taskHolders }
   ];
 }
 
-/** With its host, if that is another machine. */
+/** Includes the hostname if the process is on another machine. */
 function nameOf(named: ProcessName | null | undefined): string | undefined {
   if (named === undefined || named === null) return undefined;
   return named.host === processName().host ? named.name : `${named.name} on ${named.host}`;
 }
 
-/** For a process that has not said its name: a host, whose key ends with its module if it has only one, or an application that starts. */
+/**
+ * Names a process that hasn't reported a name: an app that's still starting, or a host. A single-module host's key ends with that module.
+ */
 function otherName(kind: ProcessRow["kind"], { key = "", instance }: ProcessView): string {
   if (kind === "host") return basename(key.replace(/^\S+ ?/, "")) || "modules";
   return typeof instance === "number" ? `instance ${instance}` : "application";
 }
 
-/** Workers that end are lost too. So a lost one counts as silent only for a day, and only if no other worker has taken over its tasks. */
+/**
+ * Workers that exit cleanly are also marked lost. We only report a lost worker as unresponsive for a day, and only if no live worker covers
+ * its tasks.
+ */
 function workersOf({ engine }: Watched, tenant: Tenant): ProcessRow[] {
   const { workers } = engine.data;
   const all = [...workers.values()].filter(({ number }) => !workers.isApp(number));
@@ -100,7 +105,7 @@ function workersOf({ engine }: Watched, tenant: Tenant): ProcessRow[] {
   });
 }
 
-/** The starts that are on record, newest first. The very first start of a log is no restart, and is left out. */
+/** Returns the recorded process starts, newest first. A log's very first start is omitted, since it isn't a restart. */
 export function startsOf({ restarts, workers }: State, tenant: Tenant): Start[] {
   const starts = restarts.all.flatMap(([kind, , atMs, lastMs, process]): Start[] => {
     const name = tenant === null ? nameOf(parseProcess(process)) : undefined;
@@ -114,7 +119,7 @@ export function startsOf({ restarts, workers }: State, tenant: Tenant): Start[] 
   return starts.sort((a, b) => b.atMs - a.atMs);
 }
 
-/** The times without a runtime that are on record, oldest first. If the last runtime has stopped, the last one ends now. */
+/** Returns the recorded periods of downtime, oldest first. If Kron is down now, the last period ends at the current time. */
 export function offTimes(watched: Watched): OffTime[] {
   const { data, clock } = watched.engine;
   const { all, stoppedAtMs } = data.restarts;

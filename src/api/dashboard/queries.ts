@@ -1,4 +1,4 @@
-/** The operations for screens. They are loaded with the first call, so a runtime that nobody watches pays nothing for them. */
+/** The dashboard's queries. They're loaded on first use, so they cost nothing until someone opens a dashboard. */
 
 import { type Tenant, tenantOf } from "../../core/model/ids.ts";
 import { isPlainObject } from "../../core/options/option-parser.ts";
@@ -14,7 +14,7 @@ import { isLive, processList, type Watched } from "./processes.ts";
 import { timeline } from "./timeline.ts";
 import { timerTable } from "./timer-table.ts";
 
-/** Their names. */
+/** The names of the dashboard operations. */
 export type InsightName =
   | "overview"
   | "timeline"
@@ -70,7 +70,7 @@ const insights: {
   },
 };
 
-/** An operation that counts by subject. The time of its walks counts for `wait`, too. */
+/** Wraps a query that needs the tenant's timer groups. The time spent finding them counts against `wait`. */
 function counting<Input extends InputOf<"overview"> & { readonly id?: string }, Output>(
   answer: (watched: Watched, subjects: Subjects, input: Input, time: WaitLimit) => Promise<Output>,
 ): (watched: Watched, input: Input) => Promise<Output> {

@@ -1,8 +1,8 @@
 /**
- * What the operations for screens answer: `overview`, `timeline`, `timer.table`, `failure.list`, `run.explain` and `process.list`. Types only.
+ * Response types for the dashboard's queries: `overview`, `timeline`, `timer.table`, `failure.list`, `run.explain` and `process.list`.
  *
- * They are facts, and the screen makes the words. IDs are names within the tenant, unless a query covers all tenants. Times are epoch milliseconds.
- * A member that is missing is not known: nothing here is a guess, unless it says so.
+ * Responses contain only data, and the UI supplies the wording. IDs are relative to the tenant, unless a query covers all tenants. Times
+ * are epoch milliseconds. A missing property means "unknown": nothing here is an estimate unless it says so.
  */
 
 import type { TimerDefinition } from "../../core/model/definition.ts";
@@ -12,11 +12,14 @@ import type { ClusterView } from "../../core/views/cluster-view.ts";
 import type { ErrorInfo, HistoryEntry, RunView, TimerState, TimerView } from "../../core/views/views.ts";
 import type { Lateness } from "../contract/results.ts";
 
-/** What all answers have. */
+/** Properties common to aggregated responses. */
 export interface Counted {
-  /** When it was counted. With very many timers, an answer is used again for some seconds. */
+  /** When the data was collected. With many timers, a result is reused for a few seconds. */
   readonly atMs: number;
-  /** False if `wait` ran out, so that older runs are missing, or at first all counts of timers. Ask again: the counting continues. */
+  /**
+   * False if `wait` ran out, in which case older runs are missing, and on a first request possibly all timer counts. Poll again to
+   * continue.
+   */
   readonly isWhole: boolean;
 }
 
@@ -27,142 +30,145 @@ export interface Scanned extends Counted {
 }
 
 /**
- * What runs are counted under: one timer, the jobs of a task, timers whose ids begin with `id` (such as `renew:`), or all that found no
- * room in an answer.
+ * The group that runs are counted under: a single timer, a task's jobs, timers whose IDs start with `id` (such as `renew:`), or the
+ * overflow that didn't fit in the response.
  */
 export interface Subject {
   readonly kind: "timer" | "task" | "prefix" | "others";
   readonly id: string;
 }
 
-/** A runtime or an attached application has started. In a cluster or a store, a runtime also starts when it takes over. */
+/** The start of a runtime or an attached app. In a cluster or on PostgreSQL, a failover counts as a runtime start. */
 export interface Start {
   readonly kind: "runtime" | "application";
   readonly atMs: number;
-  /** The name of the process. */
+  /** The process name. */
   readonly name?: string | undefined;
 }
 
-/** A time in which no runtime was running. */
+/** A period of downtime, when no runtime was running. */
 export interface OffTime {
   readonly fromMs: number;
   readonly toMs: number;
-  /** False after a crash: `fromMs` is then the last sign of life, and the runtime ended at some time after it. */
+  /** False after a crash, in which case `fromMs` is the last sign of life and the runtime died some time later. */
   readonly isExact: boolean;
 }
 
-/** One dead run. */
+/** A dead run. */
 export interface DeadRun {
   readonly timerId: string;
   readonly runId: string;
   readonly atMs: number;
   readonly attempts: number;
-  /** The message of its last error, at most 300 characters. */
+  /** The last error's message, truncated to 300 characters. */
   readonly message: string;
 }
 
-/** The runs of one subject in a `FailureGroup`. */
+/** One timer group's runs within a `FailureGroup`. */
 export interface DeadSubject extends Subject {
   readonly count: number;
   readonly firstAtMs: number;
   readonly last: DeadRun;
-  /** Those of its timers and jobs that have not succeeded since, and were not cancelled. */
+  /** The number of its timers and jobs that haven't since succeeded or been cancelled. */
   readonly openCount: number;
-  /** The latest failure of these. */
+  /** The most recent of those unresolved failures. */
   readonly lastOpen?: DeadRun | undefined;
-  /** Of one timer: the end of its first success after `last`. */
+  /** For a single timer: when its first success after `last` finished. */
   readonly succeedsSinceMs?: number | undefined;
 }
 
 /** Dead runs with the same error. */
 export interface FailureGroup {
-  /** Names the error. It is the same on every day and node, so a screen can remember it. */
+  /** Identifies the error. It's stable over time and across nodes, so the UI can store it. */
   readonly key: string;
-  /** The latest message in parts. Those with an odd index differ between the runs, such as numbers and ids. */
+  /** The latest message, split into parts. Odd-indexed parts, such as numbers and IDs, vary between runs. */
   readonly parts: readonly string[];
   readonly errorName: string;
   readonly count: number;
   readonly firstAtMs: number;
   readonly lastAtMs: number;
-  /** The runs in 28 equal parts of the time that was asked for, the oldest first. */
+  /** Run counts in 28 equal buckets across the requested period, oldest first. */
   readonly counts: readonly number[];
-  /** At most 10: first the open ones, then the latest. */
+  /** Up to 10. Groups with unresolved failures come first, then the most recent. */
   readonly subjects: readonly DeadSubject[];
   readonly subjectCount: number;
-  /** The sum over all subjects, and the first 1,000 of these ids: they can be run again. */
+  /** The unresolved failures across all timer groups, and the first 1,000 of their IDs, for retrying. */
   readonly openCount: number;
   readonly openIds: readonly string[];
-  /** "As on other days": it came on 5 of the 7 days before, and in the last 24 hours at most twice as often as their median. */
+  /**
+   * Whether this is the baseline failure rate: the error occurred on at least 5 of the previous 7 days, and its count in the last 24 hours
+   * is at most twice their median.
+   */
   readonly isUsual: boolean;
-  /** Some are open, and it is not usual. */
+  /** Whether there are unresolved failures that the baseline doesn't excuse. It never excuses an individual timer. */
   readonly needsSomebody: boolean;
-  /** A start at most an hour before `firstAtMs`, if the error did not come in the 7 days before. */
+  /** A process start within the hour before `firstAtMs`, if the error didn't occur in the previous 7 days. */
   readonly afterStart?: Start | undefined;
 }
 
-/** The answer of `failure.list`. */
+/** The `failure.list` response. */
 export interface FailureList extends Counted {
   readonly fromMs: number;
-  /** All dead runs, also those of groups that are left out. */
+  /** The total number of dead runs, including those in omitted groups. */
   readonly count: number;
   readonly groupCount: number;
-  /** At most 100: first those that need somebody, then the largest. */
+  /** Up to 100. Groups that need attention come first, then the largest. */
   readonly groups: readonly FailureGroup[];
 }
 
-/** Something that needs somebody. */
+/** An issue that needs attention. */
 export type Need =
   | {
-      /** A subject of a group that needs somebody. The group has the other subjects and the causes, but no `openIds`. */
+      /** A timer group with unresolved failures. `group` has the other affected timers and the causes, but no `openIds`. */
       readonly kind: "dead";
       readonly subject: DeadSubject;
       readonly group: FailureGroup;
     }
   | {
-      /** The latest occurrence of these timers, in the last 24 hours, was missed. */
+      /** These timers missed their latest occurrence, within the last 24 hours. */
       readonly kind: "missed";
       readonly subject: Subject;
       readonly count: number;
       readonly atMs: number;
     }
   | {
-      /** Runs are due for more than a minute. */
+      /** Runs have been overdue for more than a minute. */
       readonly kind: "waiting";
       readonly subject: Subject;
       readonly count: number;
       readonly sinceMs: number;
-      /** Why the oldest waits, as `TimerView.delayedBy`; `isOrphaned`: no process has its callback. */
+      /** Why the oldest run is waiting, as in `TimerView.delayedBy`. `isOrphaned` means that no process has its callback. */
       readonly delayedBy?: string | undefined;
       readonly isOrphaned: boolean;
-      /** The processes that have its task, if all of them are silent. */
+      /** The processes that handle the task, if all of them are unresponsive. */
       readonly silent: readonly ProcessRow[];
     }
   | {
-      /** Deliveries of the `notify` rule at this position, from 1, have been failing for more than a minute. */
+      /** Deliveries for the `notify` rule at this 1-based position have been failing for more than a minute. */
       readonly kind: "notification";
       readonly rule: number;
       readonly sinceMs: number;
     }
   | { readonly kind: "disk-full" };
 
-/** The attempts of one subject that run now. */
+/** One timer group's running attempts. */
 export interface RunningSubject extends Subject {
   readonly count: number;
-  /** The oldest of them. */
+  /** Identifies the oldest attempt. */
   readonly timerId: string;
   readonly runId: string;
   readonly startedAtMs: number;
-  /** Its progress, from 0 to 1. */
+  /** The oldest attempt's progress, from 0 to 1. */
   readonly fraction?: number | undefined;
   readonly usualMs?: number | undefined;
 }
 
 /** A process that executes runs. */
 export interface ProcessRow {
-  /** `runtime` has the engine, an `application` is attached to it, a `host` executes modules, a `worker` asks over HTTP. */
+  /** The `runtime` hosts the engine, an `application` is attached to it, a `host` executes modules, and a `worker` polls over HTTP. */
   readonly kind: "runtime" | "application" | "host" | "worker";
   readonly name: string;
-  /** `ready`, `silent`, `starting`, `draining` and others. */
+  /** Such as `ready`, `silent` (unresponsive), `starting` or `draining`. */
   readonly state: string;
   readonly pid?: number | undefined;
   readonly tasks: readonly string[];
@@ -171,9 +177,9 @@ export interface ProcessRow {
   readonly silentSinceMs?: number | undefined;
 }
 
-/** The answer of `process.list`. A tenant sees only its own workers. */
+/** The `process.list` response. A tenant sees only its own workers. */
 export interface ProcessList {
-  /** At most 200: first the silent ones. */
+  /** Up to 200, unresponsive ones first. */
   readonly processes: readonly ProcessRow[];
   readonly processCount: number;
   readonly cluster?: ClusterView | undefined;
@@ -181,58 +187,58 @@ export interface ProcessList {
   readonly starts: readonly Start[];
 }
 
-/** The answer of `overview`. */
+/** The `overview` response. */
 export interface Overview extends Counted {
-  /** Timers that have not ended, without jobs, and those of them that need somebody. */
+  /** The number of unfinished timers, excluding jobs, and how many of them need attention. */
   readonly timerCount: number;
   readonly troubledCount: number;
-  /** Jobs that have not ended. */
+  /** Unfinished jobs. */
   readonly jobCount: number;
-  /** Whether there is no timer, no job and no history. */
+  /** True if there are no timers, no jobs and no runs in the last 24 hours. */
   readonly isEmpty: boolean;
-  /** At most 20 of `needCount`. */
+  /** The first 20 of `needCount` issues. */
   readonly needs: readonly Need[];
   readonly needCount: number;
-  /** The keys of the failure groups of the last 24 hours that need somebody. */
+  /** The keys of the last 24 hours' failure groups that need attention. */
   readonly failureKeys: readonly string[];
-  /** At most 10, the oldest first. */
+  /** Up to 10, oldest first. */
   readonly running: readonly RunningSubject[];
   readonly runningCount: number;
   readonly concurrency: number;
-  /** At most 10. */
+  /** Up to 10. */
   readonly processes: readonly ProcessRow[];
   readonly processCount: number;
-  /** The runs that ended in the last hour, and how late they began. */
+  /** The count and start delays of the runs that finished in the last hour. */
   readonly lastHour: Lateness;
-  /** The minute of the next 24 hours that is the next due time of most timers, from 50 on. `prefix`: what all their ids begin with. */
+  /** The minute in the next 24 hours when the most timers are next due, if there are at least 50. `prefix` is their common ID prefix. */
   readonly crowd?: { readonly atMs: number; readonly count: number; readonly prefix?: string | undefined } | undefined;
-  /** The zones of cron timers, each with some timers, so that a screen can say what a clock change does. */
+  /** The time zones that cron timers use, each with sample timers, so the UI can explain upcoming daylight saving changes. */
   readonly zones: readonly { readonly timezone: string; readonly timers: readonly CronTimer[] }[];
 }
 
-/** A cron timer. There is one for each definition, and at most 50. */
+/** A sample cron timer. The overview has one per distinct definition, up to 50. */
 export interface CronTimer {
   readonly id: string;
   readonly schedule: TimerDefinition["schedule"];
 }
 
-/** Counts by step of the timeline. Those of the past are by the start of the run. A list that would have only zeros is missing. */
+/** Run counts per timeline step. Past runs are bucketed by start time. All-zero arrays are omitted. */
 export interface StepCounts {
   readonly succeeded?: readonly number[];
   readonly dead?: readonly number[];
-  /** Dead as on other days; not in `dead`. */
+  /** Dead runs at the baseline failure rate. These aren't included in `dead`. */
   readonly usual?: readonly number[];
   readonly missed?: readonly number[];
-  /** An estimate for `every` and for jitter. */
+  /** An estimate for `every` schedules and timers with jitter. */
   readonly due?: readonly number[];
 }
 
-/** One run in the timeline, or occurrences that were missed together. */
+/** A run on the timeline, or a batch of occurrences that were missed together. */
 export interface Mark {
   readonly outcome: RunOutcome | "RUNNING";
   readonly timerId: string;
   readonly runId?: string | undefined;
-  /** It waited from `dueAtMs` to `fromMs`. Without a run, `fromMs` and `toMs` are the first and the last due time. */
+  /** A run waited from `dueAtMs` to `fromMs`. For missed occurrences, `fromMs` and `toMs` are the first and last due times. */
   readonly dueAtMs: number;
   readonly fromMs: number;
   readonly toMs: number;
@@ -240,39 +246,42 @@ export interface Mark {
   readonly isUsual?: boolean | undefined;
 }
 
-/** A row of the timeline. */
+/** A timeline row. */
 export interface TimelineRow extends Subject {
-  /** Its timers and jobs that are on record, and its runs that ended in the picture. */
+  /** The row's active timers and jobs, and its finished runs within the window. */
   readonly timerCount: number;
   readonly runCount: number;
   readonly needsSomebody: boolean;
-  /** The first tag without a colon of one of its timers. */
+  /** The first tag without a colon on one of the row's timers. */
   readonly tag?: string | undefined;
   readonly counts: StepCounts;
-  /** Of one timer with at most 200 runs in the picture: all of them, the oldest first. Of other rows: only those that run now, at most 10. */
+  /** For a single timer with up to 200 runs in the window, all of them, oldest first. Otherwise, up to 10 running attempts. */
   readonly marks: readonly Mark[];
   readonly hasAllMarks: boolean;
-  /** Of one timer with at most 200 due times in the picture: all of them. */
+  /** Set for a single timer with up to 200 due times in the window. */
   readonly dueTimes?: readonly number[] | undefined;
-  /** The earliest due time, also beyond the picture. */
+  /** The earliest due time, even if it's beyond the window. */
   readonly nextAtMs?: number | undefined;
-  /** Of one timer. */
+  /** Set for a single timer. */
   readonly schedule?: TimerDefinition["schedule"] | undefined;
   readonly usualMs?: number | undefined;
   readonly pausedCount: number;
-  /** Runs that are due and have not begun. */
+  /** Runs that are due but haven't started. */
   readonly waitingCount: number;
   readonly waitingSinceMs?: number | undefined;
 }
 
-/** The answer of `timeline`. Step `i` begins at `fromMs + i * stepMs`. `fromMs` is a multiple of `stepMs`, so steps keep their counts. */
+/**
+ * The `timeline` response. Step `i` starts at `fromMs + i * stepMs`. `fromMs` is a multiple of `stepMs`, so counts stay put as the window
+ * moves.
+ */
 export interface TimelineView extends Scanned {
   readonly fromMs: number;
   readonly stepMs: number;
   readonly steps: number;
-  /** All rows together. */
+  /** The totals across all rows. */
   readonly all: StepCounts;
-  /** At most 200: first those that need somebody, then by tag and id, last the tasks and `others`. */
+  /** Up to 200. Rows that need attention come first, then timers by tag and ID, then tasks and `others`. */
   readonly rows: readonly TimelineRow[];
   readonly starts: readonly Start[];
   readonly off: readonly OffTime[];
@@ -288,7 +297,7 @@ export interface Peak {
   readonly ids: readonly string[];
 }
 
-/** A finished occurrence in a small chart. */
+/** A finished occurrence in a sparkline. */
 export interface LastRun {
   readonly outcome: RunOutcome;
   readonly durationMs?: number | undefined;
@@ -310,7 +319,7 @@ export interface TableTimer
   /** Starts a page at this row. */
   readonly cursor: string;
   readonly schedule: TimerDefinition["schedule"];
-  /** The instant from which the schedule counts. */
+  /** The instant that the schedule is anchored to. */
   readonly anchorMs: number;
   /** Only when sorted by `failed`. */
   readonly failedAtMs?: number;
@@ -318,18 +327,18 @@ export interface TableTimer
   readonly isDead: boolean;
   /** At most 20, oldest first. Empty unless the query sets `lastRuns`. */
   readonly lastRuns: readonly LastRun[];
-  /** The median of those that succeeded. */
+  /** The median duration of the successful `lastRuns`. */
   readonly usualMs?: number | undefined;
 }
 
-/** Counts of timers. `dead`: the latest run is dead. */
+/** Timer counts. `dead` means that the latest run is dead. */
 export type TableCounts = Readonly<Record<"all" | "dead" | Extract<TimerState, "running" | "paused">, number>>;
 
 /** Timers or jobs that share a row of `timer.table`. */
 export interface TableGroup extends Subject {
   readonly counts: TableCounts;
   readonly nextAtMs?: number | undefined;
-  /** If all of them have the same. */
+  /** Set if every timer in the group has the same schedule. */
   readonly schedule?: TimerDefinition["schedule"] | undefined;
 }
 
@@ -343,7 +352,7 @@ export interface TableSummary {
   readonly groups: readonly TableGroup[];
 }
 
-/** The response of `timer.table`. */
+/** The `timer.table` response. */
 export interface TimerTable extends Scanned {
   /** Only if the query sets `summary`. */
   readonly summary?: TableSummary | undefined;
@@ -355,39 +364,41 @@ export interface TimerTable extends Scanned {
   readonly next?: string | undefined;
 }
 
-/** The answer of `run.explain`. It has `entry` if the run has ended, and otherwise `run`. */
+/** The `run.explain` response. It has `entry` if the run has finished, and `run` otherwise. */
 export interface RunExplained extends Pick<Counted, "isWhole"> {
   readonly timerId: string;
   readonly entry?: HistoryEntry | undefined;
   readonly run?: RunView | undefined;
-  /** Missing if the timer is no longer on record. */
+  /** Missing if the timer no longer exists. */
   readonly timer?: TimerView | undefined;
   readonly subject: Subject;
   readonly payload?: unknown;
   readonly usualMs?: number | undefined;
-  /** The last 200 lines that a command or module has printed. */
+  /** The last 200 lines of a command's or module's output. */
   readonly output: readonly string[];
-  /** Of a dead run: those with the same error, in the last 24 hours, or else in the 24 hours around it. Only if `isWhole`. */
+  /**
+   * For a dead run: the runs with the same error in the last 24 hours, or in the 24 hours around it if it's older. Only set if `isWhole`.
+   */
   readonly group?: FailureGroup | undefined;
-  /** How many runs of its timer succeeded in a row before it, at most 100. */
+  /** The timer's success streak before this run, capped at 100. */
   readonly succeededBefore: number;
-  /** The latest occurrence of its timer, if that is a later one. */
+  /** The timer's latest occurrence, if it's later than this run. */
   readonly latest?: HistoryEntry | undefined;
-  /** The time without a runtime in which it was due. */
+  /** The downtime during which the run was due, if any. */
   readonly off?: OffTime | undefined;
 }
 
-/** The answer of `pulse`. */
+/** The `pulse` response. */
 export interface Pulse {
-  /** The time of the runtime. */
+  /** The runtime's current time. */
   readonly nowMs: number;
-  /** Differs from the one before if anything has changed. */
+  /** Changes whenever the state does. */
   readonly revision: number;
-  /** False while no runtime is up, and answers come from the files. Their last entry is of `lastAtMs`. */
+  /** False if Kron isn't running and responses come from offline data, whose last entry was written at `lastAtMs`. */
   readonly isLive: boolean;
   readonly lastAtMs: number;
-  /** Whether the node that answers knows no leader of its cluster. */
+  /** True if the responding cluster node doesn't know of a leader. */
   readonly lacksLeader: boolean;
-  /** The pause that covers the timers of the tenant. */
+  /** The pause that covers the tenant's timers, if any. */
   readonly pause?: Pause | undefined;
 }

@@ -1,8 +1,8 @@
 /**
- * `timeline`: what ran and what is due, as counts by row and step. So the size of the answer does not depend on the number of runs.
+ * Implements `timeline`: past and upcoming runs as counts per row and time step, so the response size doesn't depend on the number of runs.
  *
- * The past is a sum of the history (`aggregates.ts`). The future comes from one walk over the timers. Both take their rows from the same table, so
- * that a timer has its own row in both or in none.
+ * The past is an incremental aggregate over the history (`aggregates.ts`), and the future comes from one scan of the timers. Both look up
+ * rows in the same table, so a timer has its own row in both or in neither.
  *
  * The terminal UI queries all tenants at once. That yields only the future, in a single row, along with its busiest seconds.
  */
@@ -43,14 +43,14 @@ const sharedMax = 10_000;
 const errorsMax = 50;
 const startsMax = 50;
 
-/** The finished runs of a row, by step since 1970. */
+/** A row's finished runs, keyed by step number since the epoch. */
 class PastRow {
   readonly subject: Subject;
   readonly succeeded = new Map<number, number>();
   readonly missed = new Map<number, number>();
-  /** By the key of the error. */
+  /** Keyed by error key. */
   readonly dead = new Map<string, Map<number, number>>();
-  /** Undefined if there are too many, and for rows of several timers. */
+  /** Undefined if there are too many, or if the row covers several timers. */
   marks: (Mark & { readonly errorKey: string | undefined })[] | undefined;
   tag: string | undefined;
 
@@ -62,11 +62,11 @@ class PastRow {
 
 class PastSum implements Sum {
   readonly rows = new Map<string, PastRow>();
-  /** Spares the key for each of a million timers. */
+  /** Looks up shared groups by identity, to avoid building a key for each of a million timers. */
   readonly #shared = new Map<Subject, PastRow>();
   readonly #subjects: Subjects;
   readonly #stepMs: number;
-  /** No picture of this sum reaches this far. */
+  /** No window that uses this aggregate extends this far. */
   readonly #untilMs: number;
   readonly #match: string | undefined;
 
@@ -77,7 +77,10 @@ class PastSum implements Sum {
     this.#match = match?.toLowerCase();
   }
 
-  /** The row of a subject; undefined if it does not match. Tasks, prefixes and what is `important` have some rows to themselves. */
+  /**
+   * Returns a group's row, or undefined if it doesn't match the filter. Some rows are reserved for tasks, prefixes and `isImportant`
+   * groups.
+   */
   rowOf(subject: Subject, isImportant = subject.kind !== "timer"): PastRow | undefined {
     const known = subject.kind === "timer" ? undefined : this.#shared.get(subject);
     if (known !== undefined) return known;
@@ -94,7 +97,7 @@ class PastSum implements Sum {
     const [fromMs, toMs] =
       run.run === 0 ? [scheduledAtMs, run.lastScheduledAtMs] : [firstStartOf(run), run.finishedAtMs];
     const row = fromMs < this.#untilMs ? this.rowOf(this.#subjects.ofRow(run)) : undefined;
-    // A pause, a change or an overlap policy has asked for these.
+    // Ignore occurrences skipped on purpose, by a pause, an update or an overlap policy.
     if (row === undefined || (run.run === 0 && !isMissedByFault(run))) return;
     row.tag ??= headingOf(run.tags);
     const step = Math.floor(fromMs / this.#stepMs);
@@ -115,7 +118,9 @@ class PastSum implements Sum {
     if (row.marks.length > 2 * marksMax) row.marks = undefined;
   }
 
-  /** Occurrences that were missed together are one row of the history. No picture has more than the last 1,000 steps of them. */
+  /**
+   * Spreads a batch of missed occurrences, which is a single history row, evenly over its steps. No window needs more than the last 1,000.
+   */
   #spread(counts: Map<number, number>, first: number, last: number, count: number): void {
     const upTo = (step: number): number => Math.ceil((count * (step - first)) / (last - first + 1));
     for (let step = Math.max(first, last - 1_000); step <= last; step++)
@@ -123,7 +128,7 @@ class PastSum implements Sum {
   }
 }
 
-/** A tag such as `customer:4711` is about one timer, and no heading for a row. */
+/** Picks a tag to file the row under. Tags like `customer:4711` identify a single timer, so they make poor headings. */
 function headingOf(tags: readonly string[]): string | undefined {
   return tags.find((tag) => !tag.includes(":"));
 }
@@ -133,7 +138,7 @@ function firstStartOf(run: FinishedRun): number {
   return first === undefined ? run.startedAtMs || run.finishedAtMs : Math.round(first.endedAtMs - first.tookUs / 1_000);
 }
 
-/** The timers of a row as they are now. */
+/** The current state of a row's timers. */
 interface PresentRow {
   readonly due: DueCounts;
   readonly running: Mark[];
@@ -146,7 +151,7 @@ interface PresentRow {
   dueTimes?: readonly number[] | undefined;
 }
 
-/** The steps of a picture. */
+/** The timeline's window, divided into steps. */
 interface Steps {
   readonly fromMs: number;
   readonly stepMs: number;
@@ -165,13 +170,13 @@ export async function timeline(
   const spanMs = parseDuration(span, "span", { minMs: 10_000, maxMs: 62 * dayMs });
   const atMs = engine.clock.nowMs();
   const stepMs = Math.ceil(spanMs / wanted);
-  // The first step may begin before the picture, so there is one more.
+  // Rounding down can start the first step before the window, so we add one more step.
   const beginMs = since === undefined ? atMs - spanMs / 2 : parseUtcMoment(since, "since", atMs);
   const picture = { fromMs: roundedDown(beginMs, stepMs), stepMs, steps: wanted + 1 };
   if (!(subjects instanceof Subjects)) return forecast(watched, subjects, picture, atMs);
   const { tenant, prefixes } = subjects;
   const toMs = picture.fromMs + picture.steps * stepMs;
-  // A picture that moves with the time keeps its sum for a quarter of its width.
+  // As the window slides forward, it reuses the same aggregate for a quarter of its width.
   const quarterMs = Math.ceil(spanMs / 4);
   const sinceMs = roundedDown(picture.fromMs, quarterMs);
   const key = ["timeline", prefixes, stepMs, wanted, sinceMs, match];
@@ -262,7 +267,7 @@ async function scanPresent(
     row.timerCount += 1;
     if (row.timerCount === 1) row.tag = headingOf(data.tagsOf(slot));
     if (timers.status.get(slot) === Status.PAUSED) row.pausedCount += 1;
-    // A run that begins within a second has not waited.
+    // A delay of under a second doesn't count as waiting.
     const sinceMs = waitingSince(data, slot, nowMs - 1_000);
     if (sinceMs !== undefined) {
       row.waitingCount += 1;
@@ -330,7 +335,7 @@ function viewOf(
   };
 }
 
-/** The sum of counts, without the lists that have only zeros. */
+/** Sums the counts, omitting all-zero arrays. */
 function totalOf(all: readonly StepCounts[]): StepCounts {
   const total: { -readonly [Name in keyof StepCounts]: StepCounts[Name] } = {};
   for (const name of ["succeeded", "dead", "usual", "missed", "due"] as const) {

@@ -28,7 +28,11 @@ const minHistoryReads = 10;
 /** The sort key of a timer that has no value to sort by. These come last in either direction. */
 const noKey = Number.MAX_SAFE_INTEGER;
 
-/** @throws `KRON_OPTION_INVALID` for a malformed cursor. */
+/**
+ * Returns one page of the table.
+ *
+ * @throws `KRON_OPTION_INVALID` for a malformed cursor.
+ */
 export async function timerTable(context: Asked, scope: Scope, input: Query, deadline: WaitLimit): Promise<TimerTable> {
   const { wait: _, lastRuns: hasLastRuns = false, ...query } = input;
   const { data, scheduler } = context.engine;

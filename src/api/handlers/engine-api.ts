@@ -1,4 +1,4 @@
-/** Everything that a server offers to clients and workers, over the engine of a runtime. */
+/** The API that a server exposes to clients and workers, backed by a runtime's engine. */
 
 import type { Tenant } from "../../core/model/ids.ts";
 import { type AnswerOf, type InputOf, type ListName, type OutputOf, operations } from "../contract/operations.ts";
@@ -18,14 +18,14 @@ import { leaderAnswers } from "./leader-handlers.ts";
 import { type PageForm, pagesOf } from "./reads.ts";
 import type { ServedRuntime } from "./served-runtime.ts";
 
-/** The kinds of targets that clients may use. Workers execute `task`; the server executes the others, with its own rights. */
+/** A target kind that clients may use. Workers execute `task`. The server executes the others, with its own privileges. */
 export type AllowedTarget = "task" | "http" | "command" | "module";
 
-/** The options of a server for its clients. */
+/** Options for `openApi`. */
 export interface ApiOptions {
-  /** The lease of workers that do not ask for a length; default 30 s. */
+  /** The lease duration for workers that don't specify one. Default: 30 seconds. */
   readonly leaseMs?: number;
-  /** The kinds of targets that clients may use; default only tasks. */
+  /** The target kinds that clients may use. Defaults to tasks only. */
   readonly targets?: readonly AllowedTarget[];
   /** Replays the journal for clients that reconnect. */
   readonly replay?: Replay | undefined;
@@ -34,17 +34,17 @@ export interface ApiOptions {
 type Methods<Api> = Pick<Api, keyof Api>;
 
 /**
- * Everything that a server offers. Must be closed before its runtime.
+ * The server's API. Close it before closing its runtime.
  *
- * Each method resolves when its effect is durable, and rejects with a `KronError`. Any of them may reject with `KRON_NOT_LEADER`
- * (`details.leaderId` and `details.leaderHttp`, null if unknown) or `KRON_OPTION_INVALID`, and changes also with `KRON_STOPPED`,
+ * Each method resolves once its effect is durable, and rejects with a `KronError`. Any method may reject with `KRON_NOT_LEADER` (with
+ * `details.leaderId` and `details.leaderHttp`, null if unknown) or `KRON_OPTION_INVALID`. Writes may also reject with `KRON_STOPPED`,
  * `KRON_DISK_FULL` or `KRON_BACKLOG_FULL`.
  */
 export interface ServerApi extends Methods<EngineWorkApi> {
   readonly targets: readonly AllowedTarget[];
-  /** Carries out an operation on timers or runs. It checks no rights. */
+  /** Executes an operation on timers or runs. Doesn't check permissions. */
   ask<Name extends ImplementedName>(name: Name, input: InputOf<Name>, signal?: AbortSignal): Promise<AnswerOf<Name>>;
-  /** A list in pages. */
+  /** Yields a list page by page. */
   pages<Name extends ListName, Sent>(
     name: Name,
     input: InputOf<Name>,
@@ -53,21 +53,21 @@ export interface ServerApi extends Methods<EngineWorkApi> {
   /** Opens a feed. `notify` is called when the first event arrives after `take` has returned all earlier ones. */
   events(query: EventsQuery, notify: () => void): EventFeed;
   /**
-   * Resolves when this node has every change that any node has acknowledged before. Rejects with `KRON_DEADLINE` if no majority confirms
-   * that in time.
+   * Resolves once this node has applied every change that any node has already acknowledged. Rejects with `KRON_DEADLINE` if a majority
+   * doesn't confirm that in time.
    */
   caughtUp(): Promise<void>;
   status(): ApiStatus;
   metrics(): ApiMetrics;
-  /** The figures of one tenant; null: of timers and workers without one. */
+  /** Returns one tenant's stats. Null selects timers and workers without a tenant. */
   tenantFigures(tenant: Tenant): Promise<TenantFigures>;
-  /** Starts a shutdown and returns at once. */
+  /** Starts a shutdown without waiting for it. */
   shutdown(): void;
-  /** Ends all feeds, and answers waiting calls with nothing. */
+  /** Closes all feeds, and resolves pending polls with no runs. */
   close(): void;
 }
 
-/** Opens the API of a runtime, which can have one at a time. */
+/** Opens a runtime's API. Only one can be open at a time. */
 export function openApi(
   runtime: ServedRuntime,
   { leaseMs = defaultLeaseMs, targets = ["task"], replay }: ApiOptions = {},

@@ -1,4 +1,4 @@
-/** Implements the operations on timers and runs, over an engine or over a state that was read from files. */
+/** Handlers for the operations on timers and runs. They work against a live engine or a state loaded offline. */
 
 import type { TargetSpec } from "../../core/model/definition.ts";
 import { decodeDefinition, definitionKey } from "../../core/model/definition-codec.ts";
@@ -48,7 +48,7 @@ type Implementations = {
   ) => OutputOf<Name> | Promise<OutputOf<Name>>;
 };
 
-/** A function for each operation. They reject with errors such as `KRON_TIMER_NOT_FOUND`. */
+/** The handler for each operation. Handlers reject with errors such as `KRON_TIMER_NOT_FOUND`. */
 export const implementations = {
   "timer.schedule": scheduleTimer,
   "timer.update": updateTimer,
@@ -101,14 +101,17 @@ export type ImplementedName = keyof typeof implementations | ListName;
 
 const never = new AbortController().signal;
 
-/** Carries out an operation. A list is answered as a whole. `signal` ends a wait. It is not async, as thousands of calls may wait. */
+/**
+ * Executes an operation, returning a list in full. `signal` aborts a wait. Deliberately not `async`, because thousands of calls may be
+ * pending.
+ */
 export function carryOut<Name extends ImplementedName>(
   asked: Asked,
   name: Name,
   input: InputOf<Name>,
   signal: AbortSignal = never,
 ): Promise<AnswerOf<Name>> {
-  // The types follow from the name, but the compiler cannot follow them for a name that is a parameter.
+  // The compiler can't resolve an operation's types while its name is generic.
   if (isList(name)) return wholeList<ListName>(asked, name, input as InputOf<ListName>) as Promise<AnswerOf<Name>>;
   const implementation = implementations[name as keyof typeof implementations] as (...given: unknown[]) => unknown;
   try {
@@ -132,16 +135,16 @@ function runCommands({ engine, commands, history }: Asked): RunCommands {
   return new RunCommands(engine, commands, history);
 }
 
-/** Makes a change of a run, if it belongs to the tenant that asks. */
+/** Applies a change to a run, provided it belongs to the caller's tenant. */
 async function onOwnRun<Result>(
   asked: Asked,
   { runId, tenant }: InputOf<"run.status">,
   change: (runs: RunCommands) => Promise<Result>,
 ): Promise<Result> {
   if (tenant === undefined) return change(runCommands(asked));
-  // The hint of the usual error names runs of other tenants.
-  const hint = "The list of runs shows those that have not ended";
-  const unknown = new KronError("KRON_RUN_NOT_FOUND", `Run "${runId}" is not known, or has ended`, { hint });
+  // Replace the usual error, whose hint could mention other tenants' runs.
+  const hint = "List the runs to see which are still unfinished";
+  const unknown = new KronError("KRON_RUN_NOT_FOUND", `Run "${runId}" doesn't exist or has already finished`, { hint });
   const isLive = asked.engine.data.runs.get(parseRunId(runId) ?? 0) !== undefined;
   if (isLive && getRun(asked, { runId, tenant }) === null) throw unknown;
   return change(runCommands(asked)).catch((error: unknown) => {
@@ -149,7 +152,7 @@ async function onOwnRun<Result>(
   });
 }
 
-/** Makes jobs of a tenant, all or none. Rejects if one of them is invalid. */
+/** Enqueues a tenant's jobs atomically. Rejects if any of them is invalid. */
 async function enqueueJobs(engine: Engine, input: InputOf<"job.enqueue">): Promise<readonly ScheduleResult[]> {
   const { recurrences, clock } = engine;
   const read = readJobs(input.jobs, systemRandom()).map(({ id, options }) =>
@@ -161,7 +164,7 @@ async function enqueueJobs(engine: Engine, input: InputOf<"job.enqueue">): Promi
   );
 }
 
-/** The id of a request about a timer in the log. The ids of different tenants never collide. */
+/** Builds the deduplication key for a request about a timer. Keys from different tenants never collide. */
 function requestOn(what: string, id: string, requestId: string | undefined): string | undefined {
   const { tenant, name } = splitScopedId(id);
   return requestKey(`${what} ${name}`, tenant, requestId);
@@ -170,8 +173,8 @@ function requestOn(what: string, id: string, requestId: string | undefined): str
 const nextRunsMax = 10_000;
 
 /**
- * The next `count` (0 to 10,000) due times of a timer, with jitter. Pauses for other work, because a cron that is rarely due takes a while.
- * Rejects with `KRON_OPTION_INVALID`.
+ * Returns a timer's next `count` (0 to 10,000) due times, including jitter. Yields to the event loop, because a cron expression that rarely
+ * matches is slow to evaluate. Rejects with `KRON_OPTION_INVALID`.
  */
 async function nextRunsInSlices(engine: Engine, slot: number, count = 10): Promise<number[]> {
   const wanted = readCount(count, "count", 0, nextRunsMax);
@@ -191,7 +194,10 @@ async function nextRunsInSlices(engine: Engine, slot: number, count = 10): Promi
 
 const lengthMax = 200;
 
-/** Undefined without a request id. Throws `KRON_OPTION_INVALID` unless it is a string of 1 to 200 characters. */
+/**
+ * Builds a request's deduplication key, or returns undefined if it has no ID. Throws `KRON_OPTION_INVALID` unless `id` has 1 to 200
+ * characters.
+ */
 export function requestKey(method: string, scope: Tenant | undefined, id: string | undefined): string | undefined {
   if (id === undefined) return undefined;
   if (id === "" || id.length > lengthMax || utf8Length(id) < 0) {
@@ -200,7 +206,7 @@ export function requestKey(method: string, scope: Tenant | undefined, id: string
   return [method, scope ?? "", id].join(tenantSeparator);
 }
 
-/** Schedules a timer. One with a callback can only be imported, or scheduled by the application that has the callback. */
+/** Schedules a timer. Callback timers are rejected unless imported, because only the app that has the callback can schedule one. */
 function scheduleTimer({ engine, commands }: Asked, input: InputOf<"timer.schedule">): Promise<ScheduleResult> {
   const { id, options, isDeclared, ifAbsent, imported, requestId } = input;
   const { tenant, name } = splitScopedId(id);
@@ -210,13 +216,13 @@ function scheduleTimer({ engine, commands }: Asked, input: InputOf<"timer.schedu
     requestId,
   };
   if (registration.definition.target.kind === "callback" && imported === undefined) {
-    const hint = 'Only an application can schedule its own functions: write task: "remind" to name one';
-    throw optionError("options", "Expected the option task, module, command or http, got none", hint);
+    const hint = 'Only an app can schedule its own functions. To refer to one by name, pass task: "remind"';
+    throw optionError("options", "The timer has no target: set task, module, command or http", hint);
   }
   checkMayDefine(registration.definition, input.targets);
   return commands.scheduleInTurn(id, (slot) => {
     if (ifAbsent === true && slot !== undefined && engine.data.timers.status.get(slot) !== Status.CANCELLED) {
-      throw new KronError("KRON_CONFLICT", `Timer ${quote(name)} exists already`);
+      throw new KronError("KRON_CONFLICT", `Timer ${quote(name)} already exists`);
     }
     return { ...registration, isDeclared, imported, traceparent: readTraceparent(input.traceparent) };
   });
@@ -224,7 +230,7 @@ function scheduleTimer({ engine, commands }: Asked, input: InputOf<"timer.schedu
 
 const endedStates: readonly TimerState[] = ["cancelled", "completed", "dead", "missed"];
 
-/** Changes the given options of a timer. Its other options stay, also its secrets and its callback. */
+/** Updates the given options of a timer, preserving the rest, including its secrets and callback. */
 function updateTimer({ engine, commands }: Asked, input: InputOf<"timer.update">): Promise<ScheduleResult> {
   const { data, clock } = engine;
   const { id, options: given, requestId } = input;
@@ -232,15 +238,15 @@ function updateTimer({ engine, commands }: Asked, input: InputOf<"timer.update">
   return commands.scheduleInTurn(id, () => {
     const slot = findTimer(data, id);
     const state = stateOf(data, slot, undefined);
-    // The old schedule would be due at once.
+    // Reviving it with the old schedule would make it due immediately.
     if (!hasSchedule && endedStates.includes(state)) {
       const message = `Timer ${quote(splitScopedId(id).name)} is ${state}, so it needs a new schedule`;
-      throw new KronError("KRON_TIMER_STATE", message, { hint: "Add one of cron, every, after and at" });
+      throw new KronError("KRON_TIMER_STATE", message, { hint: "Set cron, every, after or at" });
     }
     const definition = data.definitionOf(slot);
     if (definition.notification !== undefined) {
-      const hint = "Change the option notify; cancel this notification if it is not to be sent";
-      throw new KronError("KRON_TIMER_STATE", `Timer ${quote(id)} is a notification, which cannot be changed`, {
+      const hint = "Change the notify option instead, or cancel this notification to stop it from being sent";
+      throw new KronError("KRON_TIMER_STATE", `Timer ${quote(id)} is a notification and can't be updated`, {
         hint,
       });
     }
@@ -251,15 +257,19 @@ function updateTimer({ engine, commands }: Asked, input: InputOf<"timer.update">
     const options = changedOptions(before, given, input.timezone);
     const registration = { ...readRegistration("update", options, engine.recurrences, clock.nowMs()), id, requestId };
     if (registration.definition.target.kind === "callback" && definition.target.kind !== "callback") {
-      throw optionError("options", "Expected a timer to keep a target, got none", "Give it a function with schedule()");
+      throw optionError(
+        "options",
+        "Cannot remove a timer's target",
+        "To switch it to a callback, call schedule() with the function",
+      );
     }
     checkMayDefine(registration.definition, input.targets);
-    // A change of other options does not ask for a run.
+    // Updating other options must not request a new run.
     return { ...registration, isDeclared: !hasSchedule };
   });
 }
 
-/** `before` with the options `given`, and without those that are null there. Another kind of schedule, or a target, replaces the old one. */
+/** Merges `given` into `before`, removing options that are null. A new schedule or target replaces the old one entirely. */
 function changedOptions(before: RawOptions, given: RawOptions, timezone: string | undefined): RawOptions {
   const dropped = [
     ...(hasOneOf(given, scheduleChoices)
@@ -269,7 +279,7 @@ function changedOptions(before: RawOptions, given: RawOptions, timezone: string 
   ];
   const kept = Object.fromEntries(Object.entries(before).filter(([name]) => !dropped.includes(name)));
   const options: Record<string, unknown> = { ...kept, ...given };
-  // The number of attempts and the delays between them can be changed separately.
+  // The attempt limit and the backoff can be updated independently.
   if (isPlainObject(before.retry) && (given.retry === undefined || isPlainObject(given.retry))) {
     const replaced = given.maxAttempts === undefined ? {} : { maxAttempts: undefined };
     const retry = Object.entries({ ...before.retry, ...replaced, ...given.retry });
@@ -278,7 +288,7 @@ function changedOptions(before: RawOptions, given: RawOptions, timezone: string 
   for (const name of ["misfire", "jitter", "history"]) {
     const [old, changes] = [before[name], given[name]];
     if (!isPlainObject(old) || !isPlainObject(changes)) continue;
-    // The limits of one misfire mode may not be allowed with another.
+    // One misfire mode's limits may be invalid in another.
     if (name !== "misfire" || (changes.mode ?? old.mode) === old.mode) options[name] = { ...old, ...changes };
   }
   const left = Object.entries(options).filter(([name, value]) => value !== null || name === "payload");
@@ -290,10 +300,10 @@ function hasOneOf(options: RawOptions, names: readonly string[]): boolean {
   return names.some((name) => options[name] !== undefined && options[name] !== null);
 }
 
-/** Makes a notification with one attempt for each rule, and resolves when they are durable. */
+/** Enqueues a single-attempt test notification for each rule, and resolves once they're durable. */
 async function testNotifications(engine: Engine): Promise<TestNotification[]> {
   engine.requireOpen();
-  // A process that has just started may have proposed its rules, which come before this record.
+  // This no-op record acts as a barrier: a process that just started may have proposed rules that haven't been applied yet.
   await engine.ledger.ask([Kind.DEADLINES_PASSED, [], []]);
   return Promise.all(engine.data.alerts.rules.map(([, rule], at) => test(engine, rule, at + 1)));
 }
@@ -304,7 +314,7 @@ async function test(engine: Engine, { 0: encoded, 5: name }: NotifyRule, rule: n
   const id = `${notificationPrefix}test-${randomId(systemRandom(), 6)}`;
   const made = { rule, channel: channelText(target), timerId: id };
   if (target.kind === "task" && !engine.scheduler.tasks.hasProcessFor(target.task, null)) {
-    return { ...made, error: "No process has this task now" };
+    return { ...made, error: "No process handles this task right now" };
   }
   const atMs = engine.clock.nowMs();
   const times = { firstAtMs: atMs, lastAtMs: atMs };
@@ -316,5 +326,5 @@ async function test(engine: Engine, { 0: encoded, 5: name }: NotifyRule, rule: n
 
 function channelText(target: TargetSpec): string {
   if (target.kind === "task") return `task ${target.task}`;
-  return target.kind === "command" ? `command ${target.command[0]}` : "web hook";
+  return target.kind === "command" ? `command ${target.command[0]}` : "webhook";
 }

@@ -1,12 +1,12 @@
-/** Makes sure that a node leads before it answers a change, on the socket and over HTTP. */
+/** Ensures that only the leader responds to writes, on the socket and over HTTP. */
 
 import { isKronError, type KronError, type KronErrorCode } from "../../primitives/errors.ts";
 import type { ServedRuntime } from "./served-runtime.ts";
 
-/** How long a read waits for a leader. An election takes less. */
+/** How long a read waits for a leader. Longer than an election takes. */
 const readMs = 5_000;
 
-/** The answers of `runtime`. A runtime without a cluster always shows everything that it has acknowledged. */
+/** Creates the guard for `runtime`. Outside a cluster it's a no-op, since a standalone runtime's state is always current. */
 export function leaderAnswers({ engine, cluster }: ServedRuntime): LeaderAnswers {
   return new LeaderAnswers({
     whyNotHere: () => (cluster?.() !== undefined && engine.state === "following" ? engine.whyNoChange() : undefined),
@@ -15,8 +15,8 @@ export function leaderAnswers({ engine, cluster }: ServedRuntime): LeaderAnswers
 }
 
 /**
- * Answers that only the leader of a cluster can give. A majority confirms each write. An answer without a write comes from the state of this
- * node alone, so the node first confirms that it still leads: if it was cut off, there may be a new leader.
+ * Guards operations that only the cluster leader may serve. A majority confirms every write, but a response that involves no write reflects
+ * only this node's state. In that case the node first confirms that it's still the leader, since a partition may have produced a new one.
  */
 export class LeaderAnswers {
   readonly #leadership: Leadership;
@@ -25,12 +25,12 @@ export class LeaderAnswers {
     this.#leadership = leadership;
   }
 
-  /** As `Leadership.caughtUp`. */
+  /** See `Leadership.caughtUp`. */
   caughtUp(): Promise<void> {
     return this.#leadership.caughtUp();
   }
 
-  /** Makes a change on the leader. `isWritten` says whether the log has confirmed the result. Rejects with `KRON_NOT_LEADER`. */
+  /** Runs a change on the leader. `isWritten` tells whether the result was committed to the log. Rejects with `KRON_NOT_LEADER`. */
   async of<Result>(change: () => Promise<Result>, isWritten: (result: Result) => boolean = isChange): Promise<Result> {
     this.#requireLead();
     let result: Result;
@@ -48,7 +48,7 @@ export class LeaderAnswers {
     try {
       await this.#leadership.caughtUp();
     } finally {
-      // Also if no node could be reached: by then this one no longer leads, and the others may have a new leader.
+      // Check even if no peer was reachable: this node will have stepped down by then, and the others may have a new leader.
       this.#requireLead();
     }
   }
@@ -59,21 +59,20 @@ export class LeaderAnswers {
   }
 }
 
-/** How to find out whether this node leads. */
 interface Leadership {
-  /** Why this node accepts no changes although another may; undefined if it leads or is alone. */
+  /** Returns the error to reject writes with if this node is a follower, or undefined if it's the leader or standalone. */
   readonly whyNotHere: () => KronError | undefined;
-  /** Resolves when a majority has confirmed that this node has the newest state. */
+  /** Resolves once a majority has confirmed that this node's state is current. */
   readonly caughtUp: () => Promise<void>;
 }
 
-/** Errors after which nothing was changed, so the caller may ask another node. */
+/** Errors decided from local state alone. Nothing was written, so the caller can safely retry on another node. */
 const judgedByState: readonly KronErrorCode[] = [
   ...(["KRON_TIMER_NOT_FOUND", "KRON_TIMER_STATE", "KRON_TIMERS_FULL", "KRON_CONFLICT"] as const),
   ...(["KRON_RUN_NOT_FOUND", "KRON_QUEUE_FULL", "KRON_WORKERS_FULL"] as const),
 ];
 
-/** Whether the result of an operation, or each one of a list, was written to the log. A change without effect is not. */
+/** Whether the result, or every result in an array, was written to the log. No-ops and dry runs aren't. */
 function isChange(result: unknown): boolean {
   if (Array.isArray(result)) return result.every(isChange);
   const { changed, action, changedCount, isDryRun } = (result ?? {}) as Readonly<Record<string, unknown>>;

@@ -1,4 +1,4 @@
-/** Calls the methods of a runtime in its own process, as a client of its socket would. */
+/** Calls a runtime's methods in-process, through the same interface as a socket client. */
 
 import type { IpcClient } from "../../ipc/client.ts";
 import type { IpcMethod, IpcPeer, IpcStream } from "../../ipc/methods.ts";
@@ -8,7 +8,7 @@ import type { Caller } from "../contract/operations.ts";
 const peer: IpcPeer = { id: 0, pid: undefined, close: () => undefined };
 const never = new AbortController().signal;
 
-/** A caller of the methods that `find` gives. `find` throws for a method that must not be called. */
+/** Creates a `Caller` that looks up methods with `find`, which should throw for any method that isn't allowed. */
 export function localCaller(find: (name: string, params: unknown) => IpcMethod): Caller {
   const client: Pick<IpcClient, keyof Caller> = {
     async call(name, params = null, { signal = never } = {}) {
@@ -25,7 +25,7 @@ export function localCaller(find: (name: string, params: unknown) => IpcMethod):
   return client as Caller;
 }
 
-/** The items of one stream. It is always ready for more, as they come from this process. */
+/** An in-process stream. It never applies backpressure. */
 class Items implements IpcStream {
   readonly signal: AbortSignal;
   readonly #over = new AbortController();
@@ -54,7 +54,7 @@ class Items implements IpcStream {
   }
 
   onCredit(): void {
-    // There is always credit.
+    // Credit is unlimited.
   }
 
   ready(): Promise<void> {

@@ -1,8 +1,7 @@
 /**
- * Pauses and resumes everything, or everything of a tenant, and counts what that does.
+ * Pauses and resumes all timers, or one tenant's, and reports the effect.
  *
- * During a pause due times pass without an outcome, as they do while no runtime is running. At its end the misfire policy of each timer
- * decides about them.
+ * During a pause, due times pass without an outcome, just as they do during downtime. When it ends, each timer's misfire policy applies.
  */
 
 import { parseTimerId, splitScopedId, type Tenant } from "../../core/model/ids.ts";
@@ -25,11 +24,13 @@ import { type Asked, walkTimers } from "./reads.ts";
 /** A `PauseResult` lists at most this many timers: those that miss the most due times. */
 const maxNamedTimers = 20;
 
-/** The effect of a pause without an end is counted for this time. */
+/** How far ahead to forecast the effect of an indefinite pause. */
 const openEndMs = 3_600_000;
 const pausesMax = 1_000;
 
-/** Begins a pause, or gives it another end and reason. Throws `KRON_OPTION_INVALID`, and `KRON_QUEUE_FULL` with too many pauses. */
+/**
+ * Starts a pause, or updates its end time and reason. Throws `KRON_OPTION_INVALID`, or `KRON_QUEUE_FULL` if too many tenants are paused.
+ */
 export async function pauseAll({ engine }: Asked, input: InputOf<"all.pause">): Promise<PauseResult> {
   const { pauses } = engine.data;
   const tenant = readTenant(input.tenant);
@@ -40,7 +41,7 @@ export async function pauseAll({ engine }: Asked, input: InputOf<"all.pause">): 
   let pause = pauseOf(tenant ?? "", before?.sinceMs ?? nowMs, untilMs, reason);
   const changed = !isSamePause(before, pause);
   if (before === undefined && tenant !== null && pauses.all.length >= pausesMax) {
-    throw new KronError("KRON_QUEUE_FULL", `${pausesMax} tenants are paused already`, {
+    throw new KronError("KRON_QUEUE_FULL", `Too many paused tenants (limit: ${pausesMax})`, {
       hint: "Resume some of them, or pause everything",
     });
   }
@@ -52,7 +53,7 @@ export async function pauseAll({ engine }: Asked, input: InputOf<"all.pause">): 
   return { changed, pause, ...(await effectOf(engine, untilMs || nowMs + openEndMs, (of) => isIn(of, tenant))) };
 }
 
-/** Ends a pause. Timers that another pause covers do not count for its effect. */
+/** Ends a pause. The reported effect excludes timers that another pause still covers. */
 export async function resumeAll({ engine }: Asked, input: InputOf<"all.resume">): Promise<PauseResult> {
   const { pauses } = engine.data;
   const tenant = readTenant(input.tenant);
@@ -68,7 +69,7 @@ export async function resumeAll({ engine }: Asked, input: InputOf<"all.resume">)
   return { changed, ...(pause !== undefined && { pause }), ...effect };
 }
 
-/** The pauses in effect; with a tenant, those that cover its timers. */
+/** Lists the active pauses, or only those that cover `tenant`. */
 export function listPauses({ engine }: Asked, { tenant }: InputOf<"pause.list">): readonly Pause[] {
   const found = engine.data.pauses.all.filter((pause) => tenant === undefined || isIn(tenant, pause.tenant));
   return found.map((pause) => ({ ...pause }));
@@ -82,10 +83,10 @@ function readTenant(tenant: string | undefined): Tenant {
   return tenant === undefined ? null : parseTimerId(tenant);
 }
 
-/** 0 for no end. */
+/** Returns 0 for an indefinite pause. */
 function readEnd({ for: length, until }: InputOf<"all.pause">, nowMs: number): number {
   if (length !== undefined && until !== undefined) {
-    throw optionError("until", "Expected one of for and until, got both");
+    throw optionError("until", "Pass either `for` or `until`, not both");
   }
   if (length !== undefined) return Math.min(instantMsMax, nowMs + parseDuration(length, "for", { minMs: 1 }));
   const untilMs = until === undefined ? 0 : parseInstant(until as string, "until");
@@ -95,7 +96,7 @@ function readEnd({ for: length, until }: InputOf<"all.pause">, nowMs: number): n
     throw optionError("until", message, "To pause indefinitely, leave it out");
   }
   if (until === undefined || untilMs > nowMs) return untilMs;
-  const hint = "To end a pause now, resume it";
+  const hint = "To end a pause now, resume instead";
   throw optionError("until", `Expected until to be in the future, got ${formatInstant(untilMs)}`, hint);
 }
 
@@ -106,7 +107,7 @@ function readReason(reason: string): string {
 
 type Effect = Omit<PauseResult, "changed" | "pause">;
 
-/** What happens to the timers of some tenants if their pause ends at `asOfMs`. */
+/** Computes what happens to the selected tenants' timers if their pause ends at `asOfMs`. */
 async function effectOf(engine: Engine, asOfMs: number, isWanted: (tenant: Tenant) => boolean): Promise<Effect> {
   const { timers, runs } = engine.data;
   const sums = { timerCount: 0, pausedCount: 0, runningCount: 0, waitingCount: 0, runCount: 0, missedCount: 0 };
@@ -132,7 +133,7 @@ async function effectOf(engine: Engine, asOfMs: number, isWanted: (tenant: Tenan
   return { asOfMs, ...sums, passedCount: sums.runCount + sums.missedCount, timers: named };
 }
 
-/** What the misfire policy does with the due times of a timer up to `asOfMs`; undefined if it has none. */
+/** Applies the misfire policy to a timer's due times up to `asOfMs`. Returns undefined if there are none. */
 function passedOf({ data, recurrences }: Engine, slot: number, asOfMs: number): PausedTimer | undefined {
   const firstMs = data.timers.nextAtMs.get(slot);
   if (firstMs === 0) return undefined;
@@ -142,7 +143,7 @@ function passedOf({ data, recurrences }: Engine, slot: number, asOfMs: number): 
   try {
     recurrence = recurrences.of(data, slot);
   } catch (error) {
-    // A zone that this machine does not know must not prevent the change.
+    // A time zone that this machine doesn't know must not block the pause.
     if (isKronError(error, "KRON_ZONE_INVALID")) return undefined;
     throw error;
   }

@@ -1,8 +1,9 @@
 /**
- * The answers about timers, runs and history. Each question has one function here, whether it is asked in the process, on the socket, over
- * HTTP or of the files.
+ * Read queries for timers, runs and history. Each query has a single implementation, whether it's called in-process, on the socket, over
+ * HTTP or offline.
  *
- * A list is a generator of small parts. `pagesOf` reads it in time slices, so that no list delays a run. The state changes between two slices.
+ * A list is a generator of small chunks. `pagesOf` consumes it in time slices, so that no list delays a run. The state can change between
+ * slices.
  */
 
 import type { HistoryGaps, HistorySource } from "../../core/model/history.ts";
@@ -37,7 +38,7 @@ import type { Page } from "../contract/results.ts";
 import { roughBytes } from "../contract/rough-bytes.ts";
 import type { ServedRuntime } from "./served-runtime.ts";
 
-/** What the functions of operations need: an engine, or a state that was read from files. */
+/** What an operation's handler works with. The engine may be live or loaded offline. */
 export interface Asked {
   readonly engine: Engine;
   readonly commands: Commands;
@@ -45,7 +46,7 @@ export interface Asked {
   readonly events: EventHub;
 }
 
-/** A timer, also one that is only in history. Rejects with `KRON_TIMER_NOT_FOUND`, unless `orNull` is set. */
+/** Returns a timer, even one that has been evicted to the history. Rejects with `KRON_TIMER_NOT_FOUND` unless `orNull` is set. */
 export async function getTimer(
   { engine, history }: Asked,
   { id, orNull }: InputOf<"timer.get">,
@@ -59,7 +60,7 @@ export async function getTimer(
   return reason === undefined ? row : { ...row, timer: { ...row.timer, delayedBy: reason } };
 }
 
-/** A run that has not ended; null for all others, including those of other tenants. */
+/** Returns an unfinished run, or null if there is none or it belongs to another tenant. */
 export function getRun({ engine }: Asked, { runId, tenant }: InputOf<"run.status">): RunView | null {
   const run = engine.data.runs.get(parseRunId(runId) ?? 0);
   return run !== undefined && isOf(engine, run.slot, tenant) ? viewRun(engine, run) : null;
@@ -69,7 +70,7 @@ function isOf({ data }: Engine, slot: number, tenant: string | undefined): boole
   return tenant === undefined || (data.timers.tenantOf(slot) ?? "") === tenant;
 }
 
-/** A part of a list, which ends at its `limit`. Each item has the cursor after it. An empty part is a chance to pause. */
+/** A chunk of a list, pairing each item with the cursor that follows it. An empty chunk gives the consumer a chance to yield. */
 type Part<Item> = readonly (readonly [item: Item, cursor: string | number])[];
 type Parts<Item> = Iterable<Part<Item>> | AsyncIterable<Part<Item>>;
 
@@ -83,15 +84,15 @@ const lists: {
   "run.list": listRuns,
 };
 
-/** How pages are filled. An item that is larger than a page gets a page of its own. */
+/** Page size limits. An item larger than a page gets a page to itself. */
 export interface PageForm<Item, Sent> {
   readonly itemsMax: number;
   readonly bytesMax: number;
-  /** Gives an item the form in which it is sent. */
+  /** Converts an item to its wire format. */
   readonly write: (item: Item) => Sent;
 }
 
-/** The pages of a list; there is at least one. Throws the errors of the list, and the reason of `signal`. */
+/** Yields a list's pages, always at least one. Throws the list's errors, or the reason of `signal`. */
 export async function* pagesOf<Name extends ListName, Sent>(
   asked: Asked,
   name: Name,
@@ -130,7 +131,9 @@ export async function* pagesOf<Name extends ListName, Sent>(
   };
 }
 
-/** All items of a list. Runs and history are those of one instant. Timers are read in slices, as there may be millions. */
+/**
+ * Returns every item of a list. Runs and history are a consistent snapshot. Timers are read in time slices, because there may be millions.
+ */
 export async function wholeList<Name extends ListName>(
   asked: Asked,
   name: Name,
@@ -144,10 +147,10 @@ export async function wholeList<Name extends ListName>(
   return value?.items ?? [];
 }
 
-/** How many timers or ids are looked at between two chances to pause. */
+/** How many timers to examine between chances to yield. */
 const stepsAtATime = 256;
 
-/** Timers by id. A timer that exists all the time comes exactly once. One that is made or removed meanwhile may be missing. */
+/** Lists timers by ID. A timer that exists throughout appears exactly once. One created or removed in the meantime may be missing. */
 async function* listTimers(asked: Asked, input: InputOf<"timer.list">): AsyncIterable<Part<TimerRow>> {
   const { engine, history } = asked;
   const { tenant, state, prefix, task, cursor = "" } = input;
@@ -180,7 +183,7 @@ async function* listTimers(asked: Asked, input: InputOf<"timer.list">): AsyncIte
       yield part;
       part = [];
     }
-    // An id is there twice if its timer was removed and made again during the walk.
+    // An ID appears twice if its timer was removed and recreated during the scan.
     if (id === undefined || id === last) continue;
     last = id;
     const slot = timers.slotOf(id);
@@ -195,15 +198,15 @@ async function* listTimers(asked: Asked, input: InputOf<"timer.list">): AsyncIte
   yield part;
 }
 
-/** The most timers in one part of their list. */
+/** The maximum number of timers per chunk. */
 const rowsAtATime = 16;
-/** How much of the forgotten timers a list keeps in memory. It reads the others again when their turn comes. */
+/** The memory budget for evicted timers in one listing. The rest are read again when their turn comes. */
 const forgottenBytesMax = 16 << 20;
 const forgottenBytes = 512;
 
 /**
- * Adds the ids of forgotten timers to `ids`, and returns some of these timers. A list without any filter has only the dead ones, as
- * history may have millions of others.
+ * Appends the IDs of evicted timers to `ids`, and returns as many of those timers as fit the memory budget. An unfiltered list includes
+ * only dead ones, because the history may hold millions of others.
  */
 async function* findForgotten(
   { engine: { data }, history }: Asked,
@@ -230,13 +233,13 @@ async function* findForgotten(
   return found;
 }
 
-/** The most ids that one step sorts. Such a step takes less than a millisecond. */
+/** The most IDs to sort in one step, which takes under a millisecond. */
 const sortedAtOnce = 1_024;
 const pivotsMax = 31;
 
 /**
- * `ids` in order, with undefined as a chance to pause. It is a quicksort that divides only the part that comes next, so the first page of a
- * long list needs no full sort.
+ * Yields `ids` in order, interspersed with undefined as a chance to yield to the event loop. This is an incremental quicksort: it only
+ * partitions the range needed next, so the first page of a long list doesn't require a full sort.
  */
 function* sorted(ids: string[]): Generator<string | undefined> {
   const parts = [ids];
@@ -261,7 +264,9 @@ function momentOf({ clock }: Asked["engine"], time: string | number | undefined,
   return time === undefined || typeof time === "number" ? time : parseUtcMoment(time, what, clock.nowMs());
 }
 
-/** Finished occurrences, newest first. The cursor is the number of a row. Throws `KRON_TIMER_NOT_FOUND` and `KRON_OPTION_INVALID`. */
+/**
+ * Lists finished occurrences, newest first. The cursor is a row's sequence number. Throws `KRON_TIMER_NOT_FOUND` or `KRON_OPTION_INVALID`.
+ */
 async function* listHistory(
   { engine, history }: Asked,
   input: InputOf<"timer.history">,
@@ -273,7 +278,7 @@ async function* listHistory(
   const below = readCursor(input.cursor) ?? Number.POSITIVE_INFINITY;
   let { limit: left = Number.POSITIVE_INFINITY } = input;
   const { timers } = engine.data;
-  // History may also have rows of a timer that the state has forgotten.
+  // The history may still have rows for a timer that has been evicted from the state.
   const last = timers.slotOf(timerId) === undefined ? await lastRowOf(engine.data, history, timerId) : undefined;
   const slot = last === undefined ? findTimer(engine.data, timerId) : undefined;
   const definition = slot === undefined ? last?.definition : engine.data.definitionOf(slot);
@@ -281,7 +286,7 @@ async function* listHistory(
   // If we find as many rows as the timer has ever had, nothing is missing, whatever else was pruned.
   let unseenRows = slot === undefined ? Number.POSITIVE_INFINITY : timers.historyCount.get(slot);
   let shownMax = definition?.history?.count ?? history.retention.count;
-  // `history.count` counts from the newest row, also on later pages.
+  // `history.count` counts from the newest row, even on later pages.
   const filter = Number.isFinite(shownMax) ? { timerId } : { timerId, sinceMs, beforeMs, below };
   for await (const { rows } of history.read(filter)) {
     const wanted = rows
@@ -304,7 +309,7 @@ async function* listHistory(
   onGaps(await history.gaps({ ...scope, sinceMs: Math.max(sinceMs, createdAtMs) }));
 }
 
-/** Runs in the order in which they were made. Runs that begin or end meanwhile may be missing. Throws as `listHistory` does. */
+/** Lists runs in creation order. Runs created or finished in the meantime may be missing. Throws the same errors as `listHistory`. */
 function* listRuns({ engine }: Asked, input: InputOf<"run.list">): Iterable<Part<RunView>> {
   const { tenant, state, timerId, cursor } = input;
   let { limit: left = Number.POSITIVE_INFINITY } = input;
@@ -328,12 +333,12 @@ function* listRuns({ engine }: Asked, input: InputOf<"run.list">): Iterable<Part
 function readCursor(cursor: string | undefined): number | undefined {
   if (cursor === undefined) return undefined;
   if (/^[1-9]\d{0,14}$/.test(cursor)) return Number(cursor);
-  throw optionError("cursor", "Expected cursor to be the next of an earlier page, got something else");
+  throw optionError("cursor", "Invalid cursor: pass the `next` value from an earlier page");
 }
 
 /**
- * What delays the due run of the timer in a slot, in words: a pause of everything, that no process has its task, a limit as in `TaskLimits.delayedBy`, or that all
- * slots are taken. Undefined if nothing does, or if it waits for a worker or an earlier run.
+ * Describes what's delaying a timer's due run: a global pause, no process handling its task, a task limit (see `TaskLimits.delayedBy`), or
+ * all slots being busy. Returns undefined if nothing is, or if the run is waiting for a worker or an earlier run.
  */
 export function delayedBy({ data, scheduler, clock }: Engine, slot: number): string | undefined {
   const pause = data.pauseOf(slot);
@@ -343,7 +348,7 @@ export function delayedBy({ data, scheduler, clock }: Engine, slot: number): str
   const runs = data.runs.ofSlot(slot);
   if (task !== undefined && (tasks.waiting.hasTimer(slot) || runs.some((run) => tasks.waiting.hasRun(run)))) {
     const tenant = data.timers.tenantOf(slot);
-    if (!tasks.hasProcessFor(task, tenant)) return `no process has the task ${quote(task)}`;
+    if (!tasks.hasProcessFor(task, tenant)) return `no process handles task ${quote(task)}`;
     const limit = tasks.limits.delayedBy(task, tenant);
     if (limit !== undefined) return limit;
   }
@@ -353,10 +358,10 @@ export function delayedBy({ data, scheduler, clock }: Engine, slot: number): str
   const isDue =
     scheduler.prospectOf(slot) === "unclaimed" ||
     runs.some(({ state, retryAtMs }) => state !== "running" && retryAtMs <= nowMs);
-  return isDue ? "all slots are taken" : undefined;
+  return isDue ? "all slots are busy" : undefined;
 }
 
-/** Calls `visit` with the slot of each timer, in slices. Resolves with the time that this took. Rejects with the reason of `signal`. */
+/** Visits every timer in time slices. Resolves to the milliseconds spent, excluding yields. Rejects with the reason of `signal`. */
 export async function walkTimers(
   { engine, realClock }: Pick<ServedRuntime, "engine" | "realClock">,
   visit: (slot: number) => void,

@@ -1,4 +1,4 @@
-/** Waits for the end of a run. Any process may ask, also long after the run has ended. */
+/** Waits for a run's result. Any process can request it, even long after the run has finished. */
 
 import { type FinishedRun, newestRun } from "../../core/model/history.ts";
 import { splitScopedId } from "../../core/model/ids.ts";
@@ -15,17 +15,16 @@ import { viewRow } from "../../engine/views.ts";
 import { KronError } from "../../primitives/errors.ts";
 import type { Asked } from "./reads.ts";
 
-/** Which run. Default: the one that is due or under way, otherwise the latest that has ended. */
+/** Identifies a run. Defaults to the timer's due or running run, or else its most recently finished one. */
 export interface AwaitedRun {
-  /** The id of a timer, or of a run. If it has a tenant, the run must belong to that one. */
+  /** A timer ID or a run ID. If it's scoped to a tenant, the run must belong to that tenant. */
   readonly id: string;
   readonly runId?: string | undefined;
 }
 
-/** Where to look for runs and their events. */
 type AwaitedRuntime = Omit<Asked, "commands">;
 
-/** Calls that wait for an event of a timer, by its id. They share one subscription. */
+/** Pending waits, keyed by timer ID. They share one event subscription. */
 class Waiting {
   readonly #events: EventHub;
   readonly #byTimer = new Map<string, Set<() => void>>();
@@ -35,7 +34,7 @@ class Waiting {
     this.#events = events;
   }
 
-  /** Calls `wake` with each event of the timer, until the returned function is called. */
+  /** Calls `wake` on each of the timer's events, until the returned function is called. */
   add(timerId: string, wake: () => void): () => void {
     const own = this.#byTimer.get(timerId) ?? new Set();
     this.#byTimer.set(timerId, own.add(wake));
@@ -54,7 +53,7 @@ class Waiting {
 const waiting = new WeakMap<EventHub, Waiting>();
 
 /**
- * The history entry of a run, as soon as it has ended. Rejects with `KRON_TIMER_NOT_FOUND` or `KRON_RUN_NOT_FOUND`, and if `signal` is
+ * Resolves to a run's history entry once it has finished. Rejects with `KRON_TIMER_NOT_FOUND` or `KRON_RUN_NOT_FOUND`, or if `signal` is
  * aborted.
  */
 export async function runEnd(runtime: AwaitedRuntime, awaited: AwaitedRun, signal: AbortSignal): Promise<HistoryEntry> {
@@ -79,11 +78,11 @@ export async function runEnd(runtime: AwaitedRuntime, awaited: AwaitedRun, signa
   const row = await newestRun(history, { timerId, run, below: lastN + 1, above });
   if (row !== undefined) return endOf(row);
   throw new KronError("KRON_RUN_NOT_FOUND", `The history of timer "${timerId}" has no ${awaited.runId ?? "run"}`, {
-    hint: "It may be older than the history that is kept",
+    hint: "It may have been pruned from the history",
   });
 }
 
-/** The row of a timer that the state has forgotten; undefined if the id may be that of a run. */
+/** Finds the history row for an evicted timer. Returns undefined if the ID might be a run ID instead. */
 function endOfForgotten(
   { engine: { data }, history }: AwaitedRuntime,
   { id, runId }: AwaitedRun,
@@ -92,7 +91,7 @@ function endOfForgotten(
   return isForgotten(data, id) ? lastRowOf(data, history, id) : undefined;
 }
 
-/** The timer with this id, and the run. For the id of a run that has ended, there is no slot. */
+/** Resolves the ID to a timer and a run. For the ID of a finished run, there is no timer index. */
 function find(
   data: State,
   { id, runId }: AwaitedRun,
@@ -108,13 +107,13 @@ function find(
   return isTheirs ? { slot: live.slot, run } : { slot: undefined, run };
 }
 
-/** The end of the run that `id` names. */
+/** Looks up a finished run by its run ID. */
 async function endOfRun({ history }: AwaitedRuntime, id: string, run: number): Promise<HistoryEntry> {
   const { name, tenant } = splitScopedId(id);
   const row = await newestRun(history, { run, tenant: tenant ?? undefined });
   if (row !== undefined && run !== 0) return endOf(row);
-  throw new KronError("KRON_RUN_NOT_FOUND", `Run "${name}" is not known`, {
-    hint: "It may be older than the history that is kept",
+  throw new KronError("KRON_RUN_NOT_FOUND", `Run "${name}" not found`, {
+    hint: "It may have been pruned from the history",
   });
 }
 
@@ -124,7 +123,7 @@ function endOf(row: FinishedRun): HistoryEntry {
   return end.outcome === "MISSED" && end.reason === "cancelled" ? { ...end, outcome: "CANCELLED" } : end;
 }
 
-/** A one-shot that was cancelled before it was due has no entry in the history. */
+/** Synthesizes an entry for a job that was cancelled before it was due, which has none in the history. */
 function cancelledBefore(timerId: string, scheduledAtMs: number, finishedAtMs: number): HistoryEntry {
   return {
     timerId: splitScopedId(timerId).name,
@@ -151,7 +150,7 @@ function isPending(state: State, slot: number, run: number | undefined): boolean
   return timers.liveRuns.get(slot) > 0 || (timers.nextAtMs.get(slot) !== 0 && isOneShot(state.definitionOf(slot)));
 }
 
-/** Resolves with the next event of the timer; rejects when `signal` is aborted. */
+/** Resolves on the timer's next event. Rejects if `signal` is aborted. */
 function change(events: EventHub, timerId: string, signal: AbortSignal): Promise<void> {
   const waiters = waiting.get(events) ?? new Waiting(events);
   waiting.set(events, waiters);

@@ -1,8 +1,8 @@
 /**
- * The operation `search`. It looks first at what has not ended, in the state, and then at the history. Both happen in time slices.
+ * Implements `search`. It scans unfinished items in the state first, then the history, both in time slices.
  *
- * A run that ends between two pages may be in both, but is never missing. The cursor is `w` with the position of an unfinished item, or `f`
- * with the number of a row of the history.
+ * A run that finishes between two pages may appear in both, but is never skipped. A cursor is either `w` plus an unfinished item's
+ * position, or `f` plus a history row's sequence number.
  */
 
 import type { FinishedRun, HistoryDetail, HistoryFilter } from "../../core/model/history.ts";
@@ -30,13 +30,13 @@ import type { InputOf } from "../contract/operations.ts";
 import { roughBytes } from "../contract/rough-bytes.ts";
 import { type Asked, delayedBy } from "./reads.ts";
 
-/** After this time in the history a search answers with what it has, and with a cursor. */
+/** After this long in the history, a search returns what it has so far, with a cursor. */
 const budgetMs = 1_000;
-/** A page takes no further item after this size. */
+/** A page ends once it reaches this size. */
 const pageBytesMax = 256 * 1024;
 const timersPerCheck = 16;
 
-/** One page of a search. Rejects with `KRON_OPTION_INVALID`, with errors of the history, and with the reason of `signal`. */
+/** Returns one page of results. Rejects with `KRON_OPTION_INVALID`, a history read error, or the reason of `signal`. */
 export async function search(
   asked: Asked,
   { tenant, limit = 100, cursor, ...query }: InputOf<"search">,
@@ -89,14 +89,14 @@ export async function search(
     const reachedMs = part.reachedMs ?? part.rows.at(-1)?.finishedAtMs;
     if (reachedMs !== undefined) reached = { searchedToMs: Math.min(reachedMs, reached.searchedToMs ?? reachedMs) };
     signal.throwIfAborted();
-    // Each page must get further than the one before.
+    // Every page must make progress.
     const hasAdvanced = part.below < (below ?? asked.history.count + 1) && part.below > 1;
     if (hasAdvanced && clock.monotonicMs() >= endMs) return withGaps({ items, next: `f${part.below}`, ...reached });
   }
   return withGaps({ items, ...reached });
 }
 
-/** The order of unfinished items: when they were made, the slot of their timer, and their run; 0 for an occurrence that was scheduled. */
+/** The sort key for unfinished items: creation time, timer index, and run ID (0 for a scheduled occurrence or a job). */
 type Position = readonly [atMs: number, slot: number, run: number];
 
 function readCursor(cursor: string | undefined): { readonly after?: Position; readonly below?: number } {
@@ -104,7 +104,7 @@ function readCursor(cursor: string | undefined): { readonly after?: Position; re
   if (/^f\d{1,15}$/.test(cursor)) return { below: Number(cursor.slice(1)) };
   const [, atMs, slot, run] = /^w(\d{1,16})_(\d{1,8})_(\d{1,16})$/.exec(cursor) ?? [];
   if (run !== undefined) return { after: [Number(atMs), Number(slot), Number(run)] };
-  throw optionError("cursor", "Expected cursor to be the next of an earlier search, got something else");
+  throw optionError("cursor", "Invalid cursor: pass the `next` value from an earlier search");
 }
 
 function readFilter(query: Omit<InputOf<"search">, "tenant" | "limit" | "cursor">, nowMs: number): SearchFilter {
@@ -114,18 +114,18 @@ function readFilter(query: Omit<InputOf<"search">, "tenant" | "limit" | "cursor"
     if (typeof time === "string") return parseMoment(time, what, present, what === "until");
     return time === undefined ? undefined : parseInstant(time, what);
   };
-  // The query of a URL has only texts.
+  // URL query parameters are always strings.
   const lateMs =
     late === undefined ? undefined : parseDuration(late === "true" ? lateMsMin : late, "late", { minMs: 1 });
   readTags(given.tags);
   const own = { ...given, since: read(since, "since"), until: read(until, "until"), late: lateMs };
-  // `joinFilters` leaves out the members that are undefined.
+  // `joinFilters` drops undefined properties.
   const filter = joinFilters(readSearchWords(words, present), own as SearchFilter);
   if (filter.runId === undefined || parseRunId(filter.runId) !== undefined) return filter;
-  throw optionError("runId", `Expected the id of a run such as ${formatRunId(1)}, got ${describe(filter.runId)}`);
+  throw optionError("runId", `Expected a run ID such as ${formatRunId(1)}, got ${describe(filter.runId)}`);
 }
 
-/** The parts of an occurrence in which text is looked for. */
+/** The searchable fields of an occurrence. */
 interface Searched {
   readonly timerId: string;
   readonly task: string | undefined;
@@ -134,12 +134,12 @@ interface Searched {
   readonly detail: HistoryDetail | undefined;
 }
 
-/** Decides what fits a filter. */
+/** Matches items against a filter. */
 class Matcher {
   readonly filter: SearchFilter;
   /** Undefined for all tenants. */
   readonly tenant: Tenant | undefined;
-  /** With the tenant. */
+  /** Scoped to the tenant. */
   readonly timerId: string | undefined;
   readonly run: number | undefined;
   readonly #text: readonly string[];
@@ -149,7 +149,7 @@ class Matcher {
     const { id, runId, text = [], error } = filter;
     this.filter = filter;
     this.tenant = tenant;
-    // An id that names another tenant finds nothing, as the tenant is compared too.
+    // An ID scoped to another tenant matches nothing, because the tenant is compared too.
     this.timerId = id === undefined ? undefined : (lookupId(tenant ?? null, id) ?? id);
     this.run = runId === undefined ? undefined : parseRunId(runId);
     this.#text = text.map((word) => word.toLowerCase());
@@ -160,7 +160,7 @@ class Matcher {
     return !this.filter.state?.length && !this.filter.outcome?.length;
   }
 
-  /** Whether the filter names this state itself. */
+  /** Whether the filter lists this state explicitly. */
   names(state: SearchState): boolean {
     return this.filter.state?.includes(state) === true;
   }
@@ -177,7 +177,7 @@ class Matcher {
     return this.wants("finished") || Boolean(this.filter.outcome?.length);
   }
 
-  /** What the history can decide by itself. */
+  /** Returns the conditions that can be pushed down to the history. */
   historyFilter(): HistoryFilter {
     const { task, tags, outcome, since, until } = this.filter;
     return {
@@ -193,17 +193,17 @@ class Matcher {
     };
   }
 
-  /** Decides the rest for a row of the history. */
+  /** Checks a history row against the conditions that weren't pushed down. */
   fitsRow(row: FinishedRun): boolean {
     const { late: lateMs } = this.filter;
-    // The detail is read only if the times allow that the run was late.
+    // Check the timestamps first, to avoid decoding the detail of runs that can't have been late.
     const isLate =
       lateMs === undefined ||
       (row.startedAtMs - row.scheduledAtMs >= lateMs && (lateMsOf(row, row.detail) ?? 0) >= lateMs);
     return isLate && this.fitsTexts(row);
   }
 
-  /** Whether the beginning of the id, the error and the text fit. It reads only the members that it needs. */
+  /** Checks the prefix, error and text conditions, reading only the properties it needs. */
   fitsTexts(searched: Searched): boolean {
     const { prefix } = this.filter;
     const { tenant, name } = splitScopedId(searched.timerId);
@@ -217,7 +217,7 @@ class Matcher {
   }
 }
 
-/** A run that has not ended, or the next occurrence of a timer. */
+/** An unfinished run, or a timer's next occurrence. */
 interface Candidate {
   readonly slot: number;
   readonly run: Run | undefined;
@@ -228,7 +228,7 @@ interface Found {
   readonly position: Position;
 }
 
-/** Collects the newest unfinished items that fit. It keeps at most twice as many as a page has. */
+/** Collects the newest matching unfinished items, holding at most two pages' worth. */
 class Unfinished {
   readonly #engine: Engine;
   readonly #matcher: Matcher;
@@ -236,7 +236,7 @@ class Unfinished {
   readonly #after: Position | undefined;
   readonly #nowMs: number;
   #found: Found[] = [];
-  /** The last position of a full page; older items need not be looked at. */
+  /** The last position of a full page. Older items can be skipped. */
   #last: Position | undefined;
 
   constructor(engine: Engine, matcher: Matcher, limit: number, after: Position | undefined) {
@@ -247,7 +247,7 @@ class Unfinished {
     this.#nowMs = engine.clock.nowMs();
   }
 
-  /** The slots to look at. The highest comes first, as it mostly has the newest timer. */
+  /** Yields the timer indexes to examine, highest first, since those tend to be the newest timers. */
   *slots(): Generator<number> {
     const { timers, runs } = this.#engine.data;
     const { timerId, run } = this.#matcher;
@@ -263,7 +263,7 @@ class Unfinished {
     return isDue ? [{ slot, run: undefined }, ...live.reverse()] : live.reverse();
   }
 
-  /** Keeps the candidate if it fits. The state may have changed since `candidatesOf`. */
+  /** Adds the candidate if it matches. The state may have changed since `candidatesOf`. */
   consider(candidate: Candidate): void {
     const { slot, run } = candidate;
     const { data } = this.#engine;
@@ -324,7 +324,9 @@ class Unfinished {
     });
   }
 
-  /** The state of the next occurrence of a timer. That of a recurring timer is found only if it waits, or if its state is asked for. */
+  /**
+   * Returns the state of a timer's next occurrence. A recurring timer's is only searchable if it's waiting or the filter lists its state.
+   */
   #stateOf(slot: number, atMs: number): SearchState | undefined {
     const { data } = this.#engine;
     const state =
@@ -333,7 +335,7 @@ class Unfinished {
   }
 }
 
-/** Less than 0 if `one` comes first, which is the newer one. */
+/** Sorts newest first. */
 function compare(one: Position, other: Position): number {
   return other[0] - one[0] || other[1] - one[1] || other[2] - one[2];
 }
@@ -360,16 +362,16 @@ function itemOf(
   return Object.fromEntries(Object.entries(item).filter(([, value]) => value !== undefined)) as unknown as SearchItem;
 }
 
-// Finds the text of a search in what a run has: ids, tags, errors, payloads and log lines.
+// Text matching, over a run's IDs, tags, errors, payload and log lines.
 //
-// Text matches any part of a string, in any case of letters. A member of a payload reads `name:value`. A number matches only as a whole, so
-// that `4711` does not find each time in milliseconds that has these digits.
+// Text matches any substring, ignoring case. A payload property is matched as `name:value`. Numbers only match in full, so that `4711`
+// doesn't find every timestamp containing those digits.
 
-/** The texts of one run. */
+/** A run's searchable text. */
 class Texts {
-  /** Strings and the names of members, a line each. */
+  /** Strings and property names, one per line. */
   lines = "";
-  /** Numbers, flags and null, each with and without the name of its member. */
+  /** Numbers, booleans and null, each with and without its property name. */
   readonly wholes: string[] = [];
 
   add(value: unknown, name = ""): void {
@@ -385,7 +387,7 @@ class Texts {
   }
 }
 
-/** Whether each of `words`, which are in lower case, is somewhere in `values`, which are plain data. */
+/** Whether every one of `words` (lowercase) appears somewhere in `values` (plain data). */
 function hasText(words: readonly string[], values: readonly unknown[]): boolean {
   const texts = new Texts();
   texts.add(values);
@@ -393,17 +395,17 @@ function hasText(words: readonly string[], values: readonly unknown[]): boolean 
   return words.every((word) => lines.includes(word) || texts.wholes.includes(word));
 }
 
-/** The parts of an error in which a search looks. Stacks are left out, as most have the same paths. */
+/** Returns an error's searchable fields. Stacks are excluded, since most of them contain the same paths. */
 function errorTexts([name, message, , code, details]: LoggedError): unknown[] {
   return [`${name}: ${message}`, code ?? undefined, details];
 }
 
 /**
- * A quick test for the bytes of many runs: false if none of them can have all `words`. It looks for one part of one word. Undefined if no
- * part is long enough to be rare.
+ * Returns a fast prefilter for encoded history blocks, which is false if no run in the block can contain all `words`. It looks for a single
+ * fragment of one word. Returns undefined if no fragment is long enough to be selective.
  */
 function bytesTest(words: readonly string[]): ((bytes: Uint8Array) => boolean) | undefined {
-  // Names and values are apart in the bytes, and only ASCII has the same bytes for both cases of a letter.
+  // Names and values are encoded separately, and case-insensitive byte matching only works for ASCII.
   const parts = words.flatMap((word) => word.split(/[^ -9;-~]/).map((part) => part.trim()));
   const number = parts.find((part) => /^[1-9]\d{3,8}$/.test(part));
   const [longest] = parts.filter(isText).sort((one, other) => other.length - one.length);
@@ -418,7 +420,7 @@ function isText(part: string): boolean {
   return part.length >= 3 && Number.isNaN(Number(part)) && !["true", "false", "null"].includes(part);
 }
 
-/** The number as digits, and as msgpack has it in 16, 32 or 64 bits. */
+/** Returns a pattern that matches the number as digits, or as a 16-, 32- or 64-bit MessagePack integer. */
 function numberSource(number: number): string {
   const word = Buffer.alloc(4);
   word.writeUInt32BE(number);

@@ -1,6 +1,6 @@
 /**
- * `selection.change`: one change for many timers. The search for them runs in time slices, like any list. Then each timer is checked once
- * more, and all records are written as one entry of the log. So a crash leaves all of them changed, or none.
+ * Implements `selection.change`, a bulk change. Timers are selected in time slices, like any list. Each one is then rechecked, and all the
+ * records are written as a single log entry, so a crash leaves either all of them changed or none.
  */
 
 import { type Outcome, type Refusal, refused } from "../../core/apply/applied.ts";
@@ -27,28 +27,30 @@ type Answer = OutputOf<"selection.change">;
 type Planner = Asked & { readonly runs: RunCommands };
 type Line = Answer["timers"][number];
 
-/** Without `ids` or `state`, nothing that has ended is selected. A trigger for a task would otherwise repeat all its jobs. */
+/** Unless `ids` or `state` is set, finished timers aren't selected. Otherwise, triggering a task would rerun all of its jobs. */
 const unendedStates: readonly TimerState[] = ["scheduled", "running", "retrying", "waiting", "paused", "orphaned"];
-/** How many timers that stay as they are an answer names. */
+/** The maximum number of unchanged timers listed in a response. */
 const unchangedMax = 100;
-/** The records must fit into one entry of the log. */
+/** The records must fit in a single log entry. */
 const recordBytesMax = 8 * 1024 * 1024;
 
 const nothingToDo = {
-  pause: "It was paused already",
-  resume: "It was not paused",
-  cancel: "It was cancelled already",
+  pause: "Already paused",
+  resume: "Not paused",
+  cancel: "Already cancelled",
   trigger: "",
-  retry: "Its next attempt has begun",
+  retry: "The next attempt has already started",
 };
 
-/** Makes the change. Rejects with `KRON_OPTION_INVALID`, and with `KRON_TIMER_NOT_FOUND` for one of `ids`. Then nothing has changed. */
+/**
+ * Applies the change. Rejects, having changed nothing, with `KRON_OPTION_INVALID`, or `KRON_TIMER_NOT_FOUND` if one of `ids` doesn't exist.
+ */
 export function changeSelection(asked: Asked, input: Input, requestId: string | undefined): Promise<Answer> {
   const kept = new Set<string>();
   return asked.engine.ended.keeping(kept, () => changeKept(asked, input, requestId, kept));
 }
 
-/** The same. It adds the ended timers that it will change to `kept`, so that the state does not forget them meanwhile. */
+/** Adds the finished timers that it's going to change to `kept`, which protects them from eviction in the meantime. */
 async function changeKept(
   asked: Asked,
   input: Input,
@@ -58,11 +60,11 @@ async function changeKept(
   const { commands, engine } = asked;
   const { action, dryRun: isDryRun = false } = input;
   checkInput(input);
-  // The selection includes the effects of earlier calls.
+  // Wait so that the selection reflects earlier calls.
   await commands.settled();
   const repeated = (): Answer | undefined => {
     const earlier = requestId === undefined || isDryRun ? undefined : engine.data.requests.get(requestId);
-    // The log remembers only the runs of a request, each with a second number.
+    // The log only stores a request's runs, as two numbers each.
     const count = (earlier?.runs.length ?? 0) / 2;
     return earlier && { action, isDryRun, matchedCount: count, changedCount: count, leftCount: 0, timers: [] };
   };
@@ -77,7 +79,7 @@ async function changeKept(
   }
   const changedCount = timers.filter(({ changed }) => changed).length;
   const left = { leftCount, ...(leftCount > 0 && { next: [...plans.keys()].at(-1) }) };
-  // The first request may have been pending during the search.
+  // The original request may have committed during our scan.
   return (
     (changedCount === 0 ? repeated() : undefined) ?? { action, isDryRun, matchedCount, changedCount, ...left, timers }
   );
@@ -85,20 +87,19 @@ async function changeKept(
 
 function checkInput({ action, ids, all, prefix, tags, task, state, error, abort, catchUp }: Input): void {
   // An empty filter would match every timer. The schema rejects empty strings.
-  if (tags?.length === 0) throw optionError("tags", "Expected at least one tag, got an empty list");
+  if (tags?.length === 0) throw optionError("tags", "Expected at least one tag, got an empty array");
   if (all !== true && [ids, prefix, tags, task, state, error].every((filter) => filter === undefined)) {
     const hint = "Filter by ids, prefix, tags, task, state or error, or pass all: true to select every timer";
     throw optionError("selection", "The selection has no filter", hint);
   }
   readTags(tags);
-  if (abort === true && action !== "cancel")
-    throw optionError("abort", `Expected abort only with cancel, got ${action}`);
+  if (abort === true && action !== "cancel") throw optionError("abort", `abort only applies to cancel, not ${action}`);
   if (catchUp === true && action !== "resume") {
-    throw optionError("catchUp", `Expected catchUp only with resume, got ${action}`);
+    throw optionError("catchUp", `catchUp only applies to resume, not ${action}`);
   }
 }
 
-/** The plan of each timer that would change now, by its id, and the lines of the answer in the same order. */
+/** Returns a plan for each timer that would change now, keyed by ID, and the response items in the same order. */
 async function findChanges(asked: Asked, input: Input, kept: Set<string>) {
   const { limit = selectionMax, tenant, ids } = input;
   const slices = new TimeSlice(systemClock());
@@ -118,22 +119,21 @@ async function findChanges(asked: Asked, input: Input, kept: Set<string>) {
     } else if (found.plans.size === limit) found.leftCount += 1;
     else {
       bytes += roughBytes(records);
-      if (bytes > recordBytesMax)
-        throw tooMany(`payloads of at most ${recordBytesMax} bytes`, "more", found.plans.size);
+      if (bytes > recordBytesMax) throw tooMany(`more than ${recordBytesMax} bytes of payloads`, found.plans.size);
       found.plans.set(id, plan);
       found.lines.push(line);
     }
   }
   if (found.leftCount === 0 || input.limit !== undefined) return found;
-  throw tooMany(`at most ${selectionMax} timers`, String(selectionMax + found.leftCount), selectionMax);
+  throw tooMany(`${selectionMax + found.leftCount} timers (limit: ${selectionMax})`, selectionMax);
 }
 
-function tooMany(expected: string, got: string, limit: number): KronError {
-  const hint = `Select fewer, or make several changes with a limit of ${limit} and a cursor`;
-  return optionError("selection", `Expected ${expected} in one change, got ${got}`, hint);
+function tooMany(size: string, limit: number): KronError {
+  const hint = `Select fewer timers, or page through them with a limit of ${limit} and a cursor`;
+  return optionError("selection", `The selection is too large for one change: ${size}`, hint);
 }
 
-/** The candidates. Forgotten ones are back in the state if they are to be changed; those of a page with one write. */
+/** Yields the candidates, first restoring any evicted ones that are going to change. Each page's restores share one write. */
 async function* restored(asked: Asked, input: Input, kept: Set<string>): AsyncGenerator<TimerRow> {
   const { limit = selectionMax, dryRun = false } = input;
   for await (const rows of candidates(asked, input)) {
@@ -145,20 +145,22 @@ async function* restored(asked: Asked, input: Input, kept: Set<string>): AsyncGe
   }
 }
 
-/** Whether the timer has ended, and the action changes it. */
+/** Whether the timer is finished and the action would change it. */
 function changesEnded({ state, lastOutcome }: TimerView, { action }: Input): boolean {
   if (unendedStates.includes(state) || state === "cancelled") return false;
   return action === "retry" ? state === "dead" || lastOutcome === "DEAD" : action === "cancel" || action === "trigger";
 }
 
-/** Stands for the records of a timer that is only in history, in a dry run or beyond the limit; or says why it stays as it is. */
+/**
+ * For a timer that's still evicted (in a dry run, or beyond the limit), returns a placeholder for its records, or why it wouldn't change.
+ */
 function planForgotten(timer: TimerView, input: Input): readonly unknown[] | Refusal {
-  return changesEnded(timer, input) ? [timer.id] : refused("KRON_TIMER_STATE", `It is ${timer.state}`);
+  return changesEnded(timer, input) ? [timer.id] : refused("KRON_TIMER_STATE", `The timer is ${timer.state}`);
 }
 
 const rowsPerPage = 256;
 
-/** The timers of `ids` in their order, or those of the list by id, in pages. The cursor is the id after which they begin. */
+/** Yields pages of timers: those in `ids`, in that order, or else the filtered list in ID order. The cursor is the ID to start after. */
 async function* candidates(asked: Asked, input: Input): AsyncGenerator<readonly TimerRow[]> {
   const { action, ids, tenant, prefix, tags, task, cursor } = input;
   if (ids !== undefined) {
@@ -166,7 +168,7 @@ async function* candidates(asked: Asked, input: Input): AsyncGenerator<readonly 
     const all = [...new Set(ids)].map((name) => (tenant === undefined ? name : (lookupId(tenant || null, name) ?? "")));
     const from = cursor === undefined ? 0 : all.indexOf(cursor) + 1;
     if (cursor !== undefined && from === 0) {
-      throw optionError("cursor", "Expected cursor to be the next of a change of these ids, got something else");
+      throw optionError("cursor", "Invalid cursor: pass the `next` value from an earlier change with the same ids");
     }
     for (const id of all.slice(from)) {
       if (rows.push((await getTimer(asked, { id })) as TimerRow) === rowsPerPage) yield rows.splice(0);
@@ -191,7 +193,7 @@ function fits(timer: TimerView, { prefix = "", tags, task, state, error }: Input
   return `${name}: ${message} ${code}`.toLowerCase().includes(error.toLowerCase());
 }
 
-/** The plan for one timer. It throws if the timer cannot be changed, or is no longer in one of the states that were asked for. */
+/** Returns the plan for one timer. The plan throws if the timer can't be changed or has left the selected states. */
 async function planOf(asked: Planner, id: string, input: Input): Promise<TimerPlan> {
   const { data, scheduler } = asked.engine;
   const states = input.state ?? (input.ids === undefined && input.action !== "retry" ? unendedStates : undefined);
@@ -202,13 +204,13 @@ async function planOf(asked: Planner, id: string, input: Input): Promise<TimerPl
     const slot = findTimer(data, id);
     const state = stateOf(data, slot, scheduler.prospectOf(slot));
     if (states !== undefined && !states.map(settled).includes(settled(state))) {
-      throw new KronError("KRON_TIMER_STATE", `It is ${state} by now`);
+      throw new KronError("KRON_TIMER_STATE", `The timer is now ${state}`);
     }
     return plan(planning, slot);
   };
 }
 
-/** The scheduler takes a timer from its queue during a change, so one that was `waiting` then looks `scheduled`. */
+/** The scheduler dequeues a timer during a change, so a `waiting` timer then looks `scheduled`. */
 function settled(state: TimerState): TimerState {
   return state === "waiting" ? "scheduled" : state;
 }

@@ -1,4 +1,4 @@
-/** What the API needs of its runtime, which may be embedded, supervised or a server. */
+/** The interface between the API and the runtime it serves, which may be embedded, supervised or a server. */
 
 import { join } from "node:path";
 import type { HistorySource } from "../../core/model/history.ts";
@@ -16,22 +16,22 @@ import type { InputOf, OutputOf } from "../contract/operations.ts";
 import type { DirectorySizes, ProcessView, RuntimeStatus, RuntimeView } from "../contract/results.ts";
 import type { AppService, AppServiceOptions, TaskHolder } from "../workers/app-service.ts";
 
-/** The state of a runtime, as in `kron.state`. */
+/** A runtime's lifecycle state, as in `kron.state`. */
 export type RuntimePhase = RuntimeView["state"];
 
-/** The listeners for attached applications that the owner of a runtime may set. */
+/** The attached-app listeners that a runtime's creator can set. */
 export type AppListener = "isOwn" | "onReady" | "onBlocked";
 
-/** What is needed to run callbacks in other processes. */
+/** Options for running handlers in attached apps. */
 export interface Attaching extends Pick<AppServiceOptions, "output" | AppListener> {
-  /** Called with the service for those applications, before one can attach. */
+  /** Receives the app service before any app can attach. */
   readonly begin: (apps: AppService) => void;
 }
 
-/** A runtime whose directory is open. */
+/** A runtime with an open data directory. */
 export interface ServedRuntime {
   readonly dataDir: string;
-  /** The id of the journal, in hexadecimal digits. */
+  /** The journal's ID, in hex. */
   readonly uuid: string;
   readonly mode: RuntimeStatus["mode"];
   readonly startedAtMs: number;
@@ -40,30 +40,29 @@ export interface ServedRuntime {
   readonly history: HistorySource;
   readonly snapshots: Pick<CheckpointKeeper, "snapshotIndex" | "compact" | "onWritten">;
   readonly events: EventHub;
-  /** The disk of the directory. */
   readonly disk: Disk;
-  /** Real time, even if the engine has a virtual clock: for waits and time slices on behalf of clients. */
+  /** Real time, even if the engine has a virtual clock. Used for waits and time slices on behalf of clients. */
   readonly realClock: Clock;
   phase(): RuntimePhase;
-  /** The time for running attempts at a shutdown that names none. It is the same as after a signal. */
+  /** The default drain timeout, which also applies to a shutdown by signal. */
   drainMs(): number;
-  /** Starts a shutdown. Resolves when all runs have ended or were stopped, before connections are closed. Never rejects. */
+  /** Starts a shutdown. Resolves once all runs have finished or been stopped, before connections close. Never rejects. */
   shutdown(timeoutMs: number): Promise<void>;
-  /** The attached applications, as plain data. */
+  /** The attached apps, as plain data. */
   apps(): readonly ProcessView[];
-  /** The tasks of this process and of each attached application. */
+  /** The tasks defined by this process and by each attached app. */
   taskHolders(): readonly TaskHolder[];
-  /** The processes that execute attempts, as plain data. */
+  /** The module host processes, as plain data. */
   hosts(): readonly ProcessView[];
-  /** The cluster, if the runtime is one of its nodes. */
+  /** Returns the cluster, if this runtime is a cluster node. */
   readonly cluster?: () => ClusterControl | undefined;
-  /** What attached applications need to run callbacks. Without it none can attach. */
+  /** Apps can only attach if this is set. */
   readonly attaching?: Attaching;
 }
 
-// The methods about the runtime itself, and the size of its directory.
+// Handlers for operations on the runtime itself.
 
-/** The figures of the runtime with this engine. */
+/** Returns the parts of `RuntimeView` that come from the engine. */
 export function engineFigures(engine: Engine): Omit<RuntimeView, "state" | "dataDir"> {
   const { data, dispatcher, scheduler, ledger, clock, concurrency } = engine;
   return {
@@ -77,7 +76,7 @@ export function engineFigures(engine: Engine): Omit<RuntimeView, "state" | "data
   };
 }
 
-/** The state of the runtime. */
+/** Builds the `runtime.status` response. */
 export function runtimeStatus(runtime: ServedRuntime): RuntimeStatus {
   const { engine, mode, dataDir, uuid, startedAtMs } = runtime;
   return {
@@ -101,7 +100,7 @@ export function runtimeStatus(runtime: ServedRuntime): RuntimeStatus {
   };
 }
 
-/** Answers when all runs have ended or were stopped. The connection is closed after that. */
+/** Responds once all runs have finished or been stopped. The connection closes afterward. */
 export async function shutdown(
   runtime: ServedRuntime,
   { drainMs = runtime.drainMs() }: InputOf<"runtime.shutdown">,
@@ -112,14 +111,14 @@ export async function shutdown(
   return { pid: process.pid, running, cutRuns: engine.cutRuns };
 }
 
-/** Writes a snapshot, and removes segments that the journal no longer needs. */
+/** Writes a snapshot and deletes the journal segments that are no longer needed. */
 export async function compact({ dataDir, disk, snapshots }: ServedRuntime): Promise<OutputOf<"journal.compact">> {
   const before = directorySizes(dataDir, disk);
   await snapshots.compact({ writeOffMissing: true });
   return { asOfEntry: snapshots.snapshotIndex, before, after: directorySizes(dataDir, disk) };
 }
 
-/** Measures `directory`. */
+/** Measures a data directory's disk usage. */
 export function directorySizes(directory: string, disk: Disk): DirectorySizes {
   const names = disk.list(directory);
   const bytesOf = (path: string): number => disk.stat(path)?.bytes ?? 0;
@@ -133,11 +132,11 @@ export function directorySizes(directory: string, disk: Disk): DirectorySizes {
   };
 }
 
-/** The cluster of a runtime. Throws `KRON_CONFLICT` if there is none. */
+/** Returns the runtime's cluster. Throws `KRON_CONFLICT` if it isn't a cluster node. */
 export function clusterOf(runtime: { readonly cluster?: () => ClusterControl | undefined }): ClusterControl {
   const cluster = runtime.cluster?.();
   if (cluster !== undefined) return cluster;
-  throw new KronError("KRON_CONFLICT", "This runtime is not a node of a cluster", {
-    hint: "Start it with `kron server join`, or begin a cluster with `kron server start --raft`",
+  throw new KronError("KRON_CONFLICT", "This Kron instance isn't part of a cluster", {
+    hint: "Join a cluster with `kron server join`, or start one with `kron server start --raft`",
   });
 }

@@ -1,4 +1,4 @@
-/** The methods on the socket of a runtime: a function for each operation. Each input is checked by the entry of the operation. */
+/** Builds a runtime's socket methods, one per operation, validating each input against the operations table. */
 
 import { splitScopedId } from "../../core/model/ids.ts";
 import { endStateOf, isDone, outcomeOf, Status } from "../../core/model/outcome.ts";
@@ -49,7 +49,7 @@ type Streams = {
   ) => void | Promise<void>;
 };
 
-/** The operations that are not in `handlers.ts`. */
+/** The operations that aren't in `handlers.ts`. */
 const calls: Calls = {
   "task.list": listTasks,
   "output.list": ({ dataDir }, { timerId }) => listRunLogs(dataDir, timerId).map(({ runId }) => runId),
@@ -68,13 +68,13 @@ const streams: Streams = {
   stats: sendStats,
 };
 
-/** The methods of `runtime` by name. The caller may add others to the map. */
+/** Returns the runtime's socket methods by name. The caller may add more to the map. */
 export function serviceMethods(runtime: ServedRuntime): Map<string, IpcMethod> {
   const leader = leaderAnswers(runtime);
   return new Map(methodNames.map((name) => [name, methodOf(runtime, leader, name)]));
 }
 
-// The types follow from the name, but the compiler cannot follow them for a name that is a parameter.
+// The compiler can't resolve an operation's types while its name is generic.
 function methodOf(runtime: ServedRuntime, leader: LeaderAnswers, name: MethodName): IpcMethod {
   const { kind, byLeader }: Operation = operations[name];
   if (isList(name)) return { kind: "stream", open: (params, stream) => sendList(runtime, name, params, stream) };
@@ -99,7 +99,7 @@ async function sendList(runtime: ServedRuntime, name: ListName, params: unknown,
   if (await sendAll(pagesOf(runtime, name, readInput(name, params), form, stream.signal), stream)) stream.end();
 }
 
-/** Sends what a run has printed, and with `follow` what it prints until it ends. */
+/** Streams a run's output. With `follow`, keeps streaming until the run finishes. */
 async function sendOutput(
   runtime: ServedRuntime,
   { timerId, runId, follow = false }: InputOf<"run.output">,
@@ -107,7 +107,7 @@ async function sendOutput(
 ): Promise<void> {
   const run = readRunId(runId);
   const path = runLogPath(runtime.dataDir, timerId, formatRunId(run));
-  // The output of an attempt is in the file before its end is on record.
+  // An attempt's output reaches the file before its result is recorded.
   const isOver = (): boolean => stream.signal.aborted || runtime.engine.data.runs.get(run) === undefined;
   const pieces = follow ? followLog(path, { clock: runtime.realClock, isOver }) : readRunLog(path);
   if (await sendAll(pieces, stream)) stream.end();
@@ -116,10 +116,10 @@ async function sendOutput(
 function readRunId(name: string): number {
   const run = parseRunId(name);
   if (run !== undefined) return run;
-  throw new KronError("KRON_RUN_NOT_FOUND", `Expected an id such as ${formatRunId(1)}, got ${describe(name)}`);
+  throw new KronError("KRON_RUN_NOT_FOUND", `Expected a run ID such as ${formatRunId(1)}, got ${describe(name)}`);
 }
 
-/** Whether the client received everything. */
+/** Returns whether every item was sent before the stream was aborted. */
 async function sendAll(items: Iterable<unknown> | AsyncIterable<unknown>, stream: IpcStream): Promise<boolean> {
   for await (const item of items) {
     while (!stream.signal.aborted && !stream.push(item)) await stream.ready();
@@ -130,12 +130,12 @@ async function sendAll(items: Iterable<unknown> | AsyncIterable<unknown>, stream
 
 const listedMax = 10;
 
-/** The cluster, including figures that only its leader has. */
+/** Includes the stats that only the leader has. */
 function clusterStatus(runtime: ServedRuntime): Promise<ClusterView> {
   return clusterOf(runtime).wholeView();
 }
 
-/** What is missing on all nodes, or with `here` only on this one. */
+/** Reports missing prerequisites on every node, or only on this one if `here` is set. */
 async function missingOnNodes(runtime: ServedRuntime, { here }: InputOf<"cluster.missing">): Promise<MissingOnNodes> {
   const cluster = runtime.cluster?.();
   if (here === true || cluster === undefined) return { nodes: [await missingOnNode(runtime)] };
@@ -143,7 +143,6 @@ async function missingOnNodes(runtime: ServedRuntime, { here }: InputOf<"cluster
   return { nodes: [...answers.values()].flatMap((answer) => (answer as MissingOnNodes).nodes) };
 }
 
-/** Makes another node the leader. */
 async function transferLead(
   runtime: ServedRuntime,
   { node }: InputOf<"cluster.transfer">,
@@ -174,7 +173,7 @@ async function missingOnNode(runtime: ServedRuntime): Promise<MissingOnNode> {
   return { nodeId: runtime.cluster?.()?.view().nodeId ?? 1, count, timers };
 }
 
-/** All tasks, sorted by name. */
+/** Lists all tasks, sorted by name. */
 async function listTasks(runtime: ServedRuntime, _input: object, signal: AbortSignal): Promise<readonly TaskView[]> {
   const { data, scheduler } = runtime.engine;
   const { timers, workers } = data;
@@ -212,7 +211,7 @@ async function listTasks(runtime: ServedRuntime, _input: object, signal: AbortSi
   return [...found.values()].sort((a, b) => (a.task < b.task ? -1 : 1));
 }
 
-/** Whether a one-shot is dead, or the last run of a recurring timer has died. Forgotten jobs are counted in the same way. */
+/** Whether a job is dead, or a recurring timer's last run is. Evicted jobs are counted by the same rule. */
 function isDead(state: State, slot: number): boolean {
   const { timers } = state;
   if (timers.deadCount.get(slot) === 0 || timers.liveRuns.get(slot) > 0) return false;

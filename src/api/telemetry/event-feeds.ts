@@ -266,7 +266,7 @@ function isWanted({ tenant, types, name }: EventsQuery, event: ApiEvent): boolea
   return tenant === undefined || event.tenant === tenant || isForAll;
 }
 
-/** The event for clients, with their ids and without empty members. */
+/** Converts an event for clients, with tenant-relative IDs and no undefined properties. */
 function viewEvent(id: string, event: LoggedEvent): ApiEvent {
   if (!("timerId" in event)) {
     if (!("workerId" in event)) return { id, ...event, tenant: event.tenant ?? null };
@@ -274,7 +274,7 @@ function viewEvent(id: string, event: LoggedEvent): ApiEvent {
     const worker = splitScopedId(workerId);
     return { id, type, atMs, tenant: worker.tenant, workerId: worker.name };
   }
-  // All other events are about timers, and have some of the members of these two types.
+  // All other events concern timers, and have a subset of these two types' properties.
   const of = event as KronEvents["run"][0] & Partial<Omit<KronEvents["missed"][0], "type" | "timerId">>;
   const timer = splitScopedId(of.timerId);
   const view: { -readonly [Member in keyof ApiEvent]: ApiEvent[Member] } = {

@@ -1,6 +1,6 @@
 /**
- * `runtime.metrics`: the metrics of an engine, of each recurring timer, and of each task. Jobs count only for their task, as each has an id
- * of its own, and Prometheus keeps each series for long.
+ * Implements `runtime.metrics`: metrics for the engine, each recurring timer, and each task. Jobs only count toward their task, because a
+ * series per job ID would explode Prometheus's cardinality.
  */
 
 import { type HistoryFilter, newestRun } from "../../core/model/history.ts";
@@ -18,14 +18,14 @@ import type { Metric, Sample } from "../contract/results.ts";
 import { type Asked, walkTimers } from "../handlers/reads.ts";
 import { type ApiMetrics, type Figures, figuresOf, type Histogram } from "./server-stats.ts";
 
-/** Timers with this tag have series before all others. */
+/** Timers with this tag get series before any others. */
 const firstTag = "metrics";
 const tasksMax = 1_000;
-/** How long one answer may search the history. The next one continues with what is still unknown. */
+/** How long one request may spend searching the history. The next request picks up whatever is still unknown. */
 const searchMsMax = 2_000;
 const rememberedMax = 100_000;
 
-/** The metrics. With a `tenant`, only those of its timers and their tasks. */
+/** Collects the metrics. With a `tenant`, only those for its timers and their tasks. */
 export async function readMetrics(asked: Asked, input: InputOf<"runtime.metrics">): Promise<Metric[]> {
   const { tenant, maxTimers = metricsTimersDefault } = input;
   const { engine } = asked;
@@ -36,9 +36,13 @@ export async function readMetrics(asked: Asked, input: InputOf<"runtime.metrics"
   const pause = engine.data.pauses.of(tenant || null);
   return [
     ...(tenant === undefined ? [...engineMetrics(figures.read()), channelMetric(engine)] : []),
-    gauge("kron_paused", "Whether everything is paused.", pause !== undefined),
+    gauge("kron_paused", "Whether all timers and jobs are paused.", pause !== undefined),
     gauge("kron_timers_failing", "Recurring timers whose last run is dead.", failing.size),
-    gauge("kron_timers_omitted", "Recurring timers without series of their own.", found.omittedCount),
+    gauge(
+      "kron_timers_omitted",
+      "Recurring timers that have no series because of the cardinality limit.",
+      found.omittedCount,
+    ),
     ...(await taskMetrics(found.tasks, tenant, figures, lastRuns)),
     ...(await timerMetrics(engine, found.timers, failing, lastRuns)),
   ];
@@ -55,11 +59,15 @@ function engineMetrics(figures: ApiMetrics): Metric[] {
     ...loadMetrics({ ...figures, running }),
     counter("kron_events_total", "Events by type.", events),
     counter("kron_missed_occurrences_total", "Occurrences missed or skipped.", figures.missedOccurrences),
-    histogram("kron_lateness_seconds", "From the due time to the first attempt.", figures.latenessSeconds),
-    histogram("kron_attempt_seconds", "How long attempts took.", figures.attemptSeconds),
+    histogram(
+      "kron_lateness_seconds",
+      "Delay from the due time to the start of the first attempt.",
+      figures.latenessSeconds,
+    ),
+    histogram("kron_attempt_seconds", "Attempt duration.", figures.attemptSeconds),
     counter("kron_journal_entries_total", "Entries in the journal.", journal.entries),
-    gauge("kron_journal_pending_entries", "Entries that wait for the disk.", journal.pendingEntries),
-    gauge("kron_journal_pending_bytes", "Bytes that wait for the disk.", journal.pendingBytes),
+    gauge("kron_journal_pending_entries", "Entries waiting to be written to disk.", journal.pendingEntries),
+    gauge("kron_journal_pending_bytes", "Bytes waiting to be written to disk.", journal.pendingBytes),
     gauge("kron_journal_writable", "Whether the disk accepts writes.", journal.isWritable),
   ];
 }
@@ -71,30 +79,30 @@ function channelMetric({ data, clock }: Engine): Metric {
   );
   return gauge(
     "kron_notification_failing_seconds",
-    "How long deliveries have been failing, by rule; 0 if they work.",
+    "How long deliveries have been failing, by rule. 0 if they are succeeding.",
     samples,
   );
 }
 
 type Load = Pick<ApiMetrics, "timers" | "waiting" | "workersAlive" | "workersWaiting">;
 
-/** The metrics that a server also has for each tenant. */
+/** Returns the load gauges, which a server also reports per tenant. */
 export function loadMetrics(load: Load & { readonly running: number | readonly Sample[] }): Metric[] {
   return [
-    gauge("kron_timers", "Timers, also those that have ended.", load.timers),
+    gauge("kron_timers", "Timers, including finished ones.", load.timers),
     gauge("kron_attempts_running", "Running attempts. The where label is server or workers.", load.running),
-    gauge("kron_runs_waiting", "Due runs that wait for a worker or a slot.", load.waiting),
-    gauge("kron_workers", "Workers that send heartbeats.", load.workersAlive),
-    gauge("kron_workers_waiting", "Workers that wait for work.", load.workersWaiting),
+    gauge("kron_runs_waiting", "Due runs waiting for a worker or a slot.", load.waiting),
+    gauge("kron_workers", "Workers with a live heartbeat.", load.workersAlive),
+    gauge("kron_workers_waiting", "Workers polling for work.", load.workersWaiting),
   ];
 }
 
-/** What the timers of a task are doing. */
+/** A task's current load. */
 interface TaskLoad {
   waiting: number;
   running: number;
   retrying: number;
-  /** How long the first of them has waited for its first attempt. */
+  /** How long the oldest due run has been waiting for its first attempt. */
   waitedMs: number;
   succeededAtMs: number;
   diedAtMs: number;
@@ -200,7 +208,7 @@ async function confirmFailing(
   return failing;
 }
 
-/** It reads only the state, so each node of a cluster has the same figures. */
+/** Reads only the replicated state, so every cluster node reports the same values. */
 function addLoad(load: TaskLoad, { data }: Engine, slot: number, nowMs: number): void {
   const { timers, runs } = data;
   const waitsSince = (sinceMs: number): void => {
@@ -223,12 +231,12 @@ function dueWithJitterMs(state: Engine["data"], slot: number): number | undefine
   return dueMs && dueMs + jitterOf(state, slot, dueMs);
 }
 
-/** One sample for each member of `values`, whose name becomes the value of `label`. */
+/** Returns one sample per property of `values`, using the property name as the value of `label`. */
 function samplesBy(label: string, labels: Sample["labels"], values: Readonly<Record<string, number>>): Sample[] {
   return Object.entries(values).map(([name, value]) => ({ labels: { ...labels, [label]: name }, value }));
 }
 
-/** A sample in seconds; none for undefined. */
+/** Converts milliseconds to a sample in seconds. Undefined yields no sample. */
 function seconds(labels: Sample["labels"], ms: number | undefined): Sample[] {
   return ms === undefined ? [] : [{ labels, value: ms / 1_000 }];
 }
@@ -247,7 +255,7 @@ async function taskMetrics(
   })[] = [];
   for (const [task, load] of tasks) {
     const labels = { task };
-    // The figures are those of all tenants together.
+    // These counters aren't broken down by tenant.
     const tally = tenant === undefined ? figures.ofTask(task) : undefined;
     const knownMs = Math.max(load.succeededAtMs, tally?.succeededAtMs ?? 0);
     const filter = { task, tenant: tenant === undefined ? undefined : tenant || null };
@@ -276,17 +284,17 @@ async function taskMetrics(
     ),
     gauge(
       "kron_task_waiting_seconds",
-      "How long its oldest due run has waited.",
+      "How long the task's oldest due run has been waiting.",
       each(({ labels, waitedMs }) => seconds(labels, waitedMs)),
     ),
     gauge(
       "kron_task_last_success_timestamp_seconds",
-      "When a run last succeeded; 0 if none is known.",
+      "When a run last succeeded, or 0 if unknown.",
       each(({ labels, lastMs }) => seconds(labels, lastMs)),
     ),
     gauge(
       "kron_task_last_dead_timestamp_seconds",
-      "When a run last died; 0 if none is known.",
+      "When a run last failed permanently, or 0 if unknown.",
       each(({ labels, lastDeadMs }) => seconds(labels, lastDeadMs)),
     ),
   ];
@@ -337,16 +345,12 @@ async function timerMetrics(
   const each = (member: keyof (typeof rows)[number]): Sample[] => rows.flatMap((row) => row[member]);
   return [
     counter("kron_timer_ended_total", "Finished occurrences, by outcome.", each("ended")),
-    gauge("kron_timer_failing", "Whether its last run is dead.", each("failing")),
-    gauge("kron_timer_paused", "Whether it is paused, alone or with everything.", each("paused")),
-    gauge("kron_timer_created_timestamp_seconds", "When it was created.", each("created")),
-    gauge("kron_timer_next_run_timestamp_seconds", "When it is due next.", each("next")),
-    gauge("kron_timer_last_duration_seconds", "How long its last attempt took.", each("duration")),
-    gauge(
-      "kron_timer_last_success_timestamp_seconds",
-      "When a run last succeeded; 0 if none is known.",
-      each("success"),
-    ),
+    gauge("kron_timer_failing", "Whether the timer's last run is dead.", each("failing")),
+    gauge("kron_timer_paused", "Whether the timer is paused, individually or globally.", each("paused")),
+    gauge("kron_timer_created_timestamp_seconds", "When the timer was created.", each("created")),
+    gauge("kron_timer_next_run_timestamp_seconds", "When the timer is next due.", each("next")),
+    gauge("kron_timer_last_duration_seconds", "Duration of the timer's last attempt.", each("duration")),
+    gauge("kron_timer_last_success_timestamp_seconds", "When a run last succeeded, or 0 if unknown.", each("success")),
   ];
 }
 
@@ -367,8 +371,8 @@ class LastRuns {
   }
 
   /**
-   * When a run of `filter` last had this outcome; 0 if none is known, and undefined if there was no time to search. `knownMs` is the answer if it is
-   * not 0. The history is searched again when `count` has changed.
+   * Returns when a run matching `filter` last had this outcome: 0 if none is known, or undefined if there was no time to search. A nonzero
+   * `knownMs` makes the search unnecessary. Otherwise the history is searched again whenever `count` changes.
    */
   async find(
     outcome: "SUCCEEDED" | "DEAD",
@@ -390,19 +394,19 @@ class LastRuns {
   }
 }
 
-// Metrics as plain data, and as the text format of Prometheus, version 0.0.4. `npm run docs` lists them in docs/reference/metrics.md.
+// Helpers that build metrics and render them in the Prometheus text format 0.0.4. `npm run docs` lists them in docs/reference/metrics.md.
 
-/** A value that goes up and down. */
+/** Creates a gauge. Booleans become 0 or 1. */
 export function gauge(name: string, help: string, samples: number | boolean | readonly Sample[]): Metric {
   return { kind: "gauge", name, help, samples: typeof samples === "object" ? samples : [{ value: Number(samples) }] };
 }
 
-/** A value that only grows, until its process ends. */
+/** Creates a counter, which only resets when the process restarts. */
 export function counter(name: string, help: string, samples: number | readonly Sample[]): Metric {
   return { ...gauge(name, help, samples), kind: "counter" };
 }
 
-/** A histogram with cumulative buckets. */
+/** Creates a histogram with cumulative buckets. */
 export function histogram(name: string, help: string, { bounds, counts, sum }: Histogram): Metric {
   let total = 0;
   const buckets = counts.map((count, index): Sample => {
@@ -413,29 +417,29 @@ export function histogram(name: string, help: string, { bounds, counts, sum }: H
   return { kind: "histogram", name, help, samples };
 }
 
-/** What the process that answers says about its own role. */
+/** Returns the metrics that describe this process's version and role. */
 export function roleMetrics(isReady: boolean, isLeader: boolean): Metric[] {
   return [
     gauge("kron_info", "Always 1. The version label is the Kron version.", [
       { labels: { version: packageVersion() }, value: 1 },
     ]),
     readyMetric(isReady),
-    gauge("kron_leader", "Whether this process runs the timers.", isLeader),
+    gauge("kron_leader", "Whether this process is the leader, which schedules the timers.", isLeader),
   ];
 }
 
 /** The only one of `roleMetrics` that a tenant sees. */
 export function readyMetric(isReady: boolean): Metric {
-  return gauge("kron_ready", "Whether this process accepts changes.", isReady);
+  return gauge("kron_ready", "Whether this process accepts writes.", isReady);
 }
 
-/** The metrics that every library for Prometheus has. */
+/** Returns the standard process metrics that Prometheus client libraries export. */
 export function processMetrics(startedAtMs: number): Metric[] {
   const { user, system } = process.cpuUsage();
   return [
-    gauge("process_resident_memory_bytes", "Resident memory.", process.memoryUsage.rss()),
-    counter("process_cpu_seconds_total", "Time on the processor.", (user + system) / 1e6),
-    gauge("process_start_time_seconds", "When it started.", startedAtMs / 1_000),
+    gauge("process_resident_memory_bytes", "Resident memory size in bytes.", process.memoryUsage.rss()),
+    counter("process_cpu_seconds_total", "Total user and system CPU time in seconds.", (user + system) / 1e6),
+    gauge("process_start_time_seconds", "Process start time in seconds since the Unix epoch.", startedAtMs / 1_000),
   ];
 }
 

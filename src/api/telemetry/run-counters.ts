@@ -1,4 +1,4 @@
-/** Counts runs for figures and metrics. It receives records, not events, which costs some tens of nanoseconds each. */
+/** Counts runs for stats and metrics. It consumes log records rather than events, which keeps the cost to tens of nanoseconds each. */
 
 import type { Outcome } from "../../core/apply/applied.ts";
 import { beginsAttempt, countOf, Kind, type LogRecord, tookUsOf } from "../../core/model/record.ts";
@@ -7,15 +7,15 @@ import { jitterOf } from "../../core/plan/recurrence.ts";
 import type { State } from "../../core/state/state.ts";
 import type { ClockSteps, Lateness } from "../contract/results.ts";
 
-/** Receives the times of runs. */
+/** Receives run timings. */
 interface RunTimes {
-  /** How late a scheduled run started its first attempt, in milliseconds. Jitter is no delay. */
+  /** Receives a scheduled run's start delay in milliseconds, excluding jitter. */
   readonly onStart: (lateMs: number) => void;
-  /** How long an attempt took, in microseconds. */
+  /** Receives an attempt's duration in microseconds. */
   readonly onEnd?: (tookUs: number) => void;
 }
 
-/** The counts since its creation. */
+/** Cumulative run counts since the instance was created. */
 export class RunTally {
   readonly totals = { started: 0, succeeded: 0, failed: 0, dead: 0, cancelled: 0, missed: 0, skipped: 0 };
   clockSteps: ClockSteps = { count: 0, lastAtMs: null, lastDeltaMs: null };
@@ -27,7 +27,7 @@ export class RunTally {
     this.#times = times;
   }
 
-  /** Takes a record that was applied. */
+  /** Counts a record that has been applied. */
   take(atMs: number, record: LogRecord, outcome: Outcome): void {
     const { totals } = this;
     switch (record[0]) {
@@ -80,11 +80,11 @@ export class RunTally {
   }
 }
 
-/** Up to this value each millisecond has a bucket; above it, each doubling has four. */
+/** Below this value, each millisecond has its own bucket. Above it, there are four buckets per doubling. */
 const exactMs = 16;
 const bucketCount = exactMs + 4 * 28;
 
-/** The delays of some runs. */
+/** A log-scale histogram of start delays. */
 export class Delays {
   readonly #counts = new Uint32Array(bucketCount);
 
@@ -93,7 +93,7 @@ export class Delays {
     this.#counts[at] = (this.#counts[at] ?? 0) + 1;
   }
 
-  /** The percentiles of all `parts` together. */
+  /** Merges the histograms and returns their percentiles. */
   static lateness(parts: readonly Delays[]): Lateness {
     const sums = new Float64Array(bucketCount);
     let count = 0;
@@ -108,14 +108,14 @@ export class Delays {
   }
 }
 
-/** The bucket of a delay. An early run counts as punctual. */
+/** An early start counts as on time. */
 function bucketOf(ms: number): number {
   if (!(ms >= 1)) return 0;
   if (ms < exactMs) return Math.floor(ms);
   return Math.min(bucketCount - 1, exactMs + Math.floor(4 * Math.log2(ms / exactMs)));
 }
 
-/** The longest delay of a bucket, in whole milliseconds. */
+/** Returns a bucket's upper bound, in whole milliseconds. */
 function bucketEndMs(at: number): number {
   return at < exactMs ? at : Math.ceil(exactMs * 2 ** ((at - exactMs + 1) / 4)) - 1;
 }

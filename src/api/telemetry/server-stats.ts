@@ -1,4 +1,4 @@
-/** What a server says about its state, and the figures for the metrics of any runtime. */
+/** A server's status, and the stats behind any runtime's metrics. */
 
 import type { Outcome } from "../../core/apply/applied.ts";
 import type { Tenant } from "../../core/model/ids.ts";
@@ -12,42 +12,42 @@ import { walkTimers } from "../handlers/reads.ts";
 import type { ServedRuntime } from "../handlers/served-runtime.ts";
 import { RunTally } from "./run-counters.ts";
 
-/** An overview of a server. */
+/** A server's status. */
 export interface ApiStatus {
-  /** `ready`: accepts changes. */
+  /** Only `ready` accepts writes. */
   readonly state: "starting" | "ready" | "read-only" | "draining" | "failed";
-  /** Why it accepts no changes, as text for people; undefined if it does. */
+  /** A human-readable reason why the server isn't accepting writes, if it isn't. */
   readonly reason: string | undefined;
   readonly role: "leader" | "follower" | "learner";
   readonly leaderId: number | null;
   readonly leaderHttp: string | null;
-  /** Undefined for a server without a cluster. */
+  /** Undefined on a standalone server. */
   readonly cluster: ClusterView | undefined;
   readonly startedAtMs: number;
   readonly timers: number;
   readonly workers: number;
-  /** The index and term of the last entry that has taken effect. */
+  /** The index and term of the last applied entry. */
   readonly appliedIndex: number;
   readonly appliedTerm: number;
 }
 
-/** Counters since the start of this process, and current figures. */
+/** Cumulative counters and current gauges. */
 export interface ApiMetrics {
   readonly timers: number;
-  /** Attempts under way: in this process, and with workers. */
+  /** Attempts in progress in this process and on workers, respectively. */
   readonly runningHere: number;
   readonly runningWithWorkers: number;
-  /** What is due and waits for a worker or a slot. */
+  /** Due runs waiting for a worker or a slot. */
   readonly waiting: number;
   readonly workersAlive: number;
   readonly workersWaiting: number;
-  /** Records since the start by their event names, such as `RUN_SUCCEEDED`. */
+  /** Cumulative record counts by event name, such as `RUN_SUCCEEDED`. */
   readonly events: Readonly<Record<string, number>>;
   /** Occurrences that were missed or skipped. */
   readonly missedOccurrences: number;
   /** Time from the scheduled instant to the start of the first attempt, in seconds. */
   readonly latenessSeconds: Histogram;
-  /** Durations of attempts, in seconds. */
+  /** Attempt durations, in seconds. */
   readonly attemptSeconds: Histogram;
   readonly journal: {
     readonly entries: number;
@@ -57,25 +57,28 @@ export interface ApiMetrics {
   };
 }
 
-/** The current figures of one tenant. */
+/** One tenant's current stats. */
 export interface TenantFigures {
   readonly timers: number;
-  /** Attempts under way. */
+  /** Attempts in progress. */
   readonly running: number;
-  /** Due runs that wait for a worker or a slot. */
+  /** Due runs waiting for a worker or a slot. */
   readonly waiting: number;
   readonly workersAlive: number;
   readonly workersWaiting: number;
 }
 
-/** A histogram. Each count is for the values up to its bound that exceed the bound before; the last is for all larger values. */
+/**
+ * A non-cumulative histogram. Each count covers the values above the previous bound, up to and including its own. The last count is the
+ * overflow.
+ */
 export interface Histogram {
   readonly bounds: readonly number[];
   readonly counts: readonly number[];
   readonly sum: number;
 }
 
-/** The state of a server. */
+/** Returns a server's current status. */
 export function statusOf(runtime: ServedRuntime): ApiStatus {
   const { data, ledger } = runtime.engine;
   const phase = runtime.phase();
@@ -109,7 +112,7 @@ const phaseStates = {
 const latenessBounds = [0.001, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10, 30, 60, 300, 3_600];
 const attemptBounds = [0.001, 0.005, 0.01, 0.05, 0.1, 0.5, 1, 5, 10, 30, 60, 300, 900, 3_600, 14_400];
 
-/** The counts of one task. */
+/** One task's counters. */
 interface TaskTally {
   readonly ended: { succeeded: number; dead: number };
   succeededAtMs: number;
@@ -119,20 +122,20 @@ interface TaskTally {
 const tasksMax = 10_000;
 const allFigures = new WeakMap<Engine, Figures>();
 
-/** The figures of an engine. They count from the first call on, so an engine whose figures nobody reads counts nothing. */
+/** Returns the engine's stats. Counting starts with the first call, so it costs nothing if nobody reads them. */
 export function figuresOf(runtime: Pick<ServedRuntime, "engine" | "events">): Figures {
   const figures = allFigures.get(runtime.engine) ?? new Figures(runtime);
   allFigures.set(runtime.engine, figures);
   return figures;
 }
 
-/** Counts from its creation until its engine has ended. */
+/** Collects stats from its creation until its engine stops. */
 export class Figures {
   readonly #runtime: Pick<ServedRuntime, "engine">;
   readonly #tasks = new Map<string, TaskTally>();
   /** Each entry of `#tasks` counts against the tenant that first finished a run of that task. */
   readonly #taskQuota = new TenantQuota(tasksMax);
-  /** Counts by kind number. */
+  /** Indexed by record kind. */
   readonly #records: number[] = [];
   readonly #lateness = new Buckets(latenessBounds);
   readonly #attempts = new Buckets(attemptBounds);
@@ -148,12 +151,12 @@ export class Figures {
     this.#stop = runtime.events.tapRecords((atMs, record, outcome) => this.#take(atMs, record, outcome));
   }
 
-  /** The counts of a task, of all tenants together. */
+  /** Returns a task's counters, summed over all tenants. */
   ofTask(task: string): TaskTally {
     return this.#tasks.get(task) ?? { ended: { succeeded: 0, dead: 0 }, succeededAtMs: 0, diedAtMs: 0 };
   }
 
-  /** Current figures, and counts since the start. */
+  /** Returns the current gauges and cumulative counters. */
   read(): ApiMetrics {
     const { data, scheduler, workforce, ledger, clock } = this.#runtime.engine;
     const { dead, missed, skipped } = this.#tally.totals;
@@ -183,11 +186,11 @@ export class Figures {
 
   #take(atMs: number, record: LogRecord, outcome: Outcome): void {
     const { state, scheduler, data } = this.#runtime.engine;
-    // The next engine of this process has the same events, and another state.
+    // This process's next engine shares the event hub but has a different state, so stop listening.
     if (state === "stopped" || state === "failed") this.#stop();
     if (outcome.kind === "refused" || state === "stopped" || state === "failed") return;
     this.#records[record[0]] = (this.#records[record[0]] ?? 0) + 1;
-    // A worker's first attempt may begin with the record that makes the run.
+    // The record that creates a run can also start a worker's first attempt.
     const isDue = record[0] === Kind.RUN_DUE && outcome.kind === "run" && outcome.worker !== 0;
     if (isDue && !this.#runtime.engine.data.workers.isApp(outcome.worker)) {
       this.#records[Kind.RUN_CLAIMED] = (this.#records[Kind.RUN_CLAIMED] ?? 0) + 1;
@@ -205,7 +208,7 @@ export class Figures {
   }
 }
 
-/** Counts what belongs to one tenant, with pauses for other work. */
+/** Computes one tenant's stats in time slices. */
 export async function tenantFigures(
   runtime: ServedRuntime,
   tenant: Tenant,
@@ -229,7 +232,7 @@ export async function tenantFigures(
   };
 }
 
-/** A histogram being filled. */
+/** Accumulates a `Histogram`. */
 export class Buckets {
   readonly #bounds: readonly number[];
   readonly #counts: number[];

@@ -1,7 +1,9 @@
 /**
- * `stats`: the figures of the runtime, once a second. Nothing is counted without a client, and all clients share the counts. The counts by
- * state come from a walk over the timers. It takes at most `firstSweepMsMax` of each second, and less after the first walk. With very many
- * timers a walk takes several seconds; `isWhole` is false until the first one is complete.
+ * Implements the `stats` stream, which sends a sample once a second. Nothing is counted while there are no clients, and all clients share
+ * the same counters.
+ *
+ * Counts by state come from a scan of the timers, limited to `firstSweepMsMax` per second for the first scan and less afterward. With many
+ * timers a scan takes several seconds, and `isWhole` is false until the first one completes.
  */
 
 import { endStates } from "../../core/model/outcome.ts";
@@ -20,19 +22,19 @@ const everyMs = 1_000;
 const firstSweepMsMax = 10;
 const sweepMsMax = 4;
 const diskEveryMs = 5_000;
-/** Number of timers after which the clock is read. */
+/** How many timers to count between clock reads. */
 const timersPerCheck = 256;
 
 const watches = new WeakMap<ServedRuntime, StatsWatch>();
 
-/** Sends the figures once a second. */
+/** Sends stats to the stream once a second. */
 export function sendStats(runtime: ServedRuntime, _input: object, stream: IpcStream): void {
   const watch = watches.get(runtime) ?? new StatsWatch(runtime, () => watches.delete(runtime));
   watches.set(runtime, watch);
   watch.add(stream);
 }
 
-/** The shared counts, which exist while there is a stream. */
+/** The shared counters. They exist only while at least one stream is open. */
 class StatsWatch {
   readonly #runtime: ServedRuntime;
   readonly #onOver: () => void;
@@ -48,7 +50,7 @@ class StatsWatch {
   #sizes: DirectorySizes = { segments: 0, journalBytes: 0, snapshotBytes: 0 };
   #freeBytes: number | null = null;
   #diskDueMs = Number.NEGATIVE_INFINITY;
-  /** The last answer of the leader. */
+  /** The leader's most recent view of the cluster. */
   #cluster: ClusterView | undefined;
   #isAskingLeader = false;
 
@@ -70,7 +72,7 @@ class StatsWatch {
     else void this.#begin(stream);
   }
 
-  /** Sends the first figures at once, and again when the first walk is complete. */
+  /** Sends the first sample immediately, and another after the first round of scanning. */
   async #begin(stream: IpcStream): Promise<void> {
     const counted = this.#count();
     stream.push(this.#figures());
@@ -90,7 +92,7 @@ class StatsWatch {
     await this.#count();
     if (this.#streams.size === 0) return;
     const figures = this.#figures();
-    // A client that is not ready gets only later figures. It misses nothing, because they are totals.
+    // A client without credit skips this sample. The counters are cumulative, so it loses nothing.
     for (const stream of this.#streams) stream.push(figures);
     this.#cancelWait = this.#runtime.realClock.wakeAfter(everyMs, () => void this.#tick(), false);
   }
@@ -117,7 +119,7 @@ class StatsWatch {
     };
   }
 
-  /** The answer of the leader is in the next figures, so nothing waits for it. */
+  /** Refreshes the leader's view in the background, for use in the next sample. */
   #checkCluster(): void {
     const cluster = this.#runtime.cluster?.();
     if (cluster === undefined || this.#isAskingLeader) return;
@@ -134,12 +136,12 @@ class StatsWatch {
     try {
       this.#sizes = directorySizes(dataDir, disk);
     } catch {
-      // The earlier sizes stay.
+      // Keep the previous sizes.
     }
     this.#freeBytes = diskSpace(dataDir)?.freeBytes ?? null;
   }
 
-  /** Continues the walk over the timers, for the allowed part of this second. */
+  /** Continues the timer scan for this second's time budget. */
   async #count(): Promise<void> {
     if (this.#isSweeping) return;
     this.#isSweeping = true;
@@ -158,7 +160,7 @@ class StatsWatch {
     this.#isSweeping = false;
   }
 
-  /** Returns false when the walk is complete. */
+  /** Returns false once the scan is complete. */
   #countSome(to: number): boolean {
     const { data, scheduler } = this.#runtime.engine;
     const { timers } = data;
@@ -180,11 +182,11 @@ function emptyStates(): Record<TimerState, number> {
   return Object.fromEntries(timerStates.map((state) => [state, 0])) as Record<TimerState, number>;
 }
 
-/** The minute has this many parts. A new part replaces the oldest. */
+/** The minute is divided into this many buckets. Each new bucket replaces the oldest. */
 const partCount = 12;
 const partMs = 5_000;
 
-/** How late runs began in the last minute. */
+/** Start delays over a sliding one-minute window. */
 class RecentDelays {
   readonly #parts = Array.from({ length: partCount }, () => new Delays());
   #part = 0;
@@ -198,7 +200,7 @@ class RecentDelays {
     this.#parts[this.#part]?.add(ms);
   }
 
-  /** The delays of the minute before `monotonicMs`. */
+  /** Returns the delays for the minute before `monotonicMs`. */
   read(monotonicMs: number): Lateness {
     this.#turn(monotonicMs);
     return Delays.lateness(this.#parts);

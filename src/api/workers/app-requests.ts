@@ -1,4 +1,4 @@
-/** The requests of attached applications: packed in the application, read and checked in the runtime. */
+/** Requests from attached apps. The app packs them, and the runtime parses and validates them. */
 
 import { decodeDefinition, definitionKey, encodeDefinition } from "../../core/model/definition-codec.ts";
 import { isHoldableId, parseNewTimerId, parseScopedId, scopedId, splitScopedId } from "../../core/model/ids.ts";
@@ -25,13 +25,13 @@ import { readTraceparent } from "../../engine/execution/tracing.ts";
 import { isKronError, KronError } from "../../primitives/errors.ts";
 import type { ContextOrder, OutputSink } from "../../runners/callback-context.ts";
 
-/** The application that attaches. `key` and `instance` are set if the runtime has started its process. */
+/** The app that's attaching. `key` and `instance` are set if the runtime spawned its process. */
 export interface AppRequest {
-  /** Its id in the log: the same for all its connections, also to later runtimes. */
+  /** The app's ID in the log. It stays the same across reconnects, even to a later runtime. */
   readonly id: string;
-  /** The fencing tokens of the attempts that it executes, or whose ends it keeps. */
+  /** The fencing tokens of the attempts that the app is executing, or whose results it's still holding. */
   readonly tokens: readonly number[];
-  /** The latest format of the log that it can read, if it takes over. */
+  /** The newest log format that the app could read if it became the leader. */
   readonly format: number;
   readonly key: string | undefined;
   readonly instance: number | undefined;
@@ -39,12 +39,12 @@ export interface AppRequest {
   readonly process: string | undefined;
 }
 
-/** Maximum number of ids in one `app.register`. */
+/** The maximum number of IDs in one `app.register` request. */
 export const idsMax = 5_000;
 
 /**
- * The form of a registration on the socket: `[id, definition, atMs, payload, ageMs, isRow, isDeclared, requestId, tags, traceparent]`. `ageMs` is the time
- * since the call, as the runtime may have another clock.
+ * Packs a registration for the socket as `[id, definition, atMs, payload, ageMs, isRow, isDeclared, requestId, tags, traceparent]`. It
+ * sends `ageMs`, the time since the call, because the runtime's clock may differ.
  */
 export function packRegistration(registration: Registration, nowMs: number): readonly unknown[] {
   const { id, definition, atMs, payload, isRow = false, isDeclared = false, requestId = null } = registration;
@@ -63,7 +63,7 @@ export function packRegistration(registration: Registration, nowMs: number): rea
   ];
 }
 
-/** Reads a registration. Throws `KRON_IPC_PROTOCOL`, `KRON_ID_INVALID` or `KRON_PAYLOAD_INVALID`. */
+/** The inverse of `packRegistration`. Throws `KRON_IPC_PROTOCOL`, `KRON_ID_INVALID` or `KRON_PAYLOAD_INVALID`. */
 export function readRegistration(params: unknown, nowMs: number): Registration {
   if (!Array.isArray(params) || params.length < 5) throw refusal();
   const [id, encoded, atMs, payload, ageMs, isRow, isDeclared, requestId = null, tags = null, traceparent] =
@@ -89,14 +89,14 @@ export function readRegistration(params: unknown, nowMs: number): Registration {
   };
 }
 
-/** Reads jobs, each as a registration. Throws `KRON_IPC_PROTOCOL`, and what `readRegistration` does. */
+/** Parses a batch of jobs, each packed as a registration. Throws the same errors as `readRegistration`. */
 export function readJobs(params: unknown, nowMs: number): readonly Registration[] {
   const jobs = isPlainObject(params) ? params.jobs : undefined;
   if (!Array.isArray(jobs)) throw refusal();
   return jobs.map((job) => readRegistration(job, nowMs));
 }
 
-/** Reads the parameters of `app.attach`. Throws `KRON_IPC_PROTOCOL`. */
+/** Parses the parameters of `app.attach`. Throws `KRON_IPC_PROTOCOL`. */
 export function readAttach(params: unknown): AppRequest {
   if (!isPlainObject(params)) throw refusal();
   const { tokens, format, key, instance, process } = params;
@@ -108,21 +108,21 @@ export function readAttach(params: unknown): AppRequest {
   return { id, tokens, format, key, instance, process };
 }
 
-/** Reads the id of an application. Throws `KRON_IPC_PROTOCOL`. */
+/** Parses an app's ID. Throws `KRON_IPC_PROTOCOL`. */
 export function readId(params: unknown): string {
   const id = isPlainObject(params) ? params.id : undefined;
   if (typeof id !== "string" || !isAppId(id) || !isHoldableId(id)) throw refusal();
   return id;
 }
 
-/** Reads how many runs an application takes at a time. Throws `KRON_IPC_PROTOCOL`. */
+/** Parses an app's concurrency limit. Throws `KRON_IPC_PROTOCOL`. */
 export function readConcurrency(params: unknown): number {
   const concurrency = isPlainObject(params) ? params.concurrency : undefined;
   if (!isWhole(concurrency)) throw refusal();
   return concurrency;
 }
 
-/** Gives the line or progress in a message about `order` to `output`. Throws `KRON_IPC_PROTOCOL`. */
+/** Forwards an attempt's log line or progress message to `output`. Throws `KRON_IPC_PROTOCOL`. */
 export function passOutput(output: OutputSink, order: ContextOrder, message: Message): void {
   const [kind, , , atMs, first, text, fields] = message;
   if (kind === FromApp.PROGRESS) {
@@ -134,21 +134,21 @@ export function passOutput(output: OutputSink, order: ContextOrder, message: Mes
   output.line(order, readChoice(first, lineLevels), readText(text), fields ?? undefined, readWhole(atMs));
 }
 
-/** Reads the ids of timers, or the names of tasks. Throws `KRON_IPC_PROTOCOL`. */
+/** Parses a list of timer IDs or task names. Throws `KRON_IPC_PROTOCOL`. */
 export function readNames(params: unknown, member: "ids" | "tasks"): readonly string[] {
   const names = isPlainObject(params) ? params[member] : undefined;
   if (!Array.isArray(names) || names.length > idsMax || !names.every((id) => typeof id === "string")) throw refusal();
   return names as readonly string[];
 }
 
-/** Reads the limits of tasks. Throws `KRON_IPC_PROTOCOL`. */
+/** Parses task limits. Throws `KRON_IPC_PROTOCOL`. */
 export function readLimits(params: unknown): readonly TaskLimit[] {
   const limits = isPlainObject(params) ? params.limits : undefined;
   if (!Array.isArray(limits) || !limits.every(isTaskLimit)) throw refusal();
   return limits;
 }
 
-/** Reads the options of tasks, in their order. Throws `KRON_IPC_PROTOCOL`, and what the options of timers throw. */
+/** Parses the options for each of `tasks`, in order. Throws `KRON_IPC_PROTOCOL`, or any timer option error. */
 export function readOptionsOf(
   tasks: readonly string[],
   params: unknown,
@@ -163,7 +163,7 @@ export function readOptionsOf(
   });
 }
 
-/** Reads the rules for notifications. Throws `KRON_IPC_PROTOCOL`. */
+/** Parses notification rules. Throws `KRON_IPC_PROTOCOL`. */
 export function readRules(params: unknown): readonly [source: RuleSource, rules: readonly NotifyRule[]] {
   if (!isPlainObject(params) || !Array.isArray(params.rules) || !params.rules.every(isNotifyRule)) throw refusal();
   return [readChoice(params.source, ["application", "configuration"]), params.rules];
@@ -184,8 +184,8 @@ function isInstant(value: unknown): value is number {
 
 function refusal(cause?: KronError): KronError {
   const why = cause === undefined ? "" : ` (${cause.message})`;
-  return new KronError("KRON_IPC_PROTOCOL", `Expected a request of an app as this version knows it${why}`, {
-    hint: "Use the same version of Kron on both sides",
+  return new KronError("KRON_IPC_PROTOCOL", `Malformed request from an attached app${why}`, {
+    hint: "Make sure both processes use the same Kron version",
     cause,
   });
 }

@@ -1,18 +1,18 @@
 /**
- * The requests of attached applications, which execute callbacks and tasks for this runtime. An application opens one
- * link, registers its timers and tasks, reports that it is ready, and then gets runs.
+ * Handles requests from attached apps, which execute callbacks and tasks on behalf of this runtime. An app opens one link, registers its
+ * timers and tasks, reports that it's ready, and then receives runs.
  *
- * | method         | parameters                   | effect                                                       |
- * | -------------- | ---------------------------- | ------------------------------------------------------------ |
- * | `app.attach`   | `{ id, tokens, format, … }`  | opens the link for attempts (see `engine/execution/app-protocol.ts`)   |
- * | `app.schedule` | a registration, as a tuple   | schedules a timer whose callback this application has        |
- * | `app.register` | `{ ids }`                    | adds callbacks of this application to existing timers        |
- * | `app.tasks`    | `{ tasks, limits, options }` | adds tasks that this application can execute                 |
- * | `app.notify`   | `{ source, rules }`          | replaces rules for notifications                             |
- * | `app.enqueue`  | `{ jobs }`, as registrations | creates jobs as one change                                   |
- * | `app.ready`    | `{ concurrency }`            | sends it runs from now on                                    |
- * | `app.drain`    | null                         | sends it no more runs                                        |
- * | `app.alive`    | `{ id }`, from its thread    | renews its lease while it computes; needs no `app.attach`    |
+ * | method         | parameters                   | effect                                                           |
+ * | -------------- | ---------------------------- | ---------------------------------------------------------------- |
+ * | `app.attach`   | `{ id, tokens, format, … }`  | opens the attempt link (see `engine/execution/app-protocol.ts`)  |
+ * | `app.schedule` | a registration, as a tuple   | schedules a timer whose callback is in this app                  |
+ * | `app.register` | `{ ids }`                    | registers this app's callbacks for existing timers               |
+ * | `app.tasks`    | `{ tasks, limits, options }` | registers the tasks that this app handles                        |
+ * | `app.notify`   | `{ source, rules }`          | replaces the notification rules                                  |
+ * | `app.enqueue`  | `{ jobs }`, as registrations | enqueues jobs atomically                                         |
+ * | `app.ready`    | `{ concurrency }`            | starts sending it runs                                           |
+ * | `app.drain`    | null                         | stops sending it runs                                            |
+ * | `app.alive`    | `{ id }`, from its thread    | renews its lease while it's CPU-bound; doesn't need `app.attach` |
  */
 
 import { Status } from "../../core/model/outcome.ts";
@@ -42,17 +42,17 @@ import {
   readRules,
 } from "./app-requests.ts";
 
-/** What the service needs. */
+/** Options for `AppService`. */
 export interface AppServiceOptions {
   readonly engine: Engine;
   readonly commands: Commands;
   readonly output: OutputSink;
   readonly logger: Logger;
-  /** Whether this runtime has started the application with this key. That of an earlier supervisor ends soon, so it gets no new runs. */
+  /** Whether this runtime spawned the app with this key. An earlier supervisor's app is about to exit, so it gets no new runs. */
   readonly isOwn?: ((key: string) => boolean) | undefined;
-  /** Called when an application that this runtime started is ready. `key` is the one that it was started with. */
+  /** Called when an app that this runtime spawned is ready. `key` is the key it was spawned with. */
   readonly onReady?: ((key: string) => void) | undefined;
-  /** Called when such an application no longer reacts. Connections of other applications are just closed. */
+  /** Called when a spawned app becomes unresponsive. Other apps simply have their connection closed. */
   readonly onBlocked?: ((key: string) => void) | undefined;
 }
 
@@ -64,7 +64,7 @@ interface Connection {
   readonly scheduled: GivenCallbacks;
 }
 
-/** An application that is attached, as plain data. */
+/** An attached app, as plain data. */
 export interface AppView {
   readonly pid: number | null;
   readonly instance: number | null;
@@ -77,14 +77,14 @@ export interface AppView {
   readonly silentSinceMs?: number;
 }
 
-/** A process with the tasks that it can execute now. */
+/** A process and the tasks that it can currently execute. */
 export interface TaskHolder {
   /** Null if unknown. */
   readonly pid: number | null;
   readonly tasks: readonly string[];
 }
 
-/** The applications that are attached. */
+/** Tracks the attached apps and serves their requests. */
 export class AppService {
   readonly #options: AppServiceOptions;
   readonly #connections = new Map<number, Connection>();
@@ -98,7 +98,7 @@ export class AppService {
     );
   }
 
-  /** The methods, by name. */
+  /** Returns the `app.*` socket methods. */
   methods(): [name: string, method: IpcMethod][] {
     const unary = (name: string, call: (params: unknown, connection: Connection) => unknown): [string, IpcMethod] => {
       return [name, { kind: "unary", call: (params, { peer }: IpcCall) => call(params, this.#of(peer)) }];
@@ -123,7 +123,7 @@ export class AppService {
       unary("app.enqueue", (params) => this.#jobs.enqueue(readJobs(params, this.#options.engine.clock.nowMs()))),
       unary("app.ready", (params, connection) => this.#ready(readConcurrency(params), connection)),
       unary("app.drain", (_params, { app }) => {
-        // The application itself waits for its attempts to end.
+        // The app waits for its own attempts to finish, so we don't have to.
         void this.#options.engine.apps.drain(app);
         return null;
       }),
@@ -131,7 +131,7 @@ export class AppService {
     ];
   }
 
-  /** The applications, as plain data. */
+  /** Lists the attached apps. */
   apps(): AppView[] {
     return [...this.#connections.values()].map(({ peer, request, app, sinceMs }) => ({
       pid: peer.pid ?? null,
@@ -146,21 +146,21 @@ export class AppService {
     }));
   }
 
-  /** The applications that accept runs, with their tasks. */
+  /** Lists the apps that are accepting runs, with their tasks. */
   taskHolders(): TaskHolder[] {
     return [...this.#connections.values()]
       .filter(({ app }) => app.state === "ready")
       .map(({ peer, app }) => ({ pid: peer.pid ?? null, tasks: [...app.tasks.keys()] }));
   }
 
-  /** Gives no more runs to the processes of this key. Resolves when their current runs have ended. */
+  /** Stops sending runs to the processes with this key. Resolves once their current runs have finished. */
   async drain(key: string): Promise<void> {
     await Promise.all(this.#withKey(key).map(({ app }) => this.#options.engine.apps.drain(app)));
   }
 
-  /** The process of this key has ended, so its runs are lost, even if its connection is still open. */
+  /** Call when the process with this key has exited. Its runs are lost even if its connection is still open. */
   gone(key: string): void {
-    for (const { app } of this.#withKey(key)) this.#options.engine.apps.lose(app, "ended before the attempt did");
+    for (const { app } of this.#withKey(key)) this.#options.engine.apps.lose(app, "exited before the attempt finished");
   }
 
   #withKey(key: string): Connection[] {
@@ -170,12 +170,12 @@ export class AppService {
   #of(peer: IpcPeer): Connection {
     const connection = this.#connections.get(peer.id);
     if (connection !== undefined) return connection;
-    throw new KronError("KRON_IPC_PROTOCOL", "Expected app.attach before any other request about callbacks");
+    throw new KronError("KRON_IPC_PROTOCOL", "app.attach must be the app's first request");
   }
 
   #attach(request: AppRequest, link: Link, peer: IpcPeer): object {
     if (this.#connections.has(peer.id)) {
-      throw new KronError("KRON_IPC_PROTOCOL", "Expected one app.attach of a connection, got another");
+      throw new KronError("KRON_IPC_PROTOCOL", "This connection has already called app.attach");
     }
     const { output, engine, isOwn } = this.#options;
     const { id, tokens, key } = request;
@@ -216,10 +216,10 @@ export class AppService {
     return null;
   }
 
-  /** It is blocked in a callback that should have ended, so none of its runs will end by itself. */
+  /** The app is stuck in a handler that should have stopped, so none of its runs will ever finish. */
   #noteBlocked({ instance, key }: AppRequest, { pid }: IpcPeer): void {
     const { logger, onBlocked } = this.#options;
-    logger.error({ pid, instance }, "An app does not react, so its runs count as lost");
+    logger.error({ pid, instance }, "App is unresponsive; marking its runs as lost");
     if (key !== undefined) onBlocked?.(key);
   }
 
@@ -227,7 +227,7 @@ export class AppService {
     const { engine, commands } = this.#options;
     const registration = readRegistration(params, engine.clock.nowMs());
     const { id, definition } = registration;
-    // Compiled here first, so that an invalid definition is refused before it is in the log.
+    // Compile first, so that an invalid definition is rejected before it reaches the log.
     if (definition.schedule.kind === "cron") engine.recurrences.compile(id, definition.schedule);
     const attach = (slot: number): void => {
       if (definition.target.kind === "callback") engine.apps.addCallback(connection.app, slot);
@@ -235,7 +235,7 @@ export class AppService {
     return commands.schedule(registration, attach, connection.scheduled);
   }
 
-  /** Returns the ids that no longer exist. */
+  /** Returns the IDs of timers that no longer exist. */
   #register(ids: readonly string[], connection: Connection): object {
     const { engine } = this.#options;
     const { timers } = engine.data;
@@ -245,7 +245,7 @@ export class AppService {
       if (slot === undefined || timers.status.get(slot) === Status.CANCELLED) unknown.push(id);
       else {
         engine.apps.addCallback(connection.app, slot);
-        // It had scheduled them before its connection broke.
+        // The app scheduled these timers before it lost its connection.
         connection.scheduled.add(slot, timers.reference(slot));
         if (engine.canRun(slot)) engine.noteCallback(slot);
       }

@@ -1,4 +1,4 @@
-/** Workers and their runs, over the engine of a runtime. `work-api.ts` has the types. */
+/** Implements the worker API on top of an engine. The types are in `work-api.ts`. */
 
 import type { Outcome } from "../../core/apply/applied.ts";
 import { lookupId, scopedId, splitScopedId, type Tenant } from "../../core/model/ids.ts";
@@ -36,14 +36,14 @@ const claimsMax = 1_000;
 const waitMsMax = 60_000;
 const progressBytesMax = 4 * 1024;
 
-/** Workers and what they do. */
+/** Serves worker registrations, heartbeats, claims and reports. */
 export class EngineWorkApi {
   readonly #engine: Engine;
   readonly #workers: KnownWorkers;
   readonly #pollers: Pollers;
   readonly #reports: Reports;
 
-  /** `leaseMs` is the lease of workers that do not ask for a length. */
+  /** `leaseMs` is the lease duration for workers that don't specify one. */
   constructor(engine: Engine, leaseMs: number) {
     this.#engine = engine;
     this.#workers = new KnownWorkers(engine, leaseMs);
@@ -52,19 +52,19 @@ export class EngineWorkApi {
     this.#reports = new Reports(engine, givingBack);
   }
 
-  /** Answers all waiting requests for work with nothing. */
+  /** Resolves all pending polls with no runs. */
   close(): void {
     this.#pollers.close();
   }
 
-  /** Registers a worker, or changes its registration. Rejects with `KRON_ID_INVALID` or `KRON_WORKERS_FULL`. */
+  /** Registers a worker or updates its registration. Rejects with `KRON_ID_INVALID` or `KRON_WORKERS_FULL`. */
   async registerWorker(worker: WorkerRegistration): Promise<void> {
     await this.#workers.register(worker);
   }
 
   /**
-   * Renews the leases of a worker. `holds` has the ids of its runs; others are not renewed, because their claim never arrived. Rejects with
-   * `KRON_PAYLOAD_INVALID` if the progress is too large; the leases are renewed even then.
+   * Renews a worker's leases. If `holds` lists the worker's run IDs, other runs aren't renewed, because the worker never received their
+   * claims. Rejects with `KRON_PAYLOAD_INVALID` if the progress is too large, but renews the leases regardless.
    */
   async heartbeat(
     workerId: string,
@@ -90,7 +90,7 @@ export class EngineWorkApi {
     return { known: worker !== undefined, stop: [...stopping, ...lost] };
   }
 
-  /** The attempts that a worker has to stop. The grace of each begins now. */
+  /** Returns the attempts that a worker must stop, and starts their grace periods. */
   #tellStops(worker: number): StopOrder[] {
     const stopping = this.#engine.workforce.deliverStops(worker);
     if (stopping.length > 0) this.#engine.rearm();
@@ -100,8 +100,8 @@ export class EngineWorkApi {
   }
 
   /**
-   * Up to `max` runs of the tasks, by due time. If none waits, it resolves with the first that comes, or with none after `waitMs`. It
-   * registers a worker that is unknown.
+   * Claims up to `max` runs of the given tasks, earliest due first. If none are waiting, resolves when the first one arrives, or with no
+   * runs after `waitMs`. Unknown workers are registered automatically.
    */
   async claim(request: ClaimRequest): Promise<readonly Claim[]> {
     const { workerId, tenant, signal } = request;
@@ -115,8 +115,8 @@ export class EngineWorkApi {
   }
 
   /**
-   * Ends attempts. Each has its own result, in the same order. `tenant` undefined: of all tenants. A repeated `requestId` gives the same
-   * results.
+   * Records attempt results, and returns whether each was accepted, in order. An undefined `tenant` covers all tenants. Repeating a
+   * `requestId` returns the same results.
    */
   async report(
     workerId: string,
@@ -158,19 +158,19 @@ export class EngineWorkApi {
   }
 }
 
-/** Keeps the lines and the progress in a report. Throws `KRON_PAYLOAD_INVALID` if the progress is too large. */
+/** Stores a report's log lines and progress. Throws `KRON_PAYLOAD_INVALID` if the progress is too large. */
 function takeOutput({ output }: Engine, run: Run, { log = [], droppedLineCount = 0, progress }: ProgressReport): void {
   const lines = log.filter(({ level }) => level !== "debug").map((line) => keepLine({ ...line, attempt: run.attempt }));
   if (lines.length > 0) output.addLines(run, { lines, droppedCount: droppedLineCount });
   if (progress === undefined) return;
   checkPayload(progress, "progress", progressBytesMax);
-  // It may be a view into the buffer of the whole request.
+  // Copy it, because it may be a view into the whole request's buffer.
   output.setProgress(run, copyPayload(progress));
 }
 
 type Refused = NonNullable<ReportResult["reason"]>;
 
-/** Approximate maximum size of the records in one log entry. */
+/** The approximate size limit for the records in one log entry. */
 const entryBytesMax = 512 * 1024;
 const ok: ReportResult = { ok: true };
 
@@ -180,20 +180,20 @@ interface Ending {
   readonly weight: number;
 }
 
-/** Ends attempts as their workers report. */
+/** Records the attempt results that workers report. */
 class Reports {
   readonly #engine: Engine;
   readonly #ends: RunEnds;
   readonly #givingBack: BusySet<number>;
 
-  /** `givingBack` is the one of `Pollers`. */
+  /** `givingBack` is shared with `Pollers`. */
   constructor(engine: Engine, givingBack: BusySet<number>) {
     this.#engine = engine;
     this.#givingBack = givingBack;
     this.#ends = engine.ends;
   }
 
-  /** Rejects if the log does not accept the records; the worker must then report again. `worker` is 0 for an unknown one. */
+  /** Rejects if the log doesn't accept the records, in which case the worker must report again. `worker` is 0 for an unknown worker. */
   async take(
     worker: number,
     scope: TenantScope,
@@ -215,7 +215,7 @@ class Reports {
         outcomes.forEach((outcome, place) => {
           const { at } = chunk[place] as Ending;
           const isDone = outcome.kind !== "refused" || isAbout(outcome.earlier, reports[at] as Report);
-          // Another report about the attempt, or the end of its lease, came first.
+          // Another report for this attempt got there first, or its lease expired.
           if (!isDone) results[at] = { ok: false, reason: "not-active" };
         });
       }),
@@ -224,8 +224,8 @@ class Reports {
   }
 
   /**
-   * What an earlier request with this id has done. A request may take several log entries, and perhaps not all were written. Each entry is
-   * noted as a part, and a repeated request continues with the next part.
+   * Returns what earlier requests with this ID have already done. A request can span several log entries, and only some of them may have
+   * been written. Each entry is recorded as a numbered part, and a retry continues with the next number.
    */
   #carriedOut(requestId: string): { readonly runs: readonly number[]; readonly parts: number } {
     const { requests } = this.#engine.data;
@@ -237,10 +237,7 @@ class Reports {
     }
   }
 
-  /**
-   * The lease of the reported attempt, or why the report is refused. Several reasons can apply; the order of the checks says which is
-   * given.
-   */
+  /** Returns the reported attempt's lease, or the reason for rejecting the report. If several reasons apply, the first check wins. */
   #judge(worker: number, scope: TenantScope, { runId, fencingToken }: Report): WorkerLease | Refused {
     const { workforce, data } = this.#engine;
     const runNumber = parseRunId(runId) ?? 0;
@@ -305,7 +302,7 @@ function partOf(requestId: string, part: number): string {
   return part === 0 ? requestId : `${requestId}#${part}`;
 }
 
-/** Whether an earlier request was about the attempt of `report`. */
+/** Whether an earlier request covered this report's attempt. */
 function isAbout(earlier: readonly number[] | undefined, { runId, fencingToken }: Report): boolean {
   const run = parseRunId(runId);
   // A run that was released before its first attempt has no token.
@@ -329,41 +326,41 @@ function* chunksOf(endings: readonly Ending[]): Generator<readonly Ending[]> {
   if (chunk.length > 0) yield chunk;
 }
 
-/** The error that a worker reports, within the limits of the log. */
+/** Converts a worker's error, truncating it to the log's limits. */
 function loggedErrorOf(error: Report["error"]): LoggedError {
-  const { name = "Error", message = "The worker gave no reason", stack, code, details } = error ?? {};
+  const { name = "Error", message = "The worker didn't report an error message", stack, code, details } = error ?? {};
   const plain = [name, message, stack ?? null, code ?? null] as const;
   return toLoggedError(fromLoggedError(details === undefined ? plain : [...plain, details]));
 }
 
-/** The default length of a lease. */
+/** The default lease duration for workers. */
 export const defaultLeaseMs = 30_000;
 const leaseMsMin = 1_000;
 const leaseMsMax = 86_400_000;
 const tasksMax = 1_000;
 
-/** Finds and registers workers. */
+/** Looks up and registers workers. */
 class KnownWorkers {
   readonly #engine: Engine;
   readonly #leaseMs: number;
 
-  /** `leaseMs` is the lease of workers that do not ask for a length. */
+  /** `leaseMs` is the lease duration for workers that don't specify one. */
   constructor(engine: Engine, leaseMs: number) {
     this.#engine = engine;
     this.#leaseMs = leaseMs;
   }
 
-  /** A registered worker that is not lost. */
+  /** Returns a registered worker, unless it's lost. */
   find(id: string, tenant: Tenant): Worker | undefined {
     const worker = this.#engine.data.workers.withId(lookupId(tenant, id) ?? "");
     return worker?.isLost === true ? undefined : worker;
   }
 
-  /** The worker. If it is not registered, it is now, with the tasks that it asks for. */
+  /** Returns the worker, first registering it with `tasks` if necessary. */
   async findOrAdd(id: string, tenant: Tenant, tasks: readonly string[]): Promise<Worker> {
     const known = this.#engine.data.workers.withId(lookupId(tenant, id) ?? "");
     if (known?.isLost === false) return known;
-    // A lost worker may ask for work before it knows that it is lost. It keeps its earlier registration.
+    // A lost worker may poll before it learns that it was marked lost. It keeps its earlier registration.
     return await this.register({
       id,
       tenant,
@@ -375,10 +372,10 @@ class KnownWorkers {
     });
   }
 
-  /** Writes only changes, as some clients register before each request. */
+  /** Only writes to the log if something changed, because some clients register before every request. */
   async register({ id, tenant, tasks, leaseMs, limits = [], tags = [], process }: WorkerRegistration): Promise<Worker> {
     const name = scopedId(tenant, id);
-    // Workers of Kron for Python always ask for 30 s and send no heartbeats, so the option of the server must apply to them.
+    // Kron for Python workers always request 30 s and never send heartbeats, so the server's lease option has to override that value.
     const isDefault = leaseMs === undefined || leaseMs === defaultLeaseMs;
     const lease = isDefault ? this.#leaseMs : readCount(leaseMs, "leaseMs", leaseMsMin, leaseMsMax);
     const known = readTasks(tasks);
@@ -398,14 +395,15 @@ class KnownWorkers {
       isBare ? record : tags.length === 0 ? described : [...described, tags],
       64 + 3 * text.length,
     );
-    if (outcome.kind === "refused") throw new KronError(outcome.code, `Worker "${id}" is not known: ${outcome.reason}`);
+    if (outcome.kind === "refused")
+      throw new KronError(outcome.code, `Cannot register worker "${id}": ${outcome.reason}`);
     const worker = this.find(id, tenant);
-    if (worker === undefined) throw new KronError("KRON_CONFLICT", `Worker "${id}" was lost while it registered`);
+    if (worker === undefined) throw new KronError("KRON_CONFLICT", `Worker "${id}" was marked lost while registering`);
     return worker;
   }
 }
 
-/** Names of tasks, each once. Throws `KRON_OPTION_INVALID`. */
+/** Validates and deduplicates task names. Throws `KRON_OPTION_INVALID`. */
 function readTasks(tasks: readonly string[]): readonly string[] {
   if (tasks.length > tasksMax) {
     throw optionError("tasks", `Expected at most ${tasksMax} tasks, got ${tasks.length}`);

@@ -1,6 +1,6 @@
 /**
- * Gives runs to workers that ask for them: at once if some wait, otherwise as soon as one is due. The scheduler reports what begins to
- * wait, and the worker that has waited longest gets it in the same turn.
+ * Serves workers' long polls: immediately if runs are waiting, otherwise as soon as one is due. The scheduler signals when a run starts
+ * waiting, and the longest-waiting worker gets it in the same event loop iteration.
  */
 
 import type { Outcome } from "../../core/apply/applied.ts";
@@ -17,12 +17,12 @@ import { BusyMap, BusySet } from "../../primitives/churn-map.ts";
 import type { KronError } from "../../primitives/errors.ts";
 import type { Claim } from "../contract/work-api.ts";
 
-/** An answer ends with the run whose payload exceeds this size. Clients accept 32 MiB of JSON. */
+/** A response stops taking runs once its payloads reach this size. Clients accept up to 32 MiB of JSON. */
 const claimBytesMax = 4 * 1024 * 1024;
 
-/** What a worker asks for. */
+/** A worker's request for runs. */
 export interface PollRequest extends TaskFilter {
-  /** The number of the worker. */
+  /** The worker's number in the state. */
   readonly worker: number;
   readonly max: number;
   readonly waitMs: number;
@@ -31,23 +31,23 @@ export interface PollRequest extends TaskFilter {
 }
 
 interface Poll extends PollRequest, Waiter {
-  /** The latest time for the answer, on the monotonic clock. */
+  /** The poll's deadline, on the monotonic clock. */
   readonly endsMs: number;
   readonly resolve: (claims: readonly Claim[]) => void;
   readonly reject: (error: KronError | undefined) => void;
   cancelWait: CancelWait | undefined;
 }
 
-/** All waiting polls. */
+/** Holds the pending polls and matches them with runs. */
 export class Pollers {
   readonly #engine: Engine;
   readonly #waiters = new Waiters<Poll>();
-  /** Runs that began to wait in this turn, by task and tenant. */
+  /** Runs that started waiting in this event loop iteration, keyed by tenant and task. */
   #news = new Map<string, WaitingTask>();
   readonly #givingBack: BusySet<number>;
   #order = 0;
 
-  /** `givingBack` has the tokens of attempts whose release is not in the log yet. */
+  /** `givingBack` holds the fencing tokens of attempts whose release hasn't committed yet. */
   constructor(engine: Engine, givingBack: BusySet<number>) {
     this.#engine = engine;
     this.#givingBack = givingBack;
@@ -57,8 +57,8 @@ export class Pollers {
   }
 
   /**
-   * Up to `max` attempts for the worker; none if no run came in time, or if the signal was aborted. A request id that was answered before
-   * gives the same attempts, as far as the worker still has them.
+   * Claims up to `max` attempts for the worker. Resolves with none if no run arrives in time or the signal is aborted. Repeating a request
+   * ID returns the same attempts, if the worker still holds them.
    */
   poll(request: PollRequest): Promise<readonly Claim[]> {
     return new Promise((resolve, reject) => {
@@ -68,17 +68,17 @@ export class Pollers {
     });
   }
 
-  /** Answers all polls that wait, with nothing. */
+  /** Resolves all pending polls with no runs. */
   close(): void {
     for (const poll of this.#waiters.all()) this.#answerNothing(poll);
   }
 
-  /** Ends the polls of a lost worker, which would never begin a run. */
+  /** Ends a lost worker's polls, since they can never claim a run. */
   #dismiss(worker: number): void {
     for (const poll of this.#waiters.all()) if (poll.worker === worker) this.#answerNothing(poll);
   }
 
-  /** Another engine leads now, so no run will come here. */
+  /** Rejects all polls. Another engine is now the leader, so no runs will arrive here. */
   #turnAway(): void {
     for (const poll of this.#waiters.all()) {
       this.#endWait(poll);
@@ -94,7 +94,7 @@ export class Pollers {
   #wait(poll: Poll): void {
     const leftMs = poll.endsMs - this.#engine.clock.monotonicMs();
     const { state, isInService } = this.#engine;
-    // Polls also wait during a shutdown. A worker would repeat an answered one at once.
+    // Keep polls waiting during a drain too. Otherwise workers would poll in a tight loop.
     if (leftMs <= 0 || (!isInService && state !== "draining")) {
       poll.resolve([]);
       return;
@@ -125,7 +125,7 @@ export class Pollers {
 
   #note(waiting: WaitingTask): void {
     if (this.#waiters.first(waiting.task, waiting.tenant) === undefined) return;
-    // Later, as the engine is still at work.
+    // Defer, because the engine is in the middle of an operation.
     if (this.#news.size === 0) queueMicrotask(() => this.#serve());
     this.#news.set(`${waiting.tenant ?? ""}\0${waiting.task}`, waiting);
   }
@@ -136,20 +136,20 @@ export class Pollers {
     for (const { task, tenant } of news.values()) this.#serveTask(task, tenant);
   }
 
-  /** Shares the waiting runs among the workers, so that no worker takes all of them while others are idle. */
+  /** Spreads the waiting runs across workers, so that one doesn't take them all while others sit idle. */
   #serveTask(task: string, tenant: Tenant): void {
     const { waiting, limits } = this.#engine.scheduler.tasks;
     for (;;) {
       const poll = this.#waiters.first(task, tenant, ({ worker }) => limits.obstacleOf(task, worker) === undefined);
       if (poll === undefined) return;
-      // An earlier request with the same id may have been carried out meanwhile. A second claim would be refused.
+      // An earlier request with the same ID may have committed in the meantime, and a second claim would be rejected.
       if (this.#answerAgain(poll)) continue;
       const share = Math.ceil(waiting.count(task, tenant) / this.#waiters.count(task, tenant));
       if (share === 0 || !this.#claim(poll, Math.min(poll.max, share))) return;
     }
   }
 
-  /** Answers a request whose id was carried out before. Returns false if it was not. */
+  /** Replays the response to a request ID that has already been executed. Returns false if it hasn't. */
   #answerAgain(poll: Poll): boolean {
     const earlier = poll.requestId === undefined ? undefined : this.#engine.data.requests.get(poll.requestId);
     if (earlier === undefined) return false;
@@ -164,7 +164,7 @@ export class Pollers {
     poll.resolve(leased.map((run) => claimOf(data, run)));
   }
 
-  /** Starts up to `max` waiting runs for the worker. Returns false if there is none for it. */
+  /** Starts up to `max` waiting runs for the worker. Returns false if it couldn't claim any. */
   #claim(poll: Poll, max: number): boolean {
     const { scheduler, ledger, clock } = this.#engine;
     if (!scheduler.tasks.hasFor(poll)) return false;
@@ -181,18 +181,18 @@ export class Pollers {
         bytes += this.#payloadBytes(begun);
       }
     });
-    // A run that waited may be recorded as missed instead. Then the poll continues waiting.
+    // A waiting run may be recorded as missed instead, in which case the poll keeps waiting.
     if (claiming.count > 0) this.#endWait(poll);
     return claiming.count > 0;
   }
 
-  /** The size of its payload in the answer. */
+  /** Returns the size of the run's payload in the response. */
   #payloadBytes({ slot, run }: WaitingTask): number {
     const payload = run?.payload ?? this.#engine.data.timers.payload(slot);
     return loggedBytes(payload, claimBytesMax);
   }
 
-  /** Called when the log has confirmed or refused all claims. */
+  /** Called once the log has committed or rejected every claim. */
   #claimed(poll: Poll, { runs, refusal, error }: ClaimingEnd): void {
     const { data } = this.#engine;
     if (runs.length > 0) {
@@ -203,14 +203,14 @@ export class Pollers {
     } else if (error !== undefined) {
       poll.reject(error);
     } else if (data.workers.get(poll.worker)?.isLost === false) {
-      // Other workers were faster, or the timers have changed.
+      // Other workers got there first, or the timers changed.
       this.#try(poll);
     } else {
       poll.resolve([]);
     }
   }
 
-  /** Releases runs whose worker no longer waits for the answer. */
+  /** Releases runs whose worker is no longer waiting for the response. */
   #giveBack(runs: readonly Run[]): void {
     for (const { id, token } of runs) {
       this.#givingBack.add(token);
@@ -225,7 +225,7 @@ interface ClaimingEnd {
   readonly error: KronError | undefined;
 }
 
-/** The claims of one poll, until the log has confirmed or refused all of them. */
+/** Tracks one poll's claims until the log has committed or rejected all of them. */
 class Claiming {
   count = 0;
   readonly #runs: Run[] = [];
@@ -248,7 +248,7 @@ class Claiming {
   };
 }
 
-/** The attempt of `run` for its worker. The payload belongs to the log and must not be changed. */
+/** Builds the claim for a run's current attempt. The payload is owned by the log and must not be mutated. */
 function claimOf(state: State, run: Run): Claim {
   const { timers, workers } = state;
   const definition = state.definitionOf(run.slot);
@@ -277,7 +277,7 @@ function claimOf(state: State, run: Run): Claim {
   };
 }
 
-/** The runs of an earlier request (see `NotedRequest`) that `worker` still has with the same token. */
+/** Returns the runs from an earlier request (see `NotedRequest`) that `worker` still holds under the same token. */
 function stillLeased(state: State, worker: number, earlier: readonly number[]): Run[] {
   const runs: Run[] = [];
   for (let i = 0; i < earlier.length; i += 2) {
@@ -287,13 +287,13 @@ function stillLeased(state: State, worker: number, earlier: readonly number[]): 
   return runs;
 }
 
-/** A worker that waits. */
+/** A waiting worker. */
 interface Waiter extends TaskFilter {
-  /** Its place in the order of arrival. */
+  /** Arrival order. */
   readonly order: number;
 }
 
-/** Waiting workers by task and tenant, to find the one that has waited longest without a search. */
+/** Indexes waiting workers by task and tenant, so the longest-waiting one can be found without a search. */
 class Waiters<One extends Waiter> {
   readonly #byTask = new BusyMap<string, BusyMap<TenantScope, BusySet<One>>>();
 
@@ -323,7 +323,7 @@ class Waiters<One extends Waiter> {
     }
   }
 
-  /** The worker that has waited longest for a task of a tenant, among those that `may` begin it. */
+  /** Returns the longest-waiting worker for this task and tenant that passes `may`. */
   first(task: string, tenant: Tenant, may: (waiter: One) => boolean = () => true): One | undefined {
     const scopes = this.#byTask.get(task);
     const ofAll = firstOf(scopes?.get(undefined), may);
@@ -332,7 +332,7 @@ class Waiters<One extends Waiter> {
     return ofAll.order < ofOne.order ? ofAll : ofOne;
   }
 
-  /** All of them, each once. */
+  /** Returns every waiter, without duplicates. */
   all(): ReadonlySet<One> {
     const all = new Set<One>();
     for (const scopes of this.#byTask.values()) {
@@ -341,7 +341,7 @@ class Waiters<One extends Waiter> {
     return all;
   }
 
-  /** The number of workers that wait for a task of a tenant. */
+  /** Counts the workers waiting for this task and tenant. */
   count(task: string, tenant: Tenant): number {
     const scopes = this.#byTask.get(task);
     return (scopes?.get(undefined)?.size ?? 0) + (scopes?.get(tenant)?.size ?? 0);
