@@ -251,7 +251,7 @@ test("over HTTP only Kron for Python has a name for an id, and seconds", () => {
   const found = JSON.stringify(routes).matchAll(/"(name|timer|\w+Seconds)":\{[^{}]*"description":"([^"]*)"/g);
   const described = [...found].filter(([, name, text]) => name !== "name" || /\bid\b/.test(text ?? ""));
   assert.equal([...new Set(described.map(([, name]) => name))].sort(), ["leaseSeconds", "name", "timer"]);
-  for (const [, , text] of described) assert.match(text ?? "", /^Only for Kron for Python/);
+  for (const [, , text] of described) assert.match(text ?? "", /^Kron for Python compatibility/);
 });
 
 test("shutdown() takes a number of timeout as seconds, and one of drain as milliseconds", () => {

@@ -193,7 +193,7 @@ test("changeSelection() changes only the timers of its tenant, by every way in",
       leftCount: 0,
       timers: [
         { timerId: "s:1", changed: true },
-        { timerId: "s:2", changed: false, reason: "It was paused already" },
+        { timerId: "s:2", changed: false, reason: "Already paused" },
       ],
     });
     is(await codeOf(() => way.changeSelection("cancel", { ids: ["many␟s:1"] })), "KRON_TIMER_NOT_FOUND");
@@ -206,7 +206,7 @@ test("changeSelection() changes only the timers of its tenant, by every way in",
   is((await resume("--prefix", "")).exitCode, 2);
   equal((await resume("s:1", "many␟s:1")).stdout, "s:1: resumed\nmany␟s:1: resumed\n2 timers resumed\n");
   const { stdout } = await resume("--state", "paused", "--limit", "1", "--dry-run");
-  equal(stdout, "many␟s:2: would be resumed\n1 of 4 timers would be resumed; 3 more are beyond the limit\n");
+  equal(stdout, "many␟s:2: would be resumed\n1 of 4 timers would be resumed; 3 more skipped because of the limit\n");
 });
 
 test("update() keeps the callback and the secrets of a timer", async () => {

@@ -51,7 +51,7 @@ test("runtime status and doctor show the figures of the runtime", () => {
 
 test("doctor names a task without a process", () => {
   json("timer", "add", "waits", "--after", "0s", "--task", "remind");
-  assert.match(kron(["doctor", ...at]).stdout, /\n {2}waits .*no process has the task "remind"\n/);
+  assert.match(kron(["doctor", ...at]).stdout, /\n {2}waits .*no process handles task "remind"\n/);
   json("timer", "cancel", "waits");
 });
 

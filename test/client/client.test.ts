@@ -162,7 +162,7 @@ test("a token may end in the line feed of its file, and an empty one is refused 
   assert.throws(() => new Client(server.address, { token: "" }), /^Expected a token, got an empty string$/);
   assert.throws(
     () => new Client(server.address, { token: "a b" }),
-    /visible ASCII characters, got a string with others/,
+    /printable ASCII without spaces, got a string that is too long or has other characters/,
   );
 });
 

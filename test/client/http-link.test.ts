@@ -170,7 +170,7 @@ test("a certificate that is refused says what to do", async () => {
   assert.match(unknown.hint ?? "", "tls: { ca }");
   const connections = new HttpConnections({ ca: read("ca") });
   const named = await failureOf(linkThrough(connections, `https://0.0.0.0:${port}`).request(get));
-  assert.match(named.hint ?? "", "a name or address that its certificate has");
+  assert.match(named.hint ?? "", "listed in the server's certificate");
 });
 
 test("a server that only closes connections may have TLS", async () => {
@@ -186,7 +186,7 @@ test("a server that only closes connections may have TLS", async () => {
   await expire(deadlineMs, () => connections > 1);
   const { code, hint } = await failure;
   assert.is(code, "KRON_DEADLINE");
-  assert.match(hint ?? "", `write https://${to}`);
+  assert.match(hint ?? "", `connect to https://${to}`);
 });
 
 test("a server that has answered meanwhile has no TLS", async () => {
@@ -307,9 +307,9 @@ test("a busy server gets the request again; its refusals have code, hint and sta
   assert.equal([missing.code, missing.message, missing.hint], ["KRON_TIMER_NOT_FOUND", "no such timer", "Look again"]);
   assert.is(missing.details?.status, 404);
   assert.is((await failureOf(link.request(get))).code, "KRON_UNAUTHORIZED");
-  assert.match((await failureOf(link.request(get))).message, "the role operator");
+  assert.match((await failureOf(link.request(get))).message, "the operator role");
   assert.is((await failureOf(link.request(get))).code, "KRON_HTTP_FAILED");
-  assert.match((await failureOf(link.request(get))).hint ?? "", "Check the address");
+  assert.match((await failureOf(link.request(get))).hint ?? "", "Check the server address");
 });
 
 test("a request ends at its deadline, or when it is taken back, and its connection with it", async () => {

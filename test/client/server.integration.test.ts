@@ -333,7 +333,7 @@ test("a worker that was frozen for longer than its lease is fenced: another has 
   assert.equal([outcome, attempts, result, failures[0]?.outcome], ["SUCCEEDED", 2, "in time", "LOST"]);
   writeFileSync(go, "");
   frozen.child.kill("SIGCONT");
-  await frozen.said(/refused the report of a run/);
+  await frozen.said(/rejected a run's result/);
   frozen.child.kill("SIGTERM");
   assert.is((await frozen.ended()).exitCode, 0);
   assert.is((await client.history("slow")).length, 1);

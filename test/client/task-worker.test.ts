@@ -166,7 +166,7 @@ test("a worker outlives a server that is away, says so once each time, and conti
   server.trouble = undefined;
   await clock.advance("20s");
   assert.is(started.length, 1);
-  assert.is(lines.filter((line) => line.startsWith("The server does not answer as expected")).length, 2);
+  assert.is(lines.filter((line) => line.startsWith("Request to the server failed")).length, 2);
   started[0]?.done(succeeded);
   await worker.stop(1_000);
 });
@@ -331,7 +331,7 @@ test("a result that cannot be carried is left out, and the log says why", async 
     server.reported.map((report) => Object.keys(report)),
     [0, 1, 2].map(() => ["runId", "fencingToken", "outcome"]),
   );
-  assert.is(lines.filter((line) => line.startsWith("A result was not sent")).length, 3);
+  assert.is(lines.filter((line) => line.startsWith("Handler result was not sent")).length, 3);
   await worker.stop(0);
 });
 
@@ -351,7 +351,7 @@ test("one invalid report does not delay the others", async () => {
     server.reported.map(({ fencingToken }) => fencingToken),
     [1, 2, 4],
   );
-  assert.ok(lines.some((line) => line.startsWith("The server refused the report")));
+  assert.ok(lines.some((line) => line.startsWith("The server rejected a run's result")));
   await worker.stop(0);
 });
 

@@ -29,7 +29,7 @@ const slackBytes = 8_192;
 /** Far above what any piece takes; only what runs away reaches it. */
 const pieceMsMax = 2_000;
 const callsOfClient = 4;
-const foreseen = new Set(["oops", "The answer of a method could not be sent"]);
+const foreseen = new Set(["oops", "Failed to send a method's response"]);
 
 const never = new Promise<never>(() => undefined);
 const methods: Readonly<Record<string, IpcMethod>> = {

@@ -264,7 +264,7 @@ test("a link ends for both when either closes it, its listener throws, it cannot
   const failed = new Promise<unknown>((resolve) => broken.link.onClose(resolve));
   broken.link.send(["x"]);
   is(((await failed) as KronError).code, "KRON_INTERNAL");
-  ok(rig.log.lines.some(({ message }) => message === "A listener of a link failed"));
+  ok(rig.log.lines.some(({ message }) => message === "A link's message listener threw an error"));
 
   const both = await client.link("open");
   links.at(-1)?.close();

@@ -201,7 +201,7 @@ test("a directory that others may enter, a symbolic link to one, or none, is ref
   chmodSync(rig.directory, 0o700);
   const link = `${rig.directory}-link`;
   symlinkSync(rig.directory, link);
-  is(((await rejection(dial(link))) as KronError).hint, "Give the real path");
+  is(((await rejection(dial(link))) as KronError).hint, "Use the real path");
   rmSync(link);
   await rig.stop();
   is(await codeOf(serve(echo, {}, join(rig.directory, "missing"))), "KRON_DIR_UNUSABLE");
@@ -404,7 +404,7 @@ test("20: after 100,000 requests without reading answers, the server stops readi
 test("an error that a client cannot do anything about says so in its hint", async () => {
   const error = (await rejection(dial(makeDirectory()))) as KronError;
   is(error.code, "KRON_UNREACHABLE");
-  ok(error.hint?.includes("Start the application"));
+  ok(error.hint?.includes("Start your app"));
 });
 
 test.run();

@@ -253,7 +253,7 @@ test("doctor asks the application why a job waits", async () => {
   const store = `${server.url}?schema=waits`;
   is(kron(["enqueue", "greet", "--id", "hello", "--store", store]).exitCode, 0);
   const { delayedBy } = kronJson(["timer", "status", "hello", "--store", store]).timer as TimerView;
-  is(delayedBy, 'no process has the task "greet"');
+  is(delayedBy, 'no process handles task "greet"');
   const { pending, runtime } = kronJson(["doctor", "--store", store]) as {
     pending: { due: { timerId: string; why: string }[] };
     runtime: { own: { reachable: boolean } };

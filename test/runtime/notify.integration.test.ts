@@ -110,7 +110,7 @@ test("no view, log or error has the URL of a hook that fails", async () => {
     "RULES_DECLARED",
     "; heartbeat",
     "a heartbeat has failed",
-    '"exitCode":1,"stdout":"rule 1, web hook: Expected status',
+    '"exitCode":1,"stdout":"rule 1, webhook: Expected status',
   ]) {
     assert.match(all, part);
   }
@@ -149,9 +149,9 @@ test("kron notify test sends without a runtime, by the rules of the configuratio
     [
       1,
       [
-        "rule 1, web hook: delivered",
+        "rule 1, webhook: delivered",
         `rule 2, command ${process.execPath}: delivered`,
-        "rule 3, task page: No process has this task now",
+        "rule 3, task page: No process handles this task right now",
         "",
       ],
     ],

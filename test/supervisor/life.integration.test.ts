@@ -54,7 +54,7 @@ test("an app that is killed is started again, its runs are lost at once and trie
   const again = nextEvent(attached, "RUN_SUCCEEDED");
   process.kill(supervised.appPid, "SIGKILL");
   const { error } = await lost;
-  assert.match(error?.message ?? "", /The app.* ended before the attempt did/);
+  assert.match(error?.message ?? "", /The app.* exited before the attempt finished/);
   assert.is((await again).attempt, 2);
   assert.is(supervised.appPids.length, 2);
   await supervised.stop();

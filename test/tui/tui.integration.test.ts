@@ -81,7 +81,7 @@ realTerminal("without a runtime it shows the files, and connects to one that com
 
 realTerminal("kron cluster says when the runtime is no node of one", async () => {
   terminal = new Terminal(["cluster", "--data-dir", dataDir]);
-  await terminal.shows(/not a node of a cluster[\s\S]*ended with 1/);
+  await terminal.shows(/isn't part of a cluster[\s\S]*ended with 1/);
 });
 
 realTerminal("it triggers, pauses and resumes, and shows what came of it", async () => {

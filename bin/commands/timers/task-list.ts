@@ -58,7 +58,7 @@ export async function findDelay(
  */
 export function delayOf(task: string, tasks: readonly TaskView[]): string | undefined {
   const view = tasks.find((one) => one.task === task);
-  if (view === undefined || !hasProcess(view)) return `no process has the task ${quote(task)}`;
+  if (view === undefined || !hasProcess(view)) return `no process handles task ${quote(task)}`;
   return view.delayedBy ?? undefined;
 }
 

@@ -246,7 +246,7 @@ export const operations = {
   },
   "timer.cancel": {
     ...change,
-    summary: "Cancel a timer permanently, keeping its history",
+    summary: "Cancel a timer permanently; its history is kept",
     input: object({ id, abort: optional(flag("Also abort its active run")) }),
     output: changed,
     messages: ["cancelled", "was already cancelled"],

@@ -312,7 +312,7 @@ test("jobs that wait for more than a minute need somebody, with the reason", asy
   assert.equal((await shop.ask("overview")).needs, []);
   await shop.rig.clock.advance(1);
   const { needs, jobCount } = await shop.ask("overview");
-  const why = { delayedBy: 'no process has the task "erp"', isOrphaned: false, silent: [] };
+  const why = { delayedBy: 'no process handles task "erp"', isOrphaned: false, silent: [] };
   assert.equal(
     [jobCount, needs],
     [2, [{ kind: "waiting", subject: { kind: "task", id: "erp" }, count: 2, sinceMs: startMs, ...why }]],

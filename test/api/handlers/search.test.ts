@@ -116,7 +116,7 @@ test("a search finds jobs that are scheduled, wait, run or retry, before those t
   assert.equal(
     items.map(({ timerId, state, run, error, delayedBy }) => [timerId, state, run?.attempt, error?.name ?? delayedBy]),
     [
-      ["waits", "waiting", undefined, 'no process has the task "unknown"'],
+      ["waits", "waiting", undefined, 'no process handles task "unknown"'],
       ["runs", "running", 1, undefined],
       ["later", "paused", undefined, undefined],
       ["retries", "retrying", 1, "Error"],
@@ -229,8 +229,8 @@ test("a page ends with a cursor when its time or its size is used up, and others
 test("a wrong query is refused with what was expected", async () => {
   const shop = new Shop();
   const wrong: readonly (readonly [query: object, message: RegExp])[] = [
-    [{ cursor: "7" }, /cursor to be the next/],
-    [{ runId: "a1" }, /id of a run such as/],
+    [{ cursor: "7" }, /Invalid cursor/],
+    [{ runId: "a1" }, /run ID such as/],
     [{ outcome: "dead" }, /outcome to be/],
     [{ text: 4711 }, /text to be a string/],
     [{ tag: "a" }, /tag/],

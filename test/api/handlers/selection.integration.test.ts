@@ -192,7 +192,7 @@ test("resume records the pause as missed unless it catches up, and runs a one-sh
   await change(service, { action: "resume", ids: ["catches"], catchUp: true });
   const { timers } = await change(service, { action: "resume", ids: ["plain", "once", "catches"] });
   await rig.clock.advance("1s");
-  equal(timers[2], { timerId: "catches", changed: false, reason: "It was not paused" });
+  equal(timers[2], { timerId: "catches", changed: false, reason: "Not paused" });
   equal(
     ["plain", "catches", "once"].map((id) => rig.account(id)),
     [["MISSED(paused) 2x@60"], ["SUCCEEDED @60", "SUCCEEDED @120"], ["SUCCEEDED @60"]],
@@ -238,7 +238,7 @@ test("with next as its cursor, a change continues after the timers that it has c
   equal(await pagesOf({ action: "trigger", prefix: "report:", limit: 1 }), ["report:a", "report:b"]);
   const ids = ["report:b", "mail:fine", "report:a"];
   equal(await pagesOf({ action: "trigger", ids, limit: 2, dryRun: true }), ["report:b,mail:fine", "report:a"]);
-  match((await refusalOf(service, { action: "trigger", ids, cursor: "mail:dns" })).message, "Expected cursor to be");
+  match((await refusalOf(service, { action: "trigger", ids, cursor: "mail:dns" })).message, "Invalid cursor");
 });
 
 test("nothing is changed by an empty selection, an unknown id, or too many timers", async () => {
@@ -247,15 +247,18 @@ test("nothing is changed by an empty selection, an unknown id, or too many timer
   await rig.settle(Promise.all(ids.map((id) => rig.schedule(id, { every: "1h" }, () => undefined))));
   const before = rig.engine.data.appliedIndex;
   is((await refusalOf(service, { action: "cancel", tags: [] })).code, "KRON_OPTION_INVALID");
-  match((await refusalOf(service, { action: "pause", prefix: "r", abort: true })).message, "abort only with cancel");
+  match(
+    (await refusalOf(service, { action: "pause", prefix: "r", abort: true })).message,
+    "abort only applies to cancel",
+  );
   match(
     (await refusalOf(service, { action: "pause", prefix: "r", catchUp: true })).message,
-    "catchUp only with resume",
+    "catchUp only applies to resume",
   );
   is((await refusalOf(service, { action: "cancel", ids: ["report:a", "reprot:b"] })).code, "KRON_TIMER_NOT_FOUND");
   is(
     (await refusalOf(service, { action: "cancel", prefix: "many:" })).message,
-    "Expected at most 10000 timers in one change, got 10001",
+    "too large for one change: 10001 timers (limit: 10000)",
   );
   is(rig.engine.data.appliedIndex, before);
 });

@@ -99,7 +99,7 @@ test("timer.get says that no process has the task of a due timer", async () => {
   await service.call("job.enqueue", { jobs: [{ task: "mail", id: "mail" }] });
   await service.rig.clock.advance("1m");
   const { delayedBy } = ((await service.call("timer.get", { id: "mail" })) as TimerRow).timer;
-  equal(delayedBy, 'no process has the task "mail"');
+  equal(delayedBy, 'no process handles task "mail"');
 });
 
 test("timer.get says that all slots are taken, for callbacks, tasks and triggered runs", async () => {
@@ -116,7 +116,7 @@ test("timer.get says that all slots are taken, for callbacks, tasks and triggere
   await rig.clock.advance("1s");
   const reasonOf = async (id: string) =>
     ((await service.call("timer.get", { id })) as TimerRow).timer.delayedBy ?? null;
-  const full = "all slots are taken";
+  const full = "all slots are busy";
   equal(await Promise.all(["hog", "due", "later", "triggered", "mail"].map(reasonOf)), [null, full, null, full, full]);
 });
 

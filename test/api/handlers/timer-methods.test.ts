@@ -96,7 +96,7 @@ test("schedule accepts timers with a target, and refuses callbacks with a hint",
   const changed = { ...options, cron: "5 * * * *" };
   equal(await service.call("timer.schedule", { id: "c", options: changed }), { timerId: "c", action: "updated" });
   const said = await refusal(service, "timer.schedule", { id: "d", options: { every: "1h" } }, "KRON_OPTION_INVALID");
-  match(said, /module, command or http.*Only an application/);
+  match(said, /module, command or http.*Only an app /);
   const bad = { id: "d", options: { cron: "99 * * * *", command: ["x"] } };
   match(await refusal(service, "timer.schedule", bad, "KRON_CRON_INVALID"), /minute/);
   await refusal(service, "timer.schedule", { id: " ", options }, "KRON_ID_INVALID");
@@ -130,7 +130,7 @@ test("job.enqueue makes all jobs or none, each once", async () => {
   match(await refusal(service, "timer.get", { id: "b" }, "KRON_TIMER_NOT_FOUND"), /"b"/);
   match(
     await refusal(service, "job.enqueue", null, "KRON_OPTION_INVALID"),
-    /a list of at most 1000 items, got undefined/,
+    /an array of at most 1000 items, got undefined/,
   );
 });
 

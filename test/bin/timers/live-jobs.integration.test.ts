@@ -40,7 +40,7 @@ test("pause and resume are durable, and idempotent", () => {
   assert.equal([state, pid, via], ["running", runtime.child.pid, "socket"]);
   assert.is(timer("quick").state, "paused");
   const again = kron(["timer", "pause", "quick", ...at]);
-  assert.equal([again.exitCode, again.stdout, again.stderr], [0, "quick: was paused already\n", ""]);
+  assert.equal([again.exitCode, again.stdout, again.stderr], [0, "quick: was already paused\n", ""]);
   assert.is(json("timer", "resume", "quick").changed, true);
   assert.is(json("timer", "resume", "quick").changed, false);
   assert.is(timer("quick").state, "scheduled");
@@ -130,7 +130,7 @@ test("enqueue accepts job options, and leaves the rest to the task", () => {
 test("task list shows the processes of each task, and enqueue warns if there is none", async () => {
   const made = kron(["enqueue", "duoble", "4", ...at]);
   assert.is(made.exitCode, 0);
-  const why = 'no process has the task "duoble"';
+  const why = 'no process handles task "duoble"';
   assert.is(made.stderr, `note: the run can't start yet: ${why}. Did you mean "double"?\n`);
   assert.equal([json("enqueue", "duoble", "4").delayedBy, json("enqueue", "double", "4").delayedBy], [why, null]);
   const tasks = (): Record<string, unknown>[] => json("task", "list").tasks as Record<string, unknown>[];

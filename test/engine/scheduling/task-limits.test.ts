@@ -166,7 +166,7 @@ test("the workers of a tenant do nothing for others, and their limits hold back 
   assert.is((await workers.claim("w", { tenant: "acme", max: 10 })).length, 1);
   const { engine } = rig;
   const reasons = ["c", scopedId("acme", "b")].map((id) => delayedBy(engine, findTimer(engine.data, id)));
-  assert.equal(reasons, ['no process has the task "mail"', "rate 1/1h"]);
+  assert.equal(reasons, ['no process handles task "mail"', "rate 1/1h"]);
   await rig.clock.advance("12s");
   rig.engine.wakeSoon();
   await rig.clock.advance("1s");
