@@ -424,10 +424,10 @@ function whyPaused({ state, zone }: Looked, slot: number): string | undefined {
 
 function whyLate(looked: Looked, slot: number): string {
   const { target } = looked.state.definitionOf(slot);
-  if (target.kind === "callback") return "no process has its callback, or all slots are taken";
-  if (target.kind !== "task") return "all slots are taken";
-  if (looked.tasks !== undefined) return taskDelay(looked, slot) ?? "all slots are taken";
-  return `no process has the task ${quote(target.task)}, all slots are taken, or a limit delays it`;
+  if (target.kind === "callback") return "no process has its callback, or all slots are busy";
+  if (target.kind !== "task") return "all slots are busy";
+  if (looked.tasks !== undefined) return taskDelay(looked, slot) ?? "all slots are busy";
+  return `no process handles task ${quote(target.task)}, all slots are busy, or a limit delays it`;
 }
 
 /** The reason that the timer's task is delayed, according to the runtime. See `delayOf`. */

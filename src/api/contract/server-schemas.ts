@@ -68,7 +68,7 @@ export const serverForms = {
     query: object({
       timerId: optional(text("Filter by timer", { max: 200 })),
       type: optional(text("A comma-separated list of event types, such as `RUN_DEAD,RUN_FAILED`", { max: 1_000 })),
-      after: optional(text("As `Last-Event-ID`", { max: 200 })),
+      after: optional(text("An alternative to the `Last-Event-ID` header", { max: 200 })),
     }),
     answer: text("A stream of events, each with `id`, `event` and `data` fields"),
     mediaType: "text/event-stream",

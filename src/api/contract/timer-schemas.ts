@@ -216,7 +216,7 @@ export const timerForms = {
   "timer.list": {
     id: "listTimers",
     query: object({
-      limit: pageLimit("Default: all"),
+      limit: pageLimit("Defaults to all"),
       cursor,
       prefix: optional(text("Match IDs that start with this prefix", { max: 200 })),
       state: optional(choice(timerStates)),

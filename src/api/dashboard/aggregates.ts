@@ -177,7 +177,8 @@ export class FollowedSum<Own extends Sum> {
       for await (const { rows, below } of history.read({ ...this.#filter, ...gap })) {
         for (const row of rows) this.sum.add(row);
         // Every row scanned costs 0.1, matching or not. A match adds 1, or 10 for a dead run, whose error makes it slower to read.
-        count += (gap.below - below) / 10 + rows.reduce((sum, { outcome }) => sum + (outcome === "DEAD" ? 10 : 1), 0);
+        count +=
+          (gap.below - below) / 10 + rows.reduce((total, { outcome }) => total + (outcome === "DEAD" ? 10 : 1), 0);
         gap.below = below;
         if (count >= rowsMin && time.isOver) return false;
         if (slices.isOver) await slices.next();

@@ -175,7 +175,7 @@ export async function failureList(
     }
     groups.push({ ...view, subjects: withCauses, afterStart: await startBefore(asked, subjects, group, view, starts) });
   }
-  const count = found.reduce((sum, [, { counts }]) => counts.reduce((a, b) => a + b, sum), 0);
+  const count = found.reduce((total, [, { counts }]) => counts.reduce((a, b) => a + b, total), 0);
   return { atMs, isWhole, fromMs: period.fromMs, count, groupCount: found.length, groups };
 }
 
@@ -236,7 +236,7 @@ function viewOf(group: Group, open: Map<Tally, DeadRun[]>, period: Period, isWho
     key: group.key,
     parts: differingParts(latest.message, [...group.messages]),
     errorName: group.errorName,
-    count: subjects.reduce((sum, { count }) => sum + count, 0),
+    count: subjects.reduce((total, { count }) => total + count, 0),
     firstAtMs: Math.min(...subjects.map(({ firstAtMs }) => firstAtMs)),
     lastAtMs: latest.atMs,
     counts,
