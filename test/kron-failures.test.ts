@@ -178,10 +178,7 @@ test("an attempt that fails is logged if there are no listeners for runs", async
   await kron.start();
   await isTold;
   const [{ fields, message } = { fields: {}, message: "" }] = logged;
-  assert.equal(
-    [fields.timerId, fields.attempt, message],
-    ["charge", 1, "charge: attempt 1 of 1 failed, no further attempt"],
-  );
+  assert.equal([fields.timerId, fields.attempt, message], ["charge", 1, "charge: attempt 1 of 1 failed, giving up"]);
   assert.match(String(fields.error), /^TypeError: no such card\n +at fail /);
   const dead = nextRun(kron, "RUN_DEAD");
   await kron.schedule("again", { after: 0, retry: false }, fail);

@@ -1,9 +1,10 @@
 /**
- * Connections to PostgreSQL. Statements are short and need no session, so they also work through a pooler in
- * transaction mode. The driver `pg` belongs to the application, and is loaded with the first store.
+ * PostgreSQL connections. Statements are short and don't depend on session state, so they also work through a pooler in transaction mode.
+ * The `pg` driver is the application's dependency, and is loaded when the first store is opened.
  *
- * A connection can break at any statement, and the next one can reach another server. A connection that has failed is closed, also if its
- * server only refuses to write: after a failover, the name of the database may still lead to the old server for a while.
+ * A connection can break during any statement, and the next connection may reach a different server. We close a connection after any
+ * failure, even if the server is merely read-only: after a failover, the database's host name may keep pointing at the old primary for a
+ * while.
  */
 
 import { createHash } from "node:crypto";
@@ -21,30 +22,29 @@ export type Query = (text: string, values?: readonly unknown[]) => Promise<PgRes
 
 type Client = Awaited<ReturnType<PgPool["connect"]>>;
 
-/** A statement that a connection parses and plans once. */
+/** A statement that each connection parses and plans only once. */
 export interface Prepared {
   readonly name: string;
   readonly text: string;
 }
 
-/** Names a statement by its text: behind a pooler, a connection may already have statements of other applications. */
+/** Derives the statement's name from its text, because behind a pooler a connection may already hold other applications' statements. */
 export function prepare(text: string): Prepared {
   return { name: `kron_${createHash("sha256").update(text).digest("hex").slice(0, 32)}`, text };
 }
 
-/** What the driver needs for a connection. */
 type DriverOptions = Readonly<Record<string, unknown>>;
 
-/** What another thread needs for a connection. */
+/** What another thread needs to open its own connection. */
 export interface ThreadConnection {
-  /** The path of the driver. */
+  /** The resolved path of the `pg` module. */
   readonly driver: string;
   readonly options: DriverOptions;
-  /** If the password is a function: its latest result in shared memory, as UTF-8 up to the first zero byte. */
+  /** Set if the password is a function. Holds its latest result in shared memory, as null-terminated UTF-8. */
   readonly password: Uint8Array | undefined;
 }
 
-/** A `Pool` of the driver. */
+/** A `pg.Pool`. */
 export interface DriverPool extends PgPool {
   readonly options: DriverOptions;
   readonly Client: unknown;
@@ -59,24 +59,24 @@ type PoolClass = new (options: object, client?: unknown) => DriverPool;
 /** Connections are opened on demand and closed when idle. */
 const connectionsUsual = 8;
 const unusedMs = 10_000;
-/** A connection may lead to a server that was replaced, and still answers. */
+/** Connections are recycled, because one may lead to a server that has been replaced but still responds. */
 const lifeSeconds = 300;
 const connectMs = 5_000;
-/** A server that is frozen or cut off sends no answer and no end of the connection. */
+/** A suspended or partitioned server neither responds nor closes the connection. */
 const answerMs = 10_000;
 const endMsMax = 2_000;
-/** A password may be a token that expires, so it is read again after this time. */
+/** A password may be an expiring token, so we refresh it at this interval. */
 const passwordMs = 60_000;
 const passwordBytesMax = 65_536;
-/** Time without a statement after which the server ends a transaction, and frees its locks. Its process may be frozen or cut off. */
+/** The server aborts a transaction that's idle for this long and frees its locks, in case our process is suspended or partitioned. */
 const idleMsMax = 30_000;
 
-/** How long work is repeated while the database is away, and the same if it has never answered. */
+/** How long to keep retrying while the database is unavailable. The shorter limit applies if we've never connected. */
 const awayMsMax = 30_000;
 const unreachedMsMax = 1_000;
 const againMs = 200;
 
-/** How values are read, by the oid of their type. The application may have changed the parsers of the driver. Other types stay text. */
+/** Value parsers by type OID, in case the application has overridden the driver's global ones. Other types stay strings. */
 const parsers: Readonly<Record<number, (text: string) => unknown>> = {
   16: (text) => text === "t",
   17: readBytes,
@@ -87,11 +87,11 @@ const types = { getTypeParser: (oid: number) => parsers[oid] ?? String };
 /** The address of the server that each error came from. */
 const addresses = new WeakMap<object, string>();
 
-/** Connections to one database. */
+/** A connection pool for one database. */
 export class Database {
   readonly #pool: PgPool;
   readonly #own: DriverPool | undefined;
-  /** False once a pooler has given a statement to a connection on which it was not prepared. */
+  /** Becomes false once a pooler routes a prepared statement to a connection that didn't prepare it. */
   #canPrepare = true;
   #password: Uint8Array | undefined;
   #wasReached = false;
@@ -102,18 +102,19 @@ export class Database {
     this.#own = own;
     own?.on("error", ignore);
     own?.on("connect", (client) => {
-      // A connection may end in the moment in which it is made, before `connect` has resolved.
+      // A new connection can fail before `connect` has even resolved.
       client.on?.("error", ignore);
-      // With this option, which may be a default of the application, the driver reads bytes as UTF-8.
+      // The application may have enabled binary mode by default, and the driver then decodes bytes as UTF-8.
       Object.assign(client, { binary: false });
       this.#wasReached = true;
     });
   }
 
   /**
-   * Connects with the first statement. Throws `KRON_STORE_UNUSABLE` when `pg` is not installed.
+   * Connects lazily, on the first statement. Throws `KRON_STORE_UNUSABLE` if `pg` isn't installed.
    *
-   * Of a pool of the driver it uses only the options. Requests of the application may have all its connections while they wait for Kron.
+   * Given a `pg.Pool`, we copy its options instead of sharing its connections. The application's requests could hold all of them while
+   * waiting for Kron, which would deadlock.
    */
   static open(place: string | PgPool, connectionsMax = connectionsUsual): Database {
     const limits = {
@@ -135,20 +136,22 @@ export class Database {
     const Pool = poolClassOf(place);
     if (Pool === undefined) return new Database(place, undefined);
     const given = place as DriverPool;
-    // The driver hides the password from a copy.
+    // The password is non-enumerable, so the spread skips it.
     const own = new Pool({ ...given.options, password: given.options.password, ...limits }, given.Client);
     for (const listener of given.listeners("connect")) own.on("connect", listener);
     return new Database(own, own);
   }
 
-  /** As `open`, for work that requests wait for. Of a pool whose options it cannot use, it keeps one connection, if there are more. */
+  /**
+   * Like `open`, for work that requests wait on. If we have to share the caller's pool, reserves one connection unless it's the only one.
+   */
   static openReserved(place: string | PgPool): Database {
     const isShared = typeof place !== "string" && poolClassOf(place) === undefined;
     const keepsOne = isShared && Object((place as DriverPool).options).max !== 1;
     return keepsOne ? new Database(new ReservingPool(place), undefined) : Database.open(place);
   }
 
-  /** Rejects with the error of the driver or the server; see `isPassing`. A `select` is sent again if its connection breaks. */
+  /** Rejects with the driver's or server's error (see `isPassing`). Retries a `select` once if its connection breaks. */
   async query(text: string, values: readonly unknown[] = []): Promise<PgResult> {
     const send = (): Promise<PgResult> => this.#inTime(this.#pool.query(text, [...values]));
     if (this.#own === undefined || !text.startsWith("select")) return send();
@@ -156,8 +159,8 @@ export class Database {
   }
 
   /**
-   * Repeats `work` while the database is away, for half a minute. It gives up after a second if the database has never answered, as its
-   * address may be wrong. Rejects with the last error of `work`.
+   * Retries `work` for up to 30 seconds while the database is unavailable. Gives up after one second if we've never connected, since the
+   * address may be wrong. Rejects with the last error from `work`.
    */
   async whenThere<Result>(work: () => Promise<Result>, signal?: AbortSignal): Promise<Result> {
     const clock = systemClock();
@@ -171,12 +174,12 @@ export class Database {
     }
   }
 
-  /** A pool that was given may have no limits, and would wait for a server that is cut off. */
+  /** A caller's pool may have no timeouts, and would wait forever for a partitioned server. */
   async #inTime<Answer>(answer: Promise<Answer>): Promise<Answer> {
     if (this.#own !== undefined) return answer.catch((error: unknown) => this.#throwWithAddress(error));
-    // A late error has no effect.
+    // Ignore any error that arrives after the timeout.
     const isThere = await within(systemClock(), answer.catch(ignore), answerMs);
-    if (!isThere) throw new Error(`No answer within ${answerMs} ms`);
+    if (!isThere) throw new Error(`No response within ${answerMs} ms`);
     return answer;
   }
 
@@ -196,7 +199,7 @@ export class Database {
     }
   }
 
-  /** As `query`, for a statement that is executed often. */
+  /** Like `query`, but uses a prepared statement. For hot paths. */
   async execute({ name, text }: Prepared, values: readonly unknown[]): Promise<PgResult> {
     if (this.#own === undefined || !this.#canPrepare) return this.query(text, values);
     try {
@@ -208,10 +211,7 @@ export class Database {
     }
   }
 
-  /**
-   * Executes several statements in a transaction. Rejects with the error of `work` or the database; then nothing was
-   * changed.
-   */
+  /** Runs `work` in a transaction. If `work` or the database fails, rolls back and rejects with that error. */
   async transaction<Result>(work: (query: Query) => Promise<Result>): Promise<Result> {
     const client = await this.#begin().catch((error) => (isBroken(error) ? this.#begin() : Promise.reject(error)));
     const query: Query = (text, values = []) => this.#inTime(client.query(text, [...values]));
@@ -230,18 +230,18 @@ export class Database {
       );
       throw error;
     } finally {
-      // With a failure, the connection is closed.
+      // Passing an error makes the pool close the connection.
       client.release(failure);
       client.off?.("error", ignore);
     }
   }
 
-  /** A connection with an open transaction. A stricter isolation, which may be the default, would fail it when others write too. */
+  /** Opens a transaction. The isolation level is explicit because a stricter server default would make concurrent writes fail. */
   async #begin(): Promise<Client> {
     const client = await this.#connect();
     client.on?.("error", ignore);
     try {
-      // The driver accepts two statements in one request only without values.
+      // The driver only accepts multiple statements in one request if there are no parameters.
       const text = `begin isolation level read committed; set local idle_in_transaction_session_timeout = ${idleMsMax}`;
       await this.#inTime(client.query(text));
       return client;
@@ -252,7 +252,7 @@ export class Database {
     }
   }
 
-  /** The address from which this machine reaches the server; undefined over a Unix socket. */
+  /** The local address of this machine's connection to the server, or undefined for a Unix socket. */
   async localAddress(): Promise<string | undefined> {
     const client = await this.#connect();
     client.release();
@@ -260,11 +260,11 @@ export class Database {
     return connection?.stream?.localAddress;
   }
 
-  /** How another thread connects; undefined if it cannot, as it would need a function of the application. */
+  /** Returns connection settings for another thread, or undefined if they depend on a function that can't cross threads. */
   forThread(): ThreadConnection | undefined {
     const options = this.#own?.options;
     if (options === undefined || options.stream !== undefined) return undefined;
-    // The driver hides the password and the key from a copy.
+    // The password and TLS key are non-enumerable, so the spread skips them.
     const { password, ssl } = options;
     const given = Object.entries({ ...options, password, ssl: isPlainObject(ssl) ? { ...ssl, key: ssl.key } : ssl });
     const plain = Object.fromEntries(given.filter(([name, value]) => typeof value !== "function" && name !== "types"));
@@ -273,7 +273,7 @@ export class Database {
       if (typeof password === "function") this.#password ??= this.#sharePassword(async () => password(options));
       return { ...connection, password: this.#password };
     } catch {
-      // `ssl` has a function, or the pool is of another package.
+      // `ssl` contains a function, or the pool comes from a package other than `pg`.
       return undefined;
     }
   }
@@ -283,7 +283,7 @@ export class Database {
     const renew = (): void => {
       if (this.#isClosed) return;
       systemClock().wakeAfter(passwordMs, renew, false);
-      // The connections of this thread report a function that fails.
+      // If the function fails, this thread's own connections will report it.
       read()
         .then((password) => shared.write(`${password}\0`))
         .catch(ignore);
@@ -292,7 +292,7 @@ export class Database {
     return shared;
   }
 
-  /** Closes its connections, also those on which the server does not answer; a pool that it was given stays open. */
+  /** Closes our connections, even if the server is unresponsive. A pool passed in by the caller stays open. */
   async close(): Promise<void> {
     this.#isClosed = true;
     if (this.#pool instanceof ReservingPool) this.#pool.end();
@@ -301,33 +301,35 @@ export class Database {
 }
 
 /**
- * A condition that is true, but fails on a server that takes no changes. So a connection that only reads does not stay with a standby. It
- * locks nothing in `table`, whose ids are not negative.
+ * A SQL condition that's true on a primary and fails on a read-only server, so that a connection that only reads doesn't stay on a standby.
+ * It locks no rows, because `table` has no negative IDs.
  */
 export function onPrimary(table: string): string {
   return `not exists (select from ${table} where id < 0 for update)`;
 }
 
-/** A `bytea` in either form of `bytea_output`. */
+/** Parses a `bytea` in either `bytea_output` format. */
 function readBytes(text: string): Buffer {
   if (text.startsWith("\\x")) return Buffer.from(text.slice(2), "hex");
   const letterOf = (_: string, octal?: string) => (octal ? String.fromCharCode(Number.parseInt(octal, 8)) : "\\");
   return Buffer.from(text.replace(/\\(?:\\|(\d{3}))/g, letterOf), "latin1");
 }
 
-/** Whether the server takes no changes. A standby has another code for statements that name an unlogged table. */
+/** Whether the server is read-only. A standby uses a different code for statements that refer to an unlogged table. */
 function isReadOnly(error: unknown): boolean {
   const { routine } = Object(error) as { readonly routine?: string };
   return codeOf(error) === "25006" || (codeOf(error) === "0A000" && routine === "get_relation_info");
 }
 
-/** The server has executed nothing: it does not know the statement, or got it a second time. */
+/** Unknown or duplicate prepared statement. In both cases the server executed nothing. */
 const preparedElsewhere: ReadonlySet<unknown> = new Set(["26000", "42P05"]);
 
-/** If a connection ends between two statements, the next one gets the error. Without a listener, the process would end. */
+/**
+ * An unhandled `error` event would crash the process. If a connection drops between statements, the next statement gets the error anyway.
+ */
 const ignore = (): void => undefined;
 
-/** Loads the driver that is installed beside Kron, or in the working directory if Kron is installed globally. */
+/** Loads `pg` from next to Kron, or from the working directory if Kron is installed globally. */
 function loadDriver(): { readonly Pool: PoolClass; readonly path: string } {
   let failure: unknown;
   for (const place of [import.meta.url, join(process.cwd(), "from-here.js")]) {
@@ -338,53 +340,49 @@ function loadDriver(): { readonly Pool: PoolClass; readonly path: string } {
       failure ??= error;
     }
   }
-  throw new KronError(
-    "KRON_STORE_UNUSABLE",
-    "Expected the package `pg` to be installed, which connects to PostgreSQL",
-    {
-      cause: failure,
-      hint: "Run `npm install pg`",
-    },
-  );
+  throw new KronError("KRON_STORE_UNUSABLE", "A PostgreSQL store requires the `pg` package, which isn't installed", {
+    cause: failure,
+    hint: "Run `npm install pg`",
+  });
 }
 
-/** The class of a pool that connects as that of the driver does; undefined for other objects. */
+/** Returns the class of a `pg.Pool`, or undefined for any other object, including a subclass that overrides `connect`. */
 function poolClassOf(pool: PgPool): PoolClass | undefined {
   let kind: object = pool;
   while (!Object.hasOwn(kind, "connect")) kind = Object.getPrototypeOf(kind);
   return Object.hasOwn(kind, "newClient") ? (kind.constructor as PoolClass) : undefined;
 }
 
-/** The host and port of the server; undefined if the options leave them to the environment. */
+/** The server's host and port, or undefined if they come from environment variables. */
 function addressOf({ connectionString, host, port = 5432 }: DriverOptions): string | undefined {
   if (typeof connectionString !== "string") return host === undefined ? undefined : `${host}:${port}`;
   return (URL.canParse(connectionString) && new URL(connectionString).host) || undefined;
 }
 
-/** Whether only this connection has failed, so that another one may work at once. */
+/** Whether only this connection has failed, so an immediate retry on another may succeed. */
 function isBroken(error: unknown): boolean {
   const isEnded = /^(ECONNRESET|EPIPE|57P01|57P05)$/.test(String(codeOf(error)));
   return isEnded || isReadOnly(error) || messageOf(error) === "Connection terminated unexpectedly";
 }
 
-/** Whether a statement may succeed later, because the server was away, busy, stopping or read-only. */
+/** Whether the error is transient: the server was unreachable, busy, shutting down or read-only. */
 export function isPassing(error: unknown): boolean {
   const code = codeOf(error);
   if (isStatementMode(error)) return false;
-  // The time for a lock, for a pause in a transaction, or for a whole transaction is over.
+  // Lock, idle-in-transaction and transaction timeouts.
   if (isReadOnly(error) || /^(55P03|25P03|25P04)$/.test(String(code))) return true;
-  // Network errors have codes such as ECONNRESET or EPIPE, without a digit. Errors of the driver have none.
+  // Network error codes such as ECONNRESET and EPIPE contain no digits, unlike SQLSTATEs. The driver's own errors have no code.
   if (typeof code !== "string" || !/^(?=.*\d)[0-9A-Z]{5}$/.test(code)) return true;
-  // Connection, conflict, resources, shutdown and system; a full disk (53100) stays full for a while.
+  // Connection, rollback, resource, shutdown and system errors. A full disk (53100) is unlikely to clear up soon.
   return /^(08|40|53|57|58)/.test(code) && code !== "53100";
 }
 
-/** Whether an error of `throwStoreError` only says that the server is away now. Other errors need a change of the settings. */
+/** Whether an error from `throwStoreError` means the server is temporarily unavailable, as opposed to misconfigured. */
 export function isServerAway(error: unknown): boolean {
   return isKronError(error, "KRON_STORE_FAILED") && isPassing(error.cause) && !isAboutTls(error.cause);
 }
 
-/** Throws `KRON_STORE_FAILED`, which tells users about the error of a statement. */
+/** Wraps a failed statement's error in a user-facing `KRON_STORE_FAILED` and throws it. */
 export function throwStoreError(cause: unknown): never {
   const why = cause instanceof AggregateError ? String(cause.errors[0]) : String((cause as Error)?.message ?? cause);
   const address = addresses.get(Object(cause));
@@ -394,43 +392,44 @@ export function throwStoreError(cause: unknown): never {
 
 function troubleOf(error: unknown): string {
   if (isAtLimit(error)) return "has reached a limit";
-  return isPassing(error) && !isReadOnly(error) ? "cannot be reached" : "refused a statement";
+  return isPassing(error) && !isReadOnly(error) ? "is unreachable" : "rejected a statement";
 }
 
 function hintFor(error: unknown): string {
   const code = codeOf(error);
   if (isRowHidden(error))
-    return "Turn row-level security off for the tables of Kron, or give the user a policy for all their rows";
+    return "Disable row-level security on Kron's tables, or give the user a policy that covers all rows";
   if (code === "42501") {
     return "Grant the user usage on the schema, select, insert, update and delete on all its tables, and select and update on all its sequences";
   }
   if (isAboutTls(error)) {
-    return "Unlike Prisma and psql, the driver pg needs TLS and a valid certificate also with sslmode=prefer and require. In the URL, name the authority with sslrootcert=FILE, or write sslmode=no-verify or sslmode=disable";
+    return "Unlike Prisma and psql, the pg driver requires TLS and a valid certificate even with sslmode=prefer or require. Add sslrootcert=FILE to the URL to specify the CA, or use sslmode=no-verify or sslmode=disable";
   }
   if (isStatementMode(error)) return "Kron needs transactions. Set pool_mode = transaction in PgBouncer";
-  if (isReadOnly(error)) return "Give the address of the primary server, not that of a standby";
-  if (isAtLimit(error)) return "Raise that limit in PostgreSQL, or let other programs use less";
-  if (isPassing(error)) return "Check that PostgreSQL runs, and the host, user and password in its URL";
-  // Invalid authorization, and a database that does not exist.
+  if (isReadOnly(error)) return "Connect to the primary server, not a standby";
+  if (isAtLimit(error)) return "Raise the limit in PostgreSQL, or reduce what other clients use";
+  if (isPassing(error))
+    return "Check that PostgreSQL is running and that the host, user and password in the URL are correct";
+  // Invalid credentials or an unknown database.
   return /^(28|3D)/.test(String(code)) ? "Check the user, password and database in the URL" : "Run `kron store check`";
 }
 
-/** Whether row-level security has refused a row. Its code is that of a missing right. */
+/** Whether row-level security rejected a row. It shares its code with a missing privilege. */
 export function isRowHidden(error: unknown): boolean {
   return codeOf(error) === "42501" && Object(error).routine === "ExecWithCheckOptions";
 }
 
-/** Whether the server has no more memory or connections, or a setting such as `temp_file_limit` allows no more. */
+/** Whether the server is out of memory or connections, or has hit a configured limit such as `temp_file_limit`. */
 function isAtLimit(error: unknown): boolean {
   return /^53[234]00$/.test(String(codeOf(error)));
 }
 
-/** Whether PgBouncer refuses transactions. Its code is that of a failed connection. */
+/** Whether PgBouncer is rejecting transactions. It reports this with a connection error code. */
 function isStatementMode(error: unknown): boolean {
   return messageOf(error).includes("statement pooling mode");
 }
 
-/** Whether the server has no TLS, or a certificate that the driver does not accept, or the driver cannot open a file of one. */
+/** Whether the server lacks TLS, the driver rejected its certificate, or the driver can't open a certificate file. */
 function isAboutTls(error: unknown): boolean {
   if ((error as NodeJS.ErrnoException | undefined)?.syscall === "open") return true;
   return /CERT|UNABLE_TO_VERIFY/.test(String(codeOf(error))) || messageOf(error).includes("does not support SSL");

@@ -1,4 +1,4 @@
-/** Where a process listens for the other nodes. */
+/** The socket on which the leader accepts connections from other nodes. */
 
 import { type AddressInfo, isIPv4, type Server, type Socket } from "node:net";
 import { networkInterfaces } from "node:os";
@@ -7,14 +7,13 @@ import { listenSecure } from "../ipc/secure-socket.ts";
 import type { IpcServer } from "../ipc/server.ts";
 import type { Database } from "./database.ts";
 
-/** The parts that `NodeListener` needs. */
 export interface NodeListenerParts {
-  /** By default any free port at the address from which this machine reaches the database. */
+  /** Defaults to any free port on the local address that this machine uses to reach the database. */
   readonly listen: NetworkAddress | undefined;
   readonly database: Database;
-  /** Proves that a client belongs to the store. */
+  /** Authenticates clients as members of the store. */
   readonly secret: Uint8Array;
-  /** What this process tells each client about itself. Never rejects. */
+  /** Returns the greeting that this process sends each client. Never rejects. */
   readonly introduce: () => Promise<object>;
 }
 
@@ -34,7 +33,7 @@ export class NodeListener {
     this.#parts = parts;
   }
 
-  /** Listens until `stop`, and returns the address. Rejects with `KRON_LISTEN_FAILED` and errors of the database. */
+  /** Starts listening and returns the address. Rejects with `KRON_LISTEN_FAILED` or a database error. */
   async open(): Promise<NetworkAddress> {
     this.#listening ??= this.#listen();
     const listening = this.#listening;
@@ -51,15 +50,14 @@ export class NodeListener {
     if (this.#listening !== undefined) this.#server = server;
   }
 
-  /** Stops listening. */
   stop(): void {
     this.#server = undefined;
-    // The caller of `open` has the error.
+    // `open` has already reported the error.
     this.#listening?.then(({ server }) => server.close()).catch(() => undefined);
     this.#listening = undefined;
   }
 
-  /** The address of this machine at which it listens. Rejects with errors of the database. */
+  /** The host at which other nodes can reach this listener. Rejects with database errors. */
   async #findHost(): Promise<string> {
     const { listen, database } = this.#parts;
     if (listen === undefined) return (await database.localAddress()) ?? "127.0.0.1";
@@ -86,12 +84,12 @@ export class NodeListener {
   }
 }
 
-/** Whether only the same machine can reach this host. */
+/** Whether `host` is a loopback address. */
 export function isLoopback(host: string): boolean {
   return /^(127\.|::1$|localhost$)/.test(host);
 }
 
-/** An address for other machines, if this one listens on all that `wildcard` stands for. `local` is the one that reaches the database. */
+/** Picks an address that other machines can use when we listen on `wildcard`. Prefers `local`, the one we use to reach the database. */
 function outerHost(wildcard: string, local: string | undefined): string {
   if (local !== undefined && !isLoopback(local) && (wildcard === "::" || isIPv4(local))) return local;
   const all = Object.values(networkInterfaces()).flat();

@@ -1,6 +1,6 @@
 /**
- * The log of a runtime whose store is a database. It acquires the lease, loads the state, and leads until it loses the
- * lease. Other nodes need nothing from the directory of the runtime.
+ * The leader's log when the store is PostgreSQL. It acquires the lease, loads the state, and leads until it loses the lease. Other nodes
+ * don't depend on anything in the leader's directory.
  */
 
 import { lostNumbersMax } from "../core/model/record.ts";
@@ -21,26 +21,27 @@ import { hasRow, readLog } from "./tables/read-log.ts";
 import { deleteBefore, downloadCopy, findCopy, type StateCopy, uploadCopy } from "./tables/snapshots.ts";
 
 /**
- * A new owner needs 0.2 s for its first half MiB of entries, as its code is not optimised yet, and then reads about 10 MiB a second. So a
- * copy of the state is due after these bytes. Each copy is uploaded whole, so for a large state it is due after this share of its size.
+ * A new leader takes 0.2 s to replay its first 512 KiB of entries, before the JIT warms up, and then replays about 10 MiB per second. A
+ * snapshot is therefore due after 512 KiB. Snapshots are uploaded in full, so for a large state the threshold is a fraction of its size
+ * instead.
  */
 const copyBytesMin = 512 << 10;
 const copyShare = 1 / 16;
-/** A copy costs about as much as its jobs did. So it waits while more than `busyBytes` are written in `calmMs`. */
+/** A snapshot costs about as much as the jobs it covers, so we postpone it while at least `busyBytes` are written per `calmMs`. */
 const busyBytes = 64 << 10;
 const calmMs = 500;
-/** When a copy is overdue by these bytes, another process reads ahead: see `standby.ts`. */
+/** Once a snapshot is overdue by this many bytes, we request a standby (see `standby.ts`). */
 const overdueBytes = 2 << 20;
 
-/** The facts about the log after it was taken and read. */
+/** What we know about the log after acquiring and replaying it. */
 interface Opened {
   readonly table: LogTable;
   readonly lease: LeaderLease;
   readonly holding: Holding;
   readonly options: JournalOptions;
-  /** Of the entries after the copy. */
+  /** Size of the entries after the snapshot. */
   readonly bytes: number;
-  /** Whether this process had read the log ahead. */
+  /** Whether this process was the standby. */
   readonly wasReader: boolean;
   readonly copy: StateCopy | undefined;
 }
@@ -52,14 +53,14 @@ export class PostgresJournal implements RuntimeJournal {
   readonly archive: HistoryTable;
   readonly #opened: Opened;
   #log: PostgresLog | undefined;
-  /** The last entry of the newest copy of the state. */
+  /** The last entry covered by the latest snapshot. */
   #copiedSeq: number;
   #copyCount = 0;
-  /** Its kind changes when it has become large. */
+  /** Switches to a different backend as the state grows. */
   #store: SnapshotStore | undefined;
-  /** `writtenBytes` as of the newest copy; negative for entries of earlier owners. */
+  /** `writtenBytes` as of the latest snapshot. Starts negative, to account for entries written by earlier leaders. */
   #copiedBytes: number;
-  /** Whether the load was low since a copy has become due. */
+  /** Whether there has been a quiet period since a snapshot became due. */
   #isCalm = false;
   #hasAskedForReader = false;
   #cancelCalm: CancelWait | undefined;
@@ -77,9 +78,10 @@ export class PostgresJournal implements RuntimeJournal {
   }
 
   /**
-   * Takes the log, and puts the newest copy of the state into the directory. `ended` is the epoch of an
-   * owner that has certainly ended, so its lease does not count. Rejects with `KRON_STORE_HELD` while another node owns
-   * the log, with `KRON_STORE_FAILED`, and with errors of the state. `address`: see `LogTable.take`.
+   * Acquires the log and downloads the latest snapshot into the directory. `ended` is the epoch of a leader known to have exited, whose
+   * lease can be ignored. See `LogTable.take` for `address`.
+   *
+   * Rejects with `KRON_STORE_HELD` while another node is the leader, with `KRON_STORE_FAILED`, or with an error from loading the state.
    */
   static async lock(
     table: LogTable,
@@ -94,7 +96,7 @@ export class PostgresJournal implements RuntimeJournal {
     if (holding === undefined) throw ownedError();
     const lease = new LeaderLease(table, clock, holding.epoch, takenMs);
     const abandon = async (): Promise<void> => {
-      // A process that was frozen meanwhile finds entries and copies of the next owner.
+      // If this process was suspended in the meantime, the failure came from reading the next leader's entries and snapshots.
       const isTaken = await table.head().then(
         ({ epoch }) => epoch !== holding.epoch,
         () => false,
@@ -104,7 +106,7 @@ export class PostgresJournal implements RuntimeJournal {
     };
     try {
       prepareDirectory(directory, disk);
-      // Snapshots of an earlier time as the owner may hold entries that the database has lost to a standby.
+      // Snapshots from an earlier term may contain entries that the database has since lost in a failover.
       for (const kind of storeKinds) {
         for (const pathOf of [snapshotPath, olderSnapshotPath]) removeIfThere(disk, pathOf(directory, kind));
       }
@@ -158,14 +160,14 @@ export class PostgresJournal implements RuntimeJournal {
     if (excessBytes < 0) return false;
     if (excessBytes >= overdueBytes && !this.#hasAskedForReader) {
       this.#hasAskedForReader = true;
-      // Without a reader, taking over only takes longer.
+      // Without a standby, failover is just slower.
       askForReader(this.#opened.table, this.lease.epoch, true).catch(() => undefined);
     }
     if (!this.#isCalm) this.#watchLoad();
     return this.#isCalm;
   }
 
-  /** By how many bytes a copy is overdue; negative if it is not due. */
+  /** How many bytes overdue a snapshot is. Negative if none is due yet. */
   get #excessBytes(): number {
     return this.sealedBytes - Math.max(copyBytesMin, copyShare * (this.#store?.bytes ?? 0));
   }
@@ -201,23 +203,24 @@ export class PostgresJournal implements RuntimeJournal {
     if (this.lease.lost === undefined) lead();
   }
 
-  /** Everything that is applied is in the database. */
+  /** Every applied entry is already in the database. */
   synced(): Promise<void> {
     return Promise.resolve();
   }
 
   /**
-   * Copies the state to the database, and removes the entries before it. Rejects with `KRON_STOPPED` when the log is closed, as a shutdown
-   * does not wait for this.
+   * Uploads a snapshot and deletes the entries it covers. Rejects with `KRON_STOPPED` if the log closes first, since shutdown doesn't wait
+   * for the upload.
    */
   dropBefore(index: number, writtenBytes: number): Promise<void> {
     const copy = (): Promise<void> =>
       this.#copyBefore(index, writtenBytes).catch((error: unknown) => {
-        // Errors of the disk name their file.
+        // File system errors have a `path`.
         throw isKronError(error) || "path" in Object(error) ? error : throwStoreError(error);
       });
     return new Promise((resolve, reject) => {
-      this.#stopCopying = () => reject(new KronError("KRON_STOPPED", "The log was closed before the state was copied"));
+      this.#stopCopying = () =>
+        reject(new KronError("KRON_STOPPED", "The log was closed before the snapshot was uploaded"));
       if (this.#isDrained) this.#stopCopying();
       else this.#opened.table.database.whenThere(copy).then(resolve, reject);
     });
@@ -238,7 +241,7 @@ export class PostgresJournal implements RuntimeJournal {
     await deleteBefore(table, copy);
     await askForReader(table, this.lease.epoch, false);
     this.#hasAskedForReader = false;
-    // The next copy may be due already, and no further entry may come.
+    // The next snapshot may already be due, and there may be no further entry to trigger the check.
     this.isCopyDue();
   }
 
@@ -255,7 +258,9 @@ export class PostgresJournal implements RuntimeJournal {
   }
 }
 
-/** What was read ahead, unless entries after it were deleted, the database has lost entries of it, or its file is gone. */
+/**
+ * Returns the standby's state, unless the entries after it were deleted, the database has lost entries it includes, or its file is gone.
+ */
 async function usable(
   table: LogTable,
   ahead: Ahead | undefined,
@@ -269,18 +274,19 @@ async function usable(
 }
 
 /**
- * Ids of runs, their idempotency keys and fencing tokens are record numbers. A database may have lost entries without any trace, and the
- * same backup may be restored twice. So each owner continues with the time in microseconds, which no earlier owner has reached.
+ * Run IDs, idempotency keys and fencing tokens are record numbers. A database can lose entries without a trace, and the same backup can be
+ * restored twice. To avoid reusing a number, each leader skips ahead to the current time in microseconds, which no earlier leader can have
+ * reached.
  */
 function numbersToSkip({ epoch, mayLackEntries }: Holding, recordCount: number): number {
   if (epoch > recordCount) return epoch - recordCount;
-  // The clock of the database was set back.
+  // The database's clock was set back.
   return mayLackEntries ? lostNumbersMax : 0;
 }
 
-/** The error for a process that needs the log for itself. */
+/** The error for a process that needs exclusive access to the log while another is the leader. */
 export function ownedError(): KronError {
-  return new KronError("KRON_STORE_HELD", "Another process runs the timers of this store", {
-    hint: "Stop the applications that use the store",
+  return new KronError("KRON_STORE_HELD", "Another process is this store's leader", {
+    hint: "Stop the apps that are using the store",
   });
 }

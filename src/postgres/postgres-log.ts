@@ -1,12 +1,12 @@
 /**
- * The log in PostgreSQL, as the engine sees any log. Entries are packed as for the journal. What is proposed while a batch is
- * written makes the next one, so one statement carries many entries.
+ * The engine's `Log`, backed by PostgreSQL. Entries use the journal's frame format. Proposals that arrive during a write form the next
+ * batch, so one statement carries many entries.
  *
- *     propose ─▶ backlog ─▶ append: one statement, if epoch and position are as expected ─▶ committed
- *                              ├─ no row        another node owns the log: refused
- *                              └─ no answer     the same batch is sent again; it fits only once
+ *   propose ─▶ backlog ─▶ append: one statement, conditional on epoch and position ─▶ committed
+ *                            ├─ no row         another node is the leader: rejected
+ *                            └─ no response    resend the same batch, which can only be inserted once
  *
- * Whether a batch was written is always known in the end, unless the database stays away until the lease is lost.
+ * We always find out whether a batch was written, unless the database stays unreachable until the lease is lost.
  */
 
 import type { Entry } from "../core/model/record.ts";
@@ -20,33 +20,32 @@ import { isPassing } from "./database.ts";
 import type { LeaderLease } from "./tables/leader-lease.ts";
 import { type LogTable, notOwner, termOf } from "./tables/log-table.ts";
 
-/** The parts that `PostgresLog` needs. */
 export interface PostgresLogParts {
   readonly table: LogTable;
   readonly lease: LeaderLease;
   readonly clock: Clock;
   readonly sink: LogSink;
-  /** The last entry of the log. It is applied already. */
+  /** The log's last entry, which has already been applied. */
   readonly lastIndex: number;
-  /** Whether the server must have a batch on its disk before it confirms it, whatever its settings are; default yes. */
+  /** Whether to force a synchronous commit regardless of the server's settings. Defaults to true. */
   readonly isSynced?: boolean;
 }
 
 type Outcome =
   | { readonly kind: "written" }
-  /** The entries are not in the log, but later ones may be. */
+  /** The entries weren't written, but later writes may succeed. */
   | { readonly kind: "refused"; readonly error: KronError }
-  /** This process no longer owns the log. */
+  /** This process is no longer the leader. */
   | { readonly kind: "lost"; readonly isUnknown: boolean };
 
 const { batchBytesMax, pendingBytesMax } = profileLimits.standard;
 const pauseMsMin = 20;
 const pauseMsMax = 500;
 const refusedPauseMs = 100;
-/** How long a shutdown waits for the database to write another batch. */
+/** How long shutdown waits for the database without any progress. */
 const closeMsMax = 5_000;
 
-/** The log, as its owner writes it. */
+/** The leader's write path to the log. */
 export class PostgresLog implements Log {
   readonly #parts: PostgresLogParts;
   readonly #backlog: Backlog;
@@ -77,31 +76,34 @@ export class PostgresLog implements Log {
     return this.#pendingBytes;
   }
 
-  /** Bytes written since the opening. */
+  /** Bytes written since the log was opened. */
   get writtenBytes(): number {
     return this.#writtenBytes;
   }
 
-  /** Throws `KRON_NOT_LEADER` when another node owns the log, `KRON_BACKLOG_FULL`, `KRON_PAYLOAD_INVALID` and `KRON_STOPPED`. */
+  /** Throws `KRON_NOT_LEADER`, `KRON_BACKLOG_FULL`, `KRON_PAYLOAD_INVALID` or `KRON_STOPPED`. */
   propose(entry: Entry): void {
     const { lost } = this.#parts.lease;
-    if (this.#isClosed) throw new KronError("KRON_STOPPED", "The log takes no more entries");
+    if (this.#isClosed) throw new KronError("KRON_STOPPED", "The log is closed");
     if (lost !== undefined) throw lost;
     if (this.#pendingBytes >= pendingBytesMax) {
-      throw new KronError("KRON_BACKLOG_FULL", `Expected at most ${pendingBytesMax} bytes to wait for the database`);
+      throw new KronError(
+        "KRON_BACKLOG_FULL",
+        `Too many writes are waiting for the database (limit: ${pendingBytesMax} bytes)`,
+      );
     }
     this.#pendingBytes += this.#backlog.append(entry);
     this.#pendingCount += 1;
     if (this.#writing === undefined) this.#flushLater();
   }
 
-  /** Resolves when all earlier proposals have a result. */
+  /** Resolves once every pending proposal has been committed or rejected. */
   drain(): Promise<void> {
     if (this.#pendingCount === 0) return Promise.resolve();
     return new Promise((resolve) => this.#whenIdle.push(resolve));
   }
 
-  /** Waits for the results of earlier proposals, as long as the database writes. Then they stay unknown. */
+  /** Waits for pending proposals as long as the database makes progress. If it stalls, the outcome of the batch in flight is unknown. */
   async close(): Promise<void> {
     this.#isClosed = true;
     const { clock, lease } = this.#parts;
@@ -109,7 +111,7 @@ export class PostgresLog implements Log {
       before = this.#writtenIndex;
       if (await within(clock, this.drain(), closeMsMax)) return;
     }
-    lease.lose("The database did not answer during the shutdown");
+    lease.lose("The database didn't respond during shutdown");
     if (this.#writing !== undefined) this.#settle(this.#writing, { kind: "lost", isUnknown: true });
   }
 
@@ -134,14 +136,14 @@ export class PostgresLog implements Log {
     const seq = batch.firstIndex - 1;
     const last = lastOf(batch);
     const frames = batch.bytes.subarray(0, batch.frameBytes);
-    // Whether an earlier attempt got no answer. The server may have executed it, or may still do so.
+    // Whether an earlier attempt got no response. The server may have executed it, or still might.
     let isOpen = false;
     for (let pauseMs = pauseMsMin; lease.lost === undefined; pauseMs = Math.min(pauseMsMax, pauseMs * 2)) {
       try {
         if (await table.append(seq, last, lease.epoch, frames, isSynced)) return { kind: "written" };
         const end = await table.endOf(lease.epoch);
         if (end.isKnown && end.seq >= last) return { kind: "written" };
-        lease.lose(end.isKnown && end.seq >= seq ? undefined : "The database has lost entries that it had confirmed");
+        lease.lose(end.isKnown && end.seq >= seq ? undefined : "The database has lost committed entries");
         return { kind: "lost", isUnknown: false };
       } catch (error) {
         if (!isOpen && !isPassing(error)) return { kind: "refused", error: refusal(frames.length, error) };
@@ -151,12 +153,12 @@ export class PostgresLog implements Log {
     }
     const end = await table.endOf(lease.epoch).catch(() => undefined);
     if (end?.isKnown === true && end.seq >= last) return { kind: "written" };
-    // While the owner is the same, the server may still execute an attempt whose connection was cut.
+    // Until the leader changes, the server could still execute an attempt whose connection dropped.
     return { kind: "lost", isUnknown: end?.isOwner ?? true };
   }
 
   #settle(batch: Batch, outcome: Outcome): void {
-    // `close` has given it up.
+    // `close` has already abandoned this batch.
     if (this.#writing !== batch) return;
     const { table, lease, sink, clock } = this.#parts;
     const { entries, firstIndex, frameBytes } = batch;
@@ -171,7 +173,7 @@ export class PostgresLog implements Log {
         table.noteConfirmed(lease.epoch, last);
         this.#writtenBytes += frameBytes;
         this.#backlog.stamp.durable = this.#writtenIndex;
-        // Before the entries are applied, so that the next batch is written meanwhile.
+        // Flush first, so that the next batch is written while we apply this one.
         this.#flush();
         let index = firstIndex;
         for (const entry of entries) {
@@ -202,7 +204,7 @@ export class PostgresLog implements Log {
     if (this.#pendingCount === 0) for (const resolve of this.#whenIdle.splice(0)) resolve();
   }
 
-  /** Refuses proposals that were never sent. The current batch gets its own result. */
+  /** Rejects proposals that were never sent. The batch in flight is settled separately. */
   #giveUp(): void {
     const refused: Entry[] = [];
     for (let batch = this.#backlog.first(); batch !== undefined; batch = this.#backlog.first()) {
@@ -225,20 +227,16 @@ function refusal(bytes: number, cause: unknown): KronError {
   const why = messageOf(cause);
   return new KronError(
     isFull ? "KRON_DISK_FULL" : "KRON_WRITE_REFUSED",
-    `The database refused ${bytes} bytes: ${why}`,
+    `The database rejected a ${bytes}-byte write: ${why}`,
     {
       cause,
-      hint: `${isFull ? "Free some space on its disk" : "Run `kron store check`"}; Kron continues by itself once it accepts writes`,
+      hint: `${isFull ? "Free up disk space on the database server" : "Run `kron store check`"}. Kron resumes automatically once the database accepts writes`,
     },
   );
 }
 
 function unknownOutcome(): KronError {
-  return new KronError(
-    "KRON_OUTCOME_UNKNOWN",
-    "The connection to the database was lost before it confirmed the change",
-    {
-      hint: "Check whether the change was made before you repeat it",
-    },
-  );
+  return new KronError("KRON_OUTCOME_UNKNOWN", "Lost the database connection before the change was confirmed", {
+    hint: "Check whether the change took effect before retrying",
+  });
 }

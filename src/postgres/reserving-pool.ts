@@ -1,17 +1,17 @@
 /**
- * Keeps one connection of an application's pool for Kron. Requests of the application may have all the others while they wait for Kron, and
- * Kron would then wait for them. This is for pools whose options Kron cannot copy, see `Database.openReserved`.
+ * Reserves one connection from the application's pool for Kron. Otherwise the application's requests could hold every connection while
+ * waiting for Kron, which would deadlock. Only used for pools whose options we can't copy (see `Database.openReserved`).
  */
 
 import type { PgPool, PgResult } from "../ports.ts";
 
 type Client = Awaited<ReturnType<PgPool["connect"]>>;
 
-/** A pool that gives all connections back to the application's pool, except the last one. */
+/** A pool that returns every connection to the application's pool except one. */
 export class ReservingPool implements PgPool {
   readonly #pool: PgPool;
   readonly #waiting: { readonly resolve: (client: Client) => void; readonly reject: (error: unknown) => void }[] = [];
-  /** Connections that the application's pool was asked for, and has not given yet. */
+  /** Connections requested from the application's pool but not yet received. */
   #askedCount = 0;
   #spare: Client | undefined;
   #isEnded = false;
@@ -32,7 +32,7 @@ export class ReservingPool implements PgPool {
     }
   }
 
-  /** The kept connection, or the first one that either Kron or the application gives back. */
+  /** Returns the reserved connection, or else the first one that Kron or the application releases. */
   async connect(): Promise<Client> {
     const client = this.#takeSpare() ?? (await this.#next());
     client.on?.("error", ignore);
@@ -41,12 +41,12 @@ export class ReservingPool implements PgPool {
       if (error) client.release(error);
       else this.#offer(client);
     };
-    // `localAddress` of the database reads `connection`.
+    // `Database.localAddress` reads `connection`.
     const { connection } = client as { connection?: unknown };
     return { query: (text, values) => client.query(text, values), release, connection } as Client;
   }
 
-  /** Gives the kept connection back, so that the application can end its pool. */
+  /** Releases the reserved connection, so that the application can end its pool. */
   end(): void {
     this.#isEnded = true;
     this.#takeSpare()?.release();
@@ -89,5 +89,5 @@ export class ReservingPool implements PgPool {
   readonly #dropSpare = (error: Error): void => this.#takeSpare()?.release(error);
 }
 
-/** The next statement gets the error of a connection. Without a listener, the process would end. */
+/** An unhandled `error` event would crash the process. The next statement gets the error anyway. */
 const ignore = (): void => undefined;

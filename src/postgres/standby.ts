@@ -1,9 +1,9 @@
 /**
- * Keeps taking over short under a high load. The owner then copies its state seldom, and the entries after the copy take seconds to read.
- * So it asks for a _reader_: one other process, which loads the copy and applies entries as they come. The others let the reader take over
- * first. After the next copy the reader drops its state, so an idle store has none.
+ * Keeps failover fast under heavy load. A busy leader rarely takes snapshots, so replaying the entries after the last one can take seconds.
+ * It therefore requests a standby: one follower that loads the snapshot and applies entries as they arrive. The other followers give the
+ * standby a head start in a failover. The standby discards its state after the next snapshot, so an idle store has none.
  *
- *     head.reader    null ──the owner asks──▶ '' ──a process answers──▶ its id ──the owner has made a copy──▶ null
+ *   head.reader    null ──leader requests──▶ '' ──a follower volunteers──▶ its ID ──leader uploads a snapshot──▶ null
  */
 
 import { join } from "node:path";
@@ -22,10 +22,9 @@ import type { LogTable } from "./tables/log-table.ts";
 import { type LogCursor, type OnEntry, readLog } from "./tables/read-log.ts";
 import { downloadCopy, findCopy, type StateCopy } from "./tables/snapshots.ts";
 
-/** The parts that `ReadAhead` needs. */
 export interface ReadAheadParts {
   readonly table: LogTable;
-  /** A private directory of this process. */
+  /** This process's private directory. */
   readonly directory: string;
   /** Identifies this process. */
   readonly id: string;
@@ -33,32 +32,32 @@ export interface ReadAheadParts {
   readonly logger: Logger;
 }
 
-/** What a reader has read. */
+/** The state that a standby has built up. */
 export interface Ahead {
-  /** The copy that it began with, which is in the file at `path`. */
+  /** The snapshot it started from, which is stored at `path`. */
   readonly copy: StateCopy | undefined;
   readonly path: string;
   /** As of `cursor`. */
   readonly state: State;
   readonly cursor: LogCursor;
-  /** Of the entries after the copy. */
+  /** Size of the entries after the snapshot. */
   readonly bytes: number;
 }
 
 const pollMs = 250;
-/** The entries of one answer are applied without a pause. */
+/** Keeps each page small, because its entries are applied without yielding. */
 const answerBytesMax = 256 << 10;
-/** The reader's head start in a failover. */
+/** The standby's head start in a failover. */
 const turnMs = 500;
 const leaveMsMax = 1_000;
 
-/** Asks for a reader, or says that none is needed. An earlier reader stops. Rejects with the error of the driver. */
+/** Requests a standby, or withdraws the request. Either way, the current standby stops. Rejects with the driver's error. */
 export async function askForReader({ database, schema }: LogTable, epoch: number, isNeeded: boolean): Promise<void> {
   const text = `update "${schema}".head set reader = $2 where epoch = $1 and reader is distinct from $2`;
   await database.query(text, [epoch, isNeeded ? "" : null]);
 }
 
-/** This process as a possible reader of the log. */
+/** Makes this process the standby when the leader requests one. */
 export class ReadAhead {
   readonly #parts: ReadAheadParts;
   #reading: { readonly result: Promise<Ahead | undefined>; readonly end: AbortController } | undefined;
@@ -69,13 +68,13 @@ export class ReadAhead {
     this.#parts = parts;
   }
 
-  /** Call it with `head.reader` while another process is the owner. */
+  /** Call with the current `head.reader` while another process is the leader. */
   note(reader: string | null): void {
     this.#isElsewhere = reader !== null && reader !== "" && reader !== this.#parts.id;
     if (reader !== "" || this.#reading !== undefined || this.#isClosed) return;
     const end = new AbortController();
     const result = this.#read(end.signal).catch((err: unknown) => {
-      this.#parts.logger.debug({ err }, "The log cannot be read ahead, so taking over will take longer");
+      this.#parts.logger.debug({ err }, "Cannot follow the log as a standby, so failover will be slower");
       return undefined;
     });
     this.#reading = { result, end };
@@ -85,26 +84,26 @@ export class ReadAhead {
     });
   }
 
-  /** How long to hold back so that the reader can take over first. Applies only once per reader, which may have exited. */
+  /** How long to hold back so that the standby can become leader first. Applies only once, because the standby may have exited. */
   waitMs(): number {
     const isElsewhere = this.#isElsewhere;
     this.#isElsewhere = false;
     return isElsewhere ? turnMs : 0;
   }
 
-  /** Stops reading. Resolves with what was read, if this process is the reader. */
+  /** Stops following the log. Resolves to the state so far if this process is the standby. */
   async finish(): Promise<Ahead | undefined> {
     this.#reading?.end.abort();
     return this.#reading?.result;
   }
 
-  /** Stops reading, and lets another process be the reader. */
+  /** Stops following the log, and lets another process become the standby. */
   async close(): Promise<void> {
     this.#isClosed = true;
     if (this.#reading === undefined) return;
     this.#reading.end.abort();
     const { id, clock } = this.#parts;
-    // If the database is away, there is no reader until the owner asks again.
+    // If the database is unavailable, there's no standby until the leader requests one again.
     const left = this.#replaceReader(id, "").catch(() => undefined);
     await within(clock, left, leaveMsMax);
   }
@@ -145,7 +144,7 @@ export class ReadAhead {
       if (end.aborted) return { copy, path: this.#path, state, cursor, bytes };
       if (!(await this.#isReader())) return undefined;
       if (recent.waiting.length === 0) continue;
-      // As the next owner, this process must write only the history that the present one has not.
+      // If this process becomes the leader, it should only write history that the current leader hasn't.
       const counts = await storedCounts(table);
       recent.remove(({ header }) => header.lastN <= (counts.get(header.series) ?? 0));
     }

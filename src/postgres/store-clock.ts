@@ -1,23 +1,24 @@
 /**
- * The time of a store is that of its database. Due times only grow, so after an owner whose clock was ahead, timers would stand still.
+ * A store runs on its database's clock. Due times never move backward, so a leader whose clock was ahead would otherwise stall timers for
+ * its successor.
  *
- * A process uses its own clock while that agrees with the database, so that due times agree with `Date.now()`. Otherwise it counts on from
- * the time of the database by its monotonic clock, and says so.
+ * A process uses its local clock as long as it agrees with the database, so that due times match `Date.now()`. If they disagree, it logs a
+ * warning and extrapolates from the database's time using the monotonic clock.
  */
 
 import type { CancelWait, Clock, Logger } from "../ports.ts";
 import { type Database, throwStoreError } from "./database.ts";
 
-/** The own clock is not used from this difference on, until it is half as large. */
+/** We stop using the local clock when its skew exceeds this, and go back to it once the skew falls to half. */
 const differenceMsMax = 500;
 const measureMs = 60_000;
 
-/** The clock for the timers of a store. */
+/** The clock that a store's timers run on. */
 export class StoreClock implements Clock {
   readonly #own: Clock;
   readonly #database: Database;
   readonly #logger: Logger;
-  /** The time of the database minus the monotonic time. */
+  /** Database time minus monotonic time. */
   #baseMs: number;
   #differs = false;
   #wasSaid = false;
@@ -44,29 +45,32 @@ export class StoreClock implements Clock {
     return this.#own.wakeAfter(delayMs, wake, keepAlive);
   }
 
-  /** By how much the own clock is ahead of this one. */
+  /** How far the local clock is ahead of this one. */
   get aheadMs(): number {
     return this.#aheadMs(this.#own.nowMs());
   }
 
-  /** Reads the clock of the database, now and then each minute. Rejects with `KRON_STORE_FAILED`. */
+  /** Reads the database's clock now, and then once a minute. Rejects with `KRON_STORE_FAILED`. */
   async measure(): Promise<void> {
     this.#measureIn(measureMs);
     const sentMs = this.#own.monotonicMs();
     const text = "select extract(epoch from clock_timestamp()) * 1000 as ms";
     const theirsMs = Number((await this.#database.query(text).catch(throwStoreError)).rows[0]?.ms);
-    // The database has read its clock at some moment of the call. So a slow answer changes nothing.
+    // The database read its clock at some point during the call. Clamping to that range keeps a slow response from shifting the estimate.
     this.#baseMs = Math.min(Math.max(this.#baseMs, theirsMs - this.#own.monotonicMs()), theirsMs - sentMs);
     const { aheadMs } = this;
     if (this.#differs === this.#wasSaid) return;
     this.#wasSaid = this.#differs;
-    if (!this.#differs) return this.#logger.info({}, "The clock of this machine agrees with the database again");
+    if (!this.#differs) return this.#logger.info({}, "This machine's clock is back in sync with the database");
     const difference = `${Math.abs(aheadMs)} ms ${aheadMs > 0 ? "ahead of" : "behind"}`;
-    const hint = "Set the clocks of both machines with NTP";
-    this.#logger.warn({ aheadMs, hint }, `The clock of this machine is ${difference} the database, whose time counts`);
+    const hint = "Synchronize both machines' clocks with NTP";
+    this.#logger.warn(
+      { aheadMs, hint },
+      `This machine's clock is ${difference} the database. Using the database's time`,
+    );
   }
 
-  /** Measures no more. */
+  /** Stops the periodic measurement. */
   close(): void {
     this.#isClosed = true;
     this.#cancelWait?.();
@@ -75,7 +79,7 @@ export class StoreClock implements Clock {
   #aheadMs(ownMs: number): number {
     const aheadMs = Math.round(ownMs - this.#own.monotonicMs() - this.#baseMs);
     const differs = Math.abs(aheadMs) > (this.#differs ? differenceMsMax / 2 : differenceMsMax);
-    // The machine may have slept, and then its monotonic clock is the one that is behind.
+    // Measure again: if the machine was asleep, it's the monotonic clock that has fallen behind.
     if (differs !== this.#differs) this.#measureIn(0);
     this.#differs = differs;
     return differs ? aheadMs : 0;
@@ -84,7 +88,7 @@ export class StoreClock implements Clock {
   #measureIn(ms: number): void {
     this.#cancelWait?.();
     if (this.#isClosed) return;
-    // While the database is away, the last result counts.
+    // While the database is unavailable, we keep using the last measurement.
     this.#cancelWait = this.#own.wakeAfter(ms, () => void this.measure().catch(() => undefined), false);
   }
 }

@@ -1,13 +1,13 @@
 /**
- * One of the processes that share a store. One of them owns the log and has the engine. The others are attached to it, as on a single
- * machine, and take over when it has ended.
+ * One of the processes that share a store. The leader writes the log and runs the engine. Followers attach to it, just as apps do on a
+ * single machine, and one of them becomes the leader when it exits.
  *
- *     owner       listens, and then takes the log and publishes its address with one statement
- *     the others  find its address in the database, watch its lease, and try to take the log when that has expired
+ * - The leader starts listening, then acquires the log and publishes its address in a single statement.
+ * - Followers look up that address, watch the lease, and try to acquire the log when it expires.
  *
- * A copy of the database has the same address and secret. So the owner greets each client with the database that it uses at that moment.
+ * A clone of the database contains the same address and secret, so the leader's greeting identifies the database it's currently using.
  *
- * A node has a temporary directory for the snapshots and the socket of its engine. Other nodes need nothing from it.
+ * Each node has a temporary directory for its engine's snapshots and socket. Other nodes don't depend on anything in it.
  */
 
 import { createHash } from "node:crypto";
@@ -36,46 +36,46 @@ import type { LeaderLease } from "./tables/leader-lease.ts";
 import { LogTable } from "./tables/log-table.ts";
 import { migrate, readSecret } from "./tables/schema.ts";
 
-/** The parts that a node needs besides its settings. */
+/** A node's dependencies, apart from its settings. */
 export interface StoreNodeTools {
   /** The real clock, even if timers use a virtual one. */
   readonly clock: Clock;
   readonly random: Random;
-  /** Only that of a runtime, not of a command. */
+  /** Set for a runtime, but not for a CLI command. */
   readonly logger?: Logger;
   /** Keeps a lease alive while the event loop is blocked, until the returned function is called. Commands don't need it. */
   readonly startHeartbeat?: (lease: LeaderLease, connection: ThreadConnection | undefined) => () => void;
-  /** Ends the wait for the database. */
+  /** Aborts waiting for the database. */
   readonly signal?: AbortSignal;
-  /** Whether to refuse a database without tables instead of creating them. */
+  /** Whether to fail if Kron's tables are missing, instead of creating them. */
   readonly isNewRefused?: boolean;
 }
 
-/** How another thread reaches the owner, as plain data. */
+/** How another thread can reach the leader. Plain data, so it can be cloned. */
 export interface OwnerRoute {
   readonly owner: NetworkAddress;
   readonly secret: Uint8Array;
-  /** How it reads the address of a later owner; undefined if only this thread can connect to the database. */
+  /** How to look up a later leader's address. Undefined if only this thread can connect to the database. */
   readonly lookup: (ThreadConnection & { readonly text: string }) | undefined;
 }
 
-/** An owner, as in `head.address`. */
+/** The leader, as published in `head.address`. */
 interface Owner extends NetworkAddress {
-  /** A random id of its process. */
+  /** A random ID for its process. */
   readonly node: string;
   /** Identifies the machine, or the container if it has its own network. */
   readonly machine: string;
-  /** Where it listens, if it advertises another address. */
+  /** The address it listens on, if it advertises a different one. */
   readonly listens?: NetworkAddress;
 }
 
-/** What a node tells each client. */
+/** The first message that a node sends each client. */
 interface Greeting {
   readonly node: string;
-  /** See `identify`. Missing if the node cannot reach its database. */
+  /** See `identify`. Missing if the node can't reach its database. */
   readonly database?: string;
   readonly application?: string;
-  /** Whether a session follows. */
+  /** Whether an IPC session follows the greeting. */
   readonly isServing: boolean;
 }
 
@@ -93,21 +93,21 @@ interface Failure {
 }
 
 const dialMs = 5_000;
-/** An owner that has ended is replaced sooner. */
+/** Long enough for a normal failover to finish without a warning. */
 const warnAfterMs = 3_000;
-/** Another process of this machine may have the port because it is taking the log. */
+/** Another process on this machine may be holding the port because it's about to become the leader. */
 const portMs = 500;
-/** How long a command waits for an owner that starts or ends, and how often it looks. */
+/** How long a command waits for a leader that's starting or stopping, and how often it checks. */
 const servingWaitMs = 5_000;
 const servingCheckMs = 100;
-const notServing = "it starts or ends";
-/** Machines and containers may share the folder for temporary files, and may use the same process ids. */
+const notServing = "it's starting or stopping";
+/** Machines and containers may share a temp directory and use the same PIDs. */
 const directoryPrefix = `kron-node-${createHash("sha256")
   .update(`${hostname()} ${namespaceOf("pid")}`)
   .digest("hex")
   .slice(0, 12)}-`;
 
-/** This process as a node of the store. */
+/** This process's membership in a store. */
 export class StoreNode {
   readonly table: LogTable;
   #directory: string | undefined;
@@ -117,14 +117,14 @@ export class StoreNode {
   readonly #secret: Uint8Array;
   readonly #listener: NodeListener;
   readonly #loggedWarnings = new Set<string>();
-  /** Of the log that this process opened last. */
+  /** The lease from this process's most recent term. */
   #lease: LeaderLease | undefined;
   #readAhead: ReadAhead | undefined;
-  /** The last owner that this process was connected to. */
+  /** The epoch of the last leader that this process connected to. */
   #joinedEpoch = 0;
-  /** An owner whose lease does not count, as it has ended or uses another database. */
+  /** A leader whose lease can be ignored, because it has exited or is using a different database. */
   #endedEpoch: number | undefined;
-  /** The owner that cannot be reached. */
+  /** Set while the leader is unreachable. */
   #failure: Failure | undefined;
 
   private constructor(database: Database, secret: Uint8Array, settings: StoreSettings, tools: StoreNodeTools) {
@@ -142,7 +142,8 @@ export class StoreNode {
   }
 
   /**
-   * Connects to the database, and creates missing tables. Rejects with `KRON_STORE_FAILED`, `KRON_STORE_UNUSABLE` and `KRON_DIR_UNUSABLE`.
+   * Connects to the database and creates any missing tables. Rejects with `KRON_STORE_FAILED`, `KRON_STORE_UNUSABLE` or
+   * `KRON_DIR_UNUSABLE`.
    */
   static async open(settings: StoreSettings, tools: StoreNodeTools): Promise<StoreNode> {
     const database = Database.openReserved(settings.place);
@@ -158,13 +159,13 @@ export class StoreNode {
     }
   }
 
-  /** A private directory of this process, created on first use. Throws `KRON_DIR_UNUSABLE`. */
+  /** This process's private directory, created on first use. Throws `KRON_DIR_UNUSABLE`. */
   get directory(): string {
     this.#directory ??= makeDirectory();
     return this.#directory;
   }
 
-  /** From now on this process reads the log ahead if the owner asks for that. Commands do not. */
+  /** Makes this process available as a standby. CLI commands don't call this. */
   offerToRead(logger: Logger): ReadAhead {
     this.#readAhead = new ReadAhead({
       table: this.table,
@@ -176,20 +177,20 @@ export class StoreNode {
     return this.#readAhead;
   }
 
-  /** Where the log is, for commands; undefined if only the application can connect to the database. */
+  /** The log's location, for CLI commands. Undefined if the store was given as a pool, which only the application can use. */
   get log(): { readonly url: string; readonly schema: string } | undefined {
     const { place, schema } = this.#settings;
     return typeof place === "string" ? { url: place, schema } : undefined;
   }
 
   /**
-   * Locks the log if no other node owns it, or `dial` has found that the owner has ended. Rejects as `PostgresJournal.lock` does, and with
-   * `KRON_LISTEN_FAILED` and `KRON_DIR_UNUSABLE`.
+   * Acquires the log if there's no leader, or if `dial` found that the leader has exited. Rejects like `PostgresJournal.lock`, or with
+   * `KRON_LISTEN_FAILED` or `KRON_DIR_UNUSABLE`.
    */
   readonly lockJournal: LockRuntimeJournal = async (options) => {
     await this.#requireFree();
     prepareDirectory(this.directory, options.disk);
-    // While the directory is locked, its files come back if a program that cleans the folder removes them.
+    // While the directory is locked, its files are restored if a temp cleaner deletes them.
     const directoryLock = options.acquireLock?.(this.directory);
     let stopHeartbeat: (() => void) | undefined;
     const release = (): void => {
@@ -236,37 +237,36 @@ export class StoreNode {
     return { ...address, node: this.#id, machine: machineId() };
   }
 
-  /** Calls `listener` once, when this process loses the log that it opened last; at once if it has already lost it. */
+  /** Calls `listener` once when this process's most recent term ends, or immediately if it already has. */
   onDeposed(listener: (error: KronError) => void): void {
     this.#lease?.onLost(listener);
   }
 
-  /** Lets other nodes reach the engine. Without a server they never could, so the log is given up. */
+  /** Lets other nodes reach the engine. Without a server they never could, so this node steps down. */
   serve(server: IpcServer | undefined): void {
     const lease = this.#lease;
     if (server !== undefined) this.#listener.serve(server);
-    // The pause is for the case that this process takes the log again, and fails again.
-    else this.#tools.clock.wakeAfter(portMs, () => lease?.lose("Other processes cannot connect to this one"), false);
+    // The delay avoids a tight loop if this process becomes the leader again and fails the same way.
+    else this.#tools.clock.wakeAfter(portMs, () => lease?.lose("Other processes can't connect to this one"), false);
   }
 
-  /** Stops listening. */
   stopServing(): void {
     this.#listener.stop();
   }
 
-  /** Why calls cannot reach an owner now. */
+  /** The error explaining why calls can't currently reach a leader. */
   get unreachable(): KronError {
     return (
       this.#failure?.error ??
-      new KronError("KRON_UNREACHABLE", "No process runs the timers of this store now", {
-        hint: "Check that the database takes changes. A process takes over within the length of the lease; try again then",
+      new KronError("KRON_UNREACHABLE", "This store has no leader right now", {
+        hint: "Check that the database accepts writes. Failover takes up to one lease period, so try again after that",
       })
     );
   }
 
   /**
-   * Connects to the owner. The connection is cut when the owner has lost its lease, or was replaced. Rejects with `KRON_UNREACHABLE` and
-   * `KRON_STORE_FAILED`. Also returns what `dialSecure` needs for another connection.
+   * Connects to the leader, and also returns what `dialSecure` needs to open another connection. The socket is destroyed when the leader
+   * loses its lease or is replaced. Rejects with `KRON_UNREACHABLE` or `KRON_STORE_FAILED`.
    */
   async dial(): Promise<OwnerRoute & { readonly socket: Socket }> {
     const found = await this.#reach();
@@ -300,7 +300,7 @@ export class StoreNode {
     return (await this.#reachWhenServing())?.socket;
   }
 
-  /** As `#reach`, but it waits for an owner that starts or ends. */
+  /** Like `#reach`, but waits for a leader that's starting or stopping. */
   async #reachWhenServing(): Promise<Reached | undefined> {
     const { clock } = this.#tools;
     const untilMs = clock.monotonicMs() + servingWaitMs;
@@ -317,27 +317,27 @@ export class StoreNode {
     }
   }
 
-  /** The epoch of an owner whose lease does not count. */
+  /** Returns the epoch of a leader whose lease can be ignored, if any. */
   async endedOwner(): Promise<number | undefined> {
-    // An owner that cannot be reached may still be there.
+    // An unreachable leader may still be alive.
     (await this.#reach().catch(() => undefined))?.socket.destroy();
     return this.#endedEpoch;
   }
 
-  /** A connection to the owner; undefined if there is none, or it has ended. */
+  /** Connects to the leader. Resolves to undefined if there is none, or if it has exited. */
   async #reach(): Promise<Reached | undefined> {
     const { epoch, address, isOwned } = await this.table.head();
     if (!isOwned || address === undefined || epoch !== this.#failure?.epoch) this.#failure = undefined;
     if (!isOwned || address === undefined) return undefined;
     const owner = JSON.parse(address) as Owner;
-    // This process has lost the answer when it took the log, or could not release it.
+    // We can find our own ID here if we missed the response when acquiring the log, or failed to release it.
     const socket = owner.node === this.#id ? undefined : await this.#connect(epoch, owner);
     this.#failure = undefined;
     if (socket === undefined) this.#endedEpoch = epoch;
     return socket && { epoch, owner, socket };
   }
 
-  /** Undefined if the owner has ended, or uses another database. */
+  /** Resolves to undefined if the leader has exited or is using a different database. */
   async #connect(epoch: number, owner: Owner): Promise<Socket | undefined> {
     const answer = await this.#greet(owner, owner.node);
     if (answer.socket === undefined) {
@@ -347,9 +347,10 @@ export class StoreNode {
     const { socket, greeting } = answer;
     try {
       const hint = "Try again in a moment";
-      if (greeting.database === undefined) throw this.#noteFailure(epoch, owner, "it cannot use the database", hint);
+      if (greeting.database === undefined) throw this.#noteFailure(epoch, owner, "it can't reach the database", hint);
       if (greeting.database !== (await identify(this.table))) {
-        const copy = "This database is a copy of one that another process uses. Its timers now run here, too";
+        const copy =
+          "This database is a copy of one that another process is using, so its timers are now running in both places";
         this.#warnOnce({ original: addressText(owner) }, copy);
         socket.destroy();
         return undefined;
@@ -369,7 +370,7 @@ export class StoreNode {
       const greeting = JSON.parse(text) as Greeting;
       if (greeting.node === node) return { kind: "greeted", socket, greeting };
       socket.destroy();
-      return { kind: "other", why: "another process answers there" };
+      return { kind: "other", why: "a different process is listening there" };
     } catch (error) {
       const isRefused = isKronError(error) && codeOf(error.cause) === "ECONNREFUSED";
       return { kind: isRefused ? "refused" : "failed", why: messageOf(error) };
@@ -377,8 +378,8 @@ export class StoreNode {
   }
 
   /**
-   * Whether the owner no longer listens, so that nobody need wait for the end of its lease. That can be known only at an address that is
-   * right: on its own machine, or one that this process has reached it at.
+   * Whether the leader has stopped listening, so there's no need to wait for its lease to expire. We can only tell if the address is known
+   * to be right: the leader is on this machine, or we've reached it there before.
    */
   async #hasEnded(epoch: number, { machine, listens, node }: Owner, found: Answer["kind"]): Promise<boolean> {
     if (machine !== machineId()) return epoch === this.#joinedEpoch && found === "refused";
@@ -389,7 +390,7 @@ export class StoreNode {
 
   #noteFailure(epoch: number, owner: Owner, why: string, hint: string): KronError {
     const nowMs = this.#tools.clock.monotonicMs();
-    const message = `The process that runs the timers cannot be reached at ${addressText(owner)}: ${why}`;
+    const message = `Cannot reach the leader at ${addressText(owner)}: ${why}`;
     const error = new KronError("KRON_UNREACHABLE", message, { hint });
     this.#failure = { epoch, sinceMs: this.#failure?.sinceMs ?? nowMs, why, error };
     if (nowMs - this.#failure.sinceMs > warnAfterMs) this.#warnOnce({ code: error.code, hint }, message);
@@ -399,7 +400,7 @@ export class StoreNode {
   #compareApplications({ application: theirs }: Greeting): void {
     const own = this.#tools.logger && applicationOf(this.#settings);
     if (own === undefined || theirs === undefined || own === theirs) return;
-    const message = `The applications "${own}" and "${theirs}" share the schema ${this.table.schema}, and so their timers and tasks`;
+    const message = `The apps "${own}" and "${theirs}" are both using schema ${this.table.schema}, so they share timers and tasks`;
     this.#warnOnce({ hint: twoApplicationsHint }, message);
   }
 
@@ -418,25 +419,26 @@ export class StoreNode {
   }
 }
 
-/** What is found at the address of an owner. */
+/** The result of dialing a leader's address. */
 type Answer =
   | { readonly kind: "greeted"; readonly socket: Socket; readonly greeting: Greeting }
   | { readonly kind: "refused" | "other" | "failed"; readonly socket?: undefined; readonly why: string };
 
-/** For a process that may share its schema by accident. */
+/** The hint for a process that may be sharing its schema by accident. */
 export const twoApplicationsHint =
-  "Give each application a schema of its own with store.schema. If they are one application, give all its processes the same store.application";
+  "Give each app its own schema with store.schema. If they're the same app, set the same store.application in all of its processes";
 
-/** The error for a database without timers. */
+/** The error for a database that Kron hasn't been set up in. */
 export function noTables(schema: string): KronError {
-  return new KronError("KRON_STORE_UNUSABLE", `The database has no tables of Kron in the schema ${schema}`, {
-    hint: "Start the application, which makes them, or `kron store migrate`; or name another schema with ?kron_schema= in the URL",
+  return new KronError("KRON_STORE_UNUSABLE", `No Kron tables found in schema ${schema}`, {
+    hint: "Start your app or run `kron store migrate` to create them, or choose another schema with ?kron_schema= in the URL",
   });
 }
 
 /**
- * A text that no copy of the tables has. A copy of the disk keeps all ids, but has a server that was started at another microsecond. So the
- * text changes with each start of the server, and must be read anew for each comparison. Rejects with `KRON_STORE_FAILED`.
+ * Returns a string that distinguishes these tables from any copy of them. A disk-level copy keeps every OID, but its server has a different
+ * start time. The string therefore changes on every server restart, and must be read again for each comparison. Rejects with
+ * `KRON_STORE_FAILED`.
  */
 async function identify({ database, schema }: LogTable): Promise<string> {
   const table = `"${schema}".head`;
@@ -447,20 +449,20 @@ async function identify({ database, schema }: LogTable): Promise<string> {
 
 function networkHint({ host, port, machine, listens }: Owner): string {
   if (listens !== undefined) {
-    return `That is its option store.advertise. Make that address lead to ${addressText(listens)}, where it listens, and let it through the firewall`;
+    return `That address is the leader's store.advertise option. Make sure it routes to ${addressText(listens)}, where the leader is listening, and isn't blocked by a firewall`;
   }
   const options =
-    'Give each process store.listen, such as "0.0.0.0:7381", and store.advertise if others reach it at another address';
+    'Set store.listen in each process, for example to "0.0.0.0:7381", and set store.advertise if other processes reach it at a different address';
   if (isLoopback(host) && machine !== machineId()) {
-    return `It is on another machine, and reaches the database over ${host}, as with a sidecar. ${options}`;
+    return `The leader is on another machine and connects to the database through ${host}, probably via a sidecar proxy. ${options}`;
   }
-  return `It may be frozen, or a firewall may block port ${port}. ${options}. Then open that port between the processes`;
+  return `The leader may be suspended, or a firewall may be blocking port ${port}. ${options}. Then open that port between the processes`;
 }
 
-/** The option, or else the name in the `package.json` of the program. */
+/** The `application` option, or else the name in the program's `package.json`. */
 function applicationOf({ application }: StoreSettings): string | undefined {
   let name = application;
-  // A program such as `next` belongs to the package that has installed it.
+  // For a binary such as `next`, use the package that installed it.
   let folder = process.argv[1]?.split(`${sep}node_modules${sep}`)[0] ?? process.cwd();
   for (; name === undefined && folder !== dirname(folder); folder = dirname(folder)) {
     quietly(() => {
@@ -474,16 +476,16 @@ function machineId(): string {
   return `${readBootId()} ${namespaceOf("net")}`;
 }
 
-/** Makes a private directory, and removes those of processes that were killed. */
+/** Creates a private directory, and removes any left behind by killed processes. */
 function makeDirectory(): string {
   const { pid, startTicks } = markProcess(process.pid);
   quietly(removeAbandoned);
   try {
     return mkdtempSync(join(tmpdir(), `${directoryPrefix}${pid}-${startTicks}-`));
   } catch (cause) {
-    const message = `Expected a writable folder for temporary files at ${tmpdir()}, got ${codeOf(cause)}`;
+    const message = `Cannot write to the temp directory ${tmpdir()}: ${codeOf(cause)}`;
     const hint =
-      "Mount one there, such as a tmpfs or an emptyDir, or name another with TMPDIR. It need not outlast the process";
+      "Mount a writable volume there, such as a tmpfs or an emptyDir, or point TMPDIR somewhere else. It doesn't need to be persistent";
     throw new KronError("KRON_DIR_UNUSABLE", message, { cause, hint });
   }
 }

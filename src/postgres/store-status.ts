@@ -1,4 +1,4 @@
-/** Facts about a store that need no application: size, owner, and whether the database keeps confirmed changes. */
+/** Inspects a store without a running app: its size, its leader, and whether the database's settings are durable. */
 
 import { type Database, throwStoreError } from "./database.ts";
 import { LogTable } from "./tables/log-table.ts";
@@ -7,21 +7,21 @@ import { findCopy } from "./tables/snapshots.ts";
 /** A summary of a store. */
 export interface StoreFacts {
   readonly schema: string;
-  /** Size of all tables with their indexes. */
+  /** Total size of the tables and their indexes. */
   readonly bytes: number;
-  /** The address of the process that runs the timers; null if there is none. */
+  /** The leader's address, or null if there is no leader. */
   readonly owner: string | null;
-  /** Grows with each owner. */
+  /** Increases with each new leader. */
   readonly epoch: number;
   readonly entries: number;
-  /** The entry of the newest copy of the state; 0 if there is none. */
+  /** The last entry covered by the latest snapshot, or 0 if there is no snapshot. */
   readonly copiedEntries: number;
 }
 
-/** A problem of the database. */
+/** A problem with the database server's configuration. */
 export interface StoreProblem {
   readonly name: string;
-  /** Whether confirmed changes may be lost. */
+  /** Whether it could lose committed changes. */
   readonly isGrave: boolean;
   readonly message: string;
   readonly hint: string;
@@ -29,7 +29,7 @@ export interface StoreProblem {
 
 const versionMin = 12;
 
-/** Reads them. Rejects with `KRON_STORE_FAILED`. */
+/** Summarizes the store. Rejects with `KRON_STORE_FAILED`. */
 export async function readStoreFacts(database: Database, schema: string): Promise<StoreFacts> {
   const text = `select sum(pg_total_relation_size(c.oid))::text as bytes from pg_class c
     join pg_namespace n on n.oid = c.relnamespace where n.nspname = $1 and c.relkind = 'r'`;
@@ -48,7 +48,7 @@ export async function readStoreFacts(database: Database, schema: string): Promis
   };
 }
 
-/** Checks the settings of the server that could lose confirmed changes. Rejects with `KRON_STORE_FAILED`. */
+/** Checks the server for an unsupported version and for settings that could lose committed changes. Rejects with `KRON_STORE_FAILED`. */
 export async function findProblems(database: Database): Promise<StoreProblem[]> {
   const { rows } = await database
     .query(
@@ -64,31 +64,31 @@ export async function findProblems(database: Database): Promise<StoreProblem[]> 
       name: "version",
       isGrave: false,
       message: `PostgreSQL ${version} is older than ${versionMin}`,
-      hint: "Update the server",
+      hint: "Upgrade the server",
     },
     commit === "off" && {
       name: "synchronous_commit",
       isGrave: true,
-      message: "The server confirms changes before they are on its disk",
-      hint: 'Run `alter role … set synchronous_commit = on`, or give Kron the option durability: "everysec"',
+      message: "The server acknowledges commits before they reach disk",
+      hint: 'Run `alter role … set synchronous_commit = on`, or set Kron\'s durability option to "everysec"',
     },
     fsync === "off" && {
       name: "fsync",
       isGrave: true,
-      message: "The server does not wait for its disk, and a crash may damage all data",
+      message: "The server doesn't sync to disk, so a crash could corrupt the whole database",
       hint: "Set fsync = on",
     },
     pages === "off" && {
       name: "full_page_writes",
       isGrave: true,
-      message: "A crash may damage pages that are half written",
-      hint: "Set full_page_writes = on, unless the file system prevents this",
+      message: "A crash could leave partially written pages",
+      hint: "Set full_page_writes = on, unless your file system prevents torn writes",
     },
     Number(standbys) > 0 &&
       names === "" && {
         name: "synchronous_standby_names",
         isGrave: true,
-        message: "The standbys may lack the latest changes when one takes over",
+        message: "Replication is asynchronous, so a failover could lose the latest changes",
         hint: "Set synchronous_standby_names, for example to 'ANY 1 (*)'",
       },
   ];

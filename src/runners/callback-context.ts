@@ -1,4 +1,4 @@
-/** The context of a callback. Members that few callbacks use (signal, log, key) are created on first access. */
+/** The context object that handlers receive. Rarely used properties, such as `signal` and `log`, are created on first access. */
 
 import { inspect } from "node:util";
 import { splitScopedId, tenantOf } from "../core/model/ids.ts";
@@ -9,23 +9,23 @@ import type { AttemptHandle, AttemptOrder, Clock, ToDate } from "../ports.ts";
 import { cutText, describe } from "../primitives/describe.ts";
 import { outsideRequests } from "../system/async-context.ts";
 
-/** The argument of a callback. It can be destructured (`({ signal, progress }) => …`) and spread (`{ ...context, database }`). */
+/** The argument passed to a handler. You can destructure it (`({ signal, progress }) => …`) or spread it (`{ ...context, database }`). */
 export interface RunContext<Payload = unknown> {
   readonly timerId: string;
-  /** The tenant of the timer; null for none. */
+  /** The timer's tenant, or null if it has none. */
   readonly tenant: string | null;
-  /** `run_…`, the same for all attempts of the run. */
+  /** The run's ID (`run_…`), which is the same on every attempt. */
   readonly runId: string;
-  /** Which attempt this is, counted from 1. */
+  /** The attempt number, starting at 1. */
   readonly attempt: number;
   readonly maxAttempts: number;
-  /** Whether the run was started by hand. */
+  /** Whether the run was triggered manually. */
   readonly isManual: boolean;
-  /** The nominal time of the occurrence. */
+  /** The time this occurrence was scheduled for. */
   readonly scheduledAt: ReturnType<ToDate>;
-  /** When the occurrence was recorded as due. */
+  /** When Kron recorded the occurrence as due. */
   readonly dueAt: ReturnType<ToDate>;
-  /** When this attempt began. */
+  /** When this attempt started. */
   readonly startedAt: ReturnType<ToDate>;
   /** `scheduledAt` in epoch milliseconds. */
   readonly scheduledAtMs: number;
@@ -33,28 +33,26 @@ export interface RunContext<Payload = unknown> {
   readonly dueAtMs: number;
   /** `startedAt` in epoch milliseconds. */
   readonly startedAtMs: number;
-  /** How many occurrences were missed just before this one. */
+  /** How many occurrences were missed immediately before this one. */
   readonly missedCount: number;
-  /** A frozen copy. */
+  /** A frozen copy of the payload. */
   readonly payload: Payload;
-  /** The same for all attempts of one occurrence, also after a crash, and for no other occurrence. */
+  /** Unique to this occurrence, and the same on every attempt, even after a crash. Use it to deduplicate side effects. */
   readonly idempotencyKey: string;
-  /**
-   * Grows with every attempt. A database that refuses smaller tokens is safe from late writes of abandoned attempts.
-   */
+  /** Increases with every attempt. To guard against late writes from an abandoned attempt, have your database reject lower tokens. */
   readonly fencingToken: number;
-  /** Aborted at the timeout, when the run is cancelled or replaced, and when the runtime shuts down. */
+  /** Aborted when the attempt times out, the run is cancelled or replaced, or Kron shuts down. */
   readonly signal: AbortSignal;
-  /** Writes a line that is kept with the run, and goes to the runtime's `log` event. */
+  /** Writes log lines that are stored with the run and emitted as `log` events. */
   readonly log: RunLog;
   /**
-   * Reports how far the work is, from 0 to 1, to the run and to the runtime's `progress` event. Passing a percentage or
-   * an object logs a warning with the run.
+   * Reports progress as a fraction from 0 to 1. It's recorded with the run and emitted as a `progress` event. Passing a percentage or an
+   * object adds a warning to the run's log.
    */
   readonly progress: (fraction: number, note?: string) => void;
 }
 
-/** A callback's own log lines. */
+/** A logger whose lines are stored with the run. */
 export interface RunLog {
   debug(message: string, fields?: object): void;
   info(message: string, fields?: object): void;
@@ -65,31 +63,30 @@ export interface RunLog {
 /** The level of a log line. */
 export type LogLevel = keyof RunLog;
 
-/** The function that a timer executes. The history keeps its result, up to 16 KiB as msgpack. */
+/** A handler: the function that a timer or task runs. Its return value is stored in the history, up to 16 KiB as MessagePack. */
 export type Callback<Payload = unknown, Result = unknown> = (
   context: RunContext<Payload>,
 ) => Result | PromiseLike<NoInfer<Result>>;
 
-/** The part of an order from which a context is created, in any process. */
+/** The fields needed to build a context, in any process. */
 export type ContextOrder = Omit<AttemptOrder, "slot" | "timeoutMs" | "target">;
 
-/** Receives log lines and progress of callbacks, and converts their dates. */
+/** Receives log lines and progress from handlers, and converts timestamps to dates. */
 export interface OutputSink {
   readonly toDate: ToDate;
   line(order: ContextOrder, level: LogLevel, message: string, fields: object | undefined, atMs: number): void;
   progress(order: ContextOrder, fraction: number, note: string | undefined, atMs: number): void;
 }
 
-/** Marks a payload that was not read yet. */
+/** Marks a payload that hasn't been accessed yet. */
 const unread = Symbol("unread");
 
-/** A sum of fractions may be a little more than 1. */
+/** Allows for rounding error when a handler adds up fractions. */
 const roundedFractionMax = 1.01;
 
-/** Node calls the method with this name when it prints an object. */
 const inspected = Symbol.for("nodejs.util.inspect.custom");
 
-/** The context of one attempt. Its callback gets it through `forCallback`. */
+/** One attempt's context. Handlers receive it through `forCallback`. */
 export class CallbackContext implements RunContext, AttemptHandle {
   readonly timerId: string;
   readonly attempt: number;
@@ -159,7 +156,7 @@ export class CallbackContext implements RunContext, AttemptHandle {
     return this.#output.toDate(this.startedAtMs);
   }
 
-  /** A copy, because later runs must not see changes by the callback. */
+  /** Returns a copy, so that a handler's mutations can't affect later runs. */
   get payload(): unknown {
     if (this.#payload === unread) this.#payload = givenPayload(this.#order.payload);
     return this.#payload;
@@ -187,10 +184,10 @@ export class CallbackContext implements RunContext, AttemptHandle {
 
   get progress(): RunContext["progress"] {
     this.#progress ??= (fraction, note) => {
-      // Other schedulers take a percentage or an object. An error would end work that is going well.
+      // Other schedulers accept a percentage or an object here. Warn instead of throwing, which would fail an otherwise healthy run.
       if (!this.#hasWrongProgress && (typeof fraction !== "number" || fraction > roundedFractionMax)) {
         this.#hasWrongProgress = true;
-        this.#line("warn", `Expected progress() to get a number from 0 to 1, got ${describe(fraction)}`, undefined);
+        this.#line("warn", `Expected a number from 0 to 1 in progress(), got ${describe(fraction)}`, undefined);
       }
       const bounded = Number.isFinite(fraction) ? Math.min(1, Math.max(0, fraction)) : 0;
       this.#output.progress(this.#order, bounded, note, this.#clock.nowMs());
@@ -198,18 +195,18 @@ export class CallbackContext implements RunContext, AttemptHandle {
     return this.#progress;
   }
 
-  /** All members, including those created on first access: for `console.log(context)`. */
+  /** Makes `console.log(context)` show every property, including the lazy ones. */
   [inspected](): RunContext {
     return { ...withOwnMembers(this) };
   }
 
-  /** The data of the context: for loggers that write JSON. */
+  /** Returns only the data properties, for JSON loggers. */
   toJSON(): object {
     const { signal, log, progress, ...data } = this[inspected]();
     return data;
   }
 
-  /** Aborts the signal. If no signal exists yet, it is created as aborted. */
+  /** Aborts the signal. If it hasn't been created yet, it will start out aborted. */
   abort(reason: Error): void {
     this.#abortReason = reason;
     const controller = this.#controller;
@@ -222,8 +219,8 @@ export class CallbackContext implements RunContext, AttemptHandle {
 }
 
 /**
- * The context as a callback gets it. It behaves like a plain object: a spread copies all members, and a wrapper can set members. A real
- * plain object would need a signal for each attempt, which costs more than the rest of a run.
+ * Wraps the context so that it behaves like a plain object: spreading copies every property, and middleware can assign properties. A real
+ * plain object would need an `AbortSignal` for every attempt, which costs more than the rest of the run.
  */
 export function forCallback(context: CallbackContext): RunContext {
   return new Proxy(context, likePlainObject);
@@ -241,7 +238,7 @@ const likePlainObject: ProxyHandler<CallbackContext> = {
   preventExtensions: (context) => Reflect.preventExtensions(withOwnMembers(context)),
 };
 
-/** Turns the getters of the class into own members of `context`. */
+/** Turns the class's getters into own properties of `context`. */
 function withOwnMembers(context: CallbackContext): RunContext {
   for (const [name, { get }] of Object.entries(Object.getOwnPropertyDescriptors(CallbackContext.prototype))) {
     if (get !== undefined && !Object.hasOwn(context, name)) setOwn(context, name, get.call(context));
@@ -254,26 +251,28 @@ function setOwn(object: object, name: string | symbol, value: unknown): boolean 
 }
 
 /**
- * Throws for a member that no context has, if it looks like a mistake. Workers of Kron for Python get the payload alone, so a callback
- * written for one reads `payload.list` from the context. Without an error it would continue with `undefined`.
+ * Throws if reading an unknown property looks like a mistake. Kron for Python passes its workers only the payload, so a ported handler may
+ * read a payload field from the context, and would otherwise silently get `undefined`.
  */
 function checkMember(name: string, context: CallbackContext): void {
   const { payload } = context;
   if (typeof payload === "object" && payload !== null && Object.hasOwn(payload, name)) {
-    const message = `Expected a member of the context, got ${describe(name)}, which is a member of its payload`;
-    throw optionError(name, message, `Write async ({ payload }) => { … payload.${name} … }`);
+    const message = `${describe(name)} is a property of the payload, not of the handler's context`;
+    throw optionError(name, message, `Use async ({ payload }) => { … payload.${name} … }`);
   }
   const ours = name.replace(/_([a-z])/g, (_, letter: string) => letter.toUpperCase());
   if (!(ours in context)) return;
-  throw optionError(name, `Expected a member of the context, got ${describe(name)}`, `Write ${ours}`);
+  throw optionError(name, `The handler's context has no property ${describe(name)}`, `Did you mean ${ours}?`);
 }
 
-// Converts log lines of attempts so that they can be sent to another thread or process. Nothing here throws.
+// The rest of this file prepares log lines for sending to another thread or process. None of it throws.
 
 const fieldsBytesMax = 64 * 1024;
 const textCharsMax = 16 * 1024;
 
-/** Fields of a log line for another thread: unchanged where they can be cloned, as are errors, otherwise as text. */
+/**
+ * Prepares a log line's fields for another thread. Anything cloneable, including errors, is preserved. Otherwise falls back to a string.
+ */
 export function clonableFields(fields: object): object {
   try {
     return structuredClone(fields);
@@ -282,7 +281,7 @@ export function clonableFields(fields: object): object {
   }
 }
 
-/** Fields of a log line for another process: unchanged where they are plain data, otherwise as text. */
+/** Prepares a log line's fields for another process. Plain data is preserved. Otherwise falls back to a string. */
 export function plainFields(fields: object): unknown {
   try {
     checkPayload(fields, "fields", fieldsBytesMax);
@@ -293,7 +292,7 @@ export function plainFields(fields: object): unknown {
   }
 }
 
-/** The text as valid UTF-8, cut to the maximum length. */
+/** Truncates a string and makes it valid UTF-8. */
 export function plainText(text: string): string {
   return wellFormed(cutText(text, textCharsMax));
 }
@@ -303,6 +302,6 @@ function textOf(fields: object): string {
     return plainText(inspect(fields, { depth: 4, maxStringLength: 1_000, breakLength: Number.POSITIVE_INFINITY }));
   } catch {
     // A getter or a proxy threw.
-    return "fields that cannot be read";
+    return "unreadable fields";
   }
 }

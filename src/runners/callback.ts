@@ -1,6 +1,6 @@
 /**
- * Runs callbacks in this process. Each attempt gets its context and ends when the callback returns, throws, resolves or
- * rejects. A callback cannot be stopped from outside; it is asked to stop through `signal`.
+ * Runs handlers in this process. An attempt finishes when its handler returns, throws, resolves or rejects. A handler can't be stopped from
+ * outside, so cancellation is cooperative, through `signal`.
  */
 
 import { parsePayload, type StandardSchema } from "../core/model/payload.ts";
@@ -13,15 +13,17 @@ import { outsideRequests } from "../system/async-context.ts";
 import { isThenable } from "../system/waiting.ts";
 import { type Callback, CallbackContext, forCallback, type OutputSink } from "./callback-context.ts";
 
-/** Callbacks by timer slot, and tasks by name. A slot that now belongs to another timer has no callback. */
+/**
+ * Holds callbacks by timer index and task handlers by name. When an index is reused for another timer, its old callback no longer applies.
+ */
 export class CallbackRunner implements Runner {
   readonly #callbacks: (Callback | undefined)[] = [];
-  /** The reference of the timer that each callback was registered for, by slot. */
+  /** The reference of the timer that each callback was registered for, by timer index. */
   readonly #references = floatColumn();
   readonly #tasks = new Map<string, Callback>();
   #taskNames: readonly string[] = [];
   readonly #limits = new Map<string, TaskLimit>();
-  /** The functions that execute, by task with a limit. One that continues after its timeout counts until it ends. */
+  /** Running handlers per task, for tasks with a limit. A handler that outlives its timeout counts until it actually returns. */
   readonly #executing = new Map<string, number>();
   readonly #watched = new WeakMap<AttemptHandle, () => boolean>();
   readonly #referenceOf: (slot: number) => number;
@@ -35,7 +37,7 @@ export class CallbackRunner implements Runner {
   }
 
   register(slot: number, callback: Callback): void {
-    // Filled without gaps: V8 stores an array with holes as a hash table.
+    // Fill the gaps, because V8 stores a sparse array as a hash table.
     while (this.#callbacks.length < slot) this.#callbacks.push(undefined);
     this.#callbacks[slot] = callback;
     this.#references.set(slot, this.#referenceOf(slot));
@@ -45,14 +47,14 @@ export class CallbackRunner implements Runner {
     if (this.#references.get(slot) === reference) this.#callbacks[slot] = undefined;
   }
 
-  /** Each slot with a callback. */
+  /** Yields each registered callback with its timer index. */
   *all(): Iterable<readonly [slot: number, callback: Callback]> {
     for (const [slot, callback] of this.#callbacks.entries()) {
       if (callback !== undefined && this.canRun(slot)) yield [slot, callback];
     }
   }
 
-  /** Has `callback` execute runs of all timers with this task, within `limit`. */
+  /** Registers the handler for every timer and job that uses this task, subject to `limit`. */
   registerTask(name: string, callback: Callback, limit?: TaskLimit): void {
     this.#tasks.set(name, callback);
     if (limit === undefined) this.#limits.delete(name);
@@ -91,12 +93,12 @@ export class CallbackRunner implements Runner {
     return context;
   }
 
-  /** Under a virtual clock, whether the callback of this attempt waits for something that takes real time. */
+  /** Under a virtual clock, whether this attempt's handler is waiting for something that takes real time. */
   hasRealWork(handle: AttemptHandle | undefined): boolean {
     return handle !== undefined && this.#watched.get(handle)?.() === true;
   }
 
-  /** Counts an attempt of the task until the result is called in place of `done`. */
+  /** Counts an attempt against the task's limit until the returned wrapper around `done` is called. */
   #counted(task: string, done: (end: AttemptEnd) => void): (end: AttemptEnd) => void {
     this.#executing.set(task, (this.#executing.get(task) ?? 0) + 1);
     return (end) => {
@@ -111,7 +113,7 @@ export class CallbackRunner implements Runner {
   }
 }
 
-/** Calls `callback` and reports how it ended, synchronously or later. Without a callback, the attempt fails. `span` is active in it. */
+/** Calls `callback` inside `span` and reports the result, possibly synchronously. The attempt fails if there is no callback. */
 export function executeCallback(
   callback: Callback | undefined,
   context: CallbackContext,
@@ -135,7 +137,7 @@ function call(callback: Callback | undefined, context: CallbackContext): Attempt
       throw new KronError("KRON_NOT_STARTED", `Timer "${context.timerId}" has no callback in this process`);
     }
     const result = outsideRequests(callback, forCallback(context));
-    // `then` of a foreign promise may throw or answer twice; a promise of our own makes it answer once.
+    // A foreign thenable may throw or settle twice. Wrapping it in a native promise guarantees a single result.
     return isThenable(result) ? Promise.resolve(result) : { kind: "succeeded", result };
   } catch (error) {
     return { kind: "failed", error };
@@ -143,8 +145,8 @@ function call(callback: Callback | undefined, context: CallbackContext): Attempt
 }
 
 /**
- * Calls `callback` with the payload that the schema returns. A payload that does not fit makes the run dead, as the next attempt would fail
- * too. Without a schema, this is the callback itself.
+ * Wraps `callback` so that it receives the payload as parsed by `schema`. An invalid payload makes the run dead, since a retry would fail
+ * the same way.
  */
 export function withSchema(schema: StandardSchema | undefined, task: string, callback: Callback): Callback {
   if (schema === undefined) return callback;

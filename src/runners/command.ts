@@ -1,4 +1,4 @@
-/** Runs commands: each attempt is a process with a group of its own. */
+/** Runs command targets. Each attempt is a child process in its own process group. */
 
 import { type ChildProcess, spawn } from "node:child_process";
 import { existsSync } from "node:fs";
@@ -28,10 +28,10 @@ import { type Environment, visibleTo, withReferences } from "./environment.ts";
 import { findFailureReason } from "./failure-reason.ts";
 import { plainBytes } from "./plain-bytes.ts";
 
-/** How long `close` waits for processes that were killed. */
+/** How long `close` waits for killed processes to exit. */
 const closeMsMax = 2_000;
 
-/** Executes targets of the kind `command`. */
+/** The runner for `command` targets. */
 export class CommandRunner implements TargetRunner {
   readonly #parts: CommandParts;
   readonly #attempts = new Set<CommandAttempt>();
@@ -44,7 +44,7 @@ export class CommandRunner implements TargetRunner {
 
   start(order: AttemptOrder, done: (end: AttemptEnd) => void): AttemptHandle {
     const { target } = order;
-    assert(target.kind === "command", "the runner of commands is given commands");
+    assert(target.kind === "command", "CommandRunner only runs command targets");
     const attempt = new CommandAttempt(this.#parts, order, target, (end) => {
       this.#attempts.delete(attempt);
       done(end);
@@ -62,7 +62,7 @@ export class CommandRunner implements TargetRunner {
   }
 
   #outputTrouble(err: Error): void {
-    if (!this.#hasToldTrouble) this.#parts.logger.warn({ err }, "Output of commands cannot be written and is dropped");
+    if (!this.#hasToldTrouble) this.#parts.logger.warn({ err }, "Cannot write command output, so it's being dropped");
     this.#hasToldTrouble = true;
   }
 }
@@ -72,30 +72,30 @@ interface CommandParts {
   readonly logger: Logger;
   readonly output: OutputFiles;
   readonly reaper: Reaper;
-  /** The directory that relative working directories start from. */
+  /** The base for relative working directories. */
   readonly baseDir: string;
-  /** Reads the environment of the runtime, at each attempt. */
+  /** Returns Kron's own environment. Called for every attempt. */
   readonly environment: () => Environment;
-  /** Called when output cannot be written to the run's log. */
+  /** Called when output can't be written to the run's log. */
   readonly outputTrouble: (error: Error) => void;
 }
 
-/** Bytes of output that are kept in the result of a success. */
+/** How much of stdout is stored in a successful run's result. */
 const stdoutBytesMax = 4 * 1024;
-/** Bytes of errors that are kept with a failure, whose details have to fit into 2 KiB. */
+/** How much of stderr is stored with a failure, whose details must fit in 2 KiB. */
 const stderrBytesMax = 1_536;
-/** Bytes of errors that are searched for the reason of a failure, which may precede a long stack trace. */
+/** How much of stderr is searched for the failure reason, which may be followed by a long stack trace. */
 const searchedBytesMax = 16 * 1024;
 /** How much of that reason goes into the error message. */
 const reasonCharsMax = 300;
-/** How long output may stay open after its process has ended. */
+/** How long to wait for the output streams to close after the process exits. */
 const drainMs = 1_000;
 
 /**
- * One attempt of a command: a process that leads its own group, so that its child processes can be ended with it.
+ * One attempt of a command. The process leads its own group, so that its children can be killed along with it.
  *
- * The attempt ends when the process has ended and its output was read to the end. A grandchild may keep the output
- * open for ever, so Kron waits for it only `drainMs`. The rest of the group is always killed afterwards.
+ * The attempt finishes once the process has exited and its output has been drained. A grandchild could hold the pipes open forever, so we
+ * wait at most `drainMs`. Whatever remains of the group is then killed.
  */
 class CommandAttempt implements AttemptHandle {
   readonly #parts: CommandParts;
@@ -149,13 +149,13 @@ class CommandAttempt implements AttemptHandle {
     }
   }
 
-  /** SIGTERM to the whole group. */
+  /** Sends SIGTERM to the whole group. */
   abort(reason: Error): void {
     this.#abortReason ??= reason;
     this.#signal("SIGTERM");
   }
 
-  /** SIGKILL to the whole group. */
+  /** Sends SIGKILL to the whole group. */
   terminate(): void {
     if (this.#exit === undefined) this.#wasKilled = true;
     this.#signal("SIGKILL");
@@ -172,7 +172,7 @@ class CommandAttempt implements AttemptHandle {
       ...ownGroup,
       stdio: [input.kind === "none" ? "ignore" : "pipe", "pipe", "pipe"],
     });
-    // A program need not read its input to the end, or at all.
+    // The program may exit without reading all of its input.
     child.stdin?.on("error", () => undefined);
     if (input.kind === "json") child.stdin?.write(input.bytes);
     if (input.kind !== "none") child.stdin?.end(input.kind === "json" ? "\n" : input.bytes);
@@ -181,9 +181,9 @@ class CommandAttempt implements AttemptHandle {
 
   #listen(child: ChildProcess): void {
     child.once("error", (error) => {
-      // Without a pid the start failed. With one, the error came from a later operation, such as a signal.
+      // No PID means the spawn failed. Otherwise the error came from a later operation, such as sending a signal.
       if (child.pid === undefined) this.#finish({ kind: "failed", error: this.#startFailure(error) });
-      else this.#parts.logger.warn({ err: error, ...this.#names() }, "A command could not be reached");
+      else this.#parts.logger.warn({ err: error, ...this.#names() }, "Failed to communicate with a command's process");
     });
     this.#read(child.stdout, this.#stdout);
     this.#read(child.stderr, this.#stderr, this.#longStderr);
@@ -194,13 +194,13 @@ class CommandAttempt implements AttemptHandle {
     child.once("close", () => this.#ended());
   }
 
-  /** Each chunk is written before the next is read. Output of any size then takes no memory, and slows its process. */
+  /** Each chunk is written before the next is read. This backpressure keeps memory use flat, however much the process prints. */
   #read(stream: Readable | null, ...tails: TailBuffer[]): void {
     stream?.on("data", (bytes: Buffer) => {
       for (const tail of tails) tail.add(bytes);
       this.#log.write(bytes);
     });
-    // Not an outcome: the end of the process decides.
+    // Only the process's exit determines the outcome.
     stream?.on("error", () => undefined);
   }
 
@@ -236,9 +236,9 @@ class CommandAttempt implements AttemptHandle {
     try {
       signalTree(this.#child, name);
     } catch (error) {
-      // The group has no process left.
+      // The group has no processes left.
       if ((error as NodeJS.ErrnoException).code === "ESRCH") return;
-      this.#parts.logger.warn({ err: error, signal: name, ...this.#names() }, "A command could not be signalled");
+      this.#parts.logger.warn({ err: error, signal: name, ...this.#names() }, "Failed to signal a command's process");
     }
   }
 
@@ -252,12 +252,12 @@ class CommandAttempt implements AttemptHandle {
   }
 }
 
-/** Whether this process can start a program there. `.` is found only in a directory that it may enter. */
+/** Whether `path` is usable as a working directory. `path/.` only resolves if we have permission to enter it. */
 function canEnter(path: string): boolean {
   return isAbsolute(path) && existsSync(`${path}/.`);
 }
 
-/** The runtime's variables without its secrets, then those of the target, then those that describe the run. */
+/** Merges Kron's environment (minus its secrets), the target's `env`, and the variables that describe the run, in that order. */
 function commandEnvironment(
   target: CommandTarget,
   order: AttemptOrder,
@@ -287,11 +287,11 @@ function runVariables(order: AttemptOrder): Record<string, string> {
   };
 }
 
-/** How a process ended, and why it was asked to stop. */
+/** How a command's process exited. */
 interface CommandEnd {
   readonly exitCode: number | null;
   readonly signal: string | null;
-  /** Why it was asked to stop, if it was. */
+  /** Why it was aborted, if it was. */
   readonly abortReason: Error | undefined;
   readonly wasKilled: boolean;
   readonly stdout: TailBuffer;
@@ -301,7 +301,7 @@ interface CommandEnd {
   readonly envValues: readonly string[];
 }
 
-/** The end of the attempt, from the end of its process. */
+/** Converts a process's exit into the attempt's result. */
 function attemptEnd(target: CommandTarget, end: CommandEnd): AttemptEnd {
   const { exitCode, signal, stdout, stderr } = end;
   if (exitCode === 0) return { kind: "succeeded", result: { exitCode, ...tail("stdout", stdout) } };
@@ -313,21 +313,21 @@ function attemptEnd(target: CommandTarget, end: CommandEnd): AttemptEnd {
     : { kind: "failed", error, ending: "process-terminated" };
 }
 
-/** The failure of a command that could not be started. `isOpen`: whether its working directory can be entered. */
+/** The error for a command that failed to start. `isOpen` is whether its working directory is accessible. */
 function startFailure(target: CommandTarget, directory: string, isOpen: boolean, cause: unknown): KronError {
   const name = quoteCommand(target.command[0]);
   const { code } = cause as NodeJS.ErrnoException;
   const details = { exitCode: null, signal: null, directory, cause: code ?? null };
   if (!isOpen) {
-    const message = `Expected a directory to start ${name} in, got ${quote(directory)}`;
+    const message = `Cannot start ${name}: its working directory ${quote(directory)} is missing or inaccessible`;
     return new KronError("KRON_COMMAND_FAILED", message, {
       cause,
       details,
-      hint: "Create it, open it for the user of Kron, or change the option cwd",
+      hint: "Create the directory, give Kron's user access to it, or change the cwd option",
     });
   }
   const hint = hintFor(code, target);
-  return new KronError("KRON_COMMAND_FAILED", `Expected a program to start, got ${code ?? "an error"} for ${name}`, {
+  return new KronError("KRON_COMMAND_FAILED", `Cannot start ${name}: ${code ?? "unknown error"}`, {
     cause,
     details,
     hint,
@@ -338,12 +338,12 @@ function hintFor(code: string | undefined, { command: argv, shell }: CommandTarg
   switch (code) {
     case "ENOENT":
       return !shell && argv.length === 1 && /\s/.test(argv[0] ?? "")
-        ? "Give each argument as a string of its own, or add shell: true"
-        : "Give its path, or add its folder to PATH; for a script, check its #! line";
+        ? "Pass each argument as a separate string, or add shell: true"
+        : "Use the program's full path, or add its directory to PATH. For a script, check the #! line";
     case "EACCES":
-      return "Make the file executable for the user of Kron";
+      return "Make the file executable by the user that Kron runs as";
     case "E2BIG":
-      return "Pass large data as payload, which goes to standard input, not as arguments or variables";
+      return "Pass large data as the payload, which is sent to stdin, instead of in arguments or environment variables";
     default:
       return undefined;
   }
@@ -351,7 +351,7 @@ function hintFor(code: string | undefined, { command: argv, shell }: CommandTarg
 
 function endedBadly(target: CommandTarget, end: CommandEnd, details: Readonly<Record<string, unknown>>): KronError {
   const { exitCode, signal, abortReason, longStderr, stdout, envValues } = end;
-  // The reason for stopping is the error; how the process ended goes into its details.
+  // The abort reason is the error. How the process exited goes in its details.
   if (abortReason instanceof KronError) {
     const { code, message, hint } = abortReason;
     return new KronError(code, message, { hint, details });
@@ -362,19 +362,19 @@ function endedBadly(target: CommandTarget, end: CommandEnd, details: Readonly<Re
   const reason = findFailureReason(redactOutput(longStderr.text(), envValues), printed);
   const said = reason === "" ? "" : `: ${quote(reason, reasonCharsMax)}`;
   const { command: argv } = target;
-  // Of a shell, the command that it was given says more.
+  // For `sh -c`, the script is more informative than the shell's name.
   const isForShell = argv.at(-2) === "-c" && /^(?:.*\/)?(?:ba|da|z|k|a)?sh$/.test(argv[0] ?? "");
-  const message = `Expected exit code 0 of ${quoteCommand(argv.at(isForShell ? -1 : 0))}, got ${what}${said}`;
-  const hint = "Another process ended it; the system does so when memory runs out";
+  const message = `Command ${quoteCommand(argv.at(isForShell ? -1 : 0))} failed with ${what}${said}`;
+  const hint = "Something outside Kron killed the process, possibly the operating system because it ran out of memory";
   return new KronError("KRON_COMMAND_FAILED", message, { details, ...(signal === "SIGKILL" && { hint }) });
 }
 
-/** The program alone. Errors end up in notifications and spans, and a command line can contain anything. */
+/** Quotes only the program's name. Errors end up in notifications and traces, and a command line could contain secrets. */
 function quoteCommand(text = ""): string {
   return quote(/^[\w./\\:-]*$/.test(text) ? text : commandName(text.slice(0, 1_000), "sh"));
 }
 
-/** Hides the values of the command's own variables in its output. Short values, such as `1` or `true`, would match by accident. */
+/** Redacts the values of the command's `env` from its output. Skips short values such as `1` or `true`, which would match by accident. */
 function redactOutput(output: string, values: readonly string[]): string {
   const secrets = values.filter(({ length }) => length >= 6).sort((a, b) => b.length - a.length);
   return redactCommandLine(secrets.reduce((text, secret) => text.replaceAll(secret, redactedText), output));
@@ -385,7 +385,7 @@ function tail(name: "stdout" | "stderr", buffer: TailBuffer): Readonly<Record<st
   return { [name]: buffer.text(), ...(cutBytes > 0 && { [`${name}CutBytes`]: cutBytes }) };
 }
 
-/** Keeps the last `bytesMax` bytes. */
+/** Retains the last `bytesMax` bytes written to it. */
 class TailBuffer {
   readonly #bytesMax: number;
   #kept: Buffer = Buffer.alloc(0);
@@ -395,7 +395,7 @@ class TailBuffer {
     this.#bytesMax = bytesMax;
   }
 
-  /** Number of bytes that were dropped. */
+  /** How many bytes have been dropped from the front. */
   get cutBytes(): number {
     return this.#total - this.#kept.length;
   }
@@ -404,17 +404,17 @@ class TailBuffer {
     this.#total += bytes.length;
     const last = bytes.subarray(Math.max(0, bytes.length - this.#bytesMax));
     const before = this.#kept.subarray(Math.max(0, this.#kept.length + last.length - this.#bytesMax));
-    // A copy, so that the large buffer behind `bytes` can be freed.
+    // Copy, so that the large buffer behind `bytes` can be freed.
     this.#kept = Buffer.concat([before, last]);
   }
 
   /**
-   * The kept bytes as text of at most the same size. A cut character is left out. Invalid UTF-8 becomes U+FFFD, which
-   * takes three bytes.
+   * Decodes the retained bytes, skipping a partial character at the start. The result is at most `bytesMax` bytes, even though invalid
+   * UTF-8 expands to the three-byte U+FFFD.
    */
   text(): string {
     let start = 0;
-    // The bytes of a character after its first one are 10xxxxxx. There are at most three.
+    // Skip continuation bytes (10xxxxxx). A character has at most three.
     while (this.cutBytes > 0 && start < 3 && ((this.#kept[start] ?? 0) & 0xc0) === 0x80) start += 1;
     const text = this.#kept.toString("utf8", start);
     return Buffer.byteLength(text) <= this.#bytesMax ? text : text.slice(-Math.floor(this.#bytesMax / 3));

@@ -1,19 +1,19 @@
 /**
- * Environment variables: which ones of the runtime its child processes get, and references such as `${env:TOKEN}` in
- * definitions. References are read at each attempt, so that the journal holds no secrets.
+ * Filters the environment that child processes inherit, and resolves references such as `${env:TOKEN}` in timer definitions. References are
+ * resolved for every attempt, so that secrets never reach the journal.
  */
 
 import { KronError } from "../primitives/errors.ts";
 
-/** The variables of a process. */
+/** A process's environment variables. */
 export type Environment = Readonly<Record<string, string | undefined>>;
 
-/** Variables for Kron alone: its tokens, and how to reach the supervisor. */
+/** Variables that are private to Kron: its tokens, and the supervisor's address. */
 const ownPattern = /^KRON_(TOKEN|CLUSTER_TOKEN|SUPERVISED)/i;
-// `$${env:NAME}` stands for the text `${env:NAME}`.
+// `$${env:NAME}` is an escape for the literal `${env:NAME}`.
 const referencePattern = /\$?\$\{env:([A-Za-z_][A-Za-z0-9_]*)\}/g;
 
-/** `environment` without the variables that are for Kron alone. */
+/** Returns `environment` without Kron's private variables. */
 export function visibleTo(environment: Environment): Record<string, string> {
   const visible: Record<string, string> = {};
   for (const [name, value] of Object.entries(environment)) {
@@ -22,29 +22,26 @@ export function visibleTo(environment: Environment): Record<string, string> {
   return visible;
 }
 
-/** Whether `text` refers to a variable. */
+/** Whether `text` refers to an environment variable. */
 export function hasReference(text: string): boolean {
   return [...text.matchAll(referencePattern)].some(([reference]) => !reference.startsWith("$$"));
 }
 
-/** The variables that `text` refers to, but that aren't available in `environment`. */
+/** Returns the variables that `text` refers to but that aren't available in `environment`. */
 export function missingVariables(text: string, environment: Environment): string[] {
   return [...text.matchAll(referencePattern)].flatMap(([reference, name = ""]) =>
     reference.startsWith("$$") || (environment[name] !== undefined && !ownPattern.test(name)) ? [] : [name],
   );
 }
 
-/**
- * `text` with its references replaced. `what` names the option in the `KRON_OPTION_INVALID` that is thrown for a
- * variable that is not set.
- */
+/** Replaces the references in `text` with their values. Throws `KRON_OPTION_INVALID`, naming the option `what`, if a variable isn't set. */
 export function withReferences(text: string, environment: Environment, what: string): string {
   return text.replace(referencePattern, (reference, name: string) => {
     if (reference.startsWith("$$")) return reference.slice(1);
     const value = ownPattern.test(name) ? undefined : environment[name];
     if (value !== undefined) return value;
-    throw new KronError("KRON_OPTION_INVALID", `Expected ${name} in the environment of the runtime, it is not set`, {
-      hint: `${what} refers to it: set it in the environment of the runtime`,
+    throw new KronError("KRON_OPTION_INVALID", `Environment variable ${name} is not set`, {
+      hint: `${what} refers to it. Set it in the environment of the process that runs Kron`,
       details: { variable: name, option: what },
     });
   });

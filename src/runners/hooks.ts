@@ -1,6 +1,6 @@
 /**
- * Requests to hooks: notifications and heartbeats. The URL of a hook is its secret. So no error has a part of it, nor of the answer, which may
- * repeat it. Redirects are not followed: they would turn a POST into a GET that delivers nothing.
+ * Sends webhook notifications and heartbeats. A webhook's URL is its secret, so errors never include any part of the URL or of the
+ * response, which might echo it. We don't follow redirects, because they'd turn the POST into a GET that delivers nothing.
  */
 
 import { createHash } from "node:crypto";
@@ -16,7 +16,7 @@ import { withReferences } from "./environment.ts";
 import { OutboundHttp, type OutboundRequest } from "./outbound-http.ts";
 import { parseRetryAfter } from "./retry-after.ts";
 
-/** Sends the notifications of web hooks. */
+/** Delivers notifications to webhooks. */
 export class HookRunner implements TargetRunner {
   readonly #connections = new OutboundHttp();
 
@@ -34,7 +34,7 @@ export class HookRunner implements TargetRunner {
   }
 
   async #send({ target, payload, notification, idempotencyKey }: AttemptOrder, signal: AbortSignal): Promise<number> {
-    assert(target.kind === "http" && notification !== undefined, "the runner of hooks is given notifications");
+    assert(target.kind === "http" && notification !== undefined, "HookRunner only runs notifications");
     const message = payload as Notification;
     const url = hookUrl(target.url, "notify.http");
     const body = Buffer.from(JSON.stringify(bodyOf(notification === "auto" ? formatOf(url) : notification, message)));
@@ -49,7 +49,7 @@ export class HookRunner implements TargetRunner {
   }
 }
 
-/** A flag of a message in Discord. */
+/** Discord's SUPPRESS_EMBEDS message flag. */
 const suppressEmbeds = 4;
 
 type Format = Exclude<NotificationFormat, "auto">;
@@ -60,15 +60,15 @@ const hosts: readonly (readonly [Format, RegExp])[] = [
   ["teams", /\.(logic\.azure\.com|api\.powerplatform\.com|webhook\.office\.com)$/],
 ];
 
-/** The format that the service at a URL understands. */
+/** Detects the message format from a webhook's URL. */
 export function formatOf({ hostname, pathname }: URL): Format {
   if (/^\/v1\/spaces\/[^/]+\/messages$/.test(pathname)) return "google-chat";
   return hosts.find(([, pattern]) => pattern.test(hostname))?.[0] ?? "json";
 }
 
 /**
- * The body of a notification. Ids and errors come from outside, so they must not become mentions or links with another text. And the
- * service must not call a URL in an error to show a preview.
+ * Builds a notification's request body. IDs and error messages are untrusted, so they must not turn into mentions or disguised links. Link
+ * previews are disabled so that the service doesn't fetch URLs found in errors.
  */
 export function bodyOf(format: Format, notification: Notification): object {
   const { text, event } = notification;
@@ -88,7 +88,7 @@ export function bodyOf(format: Format, notification: Notification): object {
     // https://developers.google.com/workspace/chat/format-messages. Unknown fields are rejected, and `<…>` can't be escaped.
     case "google-chat":
       return { text: fitLines(text.replaceAll("<", "‹").replaceAll(">", "›"), 4_000) };
-    // The trigger "When a Teams webhook request is received" of Workflows. A `TextRun`, unlike a `TextBlock`, reads no Markdown.
+    // For the Workflows trigger "When a Teams webhook request is received". Unlike a `TextBlock`, a `TextRun` doesn't interpret Markdown.
     case "teams": {
       const headline = { weight: "Bolder", color: event === "recovered" || event === "test" ? "Good" : "Attention" };
       const body = text.split("\n").map((line, at) => {
@@ -103,7 +103,7 @@ export function bodyOf(format: Format, notification: Notification): object {
   }
 }
 
-/** Shortens every line of a text that's too long. Cutting off its end would hide the last timers. */
+/** Fits `text` into `maxChars` by shortening every line. Truncating the end would hide the last timers. */
 function fitLines(text: string, maxChars: number): string {
   if (text.length <= maxChars) return text;
   const lines = text.split("\n").filter((line) => line !== "");
@@ -111,36 +111,36 @@ function fitLines(text: string, maxChars: number): string {
   return lines.map((line) => cutText(line, maxLineChars)).join("\n");
 }
 
-/** How long a heartbeat may take, and the waits before its further attempts. */
+/** The timeout for one heartbeat request, and the delays before each retry. */
 const heartbeatMsMax = 10_000;
 const retriesMs = [1_000, 5_000];
-/** An older heartbeat says nothing about now, and is dropped. */
+/** A heartbeat older than this is no longer meaningful, and is dropped. */
 const staleMs = 60_000;
 const waitingMax = 10_000;
-/** How long a shutdown waits for heartbeats. */
+/** How long shutdown waits for pending heartbeats. */
 const closeMsMax = 2_000;
 
 /**
- * Sends heartbeats, those of one URL in their order. They are no jobs: one that came after a restart would hide the silence that the
- * service is to notice.
+ * Sends heartbeats, in order for each URL. They're deliberately not durable jobs: a heartbeat delivered after a restart would hide the
+ * outage that the monitoring service is meant to detect.
  */
 export class Heartbeats {
   readonly #clock: Clock;
   readonly #logger: Logger;
   readonly #connections = new OutboundHttp(16);
-  /** The last heartbeat of each URL, until it is sent or dropped. */
+  /** The tail of each URL's queue. Removed once that heartbeat is sent or dropped. */
   readonly #lines = new Map<string, Promise<void>>();
   #waitingCount = 0;
   #warnedAtMs = Number.NEGATIVE_INFINITY;
   #isClosed = false;
 
-  /** `clock` has real time. */
+  /** `clock` must be a real clock. */
   constructor(clock: Clock, logger: Logger) {
     this.#clock = clock;
     this.#logger = logger;
   }
 
-  /** Returns at once. A failure is logged, at most once a minute. */
+  /** Queues a heartbeat and returns immediately. Failures are logged at most once a minute. */
   send(heartbeat: Heartbeat): void {
     const { url } = heartbeat;
     if (this.#waitingCount >= waitingMax) return;
@@ -154,7 +154,7 @@ export class Heartbeats {
     this.#lines.set(url, line);
   }
 
-  /** Gives the last heartbeats a moment. */
+  /** Waits briefly for pending heartbeats, then closes the connections. */
   async close(): Promise<void> {
     await within(this.#clock, Promise.all(this.#lines.values()), closeMsMax);
     this.#isClosed = true;
@@ -164,7 +164,7 @@ export class Heartbeats {
   async #deliver(heartbeat: Heartbeat, staleAtMs: number): Promise<void> {
     for (let tries = 0; !this.#isClosed && this.#clock.monotonicMs() < staleAtMs; tries++) {
       const stop = new AbortController();
-      const giveUp = (): void => stop.abort(failed("an answer", `none within ${heartbeatMsMax / 1_000} s`));
+      const giveUp = (): void => stop.abort(failed(`timed out after ${heartbeatMsMax / 1_000} s`));
       const cancel = this.#clock.wakeAfter(heartbeatMsMax, giveUp, false);
       try {
         const request = heartbeatRequest(heartbeat);
@@ -185,7 +185,7 @@ export class Heartbeats {
     const nowMs = this.#clock.monotonicMs();
     if (this.#isClosed || nowMs < this.#warnedAtMs + staleMs) return;
     this.#warnedAtMs = nowMs;
-    this.#logger.warn({ timerId, step }, `${timerId}: a heartbeat has failed. ${messageOf(error)}`);
+    this.#logger.warn({ timerId, step }, `Heartbeat for ${timerId} failed: ${messageOf(error)}`);
   }
 }
 
@@ -223,10 +223,10 @@ function heartbeatRequest({ url: given, step, runKey }: Heartbeat): OutboundRequ
 function hookUrl(given: string, what: string): URL {
   const text = withReferences(given, process.env, what);
   if (/^https?:/i.test(text) && URL.canParse(text)) return new URL(text);
-  throw new KronError("KRON_OPTION_INVALID", `Expected ${what} to be a URL with http or https, got another text`);
+  throw new KronError("KRON_OPTION_INVALID", `${what} must be an http:// or https:// URL`);
 }
 
-/** Resolves with the status of a success. Rejects with `KRON_HTTP_FAILED`, or with the reason of `signal`. */
+/** Resolves to the status of a 2xx response. Rejects with `KRON_HTTP_FAILED`, or with the signal's reason. */
 async function call(connections: OutboundHttp, request: OutboundRequest, signal: AbortSignal): Promise<number> {
   const headers = { "user-agent": "kron", ...request.headers };
   const { status, headers: answered } = await connections
@@ -235,13 +235,13 @@ async function call(connections: OutboundHttp, request: OutboundRequest, signal:
     .catch((error: { readonly cause?: { readonly code?: string }; readonly code?: string }) => {
       signal.throwIfAborted();
       if (isKronError(error)) throw error;
-      throw failed("an answer", error.cause?.code ?? error.code ?? "none");
+      throw failed(`failed: ${error.cause?.code ?? error.code ?? "no response"}`);
     });
   if (status >= 200 && status <= 299) return status;
   const retryAfter = parseRetryAfter(answered);
-  throw failed("status 200-299", `${status}`, { status, ...(retryAfter !== undefined && { retryAfter }) });
+  throw failed(`failed with status ${status}`, { status, ...(retryAfter !== undefined && { retryAfter }) });
 }
 
-function failed(expected: string, got: string, details: Readonly<Record<string, unknown>> = {}): KronError {
-  return new KronError("KRON_HTTP_FAILED", `Expected ${expected} from the hook, got ${got}`, { details });
+function failed(outcome: string, details: Readonly<Record<string, unknown>> = {}): KronError {
+  return new KronError("KRON_HTTP_FAILED", `The webhook request ${outcome}`, { details });
 }

@@ -1,6 +1,6 @@
 /**
- * Executes HTTP requests, one per attempt. Connections are kept for some time, and closed with the runtime. `fetch` cannot do that, as its
- * connections belong to the whole process.
+ * Runs HTTP targets, one request per attempt. Connections are kept alive between attempts and closed at shutdown, which isn't possible with
+ * `fetch` because its connection pool is process-wide.
  */
 
 import type { IncomingHttpHeaders } from "node:http";
@@ -16,11 +16,10 @@ import { OutboundHttp } from "./outbound-http.ts";
 import { type PlainBytes, plainBytes } from "./plain-bytes.ts";
 import { parseRetryAfter } from "./retry-after.ts";
 
-/** What the runner of requests needs. */
 export interface HttpRunnerParts {
-  /** Reads the environment of the runtime, at each attempt. */
+  /** Returns Kron's own environment. Called for every attempt. */
   readonly environment: () => Environment;
-  /** A request fails after this time without data, whatever the timeout of the timer; default 5 minutes. */
+  /** A request fails after this long without data, regardless of the timer's timeout. Defaults to 5 minutes. */
   readonly idleMs?: number;
 }
 
@@ -30,7 +29,7 @@ const redirectStatuses: ReadonlySet<number> = new Set([301, 302, 303, 307, 308])
 /** Idempotent methods (RFC 9110, 9.2.2). */
 const repeatableMethods: ReadonlySet<string> = new Set(["GET", "HEAD", "PUT", "DELETE", "OPTIONS"]);
 
-/** Executes targets of the kind `http`. */
+/** The runner for `http` targets. */
 export class HttpRunner implements TargetRunner {
   readonly #environment: () => Environment;
   readonly #idleMs: number;
@@ -60,7 +59,7 @@ export class HttpRunner implements TargetRunner {
 
   async #execute(order: AttemptOrder, signal: AbortSignal): Promise<AttemptEnd> {
     const { target } = order;
-    assert(target.kind === "http", "the runner of requests is given requests");
+    assert(target.kind === "http", "HttpRunner only runs HTTP targets");
     try {
       return await this.#ask(target, httpRequest(target, order, this.#environment()), signal);
     } catch (error) {
@@ -68,7 +67,7 @@ export class HttpRunner implements TargetRunner {
     }
   }
 
-  /** Sends the request, and again where it is redirected to. Rejects with the reason of `signal`. */
+  /** Sends the request and follows redirects. Rejects with the signal's reason. */
   async #ask(target: HttpTarget, request: HttpRequest, signal: AbortSignal, redirects = 0): Promise<AttemptEnd> {
     const { method, url, headers, body } = request;
     const message = { url, method, headers, body, timeout: this.#idleMs };
@@ -76,15 +75,16 @@ export class HttpRunner implements TargetRunner {
       const response = await this.#connections.send(message, signal);
       const { statusCode: status = 0, headers } = response;
       const { location } = headers;
-      // A timer can count a redirect as success.
+      // A timer can be configured to treat a redirect as success.
       if (location === undefined || !redirectStatuses.has(status) || isAccepted(target, status)) {
         return answered(target, request, await readAnswer(response, bodyReadMax));
       }
-      // The body is read and ignored, so that the connection can be used again.
+      // Drain the body so that the connection can be reused.
       readAnswer(response, bodyReadMax).catch(() => undefined);
       const next = redirected(request, status, location);
-      if (next === undefined) return misdirected(request, status, "no address to which a request can be sent");
-      if (redirects === redirectsMax) return misdirected(request, status, `more than ${redirectsMax} redirects`);
+      if (next === undefined) return misdirected(request, status, "redirected to an invalid location");
+      if (redirects === redirectsMax)
+        return misdirected(request, status, `was redirected more than ${redirectsMax} times`);
       return await this.#ask(target, next, signal, redirects + 1);
     } catch (error) {
       if (signal.aborted || isKronError(error)) throw error;
@@ -92,14 +92,14 @@ export class HttpRunner implements TargetRunner {
       if (isExchange && error.isStale && repeatableMethods.has(method)) {
         return this.#ask(target, request, signal, redirects);
       }
-      // Otherwise a header value is not valid, for instance one from a variable.
+      // Anything else is an invalid header value, for example from an environment variable.
       return unanswered(request, isExchange ? error.cause : error);
     }
   }
 }
 
 function giveUp(stop: AbortController): void {
-  stop.abort(new KronError("KRON_STOPPED", "Kron has stopped the request"));
+  stop.abort(new KronError("KRON_STOPPED", "Kron aborted the request"));
 }
 
 /** Whether the timer counts this status as success. */
@@ -107,17 +107,17 @@ function isAccepted({ success }: HttpTarget, status: number): boolean {
   return success.some(([from, to]) => status >= from && status <= to);
 }
 
-/** Bytes of a body that are read. The rest is not waited for. */
+/** How much of a response body we read. We don't wait for the rest. */
 const bodyReadMax = 64 * 1024;
-/** Bytes of the body in a result, as msgpack. With the headers it has to fit into 16 KiB. */
+/** The maximum size of the body in a result, as MessagePack. Together with the headers, it must fit in 16 KiB. */
 const bodyKeptMax = 14 * 1024;
-/** Bytes of the body in the details of a failure, which have to fit into 2 KiB. */
+/** The maximum size of the body in a failure's details, which must fit in 2 KiB. */
 const bodyFailedMax = 1_536;
 const headerCharsMax = 200;
-/** Headers that are kept: none that could hold a secret. */
+/** The response headers stored in a result. None of them should contain secrets. */
 const headersKept = ["content-type", "content-length", "date", "etag", "location", "retry-after", "x-request-id"];
 
-/** The end of an attempt whose request got a response. */
+/** The result of an attempt that got a response. */
 function answered(target: HttpTarget, request: HttpRequest, answer: HttpAnswer): AttemptEnd {
   const { status } = answer;
   const headers = keptHeaders(answer.headers);
@@ -125,25 +125,25 @@ function answered(target: HttpTarget, request: HttpRequest, answer: HttpAnswer):
     return { kind: "succeeded", result: { status, headers, ...keptBody(answer) } };
   }
   const expected = target.success.map(([from, to]) => (from === to ? `${from}` : `${from}-${to}`)).join(", ");
-  const message = `Expected status ${expected} from ${request.method} ${publicUrl(request.url)}, got ${status}`;
+  const message = `${request.method} ${publicUrl(request.url)} returned status ${status} (expected ${expected})`;
   const retryAfter = parseRetryAfter(answer.headers);
   const details = { status, ...(retryAfter !== undefined && { retryAfter }), ...textOf(answer, bodyFailedMax) };
   return { kind: "failed", error: new KronError("KRON_HTTP_FAILED", message, { details }) };
 }
 
-/** The end of an attempt whose request failed: `cause` says why. */
+/** The result of an attempt that got no response. */
 function unanswered(request: HttpRequest, cause: unknown): AttemptEnd {
   const code = codeOf(cause);
   const why = code ?? messageOf(cause);
-  const message = `Expected an answer to ${request.method} ${publicUrl(request.url)}, got ${why}`;
+  const message = `${request.method} ${publicUrl(request.url)} failed: ${why}`;
   const hint = hintFor(code);
   const error = new KronError("KRON_HTTP_FAILED", message, { cause, details: { cause: code ?? null }, hint });
   return { kind: "failed", error };
 }
 
-/** The end of an attempt with too many redirects, or with a location that cannot be requested. */
+/** The result of an attempt with too many redirects or an unusable `Location`. */
 function misdirected(request: HttpRequest, status: number, why: string): AttemptEnd {
-  const message = `Expected an answer to ${request.method} ${publicUrl(request.url)}, got status ${status} and ${why}`;
+  const message = `${request.method} ${publicUrl(request.url)} ${why} (status ${status})`;
   return { kind: "failed", error: new KronError("KRON_HTTP_FAILED", message, { details: { status } }) };
 }
 
@@ -155,13 +155,13 @@ function codeOf(cause: unknown): string | undefined {
 function hintFor(code: string | undefined): string | undefined {
   switch (code) {
     case "ECONNREFUSED":
-      return "Nothing listens there: check host and port";
+      return "Nothing is listening there. Check the host and port";
     case "ENOTFOUND":
-      return "The name of the host cannot be resolved";
+      return "The host name couldn't be resolved";
     case "DEPTH_ZERO_SELF_SIGNED_CERT":
     case "SELF_SIGNED_CERT_IN_CHAIN":
     case "UNABLE_TO_VERIFY_LEAF_SIGNATURE":
-      return "Set NODE_EXTRA_CA_CERTS to the certificate of the authority that signed the server's";
+      return "Set NODE_EXTRA_CA_CERTS to the CA certificate that signed the server's certificate";
     default:
       return undefined;
   }
@@ -171,14 +171,14 @@ function keptHeaders(headers: IncomingHttpHeaders): Readonly<Record<string, stri
   const kept: Record<string, string> = {};
   for (const name of headersKept) {
     const value = headers[name];
-    // The query of a location may hold secrets.
+    // A location's query string may contain secrets.
     const text = name === "location" ? String(value).replace(/[?#].*$/s, "") : String(value);
     if (value !== undefined) kept[name] = text.slice(0, headerCharsMax);
   }
   return kept;
 }
 
-/** The body as JSON if its type says so and it fits into a result; otherwise the beginning of its text. */
+/** Returns the body as parsed JSON if it has a JSON content type and fits in a result, and as truncated text otherwise. */
 function keptBody(answer: HttpAnswer): Readonly<Record<string, unknown>> {
   if (answer.body.length === 0) return {};
   const isJson = /^application\/([\w.+-]+\+)?json\b/i.test(answer.headers["content-type"] ?? "");
@@ -192,15 +192,15 @@ function parsed(text: string): unknown {
     checkPayload(value, "body", bodyKeptMax);
     return value;
   } catch {
-    // Not valid JSON, or JSON that history cannot hold: kept as text.
+    // Invalid JSON, or a value that the history can't store. Fall back to text.
     return undefined;
   }
 }
 
-/** The beginning of the body as text, and whether something is missing. */
+/** Returns the start of the body as text, and whether it was truncated. */
 function textOf({ body, isCut }: HttpAnswer, bytesMax: number): Readonly<Record<string, unknown>> {
   let end = Math.min(body.length, bytesMax);
-  // A cut character is left out. All bytes of a character after its first are 10xxxxxx.
+  // Back up over continuation bytes (10xxxxxx) to avoid splitting a character.
   while (end < body.length && end > 0 && ((body[end] ?? 0) & 0xc0) === 0x80) end -= 1;
   // Invalid UTF-8 becomes U+FFFD, which takes three bytes.
   const text = body.toString("utf8", 0, end).slice(0, bytesMax);
@@ -208,14 +208,14 @@ function textOf({ body, isCut }: HttpAnswer, bytesMax: number): Readonly<Record<
   return { body: fits, ...((isCut || fits.length < body.toString("utf8").length) && { isBodyCut: true }) };
 }
 
-/** A request ready to be sent. */
+/** A request that's ready to send. */
 interface HttpRequest {
   readonly method: string;
   readonly url: URL;
-  /** Lower-case names. */
+  /** Names are lowercase. */
   readonly headers: Readonly<Record<string, string>>;
   readonly body: Uint8Array | undefined;
-  /** The timer's own headers, except those that describe the body. Only the original origin gets them. */
+  /** The timer's custom headers, except those that describe the body. They're only sent to the original origin. */
   readonly secretHeaders: ReadonlySet<string>;
 }
 
@@ -226,7 +226,9 @@ const bodyTypes: Readonly<Record<"text" | "bytes" | "json", string>> = {
 };
 const bodyHeaders = ["content-type", "content-length", "content-encoding", "content-language", "content-location"];
 
-/** The request of an attempt. Throws `KRON_OPTION_INVALID` for a variable that is not set, `KRON_HTTP_FAILED` for a bad URL. */
+/**
+ * Builds an attempt's request. Throws `KRON_OPTION_INVALID` for an unset environment variable, or `KRON_HTTP_FAILED` for an invalid URL.
+ */
 function httpRequest(target: HttpTarget, order: AttemptOrder, environment: Environment): HttpRequest {
   const body = bodyOf(target, order);
   const own = target.headers.map(
@@ -254,8 +256,8 @@ function httpRequest(target: HttpTarget, order: AttemptOrder, environment: Envir
 }
 
 /**
- * The request that follows a redirect, with the rules of fetch: 303, and 301 or 302 after POST, become GET without a body. Another origin
- * gets none of `secretHeaders`. Undefined when the location cannot be requested.
+ * Builds the request that follows a redirect, using the same rules as `fetch`: a 303, or a 301 or 302 after a POST, becomes a GET with no
+ * body. Cross-origin redirects drop `secretHeaders`. Returns undefined if `location` isn't a valid HTTP URL.
  */
 function redirected(request: HttpRequest, status: number, location: string): HttpRequest | undefined {
   const url = URL.canParse(location, request.url.href) ? new URL(location, request.url) : undefined;
@@ -269,26 +271,26 @@ function redirected(request: HttpRequest, status: number, location: string): Htt
   return { ...request, url, headers: Object.fromEntries(left), ...(becomesGet && { method: "GET", body: undefined }) };
 }
 
-/** The URL without parts that may be secret: user name, password, query and fragment. */
+/** Strips the parts of a URL that may be secret: the username, password, query and fragment. */
 function publicUrl(url: URL): string {
   return `${url.origin}${url.pathname}`;
 }
 
 function bodyOf({ method, body }: HttpTarget, { payload }: AttemptOrder): PlainBytes {
   if (body !== undefined) return plainBytes(body);
-  // A body has no meaning with these methods, and some servers refuse it.
+  // A body is meaningless with these methods, and some servers reject it.
   const hasBody = method !== "GET" && method !== "HEAD" && method !== "OPTIONS";
   return hasBody ? plainBytes(payload) : { kind: "none" };
 }
 
-/** Timer ids may hold any character, headers may not. Other characters are percent-encoded. */
+/** Percent-encodes characters that are allowed in a timer ID but not in a header. */
 function headerText(text: string): string {
   return text.replace(/[^!-$&-~]+/g, encodeURIComponent);
 }
 
 function parseUrl(text: string): URL {
   if (URL.canParse(text)) return new URL(text);
-  throw new KronError("KRON_HTTP_FAILED", "Expected a URL with a valid host and port", {
-    hint: "Check the option http.url",
+  throw new KronError("KRON_HTTP_FAILED", "The URL has an invalid host or port", {
+    hint: "Check the http.url option",
   });
 }

@@ -23,7 +23,7 @@ export type Middleware = (
 export function parseMiddleware(option: unknown = []): readonly Middleware[] {
   if (Array.isArray(option) && option.every((one) => typeof one === "function")) return [...option];
   const message = `Expected middleware to be an array of functions, got ${describe(option)}`;
-  throw optionError("middleware", message, "Write middleware: [(context, next) => next()]");
+  throw optionError("middleware", message, "For example: middleware: [(context, next) => next()]");
 }
 
 /** Wraps `handler` in `middleware`, with the first one outermost. Returns `handler` itself if there is no middleware. */

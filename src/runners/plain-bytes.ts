@@ -1,11 +1,11 @@
-/** Converts payloads to bytes for programs and HTTP servers. */
+/** Serializes payloads for commands and HTTP requests. */
 
-/** `value` as bytes: texts and bytes unchanged, other plain data as JSON; undefined for no value. */
+/** A serialized payload. Strings and bytes are sent as they are, other data as JSON, and null or undefined not at all. */
 export type PlainBytes =
   | { readonly kind: "text" | "bytes" | "json"; readonly bytes: Uint8Array }
   | { readonly kind: "none" };
 
-/** The bytes to send for `value`, which must be plain data. */
+/** Serializes `value`, which must be plain data. */
 export function plainBytes(value: unknown): PlainBytes {
   if (value === undefined || value === null) return { kind: "none" };
   if (typeof value === "string") return { kind: "text", bytes: Buffer.from(value, "utf8") };
@@ -13,10 +13,10 @@ export function plainBytes(value: unknown): PlainBytes {
   return { kind: "json", bytes: Buffer.from(JSON.stringify(value, jsonValue), "utf8") };
 }
 
-/** Values that JSON does not have: 64-bit integers become texts, bytes become base64. */
+/** Encodes the values that JSON lacks: bigints as strings, and bytes as base64. */
 function jsonValue(this: unknown, key: string, value: unknown): unknown {
   if (typeof value === "bigint") return value.toString();
-  // `value` is the result of a Buffer's `toJSON`; this is the Buffer.
+  // For a Buffer, `value` has already been through `toJSON`, so get the original from the parent object.
   const given = (this as Readonly<Record<string, unknown>>)[key];
   return given instanceof Uint8Array ? Buffer.from(given).toString("base64") : value;
 }

@@ -1,4 +1,4 @@
-/** Finds missing files and programs that a target needs on this machine. In a cluster, any node may have to execute it. */
+/** Checks that the files and programs a target needs exist on this machine. In a cluster, any node may have to run it. */
 
 import { existsSync } from "node:fs";
 import { delimiter, isAbsolute, join, resolve } from "node:path";
@@ -9,23 +9,25 @@ import type { State } from "../core/state/state.ts";
 import { hasReference } from "./environment.ts";
 import { modulePath } from "./module/module-file.ts";
 
-/** The machine and its directories. */
+/** Where to look for a target's files on this machine. */
 export interface Here {
   readonly baseDir: string;
-  /** `PATH` of the process that executes it; undefined: programs without a path are not checked. */
+  /** The `PATH` of the process that will run the target. If undefined, bare program names aren't checked. */
   readonly searchPath: string | undefined;
 }
 
-/** The missing part, such as `there is no directory /srv/app`; undefined if there is none, or if it cannot be known in advance. */
+/** Describes what's missing, such as `directory /srv/app not found`. Returns undefined if nothing is, or if we can't tell in advance. */
 export function missingHere(target: TargetSpec, here: Here): string | undefined {
   if (target.kind === "command") return missingForCommand(target, here);
-  // Relative paths start at the runtime's directory, which may be another one than this.
+  // Relative paths are resolved from the runtime's directory, which may differ from ours.
   if (target.kind !== "module" || !/^(file:|\/)/.test(target.path)) return undefined;
   const path = modulePath(target.path, here.baseDir);
-  return existsSync(path) ? undefined : `there is no module ${path}`;
+  return existsSync(path) ? undefined : `module ${path} not found`;
 }
 
-/** Gives `missingHere` for the timer in a slot of `state`; undefined if there is none, or it has ended. Checks each target once. */
+/**
+ * Returns a function that applies `missingHere` to a timer index, skipping empty indexes and finished timers. Each target is checked once.
+ */
 export function missingOfSlots(state: State, here: Here): (slot: number) => string | undefined {
   const found = new Map<TargetSpec, string | undefined>();
   return (slot) => {
@@ -37,18 +39,18 @@ export function missingOfSlots(state: State, here: Here): (slot: number) => stri
 }
 
 function missingForCommand({ command, cwd, env, shell }: CommandTarget, { searchPath }: Here): string | undefined {
-  if (cwd !== undefined && isAbsolute(cwd) && !existsSync(cwd)) return `there is no directory ${cwd}`;
+  if (cwd !== undefined && isAbsolute(cwd) && !existsSync(cwd)) return `directory ${cwd} not found`;
   const [program = ""] = command;
   const isLine = command.length === 1 && program.includes(" ");
-  const hint = isLine ? "; for a command line, set the option shell (--shell)" : "";
-  // Windows has other rules for finding programs.
+  const hint = isLine ? "; to run a command line, set the shell option (--shell)" : "";
+  // Windows has different rules for finding programs.
   if (shell || process.platform === "win32") return undefined;
   if (program.includes("/")) {
     const path = cwd === undefined ? program : resolve(cwd, program);
-    return !isAbsolute(path) || existsSync(path) ? undefined : `there is no program ${path}${hint}`;
+    return !isAbsolute(path) || existsSync(path) ? undefined : `program ${path} not found${hint}`;
   }
   const directories = (env.PATH ?? searchPath ?? "").split(delimiter);
   if (searchPath === undefined || hasReference(env.PATH ?? "") || !directories.every(isAbsolute)) return undefined;
   if (directories.some((directory) => existsSync(join(directory, program)))) return undefined;
-  return `there is no program ${program} in ${directories.join(delimiter)}${hint}`;
+  return `program ${program} not found in ${directories.join(delimiter)}${hint}`;
 }

@@ -1,6 +1,6 @@
 /**
- * `retry.when`: a function that judges each error in the process where it was thrown. Its answer becomes part of the error, as with
- * `RetryAfterError`.
+ * Implements `retry.when`, which decides whether to retry in the process where the error was thrown. Its decision is attached to the error,
+ * just like a `RetryAfterError`'s delay.
  */
 
 import { fromLoggedError, toLoggedError, withInstruction } from "../core/model/logged-error.ts";
@@ -11,15 +11,15 @@ import { isKronError } from "../primitives/errors.ts";
 import type { Callback, RunContext } from "./callback-context.ts";
 
 /**
- * Removes `retry.when` from the options, as the log cannot keep it, and makes it judge the errors of `callback`. Throws
- * `KRON_OPTION_INVALID`.
+ * Removes `retry.when` from the options, since a function can't be stored in the log, and wraps `callback` so that it's applied to any
+ * error. Throws `KRON_OPTION_INVALID`.
  */
 export function takeRetryWhen<Options extends object, Taken extends Callback | undefined>(
   options: Options,
   callback: Taken,
 ): { readonly options: Options; readonly callback: Taken } {
   const { retry } = options as { readonly retry?: unknown };
-  // Without a function the options are refused where they are read.
+  // Without a handler, option validation rejects `retry.when` later.
   if (!isPlainObject(retry) || retry.when === undefined || typeof callback !== "function") return { options, callback };
   const { when, ...policy } = retry;
   if (typeof when !== "function") throw optionError("retry.when", "Expected retry.when to be a function");
@@ -38,7 +38,7 @@ function judgedBy(when: RetryWhen, callback: Callback): Callback {
 
 async function judged(error: unknown, when: RetryWhen, context: RunContext): Promise<unknown> {
   const { signal, attempt } = context;
-  // An attempt that was asked to stop has not failed, unless it reached its timeout.
+  // An aborted attempt hasn't failed, unless it timed out.
   if (signal.aborted && !isKronError(signal.reason, "KRON_RUN_TIMEOUT")) return error;
   try {
     const decision = (await when(error, attempt)) ?? true;

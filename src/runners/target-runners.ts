@@ -1,4 +1,4 @@
-/** Sends each attempt to the runner for its kind of target. Runners of modules, commands and requests are loaded when first needed. */
+/** Routes each attempt to the runner for its kind of target. The module, command and HTTP runners are loaded on first use. */
 
 import { isFunction, type TargetSpec } from "../core/model/definition.ts";
 import type { TaskLimit } from "../core/policy/task-limit.ts";
@@ -33,26 +33,26 @@ const hostsCode = lazily(() => import("./module/module-hosts.ts"));
 const runLogsCode = lazily(() => import("../logs/run-logs.ts"));
 const reaperCode = lazily(() => import("../system/process/reaper.ts"));
 
-/** What the target runners need. */
+/** The target runners' dependencies. */
 export interface TargetParts {
   readonly dataDir: string;
-  /** The directory that relative paths in targets start from. */
+  /** The base for relative paths in targets. */
   readonly baseDir: string;
   readonly outputLimits: OutputLimits;
   readonly clock: Clock;
-  /** As in `RunLogsParts`. */
+  /** See `RunLogsParts`. */
   readonly settledMs: () => number;
   readonly random: Random;
   readonly logger: Logger;
-  /** Receives lines and progress of modules. */
+  /** Receives log lines and progress from modules. */
   readonly output: OutputSink;
-  /** Maximum number of threads for modules, in this process and in each host. */
+  /** The maximum number of module threads, in this process and in each host. */
   readonly threads: number;
-  /** Whether all modules run in host processes, whatever their definitions ask for. */
+  /** Whether to run every module in a host process, regardless of its `isolate` option. */
   readonly hostModules: boolean;
 }
 
-/** The runners of a runtime. */
+/** Creates a runtime's target runners. */
 export function makeTargetRunners(parts: TargetParts, tools: TargetTools): TargetRunners {
   const { clock } = parts;
   return {
@@ -108,7 +108,7 @@ async function moduleParts(
   return { baseDir, logger, output, threads, outputOf, clock: systemClock() };
 }
 
-/** Shared parts of the target runners. Each is created with the first runner that needs it. */
+/** Resources shared by the target runners. Each is created when a runner first needs it. */
 export class TargetTools {
   /** Set when a module first needs a host. */
   hosts: ModuleHosts | undefined;
@@ -121,19 +121,19 @@ export class TargetTools {
     this.#parts = parts;
   }
 
-  /** The files for output of attempts. */
+  /** The files that attempts write their output to. */
   output(): Promise<OutputFiles> {
     this.#logs ??= this.#makeLogs();
     return this.#logs;
   }
 
-  /** Ends child processes when this process is killed. */
+  /** Kills child processes if this process is killed. */
   reaper(): Promise<Reaper> {
     this.#reaper ??= this.#makeReaper();
     return this.#reaper;
   }
 
-  /** Sends a heartbeat, and returns at once. */
+  /** Sends a heartbeat in the background. */
   sendHeartbeat(heartbeat: Heartbeat): void {
     const { logger } = this.#parts;
     this.#heartbeats ??= hooksCode().then(({ Heartbeats }) => new Heartbeats(systemClock(), logger));
@@ -141,14 +141,14 @@ export class TargetTools {
       (heartbeats) => heartbeats.send(heartbeat),
       (err: unknown) => {
         this.#heartbeats = undefined;
-        logger.warn({ err }, "The code for heartbeats could not be loaded");
+        logger.warn({ err }, "Failed to load the heartbeat module");
       },
     );
   }
 
-  /** Closes the tools that were created. */
+  /** Closes whichever resources were created. */
   async close(): Promise<void> {
-    // A tool that could not be created has nothing to close.
+    // A resource that failed to initialize has nothing to close.
     const [logs, reaper, heartbeats] = await Promise.all([
       this.#logs?.catch(() => undefined),
       this.#reaper?.catch(() => undefined),
@@ -172,15 +172,14 @@ export class TargetTools {
   }
 }
 
-/** How a runtime executes its modules. */
 interface ModuleTargetsOptions {
-  /** Whether all modules run in host processes, whatever their definitions ask for. */
+  /** Whether to run every module in a host process, regardless of its `isolate` option. */
   readonly hostsAll: boolean;
-  /** Whether timers follow a virtual clock. Threads do not. */
+  /** Whether timers use a virtual clock. Threads never do. */
   readonly isVirtual: boolean;
 }
 
-/** Sends attempts of modules to threads here or to hosts. */
+/** Routes module attempts to in-process threads or to hosts. */
 export class ModuleTargets implements TargetRunner {
   readonly #threads: TargetRunner;
   readonly #hosts: TargetRunner;
@@ -194,8 +193,8 @@ export class ModuleTargets implements TargetRunner {
 
   start(order: AttemptOrder, done: (end: AttemptEnd) => void): AttemptHandle {
     const { target } = order;
-    assert(target.kind === "module", "the runners of modules are given modules");
-    // A memory limit on a process needs a process of its own.
+    assert(target.kind === "module", "ModuleTargets only runs module targets");
+    // A process memory limit requires a separate process.
     const { hostsAll, isVirtual } = this.#options;
     const isHosted = hostsAll || target.isolate === "process" || target.maxMemoryBytes > 0;
     const handle = (isHosted ? this.#hosts : this.#threads).start(order, done);
@@ -207,7 +206,7 @@ export class ModuleTargets implements TargetRunner {
   }
 }
 
-/** On a virtual clock, the real duration of an attempt has no meaning; only whether it has begun counts. */
+/** Under a virtual clock, an attempt's real duration is meaningless. All that matters is whether it has started. */
 function timeless(handle: AttemptHandle): AttemptHandle {
   return {
     abort: (reason) => handle.abort(reason),
@@ -217,9 +216,8 @@ function timeless(handle: AttemptHandle): AttemptHandle {
 }
 
 /**
- * A runner that `load` gives with its first attempt, so that applications without such timers pay nothing for it.
- * Attempts that arrive during the load wait for it. If it fails, they are interrupted, as a later load may succeed. After an error of Kron,
- * none can, and they fail.
+ * Loads a runner on its first attempt, so that apps without such timers don't pay for it. Attempts that arrive during the load wait for it.
+ * If the load fails they're interrupted, since a later load may succeed. A `KronError` is permanent, so it fails them instead.
  */
 export class LazyRunner implements TargetRunner {
   readonly #load: () => Promise<TargetRunner>;
@@ -245,7 +243,7 @@ export class LazyRunner implements TargetRunner {
 
   async close(): Promise<void> {
     if (this.#loading === undefined) return;
-    // A runner that could not be loaded has nothing to close, and its attempts have ended already.
+    // A runner that failed to load has nothing to close, and its attempts have already finished.
     const runner = await this.#loading.catch(() => undefined);
     await runner?.close();
   }
@@ -255,14 +253,14 @@ export class LazyRunner implements TargetRunner {
       this.#runner = await this.#load();
       return this.#runner;
     } catch (error) {
-      // The next attempt tries again: memory or file handles may have been short.
+      // Let the next attempt try again. We may just have been short of memory or file descriptors.
       this.#loading = undefined;
       throw error;
     }
   }
 }
 
-/** An attempt whose runner is still being loaded. */
+/** An attempt whose runner is still loading. */
 class WaitingAttempt implements AttemptHandle {
   readonly #order: AttemptOrder;
   readonly #done: (end: AttemptEnd) => void;
@@ -277,14 +275,14 @@ class WaitingAttempt implements AttemptHandle {
     this.#clock = clock;
   }
 
-  /** Begins the attempt, unless it has ended while it waited. */
+  /** Starts the attempt, unless it finished while waiting. */
   begin(runner: TargetRunner): void {
     if (this.#isOver) return;
     this.#beganAtMs = this.#clock.monotonicMs();
     this.#handle = runner.start(this.#order, this.#done);
   }
 
-  /** Ends the attempt, which has not begun. */
+  /** Finishes an attempt that never started. */
   end(end: AttemptEnd): void {
     if (this.#isOver) return;
     this.#isOver = true;
@@ -307,10 +305,10 @@ class WaitingAttempt implements AttemptHandle {
   }
 }
 
-/** Runners of targets that are part of definitions, by kind. `hook` has the requests of notifications. */
+/** The runners for targets stored in timer definitions, by kind. `hook` delivers notifications. */
 type TargetRunners = Readonly<Record<Exclude<TargetSpec["kind"], "callback" | "task"> | "hook", TargetRunner>>;
 
-/** Sends attempts to the runner of their target. */
+/** Routes each attempt to its target's runner. */
 export class RunnerSet implements Runner {
   readonly #functions: Runner;
   readonly #targets: TargetRunners;
@@ -318,10 +316,7 @@ export class RunnerSet implements Runner {
   readonly #closeTools: () => Promise<void>;
   #isRetired = false;
 
-  /**
-   * `functions` executes callbacks and tasks. `closeTools` releases what the target runners share, after they are
-   * closed.
-   */
+  /** `functions` runs callbacks and tasks. `closeTools` releases the target runners' shared resources after they've closed. */
   constructor(
     functions: Runner,
     targets: TargetRunners,
@@ -346,13 +341,13 @@ export class RunnerSet implements Runner {
     return this.#functions.roomFor?.(task) ?? Number.POSITIVE_INFINITY;
   }
 
-  /** Runs of a task wait until a process can execute it. */
+  /** Always true for a task, whose runs wait until some process can execute them. */
   canRun(slot: number): boolean {
     const { kind } = this.#targetOf(slot);
     return kind === "task" || (!this.#isRetired && (kind !== "callback" || this.#functions.canRun(slot)));
   }
 
-  /** Accepts no more runs. A start that was decided before still happens. */
+  /** Stops accepting runs. Starts that have already been decided still go ahead. */
   retire(): void {
     this.#isRetired = true;
   }
@@ -370,7 +365,7 @@ export class RunnerSet implements Runner {
     this.#functions.free?.(slot, reference);
   }
 
-  /** Ends the remaining attempts of the target runners. */
+  /** Stops the target runners' remaining attempts. */
   async close(): Promise<void> {
     await Promise.all(Object.values(this.#targets).map((runner) => runner.close()));
     await this.#closeTools();

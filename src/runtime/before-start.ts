@@ -1,10 +1,11 @@
 /**
- * Calls of a `Kron` before its start. Changes wait in one queue. The start makes all of them, in their order and before any run begins.
+ * Handles calls made on a `Kron` instance before it has started. Changes are queued, and `start()` applies them in order before any run
+ * starts.
  *
- * Reads are answered from a copy of the files (`files-engine.ts`), in which the changes before them are made first.
+ * Reads are served from an in-memory copy of the stored state (`files-engine.ts`), with the changes queued so far applied to it.
  *
- * A start that begins again leaves out the changes that were answered. Otherwise a `cancel` and a `schedule` of a one-shot would run it
- * twice. But if it repeats a change, it also repeats the later ones of that timer, so that the last one counts.
+ * If the start is retried, it skips the changes that were already acknowledged. Otherwise a `cancel` followed by a `schedule` could run a
+ * one-time job twice. When it does resend a change, it also resends that timer's later changes, so that the last one wins.
  */
 
 import type { InputOf, OutputOf } from "../api/contract/operations.ts";
@@ -15,53 +16,53 @@ import type { Callback } from "../runners/callback-context.ts";
 import { systemClock } from "../system/system.ts";
 import type { Runtime, TimerCalls } from "./runtime.ts";
 
-/** A copy of the files. */
+/** An in-memory copy of the stored state. */
 type Copy = TimerCalls & { close(): Promise<void> };
 
-/** What a change is about. One of many timers is made alone, as only the changes of one timer keep their order by themselves. */
+/** A change's scope. A change to many timers is applied on its own, because ordering is only guaranteed per timer. */
 export type ChangeOf = { readonly kind: "one"; readonly id: string } | { readonly kind: "many" };
 
-/** A change that waits. */
+/** A queued change. */
 type Queued =
   | { readonly kind: "schedule"; readonly registration: Registration; readonly callback: Callback | undefined }
   | (ChangeOf & { readonly make: (timers: TimerCalls) => Promise<unknown>; isRefused: boolean });
 
-/** Bytes of changes at a time, as a runtime refuses changes when too many wait for its disk. */
+/** The batch size in bytes. The engine rejects changes when too many are waiting for the disk. */
 const bytesAtATime = 32 << 20;
 const plainBytes = 256;
-/** Half of the number that a connection to another process accepts. */
+/** Half of what a connection to another process accepts. */
 const callsAtATime = 50_000;
-/** Tries if another process changes the files meanwhile. */
+/** How many times to try reading if another process is changing the files. */
 const triesMax = 4;
-/** How long files that were read are used for further calls. */
+/** How long a loaded copy is reused for further calls. */
 const readingMs = 1_000;
 
-/** Reads and changes before the start. */
+/** Queues changes and serves reads until the runtime starts. */
 export class BeforeStart {
   #queue: Queued[] = [];
-  /** The changes that the current start has made. */
+  /** The changes that the current start has applied. */
   #made = new Set<Queued>();
   readonly #openCopy: () => Promise<Copy>;
-  /** The copy, and how many changes of the queue it has. */
+  /** The copy, and how many of the queued changes it includes. */
   #read: { readonly copy: Copy; madeCount: number } | undefined;
-  /** The end of the latest use of the copy. Each one waits for the one before. */
+  /** Serializes access to the copy. */
   #turn: Promise<unknown> = Promise.resolve();
 
   constructor(openCopy: () => Promise<Copy>) {
     this.#openCopy = openCopy;
   }
 
-  /** Timers that were scheduled. */
+  /** The number of distinct timers scheduled so far. */
   get timerCount(): number {
     return new Set(this.#queue.flatMap((one) => (one.kind === "schedule" ? one.registration.id : []))).size;
   }
 
-  /** Needs no files, as most applications make no other call before the start. */
+  /** Doesn't read any files, since most apps make no other calls before starting. */
   schedule(registration: Registration, callback: Callback | undefined): void {
     this.#queue.push({ kind: "schedule", registration, callback });
   }
 
-  /** Resolves with the result of the change in the copy. If the copy refuses it, the start leaves it out. */
+  /** Queues a change and resolves to its result on the copy. If the copy rejects the change, the start skips it. */
   change<Result>(make: (timers: TimerCalls) => Promise<Result>, of: ChangeOf): Promise<Result> {
     const queued = { ...of, make, isRefused: true };
     const count = this.#queue.push(queued);
@@ -73,8 +74,8 @@ export class BeforeStart {
   }
 
   /**
-   * As `change`, for a selection. The change is made again later. It then leaves out the `ids` that are gone. With a `limit` or a `cursor` it
-   * keeps to the timers of its answer, as it would otherwise change the next ones.
+   * Like `change`, for a selection. When the change is reapplied, it skips any `ids` that no longer exist. With a `limit` or `cursor`, it
+   * sticks to the timers that it changed the first time, since it would otherwise move on to the next page.
    */
   changeSelection(input: InputOf<"selection.change">): Promise<OutputOf<"selection.change">> {
     let named: readonly string[] | undefined;
@@ -91,12 +92,12 @@ export class BeforeStart {
     );
   }
 
-  /** Answers a read as if the runtime had started. */
+  /** Serves a read as if the runtime had started. */
   ask<Answer>(question: (timers: TimerCalls) => Promise<Answer>): Promise<Answer> {
     return this.#ask(this.#queue.length, this.#queue.length, question);
   }
 
-  /** Makes the changes that this start has not made yet. Rejects with the first error. */
+  /** Applies the changes that this start hasn't applied yet. Rejects with the first error. */
   async carryOut(runtime: TimerCalls & Pick<Runtime, "register">): Promise<void> {
     await this.#inTurn(() => this.#close());
     const made = this.#made;
@@ -111,13 +112,13 @@ export class BeforeStart {
     await makeChanges(runtime, left, made);
   }
 
-  /** After a start that has failed, all changes stay: the next one may be in another directory. */
+  /** A failed start retains every change, because the next start may use a different directory. */
   endStart(hasSucceeded: boolean): void {
     if (hasSucceeded) this.#queue = [];
     this.#made = new Set();
   }
 
-  /** Asks the copy when it has `before` changes. It has `after` of them then. */
+  /** Brings the copy up to `before` queued changes and calls `question`, after which it counts as having `after` changes. */
   #ask<Answer>(before: number, after: number, question: (timers: TimerCalls) => Promise<Answer>): Promise<Answer> {
     return this.#inTurn(async () => {
       for (let tries = triesMax; ; tries -= 1) {
@@ -128,7 +129,7 @@ export class BeforeStart {
           read.madeCount = after;
           return await question(read.copy);
         } catch (error) {
-          // The answer that there is no such timer needs no new copy.
+          // A missing timer is no reason to discard the copy.
           if (read.madeCount !== after || !isKronError(error, "KRON_TIMER_NOT_FOUND")) await this.#close();
           if (tries === 1 || !isKronError(error, "KRON_SNAPSHOT_FAILED")) throw error;
         }
@@ -157,18 +158,18 @@ export class BeforeStart {
 }
 
 /**
- * Makes the changes, as many at a time as `timers` accepts. It keeps the order of the changes of each timer. It adds a change to `made`
- * when that change and all earlier ones of its timer are answered.
+ * Applies the changes in batches as large as `timers` accepts, preserving each timer's order. A change is added to `made` once it and all
+ * of its timer's earlier changes have been acknowledged.
  */
 async function makeChanges(timers: TimerCalls, queue: readonly Queued[], made?: Set<Queued>): Promise<void> {
   let waiting: Promise<unknown>[] = [];
   let bytes = 0;
-  // By timer: its latest change, and the one that must be answered before its next changes are sent.
+  // For each timer: its latest change, and the change that must be acknowledged before any more are sent.
   const latest = new Map<string, { readonly kind: Queued["kind"]; readonly answered: Promise<unknown> }>();
   const awaited = new Map<string, Promise<unknown>>();
   const send = (id: string, queued: Queued, make: () => Promise<unknown>): void => {
     const before = latest.get(id);
-    // A `cancel` without an answer is made again, which must not happen after a later `schedule`.
+    // An unacknowledged `cancel` gets resent, which must not happen after a later `schedule`.
     if (queued.kind === "schedule" && before?.kind === "one") awaited.set(id, before.answered);
     const sent = awaited.get(id)?.then(make) ?? make();
     const answered = (before === undefined ? sent : Promise.all([before.answered, sent])).then(() => made?.add(queued));
@@ -201,7 +202,7 @@ async function existing(timers: TimerCalls, tenant: string | undefined, names: r
   return names.filter((_, at) => rows[at] !== null);
 }
 
-/** The timer may have ended since the call, or was never on disk. */
+/** Ignores errors from a timer that has finished since the call, or was never stored. */
 async function unlessVoid(change: Promise<unknown>): Promise<void> {
   try {
     await change;

@@ -1,4 +1,4 @@
-/** Checks the arguments of a runtime's methods first. */
+/** Validates the arguments to `Kron`'s methods. */
 
 import { parseTimerId } from "../core/model/ids.ts";
 import { checkPayload, loggedPayload } from "../core/model/payload.ts";
@@ -18,32 +18,31 @@ import { KronError } from "../primitives/errors.ts";
 import type { Callback } from "../runners/callback-context.ts";
 import type { Supervision } from "../supervisor/supervision.ts";
 
-/** The options of `start`. */
+/** Options for `start`. */
 export interface StartOptions {
-  /** The data directory; default the one of the constructor. */
+  /** The data directory. Defaults to the one passed to the constructor. */
   readonly dataDir?: string | undefined;
   /**
-   * Joins the process that holds the directory instead of opening it. Callbacks run in this process. Default false; an
-   * application of `kron supervise` always joins its supervisor.
+   * Attach to the process that holds the data directory instead of opening it. Handlers still run in this process. Defaults to false, but
+   * an app run by `kron supervise` always attaches to its supervisor.
    */
   readonly attach?: boolean | undefined;
   /**
-   * Shuts down at SIGINT (Ctrl-C) and SIGTERM, and ends the process when running attempts have ended: with 0, or 1 if the
-   * shutdown failed. A second signal ends it at once, with 130 or 143. If the application listens to the signal as well,
-   * it ends the process itself. Default false.
+   * Shut down gracefully on SIGINT (Ctrl-C) and SIGTERM, then exit with code 0, or 1 if the shutdown failed. A second signal exits
+   * immediately, with code 130 or 143. If your app also listens for the signal, it's responsible for exiting. Defaults to false.
    */
   readonly signals?: boolean | undefined;
 }
 
-/** The options of `shutdown`. */
+/** Options for `shutdown`. */
 export interface ShutdownOptions {
-  /** How long running attempts may take to finish before their signal is aborted; default 10 s. */
+  /** How long running attempts get to finish before their signals are aborted. Defaults to 10 seconds. */
   readonly drain?: DurationInput | undefined;
-  /** `drain` as Kron for Python writes it: here a number is seconds. */
+  /** An alias of `drain` for compatibility with Kron for Python. A bare number here means seconds. */
   readonly timeout?: DurationInput | undefined;
 }
 
-/** The checked options of a start. */
+/** Validated `start` options. */
 export interface StartSettings {
   readonly dataDir: string;
   readonly attaches: boolean;
@@ -53,19 +52,22 @@ export interface StartSettings {
 const startNames: ReadonlySet<string> = new Set(["dataDir", "attach", "signals"]);
 const shutdownNames: ReadonlySet<string> = new Set(["drain", "timeout"]);
 
-/** Accepts any text, as an invalid id is just not found. Throws `KRON_ID_INVALID`. */
+/** Accepts any string, since an invalid ID simply won't be found. Throws `KRON_ID_INVALID` for other types. */
 export function readId(id: unknown): string {
   return typeof id === "string" ? id : parseTimerId(id);
 }
 
-/** The options of `trigger`, with a copy of the payload; undefined for that of the timer. Throws `KRON_OPTION_INVALID`, `KRON_PAYLOAD_INVALID`. */
+/**
+ * Validates `trigger`'s options and copies the payload. An undefined payload means the timer's own. Throws `KRON_OPTION_INVALID` or
+ * `KRON_PAYLOAD_INVALID`.
+ */
 export function readTrigger(options: unknown): ReturnType<typeof readTriggerOptions> {
   const { payload, by } = readTriggerOptions(options);
   if (payload !== undefined) checkPayload(payload, "payload");
   return { payload: loggedPayload(payload), by };
 }
 
-/** Reads the options of `start`. `ownDir` is the directory of the constructor. Throws `KRON_OPTION_INVALID`. */
+/** Validates `start`'s options. `ownDir` is the directory passed to the constructor. Throws `KRON_OPTION_INVALID`. */
 export function readStart(
   options: unknown,
   ownDir: string | undefined,
@@ -76,55 +78,55 @@ export function readStart(
   const given = dataDir === undefined ? ownDir : readText(dataDir, "dataDir");
   const signals = readFlag(asked, "signals");
   const attaches = readFlag(attach, "attach");
-  // The directory of the supervisor is used, also if its name is repeated.
+  // Attach to the supervisor even if its directory was named explicitly.
   if (supervision !== undefined && (given === undefined || dataDirectory(given) === supervision.dataDir)) {
     return { dataDir: supervision.dataDir, attaches: true, signals };
   }
   return { dataDir: dataDirectory(given), attaches, signals };
 }
 
-/** The drain of `shutdown`, in milliseconds. Throws `KRON_OPTION_INVALID` and `KRON_DURATION_INVALID`. */
+/** Returns `shutdown`'s drain timeout in milliseconds. Throws `KRON_OPTION_INVALID` or `KRON_DURATION_INVALID`. */
 export function readShutdown(options: unknown): number {
-  const { drain, timeout } = readOptions(options, "the options of shutdown()", "", shutdownNames);
+  const { drain, timeout } = readOptions(options, "the shutdown options", "", shutdownNames);
   if (timeout === undefined) return readDrain(drain, "drain");
-  if (drain !== undefined) throw optionError("timeout", "Expected drain or timeout, got both", "Leave out timeout");
-  // Digits as text, as from a variable of the environment, are seconds too.
+  if (drain !== undefined) throw optionError("timeout", "Pass either drain or timeout, not both", "Remove timeout");
+  // A numeric string, such as one from an environment variable, also means seconds.
   const seconds = typeof timeout === "string" && /^[\d.]+$/.test(timeout.trim()) ? Number(timeout) : timeout;
   const isSeconds = typeof seconds === "number" && Number.isFinite(seconds);
   return readDrain(isSeconds ? `${Math.round(seconds * 1_000) / 1_000}s` : seconds, "timeout");
 }
 
-/** Checks that there is a `callback` exactly when the timer needs one. Throws `KRON_OPTION_INVALID`. */
+/** Checks that a `callback` is passed if and only if the timer needs one. Throws `KRON_OPTION_INVALID`. */
 export function checkCallback({ definition }: Registration, callback: Callback | undefined): Callback | undefined {
   const { kind } = definition.target;
   if (kind === "callback" && typeof callback !== "function") {
     throw new KronError("KRON_OPTION_INVALID", `Expected a function, got ${describe(callback)}`, {
-      hint: 'Write schedule(id, { every: "10s" }, async (context) => { … }), or name a module, command, http or task',
+      hint: 'Pass a handler, as in schedule(id, { every: "10s" }, async (context) => { … }), or set module, command, http or task',
     });
   }
   if (kind === "callback" || callback === undefined) return callback;
-  throw new KronError("KRON_OPTION_INVALID", `Expected no third argument together with ${kind}, got one`, {
-    hint: `Leave out ${kind} or the function`,
+  throw new KronError("KRON_OPTION_INVALID", `Pass either a handler or \`${kind}\`, not both`, {
+    hint: `Remove ${kind} or the function`,
   });
 }
 
-/** The error of a call after the shutdown. */
+/** The error for a call made after shutdown. */
 export function stopped(): KronError {
-  return new KronError("KRON_STOPPED", "The runtime has been shut down", {
-    hint: "Create another one with new Kron()",
+  return new KronError("KRON_STOPPED", "Kron has been shut down", {
+    hint: "Create a new instance with new Kron()",
   });
 }
 
-/** The error of a start that a shutdown has ended. */
+/** The error for a start that was interrupted by a shutdown. */
 export function stoppedEarly(cause?: unknown): KronError {
-  return new KronError("KRON_STOPPED", "The runtime was shut down before it had started", { cause });
+  return new KronError("KRON_STOPPED", "Kron was shut down before it finished starting", { cause });
 }
 
-/** The error of a shutdown that had to abandon `runs`. */
+/** The error for a shutdown that had to abandon `runs`. */
 export function shutdownTimeout(runs: readonly string[]): KronError {
   const names = runs.slice(0, 5).join(", ") + (runs.length > 5 ? ` and ${runs.length - 5} more` : "");
-  return new KronError("KRON_SHUTDOWN_TIMEOUT", `Expected all runs to stop, but had to abandon ${names}`, {
-    hint: "Pass context.signal on to what the callback waits for, or raise drain",
+  return new KronError("KRON_SHUTDOWN_TIMEOUT", `Shutdown timed out and abandoned ${names}`, {
+    hint: "Pass context.signal to whatever the handler is waiting on, or increase drain",
     details: { runs },
   });
 }

@@ -1,6 +1,6 @@
 /**
- * The first part of a shutdown. No run begins in this process, and all calls still work. The drain waits for everything that may make a
- * call: runs, then the requests that web servers are answering. At last it waits for the answers to open calls.
+ * The first phase of a graceful shutdown. No new runs start in this process, but calls still work. The drain waits for everything that
+ * might make a call: first the runs, then in-flight HTTP requests, and finally the calls themselves.
  */
 
 import type { Clock, Logger } from "../ports.ts";
@@ -9,20 +9,19 @@ import { nextTurn, systemClock } from "../system/system.ts";
 import { pause, within, withRealTime } from "../system/waiting.ts";
 import type { Runtime } from "./runtime.ts";
 
-/** The parts that a drain needs. */
 export interface DrainParts {
   readonly clock: Clock;
   readonly logger: Logger;
   readonly calls: OpenCalls;
-  /** Whether the application is going to close its web servers. Then new requests count too, until it has closed one. */
+  /** Whether the app is going to close its web servers. If so, we also wait for new requests until it has closed one. */
   readonly awaitsServers: () => boolean;
 }
 
 const checkMs = 10;
-/** Time for open calls. They take longer only if the disk or another process does not answer. */
+/** How long to wait for in-flight calls. They only take longer if the disk or another process is unresponsive. */
 const callsMsMax = 2_000;
 
-/** Drains `runtime` for up to `timeoutMs`. Resolves with the milliseconds that are left. Never rejects. */
+/** Drains `runtime` for up to `timeoutMs`, and resolves to the milliseconds remaining. Never rejects. */
 export async function drain(runtime: Pick<Runtime, "drain">, timeoutMs: number, parts: DrainParts): Promise<number> {
   const { logger, calls, awaitsServers } = parts;
   const clock = withRealTime(parts.clock);
@@ -34,19 +33,22 @@ export async function drain(runtime: Pick<Runtime, "drain">, timeoutMs: number, 
   const servers = listeningServers();
   await within(clock, runtime.drain(), timeoutMs);
   await waitWhile(() => awaitsServers() && servers.length > 0 && servers.every(({ listening }) => listening));
-  // A server that still listens may never be without a request, so its later ones do not count.
+  // A server that's still listening may never be idle, so we ignore requests that reach it from now on.
   const known = new Set(openRequests().map(({ response }) => response));
   const awaited = () => openRequests().filter(({ response, server }) => known.has(response) || !server.listening);
   await waitWhile(() => awaited().length > 0);
   const requests = awaited().length;
   if (requests > 0) {
-    logger.warn({ requests }, "The shutdown waits no longer for open HTTP requests; their calls of Kron are refused");
+    logger.warn(
+      { requests },
+      "Shutting down with HTTP requests still in flight. Any calls they make to Kron will be rejected",
+    );
   }
   await within(systemClock(), calls.whenNone(), callsMsMax);
   return leftMs();
 }
 
-/** Counts the calls of a runtime that wait for their answer. */
+/** Counts a runtime's in-flight calls. */
 export class OpenCalls {
   #count = 0;
   #onNone: (() => void) | undefined;
@@ -60,7 +62,7 @@ export class OpenCalls {
     if (this.#count === 0) this.#onNone?.();
   }
 
-  /** Resolves when no call is open, and the last answer has led to no further call. Call it only once. */
+  /** Resolves once no calls are in flight and the last response hasn't triggered another. Call at most once. */
   async whenNone(): Promise<void> {
     await nextTurn();
     while (this.#count > 0) {

@@ -14,7 +14,7 @@ import { systemClock } from "../system/system.ts";
 import { pause } from "../system/waiting.ts";
 import type { AppHeartbeat, HeartbeatMessage, LeaderHeartbeat, Route } from "./heartbeat.ts";
 
-/** No runs start anywhere while the leader is blocked, so after this many leases we let another process take over. */
+/** No runs start anywhere while the leader is blocked, so after this many lease periods we allow a failover. */
 const maxBlockedLeases = 30;
 /** The thread steps in when this fraction of the lease has passed without a renewal. The main thread renews after a quarter. */
 const lateFraction = 0.4;
@@ -34,7 +34,7 @@ parentPort?.on("message", ({ key, heartbeat }: HeartbeatMessage) => {
   if (heartbeat === undefined) return;
   const stop = new AbortController();
   running.set(key, stop);
-  // A rejection ends the thread, and the main thread logs it.
+  // A rejection crashes the thread, and the main thread logs it.
   void (heartbeat.kind === "leader" ? keepLeaderLease(heartbeat, stop.signal) : keepAppLease(heartbeat, stop.signal));
 });
 

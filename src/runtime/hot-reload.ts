@@ -1,16 +1,16 @@
 /**
- * Hot reload: a development server evaluates a changed module again in the same process. The new runtime then replaces the one that the
- * same code has started for the same directory. For other code, the lock refuses a second runtime.
+ * Supports hot reloading, where a dev server re-evaluates a changed module in the same process. The new `Kron` instance replaces the one
+ * that the same code started for the same directory. If different code starts a second instance, the directory lock rejects it as usual.
  */
 
 import { pathOf } from "../system/file-path.ts";
 
-/** The place of a call in the code. */
+/** A call site. */
 export interface CodePlace {
-  /** A path, without the query that reloaders add. */
+  /** The file's path, without the query string that reloaders add. */
   readonly file: string;
   readonly position: string;
-  /** Differs between versions of a file. Bun and Deno have none. */
+  /** Differs between versions of a file. Bun and Deno don't provide it. */
   readonly scriptHash: string | undefined;
 }
 
@@ -20,24 +20,24 @@ interface Closable {
 
 interface Holder {
   readonly place: CodePlace;
-  /** Weak, so that a closed runtime does not stay in memory. */
+  /** Weak, so that a stopped instance can be garbage collected. */
   readonly runtime: WeakRef<Closable>;
 }
 
 /** How long running attempts may delay a reload. */
 const closeMsMax = 1_000;
 
-/** By data directory. Global, as this module may be evaluated again, too. */
+/** Keyed by data directory. Stored on `globalThis`, because this module may be re-evaluated too. */
 const holders = holdersOf(globalThis as { [name: symbol]: unknown });
 
-/** The place that called `called`; undefined if the stack does not show it. */
+/** Returns the location of the current call to `called`, or undefined if the stack doesn't show it. */
 export function callingPlace(called: (...args: never[]) => unknown): CodePlace | undefined {
-  // With the option --frozen-intrinsics of Node.
+  // Node's --frozen-intrinsics flag.
   if (Object.isFrozen(Error)) return;
   const { prepareStackTrace } = Error;
   let place: CodePlace | undefined;
   Error.prepareStackTrace = (_, [site]) => {
-    // Some reloaders evaluate text, with the file in its source URL.
+    // Some reloaders evaluate a string, and name the file in its source URL.
     const name = site?.getScriptNameOrSourceURL();
     if (site === undefined || !name) return;
     const file = pathOf(name.replace(/\?.*$/, ""));
@@ -46,15 +46,15 @@ export function callingPlace(called: (...args: never[]) => unknown): CodePlace |
   };
   const holder: { stack?: unknown } = {};
   Error.captureStackTrace(holder, called);
-  // The stack is made when it is first read.
+  // V8 formats the stack lazily, on first access.
   void holder.stack;
   Error.prepareStackTrace = prepareStackTrace;
   return place;
 }
 
 /**
- * Opens `dataDir` for `runtime`, which was started at `place`. First closes a runtime that an earlier evaluation of the
- * same code started.
+ * Opens `dataDir` for `runtime`, which was started at `place`. First shuts down any instance started by an earlier evaluation of the same
+ * code.
  */
 export async function openInPlace<Opened>(
   dataDir: string,
@@ -64,7 +64,7 @@ export async function openInPlace<Opened>(
   const earlier = holders.get(dataDir);
   if (isReload(earlier?.place, place)) {
     const old = earlier?.runtime.deref();
-    // Interrupted runs start again with the new code.
+    // Interrupted runs restart with the new code.
     if (old !== runtime) await old?.shutdown({ drain: closeMsMax }).catch(() => undefined);
   }
   const opened = await open();

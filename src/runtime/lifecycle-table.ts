@@ -32,7 +32,7 @@ export type LifecycleEvent =
   | "startFailed"
   /** No further attempt follows. */
   | "giveUp"
-  /** The process we were attached to has exited, and this one has opened the data directory in its place. */
+  /** The process we were attached to has exited, and this one has become the leader. */
   | "takeOver"
   | "shutdown"
   | "drained"

@@ -2,7 +2,7 @@
  * Starts and stops the runtime behind a `Kron` instance, and routes calls to it. `lifecycle-table.ts` has the state transitions.
  *
  * A start opens the data directory in this process, attaches to the process that holds it, or joins a PostgreSQL store. If it finds the
- * directory locked, a later start with `attach` makes this process a standby, which takes over when the holder exits.
+ * directory locked, a later start with `attach` makes this process a follower, which becomes the leader when the holder exits.
  */
 
 import { EventEmitter } from "node:events";
@@ -42,7 +42,7 @@ import type { Runtime, TimerCalls } from "./runtime.ts";
 import { refuseIfReserved } from "./storage/service-files.ts";
 import type { Tasks } from "./tasks.ts";
 
-/** How often a start is retried because the outcome of a queued change is unknown. */
+/** How many times a start is retried because the outcome of a queued change is unknown. */
 const maxStartRetries = 5;
 
 /** Read when Kron is loaded, so that child processes aren't mistaken for the supervised app. */
@@ -65,7 +65,7 @@ export interface LifecycleDeps {
   readonly outbox: Outbox | undefined;
 }
 
-/** Owns the current runtime, which changes when this process takes over from another. */
+/** Owns the current runtime, which changes when this process becomes the leader. */
 export class Lifecycle {
   /** Calls that a shutdown waits for. */
   readonly calls = new OpenCalls();
@@ -140,7 +140,7 @@ export class Lifecycle {
   requireRuntime(): Runtime {
     if (this.#state === "stopped") throw stopped();
     if (this.#runtime !== undefined) return this.#runtime;
-    throw new KronError("KRON_NOT_STARTED", "The runtime has not been started", { hint: "await kron.start() first" });
+    throw new KronError("KRON_NOT_STARTED", "Kron hasn't been started", { hint: "Call await kron.start() first" });
   }
 
   /** Calls the runtime, after waiting for a start in progress. With `calls: null`, a shutdown doesn't wait for the call. */
@@ -203,9 +203,13 @@ export class Lifecycle {
   async start(options: StartOptions): Promise<void> {
     const action = this.#step("start");
     if (action === "reject") {
-      throw new KronError("KRON_ALREADY_STARTED", `This runtime cannot be started again: it is ${this.publicState}`, {
-        hint: "Create another one with new Kron()",
-      });
+      throw new KronError(
+        "KRON_ALREADY_STARTED",
+        `This Kron instance is ${this.publicState} and can't be started again`,
+        {
+          hint: "Create a new instance with new Kron()",
+        },
+      );
     }
     if (action === "open") this.#started = this.#start(options);
     await this.#started;
@@ -319,8 +323,12 @@ export class Lifecycle {
 
   async #joinStore(store: StoreSettings): Promise<Runtime> {
     if (supervision !== undefined) {
-      const message = "The option store cannot be used under kron supervise, which keeps timers in files";
-      throw optionError("store", message, "Leave out store, or keep the application alive with systemd or the like");
+      const message = "The store option can't be used with kron supervise, which stores timers in a data directory";
+      throw optionError(
+        "store",
+        message,
+        "Remove the store option, or run the app under systemd or another process manager",
+      );
     }
     const { StoreRuntime } = await import("./modes/store-runtime.ts");
     const runtime = await StoreRuntime.open(store, this.#runtimeDeps(), this.#startAbort.signal);
@@ -364,10 +372,7 @@ export class Lifecycle {
     await runtime.register(successor.callbacks);
     this.#deps.tasks.giveTo(runtime);
     this.#runtime = runtime;
-    this.#settings.logger.warn(
-      { dataDir: this.#dataDir },
-      "The process that ran the timers has ended, so this one runs them now",
-    );
+    this.#settings.logger.warn({ dataDir: this.#dataDir }, "The leader exited, so this process is now the leader");
     // A shutdown in progress is already waiting for this process's runs, so there is no need to await the drain.
     if (this.#state === "open") await runtime.ready();
     else void runtime.drain();
@@ -420,7 +425,7 @@ export class Lifecycle {
       if (outbox !== undefined) await outbox.end();
       await this.#runtime?.closeNow();
     } catch (error) {
-      this.#settings.logger.error({ err: error }, "The runtime could not be closed properly");
+      this.#settings.logger.error({ err: error }, "Failed to close the runtime cleanly");
     }
     this.#runtime = undefined;
   }
@@ -434,7 +439,7 @@ export class Lifecycle {
       });
       await this.#deps.outbox?.end();
       this.#step("drained");
-      // Look the runtime up again, since this process may have taken over during the drain.
+      // Look the runtime up again, since this process may have become the leader during the drain.
       await this.requireRuntime().close(leftMs);
     } finally {
       this.#stopMetrics?.();

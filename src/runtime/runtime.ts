@@ -1,4 +1,4 @@
-/** The runtime behind a `Kron`: an engine in this process, or a connection to one. */
+/** The runtime behind a `Kron` instance: either an engine in this process or a connection to one. */
 
 import type { FinishedOptions, RunResult } from "../api/contract/finished.ts";
 import type { AnswerOf, InputOf } from "../api/contract/operations.ts";
@@ -10,52 +10,52 @@ import type { ScheduleResult } from "../engine/commands/commands.ts";
 import type { Registration } from "../engine/commands/registration.ts";
 import type { Callback } from "../runners/callback-context.ts";
 
-/** The figures of `kron.runtime()`. */
+/** The stats that `kron.runtime()` returns. */
 export type RuntimeFigures = Omit<RuntimeView, "state" | "dataDir">;
 
-/** The function of a task. */
+/** A task's handler and options. */
 export interface NamedFunction {
   readonly callback: Callback;
-  /** Undefined for none. */
+  /** Undefined if the task has no limits. */
   readonly limit: TaskLimit | undefined;
-  /** The checked options for runs whose timer or job does not set them. */
+  /** Validated default options, for timers and jobs that don't set their own. */
   readonly attempts: RawOptions;
 }
 
-/** The calls that are also possible before the start. */
+/** The calls that also work before `start()`. */
 export type TimerCalls = Pick<Runtime, "schedule" | "ask">;
 
-/** A started runtime. `Kron` documents the methods of the same names. */
+/** A started runtime. See `Kron` for the methods that share a name. */
 export interface Runtime {
-  /** Whether a sync failed, so that nothing more is acknowledged. */
+  /** Whether a disk sync has failed, after which nothing more is acknowledged. */
   readonly isFailed: boolean;
   /** Whether the engine is in this process. */
   readonly hasEngine: boolean;
-  /** Schedules a timer, with a callback if that is its target. */
+  /** Schedules a timer, and registers its callback if it has one. */
   schedule(registration: Registration, callback: Callback | undefined): Promise<ScheduleResult>;
-  /** Registers callbacks for recorded timers, and drops all others. */
+  /** Registers callbacks for existing timers, ignoring any that are unknown. */
   register(byTimer: ReadonlyMap<string, Callback>): Promise<void>;
-  /** Carries out an operation of `src/api/handlers/handlers.ts`. Ids include their tenant. */
+  /** Executes an operation from `src/api/handlers/handlers.ts`. IDs are tenant-scoped. */
   ask<Name extends ImplementedName>(name: Name, input: InputOf<Name>): Promise<AnswerOf<Name>>;
-  /** Executes runs of timers with this task with a function. */
+  /** Registers a task's handler in this process. */
   task(name: string, task: NamedFunction): void;
   /**
-   * Makes jobs as one change. `areIdsNew`: Kron has just made their ids, and no runtime has seen them. That saves a search among the
-   * ended ids.
+   * Creates the jobs atomically. `areIdsNew` means that Kron has just generated their IDs and hasn't sent them anywhere, which saves a
+   * tombstone lookup.
    */
   enqueue(jobs: readonly Registration[], areIdsNew?: boolean): Promise<readonly ScheduleResult[]>;
-  /** Resolves with the end of a run of the timer, once it has ended. */
+  /** Resolves to a run's result once it has finished. */
   finished(timerId: string, options: FinishedOptions): Promise<RunResult>;
   checkpoint(): Promise<void>;
   figures(): Promise<RuntimeFigures>;
-  /** Resolves when everything that was scheduled before the start is durable. */
+  /** Lets runs start in this process. Call it once the changes queued before the start have been applied. */
   ready(): Promise<void>;
-  /** Call it when listeners of events have changed. */
+  /** Call when the event listeners have changed. */
   noteListeners(): void;
-  /** Begins no more runs in this process, and resolves when its runs have ended. All calls still work. Never rejects. */
+  /** Stops starting runs in this process, and resolves once its runs have finished. Calls still work. Never rejects. */
   drain(): Promise<void>;
-  /** Gives runs `timeoutMs`, stops them, and closes everything. Rejects as `kron.shutdown()` does. */
+  /** Gives runs `timeoutMs` to finish, stops the rest, and closes everything. Rejects like `kron.shutdown()`. */
   close(timeoutMs: number): Promise<void>;
-  /** Closes everything without waiting for runs, after a failed start. */
+  /** Closes everything without waiting for runs. Used after a failed start. */
   closeNow(): Promise<void>;
 }

@@ -1,4 +1,4 @@
-/** Functions with names, and jobs for them: `kron.task` and `kron.enqueue`. */
+/** Tasks and their jobs: the implementation behind `kron.task` and `kron.enqueue`. */
 
 import type { EnqueuedJob, FinishedOptions, RunResult } from "../api/contract/finished.ts";
 import type { KronSettings } from "../config/kron-options.ts";
@@ -24,33 +24,33 @@ import { isThenable } from "../system/waiting.ts";
 import type { Transaction } from "./modes/outbox.ts";
 import type { NamedFunction, Runtime } from "./runtime.ts";
 
-/** A defined task. It makes jobs and timers, with the types of its payload and result. */
+/** A task returned by `kron.task`. Use it to enqueue jobs and schedule timers with a typed payload and result. */
 export interface Task<Payload = unknown, Result = unknown> {
   readonly name: string;
   /** Enqueues a job, and resolves once it's durable: `await remind.enqueue({ to: "ada" }, { id: "remind:ada" })`. */
   readonly enqueue: Enqueue<Payload, Result>;
-  /** As `kron.schedule`. */
+  /** Like `kron.schedule`, for this task. */
   schedule(id: string, options: TaskTimerOptions<Payload>): Promise<ScheduleResult>;
-  /** As `kron.finished`. */
+  /** Like `kron.finished`, with a typed result. */
   finished(id: string, options?: FinishedOptions): Promise<RunResult<Result>>;
-  /** As `kron.within`: `await remind.within(tx).enqueue({ to: "ada" })`. */
+  /** Like `kron.within`: `await remind.within(tx).enqueue({ to: "ada" })`. */
   within(transaction: Transaction): Pick<Task<Payload, Result>, "enqueue" | "schedule">;
 }
 
-/** The `enqueue` of a task. The payload is optional if the task accepts `undefined`. */
+/** A task's `enqueue` method. The payload is optional if the task accepts `undefined`. */
 type Enqueue<Payload, Result> = undefined extends Payload
   ? (payload?: Checked<Payload>, options?: JobOptions) => Promise<EnqueuedJob<Result>>
   : (payload: Checked<Payload>, options?: JobOptions) => Promise<EnqueuedJob<Result>>;
 
-/** The type itself if it is plain data, so that an editor shows only that. */
+/** Resolves to just `Payload` if it's plain data, which keeps editor tooltips readable. */
 type Checked<Payload> = [Payload] extends [PlainData<Payload>] ? Payload : Payload & PlainData<Payload>;
 
-/** The options of a task's `schedule`: those of a timer, with a payload if the task needs one. */
+/** Options for a task's `schedule`: the usual timer options, with `payload` required if the task needs one. */
 export type TaskTimerOptions<Payload> = ScheduleOptions<Payload> & {
   readonly [Other in "module" | "command" | "http"]?: undefined;
 } & (undefined extends Payload ? unknown : { readonly payload: Payload });
 
-/** The tasks of one application. */
+/** An app's task registry. */
 export class Tasks {
   readonly #tasks = new Map<string, NamedFunction & TaskSettings>();
   readonly #settings: Pick<KronSettings, "clock" | "random" | "middleware">;
@@ -67,14 +67,14 @@ export class Tasks {
   }
 
   /**
-   * Adds the task `[callback]` or `[options, callback]`, also to the runtime if there is one. Returns its name. Throws
-   * `KRON_OPTION_INVALID`, and as the options of timers do.
+   * Adds a task from `[callback]` or `[options, callback]`, registers it with `runtime` if there is one, and returns its name. Throws
+   * `KRON_OPTION_INVALID`, or any error that a timer's options can cause.
    */
   add(name: unknown, given: readonly unknown[], runtime: Pick<Runtime, "task"> | undefined): string {
     try {
       return this.#add(name, given, runtime);
     } catch (error) {
-      throw withHint(error, 'Write kron.task("remind", async ({ payload }) => { … }), once for each name');
+      throw withHint(error, 'Define each task once, as in kron.task("remind", async ({ payload }) => { … })');
     }
   }
 
@@ -83,7 +83,7 @@ export class Tasks {
     const settings = readTaskOptions(task, options);
     const handler = withMiddleware(this.#settings.middleware, task, callback as Callback);
     const { options: attempts, callback: judged } = takeRetryWhen(settings.attempts, handler);
-    // Checked like the options of a timer, so that errors appear here.
+    // Validate them as timer options now, so that errors point at this call.
     parseScheduleOptions("task", { ...attempts, task, after: 0 }, () => undefined);
     const named = { ...settings, attempts, callback: withSchema(settings.schema, task, judged) };
     this.#tasks.set(task, named);
@@ -91,14 +91,14 @@ export class Tasks {
     return task;
   }
 
-  /** Whether a task checks its payloads. */
+  /** Whether any task has a payload schema. */
   get haveSchemas(): boolean {
     return [...this.#tasks.values()].some(({ schema }) => schema !== undefined);
   }
 
   /**
-   * Checks a payload by the schema of its task, perhaps in a promise. Throws or rejects with `KRON_PAYLOAD_INVALID`.
-   * The result need not be plain data, so each run converts the payload again.
+   * Validates a payload against its task's schema, returning a promise only if the schema is async. Throws or rejects with
+   * `KRON_PAYLOAD_INVALID`. The parsed value may not be plain data, so it's discarded, and each run parses the payload again.
    */
   check({
     definition: { target },
@@ -110,7 +110,7 @@ export class Tasks {
     return isThenable(parsed) ? Promise.resolve(parsed) : undefined;
   }
 
-  /** As `check`, for the jobs from `from` on, one after another. */
+  /** Calls `check` for each job in turn, starting at index `from`. */
   checkAll(jobs: readonly Registration[], from = 0): Promise<unknown> | undefined {
     for (let at = from; at < jobs.length; at++) {
       const checking = this.check(jobs[at] as Registration);
@@ -119,7 +119,7 @@ export class Tasks {
     return undefined;
   }
 
-  /** Reads the arguments of `enqueue`. Throws as `schedule` does. */
+  /** Validates `enqueue`'s arguments. Throws the same errors as `schedule`. */
   readJobs(first: unknown, more: readonly unknown[]): Registration[] {
     const { clock, random } = this.#settings;
     try {
@@ -127,12 +127,12 @@ export class Tasks {
       return jobs.map((job) => readJobTimer(job.id, job.options, this.#recurrences, clock.nowMs()));
     } catch (error) {
       const example = Array.isArray(first) ? '[{ task: "remind", payload: { to: "ada" } }]' : '"remind", { to: "ada" }';
-      throw withHint(error, `Write kron.enqueue(${example})`);
+      throw withHint(error, `For example: kron.enqueue(${example})`);
     }
   }
 }
 
-/** Adds a hint to the error, unless it has one. */
+/** Adds a hint to a `KronError` that doesn't have one. */
 function withHint(error: unknown, hint: string): unknown {
   if (!isKronError(error) || error.hint !== undefined) return error;
   return new KronError(error.code, error.message, { hint, details: error.details, cause: error.cause });

@@ -1,4 +1,4 @@
-/** The warnings that a runtime logs for the developer: about attempts that fail, and timers that will not run as they were meant. */
+/** Warnings for the developer about failed attempts, and about timers that probably won't run as intended. */
 
 import { resolve } from "node:path";
 import type { KronSettings } from "../config/kron-options.ts";
@@ -12,22 +12,22 @@ import type { KronError } from "../primitives/errors.ts";
 import { lazily } from "../system/process/package-files.ts";
 import { dependsOnZone, localZoneName } from "../system/zone-source.ts";
 
-/** Lines are written synchronously, which blocks all other work. */
+/** Log lines are written synchronously, so too many would block other work. */
 const linesPerSecondMax = 10;
 const errorCharsMax = 2_000;
 
-/** Logs failures. */
+/** A rate-limited log of failed attempts. */
 export class FailureLog {
   readonly #logger: Logger;
   #second = 0;
-  /** Failures in that second. */
+  /** Failures so far in `#second`. */
   #count = 0;
 
   constructor(logger: Logger) {
     this.#logger = logger;
   }
 
-  /** Logs an error event without a listener. */
+  /** Logs a failure or error event that has no listener. */
   unheard<Name extends keyof KronEvents>(name: Name, event: KronEvents[Name][0]): void {
     if (name === "run") this.note(event as RunEvent);
     if (name !== "error") return;
@@ -35,7 +35,7 @@ export class FailureLog {
     this.#logger.error({ code, hint }, message);
   }
 
-  /** Logs a failure, and ignores other events. */
+  /** Logs a failed or timed-out attempt, and ignores other events. */
   note(event: RunEvent): void {
     const { type, timerId, runId, attempt, atMs, error } = event;
     if (type !== "RUN_FAILED" && type !== "RUN_TIMED_OUT") return;
@@ -47,29 +47,29 @@ export class FailureLog {
       const text = (error?.stack ?? error?.message)?.slice(0, errorCharsMax);
       this.#logger.warn({ type, timerId, runId, attempt, error: text }, messageOf(event));
     } else if (this.#count === linesPerSecondMax + 1) {
-      this.#logger.warn({}, "More attempts fail than are logged; see the history of their timers");
+      this.#logger.warn({}, "Too many failed attempts to log them all. See the run history for the rest");
     }
   }
 }
 
-/** `charge: attempt 1 of 3 failed, next in 30s`. */
+/** Formats a line such as `charge: attempt 1 of 3 failed, retrying in 30s`. */
 function messageOf({ type, timerId, attempt, maxAttempts = 0, atMs, retryAtMs }: RunEvent): string {
-  // Interrupted attempts come in addition to `maxAttempts`.
+  // Interrupted attempts don't count toward `maxAttempts`.
   const which = attempt <= maxAttempts ? `attempt ${attempt} of ${maxAttempts}` : `attempt ${attempt}`;
   const what = type === "RUN_TIMED_OUT" ? "timed out" : "failed";
-  if (retryAtMs === undefined) return `${timerId}: ${which} ${what}, no further attempt`;
+  if (retryAtMs === undefined) return `${timerId}: ${which} ${what}, giving up`;
   const leftMs = Math.max(0, retryAtMs - atMs);
-  return `${timerId}: ${which} ${what}, next in ${formatDuration(leftMs < 1_000 ? leftMs : Math.round(leftMs / 1_000) * 1_000)}`;
+  return `${timerId}: ${which} ${what}, retrying in ${formatDuration(leftMs < 1_000 ? leftMs : Math.round(leftMs / 1_000) * 1_000)}`;
 }
 
 const missingHereCode = lazily(() => import("../runners/preflight.ts"));
 
-/** For a one-shot that is due earlier, a restart of the application is only a short pause. */
+/** We don't warn about one-time timers that are due sooner than this, since a restart is unlikely to come first. */
 const waitMsMin = 60_000;
-/** Each file is checked once, up to this number. */
+/** Each file is checked once, up to this many files. */
 const filesMax = 1_000;
 
-/** Logs a warning for a callback that may end before its one-shot is due, for missing files, and for a `cron` without a zone. */
+/** Warns about likely mistakes in `schedule` calls: a callback that a restart would lose, a missing file, or a `cron` with no time zone. */
 export class ScheduleNotes {
   readonly #settings: KronSettings;
   readonly #files = new Set<string>();
@@ -80,7 +80,7 @@ export class ScheduleNotes {
     this.#settings = settings;
   }
 
-  /** Warns once if the process may end before the callback of a one-shot is due. */
+  /** Warns, once, if the process could exit before a one-time timer's callback is due. */
   noteCallback({ id, definition, atMs = 0, askedAtMs }: Registration): void {
     const { schedule } = definition;
     const waitMs = schedule.kind === "after" ? schedule.afterMs : atMs - askedAtMs;
@@ -90,12 +90,12 @@ export class ScheduleNotes {
     const when = schedule.kind === "after" ? `after: "${formatDuration(schedule.afterMs)}"` : "at";
     this.#settings.logger.warn(
       { timerId: id },
-      "A callback ends with its process: after a restart this one-shot waits until it is scheduled again. Give the function a name " +
-        `at each start, kron.task("${task}", …), and write schedule("${id}", { task: "${task}", ${when}, payload: … })`,
+      "Callbacks don't survive a restart, so this one-time timer would then wait until it's scheduled again. Instead, define " +
+        `kron.task("${task}", …) at startup and call schedule("${id}", { task: "${task}", ${when}, payload: … })`,
     );
   }
 
-  /** Warns once that `cron` is read in UTC, if it has no zone and this machine has another one. */
+  /** Warns, once, that a `cron` with no time zone runs in UTC if this machine is in a different zone. */
   noteZone(timerId: string, options: unknown): void {
     if (this.#hasCheckedZone) return;
     const { cron, timezone } = (options ?? {}) as RawOptions;
@@ -105,19 +105,19 @@ export class ScheduleNotes {
     if (local === "UTC") return;
     this.#settings.logger.warn(
       { timerId },
-      `Kron reads cron expressions in UTC, but this machine is in ${local}. Give the timer or new Kron() timezone: "${local}", or "UTC"`,
+      `Cron expressions default to UTC, but this machine's time zone is ${local}. Set timezone: "${local}" (or "UTC") on the timer or in new Kron()`,
     );
   }
 
-  /** Warns about a missing file. It may still be deployed, so this is no error. */
+  /** Warns about a missing file. It's not an error, because the file may still be deployed. */
   noteTarget({ id, definition: { target } }: Registration): void {
     if (target.kind !== "module" && target.kind !== "command") return;
     const file = target.kind === "module" ? target.path : `${target.command[0]}\n${target.cwd}`;
     if (this.#files.has(file) || this.#files.size >= filesMax) return;
     this.#files.add(file);
     this.#checkFile(id, target).catch((err: unknown) => {
-      // An update of Kron has replaced its files, and the application still has to restart.
-      this.#settings.logger.debug({ err, timerId: id }, "The files of a timer could not be checked");
+      // Kron's own files may have been replaced by an update that the app hasn't restarted for yet.
+      this.#settings.logger.debug({ err, timerId: id }, "Cannot check a timer's files");
     });
   }
 
@@ -127,6 +127,6 @@ export class ScheduleNotes {
     const isRelative = target.kind === "module" && !target.path.startsWith("file:");
     const found = isRelative ? { ...target, path: resolve(baseDir, target.path) } : target;
     const missing = missingHere(found, { baseDir, searchPath: process.env.PATH });
-    if (missing !== undefined) logger.warn({ timerId }, `Timer "${timerId}" cannot run yet: ${missing}`);
+    if (missing !== undefined) logger.warn({ timerId }, `Timer "${timerId}" can't run yet: ${missing}`);
   }
 }

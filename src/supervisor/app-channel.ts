@@ -1,13 +1,11 @@
 /**
- * The connections between a supervisor and the code that it loads into an app (`app-preload.cts`). Each thread and each Node process of the
- * app can connect, so also a server that npm has started. Messages are lines of JSON, and the first one has the key of the app.
+ * The channel between a supervisor and the code it preloads into an app (`app-preload.cts`). Any of the app's threads and Node processes
+ * can connect, including a server started by npm. Messages are JSON lines, and the first must include the app's key.
  *
- * A thread has one connection for its state, and one for each socket that it shares:
+ * A thread has one connection for its state, and one for each shared socket:
  *
- * ```
- * app          bind ──────────▶ take ─────────▶ listening ──────────▶ closed, or the end of the connection
- * supervisor          bound            socket                 leave
- * ```
+ *   app          bind ──────────▶ take ─────────▶ listening ──────────▶ closed, or disconnect
+ *   supervisor          bound            socket                 leave
  */
 
 import { closeSync, openSync, rmSync } from "node:fs";
@@ -18,79 +16,81 @@ import type { Clock, Random } from "../ports.ts";
 import { UnauthenticatedConnections } from "../system/net/unauthenticated-connections.ts";
 import { randomId } from "../system/system.ts";
 
-/** The variable with the `ChannelSettings`. */
+/** The environment variable that holds the `ChannelSettings`. */
 export const channelVariable = "KRON_APP_CHANNEL";
 
 /**
- * Whether the channel has only messages. Shared sockets and a delayed SIGTERM need the internals of Node on a Unix system. So on Windows,
- * Bun and Deno each process of an app binds by itself.
+ * Whether the channel can only carry messages. Sharing sockets and delaying SIGTERM rely on Node's internals on Unix, so on Windows, Bun
+ * and Deno each app process binds its own sockets.
  */
 export const isPlain = process.platform === "win32" || "bun" in process.versions || "deno" in process.versions;
 
-/** When a process counts as ready automatically. `kron.start()` and `process.send("ready")` always count. */
+/** When a process automatically counts as ready. `kron.start()` and `process.send("ready")` always count. */
 export interface ReadyRule {
-  /** When it listens. If it has loaded Kron, `kron.start()` counts instead. */
+  /** Ready once it's listening. If it has loaded Kron, we wait for `kron.start()` instead. */
   readonly whenListening: boolean;
-  /** When it is loaded and nearly idle. Off if a clearer sign is expected. */
+  /** Ready once it has loaded and gone nearly idle. Disabled if we expect a more explicit signal. */
   readonly whenIdle: boolean;
   /** Whether `whenIdle` also applies to a process that has loaded Kron. */
   readonly withKron: boolean;
 }
 
-/** What the code in the app needs. */
+/** The settings passed to the preloaded code. */
 export interface ChannelSettings extends ReadyRule {
   readonly path: string;
   readonly key: string;
-  /** The parent of the app's main process. Null under a command such as `npm start`, where any process may be the main one. */
+  /** The parent PID of the app's main process. Null under a command such as `npm start`, where any process could be the main one. */
   readonly parentPid: number | null;
-  /** The parent of a package manager that starts the app. That process is idle long before the app is. */
+  /** The parent PID of a package manager that launches the app. That process goes idle long before the app does, so it must not report. */
   readonly managerParentPid: number | null;
   readonly isPlain: boolean;
 }
 
-/** The address that a server binds to, as Node derives it from the arguments. A Unix socket has its path, and port -1. */
+/** A server's bind address, as Node normalizes it from the `listen` arguments. For a Unix socket, it's the path and port -1. */
 export type Binding = readonly [address: string | null, port: number, type: number, flags: number];
 
-/** From the app. */
+/** A message from the app. */
 export type AppMessage =
-  /** It will send `up` when it is loaded and nearly idle. */
+  /** The app is loading, and will send `up` once it's nearly idle. */
   | { readonly kron: "loading" }
   | { readonly kron: "up" }
-  /** This is the main process. From now on it holds SIGTERM back until it gets `end`. */
+  /** This is the main process. From now on it holds back SIGTERM until it receives `end`. */
   | { readonly kron: "main"; readonly pid: number }
-  /** It has got a SIGTERM. */
+  /** The process received a SIGTERM. */
   | { readonly kron: "signalled" }
   | { readonly kron: "bind"; readonly binding: Binding }
-  /** It has read `bound` with a call that blocks, and can now receive the socket. */
+  /** The app has finished its blocking read of `bound`, and is ready to receive the socket. */
   | { readonly kron: "take" }
   | { readonly kron: "listening"; readonly isReady: boolean }
   /** The app has closed its server. */
   | { readonly kron: "closed" };
 
-/** To the app. If the supervisor ends a connection instead of `bound`, the app binds by itself, and gets the system's error. */
+/**
+ * A message to the app. If the supervisor disconnects instead of sending `bound`, the app binds the socket itself and gets the real error.
+ */
 export type SupervisorMessage =
-  /** A Unix socket has no address. */
+  /** `address` is empty for a Unix socket. */
   | { readonly kron: "bound"; readonly address: Partial<AddressInfo> }
   | { readonly kron: "socket" }
-  /** Take no more connections, close each existing one after its request is answered, and then end this connection. */
+  /** Stop accepting connections, close each existing one after its response, and then disconnect. */
   | { readonly kron: "leave" }
-  /** Act as at SIGTERM. */
+  /** Proceed as if SIGTERM had just arrived. */
   | { readonly kron: "end" };
 
-/** One connection of an app. */
+/** One connection from an app. */
 export interface AppPeer {
-  /** No effect after the end. `socket` is a handle of Node; the app gets a copy. */
+  /** Does nothing once the connection is closed. `socket` is an internal Node handle, which is duplicated into the app. */
   send(message: SupervisorMessage, socket?: object): void;
   close(): void;
 }
 
-/** Receives the events of a connection. */
+/** Receives a connection's events. */
 export interface AppPeerListener {
   message(message: AppMessage): void;
   closed(): void;
 }
 
-/** The handle of a Unix socket in Node. */
+/** Node's internal handle for a Unix socket. */
 interface Pipe {
   readonly fd: number;
   open(fd: number): number;
@@ -102,22 +102,22 @@ const lineCharsMax = 4_096;
 /** Any local user can connect to an abstract socket. */
 const unauthenticatedLimits = { maxConnections: 256, timeoutMs: 30_000 };
 
-/** Accepts the connections of apps. */
+/** Accepts connections from apps. */
 export class AppChannel {
-  /** On Linux an abstract name: it needs no folder that can be written, and nothing can remove it. */
+  /** On Linux this is an abstract socket, which doesn't need a writable directory and can't be deleted. */
   readonly path: string;
   readonly #unauthenticated: UnauthenticatedConnections;
   readonly #accept: (key: unknown, peer: AppPeer) => AppPeerListener | undefined;
   readonly #server: Server;
   readonly #sockets = new Set<Socket>();
 
-  /** `accept` returns undefined for a key that it does not know. */
+  /** `accept` returns undefined for an unknown key. */
   constructor(clock: Clock, random: Random, accept: (key: unknown, peer: AppPeer) => AppPeerListener | undefined) {
     this.path = channelPath(`kron-${randomId(random)}`);
     this.#unauthenticated = new UnauthenticatedConnections(clock, unauthenticatedLimits);
     this.#accept = accept;
     this.#server = createServer({ pauseOnConnect: true }, (accepted) => this.#take(accepted));
-    // Without the channel an app binds by itself.
+    // Without the channel, an app just binds its own sockets.
     this.#server.on("error", () => undefined);
     this.#server.listen(this.path).unref();
   }
@@ -154,7 +154,7 @@ export class AppChannel {
       }
       if (rest.length > lineCharsMax) peer.close();
     });
-    // `close` follows an error.
+    // `close` always follows an error.
     socket.on("error", () => undefined).on("end", peer.close);
     socket.on("close", () => {
       this.#sockets.delete(socket);
@@ -165,7 +165,7 @@ export class AppChannel {
 
 function channelPath(name: string): string {
   if (process.platform === "win32") return `\\\\.\\pipe\\${name}`;
-  // Versions of Node fill a shorter abstract name in different ways.
+  // Node versions differ in how they pad a shorter abstract name.
   return process.platform === "linux" && !isPlain ? `\0${name}`.padEnd(108, "-") : join(tmpdir(), name);
 }
 
@@ -173,14 +173,14 @@ function parseLine(line: string): (AppMessage & { readonly key?: unknown }) | un
   try {
     return JSON.parse(line) ?? undefined;
   } catch {
-    // Another program has connected.
+    // Some other program has connected.
     return undefined;
   }
 }
 
 /**
- * The same connection, able to send sockets. Node has that only for the channel of a child process, and only in a handle that was made for
- * it. So a second handle takes over the descriptor.
+ * Upgrades a connection so that it can pass sockets. Node only supports that on a child process's IPC channel, using a handle created in
+ * IPC mode, so we open a second handle on the same descriptor.
  */
 function passingSockets(accepted: Socket): { socket: Socket; sendWith(line: string, handle: object): void } {
   const first = (accepted as unknown as { _handle: Pipe })._handle;
@@ -194,7 +194,7 @@ function passingSockets(accepted: Socket): { socket: Socket; sendWith(line: stri
   pipe.open(fd);
   pipe.close = (done) => {
     close.call(pipe, done);
-    // The first handle closes the same number again, which must not be a file of another thread by then.
+    // The first handle will close the same descriptor number again, so make sure that another thread hasn't reused it.
     if (occupy(fd)) accepted.destroy();
     else keptHandles.push(accepted.unref());
   };
@@ -206,16 +206,18 @@ function passingSockets(accepted: Socket): { socket: Socket; sendWith(line: stri
   };
 }
 
-/** Handles whose descriptor belongs to another file now. They are never closed. */
+/** Handles whose descriptor number has been reused for another file. They must never be closed. */
 const keptHandles: Socket[] = [];
 
-/** Opens /dev/null as descriptor `fd`. False if that number is taken. The system always gives the lowest free one. */
+/**
+ * Opens /dev/null as descriptor `fd`, or returns false if that number is taken. Relies on the OS always assigning the lowest free number.
+ */
 function occupy(fd: number): boolean {
   const opened: number[] = [];
   try {
     while ((opened.at(-1) ?? -1) < fd) opened.push(openSync("/dev/null", "r"));
   } catch {
-    // No descriptor is free.
+    // Out of descriptors.
   }
   for (const other of opened) if (other !== fd) closeSync(other);
   return opened.includes(fd);

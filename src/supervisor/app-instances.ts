@@ -1,6 +1,6 @@
 /**
- * All instances of an app: starts them together, renews them one after another, and ends when the last one has ended. Changed files and
- * too much memory lead to a reload.
+ * Manages all of an app's instances: starts them together, replaces them one at a time, and finishes when the last one has exited. Changed
+ * files and excessive memory use trigger a reload.
  */
 
 import { existsSync } from "node:fs";
@@ -13,17 +13,14 @@ import { MemoryGuard, residentBytes } from "./memory-guard.ts";
 import type { PathWatch } from "./path-watch.ts";
 import type { SuperviseSettings } from "./supervise-options.ts";
 
-/** What `AppInstances` needs. */
+/** Options for `AppInstances`. */
 export interface AppInstancesOptions {
-  /** Starts processes: one entry per instance. */
+  /** The process spawner for each instance. */
   readonly processes: readonly ChildProcesses[];
   readonly policy: ChildPolicy;
   readonly clock: Clock;
   readonly report: (instance: number, report: ChildReport, pid: number | undefined) => void;
-  /**
-   * Called when the need to wait for an instance changes, in the same turn. There is a need when no instance can take
-   * runs and one will soon.
-   */
+  /** Called with true when no instance can accept runs but one soon will, and with false when that's no longer the case. */
   readonly awaited: (isAwaited: boolean) => void;
 }
 
@@ -42,7 +39,7 @@ export class AppInstances {
   #isAwaited = false;
   #isStopping = false;
   #hasFailed = false;
-  /** The current renewal, and the next one, which serves all requests made meanwhile. */
+  /** The reload or restart in progress, and the next one, which is shared by all requests made in the meantime. */
   #renewing: Promise<void> | undefined;
   #renewingNext: Promise<void> | undefined;
 
@@ -59,12 +56,12 @@ export class AppInstances {
     );
   }
 
-  /** Whether an instance has ever been given up. */
+  /** Whether we've ever given up on an instance. */
   get hasFailed(): boolean {
     return this.#hasFailed;
   }
 
-  /** Whether a process is starting, or ending so that another may start. */
+  /** Whether a process is starting, or stopping so that another can start. */
   get isStarting(): boolean {
     return this.#drivers.some(({ state }) => state === "starting" || state === "stopping");
   }
@@ -84,10 +81,9 @@ export class AppInstances {
   }
 
   /**
-   * Replaces the processes, one instance after another; each waits until the one before is ready. Rejects with
-   * `KRON_APP_FAILED` at the first that does not become ready; that instance and the following ones keep their
-   * processes. Calls made meanwhile share one further reload. With `mayRestart`, an instance is restarted if its new
-   * process cannot run beside the old one.
+   * Performs a rolling reload, waiting for each instance to become ready before moving on. Rejects with `KRON_APP_FAILED` at the first one
+   * that doesn't, in which case it and the remaining instances keep their old processes. Calls made during a reload share one follow-up
+   * reload. With `mayRestart`, an instance is restarted instead if its new process can't run alongside the old one.
    */
   reload(mayRestart = false): Promise<void> {
     return this.#renew((driver) =>
@@ -98,37 +94,37 @@ export class AppInstances {
     );
   }
 
-  /** Ends and starts one instance after another. Rejects as `reload` does. */
+  /** Stops and starts each instance in turn. Rejects like `reload`. */
   restart(): Promise<void> {
     return this.#renew((driver) => driver.restart());
   }
 
-  /** Starts no more instances automatically, and ends those that are not ready. The others run until `stop`. */
+  /** Disables automatic restarts and stops any instances that aren't ready. The rest keep running until `stop`. */
   prepareStop(): void {
     this.#isStopping = true;
     for (const driver of this.#drivers) this.#stopUnlessReady(driver);
   }
 
-  /** Ends all, and resolves when no process is left. */
+  /** Stops every instance, and resolves once no processes are left. */
   async stop(): Promise<void> {
     this.#isStopping = true;
     await Promise.all(this.#drivers.map((driver) => driver.stop()));
   }
 
-  /** Kills all processes and their child processes. */
+  /** Kills every process and its children. */
   force(): void {
     this.#isStopping = true;
     for (const driver of this.#drivers) driver.force();
   }
 
-  /** Resolves when no process is left and none will start automatically. */
+  /** Resolves once no processes are left and none will be restarted. */
   async whenOver(): Promise<void> {
     await Promise.all(this.#drivers.map((driver) => driver.whenOver()));
   }
 
   /**
-   * Reloads an instance that takes more memory than `bytesMax`. Restarts it if the new process cannot run beside the old one. If the new
-   * one fails for another reason, it may also fail alone, so the old one stays until it takes twice the limit.
+   * Reloads an instance that has exceeded `bytesMax`, or restarts it if the new process can't run alongside the old one. If the new process
+   * fails for any other reason, a restart might fail too, so the old one stays until it reaches twice the limit.
    */
   noteMemoryHigh(instance: number, bytes: number, bytesMax: number): void {
     const driver = this.#drivers[instance];
@@ -137,7 +133,7 @@ export class AppInstances {
       .then(async (error) => {
         if (isBlocked(error) || (error !== undefined && bytes >= 2 * bytesMax)) await this.#restartInstead(driver);
       })
-      // Each failure is in the log.
+      // The failure has already been logged.
       .catch(() => undefined);
   }
 
@@ -163,7 +159,7 @@ export class AppInstances {
     return this.#renewingNext;
   }
 
-  /** An instance that has ended by itself starts last. It may end again at once, so nothing waits for it. */
+  /** Instances that exited on their own are started last. They may exit again immediately, so we don't wait for them. */
   async #renewEach(renew: (driver: ChildDriver) => Promise<void>): Promise<void> {
     for (const driver of this.#drivers) if (driver.state !== "stopped" || this.#isStopping) await renew(driver);
     if (!this.#isStopping) this.start();
@@ -173,7 +169,7 @@ export class AppInstances {
     if (report.what === "failed") this.#hasFailed = true;
     this.#options.report(instance, report, pid);
     const driver = this.#drivers[instance];
-    // Deferred, as the driver is in the middle of a step.
+    // Deferred, because the driver is in the middle of a step.
     if (driver !== undefined && this.#isStopping) queueMicrotask(() => this.#stopUnlessReady(driver));
     queueMicrotask(() => this.#updateAwaited());
   }
@@ -198,21 +194,21 @@ function isBlocked(error: unknown): boolean {
   return isKronError(error, "KRON_APP_FAILED") && error.details?.isBlocked === true;
 }
 
-/** What `Watching` needs. */
+/** Options for `Watching`. */
 export interface WatchingOptions {
   readonly dataDir: string;
   readonly app: SuperviseSettings;
   readonly runtime: { readonly clock: Clock };
   readonly print: (line: string, level?: "warn") => void;
-  /** A file has changed. */
+  /** Called when a file has changed. */
   readonly reload: () => void;
 }
 
-/** Time between two checks of the memory. */
+/** The interval between memory checks. */
 const checkMs = 1_000;
 const codeFile = /\.([cm]?[jt]s|[jt]sx|node|wasm)$|[/\\]package\.json$/;
 
-/** Watches until it is stopped. */
+/** Watches an app's files and memory use, and triggers reloads. */
 export class Watching {
   readonly #instances: AppInstances;
   readonly #options: WatchingOptions;
@@ -229,13 +225,13 @@ export class Watching {
       maxMemoryBytes === undefined ? [] : Array.from({ length: count }, () => new MemoryGuard(maxMemoryBytes));
   }
 
-  /** Resolves when each later change of a file will be noticed. Never rejects. */
+  /** Resolves once any further file change is guaranteed to be detected. Never rejects. */
   async start(): Promise<void> {
     const { app, print } = this.#options;
     if (this.#guards.length > 0) this.#lookLater();
     if (app.watchPaths === undefined) return;
     await this.#watchFiles(app.watchPaths).catch((error: unknown) =>
-      print(`no files are watched: ${messageOf(error)}`, "warn"),
+      print(`cannot watch files: ${messageOf(error)}`, "warn"),
     );
   }
 
@@ -250,12 +246,12 @@ export class Watching {
     const { PathWatch } = await import("./path-watch.ts");
     if (this.#isStopped) return;
     const changed = (path: string): void => {
-      // A build has removed it, and will write it again.
+      // A build has deleted the script, and will write it again.
       if (isAbsolute(app.script) && !existsSync(app.script)) {
-        print(`${app.script} is not there; the app is reloaded when it is back`);
+        print(`${app.script} is missing; the app will reload when it's back`);
         return;
       }
-      print(`${path} has changed`);
+      print(`${path} changed`);
       reload();
     };
     const warn = (line: string): void => print(line, "warn");

@@ -1,6 +1,6 @@
 /**
- * Shows the output of an app line by line, each with its instance and stream in front, and writes it to `logs/app.log`. The output is
- * always read at once, so the app never waits for a terminal.
+ * Prints an app's output line by line, prefixed with the instance and stream, and writes it to `logs/app.log`. Output is always read
+ * immediately, so the app never blocks on a slow terminal.
  */
 
 import type { Readable, Writable } from "node:stream";
@@ -8,32 +8,32 @@ import type { Clock } from "../ports.ts";
 import { within } from "../system/waiting.ts";
 import { backgroundOf, type ColourDepth, type TerminalEnvironment, toneCode } from "../text/palette.ts";
 
-/** Where the output goes. */
+/** Options for `AppOutput`. */
 export interface AppOutputOptions {
-  /** Streams that take everything at once. */
+  /** These streams must not apply backpressure. */
   readonly stdout: Writable;
   readonly stderr: Writable;
   readonly clock: Clock;
-  /** Writes bytes to the log. */
+  /** Writes bytes to the log file. */
   readonly keep: (bytes: Uint8Array) => void;
-  /** Whether lines are shown in colour. The log then gets whole lines, without their colours. */
+  /** Whether to print in color. If so, the log file gets whole lines with their color codes stripped. */
   readonly useColor: boolean;
-  /** Whether the systemd journal reads the output: it takes the priority of a line from its beginning. */
+  /** Whether output goes to the systemd journal, which reads each line's priority from its prefix. */
   readonly isJournal?: boolean;
 }
 
-/** Longer lines are shown in parts. */
+/** Longer lines are split. */
 const lineBytesMax = 64 * 1024;
 const lineFeed = 0x0a;
 const tones = ["info", "warn", "good", "accent", "bad"] as const;
 // biome-ignore lint/suspicious/noControlCharactersInRegex: it finds escape codes
 const colorCodes = /\u001b\[[\d;:]*m/g;
-/** How long the end waits for streams that a process of the app has left open. */
+/** How long `close` waits for streams that one of the app's processes has left open. */
 const closeMs = 1_000;
 
 /**
- * The variable that makes an app print the colours of `depth` (https://force-color.org), as its own output is no terminal. There is none
- * in production, or if the user has decided.
+ * Returns the environment variable that makes an app print colors at `depth` even though its output isn't a terminal
+ * (https://force-color.org). Returns nothing in production, or if the user has set a preference.
  */
 export function colorVariables(depth: ColourDepth, environment: TerminalEnvironment): TerminalEnvironment {
   const { FORCE_COLOR, NO_COLOR, NODE_DISABLE_COLORS, NODE_ENV } = environment;
@@ -42,23 +42,23 @@ export function colorVariables(depth: ColourDepth, environment: TerminalEnvironm
   return { FORCE_COLOR: { "8": "1", "256": "2", true: "3" }[depth] };
 }
 
-/** Shows and keeps output. */
+/** Prints and stores an app's output. */
 export class AppOutput {
   readonly #options: AppOutputOptions;
-  /** The open streams, each with a promise of its end. */
+  /** The open streams, each with a promise that resolves when it closes. */
   readonly #open = new Map<Readable, Promise<void>>();
 
   constructor(options: AppOutputOptions) {
     this.#options = options;
   }
 
-  /** Reads a stream of an instance to its end. */
+  /** Consumes one of an instance's streams until it closes. */
   take(instance: number, stream: "stdout" | "stderr", readable: Readable): void {
     const { [stream]: target, keep, useColor } = this.#options;
     const prefix = this.#prefix(instance, stream);
     const show = (bytes: Buffer): void => {
       if (bytes.length === 0) return;
-      // Latin-1 leaves all other bytes as they are.
+      // Latin-1 round-trips every other byte unchanged.
       if (useColor) keep(Buffer.from(bytes.toString("latin1").replace(colorCodes, ""), "latin1"));
       target.write(this.#lines(prefix, bytes));
     };
@@ -68,7 +68,7 @@ export class AppOutput {
       const bytes = rest.length === 0 ? chunk : Buffer.concat([rest, chunk]);
       const lines = bytes.lastIndexOf(lineFeed) + 1;
       const end = bytes.length - lines > lineBytesMax ? bytes.length : lines;
-      // A copy, as the chunk belongs to a pooled buffer.
+      // Copy, because the chunk is part of a pooled buffer.
       rest = Buffer.from(bytes.subarray(end));
       show(bytes.subarray(0, end));
     });
@@ -80,11 +80,11 @@ export class AppOutput {
       });
     });
     this.#open.set(readable, closed);
-    // The pipe of a killed process may break. The exit is reported elsewhere.
+    // A killed process's pipe may break. Its exit is reported elsewhere.
     readable.on("error", () => undefined);
   }
 
-  /** Resolves when the last output of the app, which has ended, is shown and kept. */
+  /** Call after the app has exited. Resolves once its remaining output has been printed and stored. */
   async close(): Promise<void> {
     const closed = Promise.all(this.#open.values());
     await within(this.#options.clock, closed, closeMs);
@@ -105,7 +105,7 @@ export class AppOutput {
     return text;
   }
 
-  /** `app-0 | ` for standard output, `app-0 ! ` for standard error. */
+  /** `app-0 | ` for stdout, and `app-0 ! ` for stderr. */
   #prefix(instance: number, stream: "stdout" | "stderr"): string {
     const text = `app-${instance} ${stream === "stdout" ? "|" : "!"} `;
     if (!this.#options.useColor) return text;

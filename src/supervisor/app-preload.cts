@@ -1,11 +1,11 @@
 /**
- * Node loads this file before the code of a supervised app, also in its threads and forks. It makes servers listen on the supervisor's
- * sockets, reports when the app listens or is up, closes its servers when another process takes over, and holds SIGTERM back while runs
- * finish (`app-channel.ts`).
+ * Preloaded into a supervised app, including its threads and forks. It makes servers listen on the supervisor's sockets, reports when the
+ * app is listening or has finished loading, drains its servers when a new process replaces it, and holds back SIGTERM while runs finish.
+ * See `app-channel.ts` for the protocol.
  *
- * Node derives the final arguments of `listen()` and passes them to `_listen2`, whose name it keeps for code that wraps
- * it. `node:cluster` is not used: its processes cannot lead a process group, an app that uses it itself would not be
- * the primary, and connections would pass through the supervisor.
+ * We hook `_listen2`, which receives the normalized `listen()` arguments, and whose name Node preserves for code that wraps it. We don't
+ * use `node:cluster`: its workers can't lead a process group, an app that uses it too wouldn't be the primary, and connections would pass
+ * through the supervisor.
  */
 
 import type { Server as HttpServer, IncomingMessage, ServerResponse } from "node:http";
@@ -21,16 +21,16 @@ const net = require("node:net") as typeof import("node:net");
 const { resolve } = require("node:path") as typeof import("node:path");
 const { isMainThread } = require("node:worker_threads") as typeof import("node:worker_threads");
 
-/** A socket inside Node. */
+/** Node's internal socket handle. */
 interface Handle {
   close(done?: () => void): void;
   fchmod?(mode: number): number;
 }
 
-/** A Unix socket inside Node. */
+/** Node's internal handle for a Unix socket. */
 interface Pipe {
   readonly fd: number;
-  /** A socket that came with the last bytes. */
+  /** A socket that arrived along with the last read. */
   readonly pendingHandle?: Handle;
 }
 
@@ -47,40 +47,40 @@ interface Server extends NetServer {
   ): void;
 }
 
-/** The same as in `app-channel.ts` and `supervision.ts`, which are ES modules. */
+/** Duplicated from `app-channel.ts` and `supervision.ts`, which are ES modules. */
 const channelVariable = "KRON_APP_CHANNEL";
 const supervisionVariable = "KRON_SUPERVISED";
-/** Names the pipes to the supervisor, for forks of the app. */
+/** Identifies the pipes to the supervisor, so that the app's forks can recognize them. */
 const outputVariable = "KRON_APP_OUTPUT";
 const loadedEvent = Symbol.for("kron.loaded");
-/** Idle connections are closed after this time. A request that arrives earlier is answered with `connection: close`. */
+/** While draining, idle connections are closed after this long. A request that arrives sooner gets a `connection: close` response. */
 const idleMs = 1_000;
 const checkMs = 1_000;
 const busyMsMax = 100;
-/** How long `listen()` waits for the supervisor. Then the app binds by itself. */
+/** How long `listen()` waits for the supervisor before the app binds the socket itself. */
 const answerMsMax = 30_000;
-// An app may replace these in its tests, or for tracing.
+// Captured now, because an app may replace these for testing or tracing.
 const { connect } = net.Socket.prototype;
 const { setImmediate, setInterval, setTimeout } = globalThis;
 
-/** A connection to the supervisor. It does not keep the process running, and does nothing without a supervisor. */
+/** A connection to the supervisor. It doesn't keep the process alive, and does nothing if there's no supervisor. */
 class Connection {
   readonly socket: Socket;
   readonly #pipe: Pipe;
-  /** Receives each message, and undefined at the end. */
+  /** Called with each message, and with undefined when the connection closes. */
   onMessage: (message: SupervisorMessage | undefined, handle?: Handle) => void = () => undefined;
 
-  /** A connection receives sockets only with a `pipe` that was made for that. */
+  /** A connection can only receive sockets if it's given an IPC-mode `pipe`. */
   constructor(pipe?: Pipe) {
     this.socket = new net.Socket(settings.isPlain ? {} : ({ handle: pipe, manualStart: true } as object));
-    // The system connects a Unix socket at once.
+    // Connecting to a Unix socket completes synchronously.
     Reflect.apply(connect, this.socket, [settings.path]);
     this.#pipe = (this.socket as unknown as { _handle: Pipe })._handle;
     this.socket.unref().on("error", () => undefined);
     this.socket.on("close", () => this.onMessage(undefined));
     this.socket.once("connect", () => {
       this.socket.on("data", (bytes: Buffer) => {
-        // Messages are short, and each is one write.
+        // Messages are short, and each is sent in a single write.
         for (const line of String(bytes).split("\n").slice(0, -1))
           this.onMessage(JSON.parse(line), this.#pipe?.pendingHandle);
       });
@@ -101,11 +101,11 @@ class Connection {
       if (settings.isPlain) this.socket.write(line);
       else writeSync(this.#pipe.fd, line);
     } catch {
-      // The supervisor has ended, and the connection closes.
+      // The supervisor has exited, and the connection is about to close.
     }
   }
 
-  /** Asks for a socket, and blocks until the supervisor has bound it. Undefined if the app has to bind by itself. */
+  /** Requests a socket, and blocks until the supervisor has bound it. Returns undefined if the app has to bind it itself. */
   bind(binding: Binding): Partial<AddressInfo> | undefined {
     this.send({ kron: "bind", binding });
     const bytes = Buffer.alloc(1_024);
@@ -149,21 +149,22 @@ if (mayBeMain) {
   if (settings.whenIdle && settings.managerParentPid !== process.ppid) tellWhenIdle();
   sigterm = delaySigterm();
   passTermAsInt();
-  // Under a command, the first process has the pipes to the supervisor.
+  // Under a command such as `npm start`, the first process is the one with the pipes to the supervisor.
   if (settings.parentPid !== null || process.env[outputVariable] === undefined)
     process.env[outputVariable] = [1, 2].map(identityOf).join(" ");
 }
 if (isMainThread) writeOutputAtOnce();
 
-/** The connection for the state of this thread. */
+/** Returns this thread's state connection. */
 function state(): Connection {
   stateConnection ??= new Connection();
   return stateConnection;
 }
 
 /**
- * Node writes to a pipe asynchronously, and `process.exit()` drops what waits. So writes to the supervisor block; it always reads. A fork
- * of the app does the same, as it shares these pipes, and Node changes their mode for both when it opens them.
+ * Node writes to pipes asynchronously, and `process.exit()` discards pending writes. We make writes to the supervisor blocking, which is
+ * safe because it always reads. The app's forks do the same, because they share these pipes, and Node changes the mode for both processes
+ * when it opens them.
  */
 function writeOutputAtOnce(): void {
   const ofSupervisor = process.env[outputVariable]?.split(" ") ?? [];
@@ -179,11 +180,11 @@ function identityOf(file: number): string {
   return `${dev}:${ino}`;
 }
 
-/** pm2 ends an app with SIGINT. While the app listens to SIGINT and not to SIGTERM, it gets SIGTERM as SIGINT. */
+/** pm2 stops apps with SIGINT. If the app listens for SIGINT but not SIGTERM, deliver SIGTERM as SIGINT. */
 function passTermAsInt(): void {
   const pass = (): void => void process.emit("SIGINT", "SIGINT");
   const update = (): void => {
-    // The package signal-exit listens to both, and only waits for the end of the process.
+    // Discount the signal-exit package, which listens for both but only to detect the process exiting.
     const waiting = [
       Reflect.get(globalThis, Symbol.for("signal-exit emitter")),
       Reflect.get(process, "__signal_exit_emitter__"),
@@ -201,7 +202,7 @@ function passTermAsInt(): void {
   process.on("newListener", changed).on("removeListener", changed);
 }
 
-/** Kron removes the variable when it is loaded. */
+/** Kron deletes this variable when it's loaded. */
 function usesKron(): boolean {
   return process.env[supervisionVariable] === undefined;
 }
@@ -210,9 +211,9 @@ function tellListening(connection: Connection): void {
   connection.send({ kron: "listening", isReady: settings.whenListening && !usesKron() });
 }
 
-/** An app counts as loaded after one nearly idle second, however slow the machine is. */
+/** An app counts as loaded after one nearly idle second, no matter how slow the machine is. */
 function tellWhenIdle(): void {
-  // Bun does not measure this.
+  // Bun doesn't implement this.
   const activeMs = (): number => performance.eventLoopUtilization?.().active ?? 0;
   let beforeMs = activeMs();
   state().send({ kron: "loading" });
@@ -227,13 +228,15 @@ function tellWhenIdle(): void {
 
 interface DelayedSigterm {
   hold(): void;
-  /** Keeps the process running until the signal. Without its servers it would end before its listeners are called. */
+  /**
+   * Keeps the process alive until the signal arrives. With its servers closed, it would otherwise exit before its listeners were called.
+   */
   expect(): void;
 }
 
 /**
- * systemd sends SIGTERM to all processes of a service, but the app must first finish its runs. So the supervisor decides when the app gets
- * the signal. This begins when the app loads Kron, or with `hold`.
+ * systemd sends SIGTERM to every process in a service, but the app has to finish its runs first. We therefore let the supervisor decide
+ * when the app sees the signal. This takes effect when the app loads Kron, or on `hold`.
  */
 function delaySigterm(): DelayedSigterm {
   let phase: "before" | "holding" | "signalled" | "after" = "before";
@@ -242,17 +245,17 @@ function delaySigterm(): DelayedSigterm {
     phase = "after";
     process.off("SIGTERM", keep);
     setImmediate(() => {
-      // On Windows a real signal ends the process without calling its listeners.
+      // On Windows, a real signal would kill the process without calling its listeners.
       if (process.platform !== "win32") process.kill(process.pid, "SIGTERM");
       else if (!process.emit("SIGTERM", "SIGTERM")) process.exit(0);
     });
-    // A signal does not keep the process running until its listeners are called.
+    // A pending signal doesn't keep the process alive until its listeners are called.
     setTimeout(keep, 20);
   };
-  // Node binds this function when a signal gets its first listener, so it is replaced before the app runs.
+  // Node binds `emit` when a signal gets its first listener, so we have to replace it before the app runs.
   const { emit } = process;
   process.emit = function (this: NodeJS.Process, ...args: unknown[]): boolean {
-    // The app's own call of `emit` has no number of a signal.
+    // A real signal includes its number as a third argument, unlike the app's own calls to `emit`.
     const isDelayed = args[0] === "SIGTERM" && args.length === 3 && (phase === "holding" || phase === "signalled");
     if (!isDelayed) return Reflect.apply(emit, this, args);
     phase = "signalled";
@@ -265,7 +268,7 @@ function delaySigterm(): DelayedSigterm {
     if (phase !== "before") return;
     phase = "holding";
     if (!settings.isPlain) process.on("SIGTERM", keep);
-    // No child of this process is the main one.
+    // Make sure that none of our children claims to be the main process.
     process.env[channelVariable] = JSON.stringify({ ...settings, parentPid: -1 });
     state().send({ kron: "main", pid: process.pid });
     state().onMessage = (message) => {
@@ -277,7 +280,7 @@ function delaySigterm(): DelayedSigterm {
   return { hold: begin, expect: () => phase === "holding" && state().socket.ref() };
 }
 
-/** Where sockets cannot be shared, this only reports that a server listens. */
+/** For platforms that can't share sockets. Only reports that a server is listening. */
 function watchServers(): void {
   const { emit } = net.Server.prototype;
   net.Server.prototype.emit = function (this: NetServer, ...args: unknown[]): boolean {
@@ -294,7 +297,7 @@ function shareServers(): void {
   const listen = prototype._listen2;
   prototype._listen2 = function (address, port, addressType, backlog, fd, flags) {
     const begin = (): void => listen.call(this, address, port, addressType, backlog, fd, flags);
-    // Port 0 is a port of this process alone.
+    // Port 0 asks for an ephemeral port, which isn't shared.
     const connection = this._handle || typeof fd === "number" || port === 0 ? undefined : Connection.forSocket();
     const name = port === -1 && address?.startsWith("\0") === false ? resolve(address) : address;
     const bound = connection?.bind([name, port, addressType, flags ?? 0]);
@@ -308,7 +311,7 @@ function shareServers(): void {
   };
 }
 
-/** The open sessions of HTTP/2, until the server is closed. */
+/** Tracks a server's open HTTP/2 sessions until it closes. */
 function sessionsOf(server: NetServer): ReadonlySet<Http2Session> {
   const sessions = new Set<Http2Session>();
   const note = (session: Http2Session): void => {
@@ -319,7 +322,7 @@ function sessionsOf(server: NetServer): ReadonlySet<Http2Session> {
   return sessions;
 }
 
-/** The socket arrives in a later turn. Until then the server has a substitute, so that it behaves as if it listened. */
+/** The socket arrives asynchronously. Until then the server gets a placeholder handle, so that it behaves as if it were listening. */
 function listenOnShared(server: Server, connection: Connection, bound: Partial<AddressInfo>, begin: () => void): void {
   let mode = 0;
   let isLeaving = false;
@@ -342,7 +345,7 @@ function listenOnShared(server: Server, connection: Connection, bound: Partial<A
     if (message?.kron === "leave") {
       isLeaving = true;
       sigterm?.expect();
-      // The primary of `node:cluster` has taken the socket from its server.
+      // A `node:cluster` primary has detached the socket from its server.
       if (!server._handle) shared?.close();
       void leave(server, sessions).then(() => connection.socket.destroy());
     } else if (server._handle !== substitute) {
@@ -363,14 +366,16 @@ interface ConnectRequest {
   oncomplete(status: number, handle: unknown, request: ConnectRequest): void;
 }
 
-/** The system refuses connections to a new socket until the app has it. So those of the app wait until the returned function is called. */
+/**
+ * The OS refuses connections to a new socket until the app is listening on it, so hold the app's own until the returned function is called.
+ */
 function holdConnects(): () => void {
   const { prototype } = net.Socket;
   const { connect: before } = prototype;
   let postponed: (() => void)[] | undefined = [];
   const holding = function (this: Socket, ...args: unknown[]): Socket {
     Reflect.apply(before, this, args);
-    // Node calls these functions of a TCP handle in a later tick.
+    // Node calls these TCP handle methods on a later tick.
     const handle = postponed && Reflect.get(this, "_handle");
     for (const name of handle?.connect6 === undefined ? [] : ["connect", "connect6"]) {
       const begin = handle[name].bind(handle);
@@ -403,12 +408,12 @@ function afterClose(handle: Handle | undefined, closed: () => void): void {
   };
 }
 
-/** Takes no more connections. Resolves when the last existing one has ended. */
+/** Stops accepting connections, and resolves once the last existing one has closed. */
 function leave(server: NetServer, sessions: ReadonlySet<Http2Session>): Promise<void> {
   const closed = new Promise<void>((resolve) => server.once("close", resolve));
-  // Not the `close` of HTTP servers: it ends idle connections at once, while a request may be arriving.
+  // Bypass the HTTP server's `close`, which drops idle connections immediately even though a request may be on its way.
   net.Server.prototype.close.call(server);
-  // The app closes the server too when it is told to end. A second `close` must not be an error.
+  // The app will also close the server when it's told to stop, and that second `close` must not fail.
   server.close = (done) => {
     closeIdle();
     void closed.then(() => done?.());
@@ -417,14 +422,13 @@ function leave(server: NetServer, sessions: ReadonlySet<Http2Session>): Promise<
   server.prependListener("request", (request?: IncomingMessage, response?: ServerResponse) => {
     if (request?.httpVersionMajor === 1) response?.setHeader("connection", "close");
   });
-  // Responses in progress: without `connection: close`, clients would send another request over a connection that
-  // will end.
+  // Mark the responses in progress too. Otherwise clients would send another request on a connection that's about to close.
   for (const { server: own, _httpMessage: response } of activeHandles()) {
     if (own === server && response?.headersSent === false) response.setHeader("connection", "close");
   }
   const closeIdle = (): void => {
     (server as Partial<HttpServer>).closeIdleConnections?.();
-    // HTTP/2: the client learns that it needs a new connection, and open streams finish.
+    // For HTTP/2, this tells the client to reconnect and lets open streams finish.
     for (const session of sessions) session.close();
   };
   const sweep = setInterval(closeIdle, idleMs);
@@ -433,7 +437,7 @@ function leave(server: NetServer, sessions: ReadonlySet<Http2Session>): Promise<
 
 interface ActiveHandle {
   readonly server?: NetServer;
-  /** The current response. */
+  /** The response in progress. */
   readonly _httpMessage?: ServerResponse | null;
 }
 

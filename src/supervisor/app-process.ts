@@ -1,9 +1,10 @@
 /**
- * Starts the processes of one instance of an app, and ends them with all that they have started. Each leads its own process group, which
- * the reaper knows. The supervisor reads its output, hears `process.send("ready")`, and passes settings in its environment.
+ * Starts the processes for one app instance, and stops them along with their descendants. Each leads its own process group, which is
+ * registered with the reaper. The supervisor reads its output, listens for `process.send("ready")`, and passes settings through its
+ * environment.
  *
- * The _main_ process of an app has its runs and servers. It is the one that was started, or under a command such as `npm start` a
- * descendant of it. It is asked to end first, so that it can still use its own children. The others are asked when it has ended.
+ * An app's _main_ process is the one with its runs and servers. That's either the process we spawned or, under a command such as `npm
+ * start`, one of its descendants. It's stopped first, so that it can still use its own children. The rest are stopped once it has exited.
  */
 
 import { type ChildProcess, spawn } from "node:child_process";
@@ -30,48 +31,46 @@ import type { ChildProcesses, ChildProcessHandle, ChildProcessListener } from ".
 import type { SuperviseSettings } from "./supervise-options.ts";
 import { supervisionVariable } from "./supervision.ts";
 
-/** What `AppProcesses` needs. */
+/** Options for `AppProcesses`. */
 export interface AppProcessesOptions {
   readonly app: SuperviseSettings;
   readonly preload: Preload;
   readonly sockets: AppSockets;
-  /** The path of the `AppChannel`. */
+  /** The `AppChannel`'s socket path. */
   readonly channelPath: string;
   readonly environment: NodeJS.ProcessEnv;
   readonly dataDir: string;
   readonly instance: number;
   readonly random: Random;
   readonly clock: Clock;
-  /** Announces a process to the reaper, which ends it when this process is gone. */
+  /** Registers an upcoming process with the reaper, which kills it if this process dies. */
   readonly expect: () => Expected;
-  /** Receives the streams of a new process. They must be read to their end. */
+  /** Receives a new process's streams, and must consume them. */
   readonly output: (stream: "stdout" | "stderr", readable: Readable) => void;
-  /** Drains the connections of a process, by its key, or ends their attempts as lost. */
+  /** `drain` stops sending runs to the process with this key. `gone` marks its attempts as interrupted. */
   readonly drain: (key: string) => Promise<void>;
   readonly gone: (key: string) => void;
-  /** Whether the supervisor ends. It then asks the app to end when the runs have finished. */
+  /** Whether the supervisor is shutting down, in which case it stops the app itself once the runs have finished. */
   readonly isStopping: () => boolean;
   readonly warn: (line: string) => void;
 }
 
-/** Starts processes of one instance. */
+/** Spawns the processes for one instance. */
 export class AppProcesses implements ChildProcesses {
   readonly #options: AppProcessesOptions;
-  /** Each stays until all that it has started has ended. */
+  /** A process stays here until all of its descendants have exited. */
   readonly #processes = new Map<string, AppProcess>();
-  /** Whether the previous process reported to be ready, or listened. The next one is then expected to do so too. */
+  /** Whether the previous process signaled readiness explicitly or by listening. If so, we expect the same from the next one. */
   #givesSign: boolean | undefined;
 
   constructor(options: AppProcessesOptions) {
     this.#options = options;
   }
 
-  /** The process with this key. */
   find(key: string): AppProcess | undefined {
     return this.#processes.get(key);
   }
 
-  /** The process with this pid. */
   withPid(pid: number | undefined): AppProcess | undefined {
     return [...this.#processes.values()].find((process) => process.pid === pid);
   }
@@ -81,12 +80,12 @@ export class AppProcesses implements ChildProcesses {
     await Promise.all([this.#options.drain(app.key), app.leave()]);
   }
 
-  /** Kills all processes and what they have started. */
+  /** Kills every process and its descendants. */
   force(): void {
     for (const process of this.#processes.values()) process.killAll();
   }
 
-  /** Resolves when nothing is left of the processes that were started until now. */
+  /** Resolves once every process started so far is gone, along with its descendants. */
   async whenGone(): Promise<void> {
     await Promise.all([...this.#processes.values()].map((process) => process.endAll()));
   }
@@ -116,14 +115,14 @@ export class AppProcesses implements ChildProcesses {
   }
 }
 
-/** What a process needs of its instance. */
+/** What a process needs from its instance. */
 interface Instance {
   readonly rule: Pick<ChannelSettings, "whenListening" | "whenIdle" | "withKron">;
-  /** The process reported to be ready or listened, or it is only idle. */
+  /** Records how the process became ready: by signaling or listening (true), or just by going idle (false). */
   noteSign(isSign: boolean): void;
-  /** On how many shared sockets the process listens that this one replaces. */
+  /** How many shared sockets the process being replaced is listening on. */
   socketsNeeded(): number;
-  /** Nothing is left of the process. */
+  /** Called once the process and all of its descendants are gone. */
   gone(): void;
 }
 
@@ -131,27 +130,27 @@ interface Instance {
 interface Peer {
   readonly connection: AppPeer;
   isLoading: boolean;
-  /** Set if it is from a main process. */
+  /** Set if the connection is from a main process. */
   pid?: number;
   shared?: { readonly binding: Binding; readonly socket: BoundSocket } | undefined;
   isListening: boolean;
 }
 
-/** A SIGTERM to all processes reaches the supervisor within this time. After it, the signal was for the app alone. */
+/** A SIGTERM sent to the whole service reaches the supervisor within this time. If none does, the signal was meant for the app alone. */
 const signalMs = 250;
-/** The time for a command to end by itself after its main process, and to pass on the last output. */
+/** How long a wrapper command gets to flush its output and exit after its main process has. */
 const commandEndMs = 1_000;
-/** How long to wait for processes that were killed. */
+/** How long to wait for killed processes to exit. */
 const killedMsMax = 5_000;
 const lastOutputBytes = 8_192;
-/** What programs print when another process has what they need. */
+/** What programs typically print when another process holds a resource they need. */
 const blockedPattern =
   /EADDRINUSE|EBUSY|EEXIST|EISCONN|(?<![a-z/-])lock(ed|file)?(?![a-z.-])|in use|\bbusy\b|already running|another (process|instance)/i;
 const codeErrorPattern = /^(Syntax|Reference|Type)Error|MODULE_NOT_FOUND/m;
 
-/** A process of an app, with all that it starts. */
+/** An app process and its descendants. */
 export class AppProcess implements ChildProcessHandle {
-  /** The key with which it identifies itself. */
+  /** The key that the process authenticates with. */
   readonly key: string;
   readonly startedAtMs: number;
   readonly #options: AppProcessesOptions;
@@ -189,29 +188,29 @@ export class AppProcess implements ChildProcessHandle {
         resolve({ code: code ?? undefined, signal: signal ?? undefined, isFailure: code !== 0 });
       });
       child.on("error", (error) => {
-        // The same event reports signals that could not be sent, and a broken channel.
+        // This event also fires for failed signals and a broken IPC channel.
         if (child.pid === undefined) resolve({ code: undefined, signal: undefined, error, isFailure: true });
       });
     }).then((exit) => this.#noteExit(exit));
   }
 
-  /** The id of its main process. */
+  /** The main process's PID. */
   get pid(): number | undefined {
     return this.#mains()[0]?.pid ?? this.#child.pid;
   }
 
-  /** Whether the process has ended, and only what it has started is left. */
+  /** Whether the process itself has exited. Its descendants may not have. */
   get hasExited(): boolean {
     return this.#hasExited;
   }
 
-  /** On how many shared sockets it listens, if it is the one that serves its instance. Otherwise 0. */
+  /** How many shared sockets it's listening on if it's the instance's active process, and 0 otherwise. */
   get servedCount(): number {
     const serves = this.#readiness === "ready" && this.#left === undefined && !this.#isAskedToEnd && !this.#hasExited;
     return serves ? this.#sharedCount() : 0;
   }
 
-  /** Notes that it has reported to be ready, or with `isSign` false, that it is idle. */
+  /** Records that the process signaled readiness or, if `isSign` is false, went idle. */
   ready(isSign = true): void {
     if (this.#hasExited) return;
     if (isSign || this.#readiness === "starting") this.#instance.noteSign(isSign);
@@ -219,7 +218,7 @@ export class AppProcess implements ChildProcessHandle {
     this.checkReady();
   }
 
-  /** A process that replaces another is ready only when it also listens on as many sockets. */
+  /** A replacement isn't ready until it's listening on as many sockets as the process it replaces. */
   checkReady(): void {
     if (this.#readiness !== "lacks-sockets" || this.#hasExited) return;
     if (this.#sharedCount() < this.#instance.socketsNeeded()) return;
@@ -227,7 +226,7 @@ export class AppProcess implements ChildProcessHandle {
     this.#listener.ready();
   }
 
-  /** Makes it take no more connections. Resolves when it has none left, or has ended. */
+  /** Tells the process to stop accepting connections. Resolves once it has none left or has exited. */
   leave(): Promise<void> {
     this.#left ??= new Promise((resolve) => {
       this.#whenLeft = resolve;
@@ -237,7 +236,7 @@ export class AppProcess implements ChildProcessHandle {
     return this.#left;
   }
 
-  /** Asks the main process to end, or kills it. The others get their own time after that. */
+  /** Asks the main process to exit, or kills it. Its descendants get their own timeout afterward. */
   signal(how: "term" | "kill"): void {
     const mains = this.#mains();
     if (how === "term") {
@@ -248,21 +247,21 @@ export class AppProcess implements ChildProcessHandle {
     else this.#child.kill("SIGKILL");
   }
 
-  /** Kills it with all that it has started. */
+  /** Kills the process and all of its descendants. */
   killAll(): void {
     for (const group of this.#groups()) signalGroup(group, "SIGKILL");
     if (!ownGroup.detached) signalTree(this.#child, "SIGKILL");
     this.#child.kill("SIGKILL");
   }
 
-  /** For a process that has exited or was asked to end: resolves when nothing is left of it. */
+  /** Resolves once the process and its descendants are gone. Call only after it has exited or been asked to. */
   async endAll(): Promise<void> {
     if (this.#hasExited) this.signal("term");
     await this.#exited;
     await this.#ended;
   }
 
-  /** Takes a connection of one of its threads. */
+  /** Accepts a connection from one of the app's threads. */
   accept(connection: AppPeer): AppPeerListener {
     const peer: Peer = { connection, isLoading: false, isListening: false };
     this.#peers.add(peer);
@@ -271,7 +270,7 @@ export class AppProcess implements ChildProcessHandle {
       closed: () => {
         this.#peers.delete(peer);
         this.#releaseSocket(peer, "ended");
-        // The command may not end by itself, as with a tool that waits for changes.
+        // The wrapper command may not exit on its own, for example if it's a file watcher.
         const wasLastMain = peer.pid !== undefined && peer.pid !== this.#child.pid && this.#mains().length === 0;
         if (wasLastMain && this.#isAskedToEnd)
           this.#options.clock.wakeAfter(commandEndMs, () => this.#child.kill("SIGTERM"), false);
@@ -305,7 +304,7 @@ export class AppProcess implements ChildProcessHandle {
         else this.checkReady();
         break;
       default:
-        // A process that was asked to leave is followed by another.
+        // If the process was told to drain, a replacement will want the socket.
         this.#releaseSocket(peer, this.#left === undefined ? "closed" : "ended");
     }
   }
@@ -320,7 +319,7 @@ export class AppProcess implements ChildProcessHandle {
   }
 
   #bind(peer: Peer, binding: Binding): void {
-    // A second server of the same app on the same port must fail.
+    // A second server on the same port in the same app must fail as it normally would.
     const isTaken = [...this.#peers].some(({ shared }) => String(shared?.binding) === String(binding));
     const socket = isTaken ? undefined : this.#options.sockets.use(binding);
     if (socket === undefined) {
@@ -359,21 +358,21 @@ export class AppProcess implements ChildProcessHandle {
   async #noteExit(exit: ExitInfo): Promise<void> {
     this.#hasExited = true;
     this.#ended = this.#endOthers();
-    // After a crash the next process starts at once. After a planned end it may need what the others still hold.
-    // A command may also end before its main process.
+    // After a crash, the next process starts immediately. After a planned stop we wait for the descendants, which may hold something it
+    // needs. We also wait if a wrapper command exited before its main process.
     if (this.#isAskedToEnd || this.#mains().some(({ pid }) => pid !== this.#child.pid)) await this.#ended;
     const output = this.#lastOutput.toString("utf8");
     this.#listener.exited({ ...exit, isBlocked: blockedPattern.test(output) && !codeErrorPattern.test(output) });
   }
 
-  /** Asks what the process has left behind to end, and kills it after the time that the process had. */
+  /** Sends SIGTERM to the process's remaining descendants, and kills them after the stop timeout. */
   async #endOthers(): Promise<void> {
     const { clock, app, instance, warn } = this.#options;
     const groups = this.#groups();
     const areGone = (): boolean => this.#groups().length === 0;
     for (const group of groups) signalGroup(group, "SIGTERM");
     if (groups.length > 0 && !(await poll(clock, app.policy.stopTimeoutMs, areGone))) {
-      warn(`processes that app-${instance} has started did not end when asked, and are killed`);
+      warn(`killing child processes of app-${instance} that didn't exit in time`);
       this.killAll();
       await poll(clock, killedMsMax, areGone);
     }
@@ -396,14 +395,14 @@ export class AppProcess implements ChildProcessHandle {
       managerParentPid,
       isPlain,
     };
-    // Only a variable reaches the Node processes of a command. Node reads double quotes and backslashes in it.
+    // Only `NODE_OPTIONS` reaches the Node processes that a command starts. Node interprets double quotes and backslashes in it.
     const nodeOptions = [
       environment.NODE_OPTIONS ?? "",
       ...nodeArgs.map((arg) => `"${arg.replace(/["\\]/g, "\\$&")}"`),
     ];
     const [program, ...args] = app.isCommand ? [app.script] : [process.execPath, ...nodeArgs, app.script];
     const words = [...args, ...app.args];
-    // On Windows a package manager is a batch file, which only a shell can start.
+    // On Windows, a package manager is a batch file, which needs a shell.
     const shell = process.platform === "win32" && managerParentPid !== null;
     const child = spawn(
       shell ? [program, ...words.map((word) => `"${word}"`)].join(" ") : program,
@@ -419,15 +418,14 @@ export class AppProcess implements ChildProcessHandle {
           [supervisionVariable]: JSON.stringify({ dataDir, instance, key }),
           [markName]: mark,
         },
-        // A process group of its own: the whole group can be ended, and Ctrl-C reaches only the supervisor, which passes
-        // it on.
+        // Give it its own process group, so that we can kill the whole group, and so that Ctrl-C reaches only the supervisor.
         ...ownGroup,
         stdio: ["ignore", "pipe", "pipe", "ipc"],
       },
     );
     for (const name of ["stdout", "stderr"] as const) {
       const stream = child[name];
-      // Missing when the process could not be started.
+      // The streams are missing if the process failed to start.
       if (!stream) continue;
       output(name, stream);
       stream.on("data", (bytes: Buffer) => {
@@ -439,7 +437,7 @@ export class AppProcess implements ChildProcessHandle {
   }
 }
 
-/** The file that Node loads into an app. A deployment may delete the release that Kron was started from; a copy is used then. */
+/** The file that's preloaded into an app. Falls back to a copy if a deploy has deleted the release that Kron was started from. */
 export class Preload {
   readonly #original = fileURLToPath(new URL("./app-preload.cjs", import.meta.url));
   readonly #text = readFileSync(this.#original);
@@ -453,12 +451,12 @@ export class Preload {
       writeFileSync(this.#copy, this.#text);
       return this.#copy;
     } catch {
-      // The app then fails at its start, and names the missing file.
+      // The app will then fail to start with an error that names the missing file.
       return this.#original;
     }
   }
 
-  /** Removes the copy. */
+  /** Deletes the copy. */
   close(): void {
     if (this.#copy !== undefined) rmSync(dirname(this.#copy), { recursive: true, force: true });
   }

@@ -1,9 +1,9 @@
 /**
- * The sockets that the processes of an app share. The supervisor binds them but accepts no connections. The system
- * passes each connection directly to a process that accepts it, and queues it while there is none.
+ * The listening sockets that an app's processes share. The supervisor binds them but never accepts connections. The OS delivers each
+ * connection straight to a process that's accepting, and queues it while there is none.
  *
- * A Unix socket has two names, which are links to one file. Apps remove their name before they listen and when they
- * end; the spare name is used to restore it.
+ * A Unix socket has two names, hard-linked to one file. Apps tend to delete theirs before listening and on exit, so we restore it from the
+ * spare.
  */
 
 import { linkSync, rmSync, statSync, unlinkSync } from "node:fs";
@@ -12,16 +12,14 @@ import { relative } from "node:path";
 import type { CancelWait, Clock } from "../ports.ts";
 import type { Binding } from "./app-channel.ts";
 
-/** A socket as Node has it inside, and as the channel passes it on. */
+/** Node's internal socket handle, which the channel passes to the app. */
 export interface BoundSocket {
   close(): void;
   /** Missing for Unix sockets. */
   getsockname?(name: { port?: number }): unknown;
 }
 
-/**
- * Node's internal function to bind without listening, which `node:cluster` uses. A returned number is an error code.
- */
+/** Node's internal function for binding without listening, which `node:cluster` uses. A numeric result is an error code. */
 type Bind = (
   address: string | null,
   port: number,
@@ -31,39 +29,39 @@ type Bind = (
 ) => BoundSocket | number;
 const { _createServerHandle: bind } = net as unknown as { readonly _createServerHandle: Bind };
 
-/** How long connections wait when no process accepts them and none is starting. Then they are refused. */
+/** How long connections are queued when no process is accepting or starting. After that they're refused. */
 const unusedMs = 5_000;
 const pathBytesMax = process.platform === "linux" ? 107 : 103;
 
 interface Shared {
   /** -1 for a Unix socket. */
   readonly port: number;
-  /** The file of a Unix socket. */
+  /** A Unix socket's file. */
   readonly path: string | undefined;
   readonly socket: BoundSocket;
   users: number;
   cancelClose: CancelWait | undefined;
 }
 
-/** The sockets of an app. */
+/** An app's shared sockets, reference counted by binding. */
 export class AppSockets {
   readonly #clock: Clock;
   readonly #isStarting: () => boolean;
   readonly #sockets = new Map<string, Shared>();
 
-  /** `isStarting`: whether a process of the app is starting, or will soon replace one that has ended. */
+  /** `isStarting` returns whether an app process is starting, or is about to replace one that exited. */
   constructor(clock: Clock, isStarting: () => boolean) {
     this.#clock = clock;
     this.#isStarting = isStarting;
   }
 
-  /** The socket of a binding, with one more user; undefined when it cannot be bound. */
+  /** Acquires a reference to the socket for `binding`, or returns undefined if it can't be bound. */
   use(binding: Binding): BoundSocket | undefined {
     const key = JSON.stringify(binding);
     let shared = this.#sockets.get(key);
     if (shared === undefined) {
       const [address, port, type, flags] = binding;
-      // After a restart, an app may bind the same port with other options.
+      // After a restart, an app may bind the same port with different options.
       for (const [other, { port: taken, users }] of this.#sockets)
         if (taken === port && port > 0 && users === 0) this.#close(other);
       shared = port === -1 ? bindPath(address ?? "") : bindPort(address, port, type, flags);
@@ -76,7 +74,7 @@ export class AppSockets {
     return shared.socket;
   }
 
-  /** Removes one user: a process that closed its server, or one that has ended or will end, and may be replaced. */
+  /** Releases a reference. `closed` means that the process closed its server, and `ended` that it's exiting and may be replaced. */
   release(binding: Binding, why: "closed" | "ended"): void {
     const key = JSON.stringify(binding);
     const shared = this.#sockets.get(key);
@@ -87,7 +85,6 @@ export class AppSockets {
     else this.#closeLater(key, shared);
   }
 
-  /** Closes all. */
   close(): void {
     for (const key of this.#sockets.keys()) this.#close(key);
   }
@@ -105,7 +102,7 @@ export class AppSockets {
     shared.cancelClose?.();
     if (shared.path !== undefined && isSameFile(shared.path, spareName(shared.path)))
       rmSync(shared.path, { force: true });
-    // Closing also removes the spare name, as the socket was bound to it.
+    // Closing also deletes the spare name, because that's what the socket is bound to.
     shared.socket.close();
     this.#sockets.delete(key);
   }
@@ -114,7 +111,7 @@ export class AppSockets {
 function bindPort(address: string | null, port: number, addressType: number, flags: number): Shared | undefined {
   const socket = bind(address, port, addressType, undefined, flags);
   if (typeof socket === "number") return undefined;
-  // libuv reports a port in use only on listen(). Without this check the socket would listen on a random port.
+  // libuv only reports a port in use on listen(). Without this check, the socket would listen on a random port.
   const name: { port?: number } = {};
   socket.getsockname?.(name);
   if (name.port === port) return newShared(port, undefined, socket);
@@ -124,7 +121,7 @@ function bindPort(address: string | null, port: number, addressType: number, fla
 
 function bindPath(name: string): Shared | undefined {
   const [port, addressType] = [-1, -1];
-  // An abstract name has no file.
+  // An abstract socket has no file.
   if (name.startsWith("\0")) {
     const socket = bind(name, port, addressType, undefined);
     return typeof socket === "number" ? undefined : newShared(port, undefined, socket);
@@ -133,10 +130,10 @@ function bindPath(name: string): Shared | undefined {
   if (Buffer.byteLength(path) >= pathBytesMax) return undefined;
   const spare = spareName(path);
   try {
-    // Left by a supervisor that was killed.
+    // Left behind by a killed supervisor.
     unlinkSync(spare);
   } catch {
-    // There is none, or the next call fails too.
+    // Either it doesn't exist, or the bind below will fail too.
   }
   const socket = bind(spare, port, addressType, undefined);
   if (typeof socket === "number") return undefined;
@@ -144,7 +141,7 @@ function bindPath(name: string): Shared | undefined {
     linkSync(spare, path);
     return newShared(port, path, socket);
   } catch {
-    // The name is taken, or the file system has no hard links: the app binds by itself, and gets the system's error.
+    // The name is taken, or the file system has no hard links. The app will bind it itself and get the real error.
     socket.close();
     return undefined;
   }
@@ -154,7 +151,7 @@ function newShared(port: number, path: string | undefined, socket: BoundSocket):
   return { port, path, socket, users: 0, cancelClose: undefined };
 }
 
-/** The path of a socket is limited, so a long one is taken from the working directory. */
+/** Socket paths have a length limit, so a long one is made relative to the working directory. */
 function shortPath(path: string): string {
   return Buffer.byteLength(path) < pathBytesMax ? path : relative(".", path);
 }
@@ -163,7 +160,7 @@ function spareName(path: string): string {
   return `${path}~`;
 }
 
-/** Restores the name of a Unix socket that an app has removed. */
+/** Restores a Unix socket's name if the app has deleted it. */
 function restoreFile({ path }: Shared): void {
   if (path === undefined) return;
   try {

@@ -1,14 +1,14 @@
 /**
- * Deployments often keep each release in a folder of its own, with a link `current` to the latest. A process that starts in `current` is in
- * the folder of one release, and the system forgets the link. The next process of an app must follow the link again.
+ * Deploys often put each release in its own directory, with a `current` symlink to the latest. The OS resolves that link when a process
+ * starts there, so `process.cwd()` is one specific release. The app's next process has to follow the link again.
  */
 
 import { realpathSync } from "node:fs";
 import { dirname, isAbsolute, join, relative, resolve, sep } from "node:path";
 
 /**
- * The working directory `cwd` by the name that the user has used: a folder in the path of `script`, or `pwd`, which shells set. systemd
- * sets none; then a link `current` beside `cwd` or beside its parent counts.
+ * Returns `cwd` as the user named it, with symlinks intact. Tries the ancestors of `script`, then `pwd`, which shells set. systemd doesn't
+ * set it, so we also try a `current` link next to `cwd` or its parent.
  */
 export function linkedDirectory(script: string, cwd = process.cwd(), pwd = process.env.PWD): string {
   const names: string[] = [];
@@ -18,7 +18,7 @@ export function linkedDirectory(script: string, cwd = process.cwd(), pwd = proce
   return resolve(names.find((name) => realPathOf(name) === cwd) ?? cwd);
 }
 
-/** The absolute form of `path`. If it is in the working directory, it begins with `directory`, the linked name of that. */
+/** Makes `path` absolute. If it's inside the working directory, the result starts with `directory`, that directory's symlinked name. */
 export function resolveLinked(directory: string, path: string): string {
   const way = relative(".", path);
   return way.split(sep)[0] === ".." ? resolve(path) : join(directory, way);
@@ -28,7 +28,7 @@ function realPathOf(path: string): string | undefined {
   try {
     return realpathSync(path);
   } catch {
-    // There is nothing of this name.
+    // It doesn't exist.
     return undefined;
   }
 }

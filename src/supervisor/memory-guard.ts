@@ -1,18 +1,17 @@
 /**
- * Decides when an instance takes too much memory: after several consecutive checks above its limit, so that a short
- * peak does not count. Then not again for `quietMs`, so that an app that always needs more is not reloaded all the
- * time.
+ * Decides when an instance is using too much memory. It takes several consecutive checks over the limit, so that a brief spike doesn't
+ * count. There's then a cooldown of `quietMs`, so that an app that always needs more isn't reloaded constantly.
  */
 
 import { execFile } from "node:child_process";
 import { readFileSync } from "node:fs";
 
-/** Consecutive checks that must be above the limit. */
+/** How many consecutive checks must be over the limit. */
 export const overMin = 3;
-/** Shortest time between two reloads of one instance for its memory. */
+/** The minimum time between memory-triggered reloads of one instance. */
 export const quietMs = 60_000;
 
-/** Watches one instance. Times are monotonic. */
+/** Tracks one instance's memory use. Times are monotonic. */
 export class MemoryGuard {
   readonly #bytesMax: number;
   #pid: number | undefined;
@@ -23,7 +22,7 @@ export class MemoryGuard {
     this.#bytesMax = bytesMax;
   }
 
-  /** Notes the resident memory of process `pid`. True when the process should be reloaded. */
+  /** Records a sample of resident memory for `pid`, and returns whether the process should be reloaded. */
   isTooMuch(pid: number, bytes: number, nowMs: number): boolean {
     if (pid !== this.#pid) this.#overCount = 0;
     this.#pid = pid;
@@ -35,14 +34,14 @@ export class MemoryGuard {
   }
 }
 
-/** The resident memory of a process in bytes; undefined when it is unknown. */
+/** Returns a process's resident memory in bytes, or undefined if it's unknown. */
 export async function residentBytes(pid: number): Promise<number | undefined> {
   try {
     // Unlike statm, which counts pages, this doesn't depend on the page size: 16 KiB on a Raspberry Pi 5, for example.
     const [, kibibytes] = /^VmRSS:\s*(\d+) kB$/m.exec(readFileSync(`/proc/${pid}/status`, "latin1")) ?? [];
     return kibibytes === undefined ? undefined : Number(kibibytes) * 1_024;
   } catch {
-    // Another system than Linux, or the process has ended.
+    // Either this isn't Linux, or the process has exited.
     return process.platform === "linux" ? undefined : askPs(pid);
   }
 }

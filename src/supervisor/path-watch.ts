@@ -1,6 +1,6 @@
 /**
- * Watches the files of an app with chokidar. Node's own recursive `fs.watch` loses a file that an editor or git replaces. This file is
- * loaded only for `--watch`.
+ * Watches an app's files with chokidar, because Node's recursive `fs.watch` loses track of a file when an editor or git replaces it. Only
+ * loaded for `--watch`.
  */
 
 import { existsSync, fstatSync, realpathSync, type Stats, statSync } from "node:fs";
@@ -9,37 +9,37 @@ import { type FSWatcher, watch } from "chokidar";
 import type { CancelWait, Clock } from "../ports.ts";
 import { messageOf } from "../primitives/errors.ts";
 
-/** What is watched. */
+/** Options for `PathWatch`. */
 export interface PathWatchOptions {
-  /** Absolute paths of files and folders. */
+  /** Absolute paths of files and directories. */
   readonly paths: readonly string[];
-  /** The patterns of `--watch-ignore`. */
+  /** The `--watch-ignore` patterns. */
   readonly ignore: readonly string[];
-  /** If given, only files that pass this test are watched. */
+  /** If set, only files that pass this test are watched. */
   readonly includesFile?: ((path: string) => boolean) | undefined;
   readonly dataDir: string;
   readonly clock: Clock;
   readonly warn: (line: string) => void;
-  /** Called once, when all files are known. Changes count from then on. */
+  /** Called once, after the initial scan. Changes are reported from then on. */
   readonly ready: () => void;
-  /** Called with one changed path, once for many changes. */
+  /** Called once per burst of changes, with one of the changed paths. */
   readonly changed: (path: string) => void;
 }
 
-/** Quiet time before a report: editors write a file in several steps, builds write many files. */
+/** The debounce delay. Editors write a file in several steps, and builds write many files. */
 const quietMs = 300;
 const checkMs = 1_000;
 const ignoredNames = ["node_modules", ".*", "*~", "*.log", "#*#"];
-/** The system has no more watches or file descriptors. */
+/** The system is out of watches or file descriptors. */
 const limitCodes = ["ENOSPC", "EMFILE", "ENFILE"];
 
-/** Watches until it is closed. */
+/** Watches paths for changes until it's closed. */
 export class PathWatch {
   readonly #options: PathWatchOptions;
   readonly #isIgnored: (path: string) => boolean;
-  /** The files of this process's output, as with `> out.txt`. */
+  /** The files that this process's output is redirected to, as with `> out.txt`. */
   readonly #ownOutput = [1, 2].map((file) => identityOf(fstatSync(file)));
-  /** What each of the paths was when the watcher began. */
+  /** Each path's device and inode when the watcher started. */
   #identities: readonly (string | undefined)[] = [];
   #watcher: FSWatcher | undefined;
   #isPolling = false;
@@ -90,18 +90,20 @@ export class PathWatch {
         warn(`changes may be missed: ${messageOf(error)}`);
         return;
       }
-      warn("the system cannot watch this many files, so they are checked each second; --watch-ignore leaves some out");
+      warn(
+        "too many files for the system to watch, so polling once a second instead; use --watch-ignore to exclude some",
+      );
       this.#isPolling = true;
       this.#begin();
     });
   }
 
   #closeWatcher(): void {
-    // It reports nothing more, so a failure to close has no effect.
+    // It won't report anything more, so a failure to close is harmless.
     this.#watcher?.close().catch(() => undefined);
   }
 
-  /** Whether Kron writes there. A link may give the data directory another path. */
+  /** Whether Kron itself writes to this path. A symlink may give the data directory a second path. */
   #isOwn(path: string, stats: Stats | undefined): boolean {
     const { dataDir } = this.#options;
     if (partBelow(dataDir, path) !== undefined) return true;
@@ -119,7 +121,9 @@ export class PathWatch {
     this.#cancelCheck = this.#options.clock.wakeAfter(checkMs, check, false);
   }
 
-  /** chokidar misses that one of the given paths becomes another folder, by `mv` or `ln -sfn`. Begins anew then, and returns that path. */
+  /**
+   * chokidar doesn't notice when a root path is replaced with `mv` or `ln -sfn`. If one was, restarts the watcher and returns that path.
+   */
   #followReplaced(): string | undefined {
     const { paths } = this.#options;
     const replaced = paths.find((path, at) => ![undefined, this.#identities[at]].includes(identityAt(path)));
@@ -131,9 +135,9 @@ export class PathWatch {
     if (!this.#isReady) return;
     const { paths, clock, changed } = this.#options;
     const report = (): void => {
-      // A new watcher may miss a change while it scans. So the report waits once more, and includes that change.
+      // A new watcher can miss a change during its scan, so debounce again to cover it.
       if (this.#followReplaced() !== undefined) this.#note(path);
-      // A build has removed its folder. The new files are the change.
+      // Don't report while a build has the directory deleted. The new files will trigger a report.
       else if (paths.some((given) => partBelow(given, path) !== undefined && identityAt(given) !== undefined))
         changed(path);
     };
@@ -143,8 +147,9 @@ export class PathWatch {
 }
 
 /**
- * A test for absolute paths that are left out when `paths` are watched. A pattern without a slash is a name at any depth, any other a path
- * from the working directory. `*` and `?` stand for characters of a name, `**` also for folders. Names above `paths` do not count.
+ * Returns a test for whether an absolute path under `paths` is ignored. A pattern without a slash matches a name at any depth, and any
+ * other pattern is a path relative to the working directory. `*` and `?` match within a name, and `**` matches across directories.
+ * Directories above `paths` aren't matched against names.
  */
 export function ignoredPaths(paths: readonly string[], patterns: readonly string[]): (path: string) => boolean {
   const trimmed = [...ignoredNames, ...patterns].map((pattern) =>
@@ -156,7 +161,7 @@ export function ignoredPaths(paths: readonly string[], patterns: readonly string
   const places = trimmed
     .filter((pattern) => pattern.includes("/"))
     .map((place) => new RegExp(`^${globSource(slashed(resolve(place)))}(/|$)`));
-  // The working directory has no links in its name, but the watched paths may.
+  // The working directory's path has its symlinks resolved, but the watched paths may not.
   const roots = paths.map((given) => ({ given, real: existsSync(given) ? realpathSync(given) : given }));
   return (path) => {
     const verdicts = roots.flatMap(({ given, real }) => {
@@ -175,7 +180,7 @@ function globSource(glob: string): string {
   return glob.replace(/\*\*\/?|[*?.+^$()[\]{}|\\]/g, (sign) => sources[sign] ?? `\\${sign}`);
 }
 
-/** `path` from `folder` on, with slashes; undefined if it lies elsewhere. */
+/** Returns `path` relative to `folder`, with forward slashes, or undefined if it's outside. */
 function partBelow(folder: string, path: string): string | undefined {
   const part = slashed(relative(folder, path));
   return /^\.\.(\/|$)/.test(part) || isAbsolute(part) ? undefined : part;
@@ -193,7 +198,7 @@ function identityAt(path: string): string | undefined {
   try {
     return identityOf(statSync(path));
   } catch {
-    // Nothing is there now.
+    // It doesn't exist right now.
     return undefined;
   }
 }

@@ -1,37 +1,35 @@
 /**
- * Reports the state of the service to systemd: ready, reloading, stopping, alive. Without `NOTIFY_SOCKET` it does
- * nothing.
+ * Reports the service's state to systemd: ready, reloading, stopping and alive. Does nothing without `NOTIFY_SOCKET`.
  *
- * Messages are sent by the command `systemd-notify`, as Node cannot open a datagram socket of the family AF_UNIX. Run
- * by root, it sends in the name of its parent, so `NotifyAccess=main` is enough. For other users the unit needs
- * `NotifyAccess=all`, which also lets jobs send messages for the service. Jobs run as the same user and could end the
- * service anyway.
+ * Messages are sent with the `systemd-notify` command, because Node can't open an AF_UNIX datagram socket. When run as root, it sends on
+ * behalf of its parent, so `NotifyAccess=main` is enough. Other users need `NotifyAccess=all`, which also lets jobs send messages for the
+ * service. That's acceptable, since jobs run as the same user and could kill the service anyway.
  *
- * The variables are removed from the environment, so that no job uses the socket by accident.
+ * systemd's variables are removed from the environment, so that no job uses the socket by accident.
  */
 
 import { execFile } from "node:child_process";
 import type { CancelWait, Clock, Logger } from "../ports.ts";
 import { machineMonotonicUs, waitMsMax } from "../system/system.ts";
 
-/** Sends one message of `NAME=value` lines to the socket at `address`. Rejects when systemd did not receive it. */
+/** Sends one message of `NAME=value` lines to the socket at `address`. Rejects if systemd didn't receive it. */
 export type SendNotice = (address: string, lines: readonly string[]) => Promise<void>;
 
-/** What a notifier needs. */
+/** A notifier's dependencies. */
 export interface NotifierParts {
-  /** The environment. The variables of systemd are removed from it. */
+  /** systemd's variables are deleted from this object. */
   readonly environment: Record<string, string | undefined>;
   readonly pid: number;
   readonly clock: Clock;
   readonly logger: Logger;
-  /** Sends messages; default: `systemd-notify`. */
+  /** Defaults to running `systemd-notify`. */
   readonly send?: SendNotice;
 }
 
 const waitingMax = 16;
 const sendMsMax = 10_000;
 
-/** Sends with the command `systemd-notify`, which ends when systemd has read the message. */
+/** Sends a message with `systemd-notify`, which exits once systemd has read it. */
 export const sendNotice: SendNotice = (address, lines) => {
   const env = { PATH: process.env.PATH, NOTIFY_SOCKET: address };
   return new Promise((resolve, reject) => {
@@ -49,7 +47,7 @@ export class ServiceNotifier {
   readonly #address: string;
   readonly #sendNotice: SendNotice;
   readonly #watchdogMs: number;
-  /** Messages that wait while another is sent, so that they arrive in order. */
+  /** Messages are sent one at a time, so that they arrive in order. */
   readonly #waiting: (readonly string[])[] = [];
   #isSending = false;
   #isFailing = false;
@@ -65,22 +63,22 @@ export class ServiceNotifier {
     this.#address = address;
     const isOurs = watchdogPid === undefined || watchdogPid === String(pid);
     const us = /^[1-9]\d{0,15}$/.test(watchdogUs ?? "") && isOurs ? Number(watchdogUs) : 0;
-    // Half of the timeout, as sd_watchdog_enabled(3) advises.
+    // Half the timeout, as sd_watchdog_enabled(3) recommends.
     this.#watchdogMs = address === "" ? 0 : Math.min(waitMsMax, Math.floor(us / 2_000));
   }
 
-  /** Whether systemd expects messages. */
+  /** Whether systemd is expecting messages. */
   get isOn(): boolean {
     return this.#address !== "";
   }
 
-  /** The service is ready, after its start or a reload. */
+  /** Reports that the service is ready, after starting or reloading. */
   ready(status: string): void {
     this.#status = status;
     this.#send("READY=1", `STATUS=${oneLine(status)}`);
   }
 
-  /** A reload begins; `ready` ends it. */
+  /** Reports that a reload has started. Call `ready` when it's done. */
   reloading(): void {
     this.#send("RELOADING=1", `MONOTONIC_USEC=${machineMonotonicUs()}`);
   }
@@ -90,18 +88,18 @@ export class ServiceNotifier {
     this.#send("STOPPING=1", `STATUS=${oneLine(status)}`);
   }
 
-  /** A text about what the service is doing. Sent only when it has changed. */
+  /** Reports a free-form status line, if it has changed. */
   status(status: string): void {
     if (status === this.#status) return;
     this.#status = status;
     this.#send(`STATUS=${oneLine(status)}`);
   }
 
-  /** Sends keep-alive messages while `isAlive` returns true, if systemd asks for them. */
+  /** Sends watchdog pings while `isAlive` returns true, if systemd has a watchdog enabled. */
   watch(isAlive: () => boolean): void {
     if (this.#watchdogMs < 1 || this.#cancelWatchdog !== undefined) return;
     const tick = (): void => {
-      // One that waits is enough. More of them would push other messages out of the queue.
+      // One queued ping is enough. More would push other messages out of the queue.
       const isWaiting = this.#waiting.some(([line]) => line === "WATCHDOG=1");
       if (isAlive() && !isWaiting) this.#send("WATCHDOG=1");
       this.#cancelWatchdog = this.#clock.wakeAfter(this.#watchdogMs, tick, false);
@@ -109,7 +107,7 @@ export class ServiceNotifier {
     tick();
   }
 
-  /** Ends the keep-alive messages. Waiting messages are still sent. */
+  /** Stops the watchdog pings. Queued messages are still sent. */
   close(): void {
     this.#cancelWatchdog?.();
   }
@@ -128,7 +126,7 @@ export class ServiceNotifier {
         await this.#sendNotice(this.#address, lines);
         this.#isFailing = false;
       } catch (error) {
-        if (!this.#isFailing) this.#logger.warn({ err: error }, "Messages to systemd fail");
+        if (!this.#isFailing) this.#logger.warn({ err: error }, "Cannot send notifications to systemd");
         this.#isFailing = true;
       }
     }
@@ -136,7 +134,7 @@ export class ServiceNotifier {
   }
 }
 
-/** A line feed would start another assignment. */
+/** A newline would start another assignment. */
 function oneLine(text: string): string {
   return text.replace(/\s+/g, " ");
 }

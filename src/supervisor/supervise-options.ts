@@ -1,4 +1,4 @@
-/** Reads the options of `kron supervise`: texts from the command line in, settings out. */
+/** Parses the `kron supervise` command-line options into settings. */
 
 import { availableParallelism } from "node:os";
 import { basename, resolve } from "node:path";
@@ -8,7 +8,7 @@ import { KronError } from "../primitives/errors.ts";
 import { type ChildPolicy, defaultChildPolicy, restartPolicies } from "./child/child.ts";
 import { linkedDirectory, resolveLinked } from "./linked-directory.ts";
 
-/** The options as given; all except flags are texts. */
+/** The raw command-line options. */
 export interface SuperviseOptions {
   readonly instances?: string | undefined;
   readonly watch?: boolean | undefined;
@@ -25,23 +25,23 @@ export interface SuperviseOptions {
 
 /** How an app is supervised. */
 export interface SuperviseSettings {
-  /** The absolute path of the app's entry, or the program of a command. Links are not resolved. */
+  /** The absolute path of the app's entry point, or a command's program name. Symlinks aren't resolved. */
   readonly script: string;
   /** Whether the app is a command that starts Node, such as `npm start`. */
   readonly isCommand: boolean;
-  /** Where each process starts. Links are not resolved. */
+  /** Each process's working directory. Symlinks aren't resolved. */
   readonly workingDirectory: string;
   readonly args: readonly string[];
-  /** Options of Node itself. */
+  /** Options for Node itself. */
   readonly nodeArgs: readonly string[];
   readonly instances: number;
-  /** Absolute paths whose changes reload the app; undefined when nothing is watched. */
+  /** Absolute paths that trigger a reload when they change. Undefined if nothing is watched. */
   readonly watchPaths: readonly string[] | undefined;
   /** True for a plain `--watch`. An app that writes data into its own directory would otherwise reload forever. */
   readonly isWatchingCodeOnly: boolean;
-  /** Patterns of names and paths that are not watched. */
+  /** Patterns for names and paths that aren't watched. */
   readonly watchIgnore: readonly string[];
-  /** Resident memory above which an instance is reloaded; undefined for no limit. */
+  /** An instance is reloaded when its resident memory exceeds this. Undefined means no limit. */
   readonly maxMemoryBytes: number | undefined;
   readonly policy: ChildPolicy;
 }
@@ -53,7 +53,7 @@ const timeoutMsMax = 86_400_000;
 const restartsMax = 1_000_000;
 const memoryBytesMin = 16 * 1024 * 1024;
 
-/** Reads the options. Throws `KRON_OPTION_INVALID` or `KRON_DURATION_INVALID` with the name of the wrong option. */
+/** Parses the options. Throws `KRON_OPTION_INVALID` or `KRON_DURATION_INVALID`, naming the offending option. */
 export function readSuperviseOptions(
   script: string,
   args: readonly string[],
@@ -103,20 +103,20 @@ function readWatchPaths(folder: string, paths: readonly string[]): readonly stri
 
 function readWatchIgnore(patterns: readonly string[], isWatched: boolean): readonly string[] {
   if (patterns.length > 0 && !isWatched) {
-    throw optionError("--watch-ignore", "Expected --watch-ignore with --watch or --watch-path", "Add --watch");
+    throw optionError("--watch-ignore", "--watch-ignore requires --watch or --watch-path", "Add --watch");
   }
   return patterns.map((pattern) => readText(pattern, "--watch-ignore"));
 }
 
-/** As in pm2, `max` and 0 mean one for each processor, and -1 one less. */
+/** As in pm2, `max` and 0 mean one instance per CPU, and -1 means one fewer. */
 function readInstances(text: string): number {
   if (!/^(max|0|-[1-9]\d?)$/.test(text)) return readCount(numberIn(text), "--instances", 1, instancesMax);
   return Math.max(1, Math.min(instancesMax, availableParallelism() + (Number(text) || 0)));
 }
 
 /**
- * The arguments that Node needs for an entry in TypeScript: none where it strips types by itself (22.18, 23.6 and
- * later), a flag from 22.6 on. None if `nodeArgs` already say how to load it.
+ * Returns the Node arguments needed for a TypeScript entry point. Node 22.18, 23.6 and later strip types by default, and 22.6 onward needs
+ * a flag. Returns nothing if `nodeArgs` already sets up a loader.
  */
 function typescriptArgs(
   script: string,
@@ -127,8 +127,8 @@ function typescriptArgs(
   if (nodeArgs.some((arg) => /^(--import|--loader|--experimental-loader|--require|-r)(=|$)/.test(arg))) return [];
   const [major = 0, minor = 0] = node.version.replace(/^v/, "").split(".").map(Number);
   if (major > 22 || (major === 22 && minor >= 6)) return ["--experimental-strip-types"];
-  throw new KronError("KRON_OPTION_INVALID", `Expected a JavaScript file, as Node ${node.version} runs no TypeScript`, {
-    hint: "Compile it, use Node 22.18 or later, or load it through --node-arg=--import=tsx",
+  throw new KronError("KRON_OPTION_INVALID", `Node ${node.version} can't run TypeScript directly`, {
+    hint: "Compile it to JavaScript, use Node 22.18 or later, or pass --node-arg=--import=tsx",
     details: { option: "the app" },
   });
 }

@@ -1,6 +1,6 @@
 /**
- * Settings that a supervisor passes to the app in one environment variable. Kron removes the variable when it is
- * loaded, so that child processes of the app do not count as instances.
+ * The settings that a supervisor passes to its app in one environment variable. Kron deletes the variable when it's loaded, so that the
+ * app's child processes aren't mistaken for instances.
  */
 
 import { isPlainObject } from "../core/options/option-parser.ts";
@@ -8,16 +8,16 @@ import { isPlainObject } from "../core/options/option-parser.ts";
 /** How an app finds its supervisor. */
 export interface Supervision {
   readonly dataDir: string;
-  /** The number of the instance, from 0. */
+  /** The instance number, starting at 0. */
   readonly instance: number;
-  /** Identifies this process, also among earlier and later ones of the same instance. */
+  /** Identifies this process, as distinct from earlier and later processes of the same instance. */
   readonly key: string;
 }
 
-/** The variable. It has a `Supervision` as JSON. */
+/** The environment variable that holds a `Supervision` as JSON. */
 export const supervisionVariable = "KRON_SUPERVISED";
 
-/** Removes the variable from `environment` and reads it; undefined when it is missing or not from a supervisor. */
+/** Parses the variable and deletes it from `environment`. Returns undefined if it's missing or wasn't set by a supervisor. */
 export function takeSupervision(environment: NodeJS.ProcessEnv): Supervision | undefined {
   const text = environment[supervisionVariable];
   delete environment[supervisionVariable];
@@ -25,7 +25,7 @@ export function takeSupervision(environment: NodeJS.ProcessEnv): Supervision | u
   try {
     value = JSON.parse(text ?? "");
   } catch {
-    // A variable of another program with the same name.
+    // It's unset, or another program uses the same name.
   }
   if (!isPlainObject(value)) return undefined;
   const { dataDir, instance, key } = value;
@@ -33,7 +33,7 @@ export function takeSupervision(environment: NodeJS.ProcessEnv): Supervision | u
   return { dataDir, instance, key };
 }
 
-/** As `takeSupervision` for this process. Also tells the code that the supervisor has loaded into it that it may have runs. */
+/** Calls `takeSupervision` for this process, and tells the supervisor's preloaded code that the process may have runs. */
 export function joinSupervision(): Supervision | undefined {
   const supervision = takeSupervision(process.env);
   if (supervision !== undefined) (process as NodeJS.EventEmitter).emit(Symbol.for("kron.loaded"));

@@ -198,7 +198,7 @@ test("without a runtime, add changes the directory under its lock", () => {
   const said = kron(["timer", "add", "other", "--every", "1h", ...at, "--", "true"]);
   assert.match(said.stderr, /^note: Kron isn't running in /);
   const missing = kron(["timer", "add", "other", "--every", "1h", "--module", "/srv/none.js", ...at]);
-  assert.match(missing.stderr, /\nnote: there is no module \/srv\/none.js; the timer will fail until that's fixed\n$/);
+  assert.match(missing.stderr, /\nnote: module \/srv\/none.js not found; the timer will fail until that's fixed\n$/);
   assert.equal(json("doctor").problems, []);
 });
 

@@ -53,19 +53,13 @@ test("the directory of another cluster is refused", async () => {
 test("missing options are reported before the first request", async () => {
   const run = async (words: readonly string[], env = {}): Promise<string> =>
     refusal(new KronProcess(["server", "join", ...words, "--data-dir", join(folder, "new")], { env }));
-  match(
-    await run(["10.0.0.1:7380"]),
-    /Expected --raft with the address of this node for the others\n.*10\.0\.0\.2:7380/,
-  );
+  match(await run(["10.0.0.1:7380"]), /requires --raft with an address.*\n.*10\.0\.0\.2:7380/);
   match(
     await run(["10.0.0.1", "--raft", "10.0.0.2:7380"]),
     /the node to join to be an address and a port, got "10\.0\.0\.1"/,
   );
-  match(
-    await run(["10.0.0.1:7380", "--raft", "127.0.0.1:0"]),
-    /Expected the token that all nodes of the cluster share/,
-  );
-  match(await run(["10.0.0.1:7380", "--raft", "0.0.0.0:7380"]), /Expected --advertise-raft beside --raft 0\.0\.0\.0/);
+  match(await run(["10.0.0.1:7380", "--raft", "127.0.0.1:0"]), /requires a cluster token/);
+  match(await run(["10.0.0.1:7380", "--raft", "0.0.0.0:7380"]), /--raft 0\.0\.0\.0.* --advertise-raft is required/);
   match(await run([]), /[Mm]issing required argument/);
 });
 

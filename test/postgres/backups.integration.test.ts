@@ -107,7 +107,7 @@ test("an idle owner notices a restore, says which entries are lost, and continue
   await shop.kron.schedule("lost", { after: "1h", task: "charge" });
   await server.restore("replaced", dump);
   await until(() => shop.losses.length > 0, "the loss is reported");
-  match(String(shop.losses[0]?.message), /lost entries that it had confirmed: \d+ to \d+, the changes after 20/);
+  match(String(shop.losses[0]?.message), /lost committed entries \d+ to \d+ \(changes made after 20/);
   equal(
     (await shop.kron.list()).map(({ id }) => id),
     ["charge"],
@@ -130,7 +130,7 @@ test("missing entries are reported by the start, by calls before it, and by comm
   }
   const { exitCode, stderr } = command(["timer", "list", "--store", store]);
   ok(exitCode !== 0);
-  match(stderr, /Expected entries up to \d+ or later in the database, found none/);
+  match(stderr, /missing data: expected entries up to \d+ or later, found none/);
 });
 
 test("no statement of an owner reads more pages after many changes in the time of an open transaction", async () => {

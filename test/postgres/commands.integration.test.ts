@@ -33,7 +33,7 @@ test("without an application, commands read the store and change it", async () =
   const store = `${server.url}?schema=alone`;
   const missing = kron(["timer", "list", "--store", store]);
   is(missing.exitCode, 1);
-  match(missing.stderr, /no tables of Kron in the schema alone/);
+  match(missing.stderr, /No Kron tables found in schema alone/);
   const first = make({ dataDir: undefined, store });
   await first.start();
   await first.schedule("later", { after: "1h" }, () => undefined);
@@ -283,7 +283,7 @@ test("a command that cannot reach the application reads the database, changes no
   equal(idsAt(store), ["tick"]);
   const { exitCode, stdout, stderr } = kron(["timer", "pause", "tick", "--store", store]);
   equal([exitCode, stdout], [4, ""]);
-  match(stderr, /kron: .* cannot be reached at 127.0.0.1:1: .*\n.*store.advertise/);
+  match(stderr, /kron: Cannot reach the leader at 127.0.0.1:1: .*\n.*store.advertise/);
   await end(application);
 });
 

@@ -167,7 +167,7 @@ test("an owner without its database later emits the events of its successor", as
 test("a statement on a pool without limits fails when the server does not answer", async () => {
   const forever = new Promise<never>(() => undefined);
   const database = Database.open({ query: () => forever, connect: () => forever });
-  match(await database.query("select 1").then(String, String), "No answer");
+  match(await database.query("select 1").then(String, String), "No response");
 });
 
 test("the server ends the transaction of a process that is frozen or cut off, and frees its locks", async () => {
@@ -222,7 +222,7 @@ test("timers continue after the database was away for longer than the lease", as
   await kron.start();
   await until(() => runs > 0, "a run");
   await server.stop("SIGKILL");
-  await until(() => messages.some((message) => message.startsWith("The store cannot be used yet")), "it is told");
+  await until(() => messages.some((message) => message.startsWith("The store is unavailable")), "it is told");
   const before = runs;
   await server.restart();
   await until(() => runs > before, "another run");

@@ -85,7 +85,10 @@ test("processes join, take over and write snapshots after their temporary files 
 
 test("start() names the folder for temporary files if it cannot be written", () =>
   inTemporaryFolder("/dev/null/tmp", async () => {
-    match(await failureOf(node("unwritable").start()), /^KRON_DIR_UNUSABLE: .* at \/dev\/null\/tmp, .*\n.*TMPDIR/);
+    match(
+      await failureOf(node("unwritable").start()),
+      /^KRON_DIR_UNUSABLE: .* temp directory \/dev\/null\/tmp: .*\n.*TMPDIR/,
+    );
   }));
 
 test("calls work while the application has all connections of the pool that it gave to Kron", async () => {
@@ -131,7 +134,7 @@ test("start() rejects with the address of a database that is not there, and work
   const relay = await Relay.to(await freePort());
   const { port } = new URL(stores.url);
   const kron = node("late", { url: stores.url.replace(port, `${relay.port}`) });
-  match(await failureOf(kron.start()), `KRON_STORE_FAILED: The database at 127.0.0.1:${relay.port} cannot be reached`);
+  match(await failureOf(kron.start()), `KRON_STORE_FAILED: The database at 127.0.0.1:${relay.port} is unreachable`);
   relay.target = Number(port);
   await kron.start();
   await kron.shutdown();
@@ -155,7 +158,7 @@ test("an owner that cannot be reached keeps the timers, and the error names its 
     new RegExp(`^KRON_UNREACHABLE: .* at ${advertise}: .*ECONNREFUSED.*\n.*store.advertise`),
   );
   match(await failureWith(`- 'listens' || '{"machine":"other"}'`), /\n.*sidecar.*store.listen.*store.advertise/);
-  match(await failureWith(`|| '{"host":"0.0.0.0"}'`), /\n.*firewall may block port \d+.*store.listen/);
+  match(await failureWith(`|| '{"host":"0.0.0.0"}'`), /\n.*firewall may be blocking port \d+.*store.listen/);
   await other.close();
   await owner.shutdown();
 });
@@ -180,7 +183,7 @@ test("a command waits for an owner that is starting, but not for ever", async ()
   };
   const command = await StoreNode.open(settings, { ...tools, clock });
   try {
-    match(await failureOf(command.connectToLeader()), /^KRON_UNREACHABLE: .*it starts or ends/);
+    match(await failureOf(command.connectToLeader()), /^KRON_UNREACHABLE: .*starting or stopping/);
     inPause = () => owner.serve({ admit: (socket: Socket) => void socket.on("error", silent).resume() } as IpcServer);
     ok((await command.connectToLeader())?.destroy());
   } finally {
@@ -278,7 +281,7 @@ test("the time of the database counts, also in an owner whose clock is ahead or 
   }
   await declared;
   is(Math.round((((await next.status("later"))?.nextRunAtMs ?? 0) - Date.now()) / 3_600_000), 1);
-  match(ahead.warnings.join(), /clock of this machine is 86\d{6} ms ahead of the database/);
+  match(ahead.warnings.join(), /machine's clock is 86\d{6} ms ahead of the database/);
   clock.aheadMs = 2 * dayMs;
   await echo(ahead, 1);
   await until(() => ticks > 0, "the timer runs");
@@ -315,10 +318,7 @@ test("two applications in one schema are noticed by their names, or by a timer t
     await kron.start();
   }
   equal([shop.warnings, same.warnings], [[], []]);
-  match(
-    unnamed.warnings.join("\n"),
-    /^The applications "kron-scheduler" and "shop" share the schema both.*\n.*"digest"/,
-  );
+  match(unnamed.warnings.join("\n"), /^The apps "kron-scheduler" and "shop" are both using schema both.*\n.*"digest"/);
   for (const kron of [unnamed, same, shop]) await kron.shutdown();
 });
 

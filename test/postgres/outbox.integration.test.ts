@@ -479,7 +479,7 @@ test("rows that are too large, or whose reason the database cannot store, hold b
     large,
     { task: "note", payload: 1 },
   ]);
-  match(refusals.join("\n"), /^Expected .*\.\.\..*\nExpected a job of at most 1048576 bytes[^\n]*$/);
+  match(refusals.join("\n"), /^Expected .*\.\.\..*\nThe job is too large .*1048576 bytes[^\n]*$/);
   await until(() => payloads.length === 1, "the valid job");
   await kron.shutdown();
   await latin.end();
@@ -559,7 +559,7 @@ test("a runtime that cannot read jobs for a while reports it once, and gets them
   await taking.within(pool, null).enqueue("note");
   await until(() => logged.length === 2, "a warning and its end");
   is(tries, 4);
-  equal(logged, ["Jobs cannot be read from the outbox in the database", "Jobs can be read from the outbox again"]);
+  equal(logged, ["Cannot read jobs from the outbox table", "The outbox table is readable again"]);
   await taking.end();
 });
 

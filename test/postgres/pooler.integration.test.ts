@@ -82,7 +82,7 @@ else {
     const refusal = await make({ dataDir: undefined, store: strict.url })
       .start()
       .catch((error) => error);
-    match(`${refusal?.message} ${refusal?.hint}`, /refused a statement: .* pool_mode = transaction/);
+    match(`${refusal?.message} ${refusal?.hint}`, /rejected a statement: .* pool_mode = transaction/);
     await strict.stop();
     await server.remove();
   });

@@ -322,8 +322,8 @@ test("a database that has lost confirmed entries, as a standby may, is noticed b
   log.propose(entryOf(2));
   await log.drain();
   equal([sink.refusedEntries, await entriesOf(table)], [[entryOf(2)], []]);
-  match(String(lease.lost?.message), /lost entries/);
-  match(String((await table.findLoss(false))?.message), /had confirmed: 1 to 1, the changes after 20/);
+  match(String(lease.lost?.message), /lost committed entries/);
+  match(String((await table.findLoss(false))?.message), /committed entries 1 to 1 \(changes made after 20/);
   is(await table.findLoss(false), undefined, "it is said once");
   await direct.database.close();
 });

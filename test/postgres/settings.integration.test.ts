@@ -71,7 +71,7 @@ test("start() does not blame the address if the database has reached a limit", a
   const started = node({ url: stores.url.replace("postgres@", "limited@") }).start();
   const { message, hint } = (await started.catch((error) => error)) as KronError;
   match(message, /has reached a limit: too many connections for role/);
-  match(String(hint), /^Raise that limit/);
+  match(String(hint), /^Raise the limit/);
 });
 
 test("the outbox is emptied while others write to it, if transactions are serializable by default", async () => {

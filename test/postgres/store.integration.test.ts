@@ -64,7 +64,7 @@ test.skipRest(postgresMissing);
 test("calls keep their order while their process has lost the log", async () => {
   let checked: Promise<void> | undefined;
   const warn = (_: object, message: string): void => {
-    if (message.includes("no longer runs the timers")) checked ??= setImmediate().then(() => checkOrder(owner));
+    if (message.includes("no longer the leader")) checked ??= setImmediate().then(() => checkOrder(owner));
   };
   const owner = stores.make({ logger: { ...quiet, warn } })();
   await owner.start();
@@ -83,7 +83,7 @@ test("calls keep their order while their process has lost the log", async () => 
 test("calls that wait for an owner hold no more memory with each try", async () => {
   let hasLost = false;
   const warn = (_: object, message: string): void => {
-    hasLost ||= message.includes("no longer runs the timers");
+    hasLost ||= message.includes("no longer the leader");
   };
   const owner = stores.make({ logger: { ...quiet, warn } })();
   await owner.start();

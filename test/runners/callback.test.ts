@@ -63,7 +63,7 @@ test("a context refuses members of its payload, and names of the older Kron", ()
     end.kind === "failed" ? (end.error as KronError).hint : "result" in end && end.result,
   );
   assert.equal(told, [
-    ...["Write async ({ payload }) => { … payload.a … }", "Write runId"],
+    ...["Use async ({ payload }) => { … payload.a … }", "Did you mean runId?"],
     ...["undefined", "undefined", "function", "undefined"],
   ]);
 });

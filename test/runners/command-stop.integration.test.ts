@@ -162,7 +162,7 @@ test("a full disk loses only output, and is reported once", async () => {
     assert.is(resultOf(await end).stdout, "hello\n");
   }
   full.reaper.close();
-  assert.equal(rig.warnings.slice(warned), ["Output of commands cannot be written and is dropped"]);
+  assert.equal(rig.warnings.slice(warned), ["Cannot write command output, so it's being dropped"]);
 });
 
 test.run();

@@ -42,9 +42,9 @@ test("another exit code is a failure with code, last words and the end of standa
   const { end, printed } = await run(shell("echo to-stdout; echo first >&2; echo 'disk is full' >&2; exit 3"));
   const { code, message, details, ending } = failureOf(end);
   assert.is(code, "KRON_COMMAND_FAILED");
-  assert.match(message, /got exit code 3: "disk is full"/);
+  assert.match(message, /failed with exit code 3: "disk is full"/);
   for (const command of [["/bin/sh", "-c", "exit 4"], "exit 4"])
-    assert.match(failureOf((await run({ command, shell: command === "exit 4" })).end).message, /code 0 of "sh", got/);
+    assert.match(failureOf((await run({ command, shell: command === "exit 4" })).end).message, /^Command "sh" failed/);
   assert.equal(details, { exitCode: 3, signal: null, stderr: "first\ndisk is full\n" });
   assert.is(ending, undefined);
   assert.match(printed() ?? "", /to-stdout/);
@@ -90,7 +90,7 @@ test("a failure's message hides the command's variables if it prints them", asyn
 test("a signal from somewhere else is a failure that names it", async () => {
   const killed = failureOf((await run(shell("kill -KILL $$"))).end);
   assert.equal(killed.details, { exitCode: null, signal: "SIGKILL", stderr: "" });
-  assert.match(killed.hint, /memory runs out/);
+  assert.match(killed.hint, /out of memory/);
   assert.is(killed.ending, undefined);
   const ended = failureOf((await run(shell("kill -TERM $$"))).end);
   assert.is(ended.details.signal, "SIGTERM");
@@ -117,7 +117,7 @@ test("a file that is not executable fails by name", async () => {
 
 test("a missing working directory is distinguished from a missing program", async () => {
   const { message, hint, details } = failureOf((await run({ command: ["true"], cwd: "no/such/folder" })).end);
-  assert.match(message, /Expected a directory .*no\/such\/folder/);
+  assert.match(message, /working directory .*no\/such\/folder/);
   assert.match(hint, /cwd/);
   assert.is(details.cause, "ENOENT");
 });
@@ -125,7 +125,7 @@ test("a missing working directory is distinguished from a missing program", asyn
 test("a working directory that cannot be read fails the run, and does not throw", async () => {
   const loop = join(rig.directory, "loop");
   symlinkSync("loop", loop);
-  assert.match(failureOf((await run({ command: ["true"], cwd: loop })).end).message, /Expected a directory .*loop/);
+  assert.match(failureOf((await run({ command: ["true"], cwd: loop })).end).message, /working directory .*loop/);
 });
 
 test("variables too large for the system fail, and do not throw", async () => {

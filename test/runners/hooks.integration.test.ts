@@ -84,7 +84,7 @@ test("HookRunner fails without a word of the URL or the answer", async () => {
   };
   hook.answer = (response) => void response.writeHead(429, { "retry-after": "30" }).end("Cannot POST /s3cret");
   assert.equal(await failure(), [
-    "Expected status 200-299 from the hook, got 429",
+    "The webhook request failed with status 429",
     { status: 429, retryAfter: "30" },
     undefined,
   ]);
@@ -92,9 +92,9 @@ test("HookRunner fails without a word of the URL or the answer", async () => {
   hook.answer = (response) => void response.writeHead(429, dates).end();
   assert.equal((await failure())[1], { status: 429, retryAfter: "90" });
   hook.answer = (response) => void response.writeHead(302, { location: hook.url }).end();
-  assert.equal(await failure(), ["Expected status 200-299 from the hook, got 302", { status: 302 }, undefined]);
+  assert.equal(await failure(), ["The webhook request failed with status 302", { status: 302 }, undefined]);
   hook.answer = (response) => void response.destroy();
-  assert.equal(await failure(), ["Expected an answer from the hook, got ECONNRESET", {}, undefined]);
+  assert.equal(await failure(), ["The webhook request failed: ECONNRESET", {}, undefined]);
   const hang = (handle: AttemptHandle): void => {
     hook.answer = () => handle.abort(new Error("Timed out"));
   };
@@ -169,7 +169,7 @@ test("Heartbeats gives up a hook that hangs, and drops old heartbeats", async ()
   await until(() => hook.calls.at(-1)?.line.includes("/fail"), "the new heartbeat has come");
   await heartbeats.close();
   assert.ok(hook.calls.length <= 7);
-  assert.is(warnings[0], "t: a heartbeat has failed. Expected an answer from the hook, got none within 10 s");
+  assert.is(warnings[0], "Heartbeat for t failed: The webhook request timed out after 10 s");
 });
 
 test.run();

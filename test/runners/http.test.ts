@@ -118,7 +118,7 @@ test("another status is a failure, with the start of the body, and without secre
   });
   const { code, message, details } = failureOf(await ask("/broken?token=1"));
   assert.is(code, "KRON_HTTP_FAILED");
-  assert.is(message, `Expected status 200-299 from GET ${server.url}/broken, got 503`);
+  assert.is(message, `GET ${server.url}/broken returned status 503 (expected 200-299)`);
   assert.is(details.status, 503);
   assert.is(details.body, "x".repeat(1_536));
   assert.is(details.isBodyCut, true);
@@ -150,7 +150,7 @@ test("a date in retry-after is compared with the local clock if the response has
 test("a timer says which status is a success", async () => {
   server.on("/gone", (_request, response) => response.writeHead(404).end());
   assert.is(resultOf(await ask("/gone", { success: [200, "404-410"] })).status, 404);
-  assert.match(failureOf(await ask("/gone", { success: [200, "2xx"] })).message, /Expected status 200, 200-299 from/);
+  assert.match(failureOf(await ask("/gone", { success: [200, "2xx"] })).message, /\(expected 200, 200-299\)/);
   server.on("/moved", (_request, response) => response.writeHead(302, { location: "/plain?secret#x" }).end());
   const moved = resultOf(await ask("/moved", { success: "3xx" }));
   assert.is(moved.status, 302);
@@ -258,11 +258,11 @@ test("a redirect to another origin drops the timer's headers, except those that 
 test("redirects in a circle, or to nowhere, fail", async () => {
   server.on("/circle", (_request, response) => response.writeHead(302, { location: "/circle" }).end());
   const before = server.arrived.length;
-  assert.match(failureOf(await ask("/circle")).message, /status 302 and more than 5 redirects/);
+  assert.match(failureOf(await ask("/circle")).message, /more than 5 times \(status 302\)/);
   assert.is(server.arrived.length - before, 6);
   for (const location of ["ftp://host/", "http://", "javascript:alert(1)"]) {
     server.on("/nowhere", (_request, response) => response.writeHead(302, { location }).end());
-    assert.match(failureOf(await ask("/nowhere")).message, /no address to which a request can be sent/);
+    assert.match(failureOf(await ask("/nowhere")).message, /redirected to an invalid location/);
   }
 });
 
@@ -291,11 +291,11 @@ test("a failure of the network is named", async () => {
   await gone.close();
   const refused = failureOf(await ask(`${gone.url}/x`));
   assert.is(refused.code, "KRON_HTTP_FAILED");
-  assert.is(refused.message, `Expected an answer to GET ${gone.url}/x, got ECONNREFUSED`);
+  assert.is(refused.message, `GET ${gone.url}/x failed: ECONNREFUSED`);
   assert.is(refused.details.cause, "ECONNREFUSED");
   assert.match(refused.hint, /host and port/);
   assert.is(failureOf(await ask(server.url.replace("http:", "https:"))).details.cause, "EPROTO");
-  assert.match(failureOf(await ask("http://[1]")).message, /a valid host and port/);
+  assert.match(failureOf(await ask("http://[1]")).message, /invalid host or port/);
 });
 
 test("an answer that is cut off or is none fails", async () => {

@@ -16,16 +16,16 @@ test("missingHere() names a missing directory or program, if it can be known", (
   const none = join(cwd, "none");
   equal(missing(["./run.sh"]), undefined);
   equal(missing(["run.sh"]), undefined);
-  equal(missing(["./none"]), `there is no program ${none}`);
-  equal(missing([none], { cwd: undefined }), `there is no program ${none}`);
-  equal(missing(["none"]), `there is no program none in ${cwd}`);
-  equal(missing(["run.sh"], { env: { PATH: none } }), `there is no program run.sh in ${none}`);
-  equal(missing(["run.sh"], { cwd: none }), `there is no directory ${none}`);
+  equal(missing(["./none"]), `program ${none} not found`);
+  equal(missing([none], { cwd: undefined }), `program ${none} not found`);
+  equal(missing(["none"]), `program none not found in ${cwd}`);
+  equal(missing(["run.sh"], { env: { PATH: none } }), `program run.sh not found in ${none}`);
+  equal(missing(["run.sh"], { cwd: none }), `directory ${none} not found`);
   equal(
     missing(["none | cat"]),
-    `there is no program none | cat in ${cwd}; for a command line, set the option shell (--shell)`,
+    `program none | cat not found in ${cwd}; to run a command line, set the shell option (--shell)`,
   );
-  equal(missing(["./none x"]), `there is no program ${none} x; for a command line, set the option shell (--shell)`);
+  equal(missing(["./none x"]), `program ${none} x not found; to run a command line, set the shell option (--shell)`);
   symlinkSync("loop", join(cwd, "loop"));
   equal(
     missing(["run.sh"], {}, `${join(cwd, "loop")}:${cwd}`),

@@ -45,7 +45,7 @@ for (const [form, code] of [
     });
     assert.equal(endsIn(folder), [
       "callback RUN_SUCCEEDED",
-      "module RUN_DEAD Modules cannot be executed: this application was bundled with Kron",
+      "module RUN_DEAD Cannot run modules because Kron was bundled into this app",
     ]);
   });
 }

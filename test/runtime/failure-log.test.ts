@@ -15,11 +15,11 @@ test("note() logs ten failures a second, and once a note about more", () => {
   const logged: string[] = [];
   const failures = new FailureLog({ ...quiet, warn: (_fields, message) => logged.push(message) });
   for (let n = 0; n < 500; n++) failures.note(failureAt(5_000 + n));
-  assert.equal(logged.slice(0, 10), Array(10).fill("t: attempt 1 failed, no further attempt"));
-  assert.match(logged.slice(10).join(), /^More attempts fail than are logged[^,]*$/);
+  assert.equal(logged.slice(0, 10), Array(10).fill("t: attempt 1 failed, giving up"));
+  assert.match(logged.slice(10).join(), /^Too many failed attempts to log[^,]*$/);
   failures.note(failureAt(6_000, { type: "RUN_TIMED_OUT" }));
   failures.note(failureAt(6_000, { type: "RUN_DEAD" }));
-  assert.equal(logged.slice(11), ["t: attempt 1 timed out, no further attempt"]);
+  assert.equal(logged.slice(11), ["t: attempt 1 timed out, giving up"]);
 });
 
 test("note() gives the stack of an error, and no more than 2,000 characters of it", () => {
@@ -38,7 +38,7 @@ test("note() says which attempt failed, and when the next one is due", () => {
   const failures = new FailureLog({ ...quiet, warn: (_fields, message) => logged.push(message) });
   failures.note(failureAt(0, { maxAttempts: 3, retryAtMs: 29_700 }));
   failures.note(failureAt(0, { maxAttempts: 3, retryAtMs: 250, attempt: 4 }));
-  assert.equal(logged, ["t: attempt 1 of 3 failed, next in 30s", "t: attempt 4 failed, next in 250ms"]);
+  assert.equal(logged, ["t: attempt 1 of 3 failed, retrying in 30s", "t: attempt 4 failed, retrying in 250ms"]);
 });
 
 test.run();

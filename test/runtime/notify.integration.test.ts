@@ -109,8 +109,8 @@ test("no view, log or error has the URL of a hook that fails", async () => {
   for (const part of [
     "RULES_DECLARED",
     "; heartbeat",
-    "a heartbeat has failed",
-    '"exitCode":1,"stdout":"rule 1, webhook: Expected status',
+    "failed: The webhook request",
+    '"exitCode":1,"stdout":"rule 1, webhook: The webhook request failed with status',
   ]) {
     assert.match(all, part);
   }

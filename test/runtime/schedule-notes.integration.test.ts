@@ -40,8 +40,8 @@ test("a missing module or program is reported when its timer is scheduled, once 
   await kron.schedule("backup", { every, command: ["/srv/none.sh"] });
   await until(() => messages.length >= 2, "two messages");
   assert.equal(messages, [
-    'Timer "report" cannot run yet: there is no module /srv/jobs/none.js',
-    'Timer "backup" cannot run yet: there is no program /srv/none.sh',
+    `Timer "report" can't run yet: module /srv/jobs/none.js not found`,
+    `Timer "backup" can't run yet: program /srv/none.sh not found`,
   ]);
 });
 

@@ -112,7 +112,7 @@ test("a socket that cannot be created causes a warning, and the runtime still st
     warnings.map(({ code }) => code),
     ["KRON_TOKEN_INVALID"],
   );
-  ok(log.lines.some(({ level, message }) => level === "warn" && message.includes("commands can't connect")));
+  ok(log.lines.some(({ level, message }) => level === "warn" && message.startsWith("CLI commands can't connect")));
 });
 
 test("a start that fails after it began to listen removes its socket", async () => {

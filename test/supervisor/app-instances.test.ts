@@ -112,7 +112,7 @@ test("memory of an instance that is too much has it reloaded", async () => {
   rig.instances.noteMemoryHigh(1, 300 * 1024 ** 2, 200 * 1024 ** 2);
   await rig.settle();
   assert.equal(rig.counts(), [1, 2]);
-  assert.ok(rig.told.some((line) => line.includes("app-1 (pid 101) takes 300 MiB")));
+  assert.ok(rig.told.some((line) => line.includes("app-1 (pid 101) is using 300 MiB")));
 });
 
 test("an instance with too much memory is restarted if it cannot be reloaded, or takes twice the limit", async () => {
@@ -161,14 +161,14 @@ test("reportText() has a line for everything", () => {
     ),
   ];
   assert.equal(lines, [
-    "app-0 is started again",
-    "app-0 is started again in 2s, after 3 failures",
-    "app-1 was not reloaded: the new one has ended, it was ended by SIGSEGV",
-    "app-1 was not reloaded: the new one was not ready within 5s",
-    "app-1 was not reloaded: it is not running",
-    "app-0 has failed too often and is not started again",
-    "app-0 has failed and is not started again",
-    "app-0 has ended: it could not be started: none",
+    "restarting app-0",
+    "restarting app-0 in 2s after 3 failures",
+    "app-1 wasn't reloaded: the new process was killed by SIGSEGV",
+    "app-1 wasn't reloaded: the new process wasn't ready within 5s",
+    "app-1 wasn't reloaded: it isn't running",
+    "app-0 failed too many times and won't be restarted",
+    "app-0 failed and won't be restarted",
+    "app-0 failed to start: none",
   ]);
 });
 

@@ -49,7 +49,7 @@ test("npm start is reloaded without a failed request, and its server gets one SI
   const answers = new Set([await answerOf(port)]);
   supervised.signal("SIGHUP");
   while (answers.size < 2) answers.add(await answerOf(port));
-  await supervised.line(new RegExp(`pid ${[...answers][1]}\\) is ready, and has replaced`));
+  await supervised.line(new RegExp(`pid ${[...answers][1]}\\) is ready and has replaced`));
   await supervised.stop();
   for (const pid of answers) await supervised.line(new RegExp(`saved ${pid}`));
 });
@@ -91,7 +91,7 @@ test("child processes of an app, also detached ones, get time to end, and none i
   await until(() => supervised.appPids.length === 3, "the children run");
   await supervised.stop();
   assert.equal(readFileSync(join(folder, "saved"), "utf8").trim().split("\n").sort(), ["detached", "plain"]);
-  await supervised.line(/that app-0 has started did not end when asked/);
+  await supervised.line(/child processes of app-0 that didn't exit in time/);
 });
 
 test("detached child processes of an app end when its supervisor is killed", async () => {
@@ -175,7 +175,7 @@ test("a supervisor reloads, runs timers and writes checkpoints after its own fil
 test("SIGTERM to all processes lets runs finish, and SIGTERM to the app alone ends it", async () => {
   const supervised = await Supervised.ready();
   process.kill(supervised.appPid, "SIGTERM");
-  await supervised.line(/it was ended by SIGTERM/);
+  await supervised.line(/app-0 was killed by SIGTERM/);
   await until(() => supervised.lines.filter((line) => line.includes("is ready")).length === 2, "it runs again");
   await supervised.begin("slow");
   process.kill(supervised.appPid, "SIGTERM");
@@ -216,7 +216,7 @@ test("--watch restarts an app that cannot run twice", async () => {
   const supervised = Supervised.start("x", ["--watch"], { folder, script: "app.mjs", cwd });
   await supervised.line(/is ready/);
   writeFileSync(join(cwd, "app.mjs"), code("second"));
-  await supervised.line(/is restarted instead/);
+  await supervised.line(/restarting app-0 .*instead/);
   await supervised.line(/\| second/);
   await supervised.stop();
 });

@@ -14,8 +14,8 @@ const test = suite("supervisor/ends");
 test("an app that fails all the time is given up, with exit code 1", async () => {
   const supervised = Supervised.start("crash", ["--max-restarts", "3", "--restart-delay", "10ms"]);
   assert.equal(await supervised.exited, { code: 1, signal: null });
-  assert.is(supervised.lines.filter((line) => line.includes("it exited with code 3")).length, 4);
-  assert.ok(supervised.lines.some((line) => line.includes("failed too often")));
+  assert.is(supervised.lines.filter((line) => line.includes("app-0 exited with code 3")).length, 4);
+  assert.ok(supervised.lines.some((line) => line.includes("failed too many times")));
   supervised.assertSound();
 });
 
@@ -29,7 +29,7 @@ test("an app that is never started again ends the supervisor with its exit code"
 test("an app that has to say when it is ready, and does not, is ended and started again", async () => {
   const supervised = Supervised.start("never", ["--wait-ready", "--ready-timeout", "700ms", "--max-restarts", "1"]);
   assert.is((await supervised.exited).code, 1);
-  const pids = supervised.lines.flatMap((line) => /pid (\d+)\) was not ready within 700ms/.exec(line)?.[1] ?? []);
+  const pids = supervised.lines.flatMap((line) => /pid (\d+)\) wasn't ready within 700ms/.exec(line)?.[1] ?? []);
   assert.is(new Set(pids).size, 2, supervised.lines.join("\n"));
   assert.equal(pids.map(Number).filter(isAlive), []);
 });
@@ -37,7 +37,7 @@ test("an app that has to say when it is ready, and does not, is ended and starte
 test("an app that runs is up, whether it says so or not", async () => {
   const supervised = await Supervised.ready("never", ["--ready-timeout", "700ms"]);
   await supervised.line(/generation/);
-  assert.not(supervised.lines.some((line) => line.includes("has ended")));
+  assert.not(supervised.lines.some((line) => /app-0 (exited|was killed|failed to start)/.test(line)));
   await supervised.stop();
 });
 
@@ -50,7 +50,7 @@ test("process.send('ready') is as good as kron.start()", async () => {
 test("an app that does not end when asked is killed after its time", async () => {
   const supervised = await Supervised.ready("stubborn", ["--drain", "500ms"]);
   await supervised.stop();
-  assert.ok(supervised.lines.some((line) => line.includes("is killed")));
+  assert.ok(supervised.lines.some((line) => line.includes("killing it")));
   supervised.assertSound();
 });
 
@@ -58,7 +58,7 @@ test("a job hands over its next step while the supervisor shuts down", async () 
   const supervised = await Supervised.ready();
   await supervised.begin("hand over");
   supervised.signal("SIGTERM");
-  await supervised.line(/running attempts: 1;/);
+  await supervised.line(/for 1 running attempt to finish/);
   process.kill(supervised.appPid, "SIGUSR2");
   assert.equal(await supervised.exited, { code: 0, signal: null });
   assert.is((await make({ dataDir: supervised.dataDir }).status("next"))?.succeededCount, 0);
@@ -68,7 +68,7 @@ test("a second SIGINT ends all processes at once, with 130, and running attempts
   const supervised = await Supervised.ready();
   await supervised.begin("ignore");
   supervised.signal("SIGINT");
-  await supervised.line(/running attempts: 1;/);
+  await supervised.line(/for 1 running attempt to finish/);
   supervised.signal("SIGINT");
   assert.equal(await supervised.exited, { code: 130, signal: null });
   supervised.assertAllGone();
@@ -90,9 +90,9 @@ test("a run that is cut short is named, and makes the exit code 7", async () => 
     [7, `  ${runId} of job`, "waiting up to 300ms for 1 running attempt"],
   );
   assert.equal(await supervised.exited, { code: 7, signal: null });
-  await supervised.line(new RegExp(`${runId} of job was cut short`));
+  await supervised.line(new RegExp(`${runId} of job was interrupted`));
   assert.ok(
-    supervised.lines.some((line) => line.includes("are stopped now: 1")),
+    supervised.lines.some((line) => line.includes("stopping 1 run")),
     supervised.lines.join("\n"),
   );
   supervised.assertSound();
@@ -104,7 +104,7 @@ test("a deployment that deletes the data directory ends neither the app nor its 
   rmSync(supervised.dataDir, { recursive: true });
   assert.is(kron(["reload", ...at]).exitCode, 0);
   assert.is(kron(["timer", "trigger", "job", "--wait", ...at]).exitCode, 0);
-  await supervised.line(/written anew/);
+  await supervised.line(/recreated/);
   await supervised.stop();
   supervised.assertSound();
   assert.match(kron(["logs", ...at]).stdout, "attempt 1");
@@ -120,7 +120,7 @@ test("the app goes on when the runtime has failed, and ends by SIGTERM with its 
   writeFileSync(join(supervised.dataDir, "kron.lock"), "");
   supervised.signal("SIGCONT");
   assert.is(await attached.pause("job").catch(({ code }) => code), "KRON_DIR_LOST");
-  await supervised.line(/the app goes on/);
+  await supervised.line(/the app keeps running/);
   await supervised.stop(1);
   await supervised.line(/drained/);
 });

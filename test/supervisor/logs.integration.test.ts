@@ -54,13 +54,11 @@ test("in the journal of systemd the supervisor and Kron in the app write text wi
   );
   const supervised = Supervised.start("x", [], { folder, script, environment: { KRON_LOG_FORMAT: "journal" } });
   await supervised.line(/^<6>kron: supervising /);
-  await supervised.line(
-    /^<4>app-0 ! charge: attempt 1 of 1 failed, no further attempt: Error: no such card \(charge\.mjs:3\)/,
-  );
+  await supervised.line(/^<4>app-0 ! charge: attempt 1 of 1 failed, giving up: Error: no such card \(charge\.mjs:3\)/);
   assert.match(kron(["logs", "--data-dir", supervised.dataDir]).stdout, /^charge: attempt 1 of 1 failed/m);
   await supervised.line(/generation/);
   process.kill(supervised.appPid, "SIGKILL");
-  await supervised.line(/^<4>kron: app-0 has ended: it was ended by SIGKILL/);
+  await supervised.line(/^<4>kron: app-0 was killed by SIGKILL/);
   await supervised.stop();
 });
 

@@ -49,7 +49,7 @@ test("--watch reloads for source files, not for data that the app writes", async
     console.log("started"); process.send("ready"); setInterval(() => {}, 1_000);`;
   writeFileSync(join(folder, "www"), app);
   const run = new KronProcess(["supervise", "www", "--watch"], { cwd: folder });
-  const changed = (): string[] => `${run.stdout}${run.stderr}`.match(/[\w.]+(?= has changed)/g) ?? [];
+  const changed = (): string[] => `${run.stdout}${run.stderr}`.match(/[\w.]+(?= changed)/g) ?? [];
   await run.printed(/started/);
   for (const [index, name] of ["lib.ts", "www"].entries()) {
     writeFileSync(join(folder, name), `${app}\n`);
@@ -109,13 +109,13 @@ test("--watch waits for a build, starts an app that has ended, and ignores what 
   const launcher = ["sh", "-c", 'exec "$@" > out.txt', "sh"];
   const options = ["--watch", "--watch-ignore", "*.json", "--data-dir", "data"];
   const run = new KronProcess(["supervise", "app.cjs", ...options], { cwd: folder, launcher });
-  await run.said(/the app is not running/);
+  await run.said(/the app isn't running/);
   execSync("rm app.cjs", { cwd: folder });
-  await run.said(/app.cjs is not there/);
+  await run.said(/app.cjs is missing/);
   for (const version of [2, 3]) {
     const from = run.stderr.length;
     build(version);
-    await run.said(/app-0 has ended/, from);
+    await run.said(/app-0 (exited|was killed)/, from);
   }
   run.child.kill("SIGTERM");
   assert.is((await run.ended()).exitCode, 0);
@@ -123,7 +123,7 @@ test("--watch waits for a build, starts an app that has ended, and ignores what 
     readFileSync(join(folder, "out.txt"), "utf8"),
     [1, 2, 3].map((version) => `app-0 | version ${version}\n`).join(""),
   );
-  assert.equal(run.stderr.match(/[\w.]+ has changed/g), ["app.cjs has changed", "app.cjs has changed"]);
+  assert.equal(run.stderr.match(/[\w.]+ changed/g), ["app.cjs changed", "app.cjs changed"]);
 });
 
 test.run();

@@ -47,7 +47,7 @@ test("a run under way ends in the old app while the new one takes what comes", a
   supervised.signal("SIGHUP");
   await supervised.line(/has replaced/);
   assert.is((await slow).result, "done in generation 1");
-  await supervised.line(/app-0 .*is ready, and has replaced/);
+  await supervised.line(/app-0 .*is ready and has replaced/);
   const [old, current] = supervised.appPids;
   const next = nextEvent(attached, "RUN_SUCCEEDED");
   await attached.trigger("job");
@@ -67,7 +67,7 @@ test("a new app that does not get ready leaves the old one where it is, and says
   supervised.setGeneration("never");
   const late = kron(["reload", "--data-dir", supervised.dataDir]);
   assert.is(late.exitCode, 1);
-  assert.match(late.stderr, /not ready within 5s/);
+  assert.match(late.stderr, /wasn't ready within 5s/);
   const succeeded = nextEvent(attached, "RUN_SUCCEEDED");
   await attached.trigger("job");
   assert.is((await succeeded).result, supervised.appPids[0]);
@@ -116,10 +116,10 @@ test("--watch reloads when a file changes, once for many changes, and mends an a
   appendFileSync(script, "\n");
   copyFileSync(script, join(folder, "app", "other.mjs"));
   await reloaded;
-  assert.is(supervised.lines.filter((line) => line.includes("has changed")).length, 1);
+  assert.is(supervised.lines.filter((line) => line.includes(" changed")).length, 1);
   await supervised.line(/\| two/);
   write("process.exit(4);");
-  await supervised.line(/was not reloaded: .*code 4/);
+  await supervised.line(/wasn't reloaded: .*code 4/);
   supervised.signal("SIGTERM");
   assert.is((await supervised.exited).code, 0);
 });
@@ -127,7 +127,7 @@ test("--watch reloads when a file changes, once for many changes, and mends an a
 test("an instance that takes too much memory for a while is reloaded", async () => {
   const supervised = await Supervised.ready("plain", ["--max-memory", "200MB"]);
   await supervised.begin("grow");
-  await supervised.line(/takes \d+ MiB of memory/);
+  await supervised.line(/is using \d+ MiB of memory/);
   await supervised.line(/has replaced/);
   supervised.signal("SIGINT");
   supervised.signal("SIGINT");

@@ -6,11 +6,14 @@ const charsMax = 200;
 const parts =
   /(\b(?:status|code|got|http)[ :=]{1,3}\d{1,3}\b)|"[^"]*"|(?<!\w)'[^']*'|[\w.+-]+@[\w.-]+|[\w.:-]*\d(?:[\w.:-]*\w)?/gi;
 
+/** The message for a failed command (see `runners/command.ts`). Existing logs may still contain the second, older wording. */
+const commandFailure = /^(?:Command ".* failed with |Expected exit code 0 of )/;
+
 /** The first line of a message, with `…` in place of what differs from job to job: numbers, ids, quoted texts and mail addresses. */
 export function errorPattern(message: string): string {
   const [line] = cutText(message, charsMax).split("\n") as [string];
   // The error of a command has the program and its last words in quotes. These are the cause.
-  const text = line.startsWith("Expected exit code 0 of ") ? line.replace(/\\(")|"/g, "$1") : line;
+  const text = commandFailure.test(line) ? line.replace(/\\(")|"/g, "$1") : line;
   return text.replace(parts, (_, kept: string | undefined) => kept ?? "…");
 }
 

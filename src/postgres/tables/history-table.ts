@@ -1,10 +1,10 @@
 /**
- * The archive in PostgreSQL: each block of history is a row of the table `history`, with its summary and its terms in columns.
+ * The history archive in PostgreSQL. Each block is a row in the `history` table, with its summary and search terms in separate columns.
  *
- * The terms are a Bloom filter, and have no index. A GIN index would keep the term of each job for ever, also after its block was dropped.
+ * The terms are an unindexed Bloom filter. A GIN index would retain every job's term forever, even after its block was pruned.
  *
- * A block is inserted after its entries were committed, and before the copy of the state that replaces them. So every snapshot of the
- * database has all history, in blocks or in entries. A new owner reads no block before it starts.
+ * A block is inserted after its entries commit, and before the snapshot that replaces them. Any backup of the database therefore has the
+ * complete history, either as blocks or as entries. A new leader doesn't read any blocks before it starts.
  */
 
 import type { Archive, Passed } from "../../history/archive.ts";
@@ -15,12 +15,12 @@ import { KronError } from "../../primitives/errors.ts";
 import { throwStoreError } from "../database.ts";
 import type { LogTable } from "./log-table.ts";
 
-/** A search first asks for few blocks, as it may need only one. */
+/** A search starts with a small page, since it may need only one block. */
 const firstBlocks = 2;
 const blocksMax = 64;
-/** The blocks of a series are dropped in this many groups. */
+/** Each series is divided into this many groups of blocks, which are pruned one at a time. */
 const groups = 32;
-/** With these, a search fetches about one block in 800 that lacks its term. */
+/** These parameters give a false positive rate of about 1 in 800. */
 const bitsPerTerm = 14;
 const probes = [0, 1, 2, 3, 4, 5, 6, 7];
 
@@ -58,7 +58,7 @@ export class HistoryTable implements Archive {
   async append({ header, bytes }: Block): Promise<void> {
     const { schema, confirmedSeq } = this.#table;
     const { series, firstN, lastN, rows, outcomes, minMs, maxMs, minRun, maxRun, ageMs } = header;
-    // A standby that has taken over may lack the entries of these rows.
+    // After a database failover, the new primary may be missing the entries that these rows came from.
     const text = `insert into "${schema}".history
         (series, first_n, last_n, rows, outcomes, min_ms, max_ms, min_run, max_run, age_ms, terms, block)
       select $1::text, $2, $3::bigint, $4, $5, $6, $7, $8, $9, $10, $11, $12
@@ -70,7 +70,7 @@ export class HistoryTable implements Archive {
     await this.#query(text, [...summary, terms, bytes, confirmedSeq]);
   }
 
-  /** A later commit, which is synced, also syncs these. */
+  /** The next synchronous commit flushes these rows too. */
   sync(): Promise<void> {
     return Promise.resolve();
   }
@@ -104,7 +104,7 @@ export class HistoryTable implements Archive {
     await this.#query(`update "${schema}".head set dropped = $1 where epoch = $2`, [dropped, this.#epoch]);
   }
 
-  /** Calls that wait reject with `KRON_STOPPED`, as a shutdown does not wait for the database. */
+  /** Rejects pending calls with `KRON_STOPPED`, because shutdown doesn't wait for the database. */
   close(): void {
     this.#isClosed = true;
     for (const stop of this.#waiting) stop();
@@ -125,7 +125,7 @@ export class HistoryTable implements Archive {
   }
 }
 
-/** The `n` of the last row that the database has of each series. Rejects with the error of the driver. */
+/** Returns the sequence number of the last stored row in each series. Rejects with the driver's error. */
 export async function storedCounts(table: LogTable): Promise<ReadonlyMap<Series, number>> {
   const counts = seriesNames.map(
     (series) => `(select max(last_n) ${rowsOf(table)} where series = '${series}') as ${series}`,
@@ -149,7 +149,7 @@ function mayHaveTerm(term: number): string {
   return probes.map((probe) => `and get_bit(terms, ${hashOf(term, probe)} % (8 * length(terms))) = 1`).join(" ");
 }
 
-/** A number of 31 bits. */
+/** Returns a 31-bit hash. */
 function hashOf(term: number, probe: number): number {
   const mixed = Math.imul(term + Math.imul(probe, 0x9e3779b9), 0x85ebca6b);
   return Math.imul(mixed ^ (mixed >>> 15), 0xc2b2ae35) >>> 1;
@@ -159,7 +159,7 @@ function rowsOf({ schema }: LogTable): string {
   return `from "${schema}".history`;
 }
 
-/** A limit of a filter may be infinite, or have a fraction. */
+/** A filter's bounds may be infinite or fractional. */
 function asBigint(limit: number): number {
   return Math.ceil(Math.max(-Number.MAX_SAFE_INTEGER, Math.min(Number.MAX_SAFE_INTEGER, limit)));
 }

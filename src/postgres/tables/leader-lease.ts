@@ -38,13 +38,13 @@ export class LeaderLease {
   #onStall: StallListener | undefined;
   #isAsking = false;
   #hasFailed = false;
-  /** Whether the last check found the lease nearly over. */
+  /** Whether the last check found the lease about to expire. */
   #isLate = false;
   readonly #listeners: ((error: KronError) => void)[] = [];
   #lost: KronError | undefined;
   #cancelCheck = (): void => undefined;
 
-  /** `takenMs`: when the statement that took the log was sent, on the monotonic clock. */
+  /** `takenMs` is the monotonic time at which the statement that acquired the log was sent. */
   constructor(table: LogTable, clock: Clock, epoch: number, takenMs: number) {
     this.#table = table;
     this.#clock = clock;
@@ -54,12 +54,12 @@ export class LeaderLease {
     this.#checkIn();
   }
 
-  /** Why this process no longer owns the log. */
+  /** Why this process is no longer the leader. Undefined while it still is. */
   get lost(): KronError | undefined {
     return this.#lost;
   }
 
-  /** Calls `listener` once, when another node owns the log or may soon take it; not after `close`. */
+  /** Calls `listener` once, when another node has become the leader or soon could. Not triggered by `close`. */
   onLost(listener: (error: KronError) => void): void {
     this.#listeners.push(listener);
     if (this.#lost !== undefined) listener(this.#lost);
@@ -74,13 +74,13 @@ export class LeaderLease {
     return { statement: this.#table.renewal, epoch: this.epoch, leaseMs: this.#table.leaseMs, times: this.#times };
   }
 
-  /** A statement sent at `sentMs` has extended the lease. */
+  /** Records that a statement sent at `sentMs` extended the lease. */
   #noteRenewed(sentMs: number): void {
     if (this.#lost === undefined) this.#times[RenewalTime.main] = Math.max(this.#times[RenewalTime.main] ?? 0, sentMs);
     this.#hasFailed = false;
   }
 
-  /** Another node owns the log, or may soon take it. */
+  /** Steps down, because another node has become the leader or soon could. */
   lose(why?: string): void {
     if (this.#lost !== undefined) return;
     this.#lost = notOwner(why);
@@ -89,14 +89,14 @@ export class LeaderLease {
     for (const listener of this.#listeners) listener(this.#lost);
   }
 
-  /** Releases the log, if it is still owned. */
+  /** Releases the lease if it's still held. */
   async close(): Promise<void> {
     this.#cancelCheck();
     if (this.#lost !== undefined) return;
     this.#lost = new KronError("KRON_STOPPED", "The log was closed");
     this.#times[RenewalTime.main] = Number.NEGATIVE_INFINITY;
     const release = (): Promise<void> => this.#table.release(this.epoch);
-    // If the database does not answer, other nodes wait until the lease expires.
+    // If the database doesn't respond, other nodes have to wait for the lease to expire.
     const released = release()
       .catch(release)
       .catch(() => undefined);
@@ -111,18 +111,18 @@ export class LeaderLease {
     const nowMs = this.#clock.monotonicMs();
     this.#reportStall(nowMs);
     const ageMs = nowMs - Math.max(this.#times[RenewalTime.main] ?? 0, this.#times[RenewalTime.thread] ?? 0);
-    // Other nodes may take the log when the lease expires, so runs are stopped before. After a freeze of this
-    // process, the database is asked first, as no other node may have taken it.
+    // Another node can become the leader as soon as the lease expires, so we stop our runs before then. If this process was suspended, we
+    // try a renewal first, since it may still be the leader.
     const wasLate = this.#isLate;
-    // Without a listener, the state is still being read, and no run depends on the lease.
+    // No listeners means the state is still loading, so no run depends on the lease yet.
     const isUsed = this.#listeners.length > 0;
     this.#isLate = isUsed && ageMs > this.#table.leaseMs * 0.8 && (this.#isAsking || this.#hasFailed);
     if (this.#isLate && wasLate) {
-      this.lose("The database has not answered for almost the length of the lease");
+      this.lose("The lease is about to expire because the database isn't responding");
       return;
     }
     if (nowMs - (this.#times[RenewalTime.main] ?? 0) > this.#table.leaseMs / 4 && !this.#isAsking) void this.#renew();
-    // If this process was busy for long, an answer may be there that is read before the next check.
+    // After a long stall, a response may be waiting to be read. Give it one event loop iteration before stepping down.
     this.#checkIn(this.#isLate ? 0 : undefined);
   }
 

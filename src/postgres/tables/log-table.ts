@@ -1,31 +1,31 @@
 /**
- * The log in the database, and the right to write to it.
+ * The log table, and the fencing that decides who may write to it.
  *
- * The log is a chain of rows with consecutive positions, and each position can be taken once. A new owner appends a row without entries, which
- * has its epoch. An owner appends only behind a row of its own. So a process that was frozen or cut off can do no harm. The lease only
- * tells the others when to try to take over.
+ * The log is a chain of rows with consecutive, unique positions. A new leader appends a marker row that has its epoch and no entries, and a
+ * leader only ever appends directly after one of its own rows. A process that was suspended or partitioned therefore can't do any harm. The
+ * lease only tells followers when to attempt a failover.
  *
- *     position   4        5        6        7        8
- *     epoch      A        A        B        B        B
- *     entries    10…12    13       none     14…20    21
- *                                  ▲ B takes over, so A cannot write position 6
+ *   position   4        5        6        7        8
+ *   epoch      A        A        B        B        B
+ *   entries    10…12    13       none     14…20    21
+ *                                ▲ B becomes leader, so A can't write position 6
  */
 
 import { formatInstant } from "../../core/time/instant.ts";
 import { codeOf, KronError } from "../../primitives/errors.ts";
 import { type Database, type Prepared, prepare, type Query, throwStoreError } from "../database.ts";
 
-/** A plan that is made for a nearly empty table reads all of it, also when it has grown. So the first appends are planned one by one. */
+/** A plan cached for a nearly empty table keeps doing a full scan after the table has grown, so the first appends aren't prepared. */
 const unpreparedAppends = 100;
 const nowUs = "(extract(epoch from clock_timestamp()) * 1000000)::bigint";
 
-/** The owner of a log. */
+/** The `head` row, which identifies the log and its leader. */
 export interface Head {
   readonly uuid: Uint8Array;
   readonly epoch: number;
-  /** What the owner has published about itself. */
+  /** The address that the leader published, as JSON. */
   readonly address: string | undefined;
-  /** Whether the lease is valid. */
+  /** Whether the lease is unexpired. */
   readonly isOwned: boolean;
   /** See `standby.ts`. */
   readonly reader: string | null;
@@ -33,26 +33,26 @@ export interface Head {
 
 /** This process's term as the leader. */
 export interface Holding {
-  /** The last entry. */
+  /** The last entry at the start of the term. */
   readonly seq: number;
-  /** The time of the database in microseconds, but greater than that of all owners before. */
+  /** The database's time in microseconds, raised if necessary to exceed every earlier epoch. */
   readonly epoch: number;
   readonly uuid: Uint8Array;
-  /** Whether the database has crashed or was replaced since the last owner had its lease. */
+  /** Whether the database has crashed or been replaced since the previous leader last renewed its lease. */
   readonly mayLackEntries: boolean;
 }
 
-/** Where the entries of one owner end. */
+/** Where a leader's term ends in the log. */
 interface End {
   readonly seq: number;
-  /** When the database got the last of them; undefined if that row was removed. */
+  /** When the database received the term's last entry. Undefined if that row has been deleted. */
   readonly madeAtMs: number | undefined;
-  /** False if the database has lost the row by which this owner took over. */
+  /** False if the database has lost this leader's marker row. */
   readonly isKnown: boolean;
   readonly isOwner: boolean;
 }
 
-/** The last entry that the database has confirmed to this process as an owner. */
+/** The last entry that the database acknowledged during one of this process's terms. */
 interface Confirmed {
   readonly epoch: number;
   seq: number;
@@ -66,11 +66,11 @@ export class LogTable {
   /** The last row of the log, as a subquery. */
   readonly #tail: string;
   readonly #lease: string;
-  /** Whether the row in `witness` is the one that an owner wrote. A crash empties that table, and a restored row has another `xmin`. */
+  /** Tests whether the `witness` row is the one a leader wrote. A crash empties that table, and a restored row has a different `xmin`. */
   readonly #isWitnessed: string;
   readonly #append: Prepared;
   #appendCount = 0;
-  /** The newest comes last. Earlier ones wait for `findLoss`. */
+  /** Oldest first. Earlier terms stay here until `findLoss` has checked them. */
   #confirmed: Confirmed[] = [];
   #doubt: KronError | undefined;
 
@@ -81,7 +81,7 @@ export class LogTable {
     this.#tail = `(select position, last, epoch, made from "${schema}".log order by position desc limit 1) tail`;
     this.#lease = `"${schema}".lease`;
     this.#isWitnessed = `exists (select from "${schema}".witness where xmin::text::bigint = xact % 4294967296)`;
-    // The setting of the server may change at any time.
+    // The server's setting can change at any time.
     const synced = `case when $5 and current_setting('synchronous_commit') = 'off'
       then set_config('synchronous_commit', 'on', true) = 'on' else true end`;
     this.#append = prepare(`insert into "${schema}".log (position, last, epoch, frames)
@@ -89,7 +89,7 @@ export class LogTable {
       on conflict (position) do nothing`);
   }
 
-  /** The expression that begins a lease. A sequence changes in place, and leaves no dead rows. */
+  /** The SQL expression that extends the lease. A sequence is updated in place, so it leaves no dead rows. */
   get #extend(): string {
     return `setval('${this.#lease}', ${nowUs} / 1000 + ${Math.ceil(this.leaseMs)})`;
   }
@@ -98,17 +98,17 @@ export class LogTable {
     return `(select last_value > ${nowUs} / 1000 from ${this.#lease})`;
   }
 
-  /** The statement that writes the row in `witness`, if `source` has a row. */
+  /** The statement that writes the `witness` row, provided that `source` returns a row. */
   #witness(source: string): string {
     return `insert into "${this.schema}".witness (id) select 0 from ${source} where not ${this.#isWitnessed}
       on conflict (id) do update set xact = excluded.xact`;
   }
 
-  /** Rejects with `KRON_STORE_FAILED` and `KRON_JOURNAL_CORRUPT`. */
+  /** Rejects with `KRON_STORE_FAILED` or `KRON_JOURNAL_CORRUPT`. */
   async head(): Promise<Head> {
     const text = `select uuid, epoch, address, reader, ${this.#isOwned} as owned from "${this.schema}".head`;
     const [row] = (await this.database.query(text).catch(throwStoreError)).rows;
-    if (row === undefined) throw incomplete("a row in the table head", "none");
+    if (row === undefined) throw incomplete("a row in the head table", "none");
     return {
       uuid: new Uint8Array(row.uuid as Buffer),
       epoch: Number(row.epoch),
@@ -118,7 +118,7 @@ export class LogTable {
     };
   }
 
-  /** The last entry. Rejects with `KRON_STORE_FAILED`, and with `KRON_JOURNAL_CORRUPT` if the end of the log is missing. */
+  /** Returns the last entry's index. Rejects with `KRON_STORE_FAILED`, or with `KRON_JOURNAL_CORRUPT` if the end of the log is missing. */
   async lastSeq(query: Query = (text) => this.database.query(text)): Promise<number> {
     const text = `select seq, last, tail.epoch = head.epoch and last >= seq as whole
       from "${this.schema}".head left join ${this.#tail} on true`;
@@ -128,12 +128,12 @@ export class LogTable {
   }
 
   /**
-   * Takes the log, unless it is owned by a node with another epoch than `ended`; then undefined. `address` says where the others reach
-   * this process. Rejects as `lastSeq` does.
+   * Makes this process the leader and publishes `address`. Resolves to undefined if another leader holds the lease, unless its epoch is
+   * `ended`. Rejects like `lastSeq`.
    */
   async take(ended = 0, address: string | null = null): Promise<Holding | undefined> {
     const { schema } = this;
-    // A standby that takes the place of the server may not know the last owner. So that no two get the same epoch, it follows from the time.
+    // A promoted replica may not know about the last leader. Deriving the epoch from the time keeps it unique anyway.
     const text = `with before as (
         select tail.*, tail.epoch > 0 and not ${this.#isWitnessed} as doubted from "${schema}".head, ${this.#tail}
         where tail.epoch = head.epoch and last >= seq and (head.epoch = $1 or not ${this.#isOwned})
@@ -144,7 +144,7 @@ export class LogTable {
       ), witnessed as (${this.#witness("mark")})
       update "${schema}".head set epoch = mark.epoch, seq = mark.last, address = $2 from mark, before
       returning uuid, mark.epoch, mark.last, before.epoch as earlier, doubted, ${msOf("made")} as made, ${this.#extend}`;
-    // With the isolation `repeatable read`, the loser of two takers gets an error.
+    // Under `repeatable read`, the loser of a race gets a serialization error.
     const lose = (error: unknown) => (codeOf(error) === "40001" ? { rows: [] } : throwStoreError(error));
     const [row] = (await this.database.query(text, [ended, address]).catch(lose)).rows;
     if (row === undefined) {
@@ -152,28 +152,28 @@ export class LogTable {
       return undefined;
     }
     const [seq, epoch, mayLackEntries] = [Number(row.last), Number(row.epoch), row.doubted === true];
-    // The last owner knows whether anything is lost.
+    // If we were the previous leader, `findLoss` can tell exactly what was lost.
     const wasOwner = this.#confirmed.at(-1)?.epoch === Number(row.earlier);
     if (mayLackEntries && !wasOwner) this.#doubt = perhapsLost(seq, Number(row.made));
     this.#confirmed.push({ epoch, seq });
     return { seq, epoch, uuid: new Uint8Array(row.uuid as Buffer), mayLackEntries };
   }
 
-  /** The statement of `renew`. It has one row if it succeeds. */
+  /** The statement behind `renew`. Returns one row on success. */
   get renewal(): string {
     return `with own as (select from ${this.#tail} where epoch = $1 and last >= $2), witnessed as (${this.#witness("own")})
       select ${this.#extend} from own`;
   }
 
   /**
-   * Extends the lease. False when another node owns the log, or the database has lost the entry `seq`. Rejects with the error of the
-   * driver.
+   * Extends the lease. Resolves to false if another node is the leader or the database has lost entry `seq`. Rejects with the driver's
+   * error.
    */
   async renew(epoch: number, seq: number): Promise<boolean> {
     return (await this.database.query(this.renewal, [epoch, seq])).rowCount === 1;
   }
 
-  /** Releases the log, so that another node can take it at once. */
+  /** Expires the lease, so that another node can become the leader immediately. */
   async release(epoch: number): Promise<void> {
     const text = `update "${this.schema}".head set address = null, seq = greatest(seq, last) from ${this.#tail}
       where head.epoch = $1 returning setval('${this.#lease}', 0)`;
@@ -181,9 +181,8 @@ export class LogTable {
   }
 
   /**
-   * Writes the entries from `seq + 1` to `last`. Returns false, and writes nothing, if the log has another end or another owner.
-   * `isSynced`: whether the server must have them on its disk, whatever its settings are. Rejects with the error of the driver; then the
-   * outcome is unknown.
+   * Writes entries `seq + 1` through `last`. Writes nothing and resolves to false unless the log ends at `seq` in `epoch`. `isSynced`
+   * forces a synchronous commit regardless of the server's settings. Rejects with the driver's error, in which case the outcome is unknown.
    */
   async append(seq: number, last: number, epoch: number, frames: Uint8Array, isSynced = true): Promise<boolean> {
     const values = [seq, last, epoch, Buffer.from(frames.buffer, frames.byteOffset, frames.byteLength), isSynced];
@@ -194,29 +193,31 @@ export class LogTable {
     return (await answer).rowCount === 1;
   }
 
-  /** The marks of `kron sync`, if it has written any. Rejects with `KRON_STORE_FAILED`. */
+  /** Returns the declarations that `kron sync` has recorded, if any. Rejects with `KRON_STORE_FAILED`. */
   async readDeclared(): Promise<string | undefined> {
     const [row] = (await this.database.query(`select declared from "${this.schema}".head`).catch(throwStoreError)).rows;
     return typeof row?.declared === "string" ? row.declared : undefined;
   }
 
-  /** Replaces the marks of `kron sync`. Any process may do so, not just the leader. Rejects with `KRON_STORE_FAILED`. */
+  /**
+   * Replaces the declarations recorded by `kron sync`. Any process may call this, not just the leader. Rejects with `KRON_STORE_FAILED`.
+   */
   async writeDeclared(text: string): Promise<void> {
     await this.database.query(`update "${this.schema}".head set declared = $1`, [text]).catch(throwStoreError);
   }
 
-  /** The last entry that the database has confirmed to this process as its owner. */
+  /** The last entry that the database acknowledged to this process as the leader. */
   get confirmedSeq(): number {
     return this.#confirmed.at(-1)?.seq ?? 0;
   }
 
-  /** The database has confirmed the entries up to `seq`, to the owner of `epoch`. */
+  /** Records that the database acknowledged the entries up to `seq` during `epoch`. */
   noteConfirmed(epoch: number, seq: number): void {
     const confirmed = this.#confirmed.at(-1);
     if (confirmed?.epoch === epoch) confirmed.seq = seq;
   }
 
-  /** Where the entries of an owner end. Rows of new owners are never removed, so this is always known. Rejects with the error of the driver. */
+  /** Finds where a leader's term ends. This is always possible, because marker rows are never deleted. Rejects with the driver's error. */
   async endOf(epoch: number): Promise<End> {
     const { schema } = this;
     const marks = `from "${schema}".log where frames is null`;
@@ -233,8 +234,8 @@ export class LogTable {
   }
 
   /**
-   * Call it when this process has become the owner, or has joined one. Returns `KRON_CHANGES_LOST`, once, if the database has lost entries
-   * or may have. Rejects with the error of the driver; the next call tries again.
+   * Call after becoming the leader or attaching to one. If the database has lost entries or may have, returns `KRON_CHANGES_LOST`, once.
+   * Rejects with the driver's error, in which case the next call checks again.
    */
   async findLoss(isOwner: boolean): Promise<KronError | undefined> {
     let loss: KronError | undefined;
@@ -250,15 +251,15 @@ export class LogTable {
   }
 }
 
-/** The term of the entries of an owner. It has 32 bits. */
+/** Derives the 32-bit term that a leader's entries carry. */
 export function termOf(epoch: number): number {
   return Math.floor(epoch / 1_000_000);
 }
 
-/** The error for a log of which a part is missing. */
+/** The error for a log that's partly missing. */
 export function incomplete(expected: string, found: unknown): KronError {
-  return new KronError("KRON_JOURNAL_CORRUPT", `Expected ${expected} in the database, found ${found}`, {
-    hint: "Restore the database from a backup that has all tables of the schema",
+  return new KronError("KRON_JOURNAL_CORRUPT", `The database is missing data: expected ${expected}, found ${found}`, {
+    hint: "Restore the database from a backup that includes every table in the schema",
   });
 }
 
@@ -267,24 +268,24 @@ function msOf(time: string): string {
 }
 
 const lossHint =
-  "Repeat the calls of that time. Its runs may run again, with the same idempotency keys; new runs get new keys and greater tokens";
+  "Repeat any calls made during that period. Runs from that period may execute again with the same idempotency keys. New runs get new keys and higher fencing tokens";
 
 function lost({ seq, madeAtMs }: End, confirmedSeq: number): KronError {
-  const since = madeAtMs === undefined ? "" : `, the changes after ${formatInstant(madeAtMs)}`;
-  const message = `The database has lost entries that it had confirmed: ${seq + 1} to ${confirmedSeq}${since}`;
+  const since = madeAtMs === undefined ? "" : ` (changes made after ${formatInstant(madeAtMs)})`;
+  const message = `The database has lost committed entries ${seq + 1} to ${confirmedSeq}${since}`;
   const details = { isCertain: true, keptIndex: seq, keptAtMs: madeAtMs, lostEntries: confirmedSeq - seq };
   return new KronError("KRON_CHANGES_LOST", message, { hint: lossHint, details });
 }
 
 function perhapsLost(seq: number, madeAtMs: number): KronError {
-  const message = `The database may have lost the changes after ${formatInstant(madeAtMs)} (entry ${seq}): it was restored, a standby took over, or it crashed`;
+  const message = `The database was restored, failed over or crashed, and may have lost changes made after ${formatInstant(madeAtMs)} (entry ${seq})`;
   return new KronError("KRON_CHANGES_LOST", message, {
-    hint: `A crash or a synchronous standby loses nothing, unless durability is "everysec". Otherwise: ${lossHint}`,
+    hint: `Nothing is lost in a crash or a failover to a synchronous standby, unless durability is "everysec". Otherwise: ${lossHint}`,
     details: { isCertain: false, keptIndex: seq, keptAtMs: madeAtMs },
   });
 }
 
-/** The error for changes by a process that does not own the log. */
-export function notOwner(why = "Another process runs the timers now"): KronError {
+/** The error for a write from a process that isn't the leader. */
+export function notOwner(why = "Another process is now the leader"): KronError {
   return new KronError("KRON_NOT_LEADER", why, { hint: "Try again in a moment" });
 }

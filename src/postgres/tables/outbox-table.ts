@@ -1,11 +1,11 @@
 /**
- * The outbox: a table into which applications write jobs by their own transactions.
+ * The outbox table, which applications insert jobs into from their own transactions.
  *
- *     id       bigint, in the order of the calls
- *     made     when the row was written
- *     job      the arguments of `enqueue` or `schedule` for a task, in one JSON object, such as {"task": "receipt", "payload": 4711};
- *              `tenant` names the tenant, if there is one
- *     error    why Kron has refused the job; such a row stays until it is removed by hand
+ *   id       bigint, in call order
+ *   made     when the row was written
+ *   job      the arguments to `enqueue` or `schedule` as one JSON object, such as {"task": "receipt", "payload": 4711},
+ *            plus `tenant` if there is one
+ *   error    why Kron rejected the job; the row then stays until it's deleted manually
  */
 
 import type { Clock } from "../../ports.ts";
@@ -15,28 +15,28 @@ import { type Database, onPrimary, type Query } from "../database.ts";
 
 /** A job in the outbox. */
 export interface OutboxJob {
-  /** Identifies the row, also if the table is created again. */
+  /** Identifies the row, even if the table is dropped and recreated. */
   readonly key: string;
-  /** Its JSON; undefined if that has more than `jobBytesMax` bytes. */
+  /** The job's JSON, or undefined if it's larger than `jobBytesMax`. */
   readonly text: string | undefined;
-  /** How long ago the row was written, by the clock of the database. */
+  /** How long ago the row was written, according to the database's clock. */
   readonly ageMs: number;
 }
 
-/** The result for a job. A job with `later` stays in the table. */
+/** What happened to a job. With `later`, it stays in the table for another pass. */
 export type TakenJob = "taken" | "later" | { readonly refusal: string };
 
 type Take = (jobs: readonly OutboxJob[]) => Promise<readonly TakenJob[]>;
 
-/** The longest JSON of a job. Longer ones are not read, as they could use up the memory of the process. */
+/** The maximum size of a job's JSON. Larger jobs aren't fetched, because they could exhaust the process's memory. */
 export const jobBytesMax = 1024 * 1024;
 
-/** The number of rows that one transaction takes. */
+/** How many rows each transaction processes. */
 const rowsMax = 200;
 
 /**
- * The statement that adds jobs, given as JSON in ASCII. It has no parameters, because each database library passes them in another way.
- * Base64 has no character that could end a literal.
+ * Builds the statement that inserts `jobs`, each of which is ASCII-only JSON. It takes no parameters, because every database library passes
+ * them differently. Base64 encoding makes the values safe to inline.
  */
 export function insertIntoOutbox(schema: string, jobs: readonly string[]): string {
   const rows = jobs.map((job) => {
@@ -47,13 +47,13 @@ export function insertIntoOutbox(schema: string, jobs: readonly string[]): strin
 }
 
 /**
- * Passes the jobs to `take`, oldest first, and removes those that it has taken. Leaves out jobs that another process is taking. If the
- * process or the connection fails in between, jobs come again. Returns how many there were. Rejects with errors of `take` and of the
- * database.
+ * Passes the jobs to `take`, oldest first, and deletes the ones it accepts. Skips jobs that another process has locked. Delivery is
+ * at-least-once: jobs are passed again if the process or connection fails midway. Resolves to the number accepted. Rejects with errors from
+ * `take` or the database.
  */
 export async function takeFromOutbox(database: Database, schema: string, take: Take): Promise<number> {
   const table = `"${schema}".outbox`;
-  // Usually there are no jobs, and then no transaction is needed.
+  // The outbox is usually empty, so check before opening a transaction.
   const { rows } = await database.query(`select 1 from ${table} where error is null and ${onPrimary(table)} limit 1`);
   if (rows.length === 0) return 0;
   try {
@@ -93,7 +93,7 @@ async function takeAll(database: Database, table: string, take: Take): Promise<n
   return count;
 }
 
-/** Refuses rows with bytes that are no letters in the encoding of the database. One of them fails each statement that reads it. */
+/** Rejects rows containing bytes that are invalid in the database's encoding. A single such row fails every statement that reads it. */
 async function refuseUnreadable(database: Database, table: string): Promise<void> {
   const query: Query = (text, values) => database.query(text, values);
   const { rows } = await query(`select id from ${table} where error is null order by id limit ${rowsMax}`);
@@ -114,12 +114,12 @@ function refuse(query: Query, table: string, id: unknown, why: string): Promise<
   return query(`update ${table} set error = $2 where id = $1`, [id, asAscii(why.replaceAll("…", "..."))]);
 }
 
-/** Writes other characters as JSON does. A character that the encoding of the database lacks would fail the whole transaction. */
+/** Escapes non-ASCII characters the way JSON does. A character missing from the database's encoding would fail the whole transaction. */
 export function asAscii(text: string): string {
   return text.replace(/[^ -~]/g, (unit) => `\\u${unit.charCodeAt(0).toString(16).padStart(4, "0")}`);
 }
 
-/** Resolves when the jobs that are in the table now have been taken, or after about a second. Rejects with errors of the database. */
+/** Resolves once the jobs currently in the table have been processed, or after about a second. Rejects with database errors. */
 export async function untilTaken(database: Database, schema: string, clock: Clock): Promise<void> {
   const text = `select max(id) as last from "${schema}".outbox where error is null and id <= $1`;
   let last: unknown = "9223372036854775807";

@@ -1,4 +1,4 @@
-/** Reads entries from the database, in order and without gaps. */
+/** Reads log entries from the database in order, checking for gaps. */
 
 import { isDeepStrictEqual } from "node:util";
 import { laterVersionError } from "../../core/model/format.ts";
@@ -20,26 +20,26 @@ import { incomplete, type LogTable } from "./log-table.ts";
 /** Called with each entry. */
 export type OnEntry = (index: number, term: number, entry: Entry) => void;
 
-/** A row of the log, whose last entry is `seq`. */
+/** A position in the log: a row whose last entry is `seq`. */
 export interface LogCursor {
   readonly position: number;
   readonly epoch: number;
   readonly seq: number;
 }
 
-/** How to read. */
+/** Options for `readLog`. */
 export interface LogReader {
-  /** The row after which the entries begin; default the first one, which has none. */
+  /** The row to start after. Defaults to the first row, which has no entries. */
   readonly from?: LogCursor | undefined;
   /** Executes the statements; defaults to any pooled connection. */
   readonly query?: Query | undefined;
-  /** Size of one answer of the server; default 8 MiB. A single batch may be larger. */
+  /** The page size. Defaults to 8 MiB. A single batch may exceed it. */
   readonly answerBytesMax?: number;
-  /** Called after each answer. Reading ends early if it gives false. */
+  /** Called after each page. Return false to stop early. */
   readonly isWanted?: () => boolean | Promise<boolean>;
 }
 
-/** The result of reading. */
+/** The result of `readLog`. */
 export interface LogReading {
   /** The last row that was read. */
   readonly cursor: LogCursor;
@@ -49,12 +49,12 @@ export interface LogReading {
 const rowsMax = 5_000;
 
 /**
- * Reads at least the entries that the log has now. Rejects with `KRON_STORE_FAILED`, with `KRON_JOURNAL_CORRUPT` if an entry is damaged or
- * missing, and with errors of `onEntry`.
+ * Reads at least up to the log's current last entry. Rejects with `KRON_STORE_FAILED`, with `KRON_JOURNAL_CORRUPT` if an entry is damaged
+ * or missing, or with an error from `onEntry`.
  */
 export async function readLog(table: LogTable, onEntry: OnEntry, reader: LogReader = {}): Promise<LogReading> {
   const { query = (text, values) => table.database.query(text, values), answerBytesMax = 8 << 20, isWanted } = reader;
-  // Each answer begins with the row before, as the database may have been replaced by one with other rows.
+  // Each page starts by re-reading the previous row, in case the database has been replaced by one with different rows.
   const text = `select position, epoch, last, frames from (
       select *, coalesce(sum(length(frames)) over (order by position rows between unbounded preceding and 1 preceding), 0) as before
       from (select position, epoch, last, case when position > $1 then frames end as frames from "${table.schema}".log
@@ -71,10 +71,10 @@ export async function readLog(table: LogTable, onEntry: OnEntry, reader: LogRead
     for (const row of rows) {
       const next = cursorOf(row);
       if (next.position !== cursor.position + 1) throw gap();
-      // The row of a new owner has none.
+      // A new leader's marker row has no frames.
       const frames = (row.frames as Buffer | null) ?? Buffer.alloc(0);
       const last = readFrames(frames, cursor.seq, onEntry);
-      if (last !== next.seq) throw damaged(last + 1, "its batch ends before it");
+      if (last !== next.seq) throw damaged(last + 1, "its batch is truncated");
       cursor = next;
       bytes += frames.length;
     }
@@ -82,7 +82,7 @@ export async function readLog(table: LogTable, onEntry: OnEntry, reader: LogRead
   return { cursor, bytes };
 }
 
-/** Whether the log still has this row. Rejects with `KRON_STORE_FAILED`. */
+/** Whether the log still contains this row. Rejects with `KRON_STORE_FAILED`. */
 export async function hasRow({ database, schema }: LogTable, { position, epoch, seq }: LogCursor): Promise<boolean> {
   const text = `select from "${schema}".log where position = $1 and epoch = $2 and last = $3`;
   return (await database.query(text, [position, epoch, seq]).catch(throwStoreError)).rowCount === 1;
@@ -92,7 +92,7 @@ function cursorOf({ position, epoch, last }: Record<string, unknown>): LogCursor
   return { position: Number(position), epoch: Number(epoch), seq: Number(last) };
 }
 
-/** Reads a batch that follows entry `index`, and returns the index of its last entry. */
+/** Decodes the batch that follows entry `index`, and returns the index of its last entry. */
 function readFrames(bytes: Uint8Array, index: number, onEntry: OnEntry): number {
   const header = emptyHeader();
   let last = index;
@@ -102,7 +102,7 @@ function readFrames(bytes: Uint8Array, index: number, onEntry: OnEntry): number 
     if (fault === "version") throw laterVersionError(`an unknown frame as entry ${last + 1} in the database`);
     if (fault !== undefined) throw damaged(last + 1, fault);
     if (header.seq !== last + 1 || (prev !== undefined && header.prev !== prev))
-      throw damaged(last + 1, `entry ${header.seq} stands in its place`);
+      throw damaged(last + 1, `found entry ${header.seq} instead`);
     const bodyAt = at + frameHeaderBytes;
     onEntry(header.seq, header.term, unpackEntry(bytes, bodyAt, bodyAt + header.bodyBytes));
     last = header.seq;
@@ -121,7 +121,7 @@ function faultAt(bytes: Uint8Array, at: number, header: FrameHeader): string | u
 }
 
 function damaged(index: number, fault: string): KronError {
-  return new KronError("KRON_JOURNAL_CORRUPT", `Expected entry ${index} in the database, but ${fault}`, {
+  return new KronError("KRON_JOURNAL_CORRUPT", `Log entry ${index} in the database is damaged: ${fault}`, {
     hint: "Restore the database from a backup",
     details: { index, fault },
   });

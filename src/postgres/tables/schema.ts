@@ -1,17 +1,17 @@
 /**
- * The tables of a store. Their document is docs/internals/postgres-format.md.
+ * A store's tables. See docs/internals/postgres-format.md for details.
  *
- *     store       one row: version of the tables, and the secret that nodes know each other by
- *     head        one row: the ID of the log, and which node may write to it
- *     log         batches of entries, and a row for each new owner
- *     snapshot    copies of the state, in parts
- *     history     blocks of finished runs: see `history-table.ts`
- *     lease       a sequence: when the leader's lease expires
- *     witness     shows whether the database has crashed or was replaced
- *     outbox      jobs of the transactions of applications: see `outbox-table.ts`
+ *   store       one row: the schema version, and the secret that nodes authenticate with
+ *   head        one row: the log's ID and its current leader
+ *   log         batches of entries, and a marker row for each new leader
+ *   snapshot    snapshots of the state, split into parts
+ *   history     blocks of finished runs (see `history-table.ts`)
+ *   lease       a sequence that holds the lease's expiry time
+ *   witness     reveals whether the database has crashed or been replaced
+ *   outbox      jobs enqueued in application transactions (see `outbox-table.ts`)
  *
- * No row is updated often, as its old versions would slow every reader while somebody's transaction is open. No table is truncated, as it
- * would be empty for a dump that began earlier.
+ * No row is updated frequently, because its old versions would slow down every reader during any long transaction. No table is truncated,
+ * because it would appear empty to a dump already in progress.
  */
 
 import { type OutboxSettings, ownSchemaHint } from "../../config/store-options.ts";
@@ -22,7 +22,7 @@ import { pause } from "../../system/waiting.ts";
 import { type Database, isRowHidden, type Query, throwStoreError } from "../database.ts";
 import { incomplete } from "./log-table.ts";
 
-/** The version of the tables. */
+/** The version of the table layout. */
 export const schemaVersion = 1;
 
 /** The schema for Kron's tables. */
@@ -36,28 +36,30 @@ const triesMax = 10;
 const pauseMs = 100;
 
 /**
- * The secret of the store in `schema`: 32 bytes by which its nodes know each other. Undefined if there are no tables. Rejects with
- * `KRON_DATA_VERSION` for another version.
+ * Returns the 32-byte secret that the store's nodes authenticate with, or undefined if `schema` has no tables. Rejects with
+ * `KRON_DATA_VERSION` if the tables are from a different version.
  */
 export async function readSecret(database: Database, schema: string): Promise<Uint8Array | undefined> {
   try {
     const { rows } = await database.query(`select version, secret from "${schema}".store`);
     const [row] = rows;
     if (row === undefined) return undefined;
-    if (row.version !== schemaVersion)
-      throw laterVersionError(`tables of version ${row.version} in the schema ${schema}`);
+    if (row.version !== schemaVersion) throw laterVersionError(`version ${row.version} tables in schema ${schema}`);
     return new Uint8Array(row.secret as Buffer);
   } catch (error) {
-    // No such schema, no such table.
+    // Unknown schema or table.
     if (codeOf(error) === "3F000" || codeOf(error) === "42P01") return undefined;
-    // No such column.
+    // Unknown column.
     if (codeOf(error) === "42703") throw foreignTable(schema, "store");
     if (isKronError(error)) throw error;
     throwStoreError(error);
   }
 }
 
-/** Creates missing tables, or fills empty ones, and returns the secret. Several nodes may do this at the same time. */
+/**
+ * Creates the tables if they're missing, or initializes them if they're empty, and returns the secret. Safe to run on several nodes at
+ * once.
+ */
 export async function migrate(
   database: Database,
   place: SchemaPlace,
@@ -66,26 +68,26 @@ export async function migrate(
   const { schema } = place;
   const make = async (query: Query): Promise<void> => {
     await makeSchema(query, place);
-    // With less memory, `pg_settings` needs a temporary file, which may be forbidden.
+    // With less memory, querying `pg_settings` spills to a temp file, which may be forbidden.
     await query("set local work_mem = '4MB'");
     const { rows } = await query(
       `select to_regclass($1) is null as missing,
         exists (select from pg_settings where name = 'default_toast_compression' and 'lz4' = any(enumvals)) as lz4`,
       [`"${schema}".store`],
     );
-    // A dump of the schema alone has the tables without rows, and tests of applications empty them.
+    // The tables can exist without rows after a schema-only dump, or after an application's tests truncate them.
     if (rows[0]?.missing) for (const statement of storeStatements(schema, rows[0].lz4 === true)) await query(statement);
     const secret = Buffer.from(random.bytes(secretBytes));
     await query(`insert into "${schema}".store (version, secret) values ($1, $2)`, [schemaVersion, secret]);
     if ((await query(`select from "${schema}".head`)).rowCount !== 0)
-      throw incomplete("a row in the table store", "none");
+      throw incomplete("a row in the store table", "none");
     await query(`insert into "${schema}".head (uuid) values ($1)`, [Buffer.from(random.bytes(uuidBytes))]);
     await query(`insert into "${schema}".log (position, last, epoch) values (0, 0, 0)`);
   };
   return untilMade(database, schema, clock, () => readSecret(database, schema), make);
 }
 
-/** Creates the table of the outbox, unless it exists. Rejects with `KRON_STORE_FAILED` and `KRON_STORE_UNUSABLE`. */
+/** Creates the outbox table if it doesn't exist. Rejects with `KRON_STORE_FAILED` or `KRON_STORE_UNUSABLE`. */
 export async function makeOutbox(database: Database, place: SchemaPlace, clock: Clock): Promise<void> {
   const { schema } = place;
   const find = async (): Promise<true | undefined> => {
@@ -104,7 +106,7 @@ export async function makeOutbox(database: Database, place: SchemaPlace, clock: 
   await untilMade(database, schema, clock, find, make);
 }
 
-/** Creates the schema, unless it exists. Rejects with `KRON_STORE_UNUSABLE` if it has other tables, and Kron may not share it. */
+/** Creates the schema if it doesn't exist. Rejects with `KRON_STORE_UNUSABLE` if it contains other tables and sharing isn't allowed. */
 async function makeSchema(query: Query, { schema, mayShareSchema }: SchemaPlace): Promise<void> {
   const { rows } = await query(
     `select (select min(relname::text) from pg_class where relnamespace = s.oid and relkind in ('r', 'p') and relname !~ $2) as other
@@ -112,18 +114,18 @@ async function makeSchema(query: Query, { schema, mayShareSchema }: SchemaPlace)
     [schema, ownTables],
   );
   const [found] = rows;
-  // `if not exists` would need the right to create a schema, also if it is there.
+  // `if not exists` requires the privilege to create schemas even when the schema exists.
   if (found === undefined) await query(`create schema "${schema}"`);
   else if (found.other !== null && !mayShareSchema) throw foreignTable(schema, String(found.other));
 }
 
-/** The error for a schema with a table that Kron has not made. */
+/** The error for a schema that contains a table Kron didn't create. */
 function foreignTable(schema: string, table: string): KronError {
-  const message = `Expected only tables of Kron in the schema ${schema}, found a table ${table} of another program`;
+  const message = `Schema ${schema} contains a table that doesn't belong to Kron: ${table}`;
   return new KronError("KRON_STORE_UNUSABLE", message, { hint: ownSchemaHint });
 }
 
-/** Returns the result of `find`. Calls `make` in a transaction until there is one. */
+/** Runs `make` in a transaction until `find` returns a result. */
 async function untilMade<Found>(
   database: Database,
   schema: string,
@@ -140,7 +142,7 @@ async function untilMade<Found>(
       if (isKronError(error)) throw error;
       if (isRowHidden(error)) throwStoreError(error);
       if (codeOf(error) === "42501") throw forbidden(schema, error);
-      // Another node may have created them.
+      // Another node may have created the tables first.
       if (tries === 1) throwStoreError(error);
       await pause(clock, pauseMs);
     }
@@ -148,14 +150,18 @@ async function untilMade<Found>(
 }
 
 function forbidden(schema: string, cause: unknown): KronError {
-  return new KronError("KRON_STORE_UNUSABLE", `The database user has no right to create the tables of ${schema}`, {
-    cause,
-    hint: "Run `kron store migrate` once, with a user who has that right",
-  });
+  return new KronError(
+    "KRON_STORE_UNUSABLE",
+    `The database user doesn't have permission to create tables in schema ${schema}`,
+    {
+      cause,
+      hint: "Run `kron store migrate` once as a user who does",
+    },
+  );
 }
 
 function storeStatements(schema: string, hasLz4: boolean): readonly string[] {
-  // To shrink a file, vacuum takes a lock that ends dumps from a standby.
+  // To shrink a file, vacuum takes a lock that cancels any dump running on a standby.
   const unshrunk = "with (vacuum_truncate = false, toast.vacuum_truncate = false)";
   const singleRow = "id int primary key default 0 check (id = 0)";
   return [
@@ -172,7 +178,7 @@ function storeStatements(schema: string, hasLz4: boolean): readonly string[] {
       rows int not null, outcomes int not null, min_ms bigint not null, max_ms bigint not null, min_run bigint not null,
       max_run bigint not null, age_ms bigint not null, terms bytea not null, block bytea not null,
       primary key (series, last_n)) ${unshrunk}`,
-    // The usual compression would cost the server more time than it saves. LZ4 does not, but an older server lacks it.
+    // The default compression costs the server more time than it saves. LZ4 pays off, but older servers don't have it.
     `alter table "${schema}".log alter column frames set storage ${hasLz4 ? "extended, alter column frames set compression lz4" : "external"}`,
     `alter table "${schema}".snapshot alter column bytes set storage external`,
     `alter table "${schema}".history alter column block set storage external, alter column terms set storage main`,

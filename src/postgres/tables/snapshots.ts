@@ -1,8 +1,8 @@
 /**
- * Copies of the state in the database. A new owner loads the newest copy, and reads only the entries after it.
+ * Snapshots of the state in the database. A new leader loads the latest snapshot and replays only the entries after it.
  *
- * A copy is a snapshot file in compressed parts. It is complete when its last row exists, which describes it. Only then are the entries
- * and copies before it deleted. So every snapshot of the database has a copy and all entries after it, or all entries.
+ * A snapshot file is stored as compressed parts. It's complete once its manifest row exists, and only then do we delete earlier entries and
+ * snapshots. Any backup of the database therefore contains either a snapshot and every entry after it, or the entire log.
  */
 
 import { promisify } from "node:util";
@@ -13,29 +13,29 @@ import { KronError } from "../../primitives/errors.ts";
 import { type Query, throwStoreError } from "../database.ts";
 import { type LogTable, notOwner } from "./log-table.ts";
 
-/** The state as of the entry `seq`. */
+/** The manifest of a stored snapshot, which holds the state as of entry `seq`. */
 export interface StateCopy {
-  /** Of the owner that made it. */
+  /** The epoch of the leader that uploaded it. */
   readonly epoch: number;
-  /** Counts the attempts of that owner to make a copy. */
+  /** Counts that leader's upload attempts. */
   readonly number: number;
   readonly seq: number;
-  /** Of the last row of the log that the copy replaces. */
+  /** The position of the last log row that the snapshot covers. */
   readonly position: number;
   readonly kind: SnapshotStore["kind"];
   readonly parts: number;
 }
 
 const partBytes = 1 << 20;
-/** The part that describes the copy; the others count from 0. */
+/** The manifest's part number. Data parts count from 0. */
 const headPart = -1;
 const partsAtOnce = 8;
-/** Rows of the log that one statement deletes. */
+/** How many log rows each statement deletes. */
 const deletedRowsMax = 10_000;
-/** One call of zlib handles a whole part. */
+/** `chunkSize` lets zlib process a whole part in one call. */
 const zlibOptions = { level: constants.Z_BEST_SPEED, chunkSize: partBytes };
 
-/** The newest complete copy; undefined if there is none. Rejects with `KRON_STORE_FAILED`. */
+/** Returns the latest complete snapshot, if any. Rejects with `KRON_STORE_FAILED`. */
 export async function findCopy(table: LogTable, query = queryOf(table)): Promise<StateCopy | undefined> {
   const text = `select bytes from "${table.schema}".snapshot
     where part = ${headPart} order by epoch desc, number desc limit 1`;
@@ -43,7 +43,7 @@ export async function findCopy(table: LogTable, query = queryOf(table)): Promise
   return row === undefined ? undefined : (JSON.parse(String(row.bytes)) as StateCopy);
 }
 
-/** Writes a copy to a file. Rejects with `KRON_STORE_FAILED`, and `KRON_SNAPSHOT_CORRUPT` when a part is missing or damaged. */
+/** Downloads a snapshot to `path`. Rejects with `KRON_STORE_FAILED`, or with `KRON_SNAPSHOT_CORRUPT` if a part is missing or damaged. */
 export async function downloadCopy(
   table: LogTable,
   copy: StateCopy,
@@ -72,8 +72,8 @@ export async function downloadCopy(
 }
 
 /**
- * Uploads the file at `path`, which is the state as of `copy.seq`. Rejects with the error of the driver or the disk, and with
- * `KRON_NOT_LEADER` once the copy is no longer wanted, another process owns the log, or the database has lost entries or parts.
+ * Uploads the file at `path`, which holds the state as of `copy.seq`. Rejects with driver or disk errors. Rejects with `KRON_NOT_LEADER` if
+ * `isWanted` returns false, another process has become the leader, or the database has lost entries or parts.
  */
 export async function uploadCopy(
   table: LogTable,
@@ -100,7 +100,7 @@ export async function uploadCopy(
       const chunk = Buffer.alloc(Math.min(partBytes, bytes - part * partBytes));
       if (readFully(disk, file, chunk, part * partBytes) === chunk.length)
         return promisify(deflateRaw)(chunk, zlibOptions);
-      return Promise.reject(new KronError("KRON_SNAPSHOT_FAILED", "The copy of the snapshot ended early"));
+      return Promise.reject(new KronError("KRON_SNAPSHOT_FAILED", "The snapshot file was truncated during upload"));
     };
     for (let first = 0; first < parts; first += partsAtOnce) {
       const length = Math.min(partsAtOnce, parts - first);
@@ -108,7 +108,7 @@ export async function uploadCopy(
       for (const [at, one] of compressed.entries()) await insert(first + at, one, "");
     }
     const made = { ...copy, position, parts };
-    // A standby may have taken over since the first part.
+    // The database may have failed over since the first part was written.
     const isWhole = `and exists (select ${log} where position = ${position} and last = ${seq})
       and ${parts} = (select count(*) from "${schema}".snapshot where epoch = $1 and number = $2)`;
     await insert(headPart, Buffer.from(JSON.stringify(made)), `${isWhole} for share`);
@@ -119,20 +119,20 @@ export async function uploadCopy(
 }
 
 /**
- * Deletes the copies and entries that `copy` replaces. Deletes nothing once another process owns
- * the log, as that may be reading them. Rejects with the error of the driver.
+ * Deletes the snapshots and entries that `copy` supersedes. Does nothing once another process is the leader, since it may be reading them.
+ * Rejects with the driver's error.
  */
 export async function deleteBefore({ database, schema }: LogTable, copy: StateCopy): Promise<void> {
   const { epoch, number, position } = copy;
   const isAllowed = `exists (select from "${schema}".head where epoch = $1 for share)
     and exists (select from "${schema}".snapshot where epoch = $1 and number = $2 and part = ${headPart})`;
-  // The oldest copy says where an earlier call has ended, as it is deleted last. A search in the log would pass all its dead rows.
+  // Snapshots are deleted last, so the oldest one shows where the previous call left off. Searching the log would scan all its dead rows.
   const oldest = `select bytes from "${schema}".snapshot where part = ${headPart}
     and (epoch, number) < ($1, $2) order by epoch, number limit 1`;
   const before = JSON.parse(
     String((await database.query(oldest, [epoch, number])).rows[0]?.bytes ?? "{}"),
   ) as Partial<StateCopy>;
-  // The last row stays, as the next append looks for it. The rows of new owners stay, as they keep earlier owners out.
+  // Keep the last row, which the next append depends on, and the marker rows, which fence out earlier leaders.
   const entries = `delete from "${schema}".log
     where position >= $3 and position < $4 and frames is not null and ${isAllowed}`;
   for (let first = before.position ?? 0; first < position; first += deletedRowsMax) {
@@ -147,6 +147,6 @@ function queryOf({ database }: LogTable): Query {
 }
 
 function missing({ seq }: StateCopy, part: number, cause?: unknown): KronError {
-  const message = `Expected part ${part} of the state as of entry ${seq} in the database`;
+  const message = `Part ${part} of the snapshot at entry ${seq} is missing or damaged in the database`;
   return new KronError("KRON_SNAPSHOT_CORRUPT", message, { cause, hint: "Restore the database from a backup" });
 }

@@ -1,4 +1,4 @@
-/** What is known about one module: where its file is, and whether it can be loaded. */
+/** Tracks one module target: where its file is, and whether it can be loaded. */
 
 import { existsSync, statSync } from "node:fs";
 import { resolve, sep } from "node:path";
@@ -8,21 +8,21 @@ import { doubledMs } from "../../core/model/retry.ts";
 import type { Clock } from "../../ports.ts";
 import { pathOf } from "../../system/file-path.ts";
 
-/** The version of a file that is not there. */
+/** The version of a file that doesn't exist. */
 export const missingVersion = "missing";
 const versionAgeMsMax = 1_000;
 const waitMsMin = 1_000;
 const waitMsMax = 300_000;
 
-/** The module of a target. Times are monotonic. */
+/** A target's module. All times are monotonic. */
 export class ModuleFile {
   readonly target: ModuleTarget;
   readonly url: string;
-  /** The path of its file, for messages. */
+  /** The file's path, for messages. */
   readonly path: string;
-  /** Attempts after which its thread is replaced. */
+  /** How many attempts a thread runs before it's replaced. */
   readonly maxRuns: number;
-  /** The version that a thread has loaded last; undefined after a failure. */
+  /** The version that a thread most recently loaded. Undefined after a failure. */
   loadedVersion: string | undefined;
   #version = "";
   #versionReadAtMs = Number.NEGATIVE_INFINITY;
@@ -37,7 +37,7 @@ export class ModuleFile {
     this.maxRuns = target.isolate === "thread-per-run" ? 1 : target.maxRunsPerThread || Number.POSITIVE_INFINITY;
   }
 
-  /** A text that changes when the file does. The file is checked at most once a second. */
+  /** Returns a string that changes whenever the file does. Checks the file at most once a second. */
   version(nowMs: number): string {
     if (nowMs - this.#versionReadAtMs < versionAgeMsMax) return this.#version;
     this.#versionReadAtMs = nowMs;
@@ -45,13 +45,16 @@ export class ModuleFile {
     return this.#version;
   }
 
-  /** Notes that a thread has loaded this version. */
+  /** Records that a thread loaded this version. */
   noteLoaded(version: string): void {
     this.loadedVersion = version;
     if (this.#failure?.version === version) this.#failure = undefined;
   }
 
-  /** Notes that this version could not be loaded. Returns the wait until it is tried again: 1 s, then twice as long, 5 minutes at most. */
+  /**
+   * Records that this version failed to load, and returns the backoff before the next try. It starts at 1 second and doubles up to 5
+   * minutes.
+   */
   noteFailure(error: Error, version: string, nowMs: number): number {
     const before = this.#failure?.version === version ? this.#failure.count : 0;
     const waitMs = doubledMs(waitMsMin, before, waitMsMax);
@@ -60,7 +63,7 @@ export class ModuleFile {
     return waitMs;
   }
 
-  /** The error with which attempts fail without a thread: after a failure, until its wait is over or the file has changed. */
+  /** Returns the last load error until its backoff expires or the file changes, so that attempts can fail without using a thread. */
   refusal(clock: Pick<Clock, "monotonicMs">): Error | undefined {
     if (this.#failure === undefined) return undefined;
     const { error, version, untilMs } = this.#failure;
@@ -69,15 +72,14 @@ export class ModuleFile {
   }
 }
 
-/** The path of a module's file, which may not exist. */
+/** Resolves a module's path. The file may not exist. */
 export function modulePath(path: string, baseDir: string): string {
   return pathOf(urlOf(path, baseDir));
 }
 
 /**
- * The URL of the module. If its file was deleted with the folder of an earlier release, it is the same file in the
- * current release: the part of the path that differs from `baseDir` is replaced. For example, `/srv/41/jobs/mail.js`
- * becomes `/srv/42/jobs/mail.js` when `baseDir` is `/srv/42` and `/srv/41` was deleted.
+ * Resolves a module's URL. If it points into an earlier release's directory that has been deleted, uses the same file in the current
+ * release. For example, `/srv/41/jobs/mail.js` becomes `/srv/42/jobs/mail.js` when `baseDir` is `/srv/42` and `/srv/41` is gone.
  */
 function urlOf(path: string, baseDir: string): string {
   const url = path.startsWith("file:") ? path : pathToFileURL(resolve(baseDir, path)).href;
@@ -95,7 +97,7 @@ function versionOf(url: string): string {
     const { mtimeMs, size, ino } = statSync(fileURLToPath(url));
     return `${mtimeMs}-${size}-${ino}`;
   } catch {
-    // Loading it fails with the reason.
+    // Loading the file will report the actual error.
     return missingVersion;
   }
 }

@@ -1,6 +1,6 @@
 /**
- * The entry of a host: it passes messages between Node's IPC channel and a `ModulePool`. Its argument is the number of threads. When the
- * channel closes, it asks its attempts to stop, then ends them by force.
+ * The entry point of a module host process. It relays messages between Node's IPC channel and a `ModulePool`, and takes the thread count as
+ * its argument. When the channel closes, it aborts its attempts and then terminates any that remain.
  */
 
 import { KronError } from "../../primitives/errors.ts";
@@ -11,15 +11,15 @@ import type { HostReport } from "./module-hosts.ts";
 import { ModulePool } from "./module-pool.ts";
 import type { PoolMessage, PoolRequest } from "./module-protocol.ts";
 
-/** The grace of attempts after the runtime has ended. */
+/** How long attempts get to stop after the parent process exits. */
 const graceMs = 1_000;
-/** Time to close the threads; then the process is killed. */
+/** How long to wait for the threads to close before killing the process. */
 const closeMsMax = 1_000;
 const reportEveryMs = 1_000;
 
 const clock = systemClock();
 const unsent: PoolMessage[] = [];
-/** Called when the messages are sent. Until then their threads count them as unread, which limits their number. */
+/** Called once the messages are sent. Until then their threads count them as unread, which provides backpressure. */
 const whenSent: (() => void)[] = [];
 let rssBytes = 0;
 let isSendDue = false;
@@ -31,13 +31,13 @@ const pool = new ModulePool({ clock, threads: Number(process.argv[2]) }, (messag
   sendSoon();
 });
 process.title = "kron host";
-// systemd may send SIGTERM to all processes of a service, while runs still have time to finish. The runtime closes the channel instead.
+// systemd may send SIGTERM to every process in a service while runs are still draining. Wait for the parent to close the channel instead.
 process.on("SIGTERM", () => undefined);
 process.on("message", (request: PoolRequest) => pool.send(request));
 process.on("disconnect", () => void end());
 reportMemory();
 
-/** Not all that threads can copy goes over the channel. */
+/** Some values that can be cloned between threads can't be sent over the IPC channel. */
 function plain(message: PoolMessage): PoolMessage {
   if (message.kind !== "line") return message;
   return {
@@ -53,7 +53,7 @@ function reportMemory(): void {
   clock.wakeAfter(reportEveryMs, reportMemory, false);
 }
 
-/** Sends the messages of this turn together, after the report before them was written. */
+/** Batches this event loop iteration's messages, and sends them once the previous report has been written. */
 function sendSoon(): void {
   if (isSendDue) return;
   isSendDue = true;
@@ -61,14 +61,14 @@ function sendSoon(): void {
     isSendDue = false;
     const kronReport: HostReport = { messages: unsent.splice(0), rssBytes };
     const reads = whenSent.splice(0);
-    // An error is ignored: it means that the channel has closed.
+    // An error only means that the channel has closed.
     await new Promise((resolve) => process.send?.({ kronReport }, resolve));
     for (const read of reads) read();
   });
 }
 
 async function end(): Promise<void> {
-  pool.abortAll(new KronError("KRON_STOPPED", "The runtime that requested the attempt has ended"));
+  pool.abortAll(new KronError("KRON_STOPPED", "The Kron process that started this attempt has exited"));
   await until(clock, () => pool.isIdle, graceMs);
   clock.wakeAfter(closeMsMax, () => process.kill(process.pid, "SIGKILL"));
   await pool.close();

@@ -1,7 +1,7 @@
 /**
- * Executes modules in hosts. A host is a child process with a pool of threads (`module-host-main.ts`). It gets the messages of
- * `module-protocol.ts` over Node's IPC channel, and ends when that closes. A module that asks for a process gets its own host; all
- * others share one.
+ * Runs modules in host processes. A host is a child process with a thread pool (`module-host-main.ts`). It exchanges the messages in
+ * `module-protocol.ts` over Node's IPC channel, and exits when the channel closes. A module with `isolate: "process"` gets its own host.
+ * Other modules share one host per memory limit.
  */
 
 import { type ChildProcess, spawn } from "node:child_process";
@@ -18,49 +18,48 @@ import { visibleTo } from "../environment.ts";
 import { entryPath, type PoolMessage, type PoolRequest, type TaskPool } from "./module-protocol.ts";
 import { ModuleRunner, type RunnerParts } from "./module-runner.ts";
 
-/** What hosts are created from. `threads` is the number in each host. */
+/** Dependencies for creating hosts. `threads` applies to each host. */
 export interface HostParts extends RunnerParts {
   readonly reaper: Reaper;
-  /** A host counts as frozen and is killed after this time without a message; default 30 s. It sends one every second. */
+  /** A host reports every second, and is killed as unresponsive after this long without a report. Defaults to 30 seconds. */
   readonly silentMsMax?: number;
 }
 
-/** What a host sends: the messages of its pool, and its resident memory. Its first report says that it is ready. */
+/** What a host sends: its pool's messages and its resident memory. The first report also signals that it's ready. */
 export interface HostReport {
   readonly messages: readonly PoolMessage[];
   readonly rssBytes: number;
 }
 
 const entryName = "./module-host-main.js";
-/** While a deployment has deleted the file, hosts use this path: they then fail at their start, and their attempts are interrupted. */
+/** The fallback path while a deploy has the file deleted. Hosts then fail to start, and their attempts are interrupted. */
 const firstEntry = ownFile(entryName, () => import.meta.url);
-/** Maximum number of hosts. */
 const hostsMax = 64;
 const readyMsMax = 60_000;
 const silentMsMaxDefault = 30_000;
-/** A host without attempts ends after this time. */
+/** An idle host exits after this long. */
 const idleMsMax = 60_000;
-/** Time for a host to end a thread by force, and to end itself. Then it is killed. */
+/** How long a host gets to terminate a thread, and to exit, before we kill it. */
 const terminateMsMax = 2_000;
 const endMsMax = 5_000;
-/** The memory of a host is checked only after this time. */
+/** A host's memory limit isn't enforced until it has been up this long. */
 const settledMsMin = 2_000;
-/** Hosts that crash sooner than `stableMs` after their start are started again at once, then after 1 s, 2 s, and so on. */
+/** A host that crashes within `stableMs` of starting is restarted with backoff: immediately, then after 1 s, 2 s, and so on. */
 const stableMs = 10_000;
 const backoffMsMin = 1_000;
 const backoffMsMax = 30_000;
 const linesKeptMax = 100;
 const lineCharsMax = 4_096;
 
-/** The hosts of a runtime. */
+/** Manages a runtime's host processes. */
 export class ModuleHosts implements TargetRunner {
   readonly #parts: HostParts;
-  /** The latest host of each key. One that has crashed stays here until another replaces it. */
+  /** The latest host for each key. A crashed host stays here until it's replaced. */
   readonly #latest = new Map<string, Host>();
-  /** Hosts whose processes have not ended. */
+  /** Hosts that haven't exited. */
   readonly #living = new Set<Host>();
 
-  /** Throws `KRON_MODULE_UNUSABLE` when a bundler has left out the file that hosts start with. */
+  /** Throws `KRON_MODULE_UNUSABLE` if a bundler left out the hosts' entry point. */
   constructor(parts: HostParts) {
     this.#parts = parts;
     entryPath(entryName, firstEntry);
@@ -74,7 +73,7 @@ export class ModuleHosts implements TargetRunner {
     if (this.#latest.size >= hostsMax)
       for (const [old, { isOpen }] of this.#latest) if (!isOpen) this.#latest.delete(old);
     if (this.#latest.size >= hostsMax) {
-      const message = `Expected at most ${hostsMax} modules in processes of their own at a time`;
+      const message = `Too many modules are running in their own processes (limit: ${hostsMax})`;
       const hint = 'Use isolate: "thread" for modules that can share a process';
       done({ kind: "failed", error: new KronError("KRON_RUNNER_LOST", message, { hint }) });
       return { abort: () => undefined };
@@ -90,44 +89,44 @@ export class ModuleHosts implements TargetRunner {
     await Promise.all([...this.#living].map(({ runner }) => runner.close()));
   }
 
-  /** The hosts that take attempts, as plain data. */
+  /** Describes the hosts that are accepting attempts. */
   views(): HostView[] {
     return [...this.#latest].filter(([, host]) => host.isOpen).map(([key, host]) => ({ key, ...host.view() }));
   }
 
-  /** Later attempts get new hosts. The present ones end after their attempts. */
+  /** Routes future attempts to new hosts. The current hosts exit once their attempts finish. */
   renew(): void {
     for (const host of this.#latest.values()) host.retire();
     this.#latest.clear();
   }
 }
 
-/** A host, as `kron ps` shows it. */
+/** A host as shown by `kron ps`. */
 export interface HostView {
   readonly key: string;
   readonly pid: number | null;
   readonly state: "starting" | "ready";
   readonly running: number;
-  /** How many hosts before it have crashed in a row. */
+  /** How many of its predecessors crashed in a row. */
   readonly restarts: number;
 }
 
-/** One host process, from the wait before its start to its end, and the runner of its attempts. */
+/** One host process, from its startup backoff to its exit, and the runner for its attempts. */
 class Host implements TaskPool {
   readonly runner: ModuleRunner;
   readonly ended: Promise<void>;
   isReady = false;
-  /** Whether it takes further attempts. */
+  /** Whether it accepts new attempts. */
   isOpen = true;
-  /** How many hosts have crashed in a row. After its end that includes this one. */
+  /** Consecutive host crashes, including this host's once it has exited. */
   crashCount: number;
   readonly #parts: HostParts;
   readonly #maxMemoryBytes: number;
   #child: ChildProcess | undefined;
   #onEnded: () => void = () => undefined;
-  /** Cancels the one wait of its present state: for the start, for the first message, for further attempts, or for its end. */
+  /** Cancels the current state's timeout: startup backoff, readiness, idleness or exit. */
   #cancelWait: CancelWait | undefined;
-  /** The waits for threads that were told to end, by task. */
+  /** Timeouts for threads that are being terminated, by task ID. */
   readonly #terminations = new Map<number, CancelWait>();
   #silence: Silence | undefined;
   #readyAtMs = Number.POSITIVE_INFINITY;
@@ -136,7 +135,7 @@ class Host implements TaskPool {
   #hasEnded = false;
 
   constructor(parts: HostParts, maxMemoryBytes: number, crashCount: number) {
-    // `baseDir` may be a link that a deployment changes. A host stays with the release that it began with.
+    // `baseDir` may be a symlink that a deploy repoints. A host stays on the release it started with.
     const baseDir = existsSync(parts.baseDir) ? realpathSync(parts.baseDir) : parts.baseDir;
     this.#parts = { ...parts, baseDir };
     this.#maxMemoryBytes = maxMemoryBytes;
@@ -154,7 +153,7 @@ class Host implements TaskPool {
   }
 
   send(request: PoolRequest): void {
-    // An error is ignored: the exit of the process follows, and is handled.
+    // Ignore send errors. The process is about to exit, and we handle that instead.
     this.#child?.send(request, () => undefined);
     if (request.kind === "task") this.#child?.ref();
     if (request.kind !== "terminate") return;
@@ -164,7 +163,7 @@ class Host implements TaskPool {
     );
   }
 
-  /** Takes no further attempts, and ends after the last one. */
+  /** Stops accepting attempts, and exits after the last one finishes. */
   retire(): void {
     this.isOpen = false;
     if (this.runner.activeCount === 0) void this.runner.close();
@@ -178,7 +177,7 @@ class Host implements TaskPool {
     this.#wait(endMsMax, () => this.#signal("SIGKILL"));
     if (this.#child === undefined) this.#exited(0, null);
     else if (this.#child.connected) this.#child.disconnect();
-    // The host ignores SIGTERM. It is for the processes that its modules have started.
+    // The host itself ignores SIGTERM. This is for any processes that its modules spawned.
     this.#signal("SIGTERM");
     return this.ended;
   }
@@ -214,12 +213,11 @@ class Host implements TaskPool {
     else void this.ended.then(expected.watch(child.pid));
     child.on("error", (error) => this.#exited(null, null, error));
     child.on("exit", (code, signal) => this.#exited(code, signal));
-    // Code that Node loads first, such as that of `--watch`, may send messages too.
+    // Preloaded code, such as Node's `--watch` mode, may send messages too.
     child.on("message", (sent: { readonly kronReport?: HostReport } | null) => {
       if (sent?.kronReport !== undefined) this.#received(sent.kronReport);
     });
-    // Only the process itself keeps this one running, and only while it has attempts.
-    // The channel of Bun has no such method.
+    // Only the child process handle should keep us alive, and only while it has attempts. Bun's channel has no `unref`.
     child.channel?.unref?.();
     for (const stream of [child.stdout, child.stderr] as (Socket | null | undefined)[]) {
       stream
@@ -244,10 +242,7 @@ class Host implements TaskPool {
     const { clock, logger } = this.#parts;
     const isTooLarge = this.#maxMemoryBytes > 0 && rssBytes > this.#maxMemoryBytes;
     if (!isTooLarge || !this.isOpen || clock.monotonicMs() - this.#readyAtMs < settledMsMin) return;
-    logger.warn(
-      { host: this.#child?.pid, bytes: rssBytes },
-      "A host of modules takes too much memory, and is replaced",
-    );
+    logger.warn({ host: this.#child?.pid, bytes: rssBytes }, "Replacing a module host that exceeded its memory limit");
     this.retire();
   }
 
@@ -270,22 +265,22 @@ class Host implements TaskPool {
     }
   }
 
-  /** Modules run in threads of their own, so the host's main thread is silent only when the whole process is frozen. */
+  /** Modules run in worker threads, so the host's main thread only goes quiet if the whole process is stuck. */
   #killFrozen(): void {
     const pid = this.#child?.pid;
-    this.#parts.logger.warn({ host: pid }, "A process that executes modules does not react, and is killed");
+    this.#parts.logger.warn({ host: pid }, "Killing an unresponsive module host");
     this.#signal("SIGKILL");
-    this.#end(new KronError("KRON_RUNNER_LOST", `The process of the attempt did not react (pid ${pid})`));
+    this.#end(new KronError("KRON_RUNNER_LOST", `The process running the attempt stopped responding (pid ${pid})`));
   }
 
-  /** Signals the host with its child processes. */
+  /** Signals the host and its child processes. */
   #signal(signal: NodeJS.Signals): void {
     const child = this.#child;
     if (child?.pid === undefined || this.#hasEnded) return;
     try {
       signalTree(child, signal);
     } catch {
-      // The group has ended: signal the process alone.
+      // The group is gone, so signal just the process.
       child.kill(signal);
     }
   }
@@ -294,15 +289,14 @@ class Host implements TaskPool {
     if (this.#hasEnded) return;
     const pid = this.#child?.pid ?? null;
     const details = { pid, exitCode, signal };
-    if (!this.#isClosed)
-      this.#parts.logger.warn({ host: pid, exitCode, signal, err: cause }, "A host of modules has ended");
-    const ended = signal === null ? `exited with code ${exitCode}` : `was ended by ${signal}`;
-    const how = cause === undefined ? `${ended} (pid ${pid})` : "could not be started";
+    if (!this.#isClosed) this.#parts.logger.warn({ host: pid, exitCode, signal, err: cause }, "A module host exited");
+    const ended = signal === null ? `exited with code ${exitCode}` : `was killed by ${signal}`;
+    const how = cause === undefined ? `${ended} (pid ${pid})` : "failed to start";
     const message = this.isReady
-      ? `The process that executed the attempt ${how}`
-      : `The process for the module ended before it was ready: it ${how}`;
+      ? `The process running the attempt ${how}`
+      : `The module's process never became ready: it ${how}`;
     this.#end(
-      new KronError("KRON_RUNNER_LOST", message, { details, cause, hint: "See the runtime's log for its output" }),
+      new KronError("KRON_RUNNER_LOST", message, { details, cause, hint: "See Kron's log for the process's output" }),
     );
   }
 
@@ -317,24 +311,24 @@ class Host implements TaskPool {
     this.#onEnded();
   }
 
-  /** Logs output of the process itself: from native code, or from Node when it crashes. */
+  /** Logs the host's own output, which comes from native code or from Node when it crashes. */
   #logOutput(text: string): void {
     if (this.#lineCount >= linesKeptMax) return;
     this.#lineCount += 1;
-    const more = this.#lineCount === linesKeptMax ? { note: "Nothing more of its output is shown" } : {};
+    const more = this.#lineCount === linesKeptMax ? { note: "Further output is suppressed" } : {};
     this.#parts.logger.info(
       { host: this.#child?.pid, output: text.slice(0, lineCharsMax), ...more },
-      "Output of a host",
+      "Module host output",
     );
   }
 }
 
-/** Only one process can use an inspector's port, and code on the command line is meant for this process alone. */
+/** Only one process can use an inspector port, and the other flags only make sense for this process's entry point. */
 const notForHosts = /^--(inspect|debug|input-type|check|test|watch)|^-c$/;
-/** These take code as the next argument, unless it follows an equals sign. */
+/** Flags that take inline code, either after an equals sign or as the next argument. */
 const withCode = /^(--eval|--print|-e|-p|-pe)(=|$)/;
 
-/** The arguments of `execArgv` that make sense for a process that runs another file. */
+/** Filters `execArgv` down to the flags that make sense for a process running a different file. */
 export function hostArguments(execArgv: readonly string[]): string[] {
   const kept: string[] = [];
   for (let at = 0; at < execArgv.length; at++) {

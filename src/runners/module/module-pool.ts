@@ -1,4 +1,4 @@
-/** Executes modules in worker threads. Each attempt is one piscina task, and each heap limit has its own piscina pool. */
+/** Runs modules in worker threads. Each attempt is one piscina task, and each heap limit has its own piscina pool. */
 
 import { EventEmitter } from "node:events";
 import { MessageChannel, type MessagePort, receiveMessageOnPort } from "node:worker_threads";
@@ -19,28 +19,27 @@ import {
   type ThreadOutput,
 } from "./module-protocol.ts";
 
-/** What `ModulePool` needs from its owner. */
 export interface PoolParts {
-  /** The system's clock, even if timers follow a virtual one: threads run in real time. */
+  /** Always the system clock, even if timers use a virtual one, because threads run in real time. */
   readonly clock: Clock;
-  /** The most tasks that the owner sends concurrently. */
+  /** The maximum number of tasks that the caller sends concurrently. */
   readonly threads: number;
-  /** How long a module may take to be loaded; default 10 s. */
+  /** How long a module may take to load. Defaults to 10 seconds. */
   readonly loadTimeoutMs?: number;
 }
 
-/** Receives the messages of a pool. It must call `read` for output when it has passed that on. */
+/** Receives a pool's messages. For output, it must call `read` once it has forwarded the message. */
 export type PoolListener = (message: PoolMessage, read?: () => void) => void;
 
 const loadTimeoutMsDefault = 10_000;
-/** Idle threads end after this time, except one of each pool. */
+/** Idle threads exit after this long, except for the last one in a pool. */
 const idleMsMax = 30_000;
 /**
- * Time for a thread to end. A thread inside a system call ends when the call returns. Longer than the owner of its attempt waits before it
- * gives the attempt up or kills the process: otherwise the attempt would count as ended while the call continues.
+ * How long to wait for a terminated thread, which can't exit while it's in a system call. This must be longer than the caller waits before
+ * abandoning the attempt or killing the process. Otherwise the attempt would count as finished while the system call was still running.
  */
 const endMsMax = 10_000;
-/** How long `close` waits for a thread, from the time when it was told to end. */
+/** How long `close` waits for a thread, measured from when the thread was terminated. */
 const closeMsMax = 2_000;
 
 /** A task that has been submitted to piscina. */
@@ -57,7 +56,7 @@ interface Submission {
   termination?: Promise<TaskResult>;
 }
 
-/** The threads for modules in one process. */
+/** The module threads in one process. */
 export class ModulePool implements TaskPool {
   readonly isReady = true;
   readonly #parts: PoolParts;
@@ -65,7 +64,7 @@ export class ModulePool implements TaskPool {
   readonly #entry = entryPath("./module-thread-entry.cjs");
   readonly #piscinas = new Map<string, Piscina>();
   readonly #submissions = new Map<number, Submission>();
-  /** The waits of `close` for threads that were told to end. */
+  /** Terminated threads that `close` still has to wait for. */
   readonly #endings = new Set<Promise<unknown>>();
 
   constructor(parts: PoolParts, listener: PoolListener) {
@@ -93,7 +92,7 @@ export class ModulePool implements TaskPool {
     else if (submission !== undefined) this.#terminate(submission, threadLost("it was terminated"), endMsMax);
   }
 
-  /** Asks all attempts to stop. */
+  /** Aborts every attempt. */
   abortAll(reason: Error): void {
     for (const id of this.#submissions.keys()) this.send({ kind: "abort", id, reason: toLoggedError(reason) });
   }
@@ -121,7 +120,7 @@ export class ModulePool implements TaskPool {
       await piscina.run({ task, port: threadPort }, { signal: submission.signal, transferList: [threadPort] });
     } catch (error) {
       this.#drain(submission);
-      const crash = notLoaded(task, `ended its thread: ${toLoggedError(error)[1]}`);
+      const crash = notLoaded(task, `crashed its thread: ${toLoggedError(error)[1]}`);
       failure = await (submission.termination ?? (submission.state === "loading" ? crash : threadLost(error)));
     }
     // piscina has its own channel, so it can settle before the task's messages are emitted.
@@ -132,13 +131,13 @@ export class ModulePool implements TaskPool {
     return submission.result ?? failure ?? threadLost("it sent no result");
   }
 
-  /** Threads for one run have a pool of their own, so that they do not replace threads with loaded modules. */
+  /** Single-use threads get their own pool, so that they don't displace threads that have modules loaded. */
   #piscinaFor({ maxHeapMb, maxRuns }: Task): Piscina {
     const key = `${maxHeapMb} ${maxRuns === 1}`;
     const piscina = this.#piscinas.get(key) ?? this.#makePiscina(maxHeapMb, maxRuns === 1 ? 0 : 1);
     this.#piscinas.set(key, piscina);
     if (this.#piscinas.size === 1) return piscina;
-    // Pools without work end while there are too many threads.
+    // Destroy idle pools while there are too many threads.
     const busy = [piscina, ...Array.from(this.#submissions.values(), (submission) => submission.piscina)];
     for (const [otherKey, other] of this.#piscinas) {
       if (!busy.includes(other) && this.threadCount > this.#parts.threads) this.#destroy(otherKey);
@@ -161,7 +160,7 @@ export class ModulePool implements TaskPool {
     piscina.on("message", (sent: { readonly kronMessage?: ThreadOutput } | null | undefined) => {
       if (sent?.kronMessage !== undefined) this.#passOutput(sent.kronMessage);
     });
-    // A thread without a task has died. If it was starting, piscina starts no other for the task that waits for it.
+    // A thread died without a task. If it was still starting, piscina won't start another for the task that was waiting on it.
     piscina.on("error", (error: unknown) => {
       for (const submission of this.#submissions.values()) {
         this.#drain(submission);
@@ -175,7 +174,7 @@ export class ModulePool implements TaskPool {
   #destroy(key: string): void {
     const piscina = this.#piscinas.get(key) as Piscina;
     this.#piscinas.delete(key);
-    // Otherwise piscina replaces threads that end later.
+    // Otherwise piscina would replace the threads as they exit.
     piscina.options.minThreads = 0;
     this.#noteEnding(piscina.destroy());
   }
@@ -189,8 +188,8 @@ export class ModulePool implements TaskPool {
   #giveUpLoad(submission: Submission, afterMs: number): void {
     this.#drain(submission);
     const { task, state } = submission;
-    const hint = "Its top level must end: check for an await that never settles, or an endless loop";
-    if (state === "sent") this.#terminate(submission, threadLost(`it did not answer within ${afterMs} ms`));
+    const hint = "Check its top-level code for an await that never settles or an infinite loop";
+    if (state === "sent") this.#terminate(submission, threadLost(`it didn't respond within ${afterMs} ms`));
     if (state === "loading") this.#terminate(submission, notLoaded(task, `took longer than ${afterMs} ms`, hint));
   }
 
@@ -236,7 +235,7 @@ function threadLost(error: unknown): TaskResult {
   const [, why, , code] = toLoggedError(error);
   const message =
     code === "ERR_WORKER_OUT_OF_MEMORY"
-      ? `The thread ran out of memory: ${code} (Raise maxHeap, or keep less in memory at a time)`
-      : `The thread ended during the attempt: ${why}`;
+      ? `The thread ran out of memory: ${code} (Raise maxHeap, or reduce the module's memory use)`
+      : `The thread died during the attempt: ${why}`;
   return { kind: "lost", error: toLoggedError(new KronError("KRON_RUNNER_LOST", message)) };
 }

@@ -52,7 +52,7 @@ export type PoolMessage =
   | { readonly kind: "result"; readonly id: number; readonly result: TaskResult }
   | Output;
 
-/** How a task ended. */
+/** How a task finished. */
 export type TaskResult =
   /** `note` explains why the return value couldn't be stored. */
   | { readonly kind: "succeeded"; readonly result: unknown; readonly note?: string }
@@ -64,14 +64,17 @@ export type TaskResult =
   /** The attempt never started, because it was aborted first or its thread has to be replaced. */
   | { readonly kind: "declined" };
 
-/** What the attempt under way reports. `outside` is other text, and `trouble` an error that an attempt has caused after its end. */
+/**
+ * `line` and `progress` come from the running attempt. `outside` is any other output, and `trouble` is an error caused by a finished
+ * attempt.
+ */
 export type Output =
   | { kind: "line"; id: number; atMs: number; level: LogLevel; text: string; fields: object | undefined }
   | { kind: "progress"; id: number; atMs: number; fraction: number; note: string | undefined }
   | { kind: "outside"; runId: string | undefined; text: string }
   | { kind: "trouble"; runId: string | undefined; error: LoggedError };
 
-/** A thread sends its output to the pool in this message. `unread` counts the messages that wait; the pool subtracts 1 for each. */
+/** Carries a thread's output to the pool. `unread` counts the messages in flight, and the pool decrements it for each one it handles. */
 export type ThreadOutput = { readonly kind: "output"; readonly output: Output; readonly unread: Int32Array };
 
 /**
@@ -86,7 +89,7 @@ export type ThreadMessage =
   | { readonly kind: "result"; readonly result: TaskResult; readonly isReusable: boolean }
   | ThreadOutput;
 
-/** The error for a module that cannot be used. The hint is also in the message, as the history keeps no hints. */
+/** The error for a module that can't be used. The hint is repeated in the message, because the history doesn't store hints. */
 export function unusable(message: string, hint?: string): KronError {
   return new KronError("KRON_MODULE_UNUSABLE", hint === undefined ? message : `${message} (${hint})`, { hint });
 }
@@ -96,11 +99,11 @@ export function notLoaded({ url }: Task, how: string, hint?: string): TaskResult
   return { kind: "unusable", error: toLoggedError(unusable(`Loading ${pathOf(url)} ${how}`, hint)) };
 }
 
-/** The path of the built file that a thread or a host starts with, or `otherwise`. Throws `KRON_MODULE_UNUSABLE` when a bundler left it out. */
+/** Returns the path of a thread's or host's entry point, or else `otherwise`. Throws `KRON_MODULE_UNUSABLE` if a bundler left it out. */
 export function entryPath(name: string, otherwise?: string): string {
   const path = ownFile(name, () => import.meta.url) ?? otherwise;
   if (path !== undefined) return path;
-  throw new KronError("KRON_MODULE_UNUSABLE", "Modules cannot be executed: this application was bundled with Kron", {
-    hint: "Leave kron-scheduler out of the bundle, for instance by esbuild --external:kron-scheduler",
+  throw new KronError("KRON_MODULE_UNUSABLE", "Cannot run modules because Kron was bundled into this app", {
+    hint: "Exclude kron-scheduler from the bundle, for example with esbuild --external:kron-scheduler",
   });
 }

@@ -14,17 +14,16 @@ import type { ContextOrder, OutputSink } from "../callback-context.ts";
 import { ModuleFile, missingVersion } from "./module-file.ts";
 import { type PoolMessage, type TaskPool, type TaskResult, unusable } from "./module-protocol.ts";
 
-/** What `ModuleRunner` needs from its owner. */
 export interface RunnerParts {
-  /** The system's clock, even if timers follow a virtual one: threads run in real time. */
+  /** Always the system clock, even if timers use a virtual one, because threads run in real time. */
   readonly clock: Clock;
   readonly logger: Logger;
   readonly output: OutputSink;
-  /** The directory that relative paths of modules start from. */
+  /** The base for relative module paths. */
   readonly baseDir: string;
   /** How many attempts run concurrently. At least 1. */
   readonly threads: number;
-  /** Where the output of an attempt goes; undefined: nowhere. */
+  /** Returns the file for an attempt's output, or undefined if there is none. */
   readonly outputOf: (order: AttemptOrder) => OutputFile | undefined;
 }
 
@@ -52,16 +51,16 @@ interface SentTask {
   startedAtMs: number | undefined;
 }
 
-/** Executes modules in a pool. Its owner passes the pool's messages to `receive`. */
+/** Runs modules on a pool. The caller forwards the pool's messages to `receive`. */
 export class ModuleRunner implements TargetRunner {
-  /** Attempts that have not ended. */
+  /** The number of unfinished attempts. */
   activeCount = 0;
   readonly #parts: RunnerParts;
   readonly #pool: TaskPool;
   readonly #onIdle: (() => void) | undefined;
   readonly #files = new Map<string, ModuleFile>();
   readonly #fileByTarget = new WeakMap<ModuleTarget, ModuleFile>();
-  /** In the order of the modules' turns, and the oldest attempt first. The limit on concurrent attempts bounds their number. */
+  /** Modules in round-robin order, each with its oldest attempt first. Bounded by the concurrency limit. */
   readonly #waiting = new Map<ModuleFile, Set<Attempt>>();
   readonly #tasks = new Map<number, SentTask>();
   /** The tasks that occupy a thread. A terminated thread is replaced immediately, so its task doesn't count. */
@@ -69,7 +68,7 @@ export class ModuleRunner implements TargetRunner {
   #lastId = 0;
   #isClosed = false;
 
-  /** `onIdle` is called each time the last attempt has ended. */
+  /** `onIdle` is called whenever the last active attempt finishes. */
   constructor(parts: RunnerParts, pool: TaskPool, onIdle?: () => void) {
     this.#parts = parts;
     this.#pool = pool;
@@ -100,7 +99,7 @@ export class ModuleRunner implements TargetRunner {
     return closed;
   }
 
-  /** The pool has ended. Attempts that were told to end by force get `ending`; all others are interrupted with `error`. */
+  /** Call when the pool is gone. Attempts that were being terminated fail with `ending`. The rest are interrupted with `error`. */
   lose(error: Error, ending: Ending): void {
     this.#isClosed = true;
     const sent = Array.from(this.#tasks.values(), ({ attempt }) => attempt);
@@ -123,14 +122,13 @@ export class ModuleRunner implements TargetRunner {
     }
   }
 
-  /** Handles a message from the pool. */
   receive(message: PoolMessage): void {
     const { logger } = this.#parts;
     if (message.kind === "outside") {
-      logger.info({ runId: message.runId, output: message.text }, "Output of a thread outside of attempts");
+      logger.info({ runId: message.runId, output: message.text }, "Module output from outside an attempt");
     } else if (message.kind === "trouble") {
       const fields = { runId: message.runId, error: fromLoggedError(message.error) };
-      logger.warn(fields, "An attempt caused an error after its end, so its thread was replaced");
+      logger.warn(fields, "Replaced a thread after a finished attempt caused an uncaught error");
     } else this.#onTaskMessage(message);
   }
 
@@ -170,8 +168,8 @@ export class ModuleRunner implements TargetRunner {
     const { file, order } = attempt;
     const version = file.version(clock.monotonicMs());
     if (version === missingVersion) {
-      const hint = `Relative paths begin at ${baseDir}; if the application has moved, start it in its folder, or set baseDir to that`;
-      this.#rejectModule(attempt, version, unusable(`Expected a module at ${file.path}, there is no such file`, hint));
+      const hint = `Relative paths are resolved from ${baseDir}. If the app has moved, start it from its new directory or set baseDir`;
+      this.#rejectModule(attempt, version, unusable(`Module not found: ${file.path}`, hint));
       return;
     }
     this.#lastId += 1;
@@ -259,7 +257,7 @@ export class ModuleRunner implements TargetRunner {
     const { clock, logger } = this.#parts;
     const { file } = attempt;
     const waitMs = file.noteFailure(error, version, clock.monotonicMs());
-    logger.warn({ module: file.path, waitMs, reason: error.message }, "A module cannot be used");
+    logger.warn({ module: file.path, waitMs, reason: error.message }, "Cannot load a module");
     const waiting = this.#waiting.get(file) ?? [];
     this.#waiting.delete(file);
     for (const failed of [attempt, ...waiting]) this.#end(failed, { kind: "failed", error });
@@ -277,7 +275,7 @@ export class ModuleRunner implements TargetRunner {
     );
   }
 
-  /** Reports how an attempt ended. Later calls have no effect. */
+  /** Reports an attempt's result. Later calls have no effect. */
   #end(attempt: Attempt, end: AttemptEnd): void {
     const { done } = attempt;
     if (done === undefined) return;
@@ -288,7 +286,7 @@ export class ModuleRunner implements TargetRunner {
   }
 }
 
-/** An order's fields may be getters, which don't survive structured cloning. */
+/** A spec's fields may be getters, which don't survive structured cloning. */
 function toPlainOrder(order: AttemptOrder): ContextOrder {
   const { timerId, runId, attempt, maxAttempts, isManual, missedCount, fencingToken, idempotencyKey } = order;
   const { scheduledAtMs, dueAtMs, startedAtMs, payload } = order;
@@ -296,7 +294,7 @@ function toPlainOrder(order: AttemptOrder): ContextOrder {
   return { ...identity, scheduledAtMs, dueAtMs, startedAtMs, payload };
 }
 
-/** The error of attempts that end with their runtime. */
+/** The error for attempts that are cut short by shutdown. */
 function attemptStopped(): KronError {
-  return new KronError("KRON_STOPPED", "The runtime was shut down before the attempt ended");
+  return new KronError("KRON_STOPPED", "Kron shut down before the attempt finished");
 }

@@ -1,8 +1,8 @@
 /**
- * A thread of `ModulePool`. piscina calls `run` with one task at a time.
+ * The code that runs in each `ModulePool` thread. piscina calls `run` with one task at a time.
  *
- * Async context tells which attempt an uncaught error belongs to, even one from a timer or promise that outlives the attempt. If the
- * attempt is under way, it fails; otherwise the error is reported alone. In both cases the thread is replaced.
+ * Async context attributes each uncaught error to an attempt, even if it comes from a timer or promise that outlives the attempt. If that
+ * attempt is still running, it fails. Otherwise the error is only logged. Either way, the thread is replaced.
  */
 
 import { AsyncLocalStorage } from "node:async_hooks";
@@ -39,20 +39,20 @@ import {
   unusable,
 } from "./module-protocol.ts";
 
-/** A task, and the port for its abort, its output and its result. */
+/** A task, and the port that carries its abort, output and result. */
 interface Assignment {
   readonly task: Task;
   readonly port: MessagePort;
 }
 
 const outsideCharsMax = 4_096;
-/** Output is dropped while this number of messages is unread. They would otherwise fill the runtime's memory. */
+/** Output is dropped while this many messages are unread, so that it can't exhaust the parent's memory. */
 const unreadMax = 10_000;
 
 const clock = systemClock();
 const storage = new AsyncLocalStorage<ThreadAttempt>();
 const functions = new Map<string, Callback>();
-/** The version that was loaded, by URL. Node cannot load a file a second time. */
+/** The loaded version of each URL. Node can't reload a module. */
 const versions = new Map<string, string>();
 const unread = new Int32Array(new SharedArrayBuffer(Int32Array.BYTES_PER_ELEMENT));
 let assignment: Assignment | undefined;
@@ -61,7 +61,7 @@ let current: ThreadAttempt | undefined;
 let isAborted = false;
 let runCount = 0;
 let droppedCount = 0;
-/** False after an uncaught error or a failed load: the state of the thread is then unknown. */
+/** False after an uncaught error or a failed load, either of which leaves the thread in an unknown state. */
 let isSound = true;
 
 captureOutput(takeOutput);
@@ -78,7 +78,7 @@ export async function run(given: Assignment): Promise<void> {
   port.on("message", onAbort);
   const result = await loadAndExecute(given);
   const isReusable = isFitFor(task);
-  // The pool terminates a thread that isn't reusable. If the thread exited by itself, Deno could lose the message.
+  // The pool terminates a thread that isn't reusable. If the thread exited on its own, Deno could lose the message.
   finish(result, isReusable);
   if (!isReusable) await new Promise(() => undefined);
 }
@@ -162,25 +162,25 @@ class ThreadAttempt implements OutputSink {
     this.#file = outputFile;
   }
 
-  /** See `OutputSink`. */
   line({ runId }: ContextOrder, level: LogLevel, message: string, given: object | undefined, atMs: number): void {
     const [text, fields] = [String(message), given === undefined ? undefined : clonableFields(given)];
     if (this === current) sayIfRead({ kind: "line", id: this.#id, level, text, fields, atMs });
     else sayIfRead({ kind: "outside", runId, text });
   }
 
-  /** See `OutputSink`. */
   progress(_: ContextOrder, fraction: number, given: string | undefined, atMs: number): void {
     const note = given === undefined ? undefined : String(given);
     if (this === current) sayIfRead({ kind: "progress", id: this.#id, fraction, note, atMs });
   }
 
-  /** Writes to the run's file at once, so that output just before a crash is kept. False if it has no file, or no longer. */
+  /**
+   * Writes to the run's file synchronously, so that output from just before a crash survives. Returns false if there's no file or the
+   * attempt has finished.
+   */
   write(bytes: Uint8Array): boolean {
     if (this.#file === undefined || this !== current) return false;
     const { attempt, startedAtMs, log } = this.context;
-    const onTrouble = (error: Error): void =>
-      log.warn("Output of the run could not be written", { error: error.message });
+    const onTrouble = (error: Error): void => log.warn("Failed to write the run's output", { error: error.message });
     this.writer ??= new RunLogWriter(this.#file, { attempt, startedAtMs, onTrouble });
     this.writer.write(bytes);
     return true;
@@ -190,8 +190,10 @@ class ThreadAttempt implements OutputSink {
 function onExit(code: number): void {
   if (assignment === undefined) return;
   const call = `process.exit(${code})`;
-  const error = toLoggedError(new KronError("KRON_RUNNER_LOST", `The attempt called ${call}, which ended its thread`));
-  if (current === undefined) finish(notLoaded(assignment.task, `ended its thread: it called ${call}`), false);
+  const error = toLoggedError(
+    new KronError("KRON_RUNNER_LOST", `The attempt called ${call}, which stopped its thread`),
+  );
+  if (current === undefined) finish(notLoaded(assignment.task, `stopped its thread by calling ${call}`), false);
   else finish(current.result ?? { kind: "lost", error }, false);
 }
 
@@ -211,7 +213,7 @@ function onUncaughtError(thrown: unknown, finalResult: TaskResult | undefined): 
   if (assignment === undefined) process.exit(1);
 }
 
-/** Output belongs to the attempt in whose context it is written, otherwise to the attempt under way, otherwise to none. */
+/** Attributes output to the attempt whose async context wrote it, or else to the running attempt, if any. */
 function takeOutput(bytes: Uint8Array): void {
   const owner = storage.getStore() ?? current;
   if (owner?.write(bytes) === true) return;
@@ -227,22 +229,22 @@ function sayIfRead(output: Output): void {
   Atomics.add(unread, 0, 1);
   say({ kind: "output", output, unread });
   if (droppedCount === 0) return;
-  const text = `${droppedCount} lines were dropped, as they came too fast`;
+  const text = `Dropped ${droppedCount} ${droppedCount === 1 ? "line" : "lines"} of output that arrived too fast`;
   droppedCount = 0;
   Atomics.add(unread, 0, 1);
   say({ kind: "output", output: { kind: "outside", runId: undefined, text }, unread });
 }
 
-/** Modules may use `parentPort` too, so Kron's messages are marked there. */
+/** Modules may use `parentPort` too, so we wrap our messages there. */
 function say(message: ThreadMessage): void {
   if (assignment === undefined) parentPort?.postMessage({ kronMessage: message });
   else assignment.port.postMessage(message);
 }
 
 /**
- * Passes everything written to `process.stdout` and `process.stderr` to `take`.
+ * Redirects everything written to `process.stdout` and `process.stderr` to `take`.
  *
- * A thread's own streams pass their text to the main thread in a later turn, which does not come when the thread exits.
+ * A worker's own streams forward output to the main thread asynchronously, so it would be lost if the thread exited.
  */
 function captureOutput(take: (bytes: Uint8Array) => void): void {
   for (const stream of [process.stdout, process.stderr]) {
@@ -255,7 +257,7 @@ function captureOutput(take: (bytes: Uint8Array) => void): void {
     };
     stream.write = write;
   }
-  // The consoles of Bun and Deno do not use these streams.
+  // In Bun and Deno, the console doesn't use these streams.
   if ("bun" in process.versions || "deno" in process.versions) {
     const { Console } = process.getBuiltinModule("node:console");
     globalThis.console = new Console({ stdout: process.stdout, stderr: process.stderr, colorMode: false });
@@ -264,13 +266,13 @@ function captureOutput(take: (bytes: Uint8Array) => void): void {
 
 function toBytes(chunk: unknown): Uint8Array {
   if (chunk instanceof Uint8Array) return chunk;
-  throw new TypeError("Expected a string or bytes to be written");
+  throw new TypeError("Expected a string or Uint8Array to write");
 }
 
-/** Shorter than the time that a module has to be loaded. */
+/** Must be shorter than the module load timeout. */
 const checkMsMax = 8_000;
 
-/** The function that the module at `url` exports as `exportName`. Rejects with `KRON_MODULE_UNUSABLE`. */
+/** Imports the function that `url` exports as `exportName`. Rejects with `KRON_MODULE_UNUSABLE`. */
 async function loadExport(url: string, exportName: string): Promise<Callback> {
   const path = pathOf(url);
   let namespace: Readonly<Record<string, unknown>>;
@@ -289,8 +291,8 @@ async function loadExport(url: string, exportName: string): Promise<Callback> {
   throw unusable(
     `Expected ${path} to export a function as ${quote(exportName)}, got ${describe(found)}`,
     names.length === 0
-      ? "Write `export default async function (context) { … }`"
-      : `It exports ${names.slice(0, 10).join(", ")}; name one with the option export`,
+      ? "Add `export default async function (context) { … }`"
+      : `It exports ${names.slice(0, 10).join(", ")}. Choose one with the export option`,
   );
 }
 
@@ -301,8 +303,8 @@ interface TsxManifest {
 let tsx: Promise<void> | undefined;
 
 /**
- * Lets this thread import TypeScript if the application was started with tsx, which registers itself in the main thread
- * only. This must happen before the first import of such a file, as Node remembers a failed import.
+ * Lets this thread import TypeScript if the app was started with tsx, which only registers itself in the main thread. This has to happen
+ * before the first such import, because Node caches failed imports.
  */
 function useTsx(): Promise<void> {
   tsx ??= installTsx(process.execArgv);
@@ -315,14 +317,14 @@ async function installTsx(execArgv: readonly string[]): Promise<void> {
     .find((argument) => argument === "tsx" || /^(tsx\/|file:.*\/tsx\/)/.test(argument));
   if (loader === undefined) return;
   const from = createRequire(loader.startsWith("file:") ? loader : join(process.cwd(), "from-here.js"));
-  // `require.resolve()` would give the CommonJS entry.
+  // `require.resolve()` would return the CommonJS entry point.
   const manifest = from.resolve("tsx/package.json");
   const { exports } = from(manifest) as TsxManifest;
   const api = new URL(exports["./esm/api"].import.default, pathToFileURL(manifest));
   ((await import(api.href)) as { readonly register: () => unknown }).register();
 }
 
-/** CommonJS modules have all their exports under `default`. Compiled ones have a `default` of their own there. */
+/** A CommonJS module's exports are all under `default`, and a transpiled one has its own `default` nested there. */
 function exportOf(namespace: Readonly<Record<string, unknown>>, exportName: string): unknown {
   const direct = Object.hasOwn(namespace, exportName) ? namespace[exportName] : undefined;
   if (typeof direct === "function") return direct;
@@ -333,8 +335,8 @@ function exportOf(namespace: Readonly<Record<string, unknown>>, exportName: stri
 }
 
 /**
- * The line of a syntax error, as the error itself does not have it: `node --check` prints it. Empty when the fault
- * is in another file that the module imports.
+ * Finds a syntax error's line number with `node --check`, since the error itself doesn't include it. Returns "" if the error is in a file
+ * that the module imports.
  */
 function lineOf(cause: unknown, path: string): string {
   if (!(cause instanceof SyntaxError) || !/\.[cm]?js$/.test(path)) return "";
@@ -348,10 +350,10 @@ function hintFor(cause: unknown, path: string): string | undefined {
   const { code } = (cause ?? {}) as { readonly code?: unknown };
   const isTypeScript = /\.[cm]?ts$/.test(path);
   if (isTypeScript && (code === "ERR_UNKNOWN_FILE_EXTENSION" || cause instanceof SyntaxError)) {
-    return `Node ${process.version} does not run TypeScript by itself: build it to JavaScript, use Node 22.18 or newer, or start with node --import tsx`;
+    return `Node ${process.version} can't run TypeScript directly. Compile it to JavaScript, use Node 22.18 or later, or start with node --import tsx`;
   }
   if (code === "ERR_UNSUPPORTED_TYPESCRIPT_SYNTAX")
-    return "Node only strips types: write no enums, namespaces or parameter properties, or build the file to JavaScript";
-  if (code === "ERR_MODULE_NOT_FOUND") return "Paths are relative to the directory in which the runtime was started";
+    return "Node only strips types. Avoid enums, namespaces and parameter properties, or compile the file to JavaScript";
+  if (code === "ERR_MODULE_NOT_FOUND") return "Relative paths are resolved from the directory that Kron was started in";
   return undefined;
 }

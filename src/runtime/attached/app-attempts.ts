@@ -1,6 +1,7 @@
 /**
- * The attempts that this process executes for an engine elsewhere, see `engine/execution/apps.ts`. They do not depend on a connection: they continue
- * without one, with their timeouts, and each end is kept until an engine says that the log has it. So finished work is not done again.
+ * The attempts that this process runs for an engine in another process (see `engine/execution/apps.ts`). They outlive any one connection:
+ * they keep running, and timing out, while disconnected. Each result is retained until an engine confirms that it's in the log, so finished
+ * work isn't repeated.
  */
 
 import { passOutput } from "../../api/workers/app-requests.ts";
@@ -37,56 +38,55 @@ import { systemClock, toDate } from "../../system/system.ts";
 import { Conditions, within } from "../../system/waiting.ts";
 import { newAppId } from "./app-processes.ts";
 
-/** Time for a callback to end after its signal was aborted at shutdown. Then it is abandoned. */
+/** How long a handler gets to return after its signal is aborted at shutdown, before it's abandoned. */
 export const abortGraceMs = 2_000;
 
-/** The longest wait of a shutdown for an engine that records the last ends. */
+/** The longest that shutdown waits for an engine to record the final results. */
 const recordMsMax = 10_000;
-/** The longest wait of a clock. */
+/** The longest delay that a timeout supports. */
 const waitMsMax = 2 ** 31 - 1;
 
-/** What the attempts need from a connection. */
+/** What attempts need from a connection. */
 export interface AttemptSource {
-  /** The function that executes an order; undefined if this process has none. */
+  /** Returns the handler for an attempt, or undefined if this process doesn't have it. */
   callbackOf(order: StoppableOrder): Callback | undefined;
-  /** Called when timers have ended, so that their callbacks can be dropped. */
+  /** Called when timers have finished, so that their callbacks can be dropped. */
   free(timerIds: readonly string[]): void;
 }
 
-/** The parts that `AppAttempts` needs. */
 interface AppAttemptsParts {
-  /** That of timers, which may be virtual. */
+  /** The timers' clock, which may be virtual. */
   readonly clock: Clock;
   readonly logger: Logger;
 }
 
-/** A link to an engine. */
+/** A connection to an engine. */
 interface Line {
   readonly sender: MessageSender;
   readonly source: AttemptSource;
   readonly runner: Pick<Runner, "start">;
-  /** When the last messages were read, on the monotonic clock. */
+  /** When messages were last read, on the monotonic clock. */
   readMs: number;
-  /** Messages that wait until the engine has confirmed the lease. */
+  /** Messages held back until the engine confirms that our lease is still valid. */
   unconfirmed: Message[] | undefined;
 }
 
-/** The attempts of this process, over all its connections. */
+/** This process's attempts, across all of its connections. */
 export class AppAttempts {
-  /** The id of this process in the log. */
+  /** This process's ID in the log. */
   readonly id: string;
-  /** Called with ends when they begin to wait for a connection. */
+  /** Called with results that can't be sent because there's no connection. */
   onWaiting: (ends: readonly Message[]) => void = () => undefined;
   readonly #clock: Clock;
   readonly #realClock: Clock;
   readonly #watch: AttemptWatch;
-  /** By fencing token. */
+  /** Keyed by fencing token. */
   readonly #executing = new BusyMap<number, Attempt>();
-  /** The ends that the log does not have yet, by fencing token. */
+  /** Results that aren't in the log yet, keyed by fencing token. */
   readonly #ends = new BusyMap<number, Message>();
-  /** Abandoned attempts that still execute. They count for the limits of their tasks. */
+  /** Abandoned attempts that are still running. They count toward their tasks' limits. */
   readonly #abandoned = new Set<Attempt>();
-  /** The runners of earlier engines of this process, with the attempts that still need them. */
+  /** For each earlier engine in this process, the function that closes its runners and the attempts that still need them. */
   readonly #runners = new Map<() => void, readonly Attempt[]>();
   #line: Line | undefined;
   #droppedLineCount = 0;
@@ -109,7 +109,7 @@ export class AppAttempts {
     });
   }
 
-  /** The fencing tokens of the attempts that execute, or whose end is not recorded. */
+  /** The fencing tokens of attempts that are running or have an unrecorded result. */
   get tokens(): number[] {
     return [...this.#executing.keys(), ...this.#ends.keys()];
   }
@@ -118,12 +118,12 @@ export class AppAttempts {
     return this.#executing.size > 0;
   }
 
-  /** The ends that are not recorded. */
+  /** The unrecorded results. */
   get ends(): Message[] {
     return [...this.#ends.values()];
   }
 
-  /** Executes the orders that arrive over `link`, and reports there. The engine must have received `tokens`. */
+  /** Runs the attempts that arrive over `link`, and reports their results on it. The engine must already have received `tokens`. */
   connect(link: Link, source: AttemptSource): void {
     const start: Runner["start"] = (order, done) => {
       const context = new CallbackContext(order, this.#clock, this.#output);
@@ -146,7 +146,7 @@ export class AppAttempts {
     });
   }
 
-  /** Reports to the engine of this process, which has taken over. New runs begin there directly. */
+  /** Reports to this process's own engine after it has become the leader. New runs start directly in that engine. */
   connectHere(apps: Apps, output: OutputSink): void {
     const [near, far] = linkPair();
     apps.connect(this.id, this.tokens, {
@@ -160,7 +160,7 @@ export class AppAttempts {
     this.connect(near, { callbackOf: () => undefined, free: () => undefined });
   }
 
-  /** Continues attempts that the engine of this process has begun, after another process has taken its log. */
+  /** Continues attempts started by this process's own engine, after another process has become the leader. */
   adopt(attempts: readonly Attempt[]): void {
     for (const attempt of attempts) {
       this.#watch.adopt(attempt);
@@ -170,21 +170,21 @@ export class AppAttempts {
     this.#arm();
   }
 
-  /** Calls `close` when none of these adopted attempts executes any more. */
+  /** Calls `close` once none of these adopted attempts is still running. */
   closeAfter(attempts: readonly Attempt[], close: () => void): void {
     this.#runners.set(close, attempts);
     this.#noteProgress();
   }
 
-  /** Asks all attempts to stop. If one succeeds nevertheless, its end counts. */
+  /** Aborts every attempt. If one succeeds anyway, its result still counts. */
   abortAll(reason: AbortReason): void {
     for (const attempt of [...this.#executing.values()]) this.#watch.abort(attempt, reason);
     this.#arm();
   }
 
   /**
-   * Gives the attempts `timeoutMs`, then asks them to stop. Abandons those that do not, and returns the names of their runs. Then waits a
-   * while for the log, if `mayBeRecorded`: work whose end is not recorded would be done again.
+   * Waits up to `timeoutMs` for attempts to finish, then aborts them. Abandons any that still don't stop, and returns their runs' names. If
+   * `mayBeRecorded`, also waits briefly for the results to reach the log, since unrecorded work would run again.
    */
   async finish(timeoutMs: number, mayBeRecorded: () => boolean): Promise<readonly string[]> {
     const endMs = this.#realClock.monotonicMs() + timeoutMs;
@@ -203,7 +203,7 @@ export class AppAttempts {
     return asked.filter(({ phase }) => phase === "abandoned").map(nameOf);
   }
 
-  /** Abandons the remaining attempts, and tells the engine that no more reports follow. Later orders are ignored. */
+  /** Abandons the remaining attempts and tells the engine that no more reports are coming. Ignores any further attempts it sends. */
   leave(): void {
     this.abortAll("shutdown");
     for (const attempt of [...this.#executing.values()]) this.#watch.abandon(attempt);
@@ -212,25 +212,26 @@ export class AppAttempts {
     this.#cancelWake?.();
   }
 
-  /** Drops all attempts and ends, as no engine will ask for them. */
+  /** Drops all attempts and results, because no engine will ever request them. */
   dropAll(): void {
     for (const token of this.tokens) this.#drop(token);
     this.#noteProgress();
   }
 
-  /** Resolves when no attempt executes, except abandoned ones. */
+  /** Resolves once no attempts are running, apart from abandoned ones. */
   whenIdle(): Promise<void> {
     return this.#conditions.when(() => this.#executing.size === 0 && this.#line?.unconfirmed === undefined);
   }
 
-  /** Resolves when all ends so far are recorded, or dropped. */
+  /** Resolves once every result has been recorded or dropped. */
   whenRecorded(): Promise<void> {
     return this.#conditions.when(() => this.#ends.size === 0);
   }
 
   /**
-   * A process that was frozen finds orders in its socket that other processes may have now. So after a long time without messages, it asks
-   * the engine first. The time counts from the last read, as a process that wakes up runs its timers before it reads.
+   * After being suspended, a process may find attempts in its socket buffer that have since been reassigned. After a long gap between
+   * messages, we therefore confirm our lease with the engine first. The gap is measured from the last read, because a resumed process runs
+   * its timers before it reads.
    */
   #read(line: Line, messages: readonly Message[]): void {
     const nowMs = this.#realClock.monotonicMs();
@@ -321,7 +322,7 @@ export class AppAttempts {
 
   #arm(): void {
     const atMs = this.#watch.nextDeadlineMs();
-    // Waking too early is harmless: nothing is due, and the next wake-up is set.
+    // Waking too early is harmless: nothing is due, and we re-arm.
     if (atMs >= this.#wakeAtMs) return;
     this.#cancelWake?.();
     this.#wakeAtMs = atMs;
@@ -334,12 +335,16 @@ export class AppAttempts {
     this.#cancelWake = this.#clock.wakeAfter(delayMs, wake, false);
   }
 
-  /** Sends lines and progress to the engine. Without a connection they are dropped. */
+  /** Sends log lines and progress to the engine. They're dropped while disconnected. */
   readonly #output: OutputSink = {
     toDate,
     line: (order, level, text, fields, atMs) => {
       const dropped = this.#droppedLineCount;
-      const notice = ["warn", `${dropped} lines were dropped, as they came too fast`, null];
+      const notice = [
+        "warn",
+        `Dropped ${dropped} ${dropped === 1 ? "line" : "lines"} of output that arrived too fast`,
+        null,
+      ];
       if (dropped > 0 && this.#sendOutput(FromApp.LINE, order, atMs, notice)) this.#droppedLineCount = 0;
       const more = fields === undefined ? null : plainFields(fields);
       if (!this.#sendOutput(FromApp.LINE, order, atMs, [level, plainText(String(text)), more]) && this.#line) {
@@ -359,7 +364,7 @@ export class AppAttempts {
   }
 }
 
-/** The two ends of a link within this process. Messages arrive in their order, after the current work. */
+/** Creates both ends of an in-process link. Messages are delivered in order, in a microtask. */
 function linkPair(): [Link, Link] {
   const readers: ((messages: readonly Message[]) => void)[] = [];
   const closeListeners: ((error: undefined) => void)[] = [];

@@ -1,4 +1,4 @@
-/** One connection of an application to its runtime: it makes calls, and receives runs of callbacks and tasks. */
+/** An attached app's connection to the leader. The app makes calls over it, and receives runs for its callbacks and tasks. */
 
 import type { Socket } from "node:net";
 import { ask } from "../../api/contract/call-operation.ts";
@@ -24,45 +24,45 @@ import { type Route, startAppHeartbeat } from "../heartbeat.ts";
 import type { NamedFunction, Runtime, RuntimeFigures } from "../runtime.ts";
 import type { AppAttempts } from "./app-attempts.ts";
 
-/** A socket to a runtime, and how a thread gets another one. */
+/** A socket to the leader, and the route that another thread can use to open its own. */
 export interface Dialled {
   readonly socket: Socket;
   readonly route: Route;
 }
 
-/** The parts that a connection needs. */
+/** Options for `AppConnection.open`. */
 export interface AppConnectionOptions {
   readonly dataDir: string;
-  /** Connects to the owner of a store instead of the runtime of `dataDir`. */
+  /** Connects to a store's leader instead of the process that holds `dataDir`. */
   readonly dial?: (() => Promise<Dialled>) | undefined;
   readonly supervision: Supervision | undefined;
   readonly settings: KronSettings;
-  /** These two outlast the connection. */
+  /** These two outlive the connection. */
   readonly functions: AppFunctions;
   readonly attempts: AppAttempts;
 }
 
-/** The calls that go to the runtime with the engine, in whichever process that is. */
+/** The calls that go to the engine, whichever process it's in. */
 export type AppCalls = Pick<Runtime, "schedule" | "ask" | "enqueue" | "finished" | "checkpoint" | "figures">;
 
-/** The functions of an application. */
+/** An app's callbacks and task handlers. */
 export class AppFunctions {
-  /** By timer. `isAsked`: its `schedule` call waits for an answer. */
+  /** Keyed by timer ID. `isAsked` is true while the `schedule` call is in flight. */
   readonly callbacks = new BusyMap<string, { readonly callback: Callback; isAsked: boolean }>();
   readonly tasks = new Map<string, NamedFunction>();
 
-  /** The function that executes an order. */
+  /** Returns the handler for an attempt. */
   of({ timerId, target }: StoppableOrder): Callback | undefined {
     return (target.kind === "task" ? this.tasks.get(target.task) : this.callbacks.get(timerId))?.callback;
   }
 
-  /** Drops the callbacks of timers that have ended. One that is being scheduled again keeps its callback. */
+  /** Drops the callbacks of finished timers, except those that are being rescheduled. */
   free(timerIds: readonly string[]): void {
     for (const id of timerIds) if (this.callbacks.get(id)?.isAsked === false) this.callbacks.delete(id);
   }
 }
 
-/** A connection, from its handshake to its end. */
+/** One connection, from handshake to close. */
 export class AppConnection implements AppCalls {
   readonly client: IpcClient;
   readonly #options: AppConnectionOptions;
@@ -72,7 +72,7 @@ export class AppConnection implements AppCalls {
     this.#options = options;
   }
 
-  /** Connects, and tells the runtime which attempts this process has. Rejects as `IpcClient.connect` does. */
+  /** Connects, and tells the leader which attempts this process holds. Rejects like `IpcClient.connect`. */
   static async open(options: AppConnectionOptions): Promise<AppConnection> {
     const { dataDir, dial, supervision, settings, functions, attempts } = options;
     const { logger, keepAlive } = settings;
@@ -118,7 +118,7 @@ export class AppConnection implements AppCalls {
     const { callbacks } = this.#options.functions;
     const { id } = registration;
     const before = callbacks.get(id);
-    // Stored before the call, as the first run may arrive before the answer.
+    // Store the callback first, because the first run can arrive before the response.
     const given = callback === undefined ? undefined : { callback, isAsked: true };
     if (given !== undefined) callbacks.set(id, given);
     try {
@@ -156,7 +156,7 @@ export class AppConnection implements AppCalls {
     return { timers, running, concurrency, waiting, due, abandoned, isWritable };
   }
 
-  /** Tells the runtime to run recorded timers here. Drops the callbacks of those that do not exist, and returns their ids. */
+  /** Registers this process's callbacks for existing timers. Drops the callbacks of timers that don't exist, and returns their IDs. */
   async register(ids: readonly string[]): Promise<readonly string[]> {
     const unknown: string[] = [];
     for (let from = 0; from < ids.length; from += idsMax) {
@@ -167,7 +167,7 @@ export class AppConnection implements AppCalls {
     return unknown;
   }
 
-  /** Tells the runtime to execute runs of these tasks here; by default of all. */
+  /** Registers this process as an executor for `tasks`, which defaults to all of its tasks. */
   async registerTasks(tasks = [...this.#options.functions.tasks]): Promise<void> {
     if (tasks.length === 0) return;
     const limits = tasks.flatMap(([, { limit }]) => (limit === undefined ? [] : [limit]));
@@ -175,18 +175,18 @@ export class AppConnection implements AppCalls {
     await this.client.call("app.tasks", { tasks: tasks.map(([name]) => name), limits, options });
   }
 
-  /** Gives the runtime the option `notify` of this process, if it has one. */
+  /** Sends this process's `notify` option to the leader, if it's set. */
   async declareRules(): Promise<void> {
     const { notify } = this.#options.settings;
     if (notify.rules !== undefined) await this.client.call("app.notify", notify);
   }
 
-  /** Accepts runs from now on. */
+  /** Starts accepting runs. */
   async ready(): Promise<void> {
     await this.client.call("app.ready", { concurrency: this.#options.settings.concurrency });
   }
 
-  /** Accepts no more runs. Never rejects: a runtime that does not answer sends none. */
+  /** Stops accepting runs. Never rejects, since an unresponsive leader won't be sending any. */
   async drain(): Promise<void> {
     await this.client.call("app.drain", null, { deadlineMs: 2_000 }).catch(() => undefined);
   }
@@ -204,5 +204,5 @@ export class AppConnection implements AppCalls {
 function readUnknown(reply: unknown): readonly string[] {
   const { unknown } = (reply ?? {}) as { unknown?: unknown };
   if (Array.isArray(unknown)) return unknown.filter((id) => typeof id === "string");
-  throw new KronError("KRON_IPC_PROTOCOL", "Expected the ids that are not known");
+  throw new KronError("KRON_IPC_PROTOCOL", "The response to app.register has no list of unknown IDs");
 }

@@ -1,9 +1,9 @@
 /**
- * What a runtime can learn about an application without a connection: whether its process lives, and the ends that it has left.
+ * What the leader can learn about an app without a connection: whether its process is alive, and any results it has spooled.
  *
- * An application may have to end before there is another runtime, above all that of a killed supervisor. It then leaves its last messages
- * in the file `kron.ends`, so that the work is not done again. Each line has its id and one message, as V8 serializes them, in base64.
- * Several processes may append to the file.
+ * An app may have to exit before there's a new leader, most often when its supervisor has been killed. It then spools its last messages to
+ * `kron.ends`, so that the work isn't repeated. Each line holds the app's ID and one message, V8-serialized and base64-encoded. Several
+ * processes may append to the file.
  */
 
 import { appendFileSync, readFileSync, rmSync } from "node:fs";
@@ -18,24 +18,24 @@ import { isAlive, markProcess, readBootId } from "../../journal/fs/lock.ts";
 import { randomId, systemClock, systemRandom } from "../../system/system.ts";
 
 const endsName = "kron.ends";
-/** An id has at most 200 bytes, and a space may contain a host name. */
+/** An app ID is limited to 200 bytes, and the namespace may contain a host name. */
 const spaceCharsMax = 110;
 
 let ownSpace: string | undefined;
 
-/** A new id for an application in this process. Other processes of the machine can see from it whether the process has ended. */
+/** Creates an ID for an app in this process. Other processes on the machine can use it to tell whether this one has exited. */
 export function newAppId(): string {
   const { pid, startTicks } = markProcess(process.pid);
   return appIdPrefix + [spaceOfThisProcess(), pid, startTicks, randomId(systemRandom(), 4)].join("/");
 }
 
-/** The processes among which the system can say what this one does. */
+/** Identifies the set of processes that can query the OS about this one. */
 export function spaceOfThisProcess(): string {
   ownSpace ??= processSpace().slice(0, spaceCharsMax);
   return ownSpace;
 }
 
-/** The surroundings of the runtime of `directory`. Without `hasNetwork`, all applications are on this machine. */
+/** Creates the process probe for the leader in `directory`. Without `hasNetwork`, every app must be on this machine. */
 export function appSurroundings(directory: string, hasNetwork: boolean): AppSurroundings {
   return {
     realClock: systemClock(),
@@ -52,16 +52,16 @@ function conditionOf(id: string, hasNetwork: boolean): ProcessCondition {
   try {
     stat = readFileSync(`/proc/${pid}/stat`, "latin1");
   } catch {
-    // Only Linux says more.
+    // Only Linux can tell us more.
     return "sleeping";
   }
-  // See proc_pid_stat(5). The name of the program may contain spaces, and ends with the last parenthesis.
+  // See proc_pid_stat(5). The program name may contain spaces, and ends at the last parenthesis.
   const { 1: state = "", 20: ticks } = stat.slice(stat.lastIndexOf(")")).split(" ");
   if (ticks !== startTicks || "ZX".includes(state)) return "gone";
   return "Tt".includes(state) ? "stopped" : state === "R" ? "computing" : "sleeping";
 }
 
-/** Adds messages of the application `id` to the file. If that fails, their runs count as lost. */
+/** Appends an app's messages to the spool file. If that fails, their runs count as interrupted. */
 export function leaveEnds(directory: string, id: string, messages: readonly Message[]): void {
   if (messages.length === 0) return;
   const { serialize } = process.getBuiltinModule("node:v8");
@@ -71,7 +71,7 @@ export function leaveEnds(directory: string, id: string, messages: readonly Mess
   });
 }
 
-/** The messages of an application in the file, without those that a crash has cut short. */
+/** Reads an app's spooled messages, skipping any that a crash truncated. */
 function readEnds(directory: string, id: string): Message[] {
   const messages: Message[] = [];
   quietly(() => {
@@ -85,7 +85,9 @@ function readEnds(directory: string, id: string): Message[] {
   return messages;
 }
 
-/** Removes the file if no application has a run. Until then it stays, as a runtime may be killed before it has recorded the ends. */
+/**
+ * Deletes the spool file once no app has a run. It has to stay until then, because the leader could be killed before recording the results.
+ */
 export function removeEnds(directory: string, { workers }: State): void {
   for (const { id, runningCount } of workers.values()) if (runningCount > 0 && isAppId(id)) return;
   quietly(() => rmSync(join(directory, endsName), { force: true }));

@@ -1,6 +1,6 @@
 /**
- * Starts an instance while another process holds the directory: it joins that process, or opens the directory once it is free. While the
- * other process starts or ends, neither is possible yet.
+ * Starts an instance when another process may hold the data directory: either attach to that process, or become the leader once the
+ * directory is free. Neither is possible while the other process is starting or stopping, so we keep trying both.
  */
 
 import type { Clock } from "../../ports.ts";
@@ -11,12 +11,12 @@ import { stoppedEarly } from "../call-arguments.ts";
 import type { Runtime } from "../runtime.ts";
 
 const pauseMs = 100;
-/** The other process may be shutting down. By default it gives its runs 12 seconds. */
+/** Long enough for the other process to shut down. Its drain timeout defaults to 12 seconds. */
 const shutdownMsMax = 30_000;
 
 /**
- * Tries both in turn for up to `waitMsMax`, and at least once. Rejects with the error of `join`, or that of a reserved directory, and with `KRON_STOPPED` when `signal` is
- * aborted.
+ * Alternates between `join` and `hold` for up to `waitMsMax`, trying each at least once. Rejects with the last error from `join`, or the
+ * error for a directory that's reserved for a service. Rejects with `KRON_STOPPED` if `signal` is aborted.
  */
 export async function joinOrHold<Joined extends Runtime, Owning extends Runtime>(
   ways: { readonly join: () => Promise<Joined>; readonly hold: () => Promise<Owning> },
@@ -38,7 +38,7 @@ export async function joinOrHold<Joined extends Runtime, Owning extends Runtime>
       return await ways.hold();
     } catch (error) {
       if (!isKronError(error, "KRON_DIR_LOCKED") && !isKronError(error, "KRON_STORE_HELD")) throw error;
-      // It says which service is missing.
+      // Prefer this error, which names the service that isn't running.
       if (error.details?.service !== undefined) away = error;
     }
     if (clock.monotonicMs() > endMs) throw away;
@@ -46,12 +46,12 @@ export async function joinOrHold<Joined extends Runtime, Owning extends Runtime>
   }
 }
 
-/** Waits before the next `joinOrHold`. A process that shuts down may still accept connections, and refuse their calls. */
+/** Backs off before the next `joinOrHold`. A process that's shutting down may still accept connections but reject their calls. */
 export function pauseBeforeJoining(signal: AbortSignal): Promise<void> {
   return pause(systemClock(), pauseMs, signal);
 }
 
-/** Whether no process holds the directory, or the one that does is about to end. */
+/** Whether the error means that there's no leader, or that it's about to exit. */
 export function isAway(error: unknown): boolean {
   return isKronError(error) && ["KRON_UNREACHABLE", "KRON_STOPPED", "KRON_DISCONNECTED"].includes(error.code);
 }

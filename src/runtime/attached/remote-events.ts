@@ -1,4 +1,4 @@
-/** Events of a runtime in another process, requested while there are listeners. */
+/** Subscribes to the events of an engine in another process, for as long as this process has listeners. */
 
 import type { Caller } from "../../api/contract/operations.ts";
 import type { FeedItem } from "../../api/contract/results.ts";
@@ -22,10 +22,10 @@ import { randomId, systemRandom } from "../../system/system.ts";
 import type { OnReplay } from "../local/engine-host.ts";
 import type { LogLocation } from "../storage/replay-events.ts";
 
-/** Events that this process creates itself. */
+/** Events that this process emits itself. */
 const ownNames: ReadonlySet<EventName> = new Set(["shutdown"]);
 
-/** No entry of the log makes these. */
+/** Event types that don't come from log entries, and so can't be replayed. */
 const unloggedTypes: readonly string[] = ["ERROR", "WARNING", "WRITABLE"] satisfies EventType[];
 
 interface Subscription {
@@ -35,9 +35,11 @@ interface Subscription {
   readonly ending: AbortController;
 }
 
-/** Passes on the events that have listeners. Events during a lost connection are read from the log afterwards. */
+/** Forwards the events that have listeners. Events missed while disconnected are replayed from the log after reconnecting. */
 export class AttachedEvents {
-  /** The listeners of this process alone. After it has taken over, others listen to its hub, and have had these events. */
+  /**
+   * This process's listeners only. Once it's the leader, other processes subscribe to its hub too, and they've already seen these events.
+   */
   readonly #own: EventSink;
   readonly #logger: Logger;
   readonly #replay: Replay | undefined;
@@ -46,11 +48,11 @@ export class AttachedEvents {
   #subscription: Subscription | undefined;
   /** Resolves once the latest subscription has been read to its end. */
   #reading: Promise<void> | undefined;
-  /** The position after the last event; undefined before the first connection. */
+  /** The position after the last event. Undefined before the first connection. */
   #place: EventPosition | undefined;
-  /** The types that `#place` counts. */
+  /** The event types that `#place` was counted under. */
   #placeTypes = "";
-  /** Whether the log may have events after `#place` that the feed does not send. */
+  /** Whether the log may have events after `#place` that the feed won't send. */
   #isBehind = false;
   #whenBegun: (() => void)[] = [];
 
@@ -61,27 +63,27 @@ export class AttachedEvents {
     this.#replay = replay;
   }
 
-  /** Reads missed events from `log`; without it, as when the log is on another machine, they are lost. */
+  /** Replays missed events from `log`. Without one, such as when the log is on another machine, they're lost. */
   static withLog(hub: EventHub, logger: Logger, log: LogLocation | undefined): AttachedEvents {
     const replay: Replay | undefined =
       log && (async (...args) => (await import("../storage/replay-events.ts")).replayInChildProcess(log)(...args));
     return new AttachedEvents(hub, logger, replay);
   }
 
-  /** Requests events on this connection. */
+  /** Subscribes on this connection. */
   connect(client: IpcClient): void {
     this.#client = client;
     this.#isBehind = this.#place !== undefined;
     this.update();
   }
 
-  /** Resolves when new events arrive, or the connection is lost. */
+  /** Resolves once the subscription is live, or the connection is lost. */
   begun(): Promise<void> {
     if (this.#subscription === undefined || this.#place !== undefined) return Promise.resolve();
     return new Promise((resolve) => this.#whenBegun.push(resolve));
   }
 
-  /** The connection was lost, and its streams with it. */
+  /** Call when the connection is lost, which also ends its streams. */
   disconnect(): void {
     this.#client = undefined;
     this.#subscription?.ending.abort();
@@ -89,19 +91,19 @@ export class AttachedEvents {
     this.#noteBegun();
   }
 
-  /** This process had the engine, and has emitted the events of all entries up to `index`. */
+  /** Records that this process, as the leader, emitted the events for every entry up to `index`. */
   notePassed(index: number): void {
     this.#place = this.#wanted().length === 0 ? undefined : endOfEntry(index);
   }
 
-  /** For an engine that takes the log over: emits the events of the entries that it replays, unless they were emitted before. */
+  /** For an engine that's becoming the leader: emits the events for the entries it replays, except those already emitted. */
   readonly onReplay: OnReplay = (snapshot) => {
     this.#countTypes(this.#wanted());
     const place = this.#place;
     if (place === undefined) return () => undefined;
     const { appliedIndex } = snapshot;
     if (isAfter(endOfEntry(appliedIndex), place)) {
-      // An owner that ended normally has left a snapshot of everything. Its last events come a little later, from the log.
+      // A leader that shut down cleanly left a snapshot of everything, so its last events have to be read from the log asynchronously.
       const subscription = { types: this.#wanted(), ending: new AbortController() };
       this.#place = endOfEntry(appliedIndex);
       void this.#catchUp(subscription, place, appliedIndex);
@@ -118,7 +120,7 @@ export class AttachedEvents {
     };
   };
 
-  /** Call it when listeners have changed. */
+  /** Call when the listeners have changed. */
   update(): void {
     if (this.#client === undefined) return;
     const types = this.#wanted();
@@ -132,7 +134,7 @@ export class AttachedEvents {
       this.#noteBegun();
       return;
     }
-    // The runtime ends the previous stream exactly where this one begins, so reading them in turn leaves no gap.
+    // The leader ends the previous stream exactly where this one starts, so reading them in sequence leaves no gap.
     const stream = (this.#client as Caller).stream("events", { types, begin: true, streamId: this.#streamId });
     this.#subscription = { types, stream, ending: previous?.ending ?? new AbortController() };
     this.#reading = this.#read(this.#subscription, previous && this.#reading);
@@ -156,16 +158,16 @@ export class AttachedEvents {
         this.#take(item);
       }
     } catch (error) {
-      // The end of the connection is reported elsewhere.
+      // A lost connection is reported elsewhere.
       if (signal.aborted) return;
-      this.#logger.debug({ err: error }, "The feed of events has ended");
+      this.#logger.debug({ err: error }, "The event feed ended");
       this.#noteBegun();
     }
   }
 
   #take(item: FeedItem): void {
     if (item.kind === "dropped") {
-      this.#logger.warn({ count: item.count }, "Events were dropped, as they were not taken fast enough");
+      this.#logger.warn({ count: item.count }, "Dropped events because this process wasn't consuming them fast enough");
       this.#place = item.position;
     } else if (item.kind === "event") {
       if (item.index !== undefined) this.#place = nextPosition(this.#place ?? endOfEntry(0), item.index);
@@ -173,7 +175,7 @@ export class AttachedEvents {
     }
   }
 
-  /** The feed continues after entry `index`, and waits until earlier events were passed on. */
+  /** The feed resumes after entry `index`. Replays any earlier events that we missed first. */
   async #begin(subscription: Subscription, index: number): Promise<void> {
     const { signal } = subscription.ending;
     if (signal.aborted) return;
@@ -182,7 +184,7 @@ export class AttachedEvents {
     if (this.#isBehind && place !== undefined && isAfter(endOfEntry(index), place)) {
       await this.#catchUp(subscription, place, index);
     }
-    // Otherwise the next subscription continues from here.
+    // If aborted, the next subscription resumes from the current position.
     if (signal.aborted) return;
     this.#isBehind = false;
     this.#place = endOfEntry(index);
@@ -223,12 +225,11 @@ export class AttachedEvents {
     } catch (err) {
       if (signal.aborted) return;
       lostEntries = untilIndex - passedIndex;
-      this.#logger.debug({ err }, "The journal could not be read for events");
+      this.#logger.debug({ err }, "Cannot replay events from the journal");
     }
-    if (events > 0)
-      this.#logger.info({ events }, "Connected again: the events that were missed were read from the journal");
+    if (events > 0) this.#logger.info({ events }, "Reconnected and replayed the missed events from the journal");
     if (lostEntries > 0) {
-      this.#logger.warn({ entries: lostEntries }, "Connected again: the events of these journal entries are missing");
+      this.#logger.warn({ entries: lostEntries }, "Reconnected, but the events for some journal entries were lost");
     }
   }
 
@@ -238,7 +239,7 @@ export class AttachedEvents {
     return (index, name, event) => {
       const position = positionOfNext(index);
       if (!isAfter(position, after)) return false;
-      // After a takeover, events from before the snapshot may arrive later than newer ones.
+      // After a failover, events from before the snapshot may arrive after newer ones.
       if (this.#place === undefined || isAfter(position, this.#place)) this.#place = position;
       emit(this.#own, name, event);
       return true;
@@ -257,7 +258,7 @@ function emit(hub: EventSink, name: EventName, event: unknown): void {
       hub.emit(name, readError(value));
       break;
     default:
-      // A process of the same version created it.
+      // Safe to cast, because it came from a process running the same version.
       (hub.emit as (name: EventName, event: unknown) => void).call(hub, name, value as unknown as KronEvents["run"][0]);
   }
 }

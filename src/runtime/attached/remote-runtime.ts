@@ -1,10 +1,10 @@
 /**
- * The runtime whose engine is in another process: a supervisor, a server, or any process that holds the directory or owns the store. Calls
- * go over a connection; callbacks run here.
+ * The runtime for an engine in another process: a supervisor, a server, the holder of the data directory, or a store's leader. Calls go
+ * over a connection, and handlers run here.
  *
- * When the connection is lost, a process of a supervisor ends. Any other process connects again and registers its callbacks. Calls wait
- * for that, as a deployment replaces the other process. After `againMsMax` without a connection they reject with `KRON_UNREACHABLE`.
- * With `takeOver`, this process opens the log itself once no other process has it. Attempts continue meanwhile, see `app-attempts.ts`.
+ * If the connection is lost, a supervised process exits. Any other process reconnects and registers its handlers again. Calls wait for
+ * that, since a deploy may be replacing the other process, and reject with `KRON_UNREACHABLE` after `againMsMax`. With `takeOver`, this
+ * process becomes the leader once the log is free. Attempts keep running throughout (see `app-attempts.ts`).
  */
 
 import type { FinishedOptions, RunResult } from "../../api/contract/finished.ts";
@@ -29,61 +29,64 @@ import { type AppCalls, AppConnection, AppFunctions, type Dialled } from "./app-
 import { leaveEnds } from "./app-processes.ts";
 import type { AttachedEvents } from "./remote-events.ts";
 
-/** The state of a process that takes over from another. */
+/** What a follower brings along when it becomes the leader. */
 export interface Successor {
   readonly callbacks: ReadonlyMap<string, Callback>;
-  /** Has the runs that this process executes. */
+  /** The attempts that this process is running. */
   readonly attempts: AppAttempts;
-  /** The id of the journal that the previous runtime had, in hexadecimal digits. */
+  /** The previous leader's journal ID, in hex. */
   readonly journal: string;
 }
 
-/** The parts that an attached runtime gets from its `Kron`. */
+/** The dependencies that a remote runtime gets from its `Kron` instance. */
 export interface AttachedParts {
   readonly settings: KronSettings;
   readonly events: EventHub;
-  /** Passes the events of the other process on to `events`. */
+  /** Forwards the other process's events to `events`. */
   readonly remoteEvents: AttachedEvents;
-  /** Undefined when no supervisor started this process. */
+  /** Undefined unless a supervisor started this process. */
   readonly supervision: Supervision | undefined;
-  /** Opens the directory here, and continues with this runtime. Rejects with `KRON_DIR_LOCKED` while another process holds it. */
+  /**
+   * Makes this process the leader and switches to the new runtime. Rejects with `KRON_DIR_LOCKED` while another process holds the
+   * directory.
+   */
   readonly takeOver?: ((successor: Successor) => Promise<Runtime>) | undefined;
-  /** Connects to the owner of a store. Then the directory is only a name for it. */
+  /** Connects to a store's leader. If set, `dataDir` is only a label for messages. */
   readonly dial?: (() => Promise<Dialled>) | undefined;
-  /** The attempts of this process, if they are older than this runtime and may outlast it. */
+  /** This process's attempts, if they predate this runtime and may outlive it. */
   readonly attempts?: AppAttempts | undefined;
 }
 
-/** How long calls wait for a new connection, from the loss of the last one. */
+/** How long after losing the connection calls keep waiting for a new one. */
 const againMsMax = 10_000;
-/** How often a call is sent if its answer is lost each time. */
+/** How many times to send a call whose response keeps getting lost. */
 const sendsMax = 3;
 
-/** Errors of a take-over that need no report: another process has the log, the database is away, or this process shuts down. */
+/** Failover errors that aren't worth reporting: another process won, the database is unavailable, or this process is shutting down. */
 const passing: readonly string[] = ["KRON_DIR_LOCKED", "KRON_STORE_HELD", "KRON_STORE_FAILED", "KRON_STOPPED"];
 
-/** The phases of this process, in their order. It may skip some. */
+/** This process's phases, in order. Some may be skipped. */
 type Phase =
-  /** It takes no runs yet. Calls do not wait for a new connection, as the start begins again. */
+  /** Not accepting runs yet. Calls don't wait for a reconnect, because the whole start is retried instead. */
   | "starting"
   | "ready"
-  /** It takes no more runs. */
+  /** No longer accepting runs. */
   | "draining"
-  /** It only waits for its last runs, and for their ends to be recorded. */
+  /** Waiting only for the last runs to finish and their results to be recorded. */
   | "closing"
-  /** It makes no new connection. */
+  /** No longer reconnecting. */
   | "closed";
 
-/** There is no connection. */
+/** The state while there's no connection. */
 interface Away {
   readonly kind: "away";
   /** When the last connection was lost, on the monotonic clock. */
   readonly sinceMs: number;
-  /** Stops trying. */
+  /** Stops reconnecting. */
   stop: () => void;
-  /** Why waiting is of no use: the journal is gone. Calls reject with it at once. */
+  /** Set when waiting is pointless because the journal is gone. Calls reject with it immediately. */
   refusal?: KronError | undefined;
-  /** The code of the last error that prevented a take-over. */
+  /** The code of the last error that prevented this process from becoming the leader. */
   obstacle?: string;
   takingOver?: Promise<unknown>;
 }
@@ -91,11 +94,11 @@ interface Away {
 /** Where calls go. */
 type Way =
   | { readonly kind: "connected"; readonly calls: AppConnection }
-  /** This process has taken over. Only calls from before that still come here. */
+  /** This process has become the leader. Only calls made before that still come through here. */
   | { readonly kind: "here"; readonly calls: AppCalls }
   | Away;
 
-/** A connection to the process that has the engine, and to each of its successors. */
+/** A connection to the leader, and to each of its successors. */
 export class Attached implements Runtime {
   readonly isFailed = false;
   readonly hasEngine = false;
@@ -106,11 +109,11 @@ export class Attached implements Runtime {
   readonly #attempts: AppAttempts;
   #phase: Phase = "starting";
   #way: Way = { kind: "away", sinceMs: 0, stop: () => undefined };
-  /** Called when calls can be made again, or must give up. */
+  /** Called once calls can proceed again or have to give up. */
   readonly #whenBack: (() => void)[] = [];
-  /** What the last runtime has said about itself. Its mode tells whether it is an application like this one, or a service that will be back. */
+  /** The last leader's identity. Its mode says whether it's an app like this one, or a service that we should expect to come back. */
   #last: { readonly mode: string; readonly uuid: string } | undefined;
-  /** Resolves when the runtime knows that this process takes no more runs. */
+  /** Resolves once the leader knows that this process has stopped accepting runs. */
   #drained: Promise<void> | undefined;
 
   private constructor(dataDir: string, parts: AttachedParts) {
@@ -118,11 +121,11 @@ export class Attached implements Runtime {
     this.#dataDir = dataDir;
     this.#parts = parts;
     this.#attempts = attempts;
-    // A process of a supervisor may be ended at any instant after it has lost its connection.
+    // A supervised process can be killed at any moment after losing its connection, so spool results immediately.
     if (parts.supervision !== undefined) attempts.onWaiting = (ends) => leaveEnds(dataDir, attempts.id, ends);
   }
 
-  /** Connects to the process that holds `dataDir`. Rejects with `KRON_UNREACHABLE`, or as `IpcClient.connect` does. */
+  /** Connects to the process that holds `dataDir`. Rejects with `KRON_UNREACHABLE`, or like `IpcClient.connect`. */
   static async open(dataDir: string, parts: AttachedParts): Promise<Attached> {
     const attached = new Attached(dataDir, parts);
     try {
@@ -132,7 +135,7 @@ export class Attached implements Runtime {
       if (!isKronError(error, "KRON_UNREACHABLE") || parts.dial !== undefined) throw error;
       throw new KronError("KRON_UNREACHABLE", error.message, {
         cause: error,
-        hint: "Start the runtime of the directory first, or start() without attach to open it here",
+        hint: "Start Kron in that directory first, or call start() without attach to run it in this process",
       });
     }
   }
@@ -148,11 +151,11 @@ export class Attached implements Runtime {
   }
 
   enqueue(jobs: readonly Registration[]): Promise<readonly ScheduleResult[]> {
-    // Each job has an id, so repeated calls make it only once.
+    // Every job has an ID, so retrying the call can't create duplicates.
     return this.#call((calls) => calls.enqueue(jobs), true);
   }
 
-  /** A wait that has begun goes on with the next runtime, however long that takes. */
+  /** Once a wait has started, it carries over to the next leader, however long that takes. */
   async finished(timerId: string, options: FinishedOptions): Promise<RunResult> {
     for (;;) {
       const calls = await this.#callsSoon();
@@ -182,17 +185,17 @@ export class Attached implements Runtime {
 
   task(name: string, task: NamedFunction): void {
     this.#functions.tasks.set(name, task);
-    // Until this runtime is ready, or when the connection is lost, all of them are sent together.
+    // During startup and after a reconnect, all tasks are registered together.
     if (this.#phase === "starting") return;
     this.#connection?.registerTasks([[name, task]]).catch((err: unknown) => {
-      const message = "The runtime does not know of a task yet; it will with the next connection";
+      const message = "Failed to register a task with the leader. It will be registered on the next connection";
       this.#parts.settings.logger.warn({ err, task: name }, message);
     });
   }
 
   async ready(): Promise<void> {
     const connection = this.#requireConnection();
-    // Only once: after a deployment, an old process that connects again must not bring its rules back.
+    // Rules are declared only once, so that an old process reconnecting after a deploy doesn't restore its outdated ones.
     await Promise.all([connection.registerTasks(), connection.declareRules()]);
     if (this.#phase === "starting") this.#phase = "ready";
     await Promise.all([connection.ready(), this.#parts.remoteEvents.begun()]);
@@ -202,11 +205,11 @@ export class Attached implements Runtime {
     this.#parts.remoteEvents.update();
   }
 
-  /** A lost connection is still replaced, as runs and requests may make calls. */
+  /** We keep reconnecting during the drain, because runs and HTTP requests may still make calls. */
   async drain(): Promise<void> {
     await this.#refuseRuns();
     await this.#attempts.whenIdle();
-    // The events of the last runs come when their ends are recorded, and listeners may make calls.
+    // The last runs' events arrive once their results are recorded, and their listeners may make calls too.
     if (this.#way.kind === "connected") await within(this.#clock, this.#attempts.whenRecorded(), abortGraceMs);
   }
 
@@ -225,7 +228,7 @@ export class Attached implements Runtime {
     return this.#close(this.#parts.attempts === undefined);
   }
 
-  /** `isLast`: whether the attempts of this process end with this runtime. */
+  /** `isLast` is whether this process's attempts end along with this runtime. */
   async #close(isLast: boolean): Promise<void> {
     this.#phase = "closed";
     this.#noteBack();
@@ -237,7 +240,7 @@ export class Attached implements Runtime {
     if (isLast) attempts.leave();
     const isUnrecorded =
       way.kind === "away" ? way.refusal === undefined : way.kind === "connected" && attempts.ends.length > 0;
-    // A store has no directory here.
+    // With a store, there's no shared directory to spool results to.
     if (isUnrecorded && this.#parts.dial === undefined)
       leaveEnds(this.#dataDir, attempts.id, [...attempts.ends, [FromApp.LEAVE]]);
     await this.#connection?.close();
@@ -263,13 +266,13 @@ export class Attached implements Runtime {
   }
 
   /**
-   * Makes a call as soon as there is a runtime to ask. Repeats it if the connection is lost before the answer. Calls that must take effect
-   * only once have an id for that. A change that stays without an answer rejects with `KRON_OUTCOME_UNKNOWN`.
+   * Makes a call as soon as there's a leader, and retries it if the connection drops before the response. Calls that must take effect only
+   * once carry an ID for that purpose. A change that never gets a response rejects with `KRON_OUTCOME_UNKNOWN`.
    */
   async #call<Answer>(call: (calls: AppCalls) => Promise<Answer>, isChange: boolean): Promise<Answer> {
     let lost: KronError | undefined;
     for (let sends = 1; ; sends += 1) {
-      // No turn passes while there is a connection, so calls keep their order.
+      // Don't await while connected, so that calls stay in order.
       const calls = this.#connection ?? (await this.#callsSoon());
       if (calls === undefined) throw this.#refusal ?? lost ?? this.#unreachable();
       try {
@@ -282,14 +285,14 @@ export class Attached implements Runtime {
     }
   }
 
-  /** The runtime to ask; undefined if there is none `againMsMax` after the connection was lost. */
+  /** Waits for somewhere to send calls. Resolves to undefined if there's still no leader `againMsMax` after the connection was lost. */
   async #callsSoon(): Promise<AppCalls | undefined> {
     const leftMs = this.#way.kind === "away" ? this.#way.sinceMs + againMsMax - this.#clock.monotonicMs() : 0;
     if (leftMs > 0 && this.#phase !== "starting") await within(this.#clock, this.#back(undefined), leftMs);
     return this.#way.kind === "away" ? undefined : this.#way.calls;
   }
 
-  /** Resolves when calls can be made again, or must give up. Rejects when `signal` is aborted before. */
+  /** Resolves once calls can proceed again or have to give up. Rejects if `signal` is aborted first. */
   #back(signal: AbortSignal | undefined): Promise<void> {
     if (this.#way.kind !== "away" || this.#way.refusal !== undefined || this.#phase === "closed")
       return Promise.resolve();
@@ -309,9 +312,9 @@ export class Attached implements Runtime {
 
   #unreachable(cause?: KronError): KronError {
     if (this.#refusal !== undefined) return this.#refusal;
-    return new KronError("KRON_UNREACHABLE", `The connection to the runtime of ${this.#dataDir} is lost`, {
+    return new KronError("KRON_UNREACHABLE", `Lost the connection to the leader of ${this.#dataDir}`, {
       cause,
-      hint: "Kron connects again by itself; try again then",
+      hint: "Kron reconnects automatically. Try again in a moment",
     });
   }
 
@@ -320,10 +323,10 @@ export class Attached implements Runtime {
     const connection = await AppConnection.open({ ...this.#parts, ...own });
     const { server } = connection.client;
     if (this.#last !== undefined && this.#last.uuid !== server.uuid) {
-      // This process continues with the other timers, as they already run.
+      // Carry on with the new journal's timers, since they're already running.
       this.#attempts.dropAll();
-      const message = `The runtime of ${this.#dataDir} has another journal now, without the earlier timers`;
-      const hint = "If that was not intended, stop all processes, and put the directory back or restore a backup";
+      const message = `The leader of ${this.#dataDir} is now using a different journal, which doesn't have the earlier timers`;
+      const hint = "If that wasn't intended, stop all processes, then put the directory back or restore a backup";
       this.#report(new KronError("KRON_DIR_LOST", message, { hint }));
     }
     this.#last = server;
@@ -349,7 +352,7 @@ export class Attached implements Runtime {
     this.#way = away;
     remoteEvents.disconnect();
     if (this.#phase === "closed") return;
-    // A process of a supervisor ends in a few seconds.
+    // A supervised process will exit in a few seconds, so abort its attempts now.
     const abort = (): void => this.#attempts.abortAll("lost");
     const cancelAbort = supervision === undefined ? undefined : this.#clock.wakeAfter(0, abort, false);
     const reconnecting = new Reconnecting({
@@ -357,10 +360,10 @@ export class Attached implements Runtime {
       logger: settings.logger,
       keepAlive: settings.keepAlive,
       isSupervised: supervision !== undefined,
-      // An owner that shuts down says so, and still writes its last entries.
+      // A leader that shuts down cleanly announces it, and still needs time to write its last entries.
       isUrgent: dial !== undefined && cause?.code === "KRON_DISCONNECTED",
       connect: () => this.#connectAgain(away),
-      // A process that shuts down ends by itself.
+      // If we're already shutting down, the process will exit on its own.
       end: () => void (this.#drained ?? process.exit(1)),
     });
     away.stop = () => {
@@ -368,14 +371,11 @@ export class Attached implements Runtime {
       reconnecting.stop();
     };
     if (this.#isClosing) return;
-    settings.logger.warn(
-      { dataDir: this.#dataDir },
-      "The process that runs the timers has ended, or cannot be reached",
-    );
+    settings.logger.warn({ dataDir: this.#dataDir }, "The leader has exited or is unreachable");
     events.emit("warning", this.#unreachable(cause));
   }
 
-  /** Rejects if it should be tried again. */
+  /** Rejects if it should be retried. */
   async #connectAgain(away: Away): Promise<void> {
     let connection: AppConnection;
     try {
@@ -386,7 +386,7 @@ export class Attached implements Runtime {
     try {
       await connection.registerTasks();
       const unknown = await connection.register([...this.#functions.callbacks.keys()]);
-      const message = "Some timers no longer exist since the last connection";
+      const message = "Some timers were removed while this process was disconnected";
       if (unknown.length > 0) this.#parts.settings.logger.warn({ timers: unknown.slice(0, 20) }, message);
       if (this.#phase === "ready") await connection.ready();
     } catch (error) {
@@ -397,11 +397,13 @@ export class Attached implements Runtime {
     else this.#use(connection);
   }
 
-  /** After a connection failed with `error`: opens the log here, or throws. Reports once why no process runs the timers. */
+  /**
+   * Called after connecting failed with `error`. Becomes the leader if possible, and throws otherwise. Reports each distinct obstacle once.
+   */
   async #takeOver(away: Away, error: unknown): Promise<void> {
     const [{ takeOver }, last, attempts] = [this.#parts, this.#last, this.#attempts];
     if (takeOver === undefined || last?.mode !== "embedded" || !isKronError(error, "KRON_UNREACHABLE")) throw error;
-    // A process that shuts down begins no runs, so it opens the log only to record its last ends.
+    // A process that's shutting down starts no runs, so it only becomes the leader to record its final results.
     if (this.#phase === "closed" || (this.#phase === "closing" && attempts.isExecuting)) throw error;
     const callbacks = new Map(Array.from(this.#functions.callbacks, ([id, { callback }]) => [id, callback]));
     const taken = takeOver({ callbacks, attempts, journal: last.uuid });
@@ -424,35 +426,35 @@ export class Attached implements Runtime {
   }
 }
 
-/** Gives an id to a call that asks for a run, so that it has no further effect when it is repeated. */
+/** Adds a request ID to a call that requests a run, which makes it safe to retry. */
 export function withRequestId(registration: Registration, random: Random): Registration {
   const needsId = registration.requestId === undefined && asksForRun(registration);
   return needsId ? { ...registration, requestId: randomId(random) } : registration;
 }
 
-/** The options for it. */
+/** Options for `Reconnecting`. */
 export interface ReconnectingOptions {
   readonly clock: Clock;
   readonly logger: Logger;
   readonly isSupervised: boolean;
-  /** Whether the first try comes almost at once, as no run may begin until this process takes over. */
+  /** Whether to make the first try almost immediately, because no runs can start until there's a new leader. */
   readonly isUrgent?: boolean;
-  /** Whether waiting keeps the process running. */
+  /** Whether waiting keeps the process alive. */
   readonly keepAlive: boolean;
-  /** Rejects if it should be tried again. */
+  /** Rejects if it should be retried. */
   readonly connect: () => Promise<void>;
-  /** Ends this process, as its supervisor no longer exists. */
+  /** Exits this process, because its supervisor is gone. */
   readonly end: () => void;
 }
 
-/** How long a process of a supervisor tries before it ends. */
+/** How long a supervised process tries to reconnect before it exits. */
 const orphanMs = 4_000;
-/** Time for the system to close all files and ports of a process that was killed. */
+/** Enough time for the OS to close a killed process's files and ports. */
 const urgentMs = 5;
 const delayMsMin = 100;
 const delayMsMax = 5_000;
 
-/** Tries until it succeeds or is stopped. */
+/** Retries with backoff until it connects or is stopped. */
 export class Reconnecting {
   readonly #options: ReconnectingOptions;
   readonly #cancelEnd: CancelWait | undefined;
@@ -467,7 +469,6 @@ export class Reconnecting {
     this.#wait(options.isUrgent === true ? urgentMs : delayMsMin);
   }
 
-  /** Stops trying. */
   stop(): void {
     this.#isStopped = true;
     this.#cancelWait?.();
@@ -487,13 +488,13 @@ export class Reconnecting {
       await connect();
       this.stop();
     } catch (error) {
-      logger.debug({ err: error }, "The runtime cannot be reached yet");
+      logger.debug({ err: error }, "The leader is still unreachable");
       this.#wait();
     }
   }
 
   #end(): void {
-    this.#options.logger.error({}, "The supervisor has ended, so this process ends too");
+    this.#options.logger.error({}, "Exiting because the supervisor is gone");
     this.stop();
     this.#options.end();
   }

@@ -1,6 +1,6 @@
 /**
- * The embedded mode: a directory, its journal, an engine and callbacks in the importing process. `kron.ts` has the
- * methods for users.
+ * Hosts an engine in this process, along with its data directory, journal and runners. The embedded, supervisor and server modes all build
+ * on it. The user-facing methods are in `kron.ts`.
  */
 
 import type { KronSettings } from "../../config/kron-options.ts";
@@ -52,16 +52,16 @@ import type { OnApplied } from "../storage/read-directory.ts";
 import { workCheck } from "./idle-detector.ts";
 import { keepingOutput } from "./output-recorder.ts";
 
-/** Time for an attempt to end after its signal was aborted at shutdown. */
+/** How long an attempt gets to stop after its signal is aborted at shutdown. */
 const abortGraceMs = 2_000;
 
-/** Time for the short runs of applications to end before this runtime does. */
+/** How long to let attached apps' short runs finish before this engine closes. */
 const handOverMs = 500;
 
-/** Called when an engine has loaded the snapshot, before it replays what follows. */
+/** Called after an engine has loaded the snapshot, and before it replays the entries that follow. */
 export type OnReplay = (state: State) => OnApplied;
 
-/** The parts that an embedded runtime gets from its owner. */
+/** The dependencies that an engine host gets from its caller. */
 export interface EmbeddedParts {
   readonly settings: KronSettings;
   readonly recurrences: Recurrences;
@@ -69,46 +69,46 @@ export interface EmbeddedParts {
   readonly declaredIds?: ReadonlySet<string> | undefined;
   readonly events: EventSink;
   readonly output: OutputSink;
-  /** Locks the log; default the journal of this process alone. */
+  /** Locks the log. Defaults to a single-process journal. */
   readonly lockJournal?: LockRuntimeJournal | undefined;
-  /** Whether the directory is in the folder for temporary files, as the log is in a database. */
+  /** Whether the directory is temporary, because the log is in a database. */
   readonly isTemporary?: boolean;
-  /** Whether no run begins before `noteStarted`, as the application makes changes first. */
+  /** Whether to hold back runs until `noteStarted`, so that the app's queued changes are applied first. */
   readonly startsPaused?: boolean;
-  /** Writes the lines of the start and the end; default the logger, at the level `info`. */
+  /** Logs the startup and shutdown messages. Defaults to `logger.info`. */
   readonly tell?: Logger["info"];
-  /** Receives the state of the snapshot. The result is called for each later entry of the log. */
+  /** Called with the snapshot's state. The function it returns is called for each later log entry. */
   readonly onReplay?: OnReplay | undefined;
-  /** Whether applications on other machines can attach. */
+  /** Whether apps on other machines can attach. */
   readonly hasNetwork?: boolean;
   /**
-   * Whether a shutdown waits for the runs of all applications, as none of them takes over. By default it waits only for those that shut down
-   * too, and the others get runs until this process has ended its own.
+   * Whether shutdown waits for every attached app's runs, because none of them will become the leader. By default it only waits for apps
+   * that are also shutting down, and the others keep getting runs until this process has finished its own.
    */
   readonly waitsForApps?: boolean;
-  /** Continues the attempts if this process loses the log. By default they are stopped. */
+  /** Continues this process's attempts if it stops being the leader. By default they're stopped. */
   readonly heir?: AppAttempts | undefined;
 }
 
-/** An opened directory with the parts that run its timers. */
+/** An open directory and the components that run its timers. */
 interface Opened extends OpenedDirectory<RuntimeJournal> {
   readonly engine: Engine;
   readonly output: OutputSink;
   readonly callbacks: CallbackRunner;
   readonly runners: RunnerSet;
   readonly tools: TargetTools;
-  /** Closes the runners: now, or when the modules, commands and requests that the heir continues have ended. */
+  /** Closes the runners, after any module, command and HTTP attempts that were passed to `heir` have finished. */
   readonly closeRunners: () => Promise<void>;
 }
 
-/** Notices of the journal after which old segments should make room. */
+/** Journal notices that mean we should free disk space by dropping old segments. */
 const shortages: ReadonlySet<JournalNotice["kind"]> = new Set([
   "space-runs-out",
   "next-segment-failed",
   "write-refused",
 ]);
 
-/** An open directory with an engine that runs its timers. */
+/** An open directory and the engine that runs its timers. */
 export class Embedded {
   readonly engine: Engine;
   readonly commands: Commands;
@@ -117,17 +117,17 @@ export class Embedded {
   readonly #directory: string;
   readonly #opened: Opened;
   readonly #clock: Clock;
-  /** Writes a line with the name of the log. */
+  /** Logs a line tagged with the data directory or store. */
   readonly #log: Logger["info"];
-  /** Timers that this process has scheduled; those of its clients are not included. */
+  /** Timers scheduled by this process itself, as opposed to its clients. */
   readonly #scheduled = new GivenCallbacks();
   readonly #stopWatching: (() => void) | undefined;
   readonly #waitsForApps: boolean;
-  /** In a cluster, resolves when this node has tried to leave the lead to another one. */
+  /** In a cluster, resolves once this node has tried to transfer leadership. */
   #leftLead: Promise<void> | undefined;
   #beforeClosing: () => Promise<void> = () => Promise.resolve();
   #onWrittenAnew: () => void = () => undefined;
-  /** The callers of `whenDrained`; undefined once the directory is being closed. */
+  /** The callers of `whenDrained`. Undefined once the directory is closing. */
   #onDrained: (() => void)[] | undefined = [];
 
   private constructor(
@@ -151,10 +151,10 @@ export class Embedded {
     this.#stopWatching = clock.onIdle?.(() => !isWorking() && journal.pendingCount === 0 && !snapshots.isBusy);
   }
 
-  /** Locks and recovers `directory`, and starts its engine. Throws what the journal and the snapshot throw. */
+  /** Locks and recovers `directory`, and starts its engine. Rejects with any journal or snapshot error. */
   static async open(directory: string, parts: EmbeddedParts): Promise<Embedded> {
     const { settings } = parts;
-    // A start takes real time, also with a virtual clock.
+    // Startup takes real time, even under a virtual clock.
     const realClock = systemClock();
     const beganMs = realClock.monotonicMs();
     const listeners: DirectoryListeners = {};
@@ -165,11 +165,11 @@ export class Embedded {
     const hasOwnFiles = parts.isTemporary !== true && settings.disk === undefined;
     const origin = hasOwnFiles ? directoryOrigin(directory, isReplica) : undefined;
     try {
-      // 1. Lock the log: the directory, or the log in a database.
+      // 1. Lock the log, which is either in the directory or in a database.
       const log = await opening.lock(parts.lockJournal ?? lockOwnJournal);
       // 2. Load the state from the snapshot.
       const snapshot = await opening.loadSnapshot(log);
-      // 3. Make an engine with this state, and its runners.
+      // 3. Create the engine and its runners.
       const made = makeEngine(directory, snapshot.state, () => opened.history, origin, parts);
       // 4. Apply the entries after the snapshot.
       const replay = replayInto(made.engine, parts.onReplay?.(snapshot.state));
@@ -179,11 +179,11 @@ export class Embedded {
     }
     const { engine, journal, snapshot } = opened;
     const found = foundAtStart(opened);
-    // 5. Write checkpoints from now on.
+    // 5. Start checkpointing.
     const snapshots = keepSnapshots(directory, opened, directorySettings, journal.members?.bind(journal));
     engine.onSettled(() => snapshots.note());
     listeners.shortage = () => snapshots.makeRoom();
-    // 6. Open the log for writing. The engine leads at once, or in a cluster when its node is elected.
+    // 6. Open the log for writing. The engine leads immediately or, in a cluster, once its node is elected.
     const lead = (): void => engine.step(parts.startsPaused === true ? "leadPaused" : "lead");
     try {
       await journal.begin({ engine, snapshots, snapshot, boot: parts.heir?.id ?? randomId(settings.random, 8), lead });
@@ -204,17 +204,17 @@ export class Embedded {
     return embedded;
   }
 
-  /** Receives the log lines and the progress of attempts, and keeps them with their runs. */
+  /** Receives attempts' log lines and progress, and stores them with their runs. */
   get output(): OutputSink {
     return this.#opened.output;
   }
 
-  /** The processes that execute modules; undefined until a module has needed one. */
+  /** The module host processes. Undefined until a module needs one. */
   get hosts(): ModuleHosts | undefined {
     return this.#opened.tools.hosts;
   }
 
-  /** Ends child processes when this process is killed. */
+  /** Kills child processes if this process is killed. */
   reaper(): Promise<Reaper> {
     return this.#opened.tools.reaper();
   }
@@ -223,27 +223,27 @@ export class Embedded {
     return this.#opened.journal.cluster?.();
   }
 
-  /** The uuid of the journal, in hexadecimal digits. */
+  /** The journal's UUID, in hex. */
   get uuid(): string {
     return Buffer.from(this.#opened.journal.uuid).toString("hex");
   }
 
-  /** `stop` is called when runs have ended, before the directory is closed. */
+  /** Registers `stop` to be called after the runs have finished and before the directory is closed. */
   beforeClosing(stop: () => Promise<void>): void {
     this.#beforeClosing = stop;
   }
 
-  /** Resolves when the runs of a shutdown have ended or were stopped. An answer that is sent then still reaches its client. */
+  /** Resolves once a shutdown's runs have finished or been stopped. A response sent at that point still reaches its client. */
   whenDrained(): Promise<void> {
     return new Promise((resolve) => (this.#onDrained === undefined ? resolve() : this.#onDrained.push(resolve)));
   }
 
-  /** `listener` is called when the directory was deleted, and has its journal and snapshot again. Other files are missing. */
+  /** Calls `listener` after a deleted directory has been recreated. Only the journal, snapshot and history are restored. */
   onWrittenAnew(listener: () => void): void {
     this.#onWrittenAnew = listener;
   }
 
-  /** Schedules a timer, with a callback if that is its target. */
+  /** Schedules a timer, and registers its callback if it has one. */
   schedule(registration: Registration, callback: Callback | undefined): Promise<ScheduleResult> {
     const { callbacks } = this.#opened;
     const attach = (slot: number): void => {
@@ -252,32 +252,32 @@ export class Embedded {
     return this.commands.schedule(registration, attach, this.#scheduled);
   }
 
-  /** The application has started: runs begin. */
+  /** Lets runs start, now that the app has finished starting. */
   noteStarted(): void {
     this.engine.step("resume");
     this.#scheduled.endStart(this.engine.clock.monotonicMs());
   }
 
-  /** Leaves the log to another process. Runs of other processes continue. */
+  /** Steps down so that another process can lead. Other processes' runs continue. */
   async leave(): Promise<void> {
     await within(this.#clock, Promise.all([this.#step("drain"), this.commands.settled()]), abortGraceMs);
     await this.closeNow();
   }
 
-  /** Registers callbacks for recorded timers, and drops all others. */
+  /** Registers callbacks for existing timers, ignoring any that are unknown or cancelled. */
   register(byTimer: ReadonlyMap<string, Callback>): void {
     const { data } = this.engine;
     for (const [id, callback] of byTimer) {
       const slot = data.timers.slotOf(id);
       if (slot === undefined || data.timers.status.get(slot) === Status.CANCELLED) continue;
       this.#opened.callbacks.register(slot, callback);
-      // It had scheduled them while another process ran them.
+      // This process scheduled the timer while another was the leader.
       this.#scheduled.add(slot, data.timers.reference(slot));
       this.engine.noteCallback(slot);
     }
   }
 
-  /** The callbacks of this process, by timer. */
+  /** This process's callbacks, by timer ID. */
   get callbacks(): ReadonlyMap<string, Callback> {
     const { timers } = this.engine.data;
     const byTimer = new Map<string, Callback>();
@@ -288,21 +288,21 @@ export class Embedded {
     return byTimer;
   }
 
-  /** Executes runs of timers with `task: name` with a function. */
+  /** Registers a task's handler in this process. */
   task(name: string, { callback, limit, attempts }: NamedFunction): void {
     this.engine.taskDefaults.set(name, attempts);
     this.#opened.callbacks.registerTask(name, callback, limit);
     this.engine.noteTasks();
   }
 
-  /** The tasks of this process itself. */
+  /** The tasks that have handlers in this process. */
   get tasks(): readonly string[] {
     return this.#opened.callbacks.tasks;
   }
 
-  /** As `Runtime.drain`. Applications may still get runs, see `waitsForApps`. */
+  /** See `Runtime.drain`. Attached apps may still get runs (see `waitsForApps`). */
   async drain(): Promise<void> {
-    // Without a cluster no turn passes, so no run begins after this call.
+    // Outside a cluster there's no await before the drain starts, so no run can start after this call.
     this.#leftLead ??= this.#opened.journal.retire?.();
     if (this.#leftLead !== undefined) await this.#leftLead;
     if (this.#mayRetire) await this.#retire();
@@ -310,10 +310,10 @@ export class Embedded {
   }
 
   /**
-   * Starts no more runs, waits `timeoutMs`, then stops the others, by force or by abandoning them. Closes the directory in any case.
-   * Rejects with `KRON_SHUTDOWN_TIMEOUT` if it had to abandon runs.
+   * Stops starting runs and waits up to `timeoutMs` for the active ones, then aborts, terminates or abandons the rest. Always closes the
+   * directory. Rejects with `KRON_SHUTDOWN_TIMEOUT` if it had to abandon runs.
    *
-   * The runs of other applications than its own are never stopped: they continue under the next runtime.
+   * Runs in apps that this process doesn't manage are never stopped. They continue under the next leader.
    */
   async close(timeoutMs: number): Promise<void> {
     const { engine } = this;
@@ -323,7 +323,7 @@ export class Embedded {
     if (this.#leftLead !== undefined) await this.#leftLead;
     const leftMs = (): number => Math.max(0, endMs - this.#clock.monotonicMs());
     if (this.#mayRetire) await within(this.#clock, this.#retire(), timeoutMs);
-    // Changes that wait for others are still made.
+    // Changes that are queued behind others are still applied.
     const idle = this.#step("drain").then(() => this.commands.settled());
     if (apps.isBusy(() => true)) {
       await within(
@@ -359,13 +359,13 @@ export class Embedded {
     return this.#waitsForApps || state === "draining";
   }
 
-  /** Leaves new runs to other processes. Resolves when the runs of this one have ended. */
+  /** Leaves new runs to other processes. Resolves once this process's runs have finished. */
   #retire(): Promise<void> {
     this.#opened.runners.retire();
     return this.#step("retire");
   }
 
-  /** Changes the state of the engine. Resolves when the attempts of this process and of its own applications have ended. */
+  /** Sends the engine an event. Resolves once the attempts in this process and its managed apps have finished. */
   async #step(event: "retire" | "drain"): Promise<void> {
     const { engine } = this;
     await new Promise<void>((whenIdle) => engine.step(event, whenIdle));
@@ -373,8 +373,8 @@ export class Embedded {
   }
 
   /**
-   * Closes the directory without waiting for runs; the next start records them as lost. Closes everything in any case, and rejects with the
-   * first error.
+   * Closes the directory without waiting for runs, which the next start records as interrupted. Closes everything even if a step fails, and
+   * rejects with the first error.
    */
   async closeNow(): Promise<void> {
     const { engine, snapshots } = this;
@@ -416,20 +416,20 @@ export class Embedded {
   }
 }
 
-/** Who is told what happens to the directory. They are set when they exist. */
+/** Callbacks for directory events. They're assigned later, once the components that handle them exist. */
 interface DirectoryListeners {
-  /** The disk is full, or nearly. */
+  /** The disk is full or nearly full. */
   shortage?: () => void;
-  /** The directory was deleted, and has its journal and snapshot again. */
+  /** The directory was deleted and has been recreated with its journal and snapshot. */
   writtenAnew?: () => void;
 }
 
 function reportingTo(directory: string, parts: EmbeddedParts, listeners: DirectoryListeners): DirectorySettings {
   const { logger } = parts.settings;
   const reportDirectory = (news: DirectoryNews): void => {
-    // No timer depends on temporary files, and a snapshot that fails is reported.
+    // No timer depends on temporary files, and a failed snapshot is reported separately.
     if (parts.isTemporary !== true) logDirectoryNews(logger, directory, news);
-    // A call of the journal may be under way.
+    // Defer this, because we may be inside a journal call.
     if (news.kind === "written-anew") queueMicrotask(() => listeners.writtenAnew?.());
   };
   return {
@@ -439,7 +439,7 @@ function reportingTo(directory: string, parts: EmbeddedParts, listeners: Directo
       if (shortages.has(notice.kind)) listeners.shortage?.();
     },
     reportSnapshot: (notice) => logger.warn({ ...notice }, noticeMessages[notice.kind]),
-    // The other nodes of a cluster have the log. A node without its files joins as a new member.
+    // A cluster node's directory isn't recreated. Its peers have the log, and it rejoins as a new member.
     isTemporary: parts.isTemporary,
     reportDirectory: parts.lockJournal === undefined || parts.isTemporary === true ? reportDirectory : undefined,
   };
@@ -452,20 +452,20 @@ function replayInto({ ledger, data }: Engine, onApplied: OnApplied | undefined):
   };
 }
 
-/** What a start has read, for its line in the log. */
+/** What startup found, for the startup log line. */
 function foundAtStart({ engine, journal, snapshot }: Opened): object {
   const { appliedIndex, isRunning, timers } = engine.data;
   const read = { snapshotIndex: snapshot.index, entries: appliedIndex - snapshot.index, timers: timers.size };
-  // In a cluster the runs belong to the leader, which may be alive.
+  // In a cluster, the runs belong to the leader, which may still be alive.
   if (journal.cluster !== undefined) return read;
   return { ...read, afterCrash: isRunning, interruptedRuns: engine.ownRunCount };
 }
 
 function logDirectoryNews(logger: Logger, dataDir: string, news: DirectoryNews): void {
   if (news.kind === "written-anew") {
-    const hint = "Keep it outside the folders that deployments change: dataDir, --data-dir or KRON_HOME";
-    logger.warn({ dataDir, hint }, "The data directory was deleted, and is written anew; no timer is lost");
-  } else logger.error({ code: news.error.code, hint: news.error.hint }, `Timers stop. ${news.error.message}`);
+    const hint = "Use dataDir, --data-dir or KRON_HOME to keep it outside the directories that your deploys replace";
+    logger.warn({ dataDir, hint }, "The data directory was deleted and has been recreated. No timers were lost");
+  } else logger.error({ code: news.error.code, hint: news.error.hint }, `Timers have stopped. ${news.error.message}`);
 }
 
 function makeEngine(
@@ -515,43 +515,45 @@ function makeEngine(
   });
   const closeRunners = async (): Promise<void> => {
     if (heir === undefined || inherited.length === 0) return await runners.close();
-    const warn = (err: unknown): void => logger.warn({ err }, "The runners of an earlier engine could not be closed");
+    const warn = (err: unknown): void => logger.warn({ err }, "Failed to close the previous engine's runners");
     heir.closeAfter(inherited, () => void runners.close().catch(warn));
   };
   return { engine, output, callbacks, runners, tools, closeRunners };
 }
 
-/** The message for each notice, whose members are logged with it. */
+/** The log message for each notice. The notice's fields are logged with it. */
 const noticeMessages: Readonly<Record<(JournalNotice | SnapshotNotice)["kind"], string>> = {
-  "modes-not-kept": "The file system keeps no owners and modes: other users may be able to read the data directory",
-  "torn-tail-cut": "An unfinished write from before a crash was set aside; it had nothing that was confirmed as synced",
+  "modes-not-kept":
+    "The file system doesn't support permissions, so other users may be able to read the data directory",
+  "torn-tail-cut": "Set aside a torn write left by a crash. It contained nothing that had been acknowledged as synced",
   "damage-skipped":
-    "Damaged bytes in the journal were skipped; they are not needed, so nothing is lost. Check the disk",
-  "sidecar-rebuilt": "kron.sync was missing or damaged, and was created again",
-  "sidecar-stale": "kron.sync cannot be written",
-  "tail-rewritten": "The end of the journal was written again, as the disk had failed to sync it",
-  "write-refused": "The disk refused a write",
+    "Skipped damaged bytes in the journal. They weren't needed, so nothing was lost, but check the disk",
+  "sidecar-rebuilt": "kron.sync was missing or damaged and has been rebuilt",
+  "sidecar-stale": "Cannot write kron.sync",
+  "tail-rewritten": "Rewrote the end of the journal because the disk had failed to sync it",
+  "write-refused": "The disk rejected a write",
   "space-runs-out": "The disk is nearly full",
-  "next-segment-failed": "The next file of the journal cannot be prepared; Kron tries again",
-  "drop-failed": "An old file of the journal cannot be removed; Kron tries again",
-  "snapshot-in-plain-file": "LMDB does not work here, so a plain file keeps the snapshots",
-  "snapshot-set-aside": "A damaged snapshot was set aside; nothing is lost",
-  "history-damaged": "Some history is damaged and not shown; no timers are lost. Run `kron doctor`, and check the disk",
-  "history-lost": "History could not be written for too long, and some is lost; no timers are lost",
+  "next-segment-failed": "Cannot prepare the next journal segment. Kron will retry",
+  "drop-failed": "Cannot delete an old journal segment. Kron will retry",
+  "snapshot-in-plain-file": "LMDB doesn't work on this system, so snapshots are stored in a plain file",
+  "snapshot-set-aside": "Set aside a damaged snapshot. Nothing was lost",
+  "history-damaged":
+    "Some history is damaged and won't be shown. No timers were lost. Run `kron doctor` and check the disk",
+  "history-lost": "Some history was lost because it couldn't be written for too long. No timers were lost",
   "history-missing":
     "Some history is missing because it was truncated or deleted. No timers are lost. Run `kron doctor`",
   "dead-runs-pruned":
     "Dead runs have filled history.size, so the oldest are being pruned. Fix the failures or raise the limit",
-  "history-not-dropped": "Old history cannot be removed; Kron tries again",
-  "checkpoint-failed": "A snapshot cannot be written; Kron tries again, and the journal keeps everything",
+  "history-not-dropped": "Cannot prune old history. Kron will retry",
+  "checkpoint-failed": "Cannot write a snapshot. Kron will retry, and everything is still in the journal",
 };
 
-/** This includes garbage that was not collected yet, so some memory is left. */
+/** Heap usage includes uncollected garbage, so there's still some headroom at this point. */
 const fullShare = 0.8;
 
-/** Whether objects use nearly as much memory as they may, see `--max-old-space-size`. */
+/** Whether the heap is close to its limit (see `--max-old-space-size`). */
 function isHeapFull(): boolean {
-  // Loaded with the first call, as it takes some milliseconds.
+  // Loaded on first use, because it takes a few milliseconds.
   const { used_heap_size, heap_size_limit } = process.getBuiltinModule("node:v8").getHeapStatistics();
   return used_heap_size > fullShare * heap_size_limit;
 }

@@ -1,11 +1,12 @@
 /**
- * Tells a virtual clock whether attempts are at work. Files, queries and commands take real time, so virtual time waits for them. But an
- * attempt may itself wait for virtual time, such as for its timeout, so each wait has a limit:
+ * Tells a virtual clock whether any attempts are busy. File I/O, queries and commands take real time, so virtual time waits for them. But
+ * an attempt may itself be waiting for virtual time, such as its timeout, so every wait is bounded:
  *
- * - For an attempt with visible real work, the limit is `Clock.workMs`, or its timeout. Then a warning says that time moves on.
- * - Other attempts may do work that is not visible. They count until no attempt has begun or ended for `checksMax` checks.
+ * - An attempt with observable real work gets `Clock.workMs` or its own timeout, whichever is shorter. At `workMs` we log a warning.
+ * - Other attempts may be doing work that we can't observe. They count as busy until no attempt has started or finished for `checksMax`
+ *   checks.
  *
- * Each time an attempt reaches a limit, later attempts of its timer get half of it.
+ * Each time an attempt hits a limit, that limit is halved for its timer's later attempts.
  */
 
 import { isFunction, type TimerDefinition } from "../../core/model/definition.ts";
@@ -16,30 +17,30 @@ import type { AttemptHandle } from "../../ports.ts";
 import type { CallbackRunner } from "../../runners/callback.ts";
 import { systemClock } from "../../system/system.ts";
 
-/** After the first ones, these are about a millisecond apart. */
+/** After the first few, checks are about a millisecond apart. */
 const checksMax = 500;
 
-/** An attempt in this process or, without a handle, in an application. */
+/** An attempt in this process or, if it has no handle, in an attached app. */
 interface Attempt {
   readonly order: Order;
   readonly handle?: AttemptHandle | undefined;
 }
 
-/** What is left of both limits. */
+/** A timer's current limits. */
 interface Limits {
   checks: number;
   workMs: number;
 }
 
-/** The check for the attempts of `engine`. `callbacks` executes the functions of this process. */
+/** Creates a function that returns whether `engine` has busy attempts. `callbacks` runs this process's handlers. */
 export function workCheck(engine: Engine, callbacks: CallbackRunner): () => boolean {
   const real = systemClock();
   let checks = 0;
   let before: readonly Attempt[] = [];
   const passedOver = new WeakSet<Attempt>();
-  /** Since when each attempt has had visible work without a pause; null once that has lasted too long. */
+  /** When each attempt's current stretch of observable work started. Null once it has exceeded its limit. */
   const workingSince = new WeakMap<Attempt, number | null>();
-  /** By the slot of the timer. One-shots with equal options share one, by their definition. */
+  /** Keyed by timer index. One-time timers are keyed by definition, so those with the same options share limits. */
   const limitsByTimer = new Map<number | TimerDefinition, Limits>();
 
   const limitsOf = ({ order: { definition, run } }: Attempt): Limits => {
@@ -69,7 +70,7 @@ export function workCheck(engine: Engine, callbacks: CallbackRunner): () => bool
       const fields = { timerId: engine.data.timers.idOf(run.slot), realMs: Math.round(workedMs) };
       engine.logger.warn(
         fields,
-        "Virtual time moves on while an attempt still works; raise workTimeout of the clock to wait for it",
+        "Advancing virtual time while an attempt is still working. Increase the clock's workTimeout to wait for it",
       );
     }
     passedOver.add(attempt);
@@ -78,7 +79,7 @@ export function workCheck(engine: Engine, callbacks: CallbackRunner): () => bool
 
   return () => {
     const executing: Attempt[] = [...engine.dispatcher.executing, ...engine.apps.executing];
-    // All are asked, so that their limits pass at the same time.
+    // Check every attempt, so that their limits run concurrently.
     if (executing.filter(hasVisibleWork).length > 0) {
       checks = 0;
       return true;

@@ -1,4 +1,4 @@
-/** The runtime with an engine in this process, which also serves its socket. */
+/** The runtime for an engine in this process. It also serves the engine's socket. */
 
 import { once, setMaxListeners } from "node:events";
 import { type FinishedOptions, type RunResult, resultOf } from "../../api/contract/finished.ts";
@@ -24,7 +24,7 @@ import type { NamedFunction, Runtime, RuntimeFigures } from "../runtime.ts";
 import { Embedded, type OnReplay } from "./engine-host.ts";
 import { embeddedService, outputEvents } from "./local-service.ts";
 
-/** The parts that an embedded runtime gets from its `Kron`. */
+/** The dependencies that a local runtime gets from its `Kron` instance. */
 export interface EmbeddedRuntimeParts {
   readonly settings: KronSettings;
   readonly recurrences: Recurrences;
@@ -33,27 +33,27 @@ export interface EmbeddedRuntimeParts {
   readonly events: EventHub;
   phase(): RuntimePhase;
   drainMs(): number;
-  /** Shuts down at the request of a client. */
+  /** Shuts down at a client's request. */
   shutdown(timeoutMs: number): void;
-  /** Where the log is, if it is not in the directory. */
+  /** Set if the log is in PostgreSQL instead of the directory. */
   readonly store?: StoreNode | undefined;
   readonly onReplay?: OnReplay | undefined;
-  /** Set if this process was attached to the previous runtime. */
+  /** Set if this process was attached to the previous leader. */
   readonly successor?: Successor | undefined;
-  /** With a store: the attempts that this process executes while another one owns the log. */
+  /** With a store, the attempts that this process runs while another is the leader. */
   readonly attempts?: AppAttempts | undefined;
 }
 
-/** An engine in this process. */
+/** A `Runtime` whose engine is in this process. */
 export class EmbeddedRuntime implements Runtime {
   readonly hasEngine = true;
   readonly #embedded: Embedded;
   readonly #asked: Asked;
   readonly #jobs: Jobs;
-  /** Settled when clients can connect, or that has failed. */
+  /** Settles once clients can connect, or once listening has failed. */
   readonly #serving: Promise<Server | undefined> | undefined;
   readonly #isShared: boolean;
-  /** Aborted when no run can end any more. */
+  /** Aborted once no more runs can finish. */
   readonly #closed = new AbortController();
 
   private constructor(
@@ -67,11 +67,11 @@ export class EmbeddedRuntime implements Runtime {
     this.#isShared = isShared;
     this.#embedded = embedded;
     this.#serving = serving;
-    // All waits for the end of a run listen to it.
+    // Every pending `finished()` call listens to this signal.
     setMaxListeners(0, this.#closed.signal);
   }
 
-  /** Opens `dataDir`, and begins to serve it. Rejects as `Embedded.open` does. */
+  /** Opens `dataDir` and starts serving it. Rejects like `Embedded.open`. */
   static async open(dataDir: string, parts: EmbeddedRuntimeParts): Promise<EmbeddedRuntime> {
     const { settings, recurrences, events, store, onReplay, successor, attempts } = parts;
     const output = outputEvents(events, settings.logger);
@@ -101,7 +101,7 @@ export class EmbeddedRuntime implements Runtime {
     return new EmbeddedRuntime(embedded, serving, service, store !== undefined);
   }
 
-  /** The last entry of the log whose events were emitted. */
+  /** The last log entry whose events have been emitted. */
   get appliedIndex(): number {
     return this.#embedded.engine.data.appliedIndex;
   }
@@ -130,14 +130,14 @@ export class EmbeddedRuntime implements Runtime {
     this.#embedded.register(byTimer);
   }
 
-  /** The callbacks of this process, by timer. */
+  /** This process's callbacks, by timer ID. */
   get callbacks(): ReadonlyMap<string, Callback> {
     return this.#embedded.callbacks;
   }
 
   async checkpoint(): Promise<void> {
     const { snapshots, engine } = this.#embedded;
-    // The next start on another machine reads only what is in the store.
+    // With a store, upload the snapshot too, because the next leader may be on another machine.
     await (this.#isShared ? snapshots.compact() : snapshots.checkpoint());
     if (engine.isInService) await engine.ended.catchUpWithHistory();
   }
@@ -152,10 +152,10 @@ export class EmbeddedRuntime implements Runtime {
   }
 
   noteListeners(): void {
-    // Events are created here only if they have listeners, which is checked each time.
+    // Nothing to do, because a local engine checks for listeners before each event.
   }
 
-  /** As `Embedded.leave`. */
+  /** See `Embedded.leave`. */
   leave(): Promise<void> {
     return this.#embedded.leave().finally(() => this.#stopWaiting());
   }
@@ -167,9 +167,9 @@ export class EmbeddedRuntime implements Runtime {
   }
 
   async drain(): Promise<void> {
-    // A process that loses the log closes the runtime meanwhile.
+    // If this process stops being the leader, the runtime is closed mid-drain.
     await Promise.race([this.#embedded.drain(), once(this.#closed.signal, "abort")]);
-    // No run can end any more. A request that waits for one would delay the shutdown in vain.
+    // No more runs can finish, so a request waiting for one would only delay the shutdown.
     const { state, apps } = this.#embedded.engine;
     if (state === "draining" && apps.runCount === 0) this.#stopWaiting();
   }
@@ -183,11 +183,11 @@ export class EmbeddedRuntime implements Runtime {
   }
 
   #stopWaiting(): void {
-    this.#closed.abort(new KronError("KRON_STOPPED", "The runtime was shut down before the run had ended"));
+    this.#closed.abort(new KronError("KRON_STOPPED", "Kron shut down before the run finished"));
   }
 }
 
-/** Refuses to take over where the journal with the id `expected` is missing, as an empty one would be created. Changes no file. */
+/** Throws if the journal with ID `expected` is missing, since becoming the leader would create an empty one. Doesn't modify any files. */
 async function requireJournal(
   expected: string,
   dataDir: string,
@@ -203,9 +203,9 @@ async function requireJournal(
     store === undefined ? (["KRON_DIR_LOST", dataDir] as const) : (["KRON_STORE_UNUSABLE", "the store"] as const);
   throw new KronError(
     code,
-    `No process runs the timers: expected their journal in ${place}, found ${found === "" ? "none" : "another"}`,
+    `Timers have stopped because ${found === "" ? "the journal is missing from" : "there's a different journal in"} ${place}`,
     {
-      hint: "Put it back, and this process continues by itself. To begin without these timers, start the process again",
+      hint: "Put the original journal back and this process will resume automatically. To start over without those timers, restart the process",
     },
   );
 }
@@ -216,7 +216,7 @@ interface Server {
   close(): Promise<void>;
 }
 
-/** Serves clients of `runtime`. An error is logged, and reported as a `warning`. */
+/** Starts serving clients. On failure, logs the error and emits it as a `warning`. */
 async function listen(
   runtime: Required<ServedRuntime>,
   logger: Logger,
@@ -224,7 +224,7 @@ async function listen(
   store: StoreNode | undefined,
 ): Promise<Server | undefined> {
   try {
-    // Loaded here, so that applications with `ipc: false` pay nothing.
+    // Loaded lazily, so that apps with `ipc: false` don't pay for it.
     const { serveRuntime } = await import("./serve.ts");
     const server = await serveRuntime(runtime, logger, random);
     store?.serve(server);
@@ -233,7 +233,7 @@ async function listen(
     const error = isKronError(cause) ? cause : refused(cause);
     logger.warn(
       { code: error.code, hint: error.hint, err: cause },
-      `Commands cannot connect to this process: ${error.message}`,
+      `CLI commands can't connect to this process: ${error.message}`,
     );
     runtime.events.emit("warning", error);
     store?.serve(undefined);
@@ -243,5 +243,5 @@ async function listen(
 
 function refused(cause: unknown): KronError {
   const why = messageOf(cause);
-  return new KronError("KRON_IPC_ENDPOINT", `Expected to serve commands on a socket, but: ${why}`, { cause });
+  return new KronError("KRON_IPC_ENDPOINT", `Cannot listen on the IPC socket: ${why}`, { cause });
 }

@@ -1,4 +1,4 @@
-/** Offers an engine of this process to the service of its socket. */
+/** Adapts an engine in this process to the interface that the IPC service expects. */
 
 import type { ProcessView } from "../../api/contract/results.ts";
 import type { AppListener, Attaching, RuntimePhase, ServedRuntime } from "../../api/handlers/served-runtime.ts";
@@ -11,7 +11,7 @@ import type { OutputSink } from "../../runners/callback-context.ts";
 import { systemClock, toDate } from "../../system/system.ts";
 import type { Embedded } from "./engine-host.ts";
 
-/** What the owner of the engine provides. */
+/** What the engine's mode (embedded, supervisor or server) provides. */
 export interface EmbeddedOwner extends Pick<Attaching, AppListener> {
   readonly dataDir: string;
   readonly mode: ServedRuntime["mode"];
@@ -19,15 +19,15 @@ export interface EmbeddedOwner extends Pick<Attaching, AppListener> {
   readonly disk: Disk | undefined;
   phase(): RuntimePhase;
   drainMs(): number;
-  /** Shuts down at the request of a client. */
+  /** Shuts down at a client's request. */
   shutdown(timeoutMs: number): void;
-  /** The attached applications, if the owner knows more about them. */
+  /** Overrides the list of attached apps, for a mode that knows more about them. */
   readonly apps?: () => readonly ProcessView[];
-  /** Receives the service for attached applications. */
+  /** Called with the service for attached apps once it's created. */
   readonly onServing?: (apps: AppService) => void;
 }
 
-/** The service for `embedded`. */
+/** Creates the `ServedRuntime` for an engine host. */
 export function embeddedService(embedded: Embedded, owner: EmbeddedOwner): Required<ServedRuntime> {
   const { engine, commands, history, snapshots, uuid, output } = embedded;
   const { dataDir, mode, events, isOwn, onReady, onBlocked } = owner;
@@ -68,7 +68,7 @@ export function embeddedService(embedded: Embedded, owner: EmbeddedOwner): Requi
   };
 }
 
-/** Makes the sink of callbacks' output. */
+/** Creates a sink that emits handlers' log lines and progress as events, and also writes the lines to `logger`. */
 export function outputEvents(events: EventSink, logger: Logger): OutputSink {
   return {
     toDate,

@@ -1,4 +1,4 @@
-/** Serves the metrics of a runtime at an address of their own, for the option `metrics`. It needs no token, and offers nothing else. */
+/** The standalone metrics endpoint behind the `metrics` option. It requires no token and serves nothing else. */
 
 import { once } from "node:events";
 import type { IncomingMessage } from "node:http";
@@ -16,7 +16,7 @@ import { isOurHost } from "../../server/http/gate.ts";
 import { httpLimits, makeServer } from "../../server/http/node-server.ts";
 import { systemClock } from "../../system/system.ts";
 
-/** Gives the text of `kron.metrics()`. */
+/** Returns the output of `kron.metrics()`. */
 export type MetricsSource = (options: { readonly maxTimers?: number | undefined }) => Promise<string>;
 
 /** Each scrape scans all timers, and keeps going if its client disconnects. */
@@ -26,7 +26,7 @@ const limits = { ...httpLimits, unauthenticated: { maxConnections: 64, timeoutMs
 const privateHost = /^([\w-]+|[\w.-]+\.(local|internal))(:\d+)?$/i;
 
 /**
- * Listens, without keeping the process running. Resolves with a function that ends this. Rejects with `KRON_LISTEN_FAILED`.
+ * Starts listening, without keeping the process alive, and resolves to a function that stops the server. Rejects with `KRON_LISTEN_FAILED`.
  * `extraHostNames` are accepted in the `Host` header, along with this machine's own names.
  */
 export async function serveMetrics(
@@ -47,7 +47,7 @@ export async function serveMetrics(
       return [421, "Unknown host name. Scrape by IP address, or use this name in the metrics address.\n"];
     }
     const [path, query] = url.split("?", 2);
-    if (path !== "/metrics" || (method !== "GET" && method !== "HEAD")) return [404, "Expected GET /metrics\n"];
+    if (path !== "/metrics" || (method !== "GET" && method !== "HEAD")) return [404, "Not found. Use GET /metrics\n"];
     if (scrapes >= maxConcurrentScrapes) return [503, `Too many concurrent scrapes (limit: ${maxConcurrentScrapes})\n`];
     scrapes += 1;
     try {
@@ -72,21 +72,21 @@ export async function serveMetrics(
     undefined,
     limits,
   );
-  // A replayed request arrives on a plain stream, see `makeServer`.
+  // A replayed request arrives on a plain stream instead of a socket (see `makeServer`).
   server.on("connection", (socket) => socket instanceof Socket && socket.unref());
   try {
     await once(server.listen(address.port, address.host), "listening");
   } catch (cause) {
     const message = `Cannot listen on ${addressText(address)} for metrics: ${messageOf(cause)}`;
-    throw new KronError("KRON_LISTEN_FAILED", message, { cause, hint: "Give each process a port of its own" });
+    throw new KronError("KRON_LISTEN_FAILED", message, { cause, hint: "Give each process its own port" });
   }
-  server.unref().on("error", (err) => logger.warn({ err }, "A request for metrics failed"));
+  server.unref().on("error", (err) => logger.warn({ err }, "A metrics request failed"));
   const { port } = server.address() as { readonly port: number };
-  logger.info({ url: `http://${addressText({ ...address, port })}/metrics` }, "Metrics are served");
+  logger.info({ url: `http://${addressText({ ...address, port })}/metrics` }, "Serving metrics");
   return () => server.close().closeAllConnections();
 }
 
-/** As `serveMetrics`, for a supervisor or a server. */
+/** Like `serveMetrics`, for a supervisor or a server. */
 export function serveOwnMetrics(
   address: NetworkAddress,
   runtime: ServedRuntime,

@@ -1,11 +1,11 @@
-/** Gives the log lines and the progress of attempts to the engine, which keeps them with their runs. */
+/** Passes attempts' log lines and progress to the engine, which stores them with their runs. */
 
 import { parseRunId, type Run } from "../../core/model/run.ts";
 import { keepLine, keptProgress } from "../../core/model/run-details.ts";
 import type { Engine } from "../../engine/engine.ts";
 import type { ContextOrder, OutputSink } from "../../runners/callback-context.ts";
 
-/** A sink that does so, and then passes everything on to `next`. Lines of the level `debug`, and of attempts that have ended, are not kept. */
+/** Creates a sink that records output and then forwards it to `next`. Debug lines and output from finished attempts are only forwarded. */
 export function keepingOutput(next: OutputSink, engineOf: () => Engine): OutputSink {
   const runOf = ({ runId, fencingToken }: ContextOrder): Run | undefined => {
     const run = engineOf().data.runs.get(parseRunId(runId) ?? 0);

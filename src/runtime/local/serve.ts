@@ -1,4 +1,4 @@
-/** Serves a runtime to the clients of its directory. Loaded when needed. */
+/** Serves a runtime on its data directory's socket. Loaded on demand. */
 
 import { methodNames, operations } from "../../api/contract/operations.ts";
 import type { ServedRuntime } from "../../api/handlers/served-runtime.ts";
@@ -12,7 +12,7 @@ const serviceCode = lazily(() => import("../../api/handlers/service.ts"));
 const appServiceCode = lazily(() => import("../../api/workers/app-service.ts"));
 
 /**
- * Listens for clients of the runtime's directory, whose lock it must hold. `more`: additional methods. Rejects as `IpcServer.listen` does.
+ * Listens for clients in the runtime's directory, which it must have locked. `more` adds extra methods. Rejects like `IpcServer.listen`.
  */
 export async function serveRuntime(
   runtime: Required<ServedRuntime>,
@@ -33,16 +33,16 @@ export async function serveRuntime(
   });
 }
 
-/** How long the asked node may take to receive a change that the leader has made. */
+/** How long a follower waits to receive a change that the leader made on its behalf. */
 const caughtUpMs = 5_000;
 
 /**
- * The `methods` of a node. The leader of the cluster makes changes of timers and runs. The node answers once it has the change itself, so
- * that the next read there shows it.
+ * Wraps a cluster node's `methods` so that changes are forwarded to the leader. The node responds once it has applied the change itself, so
+ * that clients can read their own writes.
  */
 function byLeader(cluster: ClusterControl, methods: Methods): Methods {
   const served = new Map(methods);
-  // The leader does not learn who asked.
+  // The leader isn't told which client made the request.
   const peer = { id: 0, pid: undefined, close: () => undefined };
   for (const name of methodNames) {
     const method = methods.get(name);
@@ -52,7 +52,7 @@ function byLeader(cluster: ClusterControl, methods: Methods): Methods {
     const call: typeof method.call = async (params, about) => {
       if (cluster.isLeading) return method.call(params, about);
       const answer = await cluster.request(name, params);
-      // The change was made, even if this node cannot see it yet.
+      // The change was made, even if this node can't see it yet.
       await cluster.catchUp(caughtUpMs).catch(() => undefined);
       return answer;
     };
@@ -64,18 +64,18 @@ function byLeader(cluster: ClusterControl, methods: Methods): Methods {
 type Methods = ReadonlyMap<string, IpcMethod>;
 type MethodOf<Kind extends IpcMethod["kind"]> = Extract<IpcMethod, { kind: Kind }>;
 
-/** The methods of `AppService`, besides `app.attach`. */
+/** `AppService`'s methods, other than `app.attach`. */
 const appNames = [
   ...(["app.schedule", "app.register", "app.tasks", "app.notify", "app.alive"] as const),
   ...(["app.enqueue", "app.ready", "app.drain"] as const),
 ];
 
-/** The methods of `runtime` by name. Their code is loaded with the first call. */
+/** Returns the runtime's IPC methods by name. Their implementations are loaded on the first call. */
 export function lazyMethods(runtime: Required<ServedRuntime>, logger: Logger): Map<string, IpcMethod> {
   let methods: Methods | undefined;
   const load = async (): Promise<Methods> => {
     const [{ serviceMethods }, { AppService }] = await Promise.all([serviceCode(), appServiceCode()]);
-    // Another call may have created them while this one waited.
+    // Another call may have created them while we were loading.
     if (methods === undefined) {
       const { attaching, engine, commands } = runtime;
       const apps = new AppService({ ...attaching, engine, commands, logger });
@@ -84,7 +84,7 @@ export function lazyMethods(runtime: Required<ServedRuntime>, logger: Logger): M
     }
     return methods;
   };
-  /** Calls `use` at once if the code is loaded, so that calls keep their order. */
+  /** Calls `use` synchronously once the code is loaded, so that calls stay in order. */
   const withMethods = <Result>(use: (all: Methods) => Result | Promise<Result>): Result | Promise<Result> =>
     methods === undefined ? load().then(use) : use(methods);
   const find = <Kind extends IpcMethod["kind"]>(all: Methods, name: string) => all.get(name) as MethodOf<Kind>;

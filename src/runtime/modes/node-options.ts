@@ -1,4 +1,4 @@
-/** Reads the flags of a server node. */
+/** Parses a server node's command-line flags. */
 
 import { existsSync, readFileSync } from "node:fs";
 import { join } from "node:path";
@@ -24,7 +24,7 @@ import { type CredentialFiles, httpLimits, isLoopback } from "../../server/http/
 import { randomId } from "../../system/system.ts";
 import { clusterTokenName } from "../storage/service-files.ts";
 
-/** The flags of `kron server start` and `join`, as commander returns them. */
+/** The flags for `kron server start` and `join`, as commander returns them. */
 export interface NodeFlags {
   readonly nodeId?: string;
   readonly http?: string;
@@ -49,41 +49,43 @@ export interface NodeFlags {
   readonly auditSize?: string;
 }
 
-/** The settings of a server node. */
+/** A server node's validated settings. */
 export interface NodeSettings {
-  /** Its name; undefined: its number in the cluster. */
+  /** The node's name. If undefined, its number in the cluster is used. */
   readonly nodeId: string | undefined;
   readonly http: NetworkAddress;
-  /** Where it listens for other nodes. */
+  /** The address to listen on for other nodes. */
   readonly raft: NetworkAddress;
-  /** Its address for others, if it differs from where it listens. */
+  /** The addresses that others should use, if they differ from the listen addresses. */
   readonly advertised: { readonly http: NetworkAddress | undefined; readonly raft: NetworkAddress | undefined };
-  /** Whether it belongs to a cluster. */
+  /** Whether the node is part of a cluster. */
   readonly isClustered: boolean;
-  /** Nodes of the cluster to join, for a directory that belongs to none. */
+  /** Nodes to contact if the directory isn't part of a cluster yet. */
   readonly join: readonly string[];
-  /** Certificates for the connections between nodes; undefined: no encryption there. */
+  /** Certificates for connections between nodes. If undefined, those connections don't use TLS. */
   readonly raftFiles: CredentialFiles | undefined;
-  /** Undefined: the recorded one, or a new one. */
+  /** If undefined, the stored token is used, or a new one is generated. */
   readonly clusterToken: string | undefined;
-  /** Undefined: no encryption. */
+  /** Certificates for HTTPS. If undefined, the node serves plain HTTP. */
   readonly credentialFiles: CredentialFiles | undefined;
   readonly isInsecure: boolean;
-  /** In lower case. */
+  /** Lowercase. */
   readonly hostNames: readonly string[];
   readonly targets: readonly AllowedTarget[];
   readonly leaseMs: number;
-  /** Maximum number of HTTP connections from one address of another machine. */
+  /** The maximum number of HTTP connections from a single remote address. */
   readonly connectionsPerAddressMax: number;
-  /** The maximum size of the audit log, beyond which the oldest files are removed. */
+  /** The audit log's size limit, beyond which its oldest files are deleted. */
   readonly auditBytesMax: number;
 }
 
 const onServer = ["http", "command", "module"] as const;
 const tokenLengthMin = 16;
-const raftHint = "Write 10.0.0.1:7380, node-1.internal:7380 or [fd00::1]:7380";
+const raftHint = "For example: 10.0.0.1:7380, node-1.internal:7380 or [fd00::1]:7380";
 
-/** Reads the flags; `environment` may hold `KRON_CLUSTER_TOKEN` and `KRON_WORKER_LEASE_SECONDS`. Throws `KRON_OPTION_INVALID`. */
+/**
+ * Parses the flags, falling back to `KRON_CLUSTER_TOKEN` and `KRON_WORKER_LEASE_SECONDS` in `environment`. Throws `KRON_OPTION_INVALID`.
+ */
 export function readNodeFlags(
   flags: NodeFlags,
   environment: Readonly<Record<string, string | undefined>>,
@@ -120,15 +122,15 @@ export function readNodeFlags(
   };
 }
 
-/** A node that joins needs an explicit address, which the others use. */
+/** A joining node needs an explicit address at which the others can reach it. */
 function readJoin({ join = [], raft }: NodeFlags): readonly string[] {
   const addresses = join.map((address) => addressText(parseAddress(address, "the node to join", raftHint)));
   if (addresses.length === 0 || raft !== undefined) return addresses;
-  const expected = "Expected --raft with the address of this node for the others";
-  throw optionError("--raft", expected, "Give an address of this machine, such as --raft 10.0.0.2:7380");
+  const expected = "Joining a cluster requires --raft with an address that the other nodes can reach";
+  throw optionError("--raft", expected, "Use one of this machine's addresses, such as --raft 10.0.0.2:7380");
 }
 
-/** An address that means "all addresses" cannot be reached. */
+/** Other nodes can't connect to a wildcard address, so listening on one requires an advertised address. */
 function checkIsReached({ raft, advertiseRaft, http, advertiseHttp }: NodeFlags): void {
   const listeners = [
     ["raft", raft, advertiseRaft],
@@ -136,11 +138,11 @@ function checkIsReached({ raft, advertiseRaft, http, advertiseHttp }: NodeFlags)
   ] as const;
   for (const [name, listen = "", advertised] of listeners) {
     if (advertised !== undefined || !/^(0\.0\.0\.0|\[::\]):/.test(listen)) continue;
-    const expected = `Expected --advertise-${name} beside --${name} ${listen}, as the other nodes need one address`;
+    const expected = `--${name} ${listen} is a wildcard address, so --advertise-${name} is required`;
     throw optionError(
       `--advertise-${name}`,
       expected,
-      `Give an address of this machine, such as --advertise-${name} 10.0.0.2:${listen.split(":").at(-1)}`,
+      `Use one of this machine's addresses, such as --advertise-${name} 10.0.0.2:${listen.split(":").at(-1)}`,
     );
   }
 }
@@ -148,7 +150,7 @@ function checkIsReached({ raft, advertiseRaft, http, advertiseHttp }: NodeFlags)
 function givenToken({ clusterToken, clusterTokenFile }: NodeFlags): string | undefined {
   if (clusterTokenFile === undefined) return clusterToken;
   if (clusterToken === undefined) return readTokenFile(clusterTokenFile);
-  throw optionError("--cluster-token", "Expected --cluster-token-file or --cluster-token, got both");
+  throw optionError("--cluster-token", "Pass either --cluster-token-file or --cluster-token, not both");
 }
 
 function readToken(token: string): string {
@@ -156,10 +158,7 @@ function readToken(token: string): string {
   throw tokenError();
 }
 
-/**
- * Whether the cluster token can be guessed. Throws `KRON_OPTION_INVALID` unless the server listens on loopback
- * `addresses` only.
- */
+/** Whether the cluster token is short enough to guess. If it is, throws `KRON_OPTION_INVALID` unless all of `addresses` are loopback. */
 export function hasWeakToken({ clusterToken }: NodeSettings, addresses: readonly string[]): boolean {
   if (clusterToken === undefined || clusterToken.length >= tokenLengthMin) return false;
   if (addresses.every(isLoopback)) return true;
@@ -167,75 +166,78 @@ export function hasWeakToken({ clusterToken }: NodeSettings, addresses: readonly
 }
 
 function tokenError(): KronError {
-  const expected = `Expected the cluster token to be ${tokenLengthMin} or more letters, digits and signs without spaces`;
-  return optionError("--cluster-token", expected, "Leave it out, and the server makes one of 64 random digits");
+  const expected = `The cluster token must be at least ${tokenLengthMin} printable ASCII characters, with no spaces`;
+  return optionError("--cluster-token", expected, "Omit it and the server will generate a random 64-character token");
 }
 
 function readFiles({ tlsCert, tlsKey, tlsCa, requireClientCert = false }: NodeFlags): CredentialFiles | undefined {
   if (tlsCert === undefined && tlsKey === undefined) {
     const alone = tlsCa === undefined ? (requireClientCert ? "--require-client-cert" : undefined) : "--tls-ca";
     if (alone === undefined) return undefined;
-    throw optionError(alone, `Expected ${alone} to come with --tls-cert and --tls-key`);
+    throw optionError(alone, `${alone} requires --tls-cert and --tls-key`);
   }
   if (tlsCert === undefined || tlsKey === undefined)
-    throw optionError("--tls-cert", "Expected --tls-cert and --tls-key together");
+    throw optionError("--tls-cert", "--tls-cert and --tls-key must be used together");
   if (requireClientCert && tlsCa === undefined)
-    throw optionError("--require-client-cert", "Expected --tls-ca with the authority of the clients' certificates");
+    throw optionError(
+      "--require-client-cert",
+      "--require-client-cert requires --tls-ca with the CA that signs client certificates",
+    );
   return { certPath: tlsCert, keyPath: tlsKey, caPath: tlsCa, requiresClient: requireClientCert };
 }
 
-/** Nodes accept certificates of their own authority, so all three files are needed. */
+/** Nodes authenticate each other against a shared CA, so all three files are required. */
 function readRaftFiles({ raftCert, raftKey, raftCa }: NodeFlags): CredentialFiles | undefined {
   if (raftCert === undefined && raftKey === undefined && raftCa === undefined) return undefined;
   if (raftCert !== undefined && raftKey !== undefined && raftCa !== undefined)
     return { certPath: raftCert, keyPath: raftKey, caPath: raftCa, requiresClient: true };
-  throw optionError("--raft-cert", "Expected --raft-cert, --raft-key and --raft-ca together");
+  throw optionError("--raft-cert", "--raft-cert, --raft-key and --raft-ca must be used together");
 }
 
-// The token of a server's admin, until there are tokens with roles (`kron token create`): given at the start, or created once in
-// `kron.cluster-token`. It is sent with requests, so it is not `kron.token`, which never leaves the machine.
+// The cluster token is a server's admin credential until role-based tokens exist (`kron token create`). It's either passed at startup or
+// generated once and stored in `kron.cluster-token`. It's sent with requests, unlike `kron.token`, which never leaves the machine.
 
 const bytesMax = 1_024;
 
-/** The token, and its file if it has one. */
+/** The cluster token, and its file if it's stored in one. */
 export interface ClusterToken {
   readonly token: string | undefined;
   readonly path: string | undefined;
 }
 
 /**
- * The token in the file at `path`, or in standard input for `-`. Throws `KRON_OPTION_INVALID` if there is none, or
- * others may read the file.
+ * Reads the token from `path`, or from stdin if `path` is `-`. Throws `KRON_OPTION_INVALID` if it's missing or other users can read the
+ * file.
  */
 function readTokenFile(path: string): string {
   const refuse = (why: string): KronError =>
     optionError(
       "--cluster-token-file",
-      `Expected a private file with the cluster token at ${path}: ${why}`,
-      `If it is yours: chmod 600 ${path}`,
+      `Cannot use the cluster token file ${path}: ${why}`,
+      `If the file is yours, run chmod 600 ${path}`,
     );
   const bytes = path === "-" ? readFileSync(0) : readPrivateFile(path, bytesMax, refuse);
   const token = bytes?.toString("utf8").trim() ?? "";
   if (token !== "") return token;
-  throw refuse(bytes === undefined ? "nothing is there" : "it is empty");
+  throw refuse(bytes === undefined ? "it doesn't exist" : "it's empty");
 }
 
 /**
- * `given`, or the recorded token, or a new one; undefined if there are tokens with roles. The caller holds the lock of the directory.
- * Throws `KRON_TOKEN_INVALID`.
+ * Returns `given`, the stored token or a new one, in that order. Without `given`, there's no token once role-based tokens exist. The caller
+ * must hold the directory's lock. Throws `KRON_TOKEN_INVALID`.
  */
 export function clusterToken(directory: string, given: string | undefined, random: Random): ClusterToken {
   if (given !== undefined) return { token: given, path: undefined };
   if (existsSync(join(directory, tokenFileName))) return { token: undefined, path: undefined };
   const path = join(directory, clusterTokenName);
   const refuse = (why: string): KronError =>
-    new KronError("KRON_TOKEN_INVALID", `Expected a private token at ${path}: ${why}`, {
-      hint: "Remove the file, and the next start makes a new one",
+    new KronError("KRON_TOKEN_INVALID", `Cannot use the token file ${path}: ${why}`, {
+      hint: "Delete the file, and the next start will generate a new one",
     });
   const found = readPrivateFile(path, bytesMax, refuse)?.toString("latin1").trim();
   if (found !== undefined) {
     if (/^[\x21-\x7e]{16,}$/.test(found)) return { token: found, path };
-    throw refuse("it holds none");
+    throw refuse("it doesn't contain a valid token");
   }
   const token = randomId(random, 32);
   writePrivateFile(path, Buffer.from(`${token}\n`));

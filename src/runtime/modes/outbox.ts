@@ -1,13 +1,13 @@
 /**
- * Jobs that an application enqueues in its own database transaction. They are rows of a table, the outbox. When the transaction has
- * committed, a runtime takes them over.
+ * The transactional outbox. An app enqueues jobs by inserting rows into the outbox table inside its own database transaction. Once that
+ * commits, Kron moves them into the log.
  *
- * If a process or connection fails meanwhile, a job may be taken over twice. This has no effect: a job has an id, and the log
- * remembers the row of a request with `after` as it does any repeated call. `after` counts from the writing of the row, whose age the
- * database measures. So no clock is compared with another.
+ * If a process or connection fails midway, a row may be processed twice. That's harmless: jobs have IDs, and a `schedule` row is
+ * deduplicated like any other retried request. `after` counts from when the row was written, using the age that the database reports, so we
+ * never compare two clocks.
  *
- * Every user of the database who may insert can write rows, so they are not trusted. A row names a task, never a command, module, request
- * or callback. It changes no timer but a one-shot of that task. A row that is refused holds back no other.
+ * Any database user with insert rights can write rows, so they're untrusted. A row can only name a task, never a command, module, HTTP
+ * request or callback, and can only modify that task's one-time timers. A rejected row doesn't block the others.
  */
 
 import { type EnqueuedJob, enqueued, type FinishedOptions, type RunResult } from "../../api/contract/finished.ts";
@@ -52,46 +52,48 @@ import { systemClock } from "../../system/system.ts";
 import { within } from "../../system/waiting.ts";
 import type { Runtime } from "../runtime.ts";
 
-/** Calls that take effect when the transaction of the application commits. Their `action` is `queued`. */
+/** Calls that take effect when your transaction commits. Their results have `action: "queued"`. */
 export interface WithinTransaction {
-  /** As `kron.enqueue`. Call `finished` of a job only after the commit. */
+  /** Like `kron.enqueue`. Don't call a job's `finished()` until after the commit. */
   enqueue<Payload = unknown, Result = unknown>(
     task: string,
     payload?: Payload & PlainData<Payload>,
     options?: JobOptions,
   ): Promise<EnqueuedJob<Result>>;
   enqueue(jobs: readonly Job[]): Promise<readonly EnqueuedJob[]>;
-  /** As `kron.schedule` with a `task`. `after` counts from the call. Of existing timers, it changes only one-shots of that task. */
+  /**
+   * Like `kron.schedule` with a `task`. `after` counts from this call. The only existing timers it can change are that task's one-time
+   * timers.
+   */
   schedule<Payload = unknown>(id: string, options: ScheduleOptions<Payload> & TaskChoice): Promise<ScheduleResult>;
 }
 
 type TaskChoice = Extract<TargetChoice, { readonly task: string }>;
 
-/** The parts that an outbox needs. */
 export interface OutboxParts {
   readonly outbox: OutboxSettings;
   readonly settings: KronSettings;
   /** Validates a payload against its task's schema. */
   readonly tasks: { check(timer: Registration): Promise<unknown> | undefined };
   readonly recurrences: Recurrences;
-  /** Runs a call on the runtime. */
+  /** Makes a call on the runtime. */
   readonly ask: <Answer>(question: (runtime: Runtime) => Promise<Answer>) => Promise<Answer>;
-  /** As `kron.finished`, for an id with its tenant. */
+  /** Like `kron.finished`, but takes a tenant-scoped ID. */
   readonly finished: (id: string, options: FinishedOptions) => Promise<RunResult>;
-  /** The `start()` that has not ended yet, if there is one. */
+  /** The `start()` in progress, if any. */
   readonly starting: () => Promise<void> | undefined;
-  /** Whether this process also takes over the jobs of other processes. */
+  /** Whether this process should also pick up other processes' jobs. */
   readonly isResponsible: () => boolean;
 }
 
-/** The wait between two reads of the table. It doubles while there are no jobs. */
+/** The polling interval, which doubles while the table is empty. */
 const waitMsMin = 10;
 const waitMsMax = 1_000;
 const connectionsMax = 2;
 const endMsMax = 2_000;
-/** How long a call waits for the runtime to show existing timers. The transaction of the application is open meanwhile. */
+/** How long a call waits to look up existing timers. The app's transaction is held open in the meantime. */
 const lookupMsMax = 500;
-/** Errors of the runtime that are about the job itself, so that another try would fail too. */
+/** Errors caused by the job itself, so a retry would fail too. */
 const refusalCodes: ReadonlySet<KronErrorCode> = new Set([
   "KRON_FORBIDDEN",
   "KRON_ID_INVALID",
@@ -102,10 +104,10 @@ const refusalCodes: ReadonlySet<KronErrorCode> = new Set([
   "KRON_ZONE_INVALID",
 ]);
 
-/** A row that was read, or why it is not valid. */
+/** A parsed row, or the reason it's invalid. */
 type Row = { readonly timer: Registration; readonly isJob: boolean } | { readonly error: unknown };
 
-/** The outbox, as one process uses it. */
+/** One process's view of the outbox. */
 export class Outbox {
   readonly #parts: OutboxParts;
   readonly #clock: Clock = systemClock();
@@ -114,13 +116,13 @@ export class Outbox {
   #cancelWait: CancelWait | undefined;
   #checking: Promise<void> | undefined;
   #database: Database | undefined;
-  /** Connects and creates the table. Undefined after it has failed. */
+  /** Connects and creates the table. Reset to undefined on failure. */
   #opening: Promise<Database> | undefined;
-  /** The first error of the current read. */
+  /** The first error in the current poll. */
   #failure: unknown;
-  /** That of the last complete read. */
+  /** The first error in the last completed poll. */
   #lastFailure: unknown;
-  /** Whether the last read failed, or the database did not answer. Then no call waits for another one. */
+  /** Whether the last poll failed or timed out. If so, calls don't wait for another. */
   #isAway = false;
   #hasTaken = false;
   #leaveClock: (() => void) | undefined;
@@ -129,7 +131,7 @@ export class Outbox {
     this.#parts = parts;
   }
 
-  /** The calls within a transaction, for the timers of a tenant or those without one. Throws `KRON_OPTION_INVALID`. */
+  /** Returns the API for making calls inside `transaction`, scoped to `tenant`. Throws `KRON_OPTION_INVALID`. */
   within(transaction: Transaction, tenant: Tenant): WithinTransaction {
     const execute = readTransaction(transaction);
     const { settings, outbox, tasks } = this.#parts;
@@ -168,8 +170,9 @@ export class Outbox {
   }
 
   /**
-   * Creates the table. Rejects with `KRON_STORE_UNUSABLE` and `KRON_STORE_FAILED` if jobs could never be taken over, as without the driver.
-   * Resolves if the database is only away, because timers in files do not need it. `end` closes the connections.
+   * Creates the table. Rejects with `KRON_STORE_UNUSABLE` or `KRON_STORE_FAILED` if the outbox could never work, for example without the
+   * driver. Resolves if the database is only temporarily unavailable, since timers stored on disk don't need it. `end` closes the
+   * connections.
    */
   async open(): Promise<void> {
     await this.#connect().catch(async (error: unknown) => {
@@ -178,14 +181,14 @@ export class Outbox {
     });
   }
 
-  /** Begins to take over jobs. */
+  /** Starts polling. */
   begin(): void {
     this.#isOpen = true;
     this.#wait();
     this.#leaveClock ??= this.#parts.settings.clock.onQuiet?.(() => this.#fetchForClock());
   }
 
-  /** A virtual clock moves on only when all committed jobs are taken over. Resolves with whether there were any since the last call. */
+  /** A virtual clock only advances once every committed job has been picked up. Resolves to whether there were any since the last call. */
   async #fetchForClock(): Promise<boolean> {
     await this.takeOver();
     const hasTaken = this.#hasTaken;
@@ -194,13 +197,13 @@ export class Outbox {
   }
 
   /**
-   * Takes over the jobs whose transactions have committed before this call, or waits until another process has done so. Never rejects, and
-   * resolves soon even if the database does not answer. Resolves with the error because of which jobs may have stayed in the table.
+   * Picks up the jobs committed before this call, or waits for another process to do so. Never rejects, and resolves promptly even if the
+   * database is unresponsive. Resolves to the error, if any, that may have left jobs in the table.
    */
   async takeOver(): Promise<unknown> {
     let failure: unknown;
     const taken = async (): Promise<void> => {
-      // A check that has begun may have missed the latest jobs.
+      // A poll that's already in progress may have missed the latest jobs.
       await this.#checking;
       if (!this.#isOpen) return;
       await (this.#checking ?? this.#checkNow(true));
@@ -208,13 +211,13 @@ export class Outbox {
       if (this.#database !== undefined) await untilTaken(this.#database, this.#parts.outbox.schema, this.#clock);
     };
     if (this.#isAway) return this.#lastFailure;
-    // The next check reports an error of the database.
+    // The next poll will report any database error.
     const settled = taken().catch(ignore);
     if (!(await within(this.#clock, settled, endMsMax))) this.#isAway = true;
     return failure;
   }
 
-  /** Takes over no more jobs. Resolves after the last one, or soon if the database does not answer. */
+  /** Stops polling. Resolves after the current poll, or promptly if the database is unresponsive. */
   async end(): Promise<void> {
     this.#isOpen = false;
     this.#cancelWait?.();
@@ -241,7 +244,9 @@ export class Outbox {
     return this.#opening;
   }
 
-  /** The table may be missing during the start, or if the database was away then. If it still is, the insert fails and says why. */
+  /**
+   * The table may not exist yet during startup, or if the database was unavailable then. If it's still missing, the insert explains why.
+   */
   async #untilTable(): Promise<void> {
     await this.#parts.starting()?.catch(ignore);
     if (this.#isOpen && this.#database === undefined)
@@ -249,8 +254,8 @@ export class Outbox {
   }
 
   /**
-   * The timers that have the ids of `timers` now, by id. So a row that would be refused fails while its transaction can still be rolled back.
-   * Leaves out what the runtime does not show soon; the engine decides in any case when it takes the row over.
+   * Looks up existing timers with the same IDs as `timers`, so that a row that would be rejected fails while its transaction can still roll
+   * back. This is best effort: slow lookups are skipped, and the engine has the final say when it picks up the row.
    */
   async #lookUp(timers: readonly Registration[]): Promise<ReadonlyMap<string, TimerRow>> {
     const existing = new Map<string, TimerRow>();
@@ -262,7 +267,7 @@ export class Outbox {
     return existing;
   }
 
-  /** The transaction of a call usually commits within moments. */
+  /** The caller's transaction usually commits within moments. */
   #checkSoon(): void {
     this.#isAway = false;
     this.#waitMs = waitMsMin;
@@ -274,7 +279,7 @@ export class Outbox {
     this.#cancelWait = this.#clock.wakeAfter(this.#waitMs, () => void this.#checkNow(false), false);
   }
 
-  /** Reads the table now. Never rejects. With `isAsked`, it does so even if another process is responsible. */
+  /** Polls now. Never rejects. With `isAsked`, polls even if another process is responsible. */
   #checkNow(isAsked: boolean): Promise<void> {
     this.#cancelWait?.();
     this.#checking = this.#check(isAsked).finally(() => {
@@ -302,19 +307,20 @@ export class Outbox {
     if (hasFailed) this.#waitMs = waitMsMax;
     const hadFailed = this.#lastFailure !== undefined;
     if (hasFailed && !hadFailed) {
-      settings.logger.warn({ err: this.#failure }, "Jobs cannot be read from the outbox in the database");
+      settings.logger.warn({ err: this.#failure }, "Cannot read jobs from the outbox table");
     } else if (!hasFailed && hadFailed) {
-      settings.logger.info({}, "Jobs can be read from the outbox again");
+      settings.logger.info({}, "The outbox table is readable again");
     }
     this.#lastFailure = this.#failure;
   }
 
   #take(jobs: readonly OutboxJob[]): Promise<TakenJob[]> {
     const rows = jobs.map((job) => this.#readRow(job));
-    // Of several rows for one one-shot the last counts. If all were taken over twice, each would move the timer and cause another run.
+    // If several rows schedule the same one-time timer, only the last counts. Otherwise, reprocessing them would move the timer each time
+    // and cause an extra run.
     const last = new Map(rows.map((row) => [oneShotOf(row), row]));
     const isReplaced = (row: Row): boolean => oneShotOf(row) !== undefined && last.get(oneShotOf(row)) !== row;
-    // All are proposed in one turn, so they share a write.
+    // Propose them all in one event loop iteration, so that they share a write.
     return this.#parts.ask((runtime) =>
       Promise.all(rows.map((row, at) => (isReplaced(row) ? "taken" : this.#takeOne(runtime, row, jobs[at]?.text)))),
     );
@@ -333,9 +339,9 @@ export class Outbox {
       }: RawOptions = isJob ? { id: `${jobIdPrefix(String(job.task))}:${key}`, ...job } : job;
       const timer = { ...this.#read(given, tenant as Tenant), traceparent: readTraceparent(traceparent) };
       if (isJob) return { timer, isJob };
-      // A virtual clock has not moved since the transaction.
+      // A virtual clock hasn't moved since the transaction.
       const waitedMs = this.#parts.settings.clock.onQuiet === undefined ? ageMs : 0;
-      if (waitedMs > timer.askedAtMs) throw optionError("made", "Expected the row to be made after 1970");
+      if (waitedMs > timer.askedAtMs) throw optionError("made", "The row's timestamp is before 1970");
       return { timer: { ...timer, askedAtMs: timer.askedAtMs - waitedMs, requestId: `row ${key}` }, isJob };
     } catch (error) {
       return { error };
@@ -346,7 +352,7 @@ export class Outbox {
     const refuse = (error: unknown): TakenJob => {
       const refusal = messageOf(error);
       const details = { job: text?.slice(0, 200), reason: refusal };
-      this.#parts.settings.logger.error(details, "A job in the outbox is invalid, and stays there");
+      this.#parts.settings.logger.error(details, "Rejected an invalid job, which stays in the outbox table");
       return { refusal };
     };
     if ("error" in row) return refuse(row.error);
@@ -361,7 +367,7 @@ export class Outbox {
     }
   }
 
-  /** Reads the arguments of `enqueue` or `schedule`. Throws as they do. */
+  /** Validates the arguments to `enqueue` or `schedule`, and throws the same errors. */
   #read({ id, ...given }: RawOptions, tenant: Tenant): Registration {
     const { settings, recurrences } = this.#parts;
     const nowMs = settings.clock.nowMs();
@@ -369,9 +375,9 @@ export class Outbox {
       const got = ownTargets.find((name) => given[name] !== undefined) ?? describe(given.task);
       throw optionError("task", `Expected a task for a job in a transaction, got ${got}`, taskHint);
     }
-    // Other programs than the application can write rows, and must not make it send requests.
+    // Other programs can write rows too, and must not be able to make the app send HTTP requests.
     if (given.heartbeat !== undefined)
-      throw optionError("heartbeat", "Expected no heartbeat in a transaction, got one");
+      throw optionError("heartbeat", "The heartbeat option can't be used in a transaction");
     if (given.payload !== undefined) checkJsonPayload(given.payload);
     const options = withZone(given, settings.timezone) as RawOptions;
     const read = isScheduled(given) ? readRegistration : readJobTimer;
@@ -379,7 +385,7 @@ export class Outbox {
   }
 }
 
-const taskHint = 'Give the work a name with kron.task("remind", …), and write task: "remind" here';
+const taskHint = 'Define a task with kron.task("remind", …), and pass task: "remind" here';
 
 const ignore = (): void => undefined;
 
@@ -398,7 +404,7 @@ async function openTable(outbox: OutboxSettings, clock: Clock): Promise<Database
   }
 }
 
-/** Throws if the engine would refuse the row of `schedule`, as the timer has the definition `existing`. */
+/** Throws if the engine would reject a `schedule` row because the timer already has the definition `existing`. */
 function refuseChange(existing: TimerDefinition, timer: Registration): void {
   const { id, definition } = timer;
   const isRepeated = !isOneShot(definition) && isSameRule(existing, definition);
@@ -407,7 +413,7 @@ function refuseChange(existing: TimerDefinition, timer: Registration): void {
   if (refusal !== undefined) throw refusal;
 }
 
-/** The id and task of a row that schedules a one-shot; undefined for other rows. */
+/** Returns a key made of the ID and task if the row schedules a one-time timer, and undefined otherwise. */
 function oneShotOf(row: Row): string | undefined {
   if (!("timer" in row) || row.isJob || !isOneShot(row.timer.definition)) return undefined;
   return `${row.timer.id}\n${taskOf(row.timer.definition)}`;
@@ -428,18 +434,22 @@ function toJson(job: RawOptions): string {
 }
 
 function tooLarge(): KronError {
-  return new KronError("KRON_PAYLOAD_INVALID", `Expected a job of at most ${jobBytesMax} bytes as JSON, got more`, {
-    hint: "Keep the data in your database, and give the job its id",
-  });
+  return new KronError(
+    "KRON_PAYLOAD_INVALID",
+    `The job is too large for the outbox (limit: ${jobBytesMax} bytes of JSON)`,
+    {
+      hint: "Store the data in your database, and pass its ID in the payload",
+    },
+  );
 }
 
-// Runs Kron's statements in a transaction that belongs to the application.
+// The rest of this file runs Kron's statements inside the app's transaction.
 
 type Statement<Argument> = (statement: Argument) => PromiseLike<unknown>;
 
 /**
- * A transaction of `pg`, postgres.js, Knex, Kysely, Drizzle, Prisma or TypeORM. For other libraries, a function that executes one SQL
- * statement in the transaction.
+ * A transaction from `pg`, postgres.js, Knex, Kysely, Drizzle, Prisma or TypeORM. For any other library, pass a function that executes one
+ * SQL statement in the transaction.
  */
 export type Transaction =
   | Statement<string>
@@ -448,10 +458,10 @@ export type Transaction =
   | { readonly raw: Statement<string> }
   | { readonly execute: Statement<string> }
   | { readonly $executeRawUnsafe: Statement<string> }
-  // Any parameter fits `never`: the type of a query is Kysely's own.
+  // `never` accepts any parameter type, so we don't need to import Kysely's query type.
   | { readonly executeQuery: Statement<never> };
 
-/** The methods by which each library executes text. The order matters: some have several of them. */
+/** The method that each library uses to execute raw SQL. Order matters, because some libraries have several of them. */
 const methods = [
   "unsafe", // postgres.js
   "$executeRawUnsafe", // Prisma
@@ -461,16 +471,16 @@ const methods = [
   "execute", // Drizzle
 ] as const;
 
-/** Finds out how to execute a statement in `transaction`. Throws `KRON_OPTION_INVALID`. */
+/** Returns a function that executes a statement in `transaction`. Throws `KRON_OPTION_INVALID`. */
 function readTransaction(transaction: unknown): (statement: string) => Promise<void> {
   const members = Object(transaction) as Readonly<Record<string, unknown>>;
   const method = methods.find((name) => typeof members[name] === "function");
   if (method === undefined && typeof transaction !== "function") {
-    const expected = `Expected a transaction of a database library, got ${describe(transaction)}`;
+    const expected = `Expected a database transaction, got ${describe(transaction)}`;
     throw optionError(
       "transaction",
       expected,
-      "Give a function that executes one SQL statement: kron.within((statement) => tx.run(statement))",
+      "Pass a function that executes one SQL statement: kron.within((statement) => tx.run(statement))",
     );
   }
   return async (statement) => {
@@ -486,12 +496,12 @@ function readTransaction(transaction: unknown): (statement: string) => Promise<v
   };
 }
 
-/** A statement as Kysely compiles it. */
+/** Wraps a statement in the shape of a compiled Kysely query. */
 function compiled(sql: string): object {
   return { sql, parameters: [], query: { kind: "RawNode", sqlFragments: [sql], parameters: [] } };
 }
 
-/** Libraries wrap the error of the driver. Prisma has its code only in the message. */
+/** Libraries wrap the driver's error, and Prisma only includes the code in its message. */
 function isMissingTable(error: unknown): boolean {
   for (let cause = error; cause instanceof Error; cause = cause.cause) {
     const [own, text] = [codeOf(cause), cause.message];
@@ -501,8 +511,8 @@ function isMissingTable(error: unknown): boolean {
 }
 
 function missingTable(cause: unknown): KronError {
-  return new KronError("KRON_STORE_UNUSABLE", "The database has no table for the outbox", {
+  return new KronError("KRON_STORE_UNUSABLE", "The outbox table doesn't exist", {
     cause,
-    hint: "Start a runtime with the option `outbox` or `store` once; it creates the table",
+    hint: "Start Kron once with the `outbox` or `store` option to create it",
   });
 }

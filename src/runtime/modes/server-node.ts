@@ -1,4 +1,4 @@
-/** A server node: an engine, its API, HTTP for clients and workers on any machine, and `kron.sock` for commands on this machine. */
+/** A server node: an engine, an HTTP API for remote clients and workers, and `kron.sock` for local CLI commands. */
 
 import { createHash } from "node:crypto";
 import type { EventEmitter } from "node:events";
@@ -52,24 +52,24 @@ import { serveRuntime } from "../local/serve.ts";
 import { httpFileName, reserve } from "../storage/service-files.ts";
 import { type ClusterToken, clusterToken, hasWeakToken, type NodeSettings } from "./node-options.ts";
 
-/** The parts that a node needs. */
+/** A server node's dependencies. */
 export interface ServerNodeParts {
   readonly dataDir: string;
   readonly runtime: KronSettings;
   readonly node: NodeSettings;
-  /** Receives the events of the runtime. */
+  /** Receives the engine's events. */
   readonly events: EventEmitter<KronEvents>;
-  /** Whether it also receives events of runs without problems. */
+  /** Whether `events` should also receive routine run events, not just problems. */
   readonly wantsUsualRuns: boolean;
-  /** Time for running attempts when a client shuts the server down. */
+  /** The drain timeout when a client requests a shutdown. */
   readonly drainMs: number;
-  /** A client requested a shutdown. The owner then calls `stop`. */
+  /** Called when a client requests a shutdown. The caller should then call `stop`. */
   readonly onAskedToStop: (timeoutMs: number) => void;
-  /** Ends a start that waits for other nodes. */
+  /** Aborts a start that's waiting for other nodes. */
   readonly signal?: AbortSignal;
-  /** Answers at the address of the node until it listens. */
+  /** A placeholder that responds at the node's address until the real server is listening. */
   readonly unavailable?: UnavailableServer | undefined;
-  /** Reads missed events from the journal; without it, readers are told that events may be missing. */
+  /** Replays missed events from the journal. Without it, subscribers are told that events may be missing. */
   readonly replay?: Replay;
 }
 
@@ -78,18 +78,18 @@ const dashboardCode = lazily(() => import("../../ui/on-server.ts"));
 const clusterFileName = "kron.cluster.json";
 
 const auditFileBytesMax = 64 * 1024 * 1024;
-/** Requests without a valid token, by address. */
+/** The rate limit for requests without a valid token, per address. */
 const strangersLimit = { perSecond: 5, burst: 50, keysMax: 10_000 };
-/** All others, by token. */
+/** The rate limit for authenticated requests, per token. */
 const callersLimit = { perSecond: 20_000, burst: 40_000, keysMax: 10_000 };
-/** Time for open requests when the node closes. */
+/** How long in-flight requests get to finish when the node closes. */
 const closingMs = 5_000;
 
 /** A running server node. */
 export class ServerNode {
   readonly #parts: ServerNodeParts;
   readonly #embedded: Embedded;
-  /** The parts to close besides the runtime, in the order of opening. */
+  /** Everything to close besides the engine, in the order it was opened. */
   readonly #closers: (() => Promise<void> | void)[] = [];
   #phase: RuntimePhase = "starting";
   #ending: Promise<void> | undefined;
@@ -102,10 +102,7 @@ export class ServerNode {
     this.#embedded = embedded;
   }
 
-  /**
-   * Opens the directory and listens. If that fails, it closes everything and rejects, for instance with
-   * `KRON_LISTEN_FAILED`.
-   */
+  /** Opens the directory and starts listening. On failure, closes everything and rejects, for example with `KRON_LISTEN_FAILED`. */
   static async start(parts: ServerNodeParts): Promise<ServerNode> {
     const { dataDir, runtime, node: settings } = parts;
     const { credentialFiles, isInsecure, http } = settings;
@@ -114,15 +111,15 @@ export class ServerNode {
     if (credentialFiles === undefined && !isLoopback(ip))
       runtime.logger.warn(
         { address: addressText(http) },
-        "NOT ENCRYPTED: others on the network can read tokens and payloads",
+        "NOT ENCRYPTED: anyone on the network can read tokens and payloads",
       );
     if (hasWeakToken(settings, settings.isClustered ? [ip, await resolveHost(settings.raft.host)] : [ip]))
-      runtime.logger.warn({}, "The cluster token is short enough to guess: use it only on this machine");
+      runtime.logger.warn({}, "The cluster token is short enough to guess. Only use it on this machine");
     const events = hubTo(parts.events, parts.wantsUsualRuns);
     const output = outputEvents(events, runtime.logger);
     const open = (lockJournal?: LockRuntimeJournal): Promise<Embedded> =>
       Embedded.open(dataDir, {
-        // Modules run in other processes, so that they cannot end the server.
+        // Run modules in separate processes, so that they can't crash the server.
         settings: { ...runtime, hostModules: true },
         recurrences: new Recurrences(systemZones()),
         events,
@@ -159,12 +156,12 @@ export class ServerNode {
     return this.#parts.node.nodeId ?? `n${this.#embedded.cluster?.view().nodeId ?? 1}`;
   }
 
-  /** Its address, with the scheme. */
+  /** The node's base URL. */
   get url(): string {
     return `${this.#parts.node.credentialFiles === undefined ? "http" : "https"}://${this.#address}`;
   }
 
-  /** The file with the admin's token; undefined if it was given, or there are tokens with roles. */
+  /** The path of the admin token's file. Undefined if the token was passed in or role-based tokens exist. */
   get tokenPath(): string | undefined {
     return this.#token?.path;
   }
@@ -173,20 +170,20 @@ export class ServerNode {
     return this.#embedded.engine.state === "failed" ? "failed" : this.#phase;
   }
 
-  /** Timers on record, and attempts under way in this process and its applications. */
+  /** The number of timers, and of attempts running in this process and its attached apps. */
   get figures(): { readonly timers: number; readonly running: number } {
     const { data, runningCount } = this.#embedded.engine;
     return { timers: data.timers.size, running: runningCount };
   }
 
-  /** The runs that `stop` had to stop. */
+  /** The runs that `stop` had to interrupt. */
   get cutRuns(): readonly CutRun[] {
     return this.#embedded.engine.cutRuns;
   }
 
   /**
-   * Gives running attempts `timeoutMs`, and answers requests meanwhile. Then it closes everything. Workers continue, and report
-   * to the next start. Rejects with `KRON_SHUTDOWN_TIMEOUT` when runs were abandoned.
+   * Gives running attempts `timeoutMs` to finish while still serving requests, then closes everything. Workers keep running and report
+   * their results after the next start. Rejects with `KRON_SHUTDOWN_TIMEOUT` if runs were abandoned.
    */
   stop(timeoutMs: number): Promise<void> {
     this.#phase = "draining";
@@ -201,7 +198,9 @@ export class ServerNode {
     await this.#close(() => this.#embedded.close(Math.max(0, endMs - clock.monotonicMs())));
   }
 
-  /** As `stop`, but at once, before the directory is opened again; undefined if nothing can answer meanwhile. */
+  /**
+   * Stops immediately so that the directory can be reopened. Resolves to a placeholder server for the meantime, if one could be started.
+   */
   async stepAside(): Promise<UnavailableServer | undefined> {
     let unavailable: UnavailableServer | undefined;
     this.#phase = "draining";
@@ -209,7 +208,7 @@ export class ServerNode {
       unavailable = await this.#openUnavailable().catch(() => undefined);
       await this.#embedded.close(0);
     });
-    // The leader records attempts as lost that do not stop.
+    // The leader records any attempts that don't stop as interrupted.
     await this.#ending.catch(() => undefined);
     return unavailable;
   }
@@ -239,7 +238,7 @@ export class ServerNode {
     const socket = await serveRuntime(service, runtime.logger, runtime.random, [["server.status", status]]);
     this.#embedded.beforeClosing(() => socket.close());
     const server = await this.#listen(service, api, socket.methods, ip);
-    // Waiting workers and readers of events are answered before their connections are closed.
+    // Respond to waiting workers and event subscribers before closing their connections.
     this.#closers.push(() => api.close());
     if (runtime.metrics !== undefined)
       this.#closers.push(await serveOwnMetrics(runtime.metrics, service, runtime.logger, node.hostNames));
@@ -247,7 +246,7 @@ export class ServerNode {
     this.#address = addressText({ host: node.http.host, port: server.address.port });
     this.#phase = "running";
     writePrivateFile(join(dataDir, httpFileName), Buffer.from(`${this.#address}\n`));
-    // `kron server status` must not ask a server that has ended.
+    // `kron server status` must not try to contact a server that has exited.
     this.#closers.push(() => rmSync(join(dataDir, httpFileName), { force: true }));
     const cluster = { http_addr: this.#address, node_id: this.#name, raft_addr: addressText(node.raft) };
     writePrivateFile(join(dataDir, clusterFileName), Buffer.from(`${JSON.stringify(cluster, null, 2)}\n`));
@@ -281,7 +280,7 @@ export class ServerNode {
       authenticator: new TokenFile({ ...tools, path, random, clusterToken: this.#token.token }),
       strangers: makeRateLimiter(strangersLimit, clock),
       callers: makeRateLimiter(callersLimit, clock),
-      // A certificate proves the name already.
+      // With TLS, the certificate already verifies the host name.
       hostNames: files === undefined ? new Set(hostNames.map((name) => name.toLowerCase())) : undefined,
     };
     let dashboard: Promise<RequestListener> | undefined;
@@ -306,7 +305,7 @@ export class ServerNode {
           dashboard
             .then((handle) => handle(request, response))
             .catch((err: unknown) => {
-              logger.error({ err }, "The dashboard cannot be loaded");
+              logger.error({ err }, "Failed to load the dashboard");
               dashboard = undefined;
               response.destroy();
             });
@@ -321,7 +320,7 @@ export class ServerNode {
     return server;
   }
 
-  /** Closes everything in reverse order, but the audit log last, as it records the end. */
+  /** Closes everything in reverse order, except that the audit log goes last so that it can record the shutdown. */
   async #close(closeRuntime: () => Promise<void>): Promise<void> {
     const [closeAudit, ...others] = this.#closers;
     for (const close of others.reverse()) await close();
@@ -334,10 +333,10 @@ export class ServerNode {
   }
 }
 
-/** A server must not answer without its tokens and its audit log, so it ends when its timers are safe. */
+/** A server must not run without its tokens and audit log, so it exits once its timers have been restored. */
 function filesLostError(dataDir: string): KronError {
-  const message = `The data directory ${dataDir} was deleted. Its timers are there again, but not its tokens and audit log`;
-  return new KronError("KRON_DIR_LOST", message, { hint: "Put them back from a backup, and start the server again" });
+  const message = `The data directory ${dataDir} was deleted. Its timers have been restored, but its tokens and audit log are gone`;
+  return new KronError("KRON_DIR_LOST", message, { hint: "Restore them from a backup and restart the server" });
 }
 
 function hubTo(emitter: EventEmitter<KronEvents>, wantsUsualRuns: boolean): EventHub {
@@ -345,13 +344,13 @@ function hubTo(emitter: EventEmitter<KronEvents>, wantsUsualRuns: boolean): Even
   return new EventHub({
     has: (name, isUsual = false) => (wantsUsualRuns || !isUsual) && listeners.listenerCount(name) > 0,
     emit: (name, event) => {
-      // Node ends the process after an `error` without a listener.
+      // An `error` event with no listener would crash the process.
       if (listeners.listenerCount(name) > 0) listeners.emit(name, event);
     },
   });
 }
 
-/** Undefined without a cluster. Throws `KRON_OPTION_INVALID` without the common token, and `KRON_TLS_INVALID`. */
+/** Returns undefined outside a cluster. Throws `KRON_OPTION_INVALID` if the cluster token is missing, or `KRON_TLS_INVALID`. */
 function nodeCluster(
   dataDir: string,
   node: NodeSettings,
@@ -359,15 +358,15 @@ function nodeCluster(
 ): ClusterSettings | undefined {
   if (!node.isClustered && !disk.exists(join(dataDir, voteName))) return undefined;
   if (node.clusterToken === undefined) {
-    const expected = "Expected the token that all nodes of the cluster share";
-    throw optionError("--cluster-token", expected, "Give all of them the same one, in KRON_CLUSTER_TOKEN");
+    const expected = "A cluster node requires a cluster token";
+    throw optionError("--cluster-token", expected, "Set KRON_CLUSTER_TOKEN to the same value on every node");
   }
   return {
     listen: addressText(node.raft),
     join: node.join,
     address: node.advertised.raft && addressText(node.advertised.raft),
     http: addressText(node.advertised.http ?? node.http),
-    // A hash, as the token itself is sent with HTTP requests.
+    // Use a hash, because the token itself is sent with HTTP requests.
     key: new Uint8Array(createHash("sha256").update(`kron-raft\n${node.clusterToken}`).digest()),
     tls: node.raftFiles && currentCredentials(node.raftFiles, { clock, logger }),
     timing: timings[profile],
@@ -375,25 +374,25 @@ function nodeCluster(
   };
 }
 
-/** The answer of `server.status`. Times are epoch milliseconds. */
+/** The response to `server.status`. Times are in epoch milliseconds. */
 export interface NodeStatus extends Pick<ApiStatus, "state" | "role" | "startedAtMs" | "timers"> {
-  /** Why it accepts no changes. */
+  /** Why the node isn't accepting changes, or null if it is. */
   readonly reason: string | null;
   readonly nodeId: string;
-  /** Null without a cluster. */
+  /** Null outside a cluster. */
   readonly cluster: ClusterView | null;
   readonly url: string;
-  /** Its address for other nodes. */
+  /** The address at which other nodes reach this one. */
   readonly raft: string;
   readonly pid: number;
   readonly version: string;
-  /** Running attempts, here and with workers; waiting work; live workers. */
+  /** Attempts running on this node or on its workers. */
   readonly running: number;
   readonly waiting: number;
   readonly workers: number;
 }
 
-/** The status of the node, with the leader's view of the cluster. */
+/** Builds the node's status. `node.cluster` is the leader's view of the cluster. */
 function nodeStatus(
   api: ServerApi,
   node: Pick<NodeStatus, "nodeId" | "url" | "raft" | "version" | "cluster">,

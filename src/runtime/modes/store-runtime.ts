@@ -1,7 +1,7 @@
 /**
- * The runtime of a process that shares a store with others. It has an engine while this process owns the log, and otherwise a connection to
- * the owner. When the owner changes, callbacks and tasks are registered again, and calls wait. Their attempts continue meanwhile, also those
- * of an owner that has lost the log, and also while the database is away.
+ * The runtime for a process that shares a PostgreSQL store with others. It has an engine while this process is the leader, and a connection
+ * to the leader otherwise. During a failover, calls wait, and callbacks and tasks are registered again. Attempts keep running throughout,
+ * even on a deposed leader or while the database is unavailable.
  */
 
 import type { AnswerOf } from "../../api/contract/operations.ts";
@@ -30,20 +30,20 @@ import { startLeaderHeartbeat } from "../heartbeat.ts";
 import { EmbeddedRuntime, type EmbeddedRuntimeParts } from "../local/local-runtime.ts";
 import type { NamedFunction, Runtime } from "../runtime.ts";
 
-/** Time after the lease for a new owner to load the state. */
+/** How long a new leader gets to load the state, on top of the lease period. */
 const startMsMax = 20_000;
 const pauseMs = 50;
 const retryMs = 1_000;
 /** How long after startup we assume that the application is still declaring its timers. */
 const startupMs = 60_000;
 
-/** A `wait` is a read that takes any time. A `single change` must not be sent again once it may have arrived. */
+/** A `wait` is a read that can take arbitrarily long. A `single change` isn't idempotent, so it's never resent once it may have arrived. */
 type CallKind = "read" | "wait" | "change" | "single change";
 
-/** Makes a call of a runtime. `isRepeated`: it was tried before. */
+/** Makes a call on a runtime. `isRepeated` is true for a retry. */
 type Make<Answer> = (runtime: Runtime, isRepeated: boolean) => Promise<Answer>;
 
-/** One of the processes that share a store. */
+/** A `Runtime` that follows a store's leadership as it moves between processes. */
 export class StoreRuntime implements Runtime {
   readonly isFailed = false;
   readonly #parts: EmbeddedRuntimeParts;
@@ -59,14 +59,14 @@ export class StoreRuntime implements Runtime {
   /** Aborted when this runtime is closing. */
   readonly #end: AbortSignal;
   #moving: Promise<void> | undefined;
-  /** The pause of the calls that found no owner. They share it, and new calls join it, so that all keep their order. */
+  /** The backoff for calls that found no leader. They all share it, including new calls, so that they stay in order. */
   #pausing: Promise<void> | undefined;
   readonly #readAhead: ReadAhead;
   /** Undefined with a virtual clock. */
   readonly #storeClock: StoreClock | undefined;
   /** IDs that this process has scheduled during startup. Set only while the leader might be a different application. */
   #startupTimerIds: Set<string> | undefined;
-  // These calls can be repeated without a further effect, as jobs have ids.
+  // These calls are idempotent, so they're safe to retry.
   readonly register = this.#relay("register");
   readonly finished = this.#relay("finished", "wait");
   readonly checkpoint = this.#relay("checkpoint");
@@ -82,7 +82,7 @@ export class StoreRuntime implements Runtime {
     this.#remoteEvents = AttachedEvents.withLog(parts.events, parts.settings.logger, node.log);
   }
 
-  /** Connects to the database, then leads or joins the leader. Rejects as `StoreNode.open` and `leadOrJoin` do. */
+  /** Connects to the database, then leads or joins the leader. Rejects like `StoreNode.open` and `leadOrJoin`. */
   static async open(store: StoreSettings, parts: EmbeddedRuntimeParts, signal: AbortSignal): Promise<StoreRuntime> {
     const { settings } = parts;
     const { random, durability, logger } = settings;
@@ -141,7 +141,7 @@ export class StoreRuntime implements Runtime {
     const { id, definition } = registration;
     const isDeclaration = callback !== undefined && !isOneShot(definition) && this.#startupTimerIds?.has(id) === false;
     if (isDeclaration) this.#startupTimerIds?.add(id);
-    // The next owner must know whether the call was carried out.
+    // The request ID lets the next leader tell whether the call already took effect.
     const call = withRequestId(this.#toDatabaseTime(registration), this.#parts.settings.random);
     const result = await this.#do((runtime) => runtime.schedule(call, callback), "change");
     if (isDeclaration && result.action === "updated") this.#warnOfReplacedTimer(id);
@@ -171,13 +171,13 @@ export class StoreRuntime implements Runtime {
   #warnOfReplacedTimer(timerId: string): void {
     if (this.#startupTimerIds === undefined) return;
     this.#startupTimerIds = undefined;
-    const message = `This process has replaced the timer "${timerId}" of a running one. If it is no new version, two applications share the schema ${this.#node.table.schema}`;
+    const message = `This process replaced timer "${timerId}", which a running process had defined. Unless this is a deploy, two apps are sharing schema ${this.#node.table.schema}`;
     this.#parts.settings.logger.warn({ timerId, hint: twoApplicationsHint }, message);
   }
 
   ask<Name extends ImplementedName>(name: Name, input: InputOf<Name>): Promise<AnswerOf<Name>> {
     const isOnce = takesRequestId(name);
-    // The log remembers the id, so that the next owner knows whether the call was carried out.
+    // The request ID is stored in the log, so the next leader can tell whether the call already took effect.
     const asked = isOnce ? { requestId: randomId(this.#parts.settings.random), ...input } : input;
     const change = isOnce ? "change" : "single change";
     return this.#do((runtime) => runtime.ask(name, asked), operations[name].kind === "change" ? change : "read");
@@ -208,11 +208,11 @@ export class StoreRuntime implements Runtime {
     const leftMs = (): number => Math.max(0, endMs - this.#clock.monotonicMs());
     const abandoned: string[] = [];
     this.#isDraining = true;
-    // While the database is away, this process goes on looking for an owner that records the ends of its attempts.
+    // If the database is unavailable, keep looking for a leader that can record our results.
     if (this.#current === undefined) abandoned.push(...(await this.#attempts.finish(timeoutMs, () => true)));
     await this.#close(async (runtime) => {
       await runtime?.close(leftMs());
-      // It may have lost the log meanwhile.
+      // This process may have been deposed in the meantime.
       abandoned.push(...(await this.#attempts.finish(leftMs(), () => false)));
     });
     if (abandoned.length > 0) throw shutdownTimeout(abandoned);
@@ -234,7 +234,7 @@ export class StoreRuntime implements Runtime {
     }
   }
 
-  /** The method `name` of the current runtime, for calls that may be repeated. */
+  /** Forwards the method `name` to the current runtime. Only for calls that are safe to retry. */
   #relay<Name extends keyof Runtime>(name: Name, kind: CallKind = "read"): Runtime[Name] {
     type Calls = Record<Name, (...given: readonly unknown[]) => Promise<unknown>>;
     const call = (...given: readonly unknown[]) => this.#do((runtime) => (runtime as Calls)[name](...given), kind);
@@ -242,8 +242,8 @@ export class StoreRuntime implements Runtime {
   }
 
   /**
-   * Executes a call as soon as there is an owner, and repeats it with the next one. A change that may have arrived, and got no answer,
-   * rejects with `KRON_OUTCOME_UNKNOWN`, whatever later tries have found.
+   * Makes a call as soon as there's a leader, and retries it on the next leader if necessary. If we give up on a change that may have
+   * arrived, rejects with `KRON_OUTCOME_UNKNOWN` instead of the last retry's error.
    */
   #do<Answer>(make: Make<Answer>, kind: CallKind): Promise<Answer> {
     const calledMs = this.#clock.monotonicMs();
@@ -251,7 +251,7 @@ export class StoreRuntime implements Runtime {
     return this.#pausing.then(() => this.#try(make, kind, calledMs));
   }
 
-  /** The first try. It is not async, as thousands of calls may wait, and each garbage collection would copy their frames. */
+  /** The first try. Not async, because thousands of calls may be pending, and every garbage collection would copy their frames. */
   #try<Answer>(make: Make<Answer>, kind: CallKind, calledMs: number): Promise<Answer> {
     const repeat = (error: unknown): Promise<Answer> => this.#repeat(make, kind, calledMs, error);
     try {
@@ -261,7 +261,7 @@ export class StoreRuntime implements Runtime {
     }
   }
 
-  /** Tries again after each pause, until there is an answer or the time is over. A chain of promises would grow with each try. */
+  /** Retries until there's a response or time runs out. Uses a loop, because a promise chain would grow with every retry. */
   async #repeat<Answer>(make: Make<Answer>, kind: CallKind, calledMs: number, firstError: unknown): Promise<Answer> {
     const waitMsMax = this.#node.table.leaseMs + startMsMax;
     let [error, sinceMs, askedMs] = [firstError, calledMs, calledMs];
@@ -294,7 +294,7 @@ export class StoreRuntime implements Runtime {
 
   #pause(): Promise<void> {
     this.#pausing = pause(this.#clock, pauseMs);
-    // The waiting calls continue directly after this callback, so no new call can overtake them.
+    // The waiting calls resume right after this callback, so no new call can overtake them.
     void this.#pausing.then(() => {
       this.#pausing = undefined;
     });
@@ -329,17 +329,17 @@ export class StoreRuntime implements Runtime {
       },
       takeOver: async (successor) => {
         const runtime = await this.#hold(successor);
-        // A process that shuts down takes the log only to record its last ends.
+        // A process that's shutting down only becomes the leader to record its final results.
         await (this.#isClosing ? runtime.leave() : this.#move(runtime, successor.callbacks));
         return runtime;
       },
     });
   }
 
-  /** Closes the engine here and joins another process, or takes the lead again if there is none. */
+  /** Closes the local engine, then attaches to the new leader, or leads again if there isn't one. */
   #joinAgain(before: EmbeddedRuntime): void {
     const moving = this.#leave(before).finally(() => {
-      // The next runtime may have lost the log at once.
+      // The next runtime may have been deposed immediately, starting another switch.
       if (this.#moving === moving) this.#moving = undefined;
     });
     this.#moving = moving;
@@ -348,8 +348,8 @@ export class StoreRuntime implements Runtime {
   async #leave(before: EmbeddedRuntime): Promise<void> {
     const { logger } = this.#parts.settings;
     this.#current = undefined;
-    await before.closeNow().catch((err: unknown) => logger.warn({ err }, "The runtime could not be closed properly"));
-    // Pending `schedule` calls have been carried out.
+    await before.closeNow().catch((err: unknown) => logger.warn({ err }, "Failed to close the runtime cleanly"));
+    // Read the callbacks after closing, once any pending `schedule` calls have been applied.
     const { callbacks } = before;
     this.#remoteEvents.notePassed(before.appliedIndex);
     let isLogged = false;
@@ -359,14 +359,14 @@ export class StoreRuntime implements Runtime {
         return;
       } catch (err) {
         if (this.#isClosing) return;
-        if (!isLogged) logger.warn({ err }, "The store cannot be used yet; Kron tries again until it can");
+        if (!isLogged) logger.warn({ err }, "The store is unavailable. Kron will keep retrying");
         isLogged = true;
         await pause(this.#clock, retryMs, this.#end);
       }
     }
   }
 
-  /** Continues with another runtime, which is closed if that fails. */
+  /** Switches to another runtime, and closes it if that fails. */
   async #move(runtime: EmbeddedRuntime | Attached, callbacks: ReadonlyMap<string, Callback>): Promise<void> {
     if (this.#isClosing) return runtime.closeNow();
     try {
@@ -380,16 +380,16 @@ export class StoreRuntime implements Runtime {
 
   async #begin(runtime: EmbeddedRuntime | Attached, callbacks: ReadonlyMap<string, Callback>): Promise<void> {
     const { logger } = this.#parts.settings;
-    if (runtime instanceof EmbeddedRuntime) logger.warn({}, "This process runs the timers of the store now");
+    if (runtime instanceof EmbeddedRuntime) logger.warn({}, "This process is now the store's leader");
     await runtime.register(callbacks);
     for (const [name, task] of this.#tasks) runtime.task(name, task);
     this.#continueWith(runtime);
-    // The caller of `drain` already waits for the runs, which began before this runtime.
+    // The caller of `drain` is already waiting for the runs, which predate this runtime.
     if (this.#isDraining) void runtime.drain();
     else if (this.#isReady) await runtime.ready();
   }
 
-  /** Answers calls with `runtime`, until this process loses the log. It may have lost it while it read the state. */
+  /** Routes calls to `runtime` until this process is deposed, which may already have happened while it was loading the state. */
   #continueWith(runtime: EmbeddedRuntime | Attached): void {
     this.#current = runtime;
     void this.#reportLoss();
@@ -397,13 +397,13 @@ export class StoreRuntime implements Runtime {
     this.#node.onDeposed((error) => {
       if (this.#current !== runtime || this.#isClosing) return;
       const { logger } = this.#parts.settings;
-      logger.warn({ reason: error.message }, "This process no longer runs the timers, and joins the one that does");
+      logger.warn({ reason: error.message }, "This process is no longer the leader, and is attaching to the new one");
       this.#joinAgain(runtime);
     });
   }
 
   async #reportLoss(): Promise<void> {
-    // If the database is away again, the next change of the owner asks again.
+    // If the database is unavailable again, we'll check after the next failover.
     const loss = await this.#node.table.findLoss(this.hasEngine).catch(() => undefined);
     if (loss === undefined) return;
     const { code, hint, details, message } = loss;
@@ -412,7 +412,7 @@ export class StoreRuntime implements Runtime {
   }
 }
 
-/** Whether no owner has carried a call out, so that the next one may. */
+/** Whether the call definitely wasn't executed, so it's safe to send to the next leader. */
 function isNotReceived(error: unknown): boolean {
   return isKronError(error) && ["KRON_NOT_LEADER", "KRON_STOPPED", "KRON_UNREACHABLE"].includes(error.code);
 }

@@ -1,7 +1,4 @@
-/**
- * A supervisor: has the engine, serves its socket, and keeps the instances of an app running, which execute the callbacks. `print` receives
- * log lines.
- */
+/** The supervisor hosts the engine, serves its socket, and keeps an app's instances running. Handlers run in those instances. */
 
 import { join } from "node:path";
 import type { Writable } from "node:stream";
@@ -38,27 +35,27 @@ import { serveOwnMetrics } from "../local/metrics-server.ts";
 import { serveRuntime } from "../local/serve.ts";
 import { FailureLog } from "../warnings.ts";
 
-/** Phases for a service manager. */
+/** The phases reported to a service manager. */
 export type SupervisorPhase = "ready" | "reloading" | "stopping";
 
-/** The parts that a supervisor needs. */
+/** A supervisor's dependencies. */
 export interface SupervisorParts {
   readonly dataDir: string;
   readonly app: SuperviseSettings;
   readonly runtime: KronSettings;
   readonly stdout: Writable;
   readonly stderr: Writable;
-  /** The colours that both streams can show. */
+  /** The color depth that both streams support. */
   readonly colorDepth: ColourDepth;
-  /** The format of its log, and of the logs of the app. */
+  /** The log format for both the supervisor and the app. */
   readonly logFormat: LogFormat;
-  /** Receives a line for the operator; the level is `info` by default. */
+  /** Prints a line for the operator. The level defaults to `info`. */
   readonly print: (line: string, level?: "info" | "warn" | "error") => void;
-  /** Called for each phase: `ready` with the first instance, `stopping` when it begins to end. */
+  /** Called on each phase change: `ready` once the first instance is ready, and `stopping` when shutdown starts. */
   readonly onPhase?: ((phase: SupervisorPhase) => void) | undefined;
 }
 
-/** How a supervisor ended: normally, with a failed app or runtime, or with interrupted work. */
+/** How a supervisor exited: normally, because the app or engine failed, or with interrupted runs. */
 export type SupervisorEnd = "clean" | "failed" | "cut-short";
 
 type Phase = "running" | "draining" | "stopped";
@@ -82,11 +79,11 @@ export class Supervisor {
   #server: IpcServer | undefined;
   #stopMetrics: (() => void) | undefined;
   #phase: Phase = "running";
-  /** Whether runs were stopped before their end. */
+  /** Whether any runs were interrupted. */
   #isCutShort = false;
   #wasReady = false;
   #ending: Promise<SupervisorEnd> | undefined;
-  /** How it has ended; until then, those who wait for that. */
+  /** The exit result or, until there is one, the callers waiting for it. */
   #ended: SupervisorEnd | ((end: SupervisorEnd) => void)[] = [];
 
   private constructor(parts: SupervisorParts, embedded: Embedded, reaper: Reaper) {
@@ -102,7 +99,7 @@ export class Supervisor {
       bytesMax: logBytesMax,
       olderMax: olderLogsMax,
       clock: runtime.clock,
-      onTrouble: (error) => print(`the output of the app cannot be kept: ${error.message}`, "warn"),
+      onTrouble: (error) => print(`cannot save the app's output: ${error.message}`, "warn"),
     });
     this.#output = new AppOutput({
       ...parts,
@@ -122,7 +119,7 @@ export class Supervisor {
           ...colorVariables(parts.colorDepth, process.env),
           KRON_HOME: dataDir,
           KRON_LOG_FORMAT: parts.logFormat,
-          // The name that pm2 uses.
+          // For compatibility with pm2.
           NODE_APP_INSTANCE: String(instance),
         },
         dataDir,
@@ -147,12 +144,12 @@ export class Supervisor {
     this.#watching = new Watching(this.#instances, { ...parts, reload: () => this.#reloadByItself() });
   }
 
-  /** Opens the directory, serves it, and starts the app. Rejects with the reason if it cannot. */
+  /** Opens the directory, serves it, and starts the app. Rejects if the directory can't be opened or served. */
   static async start(parts: SupervisorParts): Promise<Supervisor> {
     const { runtime, dataDir } = parts;
     const { logger, random } = runtime;
     const previousPid = readHolder(join(dataDir, lockName));
-    // The next attempt of a command must not begin while that of a killed supervisor still runs.
+    // Don't retry a command while a killed supervisor's attempt is still running.
     await poll(runtime.clock, orphansMsMax, () => !hasOrphans(previousPid, "target"));
     const recurrences = new Recurrences(systemZones());
     const failures = new FailureLog(logger);
@@ -167,7 +164,7 @@ export class Supervisor {
     const tell: Logger["info"] = (fields, message) =>
       parts.print(`${message.toLowerCase()}: ${fieldsText({ ...fields, dataDir: undefined })}`);
     const embedded = await Embedded.open(dataDir, {
-      // Modules run in other processes, so that they cannot end the supervisor.
+      // Run modules in separate processes, so that they can't crash the supervisor.
       settings: { ...runtime, hostModules: true },
       recurrences,
       events,
@@ -211,13 +208,16 @@ export class Supervisor {
     }
   }
 
-  /** Resolves when everything is closed. */
+  /** Resolves once everything is closed. */
   whenEnded(): Promise<SupervisorEnd> {
     const ended = this.#ended;
     return Array.isArray(ended) ? new Promise((resolve) => ended.push(resolve)) : Promise.resolve(ended);
   }
 
-  /** Replaces the app. If the new one does not become ready, rejects with `KRON_APP_FAILED`, and the old one stays. For `mayRestart` see `AppInstances`. */
+  /**
+   * Replaces the app's processes. If a new one doesn't become ready, the old one keeps running and this rejects with `KRON_APP_FAILED`. See
+   * `AppInstances` for `mayRestart`.
+   */
   async reload(mayRestart = false): Promise<void> {
     const { onPhase } = this.#parts;
     onPhase?.("reloading");
@@ -225,18 +225,18 @@ export class Supervisor {
       await this.#instances.reload(mayRestart);
       this.#embedded.hosts?.renew();
     } finally {
-      // Ready with the new app, or with the old one.
+      // We're ready again, with either the new app or the old one.
       if (this.#phase === "running") onPhase?.("ready");
     }
   }
 
-  /** Starts no more runs, waits up to `timeoutMs`, ends the app, and closes the directory. Never rejects. */
+  /** Stops starting runs, drains for up to `timeoutMs`, stops the app, and closes the directory. Never rejects. */
   stop(timeoutMs: number = this.#parts.app.policy.stopTimeoutMs): Promise<SupervisorEnd> {
     this.#ending ??= this.#end(timeoutMs);
     return this.#ending;
   }
 
-  /** Ends the app and all runs at once; they are recorded as lost. */
+  /** Kills the app and all runs immediately. The runs are recorded as interrupted. */
   force(): void {
     const { engine } = this.#embedded;
     this.#isCutShort = true;
@@ -247,28 +247,32 @@ export class Supervisor {
     engine.terminateAll();
   }
 
-  /** Handles events of the engine. */
+  /** Handles an engine event. */
   noteEvent(name: string, event: unknown): void {
     const { print } = this.#parts;
-    if (name === "writable" && event === true) print("the disk takes changes again");
-    else if (name === "writable") print("the disk refuses changes, so timers wait; the app goes on", "error");
+    if (name === "writable" && event === true) print("the disk is accepting writes again");
+    else if (name === "writable")
+      print("the disk is rejecting writes, so timers are on hold; the app keeps running", "error");
     if (name !== "error") return;
-    // Nothing more can be acknowledged, but the app may still serve its requests.
-    print(`the runtime has failed: ${messageOf(event)}`, "error");
-    print("no timer runs until the supervisor is started again; the app goes on", "error");
+    // The engine can't acknowledge anything more, but the app may still be able to serve requests.
+    print(`the scheduler has failed: ${messageOf(event)}`, "error");
+    print("no timers will run until the supervisor is restarted; the app keeps running", "error");
   }
 
-  /** The app of a killed supervisor may still have its ports and runs. It can report the ends of these runs meanwhile. */
+  /**
+   * A killed supervisor's app may still hold its ports and have runs in progress. While we wait for it to exit, it can report their
+   * results.
+   */
   async #startApp(previousPid: number | undefined): Promise<void> {
-    // A deployment may follow as soon as the app is ready.
+    // A deploy could replace our files as soon as the app is ready.
     await outliveOwnFiles(this.#parts.app.workingDirectory);
     const isOver = (): boolean => this.#phase !== "running" || !hasOrphans(previousPid, "app");
     if (!isOver()) {
-      this.#parts.print("waiting for the app of the previous supervisor to end");
+      this.#parts.print("waiting for the previous supervisor's app to exit");
       this.#embedded.engine.awaitProcess(true);
       await poll(this.#parts.runtime.clock, orphansMsMax, isOver);
     }
-    // The watch comes first, so that it misses no change of a file that the app has read.
+    // Start watching first, so that we don't miss a change to a file that the app has already read.
     if (this.#phase === "running") await this.#watching.start();
     if (this.#phase === "running") this.#instances.start();
   }
@@ -282,9 +286,12 @@ export class Supervisor {
     const { engine } = this.#embedded;
     const hasFailed = engine.state === "failed";
     const { runningCount } = engine;
-    if (runningCount > 0) print(`running attempts: ${runningCount}; they have ${timeoutMs} ms to end`);
+    if (runningCount > 0)
+      print(
+        `waiting up to ${timeoutMs} ms for ${runningCount} running ${runningCount === 1 ? "attempt" : "attempts"} to finish`,
+      );
     if (!(await within(engine.clock, this.#embedded.drain(), timeoutMs))) {
-      print(`runs that did not end and are stopped now: ${engine.runningCount}`, "warn");
+      print(`drain timed out; stopping ${engine.runningCount} ${engine.runningCount === 1 ? "run" : "runs"}`, "warn");
       this.#isCutShort = true;
     }
     try {
@@ -294,7 +301,7 @@ export class Supervisor {
       this.#isCutShort = true;
     }
     await this.#output.close();
-    for (const { timerId, runId } of engine.cutRuns) print(`run ${runId} of ${timerId} was cut short`, "warn");
+    for (const { timerId, runId } of engine.cutRuns) print(`run ${runId} of ${timerId} was interrupted`, "warn");
     this.#log.close();
     this.#phase = "stopped";
     const end = this.#instances.hasFailed || hasFailed ? "failed" : this.#isCutShort ? "cut-short" : "clean";
@@ -303,7 +310,7 @@ export class Supervisor {
     return end;
   }
 
-  /** Called before the directory is closed, so that lost runs are still recorded. */
+  /** Called before the directory is closed, so that interrupted runs can still be recorded. */
   async #closeApps(): Promise<void> {
     await this.#instances.stop();
     await Promise.all(this.#processes.map((processes) => processes.whenGone()));
@@ -314,14 +321,14 @@ export class Supervisor {
     await this.#server?.close();
   }
 
-  /** The app has ended, or failed too often. If its files are watched, a change starts it again. */
+  /** The app has exited or crashed too often. If we're watching its files, the next change restarts it. */
   #noteOver(): void {
     if (this.#phase !== "running") return;
     if (this.#parts.app.watchPaths === undefined) {
       void this.stop();
       return;
     }
-    this.#parts.print("the app is not running; it starts again when a file changes");
+    this.#parts.print("the app isn't running; it will restart when a file changes");
   }
 
   #processOf(key: string): AppProcess | undefined {
@@ -335,7 +342,7 @@ export class Supervisor {
   }
 
   #report(instance: number, report: ChildReport, pid: number | undefined): void {
-    // The process has ended in time. What it has started has a time of its own.
+    // The process itself exited in time. Its children have their own timeout.
     if (report.what === "killed" && this.#processes[instance]?.withPid(pid)?.hasExited === true) return;
     this.#parts.print(reportText(instance, report, pid), reportLevel(report));
     if (report.what !== "ready" || this.#wasReady) return;
@@ -343,7 +350,7 @@ export class Supervisor {
     this.#parts.onPhase?.("ready");
   }
 
-  /** The instances with their connections, then other attached applications. */
+  /** Lists the instances, merged with their connection details, followed by any other attached apps. */
   #apps(): ProcessView[] {
     const attached = this.#service?.apps() ?? [];
     const pids = new Set<number | undefined>();

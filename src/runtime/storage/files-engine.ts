@@ -1,6 +1,6 @@
 /**
- * Answers operations from the files of a directory or a store, with an engine that runs nothing. The command line does so without a runtime,
- * and a `Kron` before its start.
+ * Executes operations against a stored directory or store, using an engine that never runs anything. Used by the CLI when Kron isn't
+ * running, and by a `Kron` instance before it starts.
  */
 
 import type { AnswerOf, InputOf } from "../../api/contract/operations.ts";
@@ -24,7 +24,7 @@ import { historyOfFiles, readDirectory } from "./read-directory.ts";
 
 const nothing = (): void => undefined;
 
-/** What operations need, over a state that was read from files. Nothing runs, because no time comes at which anything is due. */
+/** Creates a query context over a state loaded from storage. Its clock never fires, so nothing runs. */
 export function filesEngine(
   { state, history, recurrences }: Pick<EngineOptions, "state" | "recurrences"> & Pick<Asked, "history">,
   clock: Clock,
@@ -35,7 +35,7 @@ export function filesEngine(
     history: () => history,
     recurrences,
     events,
-    // The runtime logs warnings of the same changes when it starts.
+    // The real runtime logs any warnings about these changes when it starts.
     logger: { debug: nothing, info: nothing, warn: nothing, error: nothing },
     clock: { nowMs: () => clock.nowMs(), monotonicMs: () => clock.monotonicMs(), wakeAfter: () => nothing },
     runner: { canRun: () => true, start: () => ({ abort: nothing, executingMs: () => 0 }) },
@@ -46,12 +46,12 @@ export function filesEngine(
   return { engine, commands: new Commands(engine, Number.POSITIVE_INFINITY), history, events };
 }
 
-/** A copy of a directory or store in memory. Changes stay in it. It is read on the first call. Must be closed. */
+/** An in-memory copy of a directory or store, loaded on the first call. Changes aren't persisted. Must be closed. */
 export class FilesCopy implements TimerCalls {
   readonly #directory: string;
   readonly #settings: KronSettings;
   readonly #recurrences: Recurrences;
-  /** All calls wait for this one promise, so they keep their order. */
+  /** Every call waits on this one promise, which keeps them in order. */
   #loaded: Promise<Asked> | undefined;
   #node: StoreNode | undefined;
 
@@ -74,7 +74,7 @@ export class FilesCopy implements TimerCalls {
     await this.#node?.close();
   }
 
-  /** Rejects as `readDirectory` and `readStoreState` do. */
+  /** Rejects like `readDirectory` or `readStoreState`. */
   #load(): Promise<Asked> {
     const { store } = this.#settings;
     this.#loaded ??= store === undefined ? this.#read(this.#directory) : this.#readStore(store);
@@ -111,7 +111,7 @@ export class FilesCopy implements TimerCalls {
   }
 }
 
-/** Commits each entry in the turn in which it is proposed. */
+/** A log that commits each entry in a microtask, without storing it. */
 function memoryLog({ ledger }: Engine): Log {
   return {
     pendingCount: 0,

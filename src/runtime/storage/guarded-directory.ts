@@ -1,16 +1,16 @@
 /**
- * Watches that a data directory is still the one that was locked. It is, while the path of the lock file leads to the locked file.
+ * Checks that a data directory is still the one we locked, meaning that the lock file's path still leads to the file we hold.
  *
- *     found at the path                      what follows
- *     nothing, or only some of the files     the directory is written anew from its open files (open-files.ts)
- *     the same, but that is not possible     writes are refused, as on a full disk, until it is possible
- *     nothing, as it was moved or unmounted  the same, until it is back or deleted: two copies of a journal would both run its timers
- *     a lock or files of another process     the journal fails, and changes nothing there; deleted files are saved beside it
+ *   what's at the path                  what happens
+ *   nothing, or only some files         the directory is recreated from its open files (open-files.ts)
+ *   the same, but recreating fails      writes are rejected, as on a full disk, until it succeeds
+ *   nothing: it's moved or unmounted    the same, until it's back or deleted, because two copies of a journal would both run its timers
+ *   another process's lock or files     the journal fails without touching them, and our deleted files are saved next to the directory
  *
- * The folder above is never created: `git clone` and `mv` must find its name free. If the process ends before it can write the directory,
- * it saves the files too, if need be in the folder for temporary files.
+ * We never create the parent directory, because `git clone` and `mv` need its name to be free. If the process exits before it can recreate
+ * the directory, it also saves the files, in the temp directory if necessary.
  *
- * A directory without kept files cannot be written anew, and its journal fails in all these cases.
+ * A directory whose files aren't held open can't be recreated, so its journal fails in all of these cases.
  */
 
 import { closeSync, type FSWatcher, fstatSync, lstatSync, mkdtempSync, openSync, type Stats, watch } from "node:fs";
@@ -27,57 +27,60 @@ import type { CancelWait, Clock, Disk } from "../../ports.ts";
 import { isKronError, KronError, messageOf } from "../../primitives/errors.ts";
 import { isAt, KeptFiles } from "./open-files.ts";
 
-/** What has happened to a directory. `lost` is final. */
+/** Something that happened to a directory. `lost` is permanent. */
 export type DirectoryNews =
   | { readonly kind: "written-anew" }
   | { readonly kind: "away" | "lost"; readonly error: KronError };
 
-/** What a directory needs to be written anew. */
+/** What's needed to recreate a directory. */
 export interface Renewal {
-  /** With real durations. */
+  /** Must measure real durations. */
   readonly clock: Clock;
-  /** Must not throw, and must not use the journal. */
+  /** Must not throw or use the journal. */
   readonly report: (news: DirectoryNews) => void;
-  /** Whether no other process knows the directory. Its lock file is then only watched, as a lock needs the command `flock`. */
+  /**
+   * Whether no other process knows about the directory. If so, its lock file is only watched, since locking it requires the `flock`
+   * command.
+   */
   readonly isTemporary?: boolean | undefined;
 }
 
-/** The system reports a deleted lock at once. All else is found by a look this long after a write. */
+/** The OS reports a deleted lock file immediately. Anything else is caught by a check this long after a write. */
 const lookMs = 2_000;
-/** The interval of looks without writes. It is long, as an idle runtime should not wake its machine. */
+/** The check interval when there are no writes. It's long so that an idle runtime doesn't keep waking the machine. */
 const idleLookMs = 300_000;
 /**
- * A program that deletes a folder fails if a file appears in it. So nothing is written until the directory has been missing for `goneMs`, or
- * what is left of it has not changed for `unchangedMs`.
+ * A recursive delete fails if a new file appears in the directory. We therefore write nothing until the directory has been missing for
+ * `goneMs`, or what's left of it has been unchanged for `unchangedMs`.
  */
 const goneMs = 100;
 const unchangedMs = 600;
 const unchangedMsMax = 10_000;
-/** Writes are still accepted for this time if the directory cannot be written, as a deployment may be making its folder. */
+/** How long we keep accepting writes when the directory can't be recreated, since a deploy may be about to create its parent. */
 const refuseAfterMs = 2_000;
 
 interface Locked {
   readonly lock: DirectoryLock;
   readonly descriptor: number;
   readonly file: Stats;
-  /** The directory itself, if it can be written anew. */
+  /** A descriptor for the directory itself, if it can be recreated. */
   readonly folder: number | undefined;
   readonly watcher: FSWatcher | undefined;
 }
 
-/** The time since files are missing. */
+/** A period during which files are missing. */
 interface Absence {
   readonly sinceMs: number;
-  /** What was left at the last look, and since when. */
+  /** What was left at the last check, and since when. */
   remains: string;
   remainsSinceMs: number;
-  /** Set once writes are refused. */
+  /** Set once writes are being rejected. */
   refusal: KronError | undefined;
 }
 
-/** A data directory with its lock. */
+/** A locked data directory that's monitored for deletion and replacement. */
 export class GuardedDirectory {
-  /** Fails with `KRON_DIR_LOST` where the table says so. */
+  /** Fails with `KRON_DIR_LOST` in the cases described at the top of this file. */
   readonly disk: Disk;
   readonly #directory: string;
   readonly #lockPath: string;
@@ -86,10 +89,10 @@ export class GuardedDirectory {
   #absence: Absence | undefined;
   #lost: KronError | undefined;
   #cancelLook: CancelWait | undefined;
-  /** Whether the next look is far away. */
+  /** Whether the next check is scheduled at the idle interval. */
   #isIdle = false;
 
-  /** `renewal` counts only on the real disk. Windows does not delete a directory with open files. */
+  /** `renewal` only applies to the real disk, and not on Windows, which can't delete a directory that has open files. */
   constructor(directory: string, given: Disk, renewal?: Renewal) {
     this.#directory = directory;
     this.#lockPath = join(directory, lockName);
@@ -110,7 +113,7 @@ export class GuardedDirectory {
         disk.rename(from, to);
       },
       remove: (path) => {
-        // A kept file is removed also while the directory is away, so that it does not come back.
+        // Remove a retained file even while the directory is missing, so that it isn't restored later.
         if (this.#check() !== undefined) throw this.#lost;
         disk.remove(path);
       },
@@ -130,7 +133,7 @@ export class GuardedDirectory {
     });
   }
 
-  /** Takes the lock, and begins to watch. Throws as `acquireLock` does. */
+  /** Acquires the lock and starts monitoring. Throws like `acquireLock`. */
   acquireLock(): DirectoryLock {
     this.#lock();
     this.#renewal?.files.keepAll();
@@ -157,7 +160,7 @@ export class GuardedDirectory {
     let folder: number | undefined;
     let watcher: FSWatcher | undefined;
     if (this.#renewal !== undefined) {
-      // The number of watches is limited. The looks are enough.
+      // This can fail if the system is out of watches. The periodic checks are enough.
       quietly(() => {
         folder = openSync(this.#directory, "r");
         watcher = watch(this.#lockPath, { persistent: false }, () => this.#check()).on("error", () => undefined);
@@ -174,7 +177,7 @@ export class GuardedDirectory {
     locked?.lock.release();
   }
 
-  /** The error if the directory is lost for good. It costs one system call, as it comes before each sync. */
+  /** Returns the error if the directory is permanently lost. It runs before every sync, so it normally costs just one system call. */
   #check(): KronError | undefined {
     if (this.#locked === undefined || this.#lost !== undefined || this.#hasLock(this.#locked)) return this.#lost;
     if (this.#renewal === undefined) this.#lost = lostError(this.#directory);
@@ -187,12 +190,12 @@ export class GuardedDirectory {
     try {
       return isAt(this.#lockPath, file);
     } catch {
-      // The path cannot be searched, for example because a file stands in place of a folder.
+      // The path can't be resolved, for example because a file has replaced one of its directories.
       return false;
     }
   }
 
-  /** Makes sure that paths lead to the files, as the caller cannot wait. Throws `KRON_DIR_LOST`. */
+  /** Recreates any missing files immediately, for a caller that can't wait. Throws `KRON_DIR_LOST`. */
   #require(): void {
     if (this.#check() !== undefined) throw this.#lost;
     if (this.#isWhole()) return;
@@ -205,7 +208,7 @@ export class GuardedDirectory {
     try {
       return this.#hasLock(this.#locked) && this.#renewal.files.isComplete();
     } catch {
-      // As in `#hasLock`.
+      // See `#hasLock`.
       return false;
     }
   }
@@ -248,13 +251,13 @@ export class GuardedDirectory {
     }
   }
 
-  /** A text that changes while files are deleted; empty without a directory. */
+  /** Returns a fingerprint that changes as files are deleted, or "" if the directory is gone. */
   #remains(): string {
     const changedMs = (path: string): number | undefined => {
       try {
         return lstatSync(path).mtimeMs;
       } catch {
-        // It is not there.
+        // It doesn't exist.
         return undefined;
       }
     };
@@ -263,7 +266,7 @@ export class GuardedDirectory {
       .join();
   }
 
-  /** Returns the error if that is not possible. */
+  /** Recreates the directory. Returns the error if it can't. */
   #writeAnew(): KronError | undefined {
     const [directory, locked, renewal] = [this.#directory, this.#locked, this.#renewal];
     if (locked === undefined || renewal === undefined) return undefined;
@@ -271,40 +274,40 @@ export class GuardedDirectory {
     try {
       if (renewal.files.hasForeign()) return this.#lose();
       if (this.#isElsewhere(locked))
-        return awayError(directory, "it was moved, or its disk is not mounted", "Put it back");
+        return awayError(directory, "it was moved, or its disk isn't mounted", "Put it back");
       if (!nodeDisk.exists(dirname(directory))) {
-        return awayError(directory, "the folder above it is gone", `Create ${dirname(directory)}`);
+        return awayError(directory, "its parent directory is gone", `Create ${dirname(directory)}`);
       }
-      if (renewal.files.isBusy) return awayError(directory, "a snapshot is being written", "Wait");
+      if (renewal.files.isBusy) return awayError(directory, "a snapshot is being written", "Wait a moment");
       prepareDirectory(directory, nodeDisk);
       if (!this.#hasLock(locked)) this.#lock();
-      // Another process may have made a journal before the lock was taken.
+      // Another process may have created a journal before we acquired the lock.
       if (renewal.files.hasForeign()) return this.#lose();
       renewal.files.putBack();
     } catch (error) {
       if (isKronError(error, "KRON_DIR_LOCKED")) return this.#lose();
-      return awayError(directory, messageOf(error), "Check the disk and the rights");
+      return awayError(directory, messageOf(error), "Check the disk and its permissions");
     }
     this.#absence = undefined;
     renewal.report({ kind: "written-anew" });
     return undefined;
   }
 
-  /** Whether the directory still exists, but not at its path. */
+  /** Whether the directory still exists under a different path. */
   #isElsewhere({ descriptor, folder }: Locked): boolean {
-    // A backup may have another link to the lock file, but not to a directory.
+    // A backup may hold a hard link to the lock file, but can't hold one to a directory.
     const isLinked = fstatSync(descriptor).nlink > 0;
     if (folder === undefined || !isLinked) return isLinked;
     const found = fstatSync(folder);
     return found.nlink > 0 && !isAt(this.#directory, found);
   }
 
-  /** Gives the path up, and saves the files if they have no other name. */
+  /** Gives up on the path, and saves the files if they've been deleted. */
   #lose(): KronError {
     const [locked, renewal] = [this.#locked, this.#renewal];
     let savedIn: string | undefined;
     for (const folder of [dirname(this.#directory), tmpdir()]) {
-      // The error says whether they were saved.
+      // Failures are fine here, because the error says whether the files were saved.
       quietly(() => {
         if (locked === undefined || renewal === undefined || savedIn !== undefined || this.#isElsewhere(locked)) return;
         if (renewal.files.isComplete()) return;
@@ -323,18 +326,18 @@ export class GuardedDirectory {
 }
 
 function awayError(directory: string, why: string, remedy: string): KronError {
-  return new KronError("KRON_DIR_LOST", `The data directory ${directory} is gone and cannot be written anew: ${why}`, {
-    hint: `${remedy}; timers then continue by themselves`,
+  return new KronError("KRON_DIR_LOST", `The data directory ${directory} is gone and can't be recreated: ${why}`, {
+    hint: `${remedy}, and timers will resume automatically`,
   });
 }
 
 function lostError(directory: string, savedIn?: string): KronError {
-  const saved = savedIn === undefined ? "" : `; its timers were saved in ${savedIn}`;
+  const saved = savedIn === undefined ? "" : `. Its timers were saved in ${savedIn}`;
   return new KronError(
     "KRON_DIR_LOST",
-    `The data directory ${directory} was deleted, moved or replaced while the runtime used it${saved}`,
+    `The data directory ${directory} was deleted, moved or replaced while Kron was using it${saved}`,
     {
-      hint: "Put the right directory in its place and start the process again. Keep it outside the folders that deployments change",
+      hint: "Put the right directory back and restart the process. Keep it outside the directories that your deploys replace",
       ...(savedIn !== undefined && { details: { savedIn } }),
     },
   );

@@ -1,4 +1,4 @@
-/** Opens a data directory for writing: the lock, the snapshot, then the journal behind it. */
+/** Opens a data directory for writing: acquires the lock, loads the snapshot, then replays the journal. */
 
 import type { KronSettings } from "../../config/kron-options.ts";
 import type { Archive } from "../../history/archive.ts";
@@ -20,35 +20,35 @@ import { type OpenedSnapshot, openSnapshot, type SnapshotContext } from "../../s
 import { systemClock } from "../../system/system.ts";
 import { type DirectoryNews, GuardedDirectory } from "./guarded-directory.ts";
 
-/** The settings of a directory. */
+/** Options for opening a data directory. */
 export interface DirectorySettings
   extends Pick<
     KronSettings,
     "clock" | "random" | "durability" | "profile" | "segmentBytes" | "disk" | "snapshot" | "retention" | "checkpoint"
   > {
-  /** Receives problems that were handled; must not throw. */
+  /** Called for problems that were handled. Must not throw. */
   readonly reportJournal: (notice: JournalNotice) => void;
   readonly reportSnapshot: (notice: SnapshotNotice) => void;
-  /** If given, a directory that is deleted is written anew, and this is told. */
+  /** If set, a deleted directory is recreated, and this is notified. */
   readonly reportDirectory?: ((news: DirectoryNews) => void) | undefined;
-  /** As in `Renewal`. */
+  /** See `Renewal`. */
   readonly isTemporary?: boolean | undefined;
-  /** Is told of segments and checkpoints, at the level `debug`. */
+  /** Receives debug logs about segments and checkpoints. */
   readonly logger?: Logger | undefined;
-  /** Receives the progress of reading, and later of checkpoints. */
+  /** Receives progress while loading, and later for checkpoints. */
   readonly progress?: Progress;
 }
 
-/** A directory that this process has locked and read. Its journal is not started yet. */
+/** A directory that this process has locked and loaded. Its journal hasn't been started yet. */
 export interface OpenedDirectory<Journal = OpenedJournal> {
   readonly journal: Journal;
   readonly snapshot: OpenedSnapshot;
   readonly history: History;
-  /** Whether recovery has skipped damage in the journal. */
+  /** Whether recovery skipped damage in the journal. */
   readonly isJournalDamaged: boolean;
 }
 
-/** The steps of opening a directory, in their order: `lock`, `loadSnapshot`, `recover`. Call `abandon` if one of them fails. */
+/** The steps for opening a directory, in order: `lock`, `loadSnapshot`, `recover`. Call `abandon` if any of them fails. */
 export class DirectoryOpening<Journal> {
   readonly #directory: string;
   readonly #settings: DirectorySettings;
@@ -59,11 +59,11 @@ export class DirectoryOpening<Journal> {
   #snapshot: OpenedSnapshot | undefined;
   #isJournalDamaged = false;
 
-  /** Throws `KRON_DIR_UNUSABLE` if this process cannot sync files. */
+  /** Throws `KRON_DIR_UNUSABLE` if this process isn't allowed to sync files. */
   constructor(directory: string, settings: DirectorySettings) {
     if (settings.disk === undefined && "permission" in process) {
-      const message = `Expected Node without --permission, which forbids to sync files in ${directory}`;
-      const hint = "Leave the option out, or join a process without it: start({ attach: true })";
+      const message = `Cannot sync files in ${directory} because Node is running with --permission`;
+      const hint = "Remove the flag, or attach to a process that runs without it: start({ attach: true })";
       throw new KronError("KRON_DIR_UNUSABLE", message, { hint });
     }
     const { reportDirectory: report, isTemporary } = settings;
@@ -78,7 +78,7 @@ export class DirectoryOpening<Journal> {
     this.#disk = countedDisk(this.#guarded.disk, settings.progress);
   }
 
-  /** Locks the log with `lockLog`, and rejects as that does. */
+  /** Locks the log with `lockLog`, and rejects if that does. */
   async lock(lockLog: LockLog<Journal>): Promise<LockedLog<Journal>> {
     const { random, durability, profile, segmentBytes, logger, reportJournal } = this.#settings;
     this.#log = await lockLog({
@@ -99,7 +99,7 @@ export class DirectoryOpening<Journal> {
     return this.#log;
   }
 
-  /** Loads the newest snapshot that fits the log. Rejects as `openSnapshot` does. */
+  /** Loads the latest snapshot that matches the log. Rejects like `openSnapshot`. */
   async loadSnapshot({ found }: LockedLog<Journal>): Promise<OpenedSnapshot> {
     const { disk, snapshot, reportSnapshot, progress } = this.#settings;
     progress?.begin("reading the snapshot", "bytes");
@@ -107,7 +107,7 @@ export class DirectoryOpening<Journal> {
       directory: this.#directory,
       disk: this.#disk,
       clock: this.#clock,
-      // LMDB writes to the real disk, so it cannot be used with the option `disk`.
+      // LMDB writes to the real disk, so it can't be used with the `disk` option.
       wish: disk === undefined || snapshot !== "auto" ? snapshot : "file",
       report: reportSnapshot,
     };
@@ -115,7 +115,10 @@ export class DirectoryOpening<Journal> {
     return this.#snapshot;
   }
 
-  /** Passes the entries after the snapshot to `replay`. History is in the directory, unless `archiveOf` gives another place. Rejects as `LockedLog.recover` does. */
+  /**
+   * Passes the entries after the snapshot to `replay`. History is stored in the directory unless `archiveOf` returns another archive.
+   * Rejects like `LockedLog.recover`.
+   */
   async recover(
     log: LockedLog<Journal>,
     snapshot: OpenedSnapshot,
@@ -143,7 +146,7 @@ export class DirectoryOpening<Journal> {
     return { journal, snapshot, history, isJournalDamaged: this.#isJournalDamaged };
   }
 
-  /** Closes what the steps have opened, and rejects with `error` as an error of Kron. */
+  /** Closes whatever has been opened, and rejects with `error` wrapped in a `KronError`. */
   async abandon(error: unknown): Promise<never> {
     try {
       await this.#snapshot?.store.close();
@@ -154,12 +157,12 @@ export class DirectoryOpening<Journal> {
   }
 }
 
-/** The clock for files: wall time from `clock`, but real durations, as a disk takes real time even in tests with a virtual clock. */
+/** Takes wall time from `clock` but measures real durations, because a disk takes real time even under a virtual clock. */
 function diskClock(clock: Clock): Clock {
   return { ...systemClock(), nowMs: () => clock.nowMs() };
 }
 
-/** Creates the keeper that writes checkpoints and history. */
+/** Creates the checkpointer, which writes snapshots and history. */
 export function keepSnapshots(
   directory: string,
   { journal, snapshot, history, isJournalDamaged }: OpenedDirectory<CheckpointedJournal>,

@@ -1,8 +1,8 @@
 /**
- * Keeps the files of journal, snapshot and history open, also those that nothing reads or writes now. The system keeps the bytes of a deleted file
- * while it is open, so such a file can be copied back to its name. `guarded-directory.ts` decides when.
+ * Holds the journal, snapshot and history files open, even when nothing is using them. The OS retains a deleted file's contents while it's
+ * open, so we can copy it back to its path. `guarded-directory.ts` decides when.
  *
- * All handles of a kept file share one descriptor. After a copy they lead to the new file, and their users notice nothing.
+ * All handles to a retained file share one descriptor. After a restore they transparently point at the new file.
  */
 
 import { fstatSync, lstatSync, type Stats } from "node:fs";
@@ -18,26 +18,26 @@ import { reservationName } from "./service-files.ts";
 
 /** The files that a running journal and its snapshot depend on. */
 const neededName = /^kron\.(sync|aof(\.[0-9a-f]{16})?|snapshot(\.pages)?(\.1)?)(\.next)?$/;
-/** Files that other code writes, or that may be removed. They are copied only together with a directory that is gone. */
+/** Files that other code writes, or that may legitimately be deleted. They're only restored along with a deleted directory. */
 const spareNames = ["kron.snapshot.1", "kron.snapshot.pages.1", "kron.declared.json", reservationName];
-/** Above all descriptors. */
+/** Higher than any real descriptor. */
 const firstHandle = 2 ** 30;
 
 interface KeptFile {
   descriptor: FileHandle;
   isWritable: boolean;
-  /** Its handles, and its name while it has one. */
+  /** A reference count: one for each handle, plus one while the file has a name. */
   users: number;
 }
 
-/** The open files of one directory on the real disk. */
+/** A directory's open files, on the real disk. */
 export class KeptFiles {
-  /** The real disk. It notes which files the directory has. */
+  /** Wraps the real disk to track which files the directory contains. */
   readonly disk: Disk;
   readonly #directory: string;
   readonly #named = new Map<string, KeptFile>();
   readonly #handles = new Map<FileHandle, KeptFile>();
-  /** The lock files of LMDB. While there is one, a thread may write to a snapshot by its path. */
+  /** LMDB's lock files. While one exists, a thread may be writing to a snapshot by its path. */
   readonly #lmdbLocks = new Set<string>();
   #nextHandle = firstHandle;
 
@@ -60,20 +60,20 @@ export class KeptFiles {
     });
   }
 
-  /** Whether a snapshot may be changing in another thread, so that a copy could lack that change. */
+  /** Whether another thread may be modifying a snapshot, in which case a copy could miss the change. */
   get isBusy(): boolean {
     return this.#lmdbLocks.size > 0;
   }
 
-  /** Opens the files that are there. Call it with the lock of the directory. */
+  /** Opens the existing files. The caller must hold the directory's lock. */
   keepAll(): void {
-    // The start reports a file that it needs and cannot open.
+    // If a required file can't be opened, startup reports it.
     const directory = this.#directory;
     for (const name of nodeDisk.list(directory)) quietly(() => this.#keep(join(directory, name)));
     for (const name of listHistory(directory, nodeDisk)) quietly(() => this.#keep(historyPath(directory, name)));
   }
 
-  /** Follows the files that are not needed, as they are created, replaced and removed. */
+  /** Tracks the optional files as they're created, replaced and deleted. */
   keepSpares(): void {
     for (const path of spareNames.map((name) => join(this.#directory, name))) {
       if (this.#isInPlace(path)) continue;
@@ -82,12 +82,12 @@ export class KeptFiles {
     }
   }
 
-  /** Whether each needed file still has its name. */
+  /** Whether every required file is still at its path. */
   isComplete(): boolean {
     return [...this.#named.keys()].every((path) => spareNames.includes(basename(path)) || this.#isInPlace(path));
   }
 
-  /** Whether the directory has a file of another journal or snapshot. */
+  /** Whether the directory contains a file from a different journal or snapshot. */
   hasForeign(): boolean {
     if (!nodeDisk.exists(this.#directory)) return false;
     const isFinal = (name: string): boolean => neededName.test(name) && !name.endsWith(".next");
@@ -97,7 +97,7 @@ export class KeptFiles {
       .some((path) => !this.#isInPlace(path) && nodeDisk.exists(path));
   }
 
-  /** Copies each missing file back to its name. Throws errors of the disk; the next call continues. */
+  /** Copies each missing file back to its path. Throws disk errors, after which the next call picks up where this one stopped. */
   putBack(): void {
     for (const [path, file] of this.#inOrder()) {
       const isThere = spareNames.includes(basename(path)) ? nodeDisk.exists(path) : this.#isInPlace(path);
@@ -109,19 +109,19 @@ export class KeptFiles {
     }
   }
 
-  /** Copies all files to another directory. Throws errors of the disk. */
+  /** Copies every file to another directory. Throws disk errors. */
   copyTo(directory: string): void {
     for (const [path, { descriptor }] of this.#inOrder()) {
       nodeDisk.close(copyFile(descriptor, join(directory, relative(this.#directory, path))));
     }
   }
 
-  /** Closes the files that have no handle. */
+  /** Closes the files that have no open handles. */
   close(): void {
     for (const path of [...this.#named.keys()]) this.#forget(path);
   }
 
-  /** The sidecar comes first. After a crash it shows which entries are missing, so that no start takes the directory for a new one. */
+  /** The sync marker goes first. After a crash it shows that entries are missing, so the directory can't be mistaken for a new one. */
   #inOrder(): [path: string, file: KeptFile][] {
     const rank = (path: string): number => (basename(path) === sidecarName ? 0 : 1);
     return [...this.#named].sort(([one], [other]) => rank(one) - rank(other));
@@ -189,7 +189,7 @@ export class KeptFiles {
   #syncData(handle: FileHandle, done: (error: Error | null) => void): void {
     const file = this.#handles.get(handle);
     const descriptor = file?.descriptor ?? handle;
-    // A copy that was made meanwhile is synced, and has all earlier writes. The old descriptor is closed.
+    // If the file was restored in the meantime, the old descriptor is closed, but the copy is synced and has every earlier write.
     nodeDisk.syncData(descriptor, (error) => done(file === undefined || file.descriptor === descriptor ? error : null));
   }
 
@@ -210,13 +210,13 @@ export class KeptFiles {
   }
 }
 
-/** Whether `path` leads to `file`. Throws if the path cannot be searched. */
+/** Whether `path` refers to `file`. Throws if the path can't be resolved. */
 export function isAt(path: string, file: Pick<Stats, "dev" | "ino">): boolean {
   const found = lstatSync(path, { throwIfNoEntry: false });
   return found?.ino === file.ino && found.dev === file.dev;
 }
 
-/** Copies an open file to `path`, durably, and opens the copy. The file at `path` is complete or missing. */
+/** Durably and atomically copies an open file to `path`, and opens the copy. */
 function copyFile(from: FileHandle, path: string): FileHandle {
   const unfinished = join(dirname(path), "kron.copy");
   let copy: FileHandle | undefined;
@@ -232,7 +232,7 @@ function copyFile(from: FileHandle, path: string): FileHandle {
   } catch (error) {
     const opened = copy;
     if (opened !== undefined) quietly(() => nodeDisk.close(opened));
-    // The copy must not look like the file of another journal.
+    // Remove the copy, so that it isn't mistaken for another journal's file.
     quietly(() => nodeDisk.remove(opened !== undefined && !nodeDisk.exists(unfinished) ? path : unfinished));
     throw error;
   }

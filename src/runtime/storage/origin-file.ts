@@ -15,7 +15,7 @@ export function markAsCopy(directory: string): void {
   writeFileSync(join(directory, originName), "restored\n", { mode: 0o600, flush: true });
 }
 
-/** `isReplica`: whether other nodes share the log. The cluster is then the original, even if this node's files were moved. */
+/** `isReplica` returns whether other nodes share the log. If so, the cluster is the original, even if this node's files were moved. */
 export function directoryOrigin(directory: string, isReplica: () => boolean): DataOrigin {
   const path = join(directory, originName);
   const inode = (): string => `${statSync(path, { bigint: true }).ino}\n`;

@@ -1,17 +1,17 @@
-/** The log of a runtime that has its data directory to itself. */
+/** The log for a runtime that has its data directory to itself. */
 
 import { lostNumbersMax } from "../../core/model/record.ts";
 import type { State } from "../../core/state/state.ts";
 import type { Beginning, LockRuntimeJournal } from "../../history/runtime-journal.ts";
 import { type JournalOptions, lockJournal } from "../../journal/journal.ts";
 
-/** Whether entries of runs that had begun may be lost: by a crash with `everysec`, or by a repair. */
+/** Whether entries for runs that had already started may have been lost, either in a crash under `everysec` or in a repair. */
 function mayLackEntries({ directory, disk, durability }: JournalOptions, { atMs, isRunning }: State): boolean {
   if (isRunning && durability.kind === "everysec") return true;
   return disk.list(directory).some((name) => Number(/^kron\.aof\.torn-(\d+)/.exec(name)?.[1]) > atMs);
 }
 
-/** The log of a single process. */
+/** Locks a single-process journal. */
 export const lockOwnJournal: LockRuntimeJournal = (options) => {
   const locked = lockJournal(options);
   return {

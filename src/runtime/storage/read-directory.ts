@@ -1,4 +1,6 @@
-/** Reads the state of a data directory without its lock: the snapshot, then the journal. Another process may write meanwhile. */
+/**
+ * Loads a data directory's state without locking it: the snapshot first, then the journal. Another process may be writing at the same time.
+ */
 
 import type { Applied } from "../../core/apply/applied.ts";
 import { apply } from "../../core/apply/apply.ts";
@@ -25,34 +27,34 @@ import {
 
 /** A directory as of its last readable entry. */
 export interface DirectoryReading {
-  /** The state of the snapshot, with the later entries of the journal applied. */
+  /** The snapshot's state, with the later journal entries applied. */
   readonly state: State;
-  /** Where the state began. The caller closes its store. */
+  /** The snapshot that the replay started from. The caller must close its store. */
   readonly snapshot: ReadSnapshot;
   /** The part of the journal after the snapshot. */
   readonly reading: JournalReading;
 }
 
-/** Called for each entry that was applied. */
+/** Called after each entry is applied. */
 export type OnApplied = (state: State, entry: Entry, applied: Applied) => void;
 
-/** Observes a reading. */
+/** Options for reading a directory. */
 export interface ReadingWatch {
-  /** Called whenever the reading begins; returns what to call for entries after the snapshot. */
+  /** Called each time reading starts or restarts. Returns the function to call for each entry after the snapshot. */
   readonly begin?: () => OnApplied;
   readonly progress?: Progress;
-  /** Whether the rows of the entries are kept, for `historyOfFiles`. */
+  /** Whether to retain the history rows that the entries produce, for `historyOfFiles`. */
   readonly withHistory?: boolean;
-  /** For a node of a cluster: also applies entries that may not be committed. */
+  /** For a cluster node, whether to also apply entries that may not be committed. */
   readonly withUncommitted?: boolean;
 }
 
-/** Tries if a writer drops the next segment meanwhile. */
+/** How many times to try if a writer keeps dropping the segment we need. */
 const triesMax = 20;
 
 /**
- * Reads `directory`. Rejects as `readSnapshot` does, with `KRON_DATA_VERSION`, and with errors of the disk. If the
- * journal is damaged, `verdict` says so, and the state is the one before the damage.
+ * Reads `directory`. Rejects like `readSnapshot`, with `KRON_DATA_VERSION`, or with a disk error. If the journal is damaged, `verdict` says
+ * so, and the state includes everything before the damage.
  */
 export async function readDirectory(
   directory: string,
@@ -71,7 +73,7 @@ export async function readDirectory(
     const read = await replayBehind(context, snapshot, base, watch);
     const { verdict } = read.reading;
     if (verdict.kind !== "dropped") return read;
-    // The journal already began there before the snapshot was chosen, so entries are missing.
+    // The journal already started there before we chose the snapshot, so this is a real gap and not a race.
     if (tries === 1 || verdict.firstIndex === found.firstIndex)
       return { ...read, reading: withGap(read.reading, verdict.firstIndex, base) };
     await snapshot.file?.store.close();
@@ -79,9 +81,11 @@ export async function readDirectory(
 }
 
 /**
- * Reads `directory` by its older snapshot, if a writer is too fast for the newest. LMDB updates the newest in place; the older one is only
- * replaced as a whole, and the journal holds what follows. With `isLongest`, or without an older one, it begins with entry 1, if the journal
- * still has that. Undefined if a writer has dropped what is needed, or if it is damaged. Rejects as `readDirectory` does.
+ * Reads `directory` from its previous snapshot, for when a writer keeps changing the latest one. LMDB updates the latest snapshot in place,
+ * whereas the previous one is only ever replaced atomically, and the journal retains everything after it. With `isLongest`, or if there's
+ * no previous snapshot, starts from entry 1 if the journal still has it.
+ *
+ * Resolves to undefined if the data we need has been dropped or is damaged. Rejects like `readDirectory`.
  */
 export async function readByOlder(
   directory: string,
@@ -102,13 +106,13 @@ export async function readByOlder(
   snapshot ??= { state: new State(), file: undefined, cause: undefined };
   const read = await replayBehind(context, snapshot, baseOf(snapshot) ?? emptyBase(found), watch);
   const { kind } = read.reading.verdict;
-  // The newest snapshot may have the damaged entries.
+  // The latest snapshot may already cover the damaged entries.
   if (kind !== "dropped" && kind !== "corrupt") return read;
   await snapshot.file?.store.close();
   return undefined;
 }
 
-/** The history of a directory that was read `withHistory`. It reads the files when it is asked, and need not be closed. */
+/** Returns the history of a directory that was read `withHistory`. It reads the files on demand, and doesn't need to be closed. */
 export function historyOfFiles(directory: string, disk: Disk, parts: Omit<HistoryParts, "archive">): History {
   const count = RecentBlocks.of(parts.state).baseCount;
   return new History({ ...parts, archive: new SegmentFiles({ directory, disk, count }) });
@@ -119,16 +123,14 @@ function ignoreUnusable(error: unknown): undefined {
   return undefined;
 }
 
-/**
- * The entry from which the journal continues at the next start; undefined for its beginning. Rejects as `readSnapshot`.
- */
+/** Returns the entry that the next start will replay from, or undefined for the start of the journal. Rejects like `readSnapshot`. */
 export async function readBase(directory: string, disk: Disk, clock: Clock): Promise<Base | undefined> {
   const snapshot = await readSnapshot({ directory, disk, clock }, findJournal(directory, disk));
   await snapshot.file?.store.close();
   return baseOf(snapshot);
 }
 
-/** Applies the journal behind `snapshot`, which is closed if that fails. */
+/** Applies the journal entries after `snapshot`, and closes the snapshot if that fails. */
 async function replayBehind(
   { directory, disk }: Pick<ReadingContext, "directory" | "disk">,
   snapshot: ReadSnapshot,
@@ -142,7 +144,7 @@ async function replayBehind(
     beginJournal(progress, directory, disk, base);
     const onApplied = begin();
     const replay = (index: number, term: number, entry: Entry): void => {
-      // Without a snapshot, only this shows that the beginning of the journal was deleted meanwhile.
+      // Without a snapshot, this is the only sign that the start of the journal was deleted in the meantime.
       if (index !== state.appliedIndex + 1) droppedTo ??= index;
       else onApplied(state, entry, apply(state, index, term, checkEntry(entry, `index ${index}`)));
     };
@@ -155,10 +157,10 @@ async function replayBehind(
   }
 }
 
-/** Reports missing entries between the snapshot and the journal as damage. */
+/** Reports a gap between the snapshot and the journal as corruption. */
 function withGap(reading: JournalReading, journalFirst: number, base: Base | undefined): JournalReading {
   const firstIndex = (base?.index ?? 0) + 1;
-  const fault = `the journal begins at ${journalFirst}, its snapshot ends at ${firstIndex - 1}`;
+  const fault = `the journal starts at entry ${journalFirst}, but its snapshot ends at ${firstIndex - 1}`;
   const damage = { segment: sidecarName, offset: 0, firstIndex, lastIndex: journalFirst - 1, fault };
   return { ...reading, verdict: { kind: "corrupt", ...damage } };
 }

@@ -46,7 +46,7 @@ export interface ReplayResult<Reading> {
   readonly pruned: Readonly<Record<"firstIndex" | "lastIndex" | "prunedUntilMs", number>> | undefined;
 }
 
-/** Reports each matching event once, oldest first. `read` passes the entries of a directory or store to its watch. */
+/** Reports each matching event once, oldest first. `read` replays a directory or store with the options it's given. */
 export async function replayEvents<Reading extends DirectoryReading>(
   read: (watch: ReadingWatch) => Promise<Reading>,
   { types, timerId, after, untilIndex, sinceMs, limit }: ReplayQuery,

@@ -1,4 +1,4 @@
-/** The files by which a service marks its data directory: its address, its token and its reservation. */
+/** The files that a service leaves in its data directory: its address, its token and its reservation. */
 
 import { readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -6,33 +6,35 @@ import { lockName, quietly } from "../../journal/fs/files.ts";
 import { isAlive, lockedError, readHolder } from "../../journal/fs/lock.ts";
 import { KronError } from "../../primitives/errors.ts";
 
-/** The file with the HTTP address of the node: `127.0.0.1:7379`. */
+/** The file that holds the node's HTTP address, such as `127.0.0.1:7379`. */
 export const httpFileName = "kron.http";
 
-/** The file with the token of the server's admin. */
+/** The file that holds the server's admin token. */
 export const clusterTokenName = "kron.cluster-token";
 
-// A service reserves its data directory with a file. The lock is free while the service restarts. An application that took it then would
-// keep it, and the service could never start again. Commands do not look at the file.
+// A service reserves its data directory with a file, because the lock is free while it restarts. An app that acquired the lock in that
+// window would keep it, and the service could never start again. CLI commands ignore the reservation.
 
-/** The name of the file. */
+/** The reservation file's name. */
 export const reservationName = "kron.service";
 
-/** Reserves `directory` for the service `command`, or frees it if that is undefined. Call it with the lock of the directory. */
+/**
+ * Reserves `directory` for the service `command`, or clears the reservation if it's undefined. The caller must hold the directory's lock.
+ */
 export function reserve(directory: string, command: string | undefined): void {
   const path = join(directory, reservationName);
-  // On a full disk the service must start nevertheless.
+  // The service must start even if the disk is full.
   quietly(() => (command === undefined ? rmSync(path) : writeFileSync(path, `${command}\n`, { mode: 0o600 })));
 }
 
-/** Throws `KRON_DIR_LOCKED` if a service has reserved `directory`. Does not take the lock, as the service may be starting. */
+/** Throws `KRON_DIR_LOCKED` if a service has reserved `directory`. Doesn't acquire the lock, since the service may be starting. */
 export function refuseIfReserved(directory: string): void {
   const path = join(directory, reservationName);
   let command: string;
   try {
     command = readFileSync(path, "utf8").trim();
   } catch {
-    // Other errors than a missing file appear when the directory is opened.
+    // Any error other than a missing file will surface when the directory is opened.
     return;
   }
   const lockPath = join(directory, lockName);
@@ -42,7 +44,7 @@ export function refuseIfReserved(directory: string): void {
     "KRON_DIR_LOCKED",
     `${directory} belongs to the service \`${command}\`, which may be restarting`,
     {
-      hint: `Start the service, and join it with start({ attach: true }). If it is gone permanently, delete ${path}`,
+      hint: `Start the service and attach to it with start({ attach: true }). If it's gone for good, delete ${path}`,
       details: { directory, service: command },
     },
   );

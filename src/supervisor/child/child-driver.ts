@@ -1,6 +1,6 @@
 /**
- * Executes the actions of a child's state table and reports the results to it as events: starts processes through an
- * interface, keeps the one timer, and drains processes that were replaced. It does not know how processes are started.
+ * Executes the actions from a child's state table and feeds the results back as events. It spawns processes through an interface, manages
+ * the single timer, and drains replaced processes.
  */
 
 import { formatDuration } from "../../core/time/duration.ts";
@@ -20,33 +20,33 @@ import {
 } from "./child.ts";
 import { stepChild } from "./child-table.ts";
 
-/** A process that was started. */
+/** A spawned process. */
 export interface ChildProcessHandle {
   readonly pid: number | undefined;
-  /** Asks it to end, or kills it with its child processes. No effect after it has ended. */
+  /** Asks the process to exit, or kills it and its children. Does nothing once it has exited. */
   signal(how: "term" | "kill"): void;
 }
 
-/** Receives events of a process; never called from within `spawn`. */
+/** Receives a process's events. Never called synchronously from `spawn`. */
 export interface ChildProcessListener {
   ready(): void;
   /** Called exactly once. */
   exited(exit: ExitInfo): void;
 }
 
-/** Starts processes, and drains them. */
+/** Spawns and drains processes. */
 export interface ChildProcesses {
   spawn(listener: ChildProcessListener): ChildProcessHandle;
-  /** Gives the process no more work. Resolves when it has finished its current work; never rejects. */
+  /** Stops sending the process work, and resolves once it has finished what it has. Never rejects. */
   drain(process: ChildProcessHandle): Promise<void>;
 }
 
-/** What a driver needs. */
+/** Options for `ChildDriver`. */
 export interface ChildDriverOptions {
   readonly processes: ChildProcesses;
   readonly policy: ChildPolicy;
   readonly clock: Clock;
-  /** Receives reports for the log; `pid` is the process concerned, if there is one. */
+  /** Receives reports to log. `pid` is the process involved, if any. */
   readonly report: (report: ChildReport, pid: number | undefined) => void;
 }
 
@@ -61,11 +61,11 @@ export class ChildDriver {
   #child: Child = newChild;
   #current: ChildProcessHandle | undefined;
   #next: ChildProcessHandle | undefined;
-  /** Replaced processes that have not ended, with the timer that kills each. */
+  /** Replaced processes that haven't exited, each with the timeout that will kill it. */
   readonly #retired = new Map<ChildProcessHandle, CancelWait>();
   #cancelTimer: CancelWait | undefined;
   #cancelFinish: CancelWait | undefined;
-  /** Callers that wait for a new process to be ready. */
+  /** Callers waiting for a new process to become ready. */
   #reloads: Waiter[] = [];
   #gone: (() => void)[] = [];
 
@@ -77,58 +77,57 @@ export class ChildDriver {
     return this.#child.state.kind;
   }
 
-  /** The current process, if there is one. */
   get current(): ChildProcessHandle | undefined {
     return this.#current;
   }
 
-  /** Number of restarts within the window of the policy. */
+  /** The number of restarts within the policy's window. */
   get restartCount(): number {
     return this.#child.restartsAtMs.length;
   }
 
-  /** Whether no process is left and none will start automatically. */
+  /** Whether no processes are left and none will be restarted. */
   get isOver(): boolean {
     const { state } = this;
     return (state === "stopped" || state === "failed") && this.#retired.size === 0;
   }
 
-  /** Starts a process, unless one runs. */
+  /** Starts a process, unless one is already running. */
   start(): void {
     this.#step({ kind: "startAsked" });
   }
 
-  /** Asks the process to end. Resolves when none is left. */
+  /** Asks the process to exit, and resolves once no processes are left. */
   stop(): Promise<void> {
     this.#step({ kind: "stopAsked" });
     return this.whenOver();
   }
 
-  /** Kills the process and its child processes. */
+  /** Kills the process and its children. */
   force(): void {
     this.#step({ kind: "forceAsked" });
   }
 
-  /** Resolves when no process is left and none will start automatically. */
+  /** Resolves once no processes are left and none will be restarted. */
   whenOver(): Promise<void> {
     if (this.isOver) return Promise.resolve();
     return new Promise((resolve) => this.#gone.push(resolve));
   }
 
   /**
-   * Replaces the process. Resolves when the new one is ready. If it does not become ready, the old one stays, and this
-   * rejects with `KRON_APP_FAILED` and the reason.
+   * Replaces the process, and resolves once the new one is ready. If it doesn't become ready, the old one keeps running and this rejects
+   * with `KRON_APP_FAILED`.
    */
   reload(): Promise<void> {
     return this.#renew({ kind: "reloadAsked" });
   }
 
-  /** Ends the process, then starts another. Resolves and rejects as `reload`, but no old process stays. */
+  /** Stops the process, then starts another. Settles like `reload`, but there's no old process to fall back on. */
   restart(): Promise<void> {
     return this.#renew({ kind: "restartAsked" });
   }
 
-  /** Reports that the process takes more memory than allowed. If it is ready, this is a `reload`; resolves with its error, if any. */
+  /** Reports that the process is over its memory limit, which triggers a reload if it's ready. Resolves to the reload's error, if any. */
   async noteMemoryHigh(bytes: number): Promise<unknown> {
     if (this.state !== "ready") return undefined;
     return this.#renew({ kind: "memoryHigh", bytes }).catch((error: unknown) => error);
@@ -226,14 +225,14 @@ export class ChildDriver {
     if (process === this.#current) process.signal("term");
   }
 
-  /** Lets a replaced process finish its work, for at most the stop timeout, then ends it. */
+  /** Lets a replaced process finish its work for up to the stop timeout, then stops it. */
   async #drainAndEnd(process: ChildProcessHandle): Promise<void> {
     const { clock, policy, processes } = this.#options;
     await new Promise<void>((resolve) => {
       this.#retired.set(process, clock.wakeAfter(policy.stopTimeoutMs, resolve));
       void processes.drain(process).then(resolve);
     });
-    // It may have ended meanwhile.
+    // It may have exited in the meantime.
     if (!this.#retired.has(process)) return;
     this.#retired.get(process)?.();
     this.#retire(process);
@@ -277,11 +276,11 @@ export class ChildDriver {
     const reason = report.what === "reload-failed" ? report.reason : undefined;
     const isBlocked = reason?.kind === "exited" && reason.exit.isBlocked === true;
     const advice = isBlocked
-      ? ". If two of its processes cannot run at the same time, use `kron restart`"
+      ? ". If two copies of the app can't run at the same time, use `kron restart`"
       : reason?.kind === "not-ready"
         ? ". If it now listens on fewer ports than before, use `kron restart`"
         : "";
-    const error = new KronError("KRON_APP_FAILED", `The app did not become ready: ${whyNot(report)}`, {
+    const error = new KronError("KRON_APP_FAILED", `The app didn't become ready: ${whyNot(report)}`, {
       hint: `See its output in logs/app.log${advice}`,
       details: { isBlocked },
     });
@@ -294,10 +293,10 @@ export class ChildDriver {
   }
 }
 
-/** How a process ended, for people. */
+/** Describes how a process exited. */
 export function exitText({ code, signal, error }: ExitInfo): string {
-  if (error !== undefined) return `it could not be started: ${error.message}`;
-  return signal !== undefined ? `it was ended by ${signal}` : `it exited with code ${code ?? "?"}`;
+  if (error !== undefined) return `failed to start: ${error.message}`;
+  return signal !== undefined ? `was killed by ${signal}` : `exited with code ${code ?? "?"}`;
 }
 
 function whyNot(report: ChildReport): string {
@@ -309,44 +308,44 @@ function whyNot(report: ChildReport): string {
     case "stopped":
       return "it was stopped";
     default:
-      return "it ended before it was";
+      return "it exited during startup";
   }
 }
 
-/** A line for the log. */
+/** Formats a report as a log line. */
 export function reportText(instance: number, report: ChildReport, pid: number | undefined): string {
   const who = pid === undefined ? `app-${instance}` : `app-${instance} (pid ${pid})`;
   switch (report.what) {
     case "ready":
       return `${who} is ready`;
     case "exited":
-      return `app-${instance} has ended: ${exitText(report.exit)}`;
+      return `app-${instance} ${exitText(report.exit)}`;
     case "restarting":
       return report.delayMs === 0
-        ? `app-${instance} is started again`
-        : `app-${instance} is started again in ${formatDuration(report.delayMs)}, after ${report.failures} failures`;
+        ? `restarting app-${instance}`
+        : `restarting app-${instance} in ${formatDuration(report.delayMs)} after ${report.failures} failures`;
     case "not-ready":
-      return `${who} was not ready within ${formatDuration(report.timeoutMs)}, and is ended`;
+      return `${who} wasn't ready within ${formatDuration(report.timeoutMs)}; stopping it`;
     case "memory-high":
-      return `${who} takes ${Math.round(report.bytes / 1024 ** 2)} MiB of memory, and is reloaded`;
+      return `${who} is using ${Math.round(report.bytes / 1024 ** 2)} MiB of memory; reloading it`;
     case "reloaded":
-      return `${who} is ready, and has replaced the previous one`;
+      return `${who} is ready and has replaced the previous process`;
     case "reload-failed":
-      return `app-${instance} was not reloaded: ${whyNotReplaced(report.reason)}`;
+      return `app-${instance} wasn't reloaded: ${whyNotReplaced(report.reason)}`;
     case "restart-instead":
-      return `${who} is restarted instead`;
+      return `restarting ${who} instead`;
     case "killed":
-      return `${who} did not end when asked, and is killed`;
+      return `${who} didn't exit in time; killing it`;
     case "failed":
       return report.reason === "too-often"
-        ? `app-${instance} has failed too often and is not started again`
-        : `app-${instance} has failed and is not started again`;
+        ? `app-${instance} failed too many times and won't be restarted`
+        : `app-${instance} failed and won't be restarted`;
     default:
-      return `app-${instance} is stopped`;
+      return `app-${instance} has stopped`;
   }
 }
 
-/** The log level of a report. */
+/** Returns a report's log level. */
 export function reportLevel(report: ChildReport): "info" | "warn" | "error" {
   switch (report.what) {
     case "failed":
@@ -366,10 +365,10 @@ export function reportLevel(report: ChildReport): "info" | "warn" | "error" {
 function whyNotReplaced(reason: ReloadFailure): string {
   switch (reason.kind) {
     case "exited":
-      return `the new one has ended, ${exitText(reason.exit)}`;
+      return `the new process ${exitText(reason.exit)}`;
     case "not-ready":
-      return `the new one was not ready within ${formatDuration(reason.timeoutMs)}`;
+      return `the new process wasn't ready within ${formatDuration(reason.timeoutMs)}`;
     default:
-      return "it is not running";
+      return "it isn't running";
   }
 }

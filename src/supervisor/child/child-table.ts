@@ -1,21 +1,18 @@
 /**
- * The state table that keeps one child process alive: states × events with every cell filled, as pure values.
+ * The state machine that keeps one child process alive, as a pure table with a cell for every state and event.
  *
- * A child is an instance of the app. It has at most two processes:
- * the current one, and during a reload the next one, which replaces it when it is ready. `stepChild` returns
- * the actions that follow from an event. `child-driver.ts` executes them and reports the results as
- * events. The table ignores a process once it was replaced (`retire`).
+ * A child is one instance of the app. It has at most two processes: the current one and, during a reload, the next one, which replaces it
+ * once it's ready. `stepChild` returns the actions for an event, and `child-driver.ts` executes them and feeds the results back as events.
+ * The table no longer tracks a process once it has been replaced.
  *
- * ```
- *            startAsked            ready             reloadAsked, memoryHigh
- *   idle ───────────────▶ starting ─────▶ ready ────────────────────────────▶ reloading
- *                          ▲  │             │ ◀─────────────────────────────────┘
- *               restartDue │  │ exited      │ exited         nextReady, nextExited, readyTimeout
- *                          │  ▼             ▼
- *                         backoff ◀──── by policy ────▶ stopped, failed
- * ```
+ *              startAsked            ready             reloadAsked, memoryHigh
+ *     idle ───────────────▶ starting ─────▶ ready ────────────────────────────▶ reloading
+ *                            ▲  │             │ ◀─────────────────────────────────┘
+ *                 restartDue │  │ exited      │ exited         nextReady, nextExited, readyTimeout
+ *                            │  ▼             ▼
+ *                           backoff ◀──── by policy ────▶ stopped, failed
  *
- * Each state with a process changes to `stopping` first, until the process has exited.
+ * To stop or restart from a state that has a process, the child first moves to `stopping` until that process exits.
  */
 
 import {
@@ -32,9 +29,9 @@ import {
   restartVerdict,
 } from "./child.ts";
 
-/** The new state and the actions that follow from `event` at `nowMs` on the monotonic clock. */
+/** Returns the new state and the actions for `event`. `nowMs` is on the monotonic clock. */
 export function stepChild(child: Child, event: ChildEvent, policy: ChildPolicy, nowMs: number): ChildStep {
-  // The cell is chosen by the event's kind, so it accepts the event.
+  // The cell is selected by the event's kind, so the cast is safe.
   const cell = table[child.state.kind][event.kind] as (scene: Scene, event: ChildEvent) => ChildStep;
   return cell({ child, policy, nowMs }, event);
 }
@@ -56,7 +53,7 @@ const killRetired: ChildAction = { do: "killRetired" };
 const disarm: ChildAction = { do: "disarm" };
 const refusal = report({ what: "reload-failed", reason: { kind: "not-running" } });
 
-/** No effect: the state is already reached, or the event concerns a process that no longer exists. */
+/** A no-op: we're already in the target state, or the event is about a process that no longer exists. */
 const stay = ({ child }: Scene): ChildStep => ({ child, actions: [] });
 const refuse = ({ child }: Scene): ChildStep => ({ child, actions: [refusal] });
 const begin = (scene: Scene): ChildStep => started(fresh(scene), [disarm]);
@@ -72,7 +69,7 @@ const replaceSlowly = (scene: Scene): ChildStep => stopping(scene, "start", [ter
 const finishAndReplace = (scene: Scene): ChildStep => stopping(scene, "start", [finish]);
 const judge = (scene: Scene, { exit }: Exited): ChildStep => judged(scene, exit);
 
-/** Without a process and a timer, none of these events can happen. */
+/** None of these events can happen when there's no process or timer. */
 const noProcess = {
   memoryHigh: stay,
   ready: stay,
@@ -97,7 +94,7 @@ const starting: Row = {
   startAsked: stay,
   stopAsked: askToStop,
   forceAsked: force,
-  // The process started with the old code; a reload asks for the current one.
+  // The process is starting with old code, and a reload should pick up the latest.
   reloadAsked: replaceSlowly,
   restartAsked: replaceSlowly,
   memoryHigh: stay,
@@ -107,7 +104,7 @@ const starting: Row = {
   nextExited: stay,
   readyTimeout: (scene) => {
     const { readyTimeoutMs, waitReady } = scene.policy;
-    // A running process counts as ready, unless it has to report it.
+    // A running process counts as ready unless it's required to say so.
     if (!waitReady) return becomeReady(scene);
     return stopping(scene, "judge", [report({ what: "not-ready", timeoutMs: readyTimeoutMs }), term]);
   },
@@ -136,12 +133,12 @@ const reloadingRow: Row = {
   startAsked: stay,
   stopAsked: (scene) => stopping(scene, "stop", [discard, term]),
   forceAsked: (scene) => stopping(scene, "stop", [discard, kill, killRetired]),
-  // The next process already has outdated code.
+  // The next process is already running outdated code.
   reloadAsked: (scene) => reloading(scene, [discard]),
   restartAsked: (scene) => stopping(scene, "start", [discard, finish]),
   memoryHigh: stay,
   ready: stay,
-  // The next process becomes the current one and counts as starting. Its timer continues.
+  // The next process is promoted while it's still starting, and its ready timeout keeps running.
   exited: ({ child }, { exit }: Exited) => ({
     child: { ...child, state: { kind: "starting" }, readyAtMs: undefined },
     actions: [report({ what: "exited", exit }), { do: "promote" }],
@@ -164,13 +161,13 @@ const stoppingRow: Row = {
   reloadAsked: (scene) => (isEnding(scene.child) ? refuse(scene) : redirected(scene, "start")),
   restartAsked: (scene) => (isEnding(scene.child) ? refuse(scene) : redirected(scene, "start")),
   memoryHigh: stay,
-  // It was asked to end before it became ready.
+  // It was asked to exit before it became ready.
   ready: stay,
   exited: ended,
   nextReady: stay,
   nextExited: stay,
   readyTimeout: stay,
-  // Armed again, so that a process that even SIGKILL does not end (one that waits for a failed disk) is tried again.
+  // Re-arm, so that we try again if even SIGKILL doesn't work, as with a process stuck on a failed disk.
   stopTimeout: ({ child, policy }) => ({
     child,
     actions: [report({ what: "killed" }), kill, { do: "arm", timer: "stopTimeout", delayMs: policy.stopTimeoutMs }],
@@ -192,7 +189,7 @@ const failed: Row = {
   startAsked: begin,
   stopAsked: end,
   forceAsked: endAll,
-  // The cause may be fixed: a reload is often asked for because of that.
+  // The cause may have been fixed, which is often why a reload is requested.
   reloadAsked: begin,
   restartAsked: begin,
   ...noProcess,
@@ -222,7 +219,7 @@ function report(event: ChildReport): ChildAction {
   return { do: "report", report: event };
 }
 
-/** Without its earlier failures, as this start was requested. */
+/** Clears the failure history, because this start was explicitly requested. */
 function fresh(scene: Scene): Scene {
   return { ...scene, child: { ...scene.child, restartsAtMs: [], failures: 0 } };
 }
@@ -253,7 +250,7 @@ function reloadFailed({ child }: Scene, reason: ReloadFailure, before: readonly 
 }
 
 function stopping({ child, policy }: Scene, goal: "stop" | "start" | "judge", how: readonly ChildAction[]): ChildStep {
-  // Its current work may take as long as its end.
+  // Draining and exiting each get a full stop timeout.
   const delayMs = how.includes(finish) ? 2 * policy.stopTimeoutMs : policy.stopTimeoutMs;
   return {
     child: { ...child, state: { kind: "stopping", goal }, readyAtMs: undefined },
@@ -281,11 +278,11 @@ function ended(scene: Scene, { exit }: Exited): ChildStep {
   const reports = report({ what: "exited", exit });
   if (state.kind !== "stopping" || state.goal === "stop") return stopped(scene.child, [disarm, reports]);
   if (state.goal === "start") return started(scene, [disarm, reports]);
-  // It was ended because of a failure, so an exit with code 0 is one too.
+  // We stopped it because of a failure, so even exit code 0 counts as one.
   return judged(scene, { ...exit, isFailure: true });
 }
 
-/** The current process ended by itself. The policy decides whether it is restarted, now or later, or given up. */
+/** Handles an unrequested exit. The policy decides whether to restart now, restart later or give up. */
 function judged({ child, policy, nowMs }: Scene, exit: ExitInfo): ChildStep {
   const reports = [disarm, report({ what: "exited", exit })];
   const verdict = restartVerdict(child, exit, policy, nowMs);

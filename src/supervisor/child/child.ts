@@ -1,68 +1,68 @@
 /**
- * A child process as values: the states, events and actions of its table, and the policy that decides when it is restarted, after which
- * delay, and when it is given up. Times are monotonic.
+ * The types for a supervised child's state machine, and the policy that decides whether to restart it, after what delay, and when to give
+ * up. All times are monotonic.
  */
 
 import { doubledMs } from "../../core/model/retry.ts";
 import { defaultDrainMs } from "../../core/options/option-parser.ts";
 
-/** How a process ended. */
+/** How a process exited. */
 export interface ExitInfo {
-  /** Undefined when a signal ended it, or it never started. */
+  /** Undefined if it was killed by a signal or never started. */
   readonly code: number | undefined;
   readonly signal: string | undefined;
-  /** The error, if it could not be started. */
+  /** Set if it failed to start. */
   readonly error?: Error | undefined;
-  /** Anything but an exit with code 0. */
+  /** True for anything other than exit code 0. */
   readonly isFailure: boolean;
-  /** Whether its last output says that another process has something that it needs, such as a lock. */
+  /** Whether its last output suggests that another process holds something it needs, such as a lock. */
   readonly isBlocked?: boolean | undefined;
 }
 
-/** The state of a child. `goal`: what follows after the ending process has exited. */
+/** A child's state. `goal` is what happens once the stopping process has exited. */
 export type ChildState =
   /** Not started yet. */
   | { readonly kind: "idle" }
-  /** The current process was started and is not ready. */
+  /** The current process has been spawned but isn't ready yet. */
   | { readonly kind: "starting" }
   | { readonly kind: "ready" }
-  /** The current process is ready; the next one was started and is not. */
+  /** The current process is ready. The next one has been spawned but isn't ready yet. */
   | { readonly kind: "reloading" }
   | { readonly kind: "stopping"; readonly goal: "stop" | "start" | "judge" }
-  /** No process; one starts when the wait is over. */
+  /** No process. One will start after the delay. */
   | { readonly kind: "backoff" }
-  /** No process, and no restart: it failed too often, or the policy forbids it. */
+  /** No process, and no restart, because it failed too often or the policy forbids it. */
   | { readonly kind: "failed" }
-  /** No process: it was asked to stop, or ended with success. */
+  /** No process, because it was stopped or exited successfully. */
   | { readonly kind: "stopped" };
 
-/** Events of a child. */
+/** What can happen to a child. */
 export type ChildEvent =
   | { readonly kind: "startAsked" }
-  /** End it. Its process has the stop timeout to end by itself. */
+  /** Stop it gracefully, allowing the stop timeout before it's killed. */
   | { readonly kind: "stopAsked" }
   /** Kill it. */
   | { readonly kind: "forceAsked" }
-  /** Replace the process so that one is always ready. */
+  /** Replace the process without downtime. */
   | { readonly kind: "reloadAsked" }
-  /** End the process, then start another. */
+  /** Stop the process, then start another. */
   | { readonly kind: "restartAsked" }
   | { readonly kind: "memoryHigh"; readonly bytes: number }
-  /** Of the current process. */
+  /** Events from the current process. */
   | { readonly kind: "ready" }
   | { readonly kind: "exited"; readonly exit: ExitInfo }
-  /** Of the next process. */
+  /** Events from the next process. */
   | { readonly kind: "nextReady" }
   | { readonly kind: "nextExited"; readonly exit: ExitInfo }
-  /** Timers, of which at most one is armed. */
+  /** Timers. At most one is armed at a time. */
   | { readonly kind: "readyTimeout" }
   | { readonly kind: "stopTimeout" }
   | { readonly kind: "restartDue" };
 
-/** The timers of a child. */
+/** A child's timers. */
 export type ChildTimer = "readyTimeout" | "stopTimeout" | "restartDue";
 
-/** Reports for the log. */
+/** Things to log. */
 export type ChildReport =
   | { readonly what: "ready" }
   | { readonly what: "exited"; readonly exit: ExitInfo }
@@ -71,78 +71,78 @@ export type ChildReport =
   | { readonly what: "memory-high"; readonly bytes: number }
   | { readonly what: "reloaded" }
   | { readonly what: "reload-failed"; readonly reason: ReloadFailure }
-  /** After a reload that failed: the process is ended first. */
+  /** A reload failed, so we're stopping the old process first. */
   | { readonly what: "restart-instead" }
-  /** The process did not end within the stop timeout and is killed. */
+  /** The process didn't exit within the stop timeout and is being killed. */
   | { readonly what: "killed" }
   | { readonly what: "failed"; readonly reason: "too-often" | "not-to-be-restarted" }
   | { readonly what: "stopped" };
 
-/** Why the next process did not replace the current one. */
+/** Why the next process didn't replace the current one. */
 export type ReloadFailure =
   | { readonly kind: "exited"; readonly exit: ExitInfo }
   | { readonly kind: "not-ready"; readonly timeoutMs: number }
-  /** Nothing to reload: the child has ended, or is about to. */
+  /** There's nothing to reload, because the child has stopped or is stopping. */
   | { readonly kind: "not-running" };
 
-/** Actions for the driver. */
+/** Actions for the driver to execute. */
 export type ChildAction =
   | { readonly do: "spawn"; readonly role: "current" | "next" }
-  /** Asks the current process to end, or kills it with its child processes. */
+  /** Asks the current process to exit, or kills it and its children. */
   | { readonly do: "signal"; readonly how: "term" | "kill" }
-  /** Lets the current process finish its work, for at most the stop timeout, then asks it to end. */
+  /** Lets the current process finish its work for up to the stop timeout, then asks it to exit. */
   | { readonly do: "finish" }
-  /** Makes the next process the current one. The previous one, if there is one, drains and ends. */
+  /** Makes the next process the current one. The previous one, if any, is drained and stopped. */
   | { readonly do: "promote" }
-  /** Ends the next process, which is no longer needed. */
+  /** Stops the next process, which is no longer needed. */
   | { readonly do: "discard" }
-  /** Kills replaced processes that have not ended. */
+  /** Kills replaced processes that haven't exited. */
   | { readonly do: "killRetired" }
-  /** Arms the one timer, and replaces an armed one. */
+  /** Arms the timer, replacing any that's already armed. */
   | { readonly do: "arm"; readonly timer: ChildTimer; readonly delayMs: number }
   | { readonly do: "disarm" }
   | { readonly do: "report"; readonly report: ChildReport };
 
-/** The state of a child at one moment, as a value. */
+/** An immutable snapshot of a child. */
 export interface Child {
   readonly state: ChildState;
-  /** Times of the restarts within the policy's window, on the monotonic clock. */
+  /** The monotonic times of the restarts within the policy's window. */
   readonly restartsAtMs: readonly number[];
-  /** Consecutive failures without a stable time between them. */
+  /** Consecutive failures with no stable period in between. */
   readonly failures: number;
-  /** When the current process became ready; undefined when it is not. */
+  /** When the current process became ready. Undefined if it isn't ready. */
   readonly readyAtMs: number | undefined;
 }
 
-/** The result of an event. */
+/** The result of handling an event. */
 export interface ChildStep {
   readonly child: Child;
   readonly actions: readonly ChildAction[];
 }
 
-/** A child that was not started yet. */
+/** A child that hasn't been started. */
 export const newChild: Child = { state: { kind: "idle" }, restartsAtMs: [], failures: 0, readyAtMs: undefined };
 
-/** All restart policies. */
+/** The valid values of `restart`. */
 export const restartPolicies: readonly ChildPolicy["restart"][] = ["always", "on-failure", "never"];
 
-/** How a child is kept alive. Times in milliseconds. */
+/** How a child is kept alive. */
 export interface ChildPolicy {
-  /** Which exits lead to a restart. */
+  /** Which exits trigger a restart. */
   readonly restart: "always" | "on-failure" | "never";
-  /** Time for a process to become ready, and to end after it was asked to. */
+  /** How long a process gets to become ready. */
   readonly readyTimeoutMs: number;
-  /** Whether a process that is not ready after that time is ended. Otherwise it then counts as ready. */
+  /** Whether to stop a process that isn't ready by then. Otherwise it's assumed to be ready. */
   readonly waitReady: boolean;
   readonly stopTimeoutMs: number;
   /**
-   * The first restart is immediate, the second follows after `backoffBaseMs`. Each further wait doubles, up to
-   * `backoffCapMs`. A process that was ready for `stableMs` resets this.
+   * The first restart is immediate, and the second comes after `backoffBaseMs`. The delay then doubles, up to `backoffCapMs`. It resets
+   * once a process has been ready for `stableMs`.
    */
   readonly backoffBaseMs: number;
   readonly backoffCapMs: number;
   readonly stableMs: number;
-  /** With more restarts than this within `windowMs`, the child is given up. */
+  /** We give up on a child that needs more than this many restarts within `windowMs`. */
   readonly restartsMax: number;
   readonly windowMs: number;
 }
@@ -160,25 +160,25 @@ export const defaultChildPolicy: ChildPolicy = {
   windowMs: 300_000,
 };
 
-/** What happens after a process has ended. */
+/** What to do after a process exits. */
 export type RestartVerdict =
   | { readonly kind: "stop" }
   | { readonly kind: "fail"; readonly reason: "too-often" | "not-to-be-restarted" }
   | { readonly kind: "restart"; readonly delayMs: number; readonly failures: number };
 
-/** Decides what follows an exit at `nowMs` that was not requested. */
+/** Decides what to do about an unrequested exit at `nowMs`. */
 export function restartVerdict(child: Child, exit: ExitInfo, policy: ChildPolicy, nowMs: number): RestartVerdict {
   if (policy.restart !== "always" && !exit.isFailure) return { kind: "stop" };
   if (policy.restart === "never") return { kind: "fail", reason: "not-to-be-restarted" };
   if (recentRestarts(child, policy, nowMs).length >= policy.restartsMax) return { kind: "fail", reason: "too-often" };
   const wasStable = child.readyAtMs !== undefined && nowMs - child.readyAtMs >= policy.stableMs;
   const failures = wasStable ? 1 : child.failures + 1;
-  // The first restart comes at once.
+  // The first restart is immediate.
   const delayMs = failures === 1 ? 0 : doubledMs(policy.backoffBaseMs, failures - 2, policy.backoffCapMs);
   return { kind: "restart", delayMs, failures };
 }
 
-/** The child with a restart at `nowMs` counted. */
+/** Returns the child with a restart recorded at `nowMs`. */
 export function noteRestart(child: Child, policy: ChildPolicy, nowMs: number): Child {
   return { ...child, restartsAtMs: [...recentRestarts(child, policy, nowMs), nowMs] };
 }

@@ -315,7 +315,7 @@ test("cluster.missing names the missing parts for timers of a cluster", async ()
   assert.ok(node !== undefined);
   const { count, timers } = node;
   assert.equal([count, timers.length], [12, 10]);
-  assert.equal(timers[0], { timerId: "backup 0", missing: "there is no program /no/such/program" });
+  assert.equal(timers[0], { timerId: "backup 0", missing: "program /no/such/program not found" });
   api.close();
 });
 

@@ -88,7 +88,7 @@ test("restore names the timers whose folder is not on this machine", () => {
   const { stderr } = kron(["restore", backUp(source), "--data-dir", fresh()]);
   assert.match(
     stderr,
-    /again\nnote: gone: there is no directory \/no\/such\/folder; the timer will fail until that's fixed\n$/,
+    /again\nnote: gone: directory \/no\/such\/folder not found; the timer will fail until that's fixed\n$/,
   );
 });
 

@@ -202,8 +202,8 @@ test("doctor notes what this machine could not run", async () => {
   );
   const { exitCode, stdout } = kron(look(directory, 1));
   assert.is(exitCode, 0);
-  assert.match(stdout, /missing: Timer "there" cannot run on this machine: there is no directory \/no\/such\/folder\n/);
-  assert.match(stdout, /missing: Timer "mail" cannot run on this machine: there is no module \/no\/such\/mail\.js\n/);
+  assert.match(stdout, /missing: Timer "there" cannot run on this machine: directory \/no\/such\/folder not found\n/);
+  assert.match(stdout, /missing: Timer "mail" cannot run on this machine: module \/no\/such\/mail\.js not found\n/);
   assert.not.match(stdout, /Timer "here"/);
 });
 

@@ -184,7 +184,7 @@ test("all commands and a start skip damaged entries that the snapshot has, and s
   await started.start();
   assert.is((await started.list()).length, 6);
   await started.shutdown();
-  assert.match(String(warnings[0]), /^Damaged bytes in the journal were skipped/);
+  assert.match(String(warnings[0]), /^Skipped damaged bytes in the journal/);
   // The start has made a new older snapshot, and dropped the damaged segment.
   assert.is(kron(["journal", "verify", "--data-dir", directory]).exitCode, 0);
   assert.ok(existsSync(join(directory, "kron.snapshot.pages.1")));

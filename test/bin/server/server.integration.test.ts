@@ -124,15 +124,15 @@ test("what cannot be, or should not, is refused before anything is opened", () =
   };
   assert.match(refused("--http", "0.0.0.0:0"), /Expected TLS for 0\.0\.0\.0.*\n.*--insecure/);
   assert.match(refused("--http", "7379"), /an address and a port/);
-  assert.match(refused("--tls-cert", "cert.pem"), /--tls-cert and --tls-key together/);
-  assert.match(refused("--raft-cert", "cert.pem"), /--raft-cert, --raft-key and --raft-ca together/);
+  assert.match(refused("--tls-cert", "cert.pem"), /--tls-cert and --tls-key must be used together/);
+  assert.match(refused("--raft-cert", "cert.pem"), /--raft-cert, --raft-key and --raft-ca must be used together/);
   const path = join(scratchDirectory(), "cluster.token");
-  assert.match(refused("--cluster-token-file", path), /nothing is there/);
+  assert.match(refused("--cluster-token-file", path), /doesn't exist/);
   writeFileSync(path, "0123456789abcdef");
-  assert.match(refused("--cluster-token-file", path, "--cluster-token", "x"), /got both/);
+  assert.match(refused("--cluster-token-file", path, "--cluster-token", "x"), /not both/);
   chmodSync(path, 0o644);
-  assert.match(refused("--cluster-token-file", path), /a private file.*\n.*chmod 600/);
-  assert.match(refused("--cluster-token", "short", "--http", "0.0.0.0:0", "--insecure"), /16 or more/);
+  assert.match(refused("--cluster-token-file", path), /cluster token file.*\n.*chmod 600/);
+  assert.match(refused("--cluster-token", "short", "--http", "0.0.0.0:0", "--insecure"), /at least 16/);
   assert.not.ok(existsSync(dataDir));
 });
 

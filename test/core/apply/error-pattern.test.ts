@@ -20,6 +20,10 @@ test("errorPattern() tells commands apart, and what they have said", () => {
     errorPattern('Expected exit code 0 of "./backup.sh", got exit code 1: "No room for \\"shop\\" on sda1"'),
     "Expected exit code 0 of ./backup.sh, got exit code 1: No room for … on …",
   );
+  assert.is(
+    errorPattern('Command "./backup.sh" failed with exit code 1: "No room for \\"shop\\" on sda1"'),
+    "Command ./backup.sh failed with exit code 1: No room for … on …",
+  );
 });
 
 test("cutText() cuts no character in two", () => {

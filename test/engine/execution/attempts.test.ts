@@ -284,7 +284,7 @@ test("events come in the order of the log, with what happened", async () => {
     rig.eventsOf("log").map(({ level }) => level),
     ["info", "debug", "warn", "error", "warn", "info", "debug", "warn", "error", "warn"],
   );
-  assert.is(rig.eventsOf("log")[4]?.message, "Expected progress() to get a number from 0 to 1, got 7");
+  assert.is(rig.eventsOf("log")[4]?.message, "Expected a number from 0 to 1 in progress(), got 7");
 });
 
 test("an attempt starts, and its event is emitted, only after its start is on disk", async () => {

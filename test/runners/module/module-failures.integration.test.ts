@@ -62,7 +62,7 @@ test("an error after the reported end is logged, and affects no other attempt", 
   const waiting = begin(pool, files.order("waiting.mjs"));
   assert.is(show(await late.end), 'succeeded "returned"');
   assert.is(show(await waiting.end), 'succeeded "undisturbed"');
-  await files.heard("An attempt caused an error after its end");
+  await files.heard("a finished attempt caused an uncaught error");
   assert.is(show(await begin(pool, files.order(fine)).end), 'succeeded "fine"');
 });
 
@@ -105,7 +105,7 @@ test("process.exit() loses its attempt, with any exit code, and keeps earlier ou
     const { end, runId } = begin(pool, files.order("exits.mjs", { payload: code }));
     assert.is(
       show(await end),
-      `lost KRON_RUNNER_LOST: The attempt called process.exit(${code}), which ended its thread`,
+      `lost KRON_RUNNER_LOST: The attempt called process.exit(${code}), which stopped its thread`,
     );
     assert.is(files.outputOf(runId), "last words\n");
   }
@@ -170,7 +170,7 @@ test("a file that cannot be used fails its attempts, and says why", async () => 
   const run = async (path: string) => show(await begin(pool, files.order(path)).end);
   const at = (name: string) => join(files.directory, name);
   assert.match(await run("broken.mjs"), `failed KRON_MODULE_UNUSABLE: Cannot load ${at("broken.mjs")}, line 3`);
-  assert.match(await run("missing.mjs"), `failed KRON_MODULE_UNUSABLE: Expected a module at ${at("missing.mjs")}`);
+  assert.match(await run("missing.mjs"), `failed KRON_MODULE_UNUSABLE: Module not found: ${at("missing.mjs")}`);
   assert.match(
     await run("none.mjs"),
     `Expected ${at("none.mjs")} to export a function as "default", got undefined (It exports "other"`,
@@ -178,7 +178,7 @@ test("a file that cannot be used fails its attempts, and says why", async () => 
   assert.match(await run("number.mjs"), 'to export a function as "default", got 5');
   assert.match(await run("top.mjs"), `Cannot load ${at("top.mjs")} (cause: at the top)`);
   assert.match(await run("imports.mjs"), "not-there.mjs");
-  assert.match(await run("leaves.mjs"), `Loading ${at("leaves.mjs")} ended its thread: it called process.exit(4)`);
+  assert.match(await run("leaves.mjs"), `Loading ${at("leaves.mjs")} stopped its thread by calling process.exit(4)`);
   assert.is(await run("fine.mjs"), 'succeeded "fine"');
 });
 
@@ -258,7 +258,7 @@ test("a module that cannot be used is left alone, until its file changes", async
   const run = async () => show(await begin(pool, files.order("mended.mjs")).end);
   assert.match(await run(), "failed KRON_MODULE_UNUSABLE");
   for (let n = 0; n < 1_000; n++) assert.match(await run(), "failed KRON_MODULE_UNUSABLE");
-  assert.is(files.said.filter((said) => said.includes("A module cannot be used")).length, 1);
+  assert.is(files.said.filter((said) => said.includes("Cannot load a module")).length, 1);
   stoppedMs = undefined;
   files.write("mended.mjs", "export default () => 'mended';");
   for (;;) {
@@ -285,7 +285,7 @@ test("a changed file is loaded again, with all its imports", async () => {
   }
   rmSync(join(files.directory, "whole.mjs"));
   for (;;) {
-    if ((await run()).startsWith("failed KRON_MODULE_UNUSABLE: Expected a module at")) break;
+    if ((await run()).startsWith("failed KRON_MODULE_UNUSABLE: Module not found")) break;
     await new Promise((resolve) => setImmediate(resolve));
   }
 });
@@ -301,7 +301,7 @@ test("TypeScript runs where Node strips types, and elsewhere the error says what
   else
     assert.match(
       end,
-      /failed KRON_MODULE_UNUSABLE.*build it to JavaScript, use Node 22\.18 or newer, or start with node --import tsx/,
+      /failed KRON_MODULE_UNUSABLE.*Compile it to JavaScript, use Node 22\.18 or later, or start with node --import tsx/,
     );
 });
 

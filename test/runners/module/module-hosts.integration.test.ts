@@ -102,7 +102,7 @@ test("a host that is killed loses its attempts at once, and the next attempt has
   await files.heard("waiting");
   const [host] = pidsOf(hosts);
   process.kill(host as number, "SIGKILL");
-  assert.match(show(await end), `lost KRON_RUNNER_LOST: The process that executed the attempt`);
+  assert.match(show(await end), `lost KRON_RUNNER_LOST: The process running the attempt was killed`);
   assert.match(await run(hosts, fine), "succeeded");
   assert.is.not(pidsOf(hosts)[0], host);
 });
@@ -122,7 +122,7 @@ test("a host that is killed while it starts, or idle, costs no more than the att
   await until(() => pidsOf(hosts).length > 0, "the host is started");
   const [starting = 0] = pidsOf(hosts);
   process.kill(starting, "SIGKILL");
-  assert.match(show(await end), "lost KRON_RUNNER_LOST: The process for the module ended before it was ready");
+  assert.match(show(await end), "lost KRON_RUNNER_LOST: The module's process never became ready");
   assert.match(await run(hosts, fine), "succeeded");
   const [idle = 0] = pidsOf(hosts);
   assert.is.not(idle, starting);
@@ -136,7 +136,10 @@ test("a host that is frozen is killed, also when its attempt never began", async
   assert.match(await run(hosts, fine), "succeeded");
   const [host = 0] = pidsOf(hosts);
   process.kill(host, "SIGSTOP");
-  assert.match(await run(hosts, fine), `lost KRON_RUNNER_LOST: The process of the attempt did not react (pid ${host})`);
+  assert.match(
+    await run(hosts, fine),
+    `lost KRON_RUNNER_LOST: The process running the attempt stopped responding (pid ${host})`,
+  );
   assert.match(await run(hosts, fine), "succeeded");
   assert.is.not(pidsOf(hosts)[0], host);
 });
@@ -180,8 +183,8 @@ test("a thread that cannot be ended has its host killed, and the end says so", a
 
 test("unusable modules have the same errors as in a thread", async () => {
   const hosts = makeHosts();
-  assert.match(await run(hosts, "missing.mjs"), "failed KRON_MODULE_UNUSABLE: Expected a module at");
-  await files.heard("A module cannot be used");
+  assert.match(await run(hosts, "missing.mjs"), "failed KRON_MODULE_UNUSABLE: Module not found");
+  await files.heard("Cannot load a module");
 });
 
 test("hosts that cannot start are tried again at once, then after ever longer waits", async () => {
@@ -192,7 +195,7 @@ test("hosts that cannot start are tried again at once, then after ever longer wa
     return clock.wakeAfter(0, wake);
   };
   const hosts = makeHosts({ baseDir: join(files.directory, "none"), clock: { ...clock, wakeAfter } });
-  for (let n = 0; n < 8; n++) assert.match(await run(hosts, fine), /^lost KRON_RUNNER_LOST: .* could not be started/);
+  for (let n = 0; n < 8; n++) assert.match(await run(hosts, fine), /^lost KRON_RUNNER_LOST: .* failed to start/);
   assert.equal(waits, [0, 0, 1_000, 2_000, 4_000, 8_000, 16_000, 30_000]);
 });
 
@@ -219,7 +222,7 @@ else {
     const waiting = begin(hosts, files.order("grows.mjs", { isolate: "process", maxMemoryBytes, payload: "wait" }));
     await files.heard("growing");
     await run(hosts, "grows.mjs", { maxMemoryBytes, payload: "grow" });
-    await files.heard("takes too much memory");
+    await files.heard("exceeded its memory limit");
     assert.is.not(await run(hosts, "grows.mjs", { maxMemoryBytes }), first);
     files.write("enough", "");
     assert.is(show(await waiting.end), first);

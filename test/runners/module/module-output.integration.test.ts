@@ -56,7 +56,7 @@ test("output after the return goes to the logger, with the name of the run", asy
   await end;
   await files.heard("afterwards");
   const said = files.said.find((one) => JSON.stringify(one).includes("afterwards"));
-  assert.equal(said, ["log", "info", "Output of a thread outside of attempts", { runId, output: "afterwards\n" }]);
+  assert.equal(said, ["log", "info", "Module output from outside an attempt", { runId, output: "afterwards\n" }]);
   assert.is(files.outputOf(runId), "");
 });
 
@@ -80,7 +80,7 @@ test("log lines that come faster than they are read are dropped, and counted", a
   assert.is(show(await flood.end), 'succeeded "done"');
   assert.ok(files.said.length <= 60_001);
   await begin(pool, files.order("lines.mjs")).end;
-  assert.match(JSON.stringify(files.said), "lines were dropped");
+  assert.match(JSON.stringify(files.said), "lines of output that arrived too fast");
 });
 
 test("fields of a log line that cannot travel come as text", async () => {
@@ -104,7 +104,7 @@ test("a file that cannot be written fails no attempt, and a line says so", async
   files.write("a-file", "");
   const pool = files.pool({ outputOf: () => ({ path: join(files.directory, "a-file", "x.log"), bytesMax: 1_000 }) });
   assert.is(show(await begin(pool, files.order("prints-2.mjs")).end), 'succeeded "done"');
-  await files.heard("Output of the run could not be written");
+  await files.heard("Failed to write the run's output");
 });
 
 test("without a file, output goes to the logger", async () => {

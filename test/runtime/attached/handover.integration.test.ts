@@ -336,7 +336,7 @@ test("a process can shut down while it connects to another runtime", async () =>
   await owner.line(/^ready$/);
   let closed: Promise<void> | undefined;
   const warn = (_fields: object, message: string): void => {
-    if (message.startsWith("Some timers no longer exist")) closed = worker.shutdown();
+    if (message.startsWith("Some timers were removed")) closed = worker.shutdown();
   };
   const worker = make({ dataDir, logger: { ...quiet, warn } });
   const run = new LongRun();

@@ -123,7 +123,7 @@ else {
     );
     await server.stop();
     await until(
-      () => messages.some((message) => message.includes("no longer runs the timers")),
+      () => messages.some((message) => message.includes("no longer the leader")),
       "the owner has lost the log",
     );
     for (const id of ids.slice(0, 2)) ends.get(id)?.();

@@ -30,7 +30,7 @@ test("with --permission a start says that Node forbids to sync files", () => {
     ? "--permission"
     : "--experimental-permission";
   const text = start(permission, "--allow-fs-read=*", "--allow-fs-write=*", "--allow-child-process");
-  assert.match(text, /^KRON_DIR_UNUSABLE Expected Node without --permission, which forbids to sync files in /);
+  assert.match(text, /^KRON_DIR_UNUSABLE Cannot sync files in .* running with --permission/);
 });
 
 test.run();

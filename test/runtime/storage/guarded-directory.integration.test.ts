@@ -256,7 +256,7 @@ for (const snapshot of ["file", "lmdb"] as const) {
     await kron.checkpoint();
     rmSync(dataDir, { recursive: true });
     await until(() => existsSync(join(dataDir, "kron.sock")), "a new socket");
-    match(warnings.join(), "written anew");
+    match(warnings.join(), "recreated");
     const other = make({ dataDir });
     await other.start({ attach: true });
     await other.schedule("after", { every: "1h", task: "none" });

@@ -125,7 +125,7 @@ test("reload() that fails says why, and keeps the old process", async () => {
   await assertRejects(exited, /exited with code 7/);
   assert.is(rig.driver.current, old);
 
-  const late = assertRejects(rig.driver.reload(), /not ready within 30s/);
+  const late = assertRejects(rig.driver.reload(), /wasn't ready within 30s/);
   const [, , slow] = rig.processes as [Process, Process, Process];
   await rig.clock.advance(30_000);
   await late;
@@ -183,9 +183,9 @@ test("reload() and restart() of a child that is over or dies are refused", async
   const restarted = rig.driver.restart();
   rig.last.exit();
   rig.last.exit(crash);
-  await assertRejects(restarted, /ended before/);
+  await assertRejects(restarted, /exited during startup/);
   void rig.driver.stop();
-  await assertRejects(rig.driver.reload(), /not running/);
+  await assertRejects(rig.driver.reload(), /isn't running/);
 });
 
 test("force() kills all processes, including replaced ones", async () => {

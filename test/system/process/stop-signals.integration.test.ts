@@ -227,7 +227,7 @@ test("an attached process lets its runs end although it has lost the runtime", a
   const attached = app(dataDir, true);
   await attached.line(/begun/);
   holder.child.kill("SIGKILL");
-  await attached.said(/The process that runs the timers has ended/);
+  await attached.said(/The leader has exited/);
   const ended = once(attached.child, "close");
   attached.child.kill("SIGTERM");
   attached.child.stdin?.write("end");
