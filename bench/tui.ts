@@ -129,7 +129,7 @@ async function steady(directory: string, seconds: number): Promise<void> {
   const first: number[] = [];
   for (let i = 0; i < 5; i++) {
     bare.push(await firstScreenMs("bare", ["--print", "'bare'"], [process.execPath]));
-    first.push(await firstScreenMs("in flight", ["tui", "--data-dir", directory]));
+    first.push(await firstScreenMs("scheduled", ["tui", "--data-dir", directory]));
   }
   printTable(
     "Time to first render with 101,000 timers",
@@ -137,7 +137,7 @@ async function steady(directory: string, seconds: number): Promise<void> {
     [[bare, first].map((ms) => show(median(ms)))],
   );
   const terminal = new Terminal(["tui", "--data-dir", directory], { columns: 160, rows: 50 });
-  await terminal.shows(/in flight/);
+  await terminal.shows(/scheduled/);
   await wait(3_000);
   const rows: string[][] = [];
   for (const [key, name] of [
@@ -170,7 +170,7 @@ async function pairs(directory: string, seconds: number, count: number): Promise
   let before = await busy.pace(seconds);
   for (let i = 0; i < count; i++) {
     const terminal = new Terminal(["tui", "--data-dir", directory], { columns: 160, rows: 50 });
-    await terminal.shows(/in flight/);
+    await terminal.shows(/scheduled/);
     await wait(500);
     const watched = await busy.pace(seconds);
     terminal.close();

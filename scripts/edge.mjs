@@ -107,7 +107,7 @@ function findMissingPrerequisite({ emulator }) {
 function testsFor({ withoutLmdb }) {
   if (values.tests !== "") return values.tests.split(",");
   const quick = ["journal", "snapshot", "runners"].flatMap((directory) =>
-    readdirSync(join(repository, "test", directory))
+    readdirSync(join(repository, "test", directory), { recursive: true })
       .filter((name) => /(?<!\.campaign)\.test\.ts$/.test(name))
       .map((name) => `${directory}/${name}`),
   );

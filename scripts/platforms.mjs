@@ -79,13 +79,13 @@ async function tryWindows() {
   }
   if (!isInstalled) npm(clone, "ci", ...target);
   const quick = windowsDirectories.flatMap((name) =>
-    readdirSync(join(clone, "dist/test", name))
+    readdirSync(join(clone, "dist/test", name), { recursive: true })
       .filter((file) => /(?<!\.campaign)\.test\.js$/.test(file))
       .map((file) => `test/${name}/${file}`),
   );
   const patterns = values.tests?.split(",") ?? [""];
   const wanted = [tour, ...quick].filter((file) => patterns.some((pattern) => file.includes(pattern)));
-  const skipped = wanted.filter((file) => platform !== "win32" && /lmdb-|open-store/.test(file));
+  const skipped = wanted.filter((file) => platform !== "win32" && /lmdb-|open-backend/.test(file));
   if (skipped.length > 0) console.log(`Skipping ${skipped.join(", ")}: the LMDB binary crashes under Wine`);
   const files = wanted.filter((file) => !skipped.includes(file));
   let failedCount = 0;

@@ -265,7 +265,7 @@ test("a join that was cut short continues as the same node", async () => {
 });
 
 test("a leader raises the format only when all members read it, and then nodes of an older version are refused", async () => {
-  const paths = ["cluster/open-node.js", "runtime/embedded.js", "cluster/clustered-journal.js"];
+  const paths = ["cluster/open-node.js", "runtime/local/engine-host.js", "cluster/clustered-journal.js"];
   const next: typeof thisVersion = Object.assign({}, ...(await Promise.all(paths.map((path) => importNext(path)))));
   const leader = await Node.make([], undefined, next);
   await until(() => leader.isLeading, "the founder leads");

@@ -13,7 +13,7 @@ export async function resolve(specifier, context, next) {
 }
 export async function load(url, context, next) {
   const loaded = await next(url, context);
-  if (!url.endsWith("/core/format.js?next")) return loaded;
+  if (!url.endsWith("/core/model/format.js?next")) return loaded;
   return { ...loaded, source: String(loaded.source).replace("formatMax = ${formatMax};", "formatMax = ${formatMax + 1};") };
 }`;
 register(`data:text/javascript,${encodeURIComponent(hooks)}`);
