@@ -133,7 +133,7 @@ test("schedule() takes the options that list() gives, and finds the timer unchan
   }
   assert.equal(actions, [
     ...["unchanged", "unchanged", "unchanged", "unchanged"],
-    "KRON_OPTION_INVALID: Expected the secret of http.headers.token, got [redacted] in its place",
+    "KRON_OPTION_INVALID: http.headers.token contains [redacted] instead of its secret value",
   ]);
   await second.shutdown();
 });

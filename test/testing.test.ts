@@ -228,7 +228,7 @@ test("suspend() moves the wall clock while waits stand still", async () => {
   assert.is(wakes, 0);
   await clock.advance(1);
   assert.is(wakes, 1);
-  assert.throws(() => clock.suspend(-1), /must not be negative/);
+  assert.throws(() => clock.suspend(-1), /can't be negative/);
 });
 
 test("waits out of range are programming errors, and options out of range are refused", () => {
@@ -236,7 +236,7 @@ test("waits out of range are programming errors, and options out of range are re
   for (const delayMs of [-1, Number.NaN, 2 ** 31])
     assert.throws(() => new VirtualClock().wakeAfter(delayMs, () => undefined), isAssertion);
   for (const quietTurns of [0, 1.5])
-    assert.throws(() => new VirtualClock(0, { quietTurns }), /quietTurns to be a whole number/);
+    assert.throws(() => new VirtualClock(0, { quietTurns }), /quietTurns to be an integer/);
   for (const timeout of [-1, 2 ** 31]) assert.throws(() => new VirtualClock(0, { timeout }), /Expected timeout to be/);
 });
 

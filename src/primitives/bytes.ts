@@ -1,16 +1,16 @@
 /**
- * Short runs of bytes, and texts in UTF-8. A `DataView` reads and writes four bytes as fast as one, and a part of it needs no object, as
- * with `Uint8Array.set`: 20 to 50 bytes are copied in a third of the time.
+ * Helpers for short byte ranges and UTF-8. A `DataView` reads and writes four bytes as fast as one and, unlike `Uint8Array.set`, needs no
+ * subarray object, so it copies 20 to 50 bytes in a third of the time.
  */
 
-/** Copies `length` bytes of `source` from `from` on to `target` from `at` on. */
+/** Copies `length` bytes from offset `from` in `source` to offset `at` in `target`. */
 export function copyBytes(source: DataView, from: number, target: DataView, at: number, length: number): void {
   let i = 0;
   for (; i + 4 <= length; i += 4) target.setInt32(at + i, source.getInt32(from + i, true), true);
   for (; i < length; i++) target.setUint8(at + i, source.getUint8(from + i));
 }
 
-/** Whether `length` bytes of two views are the same. */
+/** Whether two views have the same `length` bytes at the given offsets. */
 export function sameBytes(one: DataView, at: number, other: DataView, from: number, length: number): boolean {
   let i = 0;
   for (; i + 4 <= length; i += 4) if (one.getInt32(at + i) !== other.getInt32(from + i)) return false;
@@ -18,7 +18,7 @@ export function sameBytes(one: DataView, at: number, other: DataView, from: numb
   return true;
 }
 
-/** Whether all bytes from `from` to before `to` are below 128. */
+/** Whether `bytes[from..to)` is all ASCII. */
 export function isAscii(bytes: DataView, from: number, to: number): boolean {
   let bits = 0;
   let at = from;
@@ -28,8 +28,8 @@ export function isAscii(bytes: DataView, from: number, to: number): boolean {
 }
 
 /**
- * Writes `text` as UTF-8 into `target`, up to three bytes a unit; returns the end. The core has no `TextEncoder`. Half
- * surrogates are kept too.
+ * Writes `text` to `target` as UTF-8 and returns the end offset. It takes up to three bytes per code unit, and preserves lone surrogates.
+ * The core can't use `TextEncoder`.
  */
 export function writeUtf8(text: string, target: DataView, at: number): number {
   let to = at;
@@ -57,12 +57,12 @@ function writeWide(text: string, from: number, target: DataView, at: number): nu
   return to;
 }
 
-/** The longest text that is made with one call. */
+/** The longest string that's decoded with a single `fromCharCode` call. */
 const shortTextMax = 255;
-/** The characters of the text that is being made. There is a list for each length, as changing the length of a list is slow. */
+/** Scratch arrays for decoding, one per length, since resizing an array is slow. */
 const unitLists: number[][] = [];
 
-/** The text that `writeUtf8` wrote to `bytes` from `from` to before `to`. */
+/** Decodes what `writeUtf8` wrote to `bytes[from..to)`. */
 export function readUtf8(bytes: DataView, from: number, to: number): string {
   const length = to - from;
   if (length > shortTextMax) return readWide(bytes, from, to);
@@ -73,7 +73,7 @@ export function readUtf8(bytes: DataView, from: number, to: number): string {
     if (unit >= 0x80) return readWide(bytes, from, to);
     units[i] = unit;
   }
-  // A string that is put together from pieces takes twice as long to make and to read.
+  // A concatenated string takes twice as long to build and to read.
   return String.fromCharCode(...units);
 }
 
@@ -90,7 +90,7 @@ function readWide(bytes: DataView, from: number, to: number): string {
   return text;
 }
 
-/** Bytes that `text` takes in UTF-8, or -1 when it holds half of a surrogate pair, which UTF-8 cannot write. */
+/** Returns the length of `text` in UTF-8 bytes, or -1 if it contains a lone surrogate, which UTF-8 can't encode. */
 export function utf8Length(text: string): number {
   let bytes = text.length;
   for (let index = 0; index < text.length; index++) {
@@ -100,9 +100,9 @@ export function utf8Length(text: string): number {
     else if (unit < 0xd800 || unit > 0xdfff) bytes += 2;
     else {
       const next = text.charCodeAt(index + 1);
-      // At the end `next` is NaN, and both comparisons are false.
+      // At the end of the string, `next` is NaN and both comparisons are false.
       if (unit > 0xdbff || !(next >= 0xdc00 && next <= 0xdfff)) return -1;
-      // Two units make four bytes.
+      // A surrogate pair takes four bytes, two of which are already counted.
       bytes += 2;
       index += 1;
     }
@@ -113,7 +113,7 @@ export function utf8Length(text: string): number {
 let viewed: Uint8Array | undefined;
 let view: DataView = new DataView(new ArrayBuffer(0));
 
-/** A view of all of `bytes`. The last one is kept, as successive frames are in the same buffer. */
+/** Returns a `DataView` over `bytes`. The last one is cached, since consecutive frames share a buffer. */
 export function viewOf(bytes: Uint8Array): DataView {
   if (viewed !== bytes) {
     viewed = bytes;

@@ -1,17 +1,17 @@
 /**
- * A map and a set for thousands of changes a second.
+ * A map and a set for thousands of insertions and deletions per second.
  *
- * V8 replaces the table of a `Map` when deleted members have filled it, and the old table keeps a pointer to the new
- * one. Once an old table is in the old generation, it keeps all members alive until a full collection. These classes
- * make a new `Map` instead, to which nothing points.
+ * When a `Map`'s backing table fills up with deleted entries, V8 replaces it, and the old table keeps a pointer to the new one. Once an old
+ * table has been promoted to the old generation, it keeps every entry alive until a full collection. These classes switch to a fresh `Map`
+ * instead, which nothing else points to.
  */
 
-/** A map in the order of insertion. During an iteration, members may be deleted but not added. */
+/** An insertion-ordered map. Entries may be deleted during iteration, but not added. */
 export class BusyMap<Key, Value> {
   #map = new Map<Key, Value>();
   #deleted = 0;
   #first: Key | undefined;
-  /** Kept between calls: a map keeps the cells of deleted keys, and a new iterator would pass all of them. */
+  /** Reused across calls, because a new iterator would have to skip over every deleted entry. */
   #order: IterableIterator<Key> | undefined;
 
   get size(): number {
@@ -27,7 +27,7 @@ export class BusyMap<Key, Value> {
   }
 
   set(key: Key, value: Value): void {
-    // V8 would copy the table at this point too, so this costs no more.
+    // V8 would rehash the table at this point anyway, so the copy costs nothing extra.
     if (this.#deleted > 0 && this.#deleted >= this.#map.size) {
       this.#map = this.#map.size === 0 ? new Map() : new Map(this.#map);
       this.#deleted = 0;
@@ -36,9 +36,9 @@ export class BusyMap<Key, Value> {
     this.#map.set(key, value);
   }
 
-  /** Returns whether it was there. */
+  /** Returns whether the key was present. */
   delete(key: Key): boolean {
-    // An object gets a hash when it is looked up, which takes longer than this.
+    // Looking up an object assigns it a hash, which is slower than this check.
     if (this.#map.size === 0) return false;
     const wasThere = this.#map.delete(key);
     if (wasThere) this.#deleted += 1;
@@ -53,7 +53,7 @@ export class BusyMap<Key, Value> {
     this.#order = undefined;
   }
 
-  /** The oldest key, in constant time; undefined when the map is empty. */
+  /** Returns the oldest key in constant time, or undefined if the map is empty. */
   first(): Key | undefined {
     if (this.#first === undefined && this.#map.size > 0) {
       this.#order ??= this.#map.keys();
@@ -75,21 +75,21 @@ export class BusyMap<Key, Value> {
   }
 }
 
-/** Deleted members that a `NumberMap` keeps in any case, so that a small one is not copied with each change. */
+/** A `NumberMap` tolerates this many deleted entries regardless of its size, so that a small one isn't compacted on every change. */
 const gapsMin = 64;
 
 /**
- * A `BusyMap` for numbers that mostly rise, such as the ids of runs. They are kept in a sorted array, and the one that is asked for is
- * usually next to the one before. Only keys that come out of order go into a map; they are the last of an iteration.
+ * A `BusyMap` for mostly ascending integer keys, such as run IDs. They're stored in a sorted array, and a lookup is usually adjacent to the
+ * previous one. Only out-of-order keys go in a map, and they come last in iteration.
  */
 export class NumberMap<Value extends object> {
   #keys: number[] = [];
-  /** Undefined where a member was deleted. */
+  /** Undefined where an entry was deleted. */
   #values: (Value | undefined)[] = [];
   #count = 0;
-  /** No member is before this place. */
+  /** There are no live entries before this index. */
   #first = 0;
-  /** The place that was found last. */
+  /** The index of the last lookup. */
   #found = 0;
   readonly #others = new BusyMap<number, Value>();
 
@@ -128,7 +128,7 @@ export class NumberMap<Value extends object> {
     if (this.#count === 0 && this.#keys.length > gapsMin) this.#closeGaps();
   }
 
-  /** The first member of an iteration, in constant time; undefined when the map is empty. */
+  /** Returns the first value in iteration order in constant time, or undefined if the map is empty. */
   first(): Value | undefined {
     if (this.#count === 0) return this.#others.get(this.#others.first() ?? 0);
     while (this.#values[this.#first] === undefined) this.#first += 1;
@@ -140,7 +140,7 @@ export class NumberMap<Value extends object> {
     yield* this.#others.values();
   }
 
-  /** The place of a member in the arrays; -1 if it is not there. */
+  /** Returns a key's index in the arrays, or -1. */
   #placeOf(key: number): number {
     const keys = this.#keys;
     let last = keys.length - 1;
@@ -172,7 +172,7 @@ export class NumberMap<Value extends object> {
   }
 }
 
-/** A set in the order of insertion. During an iteration, members may be deleted but not added. */
+/** An insertion-ordered set. Items may be deleted during iteration, but not added. */
 export class BusySet<Item> {
   readonly #map = new BusyMap<Item, true>();
 
@@ -188,7 +188,7 @@ export class BusySet<Item> {
     this.#map.set(item, true);
   }
 
-  /** Returns whether it was there. */
+  /** Returns whether the item was present. */
   delete(item: Item): boolean {
     return this.#map.delete(item);
   }

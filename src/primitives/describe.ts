@@ -1,26 +1,26 @@
-/** Values from outside for messages: short, quoted, and without characters that act on a terminal or are invisible. */
+/** Formats untrusted values for messages: short, quoted, and with invisible and terminal control characters escaped. */
 
 const shownLengthMax = 60;
 
-/** Controls (C0, C1, DEL), line and paragraph separators, and the Unicode bidirectional controls. */
+/** Control characters (C0, C1, DEL), line and paragraph separators, and Unicode bidirectional controls. */
 const unsafeClass = "\\u0000-\\u001f\\u007f-\\u009f\\u061c\\u200e\\u200f\\u2028-\\u202e\\u2066-\\u2069";
 const unsafePattern = new RegExp(`[${unsafeClass}]`);
 const unsafeEverywhere = new RegExp(`[${unsafeClass}]`, "g");
 
-/** Characters that must not reach a terminal: the same, and half surrogates. For `replace`. */
+/** Matches characters that must not reach a terminal: the unsafe ones, plus lone surrogates. It's global, for use with `replace`. */
 export const unsafeOnTerminal = new RegExp(`[${unsafeClass}\\p{Cs}]`, "gu");
 
-/** The index of the first control, separator or bidirectional control character of `text`, or -1. */
+/** Returns the index of the first control, separator, or bidirectional control character, or -1. */
 export function unsafeCharacterAt(text: string): number {
   return text.search(unsafePattern);
 }
 
-/** `code` in the notation of the Unicode standard, for instance `U+202E`. */
+/** Formats a code point in Unicode notation, such as `U+202E`. */
 export function codePointName(code: number): string {
   return `U+${code.toString(16).toUpperCase().padStart(4, "0")}`;
 }
 
-/** `value` for an error message: a short quoted text, a number, or what it is ("an array", "a Date", "undefined"). */
+/** Describes a value for an error message, as a short quoted string, a number, or its type ("an array", "a Date", "undefined"). */
 export function describe(value: unknown): string {
   switch (typeof value) {
     case "string":
@@ -37,17 +37,17 @@ export function describe(value: unknown): string {
     case "function":
       return "a function";
     default:
-      // Only "object" remains of `typeof`.
+      // "object" is the only remaining `typeof` result.
       return describeObject(value as object | null);
   }
 }
 
-/** `text` in double quotes, escaped and cut to 60 characters. */
+/** Quotes and escapes `text`, truncating it to `maxLength` characters (60 by default). */
 export function quote(text: string, maxLength = shownLengthMax): string {
   return JSON.stringify(cutText(text, maxLength)).replace(unsafeEverywhere, escapeCharacter);
 }
 
-/** `\u001b` for the character with this code. */
+/** Escapes a character, as in `\u001b`. */
 export function escapeCharacter(character: string): string {
   return `\\u${character.charCodeAt(0).toString(16).padStart(4, "0")}`;
 }
@@ -62,7 +62,7 @@ function describeObject(value: object | null): string {
 
 function constructorName(value: object): string {
   const maker: unknown = value.constructor;
-  // An odd name may come from the caller's data, so only what looks like a class name is repeated.
+  // The name may come from untrusted data, so only echo it if it looks like a class name.
   return typeof maker === "function" && /^[A-Za-z_$][\w$]{0,39}$/.test(maker.name) ? maker.name : "Object";
 }
 

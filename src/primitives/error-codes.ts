@@ -1,292 +1,272 @@
 /**
- * Every error code with its summary. Codes are part of the API: add new ones, but never rename one.
- * `npm run docs` turns the summaries and docstrings into docs/reference/errors.md.
+ * Every error code with its summary. Codes are part of the API, so add new ones but never rename them. `npm run docs` turns the summaries
+ * and docstrings into docs/reference/errors.md.
  */
 export const ERROR_CODES = {
   /**
-   * - **When**: `start()` after `shutdown()`. While a runtime is starting or running, another `start()` changes
-   *   nothing.
-   * - **What to do**: Create another one with `new Kron()`. `kron.state` gives the state of this one.
+   * - **When**: You call `start()` after `shutdown()`. Calling it while Kron is starting or running is a no-op.
+   * - **What to do**: Create a new instance with `new Kron()`. `kron.state` shows the state of this one.
    */
-  KRON_ALREADY_STARTED: "`start()` was called on a runtime that has been shut down",
+  KRON_ALREADY_STARTED: "`start()` was called on an instance that has been shut down",
   /**
-   * - **When**: `kron supervise`, `kron reload` or `kron restart`: the new application ended, or was not ready within
-   *   `--ready-timeout`.
-   * - **What to do**: Read its output in `logs/app.log` of the data directory. The application must reach
-   *   `kron.start()` or `process.send("ready")`. In a reload it must also listen on as many ports as the old one. After
-   *   a failed reload the old application continues; `kron restart` ends it first.
+   * - **When**: During `kron supervise`, `kron reload`, or `kron restart`, the new process exited or wasn't ready within `--ready-timeout`.
+   * - **What to do**: Check its output in `logs/app.log` in the data directory. The app must reach `kron.start()` or
+   *   `process.send("ready")`. During a reload, it must also listen on as many ports as the old process. If a reload fails, the old process
+   *   keeps running, whereas `kron restart` stops it first.
    */
-  KRON_APP_FAILED: "a supervised application did not become ready, or ended too often",
+  KRON_APP_FAILED: "a supervised app didn't become ready, or crashed too often",
   /**
-   * - **When**: `kron audit` finds a record that was changed, removed or added, or does not find the record of
-   *   `--known`. Or a server finds no last record at its start. The message says which.
-   * - **What to do**: Keep the files, and find out who could write to them. To begin a new log, move `kron.audit.*` to
-   *   another directory. See [audit-format.md](docs/internals/audit-format.md).
+   * - **When**: `kron audit` finds a record that was changed, removed, or added, or can't find the record given by `--known`. A server also
+   *   reports this if it can't find the last record at startup. The message says which.
+   * - **What to do**: Keep the files, and find out who had write access to them. To start a new log, move `kron.audit.*` to another
+   *   directory. See [audit-format.md](docs/internals/audit-format.md).
    */
-  KRON_AUDIT_TAMPERED: "the audit log was changed",
+  KRON_AUDIT_TAMPERED: "the audit log was tampered with",
   /**
-   * - **When**: An application makes changes faster than the disk can sync them, and does not await their promises. The
-   *   refused call changed nothing.
-   * - **What to do**: Await each call, or at most a few hundred at a time.
+   * - **When**: An app makes changes faster than the disk can sync them, without awaiting their promises. The rejected call had no effect.
+   * - **What to do**: Await each call, or keep at most a few hundred in flight.
    */
-  KRON_BACKLOG_FULL: "too many changes wait for the disk",
+  KRON_BACKLOG_FULL: "too many changes are waiting to be written to disk",
   /**
-   * - **When**: `kron backup` or `kron restore`. The message gives the reason. Nothing is left at the destination.
+   * - **When**: `kron backup` or `kron restore` fails. The message gives the reason, and nothing is left at the destination.
    * - **What to do**: Follow the hint, or run `kron doctor` on the source.
    */
-  KRON_BACKUP_FAILED: "a backup could not be written or restored",
+  KRON_BACKUP_FAILED: "a backup couldn't be written or restored",
   /**
-   * - **When**: The event `warning` and the log, some seconds after the start. A callback ends with its process. So a
-   *   one-shot that was made in a request waits after a restart until the application schedules it again. Its state is
-   *   `orphaned`.
-   * - **What to do**: Schedule timers with a callback at each start. For jobs that must survive a restart, use a
-   *   [task](docs/guide/background-jobs.md), or a `module`, `command` or `http`.
+   * - **When**: Logged and emitted as a `warning` event a few seconds after startup. Callbacks don't survive their process, so after a
+   *   restart, a one-time timer created in a request handler stays `orphaned` until the app schedules it again.
+   * - **What to do**: Schedule callback timers every time your app starts. For jobs that must survive a restart, use a
+   *   [task](docs/guide/background-jobs.md), or a `module`, `command`, or `http` target.
    */
-  KRON_CALLBACK_MISSING: "timers wait for a callback that no process has",
+  KRON_CALLBACK_MISSING: "timers are waiting for a callback that no process has registered",
   /**
-   * - **When**: A request over the socket was cancelled, for instance because a command was interrupted.
-   * - **What to do**: Nothing. The request may have taken effect.
+   * - **When**: A request over the socket was cancelled, for example because a command was interrupted.
+   * - **What to do**: Nothing. The request may still have taken effect.
    */
-  KRON_CANCELLED: "the caller cancelled the request before it was answered",
+  KRON_CANCELLED: "the caller cancelled the request before it got a response",
   /**
-   * - **When**: The event `warning` and the log, with the option `store`: after a failover, a restore, or a crash of
-   *   the database. `details` has `isCertain`, and `keptAtMs`, the time of the last change that the database has.
-   * - **What to do**: Repeat the calls after that time. See [lost changes](docs/operations/postgres.md#lost-changes).
+   * - **When**: With `store`, logged and emitted as a `warning` event after a database failover, restore, or crash. `details` has
+   *   `isCertain` and `keptAtMs`, the time of the last change that the database still has.
+   * - **What to do**: Repeat the calls you made after that time. See [lost changes](docs/operations/postgres.md#lost-changes).
    */
-  KRON_CHANGES_LOST: "the database has lost acknowledged changes, or may have",
+  KRON_CHANGES_LOST: "the database has lost, or may have lost, acknowledged changes",
   /**
-   * - **When**: The failure of an attempt of a timer with `command`, in its history and events. `details` has
-   *   `exitCode` or `signal`, and the end of `stderr`. If the program could not be started, `cause` has the system's
-   *   code.
-   * - **What to do**: `kron run logs <timer>` shows the whole output. `SIGKILL` without a timeout mostly means that the
-   *   machine ran out of memory.
+   * - **When**: A `command` attempt fails. The error appears in the history and in events. `details` has `exitCode` or `signal`, and the
+   *   tail of `stderr`. If the program couldn't be started, `cause` has the system error code.
+   * - **What to do**: Run `kron run logs <timer>` to see the full output. `SIGKILL` without a timeout usually means that the machine ran
+   *   out of memory.
    */
-  KRON_COMMAND_FAILED: "a command could not be started, ended with a code other than 0, or was ended by a signal",
+  KRON_COMMAND_FAILED: "a command couldn't be started, exited with a nonzero code, or was killed by a signal",
   /**
-   * - **When**: `kron runtime start`, `kron sync`, `kron config print` and other commands that read `kron.config.*`.
-   *   `details` is `{ file, problems: [{ path, message, hint? }] }`, with all errors.
-   * - **What to do**: Correct the options that the message names. Nothing was started or changed. See
-   *   [config.md](docs/guide/config.md).
+   * - **When**: `kron runtime start`, `kron sync`, `kron config print`, or another command loads `kron.config.*`. `details` is `{ file,
+   *   problems: [{ path, message, hint? }] }` and lists every problem.
+   * - **What to do**: Fix the options named in the message. Nothing was started or changed. See [config.md](docs/guide/config.md).
    */
-  KRON_CONFIG_INVALID: "a configuration file is missing, cannot be loaded, or has wrong values",
+  KRON_CONFIG_INVALID: "a config file is missing, can't be loaded, or has invalid values",
   /**
-   * - **When**: Another change of the same timer came first each time, or `Client.schedule()` with `ifAbsent` found a
-   *   timer. Also the reason of a callback's signal when its run was cancelled or replaced, and the error of
-   *   `advance()` of a virtual clock during another `advance()`.
-   * - **What to do**: Check `status(id)`, and try again. In tests, await each `advance()`.
+   * - **When**: A change kept losing to concurrent changes to the same timer, or `Client.schedule()` with `ifAbsent` found an existing
+   *   timer. It's also a handler's abort reason when its run is cancelled or replaced, and the error from overlapping `advance()` calls on
+   *   a virtual clock.
+   * - **What to do**: Check `status(id)` and try again. In tests, await each `advance()`.
    */
-  KRON_CONFLICT: "the state changed before the change could be made",
+  KRON_CONFLICT: "a concurrent change got in the way",
   /**
-   * - **When**: `schedule()`, `kron explain`, a configuration or a crontab with such an expression. `details` is `{
-   *   field, offset, length }`, the place of the error.
-   * - **What to do**: Correct the field that the message names. Test expressions with `kron explain "<cron>"`. See
-   *   [cron.md](docs/guide/cron.md) for the grammar.
+   * - **When**: `schedule()`, `kron explain`, a config file, or a crontab has an invalid expression. `details` is `{ field, offset, length
+   *   }` and locates the error.
+   * - **What to do**: Fix the field named in the message. You can test expressions with `kron explain "<cron>"`. See
+   *   [cron.md](docs/guide/cron.md) for the syntax.
    */
-  KRON_CRON_INVALID: "a cron expression does not follow the grammar, or can never match",
+  KRON_CRON_INVALID: "a cron expression is malformed, or can never match",
   /**
-   * - **When**: An older version of Kron starts with a directory, a database or a cluster of a later format, or a
-   *   command reads such files or such a backup. The data is not damaged, and Kron does not change it. Directories of
-   *   Kron for Python, and those from before the first release, are refused with this code too.
-   * - **What to do**: Use that version, or a newer one. To go back, see [upgrades](docs/operations/production.md#upgrades).
+   * - **When**: An older version of Kron opens a directory, database, cluster, or backup in a newer format. The data isn't damaged, and
+   *   Kron leaves it unchanged. Directories from Kron for Python or from a pre-release build are rejected with this code too.
+   * - **What to do**: Use the version that wrote the data, or a newer one. To downgrade, see
+   *   [upgrades](docs/operations/production.md#upgrades).
    */
-  KRON_DATA_VERSION: "the data was written by another version of Kron",
+  KRON_DATA_VERSION: "the data was written by an incompatible version of Kron",
   /**
-   * - **When**: The runtime exists but did not answer in time, or `kron timer trigger --wait` reached its time limit.
-   * - **What to do**: Check `kron runtime status` and the load of the machine. The request may still take effect, so
-   *   check before you repeat it.
+   * - **When**: Kron is running but didn't respond in time, or `kron timer trigger --wait` timed out.
+   * - **What to do**: Check `kron runtime status` and the machine's load. The request may still take effect, so check before you retry.
    */
-  KRON_DEADLINE: "the answer did not come within the deadline of the request",
+  KRON_DEADLINE: "the request timed out",
   /**
-   * - **When**: `kron.start()`, or a command that writes, with the directory of a node. Such a directory has a file
-   *   `kron.vote`.
-   * - **What to do**: Run `kron server start` with this directory. Make changes through the cluster.
+   * - **When**: `kron.start()`, or a command that writes, is pointed at a cluster node's directory. These have a `kron.vote` file.
+   * - **What to do**: Run `kron server start` on this directory, and make changes through the cluster.
    */
-  KRON_DIR_CLUSTERED: "the data directory belongs to a node of a cluster, which alone may change it",
+  KRON_DIR_CLUSTERED: "the data directory belongs to a cluster node, and only that node may change it",
   /**
-   * - **When**: `start()`, or a command that changes a directory, while a runtime holds it. `details` is `{ directory,
-   *   pid }`.
-   * - **What to do**: Stop that process, join it with `start({ attach: true })`, or use another `dataDir`. The lock
-   *   ends with the process, so there is no file to delete. Only a [service](docs/guide/embedded.md#several-processes)
-   *   keeps its directory when it has ended; `details.service` then names it.
+   * - **When**: You call `start()`, or run a command that changes a directory, while another process is using it. `details` is `{
+   *   directory, pid }`.
+   * - **What to do**: Stop that process, attach to it with `start({ attach: true })`, or use a different `dataDir`. The lock is released
+   *   when the process exits, so there's no file to delete. The exception is a [service](docs/guide/embedded.md#several-processes), which
+   *   keeps its directory reserved while it's stopped. `details.service` then has its name.
    */
-  KRON_DIR_LOCKED: "another process holds the data directory",
+  KRON_DIR_LOCKED: "the data directory is locked by another process",
   /**
-   * - **When**: The runtime cannot [write its directory anew](docs/operations/production.md#deployments). If another directory
-   *   stands there, it fails and writes nothing; `details.savedIn` then names a copy of its deleted files. Otherwise it
-   *   refuses changes until the directory can be written, and makes such a copy if it ends before. Also as a `warning`
-   *   of an attached process that wants to take over and does not find its journal, or connects to a runtime with
-   *   another one.
-   * - **What to do**: Follow the hint. In future, stop the process before you delete, move or restore its directory.
+   * - **When**: Kron can't [re-create its directory](docs/operations/production.md#deployments). If a different directory is now at that
+   *   path, Kron fails without writing to it, and `details.savedIn` points to a copy of the deleted files. Otherwise it rejects changes
+   *   until the directory is writable, and saves such a copy if it exits first. An attached process also emits this as a `warning` if it
+   *   can't find its journal during a failover, or connects to a leader that has a different one.
+   * - **What to do**: Follow the hint. In the future, stop the process before you delete, move, or restore its directory.
    */
-  KRON_DIR_LOST: "the data directory was deleted, moved or replaced while the runtime used it",
+  KRON_DIR_LOST: "the data directory was deleted, moved, or replaced while in use",
   /**
-   * - **When**: The directory cannot be written, has files of Kron that belong to another user, is a file or a symbolic
-   *   link, or its file system has no locks. With its option `--permission`, Node does not let Kron sync files. `kron
-   *   restore` needs a directory that does not exist yet, and a server that joins a cluster needs an empty one. A
-   *   server cannot read or repair its audit log at the start. With `store`, the folder for temporary files cannot be
-   *   written. The directory is inside build output, such as `.next`, where the next build would delete it.
-   * - **What to do**: The message names the reason. Correct owner and mode (`chmod 700`), use a local file system, or
-   *   use an empty directory. With `--permission`, an application can still [join another
-   *   process](docs/guide/embedded.md#several-processes).
+   * - **When**: The directory isn't writable, contains Kron files owned by another user, is a file or symbolic link, is on a file system
+   *   without locks, or is inside build output such as `.next`, where the next build would delete it. Node's `--permission` flag doesn't
+   *   let Kron sync files. `kron restore` needs a directory that doesn't exist yet, and a server that's joining a cluster needs an empty
+   *   one. You also get this code if a server can't read or repair its audit log at startup, or if the temporary directory isn't writable
+   *   with `store`.
+   * - **What to do**: The message gives the reason. Fix the owner and mode (`chmod 700`), use a local file system, or use an empty
+   *   directory. With `--permission`, an app can still [attach to another process](docs/guide/embedded.md#several-processes).
    */
-  KRON_DIR_UNUSABLE: "the data directory is missing, belongs to another user, or is open to others",
+  KRON_DIR_UNUSABLE: "the data directory is missing, owned by another user, or accessible to other users",
   /**
-   * - **When**: The runtime ended, or its process was stopped, between a request and its answer.
-   * - **What to do**: Check the result, or repeat the request. You can repeat all changes safely except `trigger` and
-   *   `retry`; an attached runtime repeats these two by itself without a second run.
+   * - **When**: Kron shut down or was killed between a request and its response.
+   * - **What to do**: Check the result, or retry. Every change is safe to retry except `trigger` and `retry`. An attached app retries those
+   *   two automatically, without creating a duplicate run.
    */
-  KRON_DISCONNECTED: "the connection was lost before the answer; the request may or may not have taken effect",
+  KRON_DISCONNECTED: "the connection was lost before the response; the request may or may not have taken effect",
   /**
-   * - **When**: `schedule()`, `trigger()` and other changes; a checkpoint or a backup that does not fit. Reads still
-   *   work. The event `writable` reports `false`.
-   * - **What to do**: Free some space. Kron deletes old parts of the journal by itself. When it can write again, the
-   *   event `writable` reports `true`. No acknowledged change is lost.
+   * - **When**: There's no space for `schedule()`, `trigger()`, another change, a checkpoint, or a backup. Reads still work. The `writable`
+   *   event fires with `false`.
+   * - **What to do**: Free up some space. Kron deletes old journal segments automatically. Once it can write again, `writable` fires with
+   *   `true`. No acknowledged change is lost.
    */
-  KRON_DISK_FULL: "the disk is full, and changes are refused until there is space",
+  KRON_DISK_FULL: "the disk is full, so changes are rejected until there's space",
   /**
-   * - **When**: An option such as `every`, `timeout` or `retry.base`. `details.option` names it.
-   * - **What to do**: Write `"500ms"`, `"30s"`, `"1h30m"`, `"2d"`, ISO 8601 (`"PT1H30M"`), or whole milliseconds. See
-   *   [durations](docs/guide/api.md#durations-sizes-and-instants).
+   * - **When**: An option such as `every`, `timeout`, or `retry.base` has an invalid value. `details.option` says which.
+   * - **What to do**: Use a string such as `"500ms"`, `"30s"`, `"1h30m"`, or `"2d"`, ISO 8601 (`"PT1H30M"`), or an integer number of
+   *   milliseconds. See [durations](docs/guide/api.md#durations-sizes-and-instants).
    */
-  KRON_DURATION_INVALID: "a duration cannot be read or is out of range",
+  KRON_DURATION_INVALID: "a duration is malformed or out of range",
   /**
-   * - **When**: A client defines a module, command or request timer, or passes one a payload, without `--allow` or an
-   *   admin token. Or `within(tx).schedule` changes a recurring timer; use `kron.schedule` for that.
-   * - **What to do**: Use a task, which a worker executes, or the token of an admin without a tenant. See
-   *   [tokens.md](docs/operations/tokens.md).
+   * - **When**: A client defines a module, command, or HTTP timer, or passes a payload to one, without `--allow` or an admin token. You
+   *   also get this code if `within(tx).schedule` changes a recurring timer. Use `kron.schedule` for that.
+   * - **What to do**: Use a task that a worker executes, or an admin token that has no tenant. See [tokens.md](docs/operations/tokens.md).
    */
-  KRON_FORBIDDEN: "the token is valid, but does not allow this request; or a transaction may not make this change",
+  KRON_FORBIDDEN: "the token is valid but doesn't allow this request, or this change isn't allowed in a transaction",
   /**
-   * - **When**: Only inside Kron. Users get `KRON_JOURNAL_CORRUPT` or `KRON_IPC_PROTOCOL` instead.
+   * - **When**: Only used internally. You'll see `KRON_JOURNAL_CORRUPT` or `KRON_IPC_PROTOCOL` instead.
    * - **What to do**: Run `kron doctor`.
    */
-  KRON_FRAME_INVALID: "bytes do not form a valid frame",
+  KRON_FRAME_INVALID: "the data isn't a valid frame",
   /**
-   * - **When**: The failure of an attempt of a timer with `http`. `details` has `status`, `retryAfter` and the
-   *   beginning of `body`, or `cause`, such as `ECONNREFUSED`.
-   * - **What to do**: See the response in `kron timer history <timer> --json`. The option `http.success` says which
-   *   statuses are a success.
+   * - **When**: An `http` attempt fails. `details` has `status`, `retryAfter`, and the start of the `body`, or else a `cause` such as
+   *   `ECONNREFUSED`.
+   * - **What to do**: Inspect the response with `kron timer history <timer> --json`. Use `http.success` to choose which status codes count
+   *   as success.
    */
-  KRON_HTTP_FAILED: "a request got no response, or one with a status that is no success",
+  KRON_HTTP_FAILED: "an HTTP request got no response, or an unsuccessful status",
   /**
-   * - **When**: `schedule()`, and commands that take the id of a timer. An id has 1 to 200 bytes of UTF-8, no control
-   *   characters, and no white space at its start or end. The `kron:` prefix is reserved for jobs that Kron creates.
-   * - **What to do**: Use a short visible name, such as `reports:daily`.
+   * - **When**: You pass an invalid ID to `schedule()` or a command. An ID must be 1 to 200 bytes of UTF-8, with no control characters and
+   *   no leading or trailing whitespace. The `kron:` prefix is reserved for jobs that Kron creates.
+   * - **What to do**: Use a short, readable name such as `reports:daily`.
    */
-  KRON_ID_INVALID: "a timer id is empty, too long, or has characters that are not allowed",
+  KRON_ID_INVALID: "a timer ID is empty, too long, or contains invalid characters",
   /**
-   * - **When**: `enqueue()` with the id of a job of another task, or of a timer that is no job. `schedule()` after
-   *   `start()` with the id of a timer of another task, if one of the two is a one-shot. Nothing was changed. A row of
-   *   the outbox stays in its table.
-   * - **What to do**: Begin ids with the name of their task, such as `invoice:42`. To give an id to another task,
-   *   `cancel()` its timer first.
+   * - **When**: `enqueue()` uses an ID that belongs to another task's job, or to a timer that isn't a job. `schedule()` after `start()`
+   *   also rejects another task's ID if either timer is a one-time job. Nothing was changed, and an outbox row stays in its table.
+   * - **What to do**: Prefix IDs with their task's name, as in `invoice:42`. To reuse an ID for another task, `cancel()` its timer first.
    */
-  KRON_ID_TAKEN: "the id of a job belongs to another task or timer",
+  KRON_ID_TAKEN: "the job ID belongs to another task or timer",
   /**
-   * - **When**: An answer over the socket. `details.code` is the original code.
-   * - **What to do**: Read the log of the runtime. If the fault is in Kron, please report it with that log.
+   * - **When**: A request over the socket fails unexpectedly. `details.code` is the original code.
+   * - **What to do**: Check the scheduler's log. If it's a bug in Kron, please report it with that log.
    */
-  KRON_INTERNAL: "the other side failed with an unexpected error",
+  KRON_INTERNAL: "the other process failed with an unexpected error",
   /**
-   * - **When**: A `warning` at the start. The runtime works, but accepts no commands.
-   * - **What to do**: Check `kron.sock` in the data directory, and find the process that holds it. If the path of the
-   *   directory is very long, use a shorter one.
+   * - **When**: Emitted as a `warning` at startup. Kron still runs timers, but the CLI can't connect to it.
+   * - **What to do**: Check `kron.sock` in the data directory, and find the process that's using it. If the directory's path is very long,
+   *   use a shorter one.
    */
-  KRON_IPC_ENDPOINT: "the socket cannot be created, because another file or process has its place",
+  KRON_IPC_ENDPOINT: "the socket can't be created because another file or process is using its path",
   /**
-   * - **When**: For instance in a copy of a directory that is in use.
-   * - **What to do**: Name the right directory with `--data-dir` or `KRON_HOME`.
+   * - **When**: For example, you run a command on a copy of a directory that's in use.
+   * - **What to do**: Point to the right directory with `--data-dir` or `KRON_HOME`.
    */
   KRON_IPC_FOREIGN: "the socket belongs to another data directory",
   /**
-   * - **When**: The command, or the attached application, is newer than the runtime. Also `kron reload` with a runtime
-   *   that is no supervisor.
+   * - **When**: The CLI or attached app is newer than the running scheduler, or you run `kron reload` without a supervisor.
    * - **What to do**: Use the same version of Kron on both sides.
    */
-  KRON_IPC_METHOD_UNKNOWN: "the other side does not know this method",
+  KRON_IPC_METHOD_UNKNOWN: "the other process doesn't support this method",
   /**
-   * - **When**: There are too many connections or requests at a time, or a client does not read its answers.
-   * - **What to do**: Send fewer requests at a time, and read the answers. See [the
-   *   limits](docs/internals/ipc-protocol.md#limits).
+   * - **When**: There are too many concurrent connections or requests, or a client isn't reading its responses.
+   * - **What to do**: Send fewer requests concurrently, and read the responses. See [the limits](docs/internals/ipc-protocol.md#limits).
    */
-  KRON_IPC_OVERLOADED: "a limit of the connection was reached",
+  KRON_IPC_OVERLOADED: "a connection limit was reached",
   /**
-   * - **When**: The two sides have different versions, or another program uses the socket.
+   * - **When**: The two sides are running different versions, or another program is using the socket.
    * - **What to do**: Use the same version of Kron on both sides.
    */
-  KRON_IPC_PROTOCOL: "the other side broke the protocol",
+  KRON_IPC_PROTOCOL: "the other process violated the protocol",
   /**
-   * - **When**: The versions of the runtime and of the command or attached application are too different.
+   * - **When**: The scheduler's version is too different from that of the CLI or attached app.
    * - **What to do**: Use the same version of Kron on both sides.
    */
-  KRON_IPC_VERSION: "the two sides have no version of the protocol in common",
+  KRON_IPC_VERSION: "the two processes have no protocol version in common",
   /**
-   * - **When**: A start, or a command that reads the files. `details` names the segment, the offset and the entries. An
-   *   unfinished write after a crash does not cause this error: the next start removes it. Damage in entries that the
-   *   snapshot has does not cause it either.
-   * - **What to do**: Run `kron doctor`. Restore a backup with `kron restore`. If there is none, keep the data before
-   *   the damage with `kron journal repair --accept-loss`.
+   * - **When**: At startup, or when a command reads the files. `details` identifies the segment, offset, and entries. A torn write from a
+   *   crash doesn't cause this error, because the next start removes it. Neither does damage to entries that the snapshot already covers.
+   * - **What to do**: Run `kron doctor`, then restore a backup with `kron restore`. If you have no backup, `kron journal repair
+   *   --accept-loss` keeps the data from before the damage.
    */
   KRON_JOURNAL_CORRUPT: "acknowledged data in the journal is damaged",
   /**
-   * - **When**: The disk reported an error for a sync. The runtime is `failed`: it rejects all calls and emits the
-   *   event `error`.
-   * - **What to do**: Check the disk and the system's log, then start again. No acknowledged change is lost.
+   * - **When**: The disk returned an error from fsync. Kron enters the `failed` state, rejects all calls, and emits an `error` event.
+   * - **What to do**: Check the disk and the system log, then restart. No acknowledged change is lost.
    */
-  KRON_JOURNAL_FAILED: "a sync to disk failed, and the runtime has stopped",
+  KRON_JOURNAL_FAILED: "a sync to disk failed, so Kron has stopped",
   /**
-   * - **When**: The failure of an attempt of a timer with `task`: its worker died, froze or lost its connection.
-   *   Another attempt follows. The worker's `signal` is aborted with this code when it notices.
-   * - **What to do**: Nothing, if the worker was restarted. If tasks block the event loop for long, set a longer lease.
+   * - **When**: A `task` attempt fails because its worker crashed, hung, or lost its connection. The run is retried. When the worker
+   *   notices, it aborts the handler's `signal` with this code.
+   * - **What to do**: Nothing, if the worker was restarted. If your tasks block the event loop for a long time, use a longer lease.
    */
-  KRON_LEASE_LOST: "the worker of a run sent no heartbeat for the length of its lease",
+  KRON_LEASE_LOST: "the worker's lease expired without a heartbeat",
   /**
-   * - **When**: `kron server start`, when another program has the port, the address is not of this machine, or other
-   *   machines can reach it and there is no certificate. `start()`, when `store.listen` or the address of `metrics`
-   *   cannot be used.
-   * - **What to do**: Choose another address with `--http`. Or give `--tls-cert` and `--tls-key`, or `--insecure` in a
-   *   private network.
+   * - **When**: `kron server start` finds that the port is in use, the address doesn't belong to this machine, or the address is reachable
+   *   from other machines and there's no certificate. `start()` also reports this if it can't use `store.listen` or the `metrics` address.
+   * - **What to do**: Choose another address with `--http`, or pass `--tls-cert` and `--tls-key`. On a private network, you can use
+   *   `--insecure` instead.
    */
-  KRON_LISTEN_FAILED: "the server cannot listen on its address, or needs a certificate for it",
+  KRON_LISTEN_FAILED: "the server can't listen on its address, or needs a certificate for it",
   /**
-   * - **When**: The failure of an attempt of a timer with `module`: the file does not exist, throws while it is loaded,
-   *   or has no such export.
-   * - **What to do**: Check `baseDir`, from which relative paths start, `export`, and the cause in the history.
+   * - **When**: A `module` attempt fails because the file doesn't exist, throws while loading, or doesn't have the export.
+   * - **What to do**: Check `baseDir` (relative paths are resolved against it), `export`, and the cause in the history.
    */
-  KRON_MODULE_UNUSABLE: "a module of a timer cannot be loaded, or does not export a function of that name",
+  KRON_MODULE_UNUSABLE: "a timer's module can't be loaded, or doesn't export a function with that name",
   /**
-   * - **When**: The node was away for long. While it loads the state, requests get this error, with status 503.
-   * - **What to do**: Nothing: the node continues by itself. Ask another node meanwhile.
+   * - **When**: The node was offline for a long time. While it loads the full state, requests get this error with status 503.
+   * - **What to do**: Nothing. The node recovers automatically, and you can use another node in the meantime.
    */
-  KRON_NODE_BEHIND: "a node of a cluster lacks entries that the others no longer have, and loads the whole state",
+  KRON_NODE_BEHIND: "a cluster node fell too far behind, and is loading the full state",
   /**
-   * - **When**: The node was removed from the cluster, or its files were lost and created again. It must not vote as
-   *   the old node, as it no longer knows its earlier votes.
-   * - **What to do**: Join again as a new node, with an empty directory. Remove the old node if it is still listed.
+   * - **When**: The node was removed from the cluster, or its files were lost and re-created. It no longer knows how it voted, so it can't
+   *   safely vote as the old node.
+   * - **What to do**: Rejoin as a new node with an empty directory. Remove the old node if it's still listed.
    */
-  KRON_NODE_REPLACED: "the cluster no longer knows this node, or has another one with its number",
+  KRON_NODE_REPLACED: "this node is no longer in the cluster, or another node has its ID",
   /**
-   * - **When**: A change, or a worker's request for runs, that was sent to another node.
-   * - **What to do**: Send it to `details.leaderHttp`. `Client` and `Worker` do so by themselves.
+   * - **When**: A change, or a worker's request for runs, was sent to a follower.
+   * - **What to do**: Send it to `details.leaderHttp`. `Client` and `Worker` do this automatically.
    */
-  KRON_NOT_LEADER: "only the leader of the cluster accepts this request",
+  KRON_NOT_LEADER: "only the cluster's leader accepts this request",
   /**
-   * - **When**: `trigger()`, `enqueue()`, `retry()`, `retryRun()`, `cancelRun()` or `checkpoint()` before `start()`.
-   * - **What to do**: Call `await kron.start()` first. Other calls work before it, see [API](docs/guide/api.md#lifecycle).
+   * - **When**: You call `trigger()`, `enqueue()`, `retry()`, `retryRun()`, `cancelRun()`, or `checkpoint()` before `start()`.
+   * - **What to do**: Call `await kron.start()` first. Other methods work before that. See the [API](docs/guide/api.md#lifecycle).
    */
-  KRON_NOT_STARTED: "the runtime is not running",
+  KRON_NOT_STARTED: "Kron hasn't been started",
   /**
-   * - **When**: Any call or command. The message says what was expected and what came, and `details.option` has the
-   *   name of the option.
-   * - **What to do**: Correct the option. If it is the name from another scheduler, the hint has Kron's name for it.
+   * - **When**: Any call or command gets an invalid option. The message says what's wrong, and `details.option` has the option's name.
+   * - **What to do**: Fix the option. If you used another scheduler's name for it, the hint suggests Kron's.
    */
-  KRON_OPTION_INVALID: "an option is unknown, missing, or has a value that is not allowed",
+  KRON_OPTION_INVALID: "an option is unknown, missing, or invalid",
   /**
-   * - **When**: The leader of a cluster lost its majority after it had received the change. A `Client`, an attached
-   *   runtime, or one with a `store` got no answer, also when it tried again.
-   * - **What to do**: Check the state, or repeat the change. You can repeat all changes safely except `trigger()`.
+   * - **When**: A cluster's leader lost its majority after receiving the change. A `Client`, an attached app, or an instance with a `store`
+   *   also reports this if it gets no response, even after retrying.
+   * - **What to do**: Check the state, or retry. Every change except `trigger()` is safe to retry.
    */
-  KRON_OUTCOME_UNKNOWN: "the change was sent but not confirmed, and may have been made or not",
+  KRON_OUTCOME_UNKNOWN: "the change was sent but not confirmed, so it may or may not have taken effect",
   /**
    * - **When**: A command reads a data directory that doesn't exist or has no journal, or `kron restore` can't find the
    *   backup.
@@ -294,176 +274,168 @@ export const ERROR_CODES = {
    */
   KRON_PATH_NOT_FOUND: "there is no data directory or backup at the given path",
   /**
-   * - **When**: `payload` of `schedule()` or `trigger()`, or a body of `http`. `details.path` names the wrong part. For
-   *   a result that cannot be stored there is no error: the history has a note instead. A run whose payload does not
-   *   fit is dead with this error, without further attempts.
-   * - **What to do**: Use null, booleans, finite numbers, bigints of 64 bits, strings, `Uint8Array`, arrays and plain
-   *   objects; 256 KiB at most. Write a `Date` as text or number.
+   * - **When**: The `payload` for `schedule()` or `trigger()`, or an `http` body, is invalid. `details.path` locates the problem. A run
+   *   whose payload doesn't match its schema dies with this error, without retries. An invalid result isn't an error: the history has a
+   *   note instead.
+   * - **What to do**: Use only null, booleans, finite numbers, 64-bit bigints, strings, `Uint8Array`s, arrays, and plain objects, up to 256
+   *   KiB. Convert a `Date` to a string or number.
    */
-  KRON_PAYLOAD_INVALID: "a payload is not plain data, is too large, or does not fit the schema of its task",
+  KRON_PAYLOAD_INVALID: "a payload isn't plain data, is too large, or doesn't match its task's schema",
   /**
-   * - **When**: The `import` of Kron, and every command.
-   * - **What to do**: Install Node.js 20.19, 22.13, 24 or later.
+   * - **When**: You import Kron or run any command.
+   * - **What to do**: Install Node.js 20.19+, 22.13+, or 24+.
    */
   KRON_PLATFORM_UNSUPPORTED: "this version of Node.js is too old for Kron",
   /**
-   * - **When**: During an election or a change of the leader, or when changes come faster than a majority can write
-   *   them. The refused change was not made.
-   * - **What to do**: Try again after a moment.
+   * - **When**: During an election or leadership transfer, or when changes arrive faster than a majority can write them. The rejected
+   *   change had no effect.
+   * - **What to do**: Try again in a moment.
    */
-  KRON_PROPOSAL_DROPPED: "the cluster cannot accept a change now: it has no leader, or too many changes wait",
+  KRON_PROPOSAL_DROPPED:
+    "the cluster can't accept changes right now: it has no leader, or too many changes are pending",
   /**
-   * - **When**: `trigger()`, when `maxWaiting` runs of the timer already wait for a slot, for the run before them, or
-   *   for their next attempt. Also when more than 10,000 runs wait in total, and the process uses 80 % of the memory
-   *   that Node allows. Also when [too many requests for screens](docs/operations/dashboard.md#many-timers) come at a time; try these
-   *   again.
-   * - **What to do**: Trigger less often, or raise `concurrency`, `maxWaiting` or `node --max-old-space-size`.
+   * - **When**: `trigger()` finds that `maxWaiting` of the timer's runs are already waiting for a slot, an earlier run, or a retry. You
+   *   also get this code if more than 10,000 runs are waiting in total while the process is using 80% of Node's memory limit, or if there
+   *   are [too many concurrent dashboard queries](docs/operations/dashboard.md#many-timers), which you can retry.
+   * - **What to do**: Trigger less often, or raise `concurrency`, `maxWaiting`, or `node --max-old-space-size`.
    */
-  KRON_QUEUE_FULL: "too many runs wait",
+  KRON_QUEUE_FULL: "too many runs are waiting",
   /**
-   * - **When**: `cancelRun()`, `kron run cancel`, `kron run logs --run`: the run has ended, never existed, or is no
-   *   longer in the history.
+   * - **When**: The run passed to `cancelRun()`, `kron run cancel`, or `kron run logs --run` has finished, never existed, or is no longer
+   *   in the history.
    * - **What to do**: `kron.runs()` and `kron run list` show unfinished runs, and `history(id)` shows finished ones.
    */
-  KRON_RUN_NOT_FOUND: "no unfinished run has this id",
+  KRON_RUN_NOT_FOUND: "no unfinished run has this ID",
   /**
-   * - **When**: The failure of an attempt, because of a lack of memory, `process.exit()`, a crash, or the end of a
-   *   supervised application. Also when an attached process was silent for its lease of 10 s.
-   * - **What to do**: Read the output of the run and of the application. Kron runs the attempt again, so make the work
-   *   safe to repeat with `idempotencyKey`.
+   * - **When**: An attempt is interrupted by running out of memory, `process.exit()`, a crash, or a supervised app exiting. It also happens
+   *   if an attached app is unresponsive for its whole 10-second lease.
+   * - **What to do**: Check the output of the run and the app. Kron retries the run, so use `idempotencyKey` to make the work safe to
+   *   repeat.
    */
-  KRON_RUNNER_LOST: "the process or thread of an attempt ended before the attempt did",
+  KRON_RUNNER_LOST: "an attempt's process or thread exited before it finished",
   /**
-   * - **When**: The failure of an attempt, and the reason of its signal: it executed longer than `timeout`. If a module
-   *   waited for a thread for a second or more before that, `details.waitedMs` says how long.
-   * - **What to do**: Pass `signal` to the calls that the callback waits for, so that it stops. Or raise `timeout`.
+   * - **When**: An attempt runs longer than `timeout`. This is both the attempt's error and its signal's abort reason. If a module first
+   *   waited a second or more for a thread, `details.waitedMs` says how long.
+   * - **What to do**: Pass `signal` to the calls that your handler awaits, so that it can stop, or raise `timeout`.
    */
-  KRON_RUN_TIMEOUT: "an attempt did not finish within its timeout",
+  KRON_RUN_TIMEOUT: "an attempt didn't finish within its timeout",
   /**
-   * - **When**: `shutdown()`, when callbacks had not ended after `drain` and the grace. `details.runs` has their ids.
-   *   The directory is closed in any case.
-   * - **What to do**: Pass `signal` on in callbacks, or raise `drain`. The next start records these runs as lost, and
-   *   runs them again.
+   * - **When**: During `shutdown()`, handlers were still running after `drain` plus the grace period. `details.runs` has their IDs. The
+   *   directory is closed regardless.
+   * - **What to do**: Make your handlers respect `signal`, or raise `drain`. The next start records these attempts as lost and retries
+   *   them.
    */
-  KRON_SHUTDOWN_TIMEOUT: "callbacks were still running at the end of the shutdown",
+  KRON_SHUTDOWN_TIMEOUT: "handlers were still running when the shutdown timed out",
   /**
-   * - **When**: The event `warning` and the log, when a run has waited for a slot for a minute. If only some processes
-   *   are full, the message names them. It also says if the cause is a write that has not ended. Timers that wait have
-   *   the state `waiting`.
-   * - **What to do**: `kron run list` shows the running attempts, and `kron run cancel` ends one. Set a `timeout`, and
-   *   pass `context.signal` on. If the runs are long by design, raise `concurrency`.
+   * - **When**: Logged and emitted as a `warning` event once a run has waited a minute for a slot. The message names the processes that are
+   *   full, if only some are, and says if a stalled write is the cause. The affected timers are in the `waiting` state.
+   * - **What to do**: Use `kron run list` to see the running attempts, and `kron run cancel` to stop one. Set a `timeout`, and pass
+   *   `context.signal` along. If the runs are meant to be long, raise `concurrency`.
    */
-  KRON_SLOTS_TAKEN: "long runs hold the slots for which others wait",
+  KRON_SLOTS_TAKEN: "long runs are holding slots that other runs are waiting for",
   /**
-   * - **When**: A start, or a command that reads the files. Also `retry`, if the payload of the dead run cannot be
-   *   read.
-   * - **What to do**: Run `kron doctor`, which says which files can be used. Restore the newest backup with `kron
-   *   restore`. Instead of `retry`, use `trigger` with the payload.
+   * - **When**: At startup, or when a command reads the files. `retry` also reports this if it can't read the dead run's payload.
+   * - **What to do**: Run `kron doctor` to see which files are usable, then restore the latest backup with `kron restore`. Instead of
+   *   `retry`, use `trigger` with the payload.
    */
-  KRON_SNAPSHOT_CORRUPT: "the snapshots are damaged, and the journal no longer has all entries",
+  KRON_SNAPSHOT_CORRUPT: "the snapshots are damaged, and the journal no longer has every entry",
   /**
-   * - **When**: `kron.checkpoint()` rejects. If an automatic checkpoint fails, Kron logs it and tries again. Also when
-   *   `snapshot: "lmdb"` is set and LMDB does not work.
-   * - **What to do**: Free space, check the disk, or use `snapshot: "file"`. Nothing is lost, as the journal still has
-   *   all changes.
+   * - **When**: `kron.checkpoint()` fails, or `snapshot: "lmdb"` is set and LMDB doesn't work. If an automatic checkpoint fails, Kron logs
+   *   the error and tries again.
+   * - **What to do**: Free up space, check the disk, or use `snapshot: "file"`. Nothing is lost, since the journal still has every change.
    */
-  KRON_SNAPSHOT_FAILED: "a snapshot could not be written",
+  KRON_SNAPSHOT_FAILED: "a snapshot couldn't be written",
   /**
-   * - **When**: A start, after files of one directory were copied into another.
-   * - **What to do**: Restore the snapshot and the journal of the same directory, or restore a backup into an empty
-   *   directory. See [files that were mixed up](docs/operations/backup.md#files-that-were-mixed-up).
+   * - **When**: At startup, after files from one directory were copied into another.
+   * - **What to do**: Restore a snapshot and journal from the same directory, or restore a backup into an empty one. See [files that were
+   *   mixed up](docs/operations/backup.md#files-that-were-mixed-up).
    */
   KRON_SNAPSHOT_FOREIGN: "a snapshot and a journal belong to different directories",
   /**
-   * - **When**: Any call after `shutdown()` has closed the directory. Also the reason of a callback's signal at a
-   *   shutdown.
-   * - **What to do**: Create another runtime with `new Kron()`. In a callback, finish soon.
+   * - **When**: You make any call after `shutdown()` has closed the directory. It's also a handler's abort reason during a shutdown.
+   * - **What to do**: Create a new instance with `new Kron()`. In a handler, finish as soon as you can.
    */
-  KRON_STOPPED: "the runtime has been shut down or has failed",
+  KRON_STOPPED: "Kron has been shut down or has failed",
   /**
-   * - **When**: `start()` with the option `store`. With `outbox` only if the settings are wrong, not if the database is
-   *   away.
-   * - **What to do**: Check that PostgreSQL runs, and the host, user and password in its URL.
+   * - **When**: `start()` can't use the `store`. With `outbox`, this only happens if the settings are wrong, not if the database is down.
+   * - **What to do**: Check that PostgreSQL is running, and check the host, user, and password in its URL.
    */
-  KRON_STORE_FAILED: "the database of a store cannot be reached, has reached a limit, or has refused a statement",
+  KRON_STORE_FAILED: "the store's database is unreachable, has reached a limit, or rejected a statement",
   /**
-   * - **When**: A command that needs the store for itself, beside an application that uses it.
-   * - **What to do**: Leave out `--offline`, or stop the application first.
+   * - **When**: A command needs exclusive access to the store, but an app is using it.
+   * - **What to do**: Omit `--offline`, or stop the app first.
    */
-  KRON_STORE_HELD: "another process runs the timers of the store",
+  KRON_STORE_HELD: "another process is running the store's timers",
   /**
-   * - **When**: `start()` with the option `store` or `outbox`, and `within()`.
-   * - **What to do**: Follow the hint of the error, such as `npm install pg`. See [several machines](docs/operations/postgres.md).
+   * - **When**: You call `start()` with `store` or `outbox`, or call `within()`.
+   * - **What to do**: Follow the error's hint, such as `npm install pg`. See [PostgreSQL](docs/operations/postgres.md).
    */
   KRON_STORE_UNUSABLE:
-    "the driver, the tables or a right is missing, the schema has other tables, or the database may lose confirmed changes",
+    "the driver, the tables, or a privilege is missing, the schema has other tables, or the database may lose committed changes",
   /**
-   * - **When**: The event `warning` and the log, within a minute, or at once if the name is similar to that of an
-   *   existing task. The state of these timers is `orphaned`, or `waiting` on a server, where workers come and go. A
-   *   worker of another tenant does not count.
-   * - **What to do**: Call `kron.task(name, …)` at each start, or start a [worker](docs/guide/workers.md) that has the
-   *   task. Then the waiting jobs run.
+   * - **When**: Logged and emitted as a `warning` event within a minute, or immediately if the name looks like a typo of an existing task.
+   *   These timers are `orphaned`, or `waiting` on a server, where workers come and go. Another tenant's workers don't count.
+   * - **What to do**: Call `kron.task(name, …)` every time your app starts, or start a [worker](docs/guide/workers.md) that registers the
+   *   task. The waiting jobs will then run.
    */
-  KRON_TASK_MISSING: "timers wait for a task that no process has",
+  KRON_TASK_MISSING: "timers are waiting for a task that no process has registered",
   /**
-   * - **When**: `schedule()` of a further timer.
-   * - **What to do**: Cancel timers that you no longer need. Often one timer with `trigger()` and different payloads
-   *   can replace many.
+   * - **When**: `schedule()` would create one timer too many.
+   * - **What to do**: Cancel the timers you no longer need. A single timer that you `trigger()` with different payloads can often replace
+   *   many.
    */
-  KRON_TIMERS_FULL: "the maximum number of timers is reached",
+  KRON_TIMERS_FULL: "the timer limit has been reached",
   /**
-   * - **When**: `pause()`, `trigger()`, `history()` and others. `status()` returns `undefined` instead.
-   * - **What to do**: `kron.list()` and `kron timer list` show all ids. Commands suggest the most similar one.
+   * - **When**: You pass an unknown ID to `pause()`, `trigger()`, `history()`, or similar. `status()` returns `undefined` instead.
+   * - **What to do**: `kron.list()` and `kron timer list` show all IDs. The CLI suggests the closest match.
    */
-  KRON_TIMER_NOT_FOUND: "no timer has this id",
+  KRON_TIMER_NOT_FOUND: "no timer has this ID",
   /**
-   * - **When**: For instance `resume()` of a timer that has ended, `trigger()` with `overlap: "skip"` during a run,
-   *   `retry()` without a failure, or a trigger of a timer whose callback is missing.
-   * - **What to do**: Check `state` in `status(id)`. To start an ended timer again, call `schedule()`.
+   * - **When**: For example, you `resume()` a finished timer, `trigger()` a running one that has `overlap: "skip"`, `retry()` one that
+   *   hasn't failed, or trigger one whose callback is missing.
+   * - **What to do**: Check the `state` in `status(id)`. To restart a finished timer, call `schedule()`.
    */
-  KRON_TIMER_STATE: "the state of the timer does not allow this change",
+  KRON_TIMER_STATE: "the timer's state doesn't allow this change",
   /**
-   * - **When**: `kron server start` with files that have no certificate and key in PEM, or those of different pairs.
+   * - **When**: `kron server start` is given files that don't contain a PEM certificate and key, or a key that doesn't match the
+   *   certificate.
    * - **What to do**: Check the paths, and that the key belongs to the certificate.
    */
-  KRON_TLS_INVALID: "a certificate or its key is missing or damaged, or they do not belong together",
+  KRON_TLS_INVALID: "a certificate or its key is missing or damaged, or they don't match",
   /**
-   * - **When**: `kron.token` in the data directory, which the socket needs, or `kron.tokens.json` or
+   * - **When**: There's a problem with `kron.token` in the data directory, which the socket needs, or with `kron.tokens.json` or
    *   `kron.cluster-token`, which a server needs.
-   * - **What to do**: Correct owner and mode (0600). Delete `kron.token` and start the runtime again, which creates a
-   *   new one. For `kron.tokens.json` see [tokens.md](docs/operations/tokens.md).
+   * - **What to do**: Fix the owner and mode (0600). You can also delete `kron.token` and restart Kron to create a new one. For
+   *   `kron.tokens.json`, see [tokens.md](docs/operations/tokens.md).
    */
-  KRON_TOKEN_INVALID: "a token file is missing or damaged, belongs to another user, or is open to others",
+  KRON_TOKEN_INVALID: "a token file is missing, damaged, owned by another user, or accessible to other users",
   /**
-   * - **When**: A program uses the socket with a wrong token, or a client of a server has none that is valid.
-   * - **What to do**: For the socket, run the command as the user of the directory. For a server, check `KRON_TOKEN`
-   *   and [its tokens](docs/operations/tokens.md).
+   * - **When**: A program connects to the socket with the wrong token, or a server's client has no valid token.
+   * - **What to do**: For the socket, run the command as the user who owns the data directory. For a server, check `KRON_TOKEN` and [the
+   *   server's tokens](docs/operations/tokens.md).
    */
-  KRON_UNAUTHORIZED: "the other side did not prove that it knows the token",
+  KRON_UNAUTHORIZED: "the token is missing or wrong",
   /**
-   * - **When**: `start({ attach: true })`, commands that need a runtime, and calls of a `Client`. Also every call of an
-   *   attached runtime while the connection is lost. With `store`, the message names the address of the owner: see [the
+   * - **When**: `start({ attach: true })`, a command that needs a running scheduler, or a `Client` call can't connect. Every call from an
+   *   attached app also fails this way while it's disconnected. With `store`, the message includes the leader's address. See [the
    *   network](docs/operations/postgres.md#the-network).
-   * - **What to do**: Start the application, `kron supervise`, `kron runtime start` or the server. Check `--data-dir`
-   *   and `KRON_HOME`. A lost connection comes back by itself.
+   * - **What to do**: Start your app, `kron supervise`, `kron runtime start`, or the server. Check `--data-dir` and `KRON_HOME`. Lost
+   *   connections are restored automatically.
    */
-  KRON_UNREACHABLE: "no runtime answers for the data directory, or no server at its address",
+  KRON_UNREACHABLE: "Kron isn't running in the data directory, or the server is unreachable",
   /**
    * - **When**: A worker registers while 10,000 others are alive.
-   * - **What to do**: Use one worker with a higher concurrency in each process. Workers that have gone free their
-   *   places by themselves.
+   * - **What to do**: Use one worker per process, with a higher concurrency. Workers that exit stop counting automatically.
    */
-  KRON_WORKERS_FULL: "the maximum number of workers is reached",
+  KRON_WORKERS_FULL: "the worker limit has been reached",
   /**
-   * - **When**: As `KRON_DISK_FULL`, but with another cause, such as an input or output error or a read-only file
-   *   system.
-   * - **What to do**: Read the log of the system, and check the disk and its mount. Kron continues when writes work
-   *   again.
+   * - **When**: Like `KRON_DISK_FULL`, but with a different cause, such as an I/O error or a read-only file system.
+   * - **What to do**: Check the system log, the disk, and its mount. Kron resumes once writes succeed again.
    */
-  KRON_WRITE_REFUSED: "the disk refused a write, though it is not full",
+  KRON_WRITE_REFUSED: "a write failed, although the disk isn't full",
   /**
-   * - **When**: `timezone`, `--tz`, `KRON_TZ`. The hint has the nearest name.
-   * - **What to do**: Use an IANA name such as `Europe/Riga`. Offsets such as `+02:00` do not work; use `Etc/GMT-2`.
+   * - **When**: `timezone`, `--tz`, or `KRON_TZ` has an unknown value. The hint suggests the closest name.
+   * - **What to do**: Use an IANA name such as `Europe/Riga`. Offsets such as `+02:00` aren't supported, so use `Etc/GMT-2` instead.
    */
-  KRON_ZONE_INVALID: "a time zone is not a known IANA name",
+  KRON_ZONE_INVALID: "the time zone isn't a known IANA name",
 } as const;

@@ -1,4 +1,4 @@
-/** The errors of Kron: each has a stable code, a message that says what was expected and found, and often a hint. */
+/** Kron's errors. Each has a stable code, a message that says what happened, and often a hint that says what to do. */
 
 import { ERROR_CODES } from "./error-codes.ts";
 
@@ -10,17 +10,17 @@ export function isKronErrorCode(code: string): code is KronErrorCode {
   return Object.hasOwn(ERROR_CODES, code);
 }
 
-/** Optional parts of an error. */
+/** The optional properties of a `KronError`. */
 export interface KronErrorOptions {
-  /** What the operator or the programmer can do about it; one sentence, no full stop. */
+  /** What the operator or developer can do about it, without a trailing period. */
   readonly hint?: string | undefined;
   /** The original error, if any. */
   readonly cause?: unknown;
-  /** Machine-readable particulars, such as `{ field: "minute", offset: 2 }` or `{ pid: 4711 }`. */
+  /** Machine-readable data, such as `{ field: "minute", offset: 2 }` or `{ pid: 4711 }`. */
   readonly details?: Readonly<Record<string, unknown>> | undefined;
 }
 
-/** An error that callers can handle by its `code`. `hint`, if there is one, says how to solve the problem. */
+/** An error that you can handle by its `code`. It often has a `hint` that says how to fix the problem. */
 export class KronError extends Error {
   /** One of the [error codes](docs/reference/errors.md). */
   readonly code: KronErrorCode;
@@ -41,12 +41,12 @@ export class KronError extends Error {
 
 let onNewError: ((error: KronError) => void) | undefined;
 
-/** Calls `listener` with each error when it is made, see `system/caller-stack.ts`. */
+/** Calls `listener` whenever a `KronError` is constructed. See `system/caller-stack.ts`. */
 export function watchNewErrors(listener: (error: KronError) => void): void {
   onNewError = listener;
 }
 
-/** The `code` of an error. Not by `instanceof Error`: under Jest, errors of Node come from another realm. */
+/** Returns an error's `code`. It avoids `instanceof Error`, because under Jest, Node's errors come from another realm. */
 export function codeOf(error: unknown): unknown {
   return typeof error === "object" && error !== null && "code" in error ? error.code : undefined;
 }
@@ -56,27 +56,27 @@ export function isKronError(error: unknown, code?: KronErrorCode): error is Kron
   return error instanceof KronError && (code === undefined || error.code === code);
 }
 
-/** Whether a call may have arrived, but has got no answer. */
+/** Whether the error means that a request got no response, and so may or may not have taken effect. */
 export function isUnanswered(error: unknown): error is KronError {
   return isKronError(error) && ["KRON_DISCONNECTED", "KRON_DEADLINE", "KRON_OUTCOME_UNKNOWN"].includes(error.code);
 }
 
-/** The error for a change that `isUnanswered`. */
+/** Wraps an `isUnanswered` error from a write as `KRON_OUTCOME_UNKNOWN`. */
 export function outcomeUnknown(cause: KronError): KronError {
   if (cause.code === "KRON_OUTCOME_UNKNOWN") return cause;
-  const hint = "Check whether the change was made before you repeat it. A job with an id of your own is made only once";
-  return new KronError("KRON_OUTCOME_UNKNOWN", `The change was sent, but its answer is missing: ${cause.message}`, {
+  const hint = "Check whether the change took effect before retrying. A job with an explicit ID is only created once";
+  return new KronError("KRON_OUTCOME_UNKNOWN", `The change was sent, but no response arrived: ${cause.message}`, {
     cause,
     hint: cause.code === "KRON_DEADLINE" && cause.hint ? `${hint}. ${cause.hint}` : hint,
   });
 }
 
-/** The message of an error, or any other thrown value as a string. */
+/** Returns an error's message, or any other thrown value as a string. Never throws. */
 export function messageOf(thrown: unknown): string {
   try {
     return String(thrown instanceof Error ? thrown.message : thrown);
   } catch {
-    // A getter or a proxy of the thrown object threw.
+    // A getter or proxy trap on the thrown object threw.
     return "The thrown value could not be read";
   }
 }

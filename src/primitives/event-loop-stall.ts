@@ -1,29 +1,29 @@
-/** Deadlines that are noticed late, because the process was stopped or its event loop was blocked. */
+/** Handles deadlines that are noticed late because the process was suspended or its event loop was blocked. */
 
-/** A process that is merely busy notices them earlier. */
+/** A process that's merely busy notices deadlines sooner than this. */
 const lateMsMin = 100;
 const readMsMax = 1_000;
 
 /**
- * How long to read results before a deadline takes effect that was noticed `lateMs` after its time, from 0 to 1,000 ms. They may have come
- * in time.
+ * Returns how long to defer a deadline that was noticed `lateMs` late, from 0 to 1,000 ms. This gives us time to read any results that
+ * arrived during the stall.
  */
 export function readingMs(lateMs: number): number {
   return lateMs < lateMsMin ? 0 : Math.min(lateMs, readMsMax);
 }
 
-/** The time for reading results before deadlines take effect that are in a queue. Times are monotonic. */
+/** Defers a queue of deadlines after a stall, so that pending results are read first. Times are monotonic. */
 export class ReadingTime {
   #untilMs = 0;
 
-  /** When to call `dueUntilMs`, if the earliest deadline is at `dueMs`. */
+  /** Returns when to call `dueUntilMs`, given that the earliest deadline is `dueMs`. */
   nextMs(dueMs: number): number {
     return Math.max(dueMs, this.#untilMs);
   }
 
   /**
-   * Deadlines up to the returned time take effect now; it is 0 while results are read. Later deadlines get a time of their own, as the
-   * process may have stood still again.
+   * Returns the time up to which deadlines should expire now, or 0 while they're still deferred. Later deadlines get their own allowance,
+   * since the process may have stalled again.
    */
   dueUntilMs(dueMs: number, nowMs: number): number {
     if (dueMs > this.#untilMs) this.#untilMs = nowMs + readingMs(nowMs - dueMs);

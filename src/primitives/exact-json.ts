@@ -1,32 +1,32 @@
-/** JSON without silent loss: JavaScript rounds large integers, such as ids of 64 bits, when it reads them. */
+/** Guards against silent data loss in JSON. `JSON.parse` rounds large integers, such as 64-bit IDs. */
 
 import { cutText } from "./describe.ts";
 import { KronError } from "./errors.ts";
 
 /**
- * Escapes, quotes and numbers. Matching whole strings instead would take quadratic time on an unterminated one, because the search restarts
- * at each escaped quote.
+ * Matches escapes, quotes, and numbers. Matching whole strings instead would take quadratic time on an unterminated one, because the search
+ * restarts at each escaped quote.
  */
 const tokens = /\\.|"|-?\d[\d.eE+-]*/gs;
 
-/** The value of a JSON text. Throws a `SyntaxError` for invalid JSON, and what `checkIntegers` throws. */
+/** Parses JSON. Throws a `SyntaxError` if it's invalid, or whatever `checkIntegers` throws. */
 export function parseExactJson(text: string): unknown {
   const value: unknown = JSON.parse(text);
   checkIntegers(text);
   return value;
 }
 
-/** Throws `KRON_PAYLOAD_INVALID` when a JSON text has an integer that a number would change. */
+/** Throws `KRON_PAYLOAD_INVALID` if the JSON contains an integer that would lose precision as a number. */
 export function checkIntegers(text: string): void {
-  // Shorter integers are exact, and most texts have no such digits.
+  // Fast path: integers with fewer than 16 digits are always exact.
   if (!/\d{16}/.test(text)) return;
   let isInString = false;
   for (const [token] of text.matchAll(tokens)) {
     if (token === '"') isInString = !isInString;
     if (isInString || !/^-?\d{16,}$/.test(token) || isExact(token)) continue;
     const shown = cutText(token, 40);
-    throw new KronError("KRON_PAYLOAD_INVALID", `Expected integers of at most 53 bits in JSON, got ${shown}`, {
-      hint: `Write it as text: "${shown}"`,
+    throw new KronError("KRON_PAYLOAD_INVALID", `Expected JSON integers to fit in 53 bits, got ${shown}`, {
+      hint: `Pass it as a string: "${shown}"`,
     });
   }
 }
@@ -35,19 +35,23 @@ function isExact(digits: string): boolean {
   return digits.length <= 20 && BigInt(Number(digits)) === BigInt(digits);
 }
 
-// Finds plain data that JSON cannot represent. A data directory can hold it, but it cannot be sent over HTTP.
+// Some plain data can be stored in a data directory, but can't be sent over HTTP because JSON can't represent it.
 
-/** Whether JSON represents all of `value`, which is plain data, without a change. */
+/** Whether plain data survives a round trip through JSON. */
 export function isJsonValue(value: unknown): boolean {
   if (typeof value === "bigint" || value instanceof Uint8Array) return false;
   if (typeof value !== "object" || value === null) return true;
   return (Array.isArray(value) ? value : Object.values(value)).every(isJsonValue);
 }
 
-/** Throws `KRON_PAYLOAD_INVALID` for a payload that JSON would change. */
+/** Throws `KRON_PAYLOAD_INVALID` if a payload can't be represented as JSON. */
 export function checkJsonPayload(payload: unknown): void {
   if (isJsonValue(payload)) return;
-  throw new KronError("KRON_PAYLOAD_INVALID", "Expected payload to be JSON, got one with bytes or a bigint in it", {
-    hint: "Write them as text, bytes in Base64 for instance",
-  });
+  throw new KronError(
+    "KRON_PAYLOAD_INVALID",
+    "The payload can't be sent as JSON because it contains bytes or a bigint",
+    {
+      hint: "Convert them to strings, such as base64 for bytes",
+    },
+  );
 }

@@ -1,8 +1,8 @@
 /**
- * A stable 32-bit hash of `text`. `H` in cron expressions and the default jitter depend on it, so it must never change.
+ * Returns a stable, non-cryptographic 32-bit hash. `H` in cron expressions and the default jitter depend on it, so it must never change.
  *
- * FNV-1a over the UTF-16 code units, low byte first, from the offset basis 0x811C9DC5 xor `seed`; then the 32-bit
- * finaliser of MurmurHash3, for good low bits. Not for security.
+ * It's FNV-1a over the UTF-16 code units, low byte first, with the offset basis 0x811C9DC5 XOR `seed`, followed by MurmurHash3's 32-bit
+ * finalizer to improve the low bits.
  */
 export function stableHash(text: string, seed = 0): number {
   let hash = (0x811c9dc5 ^ seed) | 0;
@@ -17,17 +17,17 @@ export function stableHash(text: string, seed = 0): number {
 }
 
 /**
- * Writes a hash of 64 bits into the two words of `hash`. It cannot be foreseen without the two words of `key`. Snapshots have such hashes,
- * so it must never change.
+ * Writes a 64-bit hash to the two words of `hash`. It's unpredictable without the two-word `key`. Snapshots store these hashes, so it must
+ * never change.
  *
- * HalfSipHash-2-4 by Aumasson and Bernstein, over the UTF-16 code units, low byte first.
+ * It's HalfSipHash-2-4 (Aumasson and Bernstein) over the UTF-16 code units, low byte first.
  */
 export function keyedHash(text: string, key: Uint32Array, hash: Uint32Array): void {
   let v0 = (key[0] as number) | 0;
   let v1 = (key[1] as number) ^ 0xee;
   let v2 = (key[0] as number) ^ 0x6c796765;
   let v3 = (key[1] as number) ^ 0x74656462;
-  // The last word has the length in bytes. One more step follows for each word of the result.
+  // The last word includes the length in bytes. After that comes one finalization step per output word.
   const last = text.length >> 1;
   for (let step = 0; step <= last + 2; step++) {
     let word = 0;
@@ -56,7 +56,7 @@ function rotated(word: number, bits: number): number {
   return (word << bits) | (word >>> (32 - bits));
 }
 
-/** Twelve bits of the name of a task, which tell nearly all tasks apart. An ended id has them in place of the name. */
+/** Returns a 12-bit hash of a task's name, enough to tell nearly all tasks apart. Tombstones store it instead of the name. */
 export function taskCheckOf(task: string | undefined): number {
   return stableHash(task ?? "") & 0xfff;
 }

@@ -1,9 +1,9 @@
-/** Words longer than this are not compared; the work grows with the product of two lengths. */
+/** Longer words aren't compared, since the cost is the product of the two lengths. */
 const wordLengthMax = 64;
 
 /**
- * The closest candidate regardless of case, or undefined if it needs more than one edit per three letters. An edit
- * inserts, deletes or replaces a letter, or swaps two neighbours.
+ * Returns the closest candidate, ignoring case, or undefined if it needs more than one edit per three letters. An edit inserts, deletes, or
+ * replaces a letter, or swaps two adjacent ones.
  */
 export function nearestWord(word: string, candidates: Iterable<string>): string | undefined {
   if (word.length === 0 || word.length > wordLengthMax) return undefined;
@@ -21,7 +21,7 @@ export function nearestWord(word: string, candidates: Iterable<string>): string 
   return nearest;
 }
 
-/** The hint that names the candidate nearest to `word`, as `show` writes it; undefined when none is near enough. */
+/** Returns a "Did you mean" hint for the closest candidate, formatted by `show`, or undefined if none is close enough. */
 export function didYouMean(
   word: string,
   candidates: Iterable<string>,
@@ -31,14 +31,14 @@ export function didYouMean(
   return meant === undefined ? undefined : `Did you mean ${show(meant)}?`;
 }
 
-/** The hint for the name of a run, compared without `run_` and leading zeros, which people leave out. */
+/** Like `didYouMean`, for run IDs. Ignores `run_` and leading zeros, which people tend to omit. */
 export function didYouMeanRun(word: string, runIds: Iterable<string>): string | undefined {
   const shortOf = (runId: string): string => runId.replace(/^(run)?[_-]?0*/i, "");
   const byShort = new Map(Array.from(runIds, (runId) => [shortOf(runId), runId]));
   return didYouMean(shortOf(word), byShort.keys(), (short) => byShort.get(short) as string);
 }
 
-/** Damerau-Levenshtein distance in its restricted form: no letter is edited twice. */
+/** The restricted Damerau-Levenshtein distance, in which no letter is edited twice. */
 function editCount(from: string, to: string): number {
   let beforeLast: number[] = [];
   let last = Array.from({ length: to.length + 1 }, (_, column) => column);
@@ -57,7 +57,7 @@ function editCount(from: string, to: string): number {
   return at(last, to.length);
 }
 
-/** Rows are filled from the left before they are read; no caller reads past the end. */
+/** Rows are filled before they're read, so the index is always in bounds. */
 function at(row: readonly number[], column: number): number {
   return row[column] as number;
 }

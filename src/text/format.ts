@@ -1,11 +1,11 @@
-/** Counts, sizes and durations for people, and the width of text in a terminal: the same in commands and in the live view. */
+/** Formats counts, sizes, and durations, and measures terminal text. Shared by the CLI and the terminal UI. */
 
-/** A whole number with separated thousands: `12,345`. */
+/** Formats an integer with thousands separators: `12,345`. */
 export function groupedNumber(count: number): string {
   return String(Math.round(count)).replace(/\B(?=(\d{3})+$)/g, ",");
 }
 
-/** `512 bytes`, `64.0 KiB`, `1.2 GiB`. */
+/** Formats a size: `512 bytes`, `64.0 KiB`, `1.2 GiB`. */
 export function bytesText(bytes: number): string {
   const names = ["KiB", "MiB", "GiB", "TiB"];
   let value = bytes;
@@ -26,8 +26,8 @@ const units: readonly (readonly [name: string, ms: number])[] = [
 ];
 
 /**
- * A duration in its two largest units, whole seconds at least: `2d 4h`, `3m`, `45s`. With `isSteady` the second unit always has two digits,
- * `3m 00s`, so that a countdown keeps its width.
+ * Formats a duration in its two largest units, rounded down to seconds: `2d 4h`, `3m`, `45s`. With `isSteady`, the second unit always has
+ * two digits (`3m 00s`), so that a countdown keeps its width.
  */
 export function durationText(ms: number, isSteady = false): string {
   const at = units.findIndex(([, unitMs]) => ms >= unitMs);
@@ -42,7 +42,7 @@ export function durationText(ms: number, isSteady = false): string {
   return count === 0 ? text : `${text} ${count}${smallName}`;
 }
 
-/** The duration of an attempt: `0.8ms`, `25ms`, `3.2s`, `2m 5s`. */
+/** Formats an attempt's duration: `0.8ms`, `25ms`, `3.2s`, `2m 5s`. */
 export function tookText(ms: number): string {
   if (ms < 10) return `${ms.toFixed(1)}ms`;
   if (ms < 1_000) return `${Math.round(ms)}ms`;
@@ -50,16 +50,16 @@ export function tookText(ms: number): string {
   return durationText(ms);
 }
 
-/** Columns that a terminal uses for `text`, which must be printable. */
+/** Returns how many terminal columns `text` occupies. It must be printable. */
 export function displayWidth(text: string): number {
-  // Most of what is printed is ASCII, one column a letter.
+  // Fast path: printable ASCII takes one column per character.
   if (/^[ -~]*$/.test(text)) return text.length;
   let width = 0;
   for (const character of text) width += characterWidth(character);
   return width;
 }
 
-/** The longest start of `text` that fits into `width` columns; an ellipsis takes the last when it is cut. */
+/** Truncates `text` to `width` columns, ending with an ellipsis if anything was cut. */
 export function fitted(text: string, width: number): string {
   if (displayWidth(text) <= width) return text;
   if (width < 1) return "";
@@ -75,8 +75,8 @@ export function fitted(text: string, width: number): string {
 }
 
 /**
- * `text` in lines of at most `width` columns, broken at spaces. A longer word (a path, a checksum) has its own line, or with `breaksWords`
- * several. Spaces within a line and at the start of the text stay.
+ * Wraps `text` at spaces into lines of at most `width` columns. A longer word, such as a path or checksum, gets its own line, or is split
+ * if `breaksWords` is set. Leading spaces and spaces within a line are preserved.
  */
 export function wrapped(text: string, width: number, breaksWords = false): string[] {
   const lines: string[] = [];
@@ -88,7 +88,7 @@ export function wrapped(text: string, width: number, breaksWords = false): strin
       line = `${word}`;
     }
     while (breaksWords && width > 1 && displayWidth(line) > width) {
-      // The space makes sure that the text is cut, and so ends in an ellipsis.
+      // The extra space guarantees truncation, so the result always ends in an ellipsis that we can drop.
       const start = fitted(`${line} `, width + 1).slice(0, -1);
       lines.push(start);
       line = line.slice(start.length);
@@ -98,7 +98,7 @@ export function wrapped(text: string, width: number, breaksWords = false): strin
 }
 
 /**
- * 0 for combining marks, 2 for East Asian wide letters and emoji, else 1. Terminals show a soft hyphen (U+00AD) as a
+ * Returns 0 for combining marks, 2 for wide East Asian characters and emoji, and 1 otherwise. Terminals show a soft hyphen (U+00AD) as a
  * hyphen.
  */
 function characterWidth(character: string): number {
@@ -118,7 +118,7 @@ function characterWidth(character: string): number {
   return isWide ? 2 : 1;
 }
 
-/** `1 segment`, `2 segments`. */
+/** Formats a count with its noun: `1 segment`, `2 segments`. */
 export function counted(count: number, noun: string): string {
   return `${count} ${noun}${count === 1 ? "" : "s"}`;
 }

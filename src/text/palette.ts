@@ -1,24 +1,25 @@
-/** Colours for the live view and other commands, as escape codes. */
+/** ANSI colors for the terminal UI and the CLI. */
 
-/** How a piece of text looks. */
+/** A semantic text style. */
 export type Tone = "plain" | "dim" | "strong" | "title" | "good" | "warn" | "bad" | "info" | "accent";
 
-/** How many colours a terminal has. */
+/** How many colors a terminal supports. */
 export type ColourDepth = "none" | "8" | "256" | "true";
 
-/** The environment, as far as it says what a terminal can do. */
+/** The environment variables that describe a terminal's capabilities. */
 export type TerminalEnvironment = Readonly<Record<string, string | undefined>>;
 
-/** The background of a terminal. */
+/** A terminal's background color. */
 export type Background = "dark" | "light" | "unknown";
 
-/** A whole row that is highlighted. */
+/** The style of a highlighted row. */
 export type RowLook = "bar" | "selected";
 
 type Palette = Readonly<Record<Tone | RowLook, string>>;
 
-// ECMA-48 SGR: 1 bold, 2 faint, 7 reverse, 30-37 and 90-97 of 16 colours, 38;5;n and 48;5;n for text and background of 256.
-// Each colour has a contrast of 4.5 or more (WCAG 2), also in highlighted rows. No colour has that on both backgrounds.
+// ECMA-48 SGR codes: 1 is bold, 2 is faint, 7 is reverse, 30-37 and 90-97 are the 16 basic colors, and 38;5;n and 48;5;n set a 256-color
+// foreground and background. Every color has a WCAG 2 contrast ratio of at least 4.5, even in highlighted rows. No color achieves that on
+// both light and dark backgrounds.
 const simple = { plain: "", dim: "2", strong: "1", title: "1", bar: "7", selected: "7" };
 const noColours: Palette = { ...simple, good: "", warn: "1", bad: "1", info: "", accent: "1" };
 const few: Readonly<Record<"dark" | "light", Palette>> = {
@@ -62,38 +63,38 @@ const tones: ReadonlyMap<string, Tone> = new Map<string, Tone>([
   ...(["completed", "cancelled", "CANCELLED"] as const).map((word) => [word, "dim"] as const),
 ]);
 
-/** The tone of a state of a timer or run, or of an outcome. */
+/** Returns the tone for a timer state, run state, or outcome. */
 export function toneOf(word: string): Tone {
   return tones.get(word) ?? "plain";
 }
 
 /**
- * The SGR parameters of a tone in a line of output, such as `1;36`; empty when it looks like any other text. On an unknown background, a
- * colour brings a dark one of its own.
+ * Returns the SGR parameters for a tone in line-oriented output, such as `1;36`, or "" for plain text. If the background is unknown,
+ * colored text gets its own dark background.
  */
 export function toneCode(tone: Tone, depth: ColourDepth, background: Background): string {
   const isColourless = tone === "plain" || tone === "dim" || tone === "strong" || tone === "title";
   return background === "unknown" && isColourless ? noColours[tone] : cellCode(tone, depth, background);
 }
 
-/** The same for a cell of a whole screen. On an unknown background, all cells get a dark one. */
+/** Like `toneCode`, for a cell in a full-screen UI. If the background is unknown, every cell gets a dark one. */
 export function cellCode(tone: Tone, depth: ColourDepth, background: Background, look?: RowLook): string {
   const palette =
     depth === "none" ? noColours : (depth === "8" ? few : many)[background === "light" ? "light" : "dark"];
   const own = background !== "unknown" || depth === "none" ? "" : depth === "8" ? "40;37" : "48;5;234;38;5;252";
   const row = look === undefined ? "" : palette[look];
-  // In reverse, a colour would become the background.
+  // In reverse video, the foreground color would become the background.
   return [own, row, row === "7" ? "" : palette[tone]].filter((code) => code !== "").join(";");
 }
 
-/** The background that the environment names: KRON_THEME, else the last number of COLORFGBG, which is one of the 16 colours. */
+/** Infers the background from `KRON_THEME`, or else from the last number in `COLORFGBG`, which is one of the 16 basic colors. */
 export function backgroundOf({ KRON_THEME, COLORFGBG = "", TERM }: TerminalEnvironment): Background {
   if (KRON_THEME === "light" || KRON_THEME === "dark") return KRON_THEME;
   if (/;(7|15)$/.test(COLORFGBG)) return "light";
   return COLORFGBG.endsWith(";0") || TERM === "linux" ? "dark" : "unknown";
 }
 
-/** The background in a terminal's answer to OSC 11, such as `rgb:ffff/ffff/dddd`. Unknown if neither palette can be read on it. */
+/** Parses a terminal's OSC 11 response, such as `rgb:ffff/ffff/dddd`. Returns "unknown" if neither palette would be readable on it. */
 export function answeredBackground(answer: string): Background {
   const [, ...parts] = /rgba?:([\da-f]{1,4})\/([\da-f]{1,4})\/([\da-f]{1,4})/i.exec(answer) ?? [];
   const [red = Number.NaN, green = 0, blue = 0] = parts.map(
@@ -103,23 +104,23 @@ export function answeredBackground(answer: string): Background {
   return luminance <= 0.035 ? "dark" : luminance >= 0.78 ? "light" : "unknown";
 }
 
-/** The colours that a terminal has, from its environment; COLORTERM says all of them. */
+/** Infers a terminal's color depth from its environment. */
 export function terminalDepth({ TERM = "", COLORTERM = "", OS }: TerminalEnvironment): ColourDepth {
   if (TERM === "dumb" || TERM.startsWith("vt1") || TERM.startsWith("vt2")) return "none";
   if (/^(truecolor|24bit)$/i.test(COLORTERM)) return "true";
-  // The consoles of Windows set no TERM.
+  // Windows consoles don't set TERM.
   if (TERM === "" && OS === "Windows_NT") return "256";
   return /256|kitty|alacritty|ghostty/.test(TERM) ? "256" : "8";
 }
 
-/** Whether a terminal shows more than ASCII, by its locale. */
+/** Whether the locale suggests that the terminal supports Unicode. */
 export function hasUnicode({ LC_ALL, LC_CTYPE, LANG }: TerminalEnvironment): boolean {
   const locale = LC_ALL || LC_CTYPE || LANG || "";
-  // A locale that says nothing is that of a bare container, whose terminal is most likely a modern one.
+  // An unset locale usually means a bare container, whose terminal is most likely a modern one.
   return locale === "" || /utf-?8/i.test(locale);
 }
 
-/** Kron's own signs in ASCII. A text that was cut keeps its width. */
+/** Replaces Kron's own symbols with ASCII. Truncated text keeps its width. */
 export function withAsciiSigns(text: string): string {
   return text
     .replace(/(?<![^\s"=])…/g, "...")
@@ -127,7 +128,9 @@ export function withAsciiSigns(text: string): string {
     .replaceAll("→", "->");
 }
 
-/** The colours to use. `--color` and `--no-color` go first, then NO_COLOR (https://no-color.org), then FORCE_COLOR. */
+/**
+ * Returns the color depth to use. `--color` and `--no-color` take precedence, then `NO_COLOR` (https://no-color.org), then `FORCE_COLOR`.
+ */
 export function colourDepth(env: TerminalEnvironment, isTerminal: boolean, flag: boolean | undefined): ColourDepth {
   if (flag === false) return "none";
   const { NO_COLOR = "", FORCE_COLOR } = env;

@@ -296,7 +296,7 @@ test("a leader raises the format only when all members read it, and then nodes o
   await until(() => older.digest === leader.digest, "all have the new format");
   await older.embedded.close(1_000);
   older.version = thisVersion;
-  const refusal = { code: "KRON_DATA_VERSION", hint: /^A later version/ };
+  const refusal = { code: "KRON_DATA_VERSION", hint: /a newer version of Kron wrote it/ };
   await rejects(older.start(), refusal);
   // With its files of before, only the other nodes know the format.
   const unaware = new Node(before, older.settings);

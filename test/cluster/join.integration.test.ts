@@ -54,10 +54,7 @@ test("missing options are reported before the first request", async () => {
   const run = async (words: readonly string[], env = {}): Promise<string> =>
     refusal(new KronProcess(["server", "join", ...words, "--data-dir", join(folder, "new")], { env }));
   match(await run(["10.0.0.1:7380"]), /requires --raft with an address.*\n.*10\.0\.0\.2:7380/);
-  match(
-    await run(["10.0.0.1", "--raft", "10.0.0.2:7380"]),
-    /the node to join to be an address and a port, got "10\.0\.0\.1"/,
-  );
+  match(await run(["10.0.0.1", "--raft", "10.0.0.2:7380"]), /the node to join to be host:port, got "10\.0\.0\.1"/);
   match(await run(["10.0.0.1:7380", "--raft", "127.0.0.1:0"]), /requires a cluster token/);
   match(await run(["10.0.0.1:7380", "--raft", "0.0.0.0:7380"]), /--raft 0\.0\.0\.0.* --advertise-raft is required/);
   match(await run([]), /[Mm]issing required argument/);

@@ -84,7 +84,7 @@ test("the compiler names a Date in a payload, and shows the payload of a task as
     void kron.enqueue("mail", { rows: [{ at: new Date() }] });
     export const shown: 0 = kron.task<{ to: string }>("mail", () => undefined).enqueue;`;
   const said = compile("typescript/bin/tsc", { "wrong.mts": wrong }, { module: "nodenext", skipLibCheck: true });
-  assert.match(said, "a Date is not plain data: write date.toISOString()");
+  assert.match(said, "a Date is not plain data: use date.toISOString()");
   assert.match(said, "(payload: { to: string; }, options?: JobOptions");
 });
 

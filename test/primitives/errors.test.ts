@@ -24,8 +24,8 @@ test("a change without an answer has an unknown outcome, with the hint of its de
   assert.equal([late, new KronError("KRON_CONFLICT", "no"), new Error("no")].map(isUnanswered), [true, false, false]);
   const unknown = outcomeUnknown(late);
   assert.equal([unknown.code, unknown.cause], ["KRON_OUTCOME_UNKNOWN", late]);
-  assert.match(unknown.hint ?? "", /only once\. Write https$/);
-  assert.match(outcomeUnknown(new KronError("KRON_DISCONNECTED", "cut")).hint ?? "", /only once$/);
+  assert.match(unknown.hint ?? "", /only created once\. Write https$/);
+  assert.match(outcomeUnknown(new KronError("KRON_DISCONNECTED", "cut")).hint ?? "", /only created once$/);
   assert.is(outcomeUnknown(unknown), unknown);
 });
 

@@ -157,10 +157,10 @@ test("runs of several tasks that begin together are not lost for want of places"
 test("wrong limits are reported when the task is defined", () => {
   const kron = make();
   const define = (options: object) => () => kron.task("mail", options, () => undefined);
-  throws(define({ concurrency: 0 }), /concurrency to be a whole number from 1 to 10000, got 0/);
+  throws(define({ concurrency: 0 }), /concurrency to be an integer from 1 to 10000, got 0/);
   throws(define({ rate: 10 }), /rate to be a string such as "10\/1m", got 10/);
   throws(define({ rate: "10/soon" }), /rate/);
-  throws(define({ rate: "0/1m" }), /the runs of rate to be a whole number from 1 to 10000, got 0/);
+  throws(define({ rate: "0/1m" }), /the count in rate to be an integer from 1 to 10000, got 0/);
 });
 
 test.run();

@@ -68,7 +68,7 @@ for (const [name, define] of Object.entries(libraries)) {
         ["KRON_PAYLOAD_INVALID", "payload.to"],
       ],
     );
-    assert.match(refused[0]?.message ?? "", /^Expected payload\.to to fit the schema of the task "remind": .*string/i);
+    assert.match(refused[0]?.message ?? "", /^Expected payload\.to to match the schema for task "remind": .*string/i);
     assert.is((await kron.list()).length, 2);
     await kron.shutdown();
   });

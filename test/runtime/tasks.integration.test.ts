@@ -366,8 +366,11 @@ test("wrong tasks and jobs are reported when they are defined", async () => {
   const kron = make();
   kron.task("mail", silent);
   for (const [call, message] of [
-    [() => kron.task("mail", silent), /Expected one function for the task "mail"/],
-    [() => kron.task("other", undefined as never), /Expected a function for the task "other", got undefined/],
+    [() => kron.task("mail", silent), /Task "mail" already has a handler/],
+    [
+      () => kron.task("other", undefined as never),
+      /Expected the handler for task "other" to be a function, got undefined/,
+    ],
     [() => kron.task("other", { timeout: "soon" }, silent), /timeout/],
     [() => kron.task("other", { cron: "* * * * *" } as never, silent), /cron/],
   ] as const) {

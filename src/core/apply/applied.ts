@@ -2,43 +2,43 @@ import type { KronErrorCode } from "../../primitives/errors.ts";
 import type { NotifiedTimer } from "../model/notification.ts";
 import type { Run } from "../model/run.ts";
 
-/** A record was refused, and changed nothing. */
+/** The outcome of a rejected record. The state is unchanged. */
 export interface Refusal {
   readonly kind: "refused";
   readonly code: KronErrorCode;
   readonly reason: string;
-  /** For a request that was carried out before: its runs, see `NotedRequest`. */
+  /** For a duplicate request, the runs that the original affected. See `NotedRequest`. */
   readonly earlier?: readonly number[];
 }
 
-/** A record changed the timer in this slot. */
+/** The outcome of a record that changed a timer. */
 export interface TimerChange {
   readonly kind: "timer";
   readonly slot: number;
 }
 
-/** A record was accepted, and concerns no timer. */
+/** The outcome of an accepted record that doesn't involve a timer. */
 export interface Noted {
   readonly kind: "noted";
 }
 
-/** The result of one record. For a run, it is the run after the record. */
+/** The outcome of applying one record. Run records return the updated run. */
 export type Outcome = Run | TimerChange | Refusal | Noted;
 
-/** What an entry did: the outcome of each record, and the slots and runs that changed. These may repeat. */
+/** The effects of an entry: each record's outcome, and the timer indexes and runs that changed. The lists may contain duplicates. */
 export interface Applied {
   readonly outcomes: Outcome[];
   readonly slots: number[];
   readonly runs: Run[];
-  /** Slots whose timers have ended and have no live run left. */
+  /** Indexes of timers that have finished and have no live runs left. */
   readonly retired: number[];
-  /** Slots of jobs that `apply` has made without a record, see `apply-alerts.ts`. */
+  /** Indexes of jobs that `apply` created without a record. See `apply-alerts.ts`. */
   made?: number[];
   /** Timers that have become late. */
   late?: NotifiedTimer[];
 }
 
-/** The outcome of a record that changes nothing because of `reason`. */
+/** Creates the outcome for a rejected record. */
 export function refused(code: KronErrorCode, reason: string): Refusal {
   return { kind: "refused", code, reason };
 }

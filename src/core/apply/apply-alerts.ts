@@ -1,11 +1,11 @@
 /**
- * The part of `apply` that tells somebody: notifications, and the jobs of `onDead`.
+ * The part of `apply` that raises alerts: notifications and `onDead` jobs.
  *
- * These jobs have no records. `apply` makes them with the record of their cause, from rules that are in the state. So each exists once,
- * whoever leads, and no crash can come between a cause and its job.
+ * These jobs have no records of their own. `apply` creates each one while applying the record that caused it, using rules stored in the
+ * state. That way the job is created exactly once, regardless of crashes and failovers.
  *
- * No record says by itself that a timer is late, a run slow, or a trouble over. These have deadlines, which follow from the state. The
- * leader writes `DEADLINES_PASSED` at such a time (`engine/maintenance/alert-scheduler.ts`), and `apply` checks it again.
+ * No record tells us directly that a timer is late, a run is slow, or a problem has cleared. Those are deadlines derived from the state.
+ * The leader writes `DEADLINES_PASSED` when one expires (`engine/maintenance/alert-scheduler.ts`), and `apply` rechecks it.
  *
  * This file detects problems. `apply-notifications.ts` groups them into messages.
  */
@@ -46,25 +46,25 @@ import {
 } from "./apply-notifications.ts";
 import { cutText } from "./error-pattern.ts";
 
-/** A recurring timer without `expect` is late if its run has not begun after this time. */
+/** A recurring timer without `expect` is late if its run hasn't started this long after its due time. */
 export const lateMs = 15 * 60_000;
-/** A run is slow after twice the time of the longest success, and at least this much more. */
+/** A run is slow once it has taken twice as long as the longest success, and at least this much longer. */
 const slowMarginMs = 60_000;
-/** In the column `expectedMs`: the timer was reported as late, and has had no success since. */
+/** Sentinel in the `expectedMs` column: the timer was reported late and hasn't succeeded since. */
 const reported = 1;
 const errorCharsMax = 500;
 
-/** Whether any rule or timer needs `noteRecord`. */
+/** Whether there are any rules or timers that require calling `noteRecord`. */
 export function hasAlerts({ alerts, definitions }: State): boolean {
   return alerts.rules.length > 0 || definitions.hasAlerts;
 }
 
-/** Tells what an applied record means for those who have asked. */
+/** Updates the alert state after a record is applied, and reports any problem it reveals. */
 export function noteRecord(step: Step, record: LogRecord, outcome: Outcome): void {
   if (record[0] === Kind.ALL_RESUMED && outcome.kind === "noted") expectAllFrom(step, record);
   if (outcome.kind !== "run" && outcome.kind !== "timer") return;
   const { slot } = outcome;
-  // A notification causes no other one.
+  // Notifications never trigger further notifications.
   if (step.state.definitionOf(slot).notification !== undefined) {
     if (outcome.kind === "run" && outcome.state !== "running") onDeliveryAttempt(step, record, outcome);
   } else if (outcome.kind === "run" && outcome.state === "finished") noteEnd(step, record, outcome);
@@ -89,7 +89,7 @@ function noteEnd(step: Step, record: LogRecord, run: Run): void {
   const { state } = step;
   state.alerts.slowRuns.delete(run.id);
   if (record[0] === Kind.RUN_SUCCEEDED) noteSuccess(step, run, tookUsOf(record));
-  // The user has ended the timer, so its run had no further attempts.
+  // Don't alert if the run only lost its retries because the user cancelled the timer.
   else if (record[0] !== Kind.RUN_CANCELLED && state.timers.status.get(run.slot) !== Status.CANCELLED) {
     noteDead(step, run, run.failures?.at(-1)?.error as LoggedError);
   }
@@ -109,7 +109,7 @@ function noteDead(step: Step, run: Run, [name, message, , code]: LoggedError): v
   });
 }
 
-/** Makes the job of `onDead`. It takes no `onDead` from its own task, so jobs cannot hand each other over for ever. */
+/** Creates the `onDead` job. It doesn't inherit `onDead` from its own task, which rules out endless chains. */
 function handOver(step: Step, run: Run, task: string, error: DeadJob["error"]): void {
   const { state, atMs } = step;
   const { tenant = null, sinceMs, ...timer } = named(state, run.slot, run.scheduledAtMs);
@@ -140,7 +140,7 @@ function withPayload(job: DeadJob, payload: unknown): DeadJob {
     checkPayload({ ...job, payload }, "payload");
     return { ...job, payload };
   } catch {
-    // The history of the dead run still has it.
+    // The payload is still available in the dead run's history.
     return { ...job, payloadOmitted: true };
   }
 }
@@ -158,7 +158,7 @@ function noteRetry(step: Step, { slot }: Run): void {
 function noteSuccess(step: Step, { slot, token }: Run, tookUs: number): void {
   const { state, atMs } = step;
   const { timers, alerts } = state;
-  // The success may be in the log before the deadline is, as after a callback that has blocked the process.
+  // The success can reach the log before `DEADLINES_PASSED` does, for example if the handler blocked the event loop.
   const isOwed = timers.expectedMs.get(slot) > reported && state.definitionOf(slot).expectMs !== undefined;
   if (isOwed && state.pauseOf(slot) === undefined && expectedByMs(state, slot) < atMs) noteLate(step, slot);
   timers.expectedMs.set(slot, 0);
@@ -177,7 +177,7 @@ function noteSuccess(step: Step, { slot, token }: Run, tookUs: number): void {
 
 // Deadlines.
 
-/** Reports those of the timers and runs whose deadline has passed, and all troubles that are over. */
+/** Reports the listed timers and runs whose deadlines have really passed, along with any recoveries that are due. */
 export function passDeadlines(step: Step, [, references, runs]: DeadlinesPassed): void {
   const { state, atMs } = step;
   for (const reference of references) {
@@ -191,7 +191,7 @@ export function passDeadlines(step: Step, [, references, runs]: DeadlinesPassed)
   if (state.alerts.nextWellMs <= atMs) reportRecoveries(step);
 }
 
-/** When the timer in a slot is late, unless something happens before; Infinity if it cannot be. */
+/** Returns the time at which the timer becomes late if nothing changes, or Infinity if it can't. */
 export function lateAtMs(state: State, slot: number): number {
   const { timers, alerts } = state;
   const expectedMs = timers.expectedMs.get(slot);
@@ -208,13 +208,13 @@ function expectedByMs(state: State, slot: number): number {
   return expectedSinceMs(state, slot) + jitterMs + expectMs;
 }
 
-/** The time from which the timer owes a success. A due time during a run counts from the end of that run. */
+/** Returns the start of the window in which a success is expected. If the timer came due mid-run, that's the end of that run. */
 function expectedSinceMs({ timers }: State, slot: number): number {
   const dueMs = Math.max(timers.nextAtMs.get(slot), timers.anchorMs.get(slot));
   return timers.expectedMs.get(slot) || Math.max(dueMs, timers.lastFinishedAtMs.get(slot));
 }
 
-/** An occurrence of `dueMs` has become a run, or was missed. With `expect`, the timer owes a success from then on. */
+/** Call when the occurrence at `dueMs` becomes a run or is missed. With `expect`, this opens the window for a success. */
 function expectSuccess(state: State, slot: number, dueMs: number): void {
   const { timers } = state;
   const expectedMs = timers.expectedMs.get(slot);
@@ -223,7 +223,7 @@ function expectSuccess(state: State, slot: number, dueMs: number): void {
   timers.expectedMs.set(slot, state.definitionOf(slot).expectMs === undefined ? 0 : sinceMs);
 }
 
-/** Occurrences were skipped, or missed because of a user. The timer owes no success for them, unless it does for a run. */
+/** Call when occurrences are skipped, or missed because of a user's change. No success is expected for them, only for a live run. */
 function excuse(state: State, slot: number, [kind]: LogRecord): void {
   const { timers } = state;
   const hasRun = kind === Kind.RUN_SKIPPED_OVERLAP || timers.liveRuns.get(slot) > 0;
@@ -231,7 +231,7 @@ function excuse(state: State, slot: number, [kind]: LogRecord): void {
   if (!isOwed && timers.expectedMs.get(slot) !== reported) timers.expectedMs.set(slot, 0);
 }
 
-/** A pause has ended at `atMs`. Its time does not count. */
+/** Restarts the window at `atMs`, the end of a pause, so that time spent paused doesn't count. */
 function expectFrom(state: State, slot: number, atMs: number): void {
   const { timers } = state;
   const definition = state.definitionOf(slot);
@@ -262,7 +262,7 @@ function noteLate(step: Step, slot: number): void {
   report(step, { event: "late", ...subject, timer });
 }
 
-/** When the attempt of a run is slow; Infinity if it cannot be. */
+/** Returns the time at which the run's current attempt becomes slow, or Infinity if it can't. */
 export function slowAtMs(state: State, run: Run): number {
   const { alerts } = state;
   const isWatched = alerts.wants("slow") && run.state === "running" && !alerts.slowRuns.has(run.id);
@@ -270,7 +270,7 @@ export function slowAtMs(state: State, run: Run): number {
   return longestMs === 0 ? Number.POSITIVE_INFINITY : run.startedAtMs + longestMs + Math.max(longestMs, slowMarginMs);
 }
 
-/** Jobs are compared with the other jobs of their task. 0: there was no success yet. */
+/** Returns the duration of the longest success, or 0 if there hasn't been one. For a job, that's across all of its task's jobs. */
 function longestMsOf(state: State, slot: number): number {
   if (state.definitionOf(slot).notification !== undefined) return 0;
   const task = taskOfJob(state, slot);
@@ -303,7 +303,7 @@ function subjectAt(state: State, slot: number, sinceMs: number): Pick<News, "tim
   return { timer, isOneOff: isOneShot(state.definitionOf(slot)) };
 }
 
-/** Undefined for timers that aren't jobs. */
+/** Returns undefined unless the timer is a one-time job for a task. */
 function taskOfJob(state: State, slot: number): string | undefined {
   const definition = state.definitionOf(slot);
   return definition.target.kind === "task" && isOneShot(definition) ? definition.target.task : undefined;

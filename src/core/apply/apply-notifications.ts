@@ -1,15 +1,15 @@
 /**
- * Turns the problems that `apply-alerts.ts` detects into notification jobs, and reports when they're over.
+ * Turns the problems that `apply-alerts.ts` detects into notification jobs, and reports their recovery.
  *
- * A *subject* is what gets a line in a message: a timer, or all of a tenant's jobs of one task. A *gathering* is a series of notifications
- * about up to `maxSubjects` subjects that share a rule, an event and a cause. Its first notification waits for the rule's `gather`, and
- * later ones are `repeat` apart. A new subject starts another gathering rather than wait for a repeat, so it's neither hidden nor delayed.
+ * A *subject* is what gets a line in a message: a timer, or all of a tenant's jobs for one task. A *group* is a series of notifications
+ * about up to `maxSubjects` subjects that share a rule, an event, and a cause. Its first notification waits for the rule's `gather`, and
+ * later ones are `repeat` apart. A new subject starts another group rather than waiting for a repeat, so it's neither hidden nor delayed.
  *
  * Invariants:
- * - Rules share no gatherings and no troubles, so one rule can't delay another.
- * - A gathering has at most one live job, and gatherings are limited, so neither a storm nor a broken channel piles up jobs.
+ * - Rules don't share groups or incidents, so one rule can't delay another.
+ * - A group has at most one live job, and the number of groups is capped, so neither an alert storm nor a broken channel piles up jobs.
  * - A notification gains no facts after its first attempt, so receivers can deduplicate retries by idempotency key.
- * - "Recovered" follows the delivery of the problem, and is withdrawn if the problem returns first.
+ * - "Recovered" is sent only after the problem was delivered, and is withdrawn if the problem returns first.
  */
 
 import { lookupId } from "../model/ids.ts";
@@ -28,22 +28,22 @@ import type { Applied } from "./applied.ts";
 import { applyTimer } from "./apply-timer.ts";
 import { errorPattern } from "./error-pattern.ts";
 
-/** The longest `gather` and `repeat` of a rule. */
+/** The upper limit for a rule's `gather` and `repeat`. */
 export const quietMsMax = 86_400_000;
 /** A task has recovered once no attempt has failed for this long after a success. */
 const taskRecoveryMs = 60_000;
-/** The longest interval between checks whether a problem has been delivered, so that its recovery can follow. */
+/** The longest interval between checks for whether a problem has been delivered, so that its recovery can follow. */
 const maxDeliveryCheckMs = 300_000;
-/** Per gathering, which keeps a message readable. */
+/** Per group, which keeps a message readable. */
 const maxSubjects = 20;
-/** Per rule, event and cause. Further subjects share one overflow gathering, which may only count them. */
+/** Per rule, event, and cause. Further subjects share one overflow group, which may only count them. */
 const maxGatherings = 25;
-/** One-off subjects have unbounded IDs, so they can use only this many of those gatherings. */
+/** One-off subjects have unbounded IDs, so they can use only this many of those groups. */
 const maxOneOffGatherings = 3;
 /** Per rule. Further errors are treated as one cause. */
 const maxCauses = 10;
 
-/** Where and when `apply` is. */
+/** The state, timestamp, and accumulated effects of the entry being applied. */
 export interface Step {
   readonly state: State;
   readonly atMs: number;
@@ -54,12 +54,12 @@ export interface Step {
 export interface News extends Pick<NotificationFacts, "error" | "reason"> {
   readonly event: NotifyEvent;
   readonly timer: NotifiedTimer;
-  /** Whether the subject is a single one-shot, as opposed to a recurring timer or a task. */
+  /** Whether the subject is a single one-time timer, as opposed to a recurring timer or a task. */
   readonly isOneOff: boolean;
   readonly count?: number;
 }
 
-/** Reports a problem to the rules that ask for it, and tracks it for those that also ask for its recovery. */
+/** Reports a problem to the rules that subscribe to it, and tracks it for those that also subscribe to recoveries. */
 export function report(step: Step, news: News): void {
   const { state, atMs } = step;
   const { alerts } = state;
@@ -89,12 +89,12 @@ export function report(step: Step, news: News): void {
 
 interface SelectedRule {
   readonly entry: ChannelRule;
-  /** Whether it asks for the event, and whether it asks for the recovery. */
+  /** Whether the rule subscribes to this event (`sends`) and to its recovery (`tracks`). */
   readonly sends: boolean;
   readonly tracks: boolean;
 }
 
-/** Skips a rule if an earlier one tells the same channel as much, and at least as soon. */
+/** Skips a rule if an earlier one already sends the same events to the same channel, at least as soon. */
 function selectRules({ alerts }: State, { event, timer }: News): SelectedRule[] {
   const selected: SelectedRule[] = [];
   for (const entry of alerts.rules) {
@@ -140,7 +140,7 @@ export function markRecovering(step: Step, news: Pick<News, "timer" | "isOneOff"
   }
 }
 
-/** Stops that countdown, because an attempt has failed. */
+/** Stops the countdown to "recovered" after a failed attempt. */
 export function cancelRecovering({ state }: Step, timer: NotifiedTimer): void {
   for (const [key, { well, ...trouble }] of troublesOf(state, timer)) {
     if (well !== undefined) state.alerts.noteTrouble(key, trouble);
@@ -156,7 +156,7 @@ function* troublesOf({ alerts }: State, timer: NotifiedTimer): Generator<[key: s
   }
 }
 
-/** Reports the recoveries whose countdown has ended. */
+/** Reports the recoveries whose countdown has expired. */
 export function reportRecoveries(step: Step): void {
   const { state, atMs } = step;
   const { alerts } = state;
@@ -178,7 +178,7 @@ export function reportRecoveries(step: Step): void {
   }
 }
 
-/** The keys of the troubles that a notification has yet to deliver. */
+/** Returns the keys of incidents whose notification hasn't been delivered yet. */
 function undeliveredTroubles(state: State): Set<string> {
   const keys = new Set<string>();
   for (const gathering of state.alerts.gatherings.values()) {
@@ -233,8 +233,8 @@ function without(facts: NotificationFacts, subject: string): NotificationFacts |
 // Grouping.
 
 /**
- * Adds the news to a notification, creating one if necessary, and returns when that's due. A subject that fails within `repeat` of its last
- * report, but `isAfterRecovery`, has relapsed. It's treated as new, because the channel's last word on it was "recovered".
+ * Adds the event to a notification, creating one if necessary, and returns when that's due. If `isAfterRecovery`, a subject that fails
+ * within `repeat` of its last report has relapsed. It's treated as new, because the channel's last word on it was "recovered".
  */
 function gather(step: Step, [, rule, ruleKey]: ChannelRule, news: News, isAfterRecovery: boolean) {
   const { state, atMs } = step;
@@ -275,7 +275,7 @@ function gather(step: Step, [, rule, ruleKey]: ChannelRule, news: News, isAfterR
   return { dueMs: unsent.dueMs, isRelapse };
 }
 
-/** Prefers the gathering that already has the subject, then one that's about to be sent, then a new one, then any with room. */
+/** Prefers the group that already has the subject, then one that's about to be sent, then a new one, then any with room. */
 function chooseGathering(step: Step, prefix: string, rule: NotifyRule, news: News, isAfterRecovery: boolean) {
   const { state, atMs } = step;
   const { 2: gatherMs } = rule;
@@ -303,14 +303,14 @@ function chooseGathering(step: Step, prefix: string, rule: NotifyRule, news: New
   return { key: chosen?.[0] ?? `${prefix} ${maxGatherings}`, isRelapse, isOverflow: chosen === undefined };
 }
 
-/** The key numbered `maxGatherings` belongs to the overflow gathering. */
+/** The key numbered `maxGatherings` belongs to the overflow group. */
 function* gatheringKeys(prefix: string, count: number): Generator<string> {
   for (let n = 0; n < count; n++) yield `${prefix} ${n}`;
 }
 
 function activeGathering(step: Step, key: string, [, , gatherMs, repeatMs]: NotifyRule): Gathering | undefined {
   const gathering = step.state.alerts.gatherings.get(key);
-  // A later due time comes from a clock that was ahead.
+  // A due time beyond that must have come from a clock that was ahead.
   const isPlausible = gathering !== undefined && gathering.dueMs <= step.atMs + Math.max(gatherMs, repeatMs);
   return isPlausible && !isOver(step, gathering) ? gathering : undefined;
 }
@@ -319,7 +319,7 @@ function isOver({ state, atMs }: Step, gathering: Gathering): boolean {
   return gathering.dueMs + gathering.repeatMs <= atMs && liveSlotOf(state, gathering) === undefined;
 }
 
-/** Returns "" for an error beyond the rule's limit on causes. Looking at a new cause also evicts the gatherings that are over. */
+/** Returns "" for an error beyond the rule's limit on causes. Also evicts the expired groups it comes across. */
 function causeOf(step: Step, ruleKey: string, { error, reason }: News): string {
   if (error === undefined) return reason ?? "";
   const { gatherings } = step.state.alerts;
@@ -366,7 +366,9 @@ function merge(facts: NotificationFacts, added: NotificationFacts): Notification
 
 // Notification jobs.
 
-/** Call when an attempt of a notification has ended. Once the job is finished, the news that arrived meanwhile becomes the next one. */
+/**
+ * Call when a delivery attempt finishes. Once the job is finished, any events that arrived in the meantime become the next notification.
+ */
 export function onDeliveryAttempt(step: Step, [kind]: LogRecord, { slot, state: phase, startedAtMs }: Run): void {
   const { state, atMs } = step;
   const { timers, alerts } = state;
@@ -401,7 +403,7 @@ function createNotification(
   step.state.alerts.gatherings.set(key, { ...gathering, id });
 }
 
-/** The slot of a notification that is still to be sent. */
+/** Returns the timer index of the group's notification, or undefined unless it's still to be sent. */
 function liveSlotOf(state: State, { id }: Gathering): number | undefined {
   const slot = state.timers.slotOf(id);
   if (slot === undefined || state.timers.status.get(slot) !== Status.ACTIVE) return undefined;
@@ -423,7 +425,7 @@ function setFacts({ state, atMs, applied }: Step, slot: number, facts: Notificat
   applyTimer(state, atMs, [Kind.TIMER_UPDATED, timers.reference(slot), definition, 0, -1, facts], applied);
 }
 
-/** Creates a one-shot as its record would. Does nothing if the ID is taken or there's no room for another timer. */
+/** Creates a one-time timer as if by a `TIMER_CREATED` record. Does nothing if the ID is taken or the timer table is full. */
 export function createJob(
   { state, atMs, applied }: Step,
   id: string,

@@ -1,7 +1,7 @@
 /**
- * The part of `apply` for runs: how they are made, started, ended and retried.
+ * The part of `apply` that creates, starts, retries, and finishes runs.
  *
- * The fields of frequent records are read as `{ 1: id }`. `[, id]` needs an iterator, and V8 takes much longer to compile that.
+ * Hot paths destructure records as `{ 1: id }`, because `[, id]` goes through an iterator and takes V8 much longer to compile.
  */
 
 import { assert, unreachable } from "../../primitives/assert.ts";
@@ -25,10 +25,10 @@ import type { State } from "../state/state.ts";
 import { type Applied, type Refusal, refused } from "./applied.ts";
 import { addHistory, keepGoing, retireIfDone, slotOfRecord } from "./apply-timer.ts";
 
-/** Records this file applies. */
+/** The records that `applyRun` handles. */
 export type RunRecord = RunDue | RunTriggered | RunStarted | RunSucceeded | RunFailed | RunCancelled;
 
-/** Applies one record about a run; see `apply`. A refused record has changed nothing. */
+/** Applies one run record. A rejected record leaves the state unchanged. */
 export function applyRun(state: State, atMs: number, record: RunRecord, applied: Applied): Run | Refusal {
   switch (record[0]) {
     case Kind.RUN_DUE:
@@ -55,15 +55,14 @@ function makeDue(state: State, atMs: number, record: RunDue, applied: Applied): 
   const { 1: timer, 2: scheduledAtMs, 3: nextAtMs, 4: missedCount, 5: start, 6: worker = 0, 7: waitedFor = 0 } = record;
   const { timers } = state;
   const slot = slotOfRecord(state, timer, applied);
-  if (slot === undefined) return refused("KRON_TIMER_NOT_FOUND", "the timer has been forgotten");
-  if (timers.status.get(slot) !== Status.ACTIVE)
-    return refused("KRON_TIMER_STATE", "the timer is paused, or has ended");
+  if (slot === undefined) return refused("KRON_TIMER_NOT_FOUND", "the timer no longer exists");
+  if (timers.status.get(slot) !== Status.ACTIVE) return refused("KRON_TIMER_STATE", "the timer is paused or finished");
   if (scheduledAtMs !== timers.nextAtMs.get(slot) || scheduledAtMs === 0) {
-    return refused("KRON_CONFLICT", "the occurrence has an outcome already");
+    return refused("KRON_CONFLICT", "the occurrence already has an outcome");
   }
-  if (nextAtMs !== 0 && nextAtMs <= scheduledAtMs) return refused("KRON_CONFLICT", "due times have to increase");
+  if (nextAtMs !== 0 && nextAtMs <= scheduledAtMs) return refused("KRON_CONFLICT", "due times must increase");
   if (nextAtMs !== 0 && isOneShot(state.definitionOf(slot))) {
-    return refused("KRON_CONFLICT", "a one-shot has one occurrence");
+    return refused("KRON_CONFLICT", "a one-time timer has only one occurrence");
   }
   const obstacle = whyNotNow(state, slot, start, worker);
   if (obstacle !== undefined) return obstacle;
@@ -79,7 +78,7 @@ function makeDue(state: State, atMs: number, record: RunDue, applied: Applied): 
 function makeTriggered(state: State, atMs: number, record: RunTriggered): Run | Refusal {
   const [, timer, start, payload, worker = 0, startedBy = "", traceparent] = record;
   const slot = state.timers.resolve(timer);
-  if (slot === undefined) return refused("KRON_TIMER_NOT_FOUND", "the timer has been forgotten");
+  if (slot === undefined) return refused("KRON_TIMER_NOT_FOUND", "the timer no longer exists");
   if (state.timers.status.get(slot) === Status.CANCELLED) return refused("KRON_TIMER_STATE", "the timer is cancelled");
   const obstacle = whyNotNow(state, slot, start, worker);
   if (obstacle !== undefined) return obstacle;
@@ -89,37 +88,39 @@ function makeTriggered(state: State, atMs: number, record: RunTriggered): Run | 
   return run;
 }
 
-/** The overlap rule for all proposals: one attempt at a time and one run that waits, unless the policy is `allow`. */
+/** Enforces the overlap rule: unless the policy is `allow`, a timer has at most one running attempt and one waiting run. */
 function whyNotNow(state: State, slot: number, start: RunStart, worker: number): Refusal | undefined {
   const { timers } = state;
   const definition = state.definitionOf(slot);
   if (definition.overlap !== "allow") {
-    if (start !== 0 && timers.liveRuns.get(slot) > 0) return refused("KRON_CONFLICT", "a run is under way");
-    if (start === 0 && timers.waitingRuns.get(slot) > 0) return refused("KRON_QUEUE_FULL", "a run is waiting already");
+    if (start !== 0 && timers.liveRuns.get(slot) > 0) return refused("KRON_CONFLICT", "a run is already in progress");
+    if (start === 0 && timers.waitingRuns.get(slot) > 0) return refused("KRON_QUEUE_FULL", "a run is already waiting");
   }
   if (start === 0) return undefined;
   if ((start === 2) !== (definition.target.kind === "task")) return wrongStart();
   return whyNotBegin(state, slot, definition, { worker });
 }
 
-/** A worker can execute tasks, and an application also callbacks. The timer may also limit how many attempts run at a time. */
+/**
+ * Checks that an attempt may start. Workers can only run tasks, attached apps can also run callbacks, and the timer may limit concurrency.
+ */
 function whyNotBegin(
   state: State,
   slot: number,
   definition: TimerDefinition,
   { worker, isAhead }: Omit<Start, "attempt">,
 ): Refusal | undefined {
-  if (state.pauseOf(slot) !== undefined) return refused("KRON_CONFLICT", "everything is paused");
+  if (state.pauseOf(slot) !== undefined) return refused("KRON_CONFLICT", "all timers and jobs are paused");
   if (worker !== 0) {
     if (state.workers.get(worker)?.isLost !== false) return unknownWorker();
     const { kind } = definition.target;
     if (kind !== "task" && (kind !== "callback" || !state.workers.isApp(worker))) {
-      return refused("KRON_CONFLICT", "workers cannot execute this run");
+      return refused("KRON_CONFLICT", "workers can't execute this run");
     }
   }
   const runningMax = definition.overlap === "allow" ? definition.concurrency * (isAhead ? 2 : 1) : 1;
   if (runningMax === 0 || state.timers.runningRuns.get(slot) < runningMax) return undefined;
-  return refused("KRON_CONFLICT", "the timer has its maximum number of attempts under way");
+  return refused("KRON_CONFLICT", "the timer is at its concurrency limit");
 }
 
 interface Making {
@@ -160,7 +161,7 @@ function make(state: State, atMs: number, slot: number, making: Making): Run {
   };
   state.runs.add(run);
   if (timers.traceparents.size > 0 && !making.isManual) takeTraceparent(state, run);
-  // Only a trigger runs a timer that has ended.
+  // Only a manual trigger can run a finished timer.
   if (making.isManual) state.retired.delete(slot);
   timers.liveRuns.add(slot, 1);
   if (startsNow) addRunning(state, slot, 1);
@@ -179,26 +180,26 @@ function takeTraceparent({ timers }: State, run: Run): void {
 function start(state: State, atMs: number, record: RunStarted): Run | Refusal {
   const { 1: id, 2: attempt, 3: ahead, 4: waitedFor } = record;
   const run = state.runs.get(id);
-  if (run === undefined) return refused("KRON_CONFLICT", "the run is finished");
+  if (run === undefined) return refused("KRON_CONFLICT", "the run has already finished");
   if (state.definitionOf(run.slot).target.kind === "task") return wrongStart();
   return beginAttempt(state, atMs, run, { attempt, worker: 0, isAhead: ahead === 1, waitedFor });
 }
 
 interface Start {
   readonly attempt: number;
-  /** The number of the worker that has the lease; 0 for the runtime. */
+  /** The number of the worker that holds the lease, or 0 for the runtime itself. */
   readonly worker: number;
   readonly isAhead?: boolean;
   readonly waitedFor?: number | undefined;
 }
 
-/** Begins an attempt of a run that waits for one. */
+/** Starts the next attempt of a waiting or retrying run. */
 export function beginAttempt(state: State, atMs: number, run: Run, start: Start): Run | Refusal {
   const { attempt, worker } = start;
   if (run.state === "running" || attempt !== run.attempt + 1) {
-    return refused("KRON_CONFLICT", "the attempt has been started already");
+    return refused("KRON_CONFLICT", "the attempt has already started");
   }
-  // The failure before has decided whether there is another attempt.
+  // No need to check `maxAttempts`: the previous failure already decided that there's another attempt.
   const obstacle = whyNotBegin(state, run.slot, state.definitionOf(run.slot), start);
   if (obstacle !== undefined) return obstacle;
   state.changes.touch(run.slot, run);
@@ -216,30 +217,30 @@ export function beginAttempt(state: State, atMs: number, run: Run, start: Start)
   return run;
 }
 
-/** Notes the process of the attempt that has just begun, and how late a first attempt with jitter is. */
+/** Records which process is running the new attempt. For a first attempt with jitter, also records its delay beyond the jitter. */
 function noteStart(state: State, run: Run): void {
   run.process = run.worker === 0 ? state.process : (state.workers.get(run.worker)?.process ?? "");
   const jitterMs = run.attempt === 1 && !run.isManual ? jitterOf(state, run.slot, run.scheduledAtMs) : 0;
   if (jitterMs > 0) run.notes = { ...run.notes, lateMs: run.startedAtMs - run.scheduledAtMs - jitterMs };
 }
 
-/** Puts the current attempt of a run under a lease of the worker with this number. */
+/** Leases the run's current attempt to a worker. */
 export function giveToWorker(state: State, run: Run, number: number): void {
   const worker = state.workers.get(number);
-  assert(worker !== undefined, "only a known worker gets an attempt");
+  assert(worker !== undefined, "attempts are only assigned to registered workers");
   run.worker = number;
   worker.runningCount += 1;
   state.leasedCount += 1;
   state.timers.lastToken.set(run.slot, Math.max(run.token, state.timers.lastToken.get(run.slot)));
 }
 
-/** Counts the attempt of a run no longer as under way. */
+/** Removes the run's current attempt from the running and leased counts. */
 export function endAttempt(state: State, run: Run): void {
   addRunning(state, run.slot, -1);
   if (run.worker === 0) return;
   state.leasedCount -= 1;
   const worker = state.workers.get(run.worker);
-  assert(worker !== undefined, "a worker is known as long as it has runs");
+  assert(worker !== undefined, "a worker stays registered while it has runs");
   worker.runningCount -= 1;
 }
 
@@ -303,7 +304,7 @@ function fail(state: State, atMs: number, record: RunFailed, applied: Applied): 
   endAttempt(state, run);
   timers.noteRetry(run.slot, atMs);
   timers.lastTookUs.set(run.slot, tookUs);
-  // The next attempt replaces the time of the start.
+  // Save the first attempt's start delay, because the next attempt overwrites `startedAtMs`.
   run.notes = { lateMs: run.startedAtMs - run.scheduledAtMs, ...run.notes };
   run.state = "retrying";
   run.retryAtMs = retryAtMs;
@@ -313,7 +314,7 @@ function fail(state: State, atMs: number, record: RunFailed, applied: Applied): 
 function cancel(state: State, atMs: number, record: RunCancelled, applied: Applied): Run | Refusal {
   const [, id, reason, nextAtMs, ending] = record;
   const run = state.runs.get(id);
-  if (run === undefined) return refused("KRON_CONFLICT", "the run is finished");
+  if (run === undefined) return refused("KRON_CONFLICT", "the run has already finished");
   state.changes.touch(run.slot, run);
   const detail: HistoryDetail = {
     reason,
@@ -326,7 +327,7 @@ function cancel(state: State, atMs: number, record: RunCancelled, applied: Appli
 interface Finish {
   readonly outcome: RunOutcome;
   readonly tookUs: number;
-  /** When a fixed delay is due next; 0 for other schedules. */
+  /** The next due time of a fixed-delay timer, or 0 for other schedules. */
   readonly nextAtMs: number;
   readonly detail: HistoryDetail | undefined;
 }
@@ -369,7 +370,7 @@ function finish(state: State, atMs: number, run: Run, end: Finish, applied: Appl
   return run;
 }
 
-/** A fixed delay counts from the finish; a one-shot is done with its only occurrence. */
+/** Advances the timer after a run. A fixed delay counts from the end of the run, and a one-time timer finishes with its only occurrence. */
 function continueTimer(state: State, atMs: number, run: Run, end: Finish): void {
   const { timers } = state;
   const { slot } = run;
@@ -378,7 +379,7 @@ function continueTimer(state: State, atMs: number, run: Run, end: Finish): void 
   if (isOneShot(definition)) {
     if (!run.isManual) timers.status.set(slot, statusAfter(end.outcome));
   } else if (definition.schedule.kind === "every" && !run.isManual && end.nextAtMs !== 0) {
-    // After the clock was set back, the timer must continue, and no occurrence may come again.
+    // Even if the clock was set back, the timer must keep going without repeating an occurrence.
     timers.nextAtMs.set(slot, Math.max(end.nextAtMs, timers.lastScheduledAtMs.get(slot) + 1));
   } else {
     keepGoing(state, slot, atMs);
@@ -395,15 +396,15 @@ function addRunning(state: State, slot: number, delta: 1 | -1): void {
   state.runningCount += delta;
 }
 
-/** The refusal of a record that names a worker which is not alive. */
+/** The rejection for a record that refers to an unknown or lost worker. */
 export function unknownWorker(): Refusal {
-  return refused("KRON_CONFLICT", "the worker is not known, or was lost");
+  return refused("KRON_CONFLICT", "the worker is unknown or was lost");
 }
 
 function wrongStart(): Refusal {
-  return refused("KRON_CONFLICT", "tasks and other targets begin with different records");
+  return refused("KRON_CONFLICT", "this record can't start a run with this kind of target");
 }
 
 function staleToken(): Refusal {
-  return refused("KRON_CONFLICT", "the attempt is not the current one");
+  return refused("KRON_CONFLICT", "the attempt is no longer current");
 }

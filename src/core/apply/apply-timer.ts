@@ -1,4 +1,4 @@
-/** The part of `apply` for timers: their definitions, their status, and occurrences that will not run. */
+/** The part of `apply` that handles timers: their definitions, their status, and occurrences that are missed or skipped. */
 
 import { unreachable } from "../../primitives/assert.ts";
 import { taskCheckOf } from "../../primitives/hash.ts";
@@ -28,18 +28,18 @@ import { durationMsMax } from "../time/duration.ts";
 import { type Applied, type Refusal, refused, type TimerChange } from "./applied.ts";
 import { hasStaleDueTime } from "./apply-clock.ts";
 
-/** Spans of occurrences that begin closer to each other are kept as one. */
+/** Spans of already-run occurrences are merged if they start less than this far apart. */
 const aheadJoinMs = 3_600_000;
 
-/** Records this file applies. */
+/** The records that `applyTimer` handles. */
 export type TimerRecord = RecordsOf<"TIMER_"> | RunMissed | RunSkippedOverlap;
 
-/** Applies one record about a timer; see `apply`. A refused record has changed nothing. */
+/** Applies one timer record. A rejected record leaves the state unchanged. */
 export function applyTimer(state: State, atMs: number, record: TimerRecord, applied: Applied): TimerChange | Refusal {
   if (record[0] === Kind.TIMER_CREATED) return create(state, atMs, record);
   if (record[0] === Kind.TIMER_RESTORED) return restore(state, record, applied);
   const slot = slotOfRecord(state, timerOf(record), applied);
-  if (slot === undefined) return refused("KRON_TIMER_NOT_FOUND", "the timer has been forgotten");
+  if (slot === undefined) return refused("KRON_TIMER_NOT_FOUND", "the timer no longer exists");
   state.changes.touch(slot);
   switch (record[0]) {
     case Kind.TIMER_UPDATED:
@@ -60,14 +60,14 @@ export function applyTimer(state: State, atMs: number, record: TimerRecord, appl
   }
 }
 
-/** The slot of the timer that a record names, also by `timerBefore`; undefined if there is none. */
+/** Resolves a record's timer reference, which may be `timerBefore`, to a timer index. Returns undefined if there's no such timer. */
 export function slotOfRecord(state: State, timer: number, { outcomes }: Applied): number | undefined {
   if (timer !== timerBefore) return state.timers.resolve(timer);
   const before = outcomes.at(-1);
   return before?.kind === "timer" ? before.slot : undefined;
 }
 
-/** Returns the first refusal that applying these records in order would produce. Their IDs must be distinct. Changes nothing. */
+/** Returns the first rejection that applying these records in order would produce. Their IDs must be distinct. Changes nothing. */
 export function checkCreations(state: State, records: readonly TimerCreated[]): Refusal | undefined {
   let { room } = state.timers;
   for (const record of records) {
@@ -80,18 +80,18 @@ export function checkCreations(state: State, records: readonly TimerCreated[]): 
   return undefined;
 }
 
-/** Returns the new timer's definition, or the reason why it can't be created. `existing` is the slot that has its ID. */
+/** Returns the new timer's definition, or a rejection. `existing` is the index of the timer that already has this ID, if any. */
 function checkCreation(
   { timers, definitions }: State,
   { 1: id, 2: definitionField, 4: nextAtMs }: TimerCreated,
   existing: number | undefined,
   room: number,
 ): TimerDefinition | Refusal {
-  if (!isHoldableId(id)) return refused("KRON_ID_INVALID", "an id has 1 to 200 bytes of well-formed text");
+  if (!isHoldableId(id)) return refused("KRON_ID_INVALID", "an ID must be 1 to 200 bytes of well-formed Unicode");
   if (existing !== undefined && timers.status.get(existing) !== Status.CANCELLED) {
-    return refused("KRON_CONFLICT", "a timer with this id exists");
+    return refused("KRON_CONFLICT", "a timer with this ID already exists");
   }
-  if (existing === undefined && room === 0) return refused("KRON_TIMERS_FULL", "there is no room for another timer");
+  if (existing === undefined && room === 0) return refused("KRON_TIMERS_FULL", "the timer limit has been reached");
   const definition = definitions.read(definitionField);
   if (definition === undefined) return noDefinition();
   return nextAtMs === 0 && isOneShot(definition) ? noDueTime() : definition;
@@ -120,7 +120,7 @@ function create(state: State, atMs: number, record: TimerCreated): TimerChange |
   return { kind: "timer", slot };
 }
 
-/** A cancelled timer that is created again keeps its history and counts, and of its due times only the latest, up to `keptMs`. */
+/** A re-created timer keeps its history and counters. Its due times are reset, except for the latest if that's at or before `keptMs`. */
 function forgetDueTimes({ timers }: State, slot: number, keptMs: number): void {
   if (timers.lastScheduledAtMs.get(slot) > keptMs) timers.lastScheduledAtMs.set(slot, 0);
   timers.lastDueAtMs.set(slot, 0);
@@ -145,7 +145,7 @@ function update(
   const obstacle = whyNotDueAt(state, slot, definition, nextAtMs);
   if (obstacle !== undefined) return obstacle;
   if (another === 1 && nextAtMs === -1 && timers.nextAtMs.get(slot) === 0) {
-    return refused("KRON_CONFLICT", "the one-shot has begun, so new work needs a new due time");
+    return refused("KRON_CONFLICT", "the job has already started, so a new payload needs a new due time");
   }
   if (wouldCarryPayload(state, slot, definition, record)) return payloadInUse();
   if (another === 1) keepPayload(state, slot);
@@ -179,10 +179,10 @@ export function wouldCarryPayload(
 }
 
 function payloadInUse(): Refusal {
-  return refused("KRON_CONFLICT", "an unfinished run has a payload for another kind of target");
+  return refused("KRON_CONFLICT", "an unfinished run has a payload for a different kind of target");
 }
 
-/** Unfinished runs belong to the work that the timer had so far. Their further attempts must not get the payload of new work. */
+/** Pins the timer's current payload to its unfinished runs, so that their retries don't pick up the new one. */
 function keepPayload(state: State, slot: number): void {
   const payload = state.timers.payload(slot) ?? noPayload;
   for (const run of state.runs.ofSlot(slot)) {
@@ -191,7 +191,7 @@ function keepPayload(state: State, slot: number): void {
   }
 }
 
-/** The only instant of a one-shot is not taken again, also if it ran under an earlier rule. */
+/** Finishes a one-time timer whose due time has already been used, even if that was under an earlier schedule. */
 function complete(state: State, slot: number, applied: Applied): void {
   const { timers } = state;
   timers.nextAtMs.set(slot, 0);
@@ -199,24 +199,24 @@ function complete(state: State, slot: number, applied: Applied): void {
   retireIfDone(state, slot, applied);
 }
 
-/** Due times can stay only if the rule is the same. New ones must come after those that the timer has had. */
+/** The due time can only be kept if the schedule is unchanged. A new one must be later than the timer's past occurrences. */
 function whyNotDueAt(state: State, slot: number, definition: TimerDefinition, nextAtMs: number): Refusal | undefined {
   const { timers } = state;
   if (nextAtMs === -1) {
     const before = state.definitionOf(slot);
-    return isSameRule(before, definition) ? undefined : refused("KRON_CONFLICT", "the schedule is not the same");
+    return isSameRule(before, definition) ? undefined : refused("KRON_CONFLICT", "the schedule has changed");
   }
   const isOnce = isOneShot(definition);
   if (nextAtMs === 0) return isOnce ? noDueTime() : undefined;
-  // An earlier instant for a one-shot is another occurrence; the misfire policy decides whether it is too late.
+  // For a one-time timer, an earlier time is simply a new occurrence. The misfire policy decides whether it's too late to run.
   const isNew = isOnce || nextAtMs > timers.lastScheduledAtMs.get(slot);
-  return isNew ? undefined : refused("KRON_CONFLICT", "due times have to increase");
+  return isNew ? undefined : refused("KRON_CONFLICT", "due times must increase");
 }
 
 function define(state: State, slot: number, definition: TimerDefinition, payload: unknown): void {
   const { timers, definitions } = state;
   const before = timers.definition.get(slot);
-  // Added first: both may be the same definition, with this timer as the last user.
+  // Add before dropping: both may be the same definition, with this timer as its last user.
   timers.definition.set(slot, definitions.addUser(definition));
   if (before !== 0) definitions.dropUser(before);
   timers.revision.set(slot, state.recordCount);
@@ -227,7 +227,7 @@ function define(state: State, slot: number, definition: TimerDefinition, payload
 }
 
 function noDefinition(): Refusal {
-  return refused("KRON_CONFLICT", "the shared definition is no longer kept");
+  return refused("KRON_CONFLICT", "the shared definition no longer exists");
 }
 
 function noDueTime(): Refusal {
@@ -236,7 +236,7 @@ function noDueTime(): Refusal {
 
 function changeStatus(state: State, slot: number, from: number, to: number): TimerChange | Refusal {
   const status = state.timers.status.get(slot);
-  if (isDone(status)) return refused("KRON_TIMER_STATE", "the timer has ended");
+  if (isDone(status)) return refused("KRON_TIMER_STATE", "the timer has finished");
   if (status !== from)
     return refused("KRON_TIMER_STATE", `the timer is ${from === Status.ACTIVE ? "already" : "not"} paused`);
   state.timers.status.set(slot, to);
@@ -246,7 +246,7 @@ function changeStatus(state: State, slot: number, from: number, to: number): Tim
 function cancel(state: State, atMs: number, slot: number, applied: Applied): TimerChange | Refusal {
   const { timers } = state;
   if (timers.status.get(slot) === Status.CANCELLED) {
-    return refused("KRON_TIMER_STATE", "the timer is cancelled already");
+    return refused("KRON_TIMER_STATE", "the timer is already cancelled");
   }
   if (isDue(state, atMs, slot)) return dueFirst();
   timers.status.set(slot, Status.CANCELLED);
@@ -255,14 +255,14 @@ function cancel(state: State, atMs: number, slot: number, applied: Applied): Tim
   return { kind: "timer", slot };
 }
 
-/** Removes times of the clock that was ahead, and keeps which occurrences have run. */
+/** Moves a timer back after the clock was ahead, while keeping track of the occurrences that have already run. */
 function rewind(state: State, atMs: number, slot: number, record: TimerRewound): TimerChange | Refusal {
   const [, , anchorMs, nextAtMs, aheadFromMs] = record;
   const { timers } = state;
   const recordedMs = timers.nextAtMs.get(slot);
-  // An interval whose run is under way has no due time, and gets none by this.
+  // An interval timer has no due time while it's running, and this record must not give it one.
   const isEarlier = recordedMs === 0 ? nextAtMs === 0 : nextAtMs !== 0 && nextAtMs < recordedMs;
-  if (!isEarlier && !hasStaleDueTime(state, slot)) return refused("KRON_CONFLICT", "the timer is due earlier already");
+  if (!isEarlier && !hasStaleDueTime(state, slot)) return refused("KRON_CONFLICT", "the timer is already due earlier");
   const lastMs = timers.lastScheduledAtMs.get(slot);
   if (aheadFromMs !== 0 && aheadFromMs <= lastMs) keepAhead(state, slot, nextAtMs, aheadFromMs, lastMs);
   timers.anchorMs.set(slot, anchorMs);
@@ -273,10 +273,13 @@ function rewind(state: State, atMs: number, slot: number, record: TimerRewound):
   return { kind: "timer", slot };
 }
 
-/** Only one span is kept. A clock that is wrong by the same amount again makes it longer; another error replaces it. */
+/**
+ * Records the span of occurrences that ran early. Only one is stored: a repeat of the same clock error extends it, and any other replaces
+ * it.
+ */
 function keepAhead({ timers }: State, slot: number, nextAtMs: number, fromMs: number, toMs: number): void {
   const recordedMs = timers.aheadFromMs.get(slot);
-  // Occurrences between a span that is over and the new one have not run yet.
+  // Don't extend a span that the timer has reached, because the occurrences between it and the new one haven't run.
   const isOver = timers.aheadToMs.get(slot) > 0 && recordedMs <= nextAtMs;
   const isSame = !isOver && Math.abs(recordedMs - fromMs) < aheadJoinMs;
   timers.aheadFromMs.set(slot, isSame ? Math.min(fromMs, recordedMs) : fromMs);
@@ -288,12 +291,12 @@ function isDue(state: State, atMs: number, slot: number): boolean {
   return nextAtMs !== 0 && nextAtMs <= atMs;
 }
 
-/** An occurrence that became due after the proposal needs an outcome before its rule changes. */
+/** An occurrence that came due after the change was proposed needs an outcome before the schedule can change. */
 function dueFirst(): Refusal {
   return refused("KRON_CONFLICT", "an occurrence is due and has no outcome yet");
 }
 
-/** Accounts for occurrences that will not run. The first must be the one that is next, so none is counted twice. */
+/** Records missed or skipped occurrences. The range must start at the timer's next due time, so nothing is counted twice. */
 function passBy(
   state: State,
   atMs: number,
@@ -304,14 +307,15 @@ function passBy(
   const [kind, , firstAtMs, lastAtMs, count, nextAtMs, reason] = record;
   const { timers } = state;
   if (firstAtMs !== timers.nextAtMs.get(slot) || firstAtMs === 0) {
-    return refused("KRON_CONFLICT", "the occurrence has an outcome already");
+    return refused("KRON_CONFLICT", "the occurrence already has an outcome");
   }
-  if (nextAtMs !== 0 && nextAtMs <= lastAtMs) return refused("KRON_CONFLICT", "due times have to increase");
+  if (nextAtMs !== 0 && nextAtMs <= lastAtMs) return refused("KRON_CONFLICT", "due times must increase");
   if (!isPossibleCount(firstAtMs, lastAtMs, count)) {
-    return refused("KRON_CONFLICT", "so many occurrences cannot lie between these times");
+    return refused("KRON_CONFLICT", "the occurrence count doesn't fit the time range");
   }
   const isOnce = isOneShot(state.definitionOf(slot));
-  if (isOnce && (count > 1 || nextAtMs !== 0)) return refused("KRON_CONFLICT", "a one-shot has one occurrence");
+  if (isOnce && (count > 1 || nextAtMs !== 0))
+    return refused("KRON_CONFLICT", "a one-time timer has only one occurrence");
   const isMissed = kind === Kind.RUN_MISSED;
   const outcome: RunOutcome = isMissed ? "MISSED" : "SKIPPED_OVERLAP";
   (isMissed ? timers.missedCount : timers.skippedCount).add(slot, count);
@@ -341,15 +345,15 @@ function passBy(
   return { kind: "timer", slot };
 }
 
-/** One at one time; several, at most one a millisecond, when the last is later than the first. */
+/** A single instant holds exactly one occurrence. A longer range holds at least two, and at most one per millisecond. */
 function isPossibleCount(firstAtMs: number, lastAtMs: number, count: number): boolean {
   if (firstAtMs === lastAtMs) return count === 1;
   return count >= 2 && count <= lastAtMs - firstAtMs + 1;
 }
 
 /**
- * Makes an `every` timer due one period from now if it has no due time, and no run whose end would set one. Usually a record sets the due
- * time, but not if an update or a failure came between the proposal and now.
+ * Schedules an `every` timer one interval from now if it has no due time and no live run that would set one. Normally the record supplies
+ * the due time, but an update or failure may have intervened since it was proposed.
  */
 export function keepGoing(state: State, slot: number, atMs: number): void {
   const { timers } = state;
@@ -361,8 +365,8 @@ export function keepGoing(state: State, slot: number, atMs: number): void {
 }
 
 /**
- * Call it when a timer has become done or has lost a run. Once both hold, the timer joins the retired ones. The latest of these stay in the
- * state, and the others are forgotten.
+ * Call when a timer or one of its runs finishes. A finished timer with no live runs is retired. The most recently retired timers stay in
+ * the state, and the rest are evicted.
  */
 export function retireIfDone(state: State, slot: number, applied: Applied): void {
   const { timers, retired } = state;
@@ -371,7 +375,7 @@ export function retireIfDone(state: State, slot: number, applied: Applied): void
   applied.retired.push(slot);
 }
 
-/** Forgets those of these timers that are still retired. */
+/** Evicts the given timers, skipping any that are no longer retired. */
 export function forgetRetired(state: State, references: readonly number[]): void {
   const { timers, retired, changes } = state;
   const slots: number[] = [];
@@ -380,7 +384,7 @@ export function forgetRetired(state: State, references: readonly number[]): void
     const slot = timers.resolve(reference);
     if (slot === undefined || !retired.has(slot)) continue;
     const definition = state.definitionOf(slot);
-    // Only a one-shot with a row in history keeps its id. For other timers, remove what an earlier timer with this id has left.
+    // Only a one-time timer with a history row gets a tombstone. For the rest, remove any tombstone left by an earlier timer with this ID.
     if (isOneShot(definition) && timers.lastRow.get(slot) !== 0) ends.push(endOf(state, slot, definition));
     else state.endedIds.delete(timers.ids.read(slot));
     changes.touch(slot);
@@ -390,7 +394,7 @@ export function forgetRetired(state: State, references: readonly number[]): void
     slots.push(slot);
   }
   timers.remove(slots);
-  // The id of the runtime is random, and no client sees it.
+  // The boot ID makes a good hash seed: it's random, and clients never see it.
   state.endedIds.add(ends, state.boot);
 }
 
@@ -409,18 +413,19 @@ function restore(state: State, record: TimerRestored, applied: Applied): TimerCh
   const [, id, definitionField, lastRow] = record;
   const ended = state.endedIds.get(id);
   if (ended?.lastRow !== lastRow || state.timers.slotOf(id) !== undefined) {
-    return refused("KRON_CONFLICT", "the id has not ended with this row");
+    return refused("KRON_CONFLICT", "the ID has no tombstone for this history row");
   }
-  if (state.timers.isFull) return refused("KRON_TIMERS_FULL", "there is no room for another timer");
+  if (state.timers.isFull) return refused("KRON_TIMERS_FULL", "the timer limit has been reached");
   const definition = state.definitions.read(definitionField);
-  if (definition === undefined || !isOneShot(definition)) return refused("KRON_TIMER_STATE", "it is no one-shot");
+  if (definition === undefined || !isOneShot(definition))
+    return refused("KRON_TIMER_STATE", "it isn't a one-time timer");
   state.endedIds.delete(id);
   const slot = restoreTimer(state, record, ended);
   retireIfDone(state, slot, applied);
   return { kind: "timer", slot };
 }
 
-/** Inserts the timer of a valid record, and returns its slot. */
+/** Inserts the timer from an already validated record, and returns its index. */
 export function restoreTimer(state: State, record: TimerRestored, ended: EndedId): number {
   const [, id, definition, lastRow, payload, tags, lastError, ...numbers] = record;
   const { timers } = state;
@@ -437,7 +442,7 @@ export function restoreTimer(state: State, record: TimerRestored, ended: EndedId
   return slot;
 }
 
-/** The columns for the last fields of `TimerRestored`, in their order. */
+/** The columns that receive the trailing fields of `TimerRestored`, in order. */
 const restoredColumns = [
   "createdAtMs",
   "anchorMs",
@@ -450,7 +455,7 @@ const restoredColumns = [
   "missedCount",
 ] as const;
 
-/** Records how an occurrence of the timer in `slot`, which was touched, ended. */
+/** Adds a history row for the timer. The caller must already have called `changes.touch` for it. */
 export function addHistory(state: State, slot: number, row: HistoryRow, ownPayload: unknown = null): void {
   const { timers } = state;
   const failure = row.detail?.failures?.at(-1);

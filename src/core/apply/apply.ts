@@ -1,8 +1,8 @@
 /**
- * `apply`: the one function that changes the state.
+ * `apply` is the only function that changes the state.
  *
- * It is total and deterministic: no clock, cron, zone or randomness; the record says what was decided. A record that
- * comes too late (a second claim, a stale token, a duplicate) is refused with a typed outcome, and changes nothing.
+ * It's total and deterministic. It never consults a clock, a cron expression, a time zone, or a random source, because the record already
+ * contains every decision. A stale record (a second claim, an old token, a duplicate) is rejected with a typed outcome and changes nothing.
  */
 
 import { assert, unreachable } from "../../primitives/assert.ts";
@@ -44,14 +44,14 @@ import { applyTimer, checkCreations, forgetRetired } from "./apply-timer.ts";
 
 const noted: Noted = { kind: "noted" };
 
-/** Called with each record after it was applied, before the next one is. */
+/** Called after each record is applied, before the next one. */
 export type AfterRecord = (record: LogRecord, outcome: Outcome) => void;
 
 /**
- * Applies the entry of `index` and returns the outcome of each record.
+ * Applies the entry at `index` and returns its effects, including each record's outcome.
  *
- * Throws `KRON_JOURNAL_CORRUPT` or `KRON_DATA_VERSION`, before anything has changed, if a definition or the format cannot be read;
- * `checkEntry` finds that earlier.
+ * Throws `KRON_JOURNAL_CORRUPT` or `KRON_DATA_VERSION`, before changing anything, if a definition or format is unreadable. `checkEntry`
+ * normally catches that earlier.
  */
 export function apply(state: State, index: number, term: number, entry: Entry, after?: AfterRecord): Applied {
   const applied: Applied = { outcomes: [], slots: [], runs: [], retired: [] };
@@ -59,11 +59,11 @@ export function apply(state: State, index: number, term: number, entry: Entry, a
   const beforeMs = state.atMs;
   assert(index === state.appliedIndex + 1, "entries are applied in order, without gaps");
   assert(term >= state.appliedTerm, "terms never decrease along the log");
-  // An entry is applied as a whole or not at all.
+  // Do everything that can throw first, so that the entry is applied atomically.
   for (let i = 1; i < entry.length; i++) readAhead(state, entry[i] as LogRecord);
   state.appliedIndex = index;
   state.appliedTerm = term;
-  // An entry without records is a position in the log, such as the beginning of a leader's term, and has no time.
+  // An empty entry only marks a log position, such as the start of a leader's term. Its timestamp is meaningless.
   if (entry.length > 1) state.atMs = atMs;
   for (let i = 1; i < entry.length; i++) {
     const record = entry[i] as LogRecord;
@@ -82,8 +82,8 @@ export function apply(state: State, index: number, term: number, entry: Entry, a
 }
 
 /**
- * Applies the records of a request, or refuses them if that was done before. Returns the position of the last one. A
- * request that changed nothing is not remembered, so it can be made again.
+ * Applies a request's records, or rejects them all if it's a duplicate. Returns the position of its last record. A request that changed
+ * nothing isn't recorded, so it can be retried.
  */
 function applyRequest(state: State, entry: Entry, at: number, applied: Applied, after?: AfterRecord): number {
   const [, id, count] = entry[at] as RequestNoted;
@@ -101,10 +101,10 @@ function applyRequest(state: State, entry: Entry, at: number, applied: Applied, 
     after?.(record, outcome);
     hasChanged ||= outcome.kind === "run" || (outcome.kind === "timer" && isScheduling(record));
     if (outcome.kind !== "run") continue;
-    // A run that was made and claimed at once is one.
+    // A run that's created and claimed in the same request is listed only once.
     if (runs.at(-2) === outcome.id) runs.pop();
     else runs.push(outcome.id);
-    // A run that was hastened has no new attempt, and its last one may have the number of the run.
+    // Advancing a retry doesn't start an attempt, and the run's last token may equal its ID, so use this record's number instead.
     runs.push(record[0] === Kind.RUN_HASTENED ? state.recordCount : outcome.token);
   }
   if (hasChanged && id !== atomicBatch) state.requests.note(id, { atMs, runs });
@@ -123,13 +123,13 @@ function checkRepeat(state: State, requestId: string): Refusal | undefined {
   return earlier && { ...carriedOut, earlier };
 }
 
-/** A claim may also give a timer the options of its task, which is not what it was made for. */
+/** A claim may also update a timer with its task's options. That's a side effect, and doesn't count as scheduling. */
 function isScheduling(record: LogRecord): boolean {
   if (record[0] === Kind.RUN_MISSED) return isMissedByChange(record);
   return record[0] === Kind.TIMER_CREATED || (record[0] === Kind.TIMER_UPDATED && nextAtMsOf(record) !== -1);
 }
 
-const carriedOut = refused("KRON_CONFLICT", "the request has been carried out already");
+const carriedOut = refused("KRON_CONFLICT", "the request has already been applied");
 
 function readAhead(state: State, record: LogRecord): void {
   if (record[0] === Kind.FORMAT_RAISED) {
@@ -236,7 +236,7 @@ function changeState(state: State, atMs: number, record: LogRecord, applied: App
     case Kind.DEADLINES_PASSED:
       passDeadlines({ state, atMs, applied }, record);
       return noted;
-    // `applyRequest` applies the records that it covers. A request within another one covers none.
+    // `applyRequest` applies the records that this one covers. A nested request covers none.
     case Kind.REQUEST_NOTED:
       return noted;
     default:
@@ -262,13 +262,13 @@ function pauseAll({ pauses }: State, atMs: number, [, tenant, untilMs, reason]: 
 function resumeAll({ pauses }: State, [, tenant, untilMs]: AllResumed): Noted | Refusal {
   const pause = pauses.get(tenant || null);
   if (pause === undefined || (untilMs !== 0 && untilMs !== pause.untilMs)) {
-    return refused("KRON_CONFLICT", "the pause has ended, or has another end");
+    return refused("KRON_CONFLICT", "the pause has already ended, or its end time has changed");
   }
   pauses.delete(pause.tenant);
   return noted;
 }
 
-/** Whether a run continues in the process of the previous runtime when another one starts, see `RuntimeStarted`. */
+/** Whether a run keeps executing in the previous leader's process after a new runtime starts. See `RuntimeStarted`. */
 export function outlivesRuntime(state: State, run: Run): boolean {
   const isOwn = run.state === "running" && run.worker === 0;
   return isOwn && state.isRunning && isAppId(state.boot);
@@ -286,7 +286,7 @@ function keepAttemptsOfFormer(state: State, atMs: number): void {
   }
 }
 
-/** `@reboot` timers are due when the runtime starts. An occurrence that still waits stays the same one. */
+/** `@reboot` timers come due when a runtime starts, unless they already have a pending occurrence. */
 function makeRebootTimersDue(state: State, atMs: number, applied: Applied): void {
   const { timers, definitions } = state;
   if (!definitions.hasReboot) return;
@@ -295,13 +295,13 @@ function makeRebootTimersDue(state: State, atMs: number, applied: Applied): void
     if (timers.status.get(slot) === Status.CANCELLED) continue;
     if (!isReboot(state.definitionOf(slot))) continue;
     state.changes.touch(slot);
-    // A clock that was set back brings no occurrence back.
+    // Don't repeat an occurrence if the clock was set back.
     timers.nextAtMs.set(slot, Math.max(atMs, timers.lastScheduledAtMs.get(slot) + 1));
     applied.slots.push(slot);
   }
 }
 
-/** Applies one record about a worker; see `apply`. A refused record has changed nothing. */
+/** Applies one worker record. A rejected record leaves the state unchanged. */
 function applyWorker(
   state: State,
   atMs: number,
@@ -328,7 +328,7 @@ function register(state: State, atMs: number, record: WorkerRegistered): Noted |
   const [, id, tasks, leaseMs, given, named, tags] = record;
   const process = named ?? undefined;
   const limits = given?.length === 0 ? undefined : given;
-  if (!isHoldableId(id)) return refused("KRON_ID_INVALID", "an id has 1 to 200 bytes of well-formed text");
+  if (!isHoldableId(id)) return refused("KRON_ID_INVALID", "an ID must be 1 to 200 bytes of well-formed Unicode");
   if (isAppId(id) && state.workers.withId(id) === undefined) state.restarts.recordApplication(id, process ?? "", atMs);
   const number = state.recordCount;
   const worker = state.workers.register({
@@ -342,17 +342,17 @@ function register(state: State, atMs: number, record: WorkerRegistered): Noted |
     registeredAtMs: atMs,
     seenAtMs: atMs,
   });
-  return worker === undefined ? refused("KRON_WORKERS_FULL", "there is no room for another worker") : noted;
+  return worker === undefined ? refused("KRON_WORKERS_FULL", "the worker limit has been reached") : noted;
 }
 
-/** A worker, or the runtime itself (0), begins an attempt. The number of this record is its fencing token. */
+/** Starts an attempt for a worker, or for the runtime itself (worker 0). This record's number becomes the fencing token. */
 function claim(state: State, atMs: number, record: RunClaimed): Run | Refusal {
   const [, id, attempt, number, countsMs = 0, waitedFor] = record;
   const worker = state.workers.get(number);
   if (number !== 0 && (worker === undefined || worker.isLost)) return unknownWorker();
-  // A run is named by the record that made it, so the record before this one made the run of its number.
+  // ID 0 means the run created by the previous record. A run's ID is the number of the record that created it.
   const run = state.runs.get(id === 0 ? state.recordCount - 1 : id);
-  if (run === undefined) return refused("KRON_CONFLICT", "the run is finished");
+  if (run === undefined) return refused("KRON_CONFLICT", "the run has already finished");
   const { target } = state.definitionOf(run.slot);
   const outcome = beginAttempt(state, atMs, run, { attempt, worker: number, waitedFor });
   if (countsMs > 0 && outcome === run && target.kind === "task") {
@@ -361,12 +361,12 @@ function claim(state: State, atMs: number, record: RunClaimed): Run | Refusal {
   return outcome;
 }
 
-/** An attempt that its worker never began does not count, but its token is used up. */
+/** Undoes an attempt that never executed. It doesn't count toward `maxAttempts`, but its token isn't reused. */
 function release(state: State, atMs: number, record: RunReleased): Run | Refusal {
   const [, id, token] = record;
   const run = state.runs.get(id);
   if (run === undefined || run.state !== "running" || run.token !== token) {
-    return refused("KRON_CONFLICT", "the attempt is not the current one");
+    return refused("KRON_CONFLICT", "the attempt is no longer current");
   }
   state.changes.touch(run.slot, run);
   endAttempt(state, run);
@@ -375,17 +375,17 @@ function release(state: State, atMs: number, record: RunReleased): Run | Refusal
     state.timers.waitingRuns.add(run.slot, 1);
     Object.assign(run, { state: "waiting", token: 0, startedAtMs: 0, worker: 0, process: "", waitedFor: 0 });
   } else {
-    // 0 says that there is no other attempt.
+    // At least 1, because 0 means that there's no retry.
     Object.assign(run, { state: "retrying", retryAtMs: Math.max(1, atMs) });
   }
   return run;
 }
 
-/** Keeps log lines and progress with their run. Nothing else changes, so the engine is not told about the run. */
+/** Stores log lines and progress on the run. This doesn't affect scheduling, so the run isn't reported to the engine as changed. */
 function addLines(state: State, record: RunLogged): Noted | Refusal {
   const [, id, lines, droppedCount, progress = null] = record;
   const run = state.runs.get(id);
-  if (run === undefined) return refused("KRON_CONFLICT", "the run is finished");
+  if (run === undefined) return refused("KRON_CONFLICT", "the run has already finished");
   state.changes.touch(run.slot, run);
   run.notes = {
     ...run.notes,
@@ -395,10 +395,10 @@ function addLines(state: State, record: RunLogged): Noted | Refusal {
   return noted;
 }
 
-/** Moves a run's next attempt forward to now, or to the given time after a clock that was ahead. */
+/** Advances a run's retry to now, or to the given time when correcting for a clock that was ahead. */
 function hasten(state: State, atMs: number, record: RunHastened): Run | Refusal {
   const run = state.runs.get(runOf(record));
-  if (run?.state !== "retrying") return refused("KRON_CONFLICT", "the run does not wait for a retry");
+  if (run?.state !== "retrying") return refused("KRON_CONFLICT", "the run isn't waiting to retry");
   state.changes.touch(run.slot, run);
   const { 2: retryAtMs } = record;
   run.retryAtMs = Math.max(1, Math.min(retryAtMs ?? atMs, run.retryAtMs));

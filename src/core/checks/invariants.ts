@@ -1,6 +1,6 @@
 /**
- * Invariants of the state, which hold after any log. Tests check them after each entry, and `kron doctor` for a
- * directory. The time is linear in the size of the state.
+ * Invariants that hold for the state after any log. Tests check them after every entry, and `kron doctor` checks them for a data directory.
+ * Takes time linear in the size of the state.
  */
 
 import { isDone, Status } from "../model/outcome.ts";
@@ -8,7 +8,7 @@ import { failuresMax, firstFailuresKept, lastAttemptOf, type Run } from "../mode
 import { isOneShot } from "../plan/recurrence.ts";
 import type { State } from "../state/state.ts";
 
-/** Describes what is wrong with a state; empty if it is right. */
+/** Returns a description of each violated invariant, or an empty array if the state is consistent. */
 export function checkState(state: State): string[] {
   const problems: string[] = [];
   const tallies = checkRuns(state, problems);
@@ -30,10 +30,10 @@ function checkTable(state: State, problems: string[]): void {
     const id = timers.idOf(slot);
     if (id === undefined) continue;
     present += 1;
-    if (timers.slotOf(id) !== slot) problems.push(`timer "${id}" is not found under its id`);
-    if (timers.resolve(timers.reference(slot)) !== slot) problems.push(`timer "${id}" is not found by its reference`);
+    if (timers.slotOf(id) !== slot) problems.push(`timer "${id}" can't be found by its ID`);
+    if (timers.resolve(timers.reference(slot)) !== slot) problems.push(`timer "${id}" can't be found by its reference`);
   }
-  if (present !== timers.size) problems.push(`${timers.size} timers are counted, ${present} are there`);
+  if (present !== timers.size) problems.push(`the timer count is ${timers.size}, but should be ${present}`);
   for (const name of ["appliedIndex", "appliedTerm", "recordCount", "atMs"] as const) {
     if (!isCount(state[name])) problems.push(`${name} is ${state[name]}`);
   }
@@ -49,33 +49,37 @@ function checkDefinitions(state: State, problems: string[]): void {
   }
   for (const [number, count] of users) {
     const counted = definitions.usersOf(number);
-    if (counted !== count) problems.push(`definition ${number} counts ${counted} users and has ${count}`);
+    if (counted !== count)
+      problems.push(`definition ${number} has a reference count of ${counted}, but should have ${count}`);
   }
   for (const number of definitions.numbers()) {
-    if (!users.has(number)) problems.push(`definition ${number} is kept for no timer`);
+    if (!users.has(number)) problems.push(`definition ${number} isn't used by any timer`);
   }
 }
 
 function checkEmptySlot(state: State, slot: number, problems: string[]): void {
   const [, ...numbers] = state.timers.numbers(slot);
-  if (numbers.some((number) => number !== 0)) problems.push(`slot ${slot} is empty and has numbers left`);
-  if (state.timers.payloads.has(slot)) problems.push(`slot ${slot} is empty and has a payload left`);
+  if (numbers.some((number) => number !== 0)) problems.push(`unused timer index ${slot} has leftover column values`);
+  if (state.timers.payloads.has(slot)) problems.push(`unused timer index ${slot} has a leftover payload`);
 }
 
 function checkTimer(state: State, slot: number, tally: RunTally | undefined, problems: string[]): void {
   const { timers } = state;
   const name = `timer "${timers.idOf(slot)}"`;
-  for (const number of timers.numbers(slot)) if (!isCount(number)) problems.push(`${name} holds the number ${number}`);
+  for (const number of timers.numbers(slot))
+    if (!isCount(number)) problems.push(`${name} has the invalid column value ${number}`);
   const { live, running, waiting } = tally ?? { live: 0, running: 0, waiting: 0 };
   for (const [kind, column, found] of [
     ["live", timers.liveRuns, live],
     ["running", timers.runningRuns, running],
     ["waiting", timers.waitingRuns, waiting],
   ] as const) {
-    if (column.get(slot) !== found) problems.push(`${name} counts ${column.get(slot)} ${kind} runs and has ${found}`);
+    if (column.get(slot) !== found)
+      problems.push(`${name} has a ${kind} run count of ${column.get(slot)}, but should have ${found}`);
   }
-  if (timers.revision.get(slot) > state.recordCount) problems.push(`${name} was defined by a record yet to come`);
-  if (timers.lastOutcome.get(slot) > 5) problems.push(`${name} has no known last outcome`);
+  if (timers.revision.get(slot) > state.recordCount)
+    problems.push(`${name} was defined by a record that doesn't exist yet`);
+  if (timers.lastOutcome.get(slot) > 5) problems.push(`${name} has an unknown last outcome`);
   checkStatus(state, slot, name, problems);
   if (state.definitions.usersOf(timers.definition.get(slot)) === 0) problems.push(`${name} has no definition`);
   else checkRule(state, slot, name, problems);
@@ -86,14 +90,14 @@ function checkStatus(state: State, slot: number, name: string, problems: string[
   const status = timers.status.get(slot);
   if (status < Status.ACTIVE || status > Status.RUN_CANCELLED)
     problems.push(`${name} has the unknown status ${status}`);
-  if (isDone(status) && timers.nextAtMs.get(slot) !== 0) problems.push(`${name} is done and has a due time`);
+  if (isDone(status) && timers.nextAtMs.get(slot) !== 0) problems.push(`${name} is finished but has a due time`);
   const isRetired = isDone(status) && timers.liveRuns.get(slot) === 0;
   if (isRetired !== state.retired.has(slot)) {
-    problems.push(isRetired ? `${name} is done and not among the retired` : `${name} is retired and not done`);
+    problems.push(isRetired ? `${name} is finished but not retired` : `${name} is retired but not finished`);
   }
 }
 
-/** Status and due time must agree with the schedule. */
+/** The status and due time must be consistent with the schedule. */
 function checkRule(state: State, slot: number, name: string, problems: string[]): void {
   const { timers } = state;
   const definition = state.definitionOf(slot);
@@ -101,7 +105,7 @@ function checkRule(state: State, slot: number, name: string, problems: string[])
   const nextAtMs = timers.nextAtMs.get(slot);
   const isOnce = isOneShot(definition);
   const isEnded = isDone(status) && status !== Status.CANCELLED;
-  if (isEnded && !isOnce) problems.push(`${name} repeats and is completed or dead`);
+  if (isEnded && !isOnce) problems.push(`${name} is recurring but marked completed or dead`);
   if (nextAtMs === 0) {
     const mayHalt = isDone(status) || timers.liveRuns.get(slot) > 0 || definition.schedule.kind === "cron";
     if (!mayHalt) problems.push(`${name} has neither a due time nor a run that would set one`);
@@ -115,14 +119,14 @@ function checkRule(state: State, slot: number, name: string, problems: string[])
 function checkRetired(state: State, problems: string[]): void {
   const { retired, timers } = state;
   for (const slot of retired.keys())
-    if (timers.idOf(slot) === undefined) problems.push(`the empty slot ${slot} is retired`);
+    if (timers.idOf(slot) === undefined) problems.push(`unused timer index ${slot} is marked retired`);
 }
 
 function isCount(value: number): boolean {
   return Number.isInteger(value) && value >= 0;
 }
 
-/** Checks which worker has which attempt. */
+/** Checks that leases and per-worker attempt counts match the running attempts. */
 function checkWorkers(state: State, problems: string[]): void {
   const counts = new Map<number, number>();
   let leased = 0;
@@ -130,19 +134,21 @@ function checkWorkers(state: State, problems: string[]): void {
     if (run.state !== "running" || run.worker === 0) continue;
     leased += 1;
     counts.set(run.worker, (counts.get(run.worker) ?? 0) + 1);
-    if (state.workers.get(run.worker) === undefined) problems.push(`run ${run.id} is with a worker that nobody knows`);
-    // An application may have taken the attempt over from the runtime in its process.
+    if (state.workers.get(run.worker) === undefined) problems.push(`run ${run.id} is leased to an unknown worker`);
+    // An attached app may have inherited the attempt from the leader that used to run in its process.
     if (run.token <= run.worker && !state.workers.isApp(run.worker))
-      problems.push(`run ${run.id} was claimed by a worker before it was known`);
+      problems.push(`run ${run.id} was claimed by a worker that hadn't registered yet`);
     const lastToken = state.timers.lastToken.get(run.slot);
-    if (run.token > lastToken) problems.push(`run ${run.id} has token ${run.token}, its timer knows of ${lastToken}`);
+    if (run.token > lastToken)
+      problems.push(`run ${run.id} has token ${run.token}, but its timer's last token is ${lastToken}`);
   }
-  if (leased !== state.leasedCount) problems.push(`${state.leasedCount} leases are counted, ${leased} are there`);
+  if (leased !== state.leasedCount) problems.push(`the lease count is ${state.leasedCount}, but should be ${leased}`);
   for (const worker of state.workers.values()) {
     const { number, id, runningCount } = worker;
-    if (state.workers.withId(id) !== worker) problems.push(`worker "${id}" is not found under its id`);
+    if (state.workers.withId(id) !== worker) problems.push(`worker "${id}" can't be found by its ID`);
     const count = counts.get(number) ?? 0;
-    if (runningCount !== count) problems.push(`worker "${id}" counts ${runningCount} attempts and has ${count}`);
+    if (runningCount !== count)
+      problems.push(`worker "${id}" has an attempt count of ${runningCount}, but should have ${count}`);
   }
 }
 
@@ -150,19 +156,19 @@ interface RunTally {
   live: number;
   running: number;
   waiting: number;
-  /** Running attempts that began after the last change of the timer, so that its current limits apply. */
+  /** Running attempts that started after the timer's last change, and are therefore subject to its current limits. */
   runningByRule: number;
 }
 
-/** Checks every live run. Returns the counts by timer slot. */
+/** Checks every live run. Returns the counts, keyed by timer index. */
 function checkRuns(state: State, problems: string[]): ReadonlyMap<number, RunTally> {
   const tallies = new Map<number, RunTally>();
   const tokens = new Set<number>();
   let running = 0;
   for (const run of state.runs.values()) {
-    if (state.runs.get(run.id) !== run) problems.push(`run ${run.id} is kept under another id`);
+    if (state.runs.get(run.id) !== run) problems.push(`run ${run.id} is stored under another ID`);
     if (state.timers.resolve(run.timer) !== run.slot) {
-      problems.push(`run ${run.id} belongs to no timer`);
+      problems.push(`run ${run.id} has no timer`);
       continue;
     }
     checkNumbers(state, run, problems);
@@ -172,20 +178,22 @@ function checkRuns(state: State, problems: string[]): ReadonlyMap<number, RunTal
     count(state, tallies, run);
     if (run.state === "running") running += 1;
   }
-  if (running !== state.runningCount) problems.push(`${state.runningCount} attempts are counted, ${running} run`);
+  if (running !== state.runningCount)
+    problems.push(`the running attempt count is ${state.runningCount}, but should be ${running}`);
   for (const [slot, tally] of tallies) checkOverlap(state, slot, tally, problems);
   return tallies;
 }
 
 function checkNumbers(state: State, run: Run, problems: string[]): void {
   const { id, token } = run;
-  if (!Number.isInteger(id) || id < 1 || id > state.recordCount) problems.push(`run ${id} was made by no record`);
-  if (run.interruptions > run.attempt) problems.push(`run ${id} was interrupted more often than it began`);
-  if (token > state.recordCount) problems.push(`the token of run ${id} was made by no record`);
-  if (run.attempt > 0 && token < id) problems.push(`the token of run ${id} is older than the run`);
+  if (!Number.isInteger(id) || id < 1 || id > state.recordCount)
+    problems.push(`run ${id} wasn't created by any record`);
+  if (run.interruptions > run.attempt) problems.push(`run ${id} has more interruptions than attempts`);
+  if (token > state.recordCount) problems.push(`run ${id} has a token that wasn't issued by any record`);
+  if (run.attempt > 0 && token < id) problems.push(`run ${id} has a token older than the run itself`);
 }
 
-/** State, attempt number, token, retry time and failures must agree. */
+/** The run's state, attempt number, token, retry time, and failures must be consistent. */
 function checkAttempts(state: State, run: Run, problems: string[]): void {
   const failed = run.failures?.length ?? 0;
   const failedInAll = Math.max(0, run.state === "running" ? run.attempt - 1 : run.attempt);
@@ -194,26 +202,26 @@ function checkAttempts(state: State, run: Run, problems: string[]): void {
   switch (run.state) {
     case "waiting":
       if (run.attempt !== 0 || failed !== 0 || run.token !== 0 || run.retryAtMs !== 0) {
-        problems.push(`run ${run.id} waits and has begun`);
+        problems.push(`run ${run.id} is waiting but has already started`);
       }
       break;
     case "running":
       if (run.attempt < 1 || !isRemembered || !hasToken || run.retryAtMs !== 0) {
-        problems.push(`run ${run.id} runs and has not begun`);
+        problems.push(`run ${run.id} is running but has no valid attempt`);
       }
       break;
     case "retrying":
       if (run.attempt < 1 || !isRemembered || !hasToken || run.retryAtMs === 0) {
-        problems.push(`run ${run.id} waits for a retry and has not failed`);
+        problems.push(`run ${run.id} is retrying but has no valid failure`);
       }
       break;
     default:
-      problems.push(`run ${run.id} is ${run.state} and still kept`);
+      problems.push(`run ${run.id} is ${run.state} but still listed as live`);
   }
   run.failures?.forEach((failure, index) => {
     const isEarly = failedInAll <= failuresMax || index < firstFailuresKept;
     const expected = isEarly ? index + 1 : failedInAll - failuresMax + index + 1;
-    if (failure.attempt !== expected) problems.push(`run ${run.id} failed out of order`);
+    if (failure.attempt !== expected) problems.push(`run ${run.id} has failures out of order`);
   });
   const { timers, definitions } = state;
   const number = timers.definition.get(run.slot);
@@ -234,15 +242,15 @@ function count(state: State, tallies: Map<number, RunTally>, run: Run): void {
   if (run.token > state.timers.revision.get(run.slot)) tally.runningByRule += 1;
 }
 
-/** Attempts that began under the current limits must keep them. */
+/** Attempts that started under the current limits must respect them. */
 function checkOverlap(state: State, slot: number, tally: RunTally, problems: string[]): void {
   const { timers, definitions } = state;
   const number = timers.definition.get(slot);
   if (definitions.usersOf(number) === 0 || tally.runningByRule === 0) return;
   const { overlap, concurrency } = definitions.get(number);
-  // Attempts that were started ahead count, too.
+  // Prefetched attempts count as running, which allows up to twice the limit.
   const runningMax = overlap === "allow" ? 2 * concurrency : 1;
   if (runningMax > 0 && tally.running > runningMax) {
-    problems.push(`timer "${timers.idOf(slot)}" has ${tally.running} attempts under way, at most ${runningMax}`);
+    problems.push(`timer "${timers.idOf(slot)}" has ${tally.running} running attempts (limit: ${runningMax})`);
   }
 }

@@ -1,9 +1,8 @@
 /**
- * Checks that each due time of each timer was used exactly once, and none was left out. It only counts records, and
- * computes the next due time from the schedule, which `apply` never does.
+ * Verifies that every occurrence of every timer got exactly one outcome. It works from the records alone and recomputes due times from the
+ * schedule, which `apply` never does.
  *
- * Time zone data changes. So a due time that differs a little from today's rule, in a zone with clock changes, is a
- * note and no problem.
+ * Time zone data changes over time, so a small deviation from today's rules in a non-UTC zone is reported as a note rather than a problem.
  */
 
 import { isKronError } from "../../primitives/errors.ts";
@@ -19,32 +18,32 @@ import { isReboot } from "../state/definition-table.ts";
 import type { State } from "../state/state.ts";
 import { formatInstant } from "../time/instant.ts";
 
-/** Returns the rule of a timer. Throws `KRON_ZONE_INVALID` or `KRON_CRON_INVALID` if this machine does not know it. */
+/** Returns a timer's recurrence. Throws `KRON_ZONE_INVALID` or `KRON_CRON_INVALID` if this machine can't evaluate it. */
 export type RecurrenceOf = (id: string, definition: TimerDefinition, anchorMs: number) => Recurrence;
 
-/** Zones change their offset by less than this. */
+/** An upper bound on a time zone's offset change. */
 const zoneShiftMsMax = 3 * 3_600_000;
 
-/** Numbers of occurrences by their outcome. */
+/** Occurrence counts by outcome. */
 export interface OccurrenceTally {
   ran: number;
   missed: number;
   skipped: number;
 }
 
-/** Checks the records that use due times or change schedules. */
+/** Verifies the records that consume due times or change schedules. */
 export class TimerAudit {
   readonly tally: OccurrenceTally = { ran: 0, missed: 0, skipped: 0 };
   readonly #state: State;
   readonly #findings: Findings;
   readonly #recurrenceOf: RecurrenceOf;
-  /** By slot: the due time that must be used next (0 for none), and the last used one. */
+  /** Per timer index: the due time that must be consumed next (0 for none), and the last one consumed. */
   readonly #expectedMs = floatColumn();
   readonly #lastMs = floatColumn();
-  /** Slots whose zone is unknown here, or has other rules than where the log was written. */
+  /** Indexes of timers whose time zone is unknown here, or has different rules than on the machine that wrote the log. */
   readonly #offRule = new Set<number>();
 
-  /** Begins where `state` is: empty, or loaded from a snapshot. */
+  /** Starts from `state`, which is either empty or loaded from a snapshot. */
   constructor(state: State, findings: Findings, recurrenceOf: RecurrenceOf) {
     this.#state = state;
     this.#findings = findings;
@@ -91,20 +90,20 @@ export class TimerAudit {
         break;
       }
       default:
-        // A new record about a timer needs a case above, unless it never changes a due time.
+        // A new timer record needs a case above, unless it never changes a due time.
         record satisfies Exclude<LogRecord, RecordsOf<"TIMER_">> | RecordOf<"TIMER_PAUSED" | "TIMER_RESUMED">;
         // A fixed delay counts from the end of the run, so that record may already have set the next due time.
         if (this.#expectedMs.get(slot) === 0) this.#expect(slot, 0);
     }
   }
 
-  /** Begins with a timer that no record has made: one of the snapshot, or a job that `apply` has made. */
+  /** Starts tracking a timer that no record created: one loaded from a snapshot, or a job created by `apply`. */
   adopt(slot: number): void {
     const { timers } = this.#state;
     const nextMs = timers.nextAtMs.get(slot);
     const lastMs = timers.lastScheduledAtMs.get(slot);
     this.#expectedMs.set(slot, nextMs);
-    // An update may have set the timer back to due times that an earlier rule had used.
+    // An update may have moved the timer back to due times that an earlier schedule already used.
     this.#lastMs.set(slot, nextMs === 0 || lastMs < nextMs ? lastMs : 0);
   }
 
@@ -114,7 +113,7 @@ export class TimerAudit {
     else if (record[0] === Kind.RUN_SKIPPED_OVERLAP) this.tally.skipped += countOf(record);
   }
 
-  /** A runtime has started, so `@reboot` timers are due. */
+  /** Call when a runtime starts, which makes `@reboot` timers due. */
   takeStart(): void {
     const { timers, definitions } = this.#state;
     if (!definitions.hasReboot) return;
@@ -124,7 +123,7 @@ export class TimerAudit {
     }
   }
 
-  /** Checks every timer at the end of the log: that the state agrees, and that the timer will be due again. */
+  /** Call at the end of the log. Checks that each timer's due time matches the state, and that no timer is stuck. */
   finish(): void {
     const { timers } = this.#state;
     for (let slot = 0; slot < timers.slotCount; slot++) {
@@ -133,12 +132,17 @@ export class TimerAudit {
       const nextMs = timers.nextAtMs.get(slot);
       const expectedMs = this.#expectedMs.get(slot);
       if (nextMs !== expectedMs) {
-        const message = `Expected ${time(expectedMs)} to be next, the state says ${time(nextMs)}`;
+        const message = `The next due time should be ${time(expectedMs)}, but the state has ${time(nextMs)}`;
         this.#findings.problem("state-differs", 0, id, message);
       }
       const isIdle = timers.status.get(slot) === Status.ACTIVE && timers.liveRuns.get(slot) === 0;
       if (isIdle && nextMs === 0 && this.#isStuck(slot)) {
-        this.#findings.problem("timer-stuck", 0, id, "It has no next occurrence although its schedule continues");
+        this.#findings.problem(
+          "timer-stuck",
+          0,
+          id,
+          "The timer has no next occurrence, although its schedule continues",
+        );
       }
     }
   }
@@ -151,26 +155,26 @@ export class TimerAudit {
     return recurrence !== undefined && nextOccurrence(recurrence, lastMs) !== undefined;
   }
 
-  /** A rule begins at `anchorMs`. */
+  /** Checks the first due time of a schedule that starts at `anchorMs`. */
   #begin(index: number, slot: number, anchorMs: number, nextMs: number): void {
     this.#offRule.delete(slot);
     this.#lastMs.set(slot, 0);
     const definition = this.#state.definitionOf(slot);
     const { schedule } = definition;
     const lastMs = this.#state.timers.lastScheduledAtMs.get(slot);
-    // An instant that the rule before has used is not used again.
+    // An instant used by the previous schedule isn't used again.
     this.#expect(slot, isOneShot(definition) && nextMs === lastMs ? 0 : nextMs);
-    // After the clock was set back, occurrences up to the latest one have been used under the rule before.
+    // If the clock was set back, the previous schedule has already used the occurrences up to `lastMs`.
     const doneMs = Math.max(anchorMs, lastMs);
-    // A one-shot that is scheduled again for an instant up to its latest due time comes one millisecond after that.
+    // A one-time timer rescheduled for its latest due time or earlier is due 1 ms after that time instead.
     if (schedule.kind === "at") this.#checkEqual(index, slot, nextMs === lastMs + 1 ? nextMs : anchorMs, nextMs);
     else if (schedule.kind === "after") this.#checkEqual(index, slot, anchorMs + schedule.afterMs, nextMs);
     else if (!isFixedDelay(definition)) this.#checkNext(index, slot, doneMs, nextMs);
-    // A fixed delay whose run is under way waits for its finish.
+    // A fixed-delay timer has no due time until its current run finishes.
     else if (nextMs !== 0) this.#checkEqual(index, slot, doneMs + restartMs(definition, 0), nextMs);
   }
 
-  /** Only intervals can get their next due time from another record. */
+  /** Only interval timers can get their next due time from a later record. */
   #expect(slot: number, nextMs: number): void {
     const isInterval = nextMs === 0 && this.#state.definitionOf(slot).schedule.kind === "every";
     this.#expectedMs.set(slot, isInterval ? this.#state.timers.nextAtMs.get(slot) : nextMs);
@@ -179,7 +183,7 @@ export class TimerAudit {
   #checkDropped(index: number, atMs: number, slot: number, what: string): void {
     const expectedMs = this.#expectedMs.get(slot);
     if (expectedMs === 0 || expectedMs > atMs) return;
-    const message = `The occurrence of ${time(expectedMs)} has no outcome and was dropped by the ${what} at ${time(atMs)}`;
+    const message = `The occurrence at ${time(expectedMs)} has no outcome and was dropped by the ${what} at ${time(atMs)}`;
     this.#findings.problem("occurrence-dropped", index, this.#state.timers.idOf(slot), message);
   }
 
@@ -187,13 +191,13 @@ export class TimerAudit {
     const { firstMs, lastMs, nextMs } = consumed;
     const expectedMs = this.#expectedMs.get(slot);
     if (firstMs !== expectedMs || firstMs <= this.#lastMs.get(slot)) {
-      const message = `Expected the occurrence of ${time(expectedMs)} to have the next outcome, got ${time(firstMs)}`;
+      const message = `The next outcome should be for the occurrence at ${time(expectedMs)}, but is for ${time(firstMs)}`;
       this.#findings.problem("occurrence-out-of-turn", index, this.#state.timers.idOf(slot), message);
     }
     this.#expect(slot, nextMs);
     this.#lastMs.set(slot, lastMs);
     const definition = this.#state.definitionOf(slot);
-    // The end of a run, or `apply`, says when an interval is due next.
+    // An interval timer's next due time is set by the end of its run, or by `apply`.
     if (isFixedDelay(definition) || (nextMs === 0 && definition.schedule.kind === "every")) return;
     this.#checkCount(index, slot, consumed);
     this.#checkNext(index, slot, lastMs, nextMs);
@@ -204,16 +208,16 @@ export class TimerAudit {
     if (recurrence === undefined || this.#offRule.has(slot)) return;
     const counted = firstMs === lastMs ? 1 : countOccurrences(recurrence, firstMs, lastMs);
     if (counted === count) return;
-    const message = `Expected ${counted} occurrences from ${time(firstMs)} to ${time(lastMs)}, the record says ${count}`;
+    const message = `The occurrence count from ${time(firstMs)} to ${time(lastMs)} should be ${counted}, but the record has ${count}`;
     this.#findings.problem("wrong-count", index, this.#state.timers.idOf(slot), message);
   }
 
-  /** Compares the recorded next occurrence after `afterMs` with what the rule says. */
+  /** Compares the recorded next occurrence after `afterMs` with the one computed from the schedule. */
   #checkNext(index: number, slot: number, afterMs: number, recordedMs: number): void {
     const recurrence = this.#recurrence(index, slot);
     if (recurrence === undefined) return;
     let ruleMs = nextOccurrence(recurrence, afterMs) ?? 0;
-    // The time zone rules of the writer may give `afterMs` where ours give `ruleMs`.
+    // The occurrence that the writer's time zone rules put at `afterMs` may be the one that ours put at `ruleMs`.
     const isOffRule = this.#offRule.has(slot) && ruleMs !== 0 && ruleMs !== recordedMs;
     if (isOffRule && ruleMs - afterMs <= zoneShiftMsMax) {
       ruleMs = nextOccurrence(recurrence, ruleMs) ?? 0;
@@ -230,14 +234,14 @@ export class TimerAudit {
   #reportOffRule(index: number, slot: number, ruleMs: number, recordedMs: number): void {
     const isLeftOut = ruleMs !== 0 && (recordedMs === 0 || recordedMs > ruleMs);
     const code = isLeftOut ? "occurrence-left-out" : "occurrence-off-rule";
-    const message = `Expected ${time(ruleMs)} to follow by the schedule, the record says ${time(recordedMs)}`;
+    const message = `The schedule's next due time is ${time(ruleMs)}, but the record has ${time(recordedMs)}`;
     this.#findings.problem(code, index, this.#state.timers.idOf(slot), message);
   }
 
   #noteZone(index: number, slot: number, ruleMs: number, recordedMs: number): void {
     if (this.#offRule.has(slot)) return;
     this.#offRule.add(slot);
-    const message = `Its time zone has other rules here than where it was written: ${time(ruleMs)} here, ${time(recordedMs)} there`;
+    const message = `Time zone rules differ from those on the machine that wrote the log: ${time(ruleMs)} here, ${time(recordedMs)} there`;
     this.#findings.note("zone-rules-differ", index, this.#state.timers.idOf(slot), message);
   }
 
@@ -273,7 +277,7 @@ function time(ms: number): string {
   return ms === 0 ? "nothing" : formatInstant(ms);
 }
 
-/** The kinds of findings. */
+/** Identifies a kind of finding. */
 export type FindingCode =
   | "attempt-out-of-turn"
   | "attempts-exceeded"
@@ -290,20 +294,20 @@ export type FindingCode =
   | "wrong-count"
   | "zone-rules-differ";
 
-/** One finding. */
+/** A problem or note found while verifying the log. */
 export interface Finding {
   readonly code: FindingCode;
-  /** The index of the entry that showed it; 0 for the end of the log. */
+  /** The index of the entry that revealed it, or 0 if it was found at the end of the log. */
   readonly index: number;
-  /** Undefined if it is about no timer. */
+  /** Undefined if the finding isn't about a specific timer. */
   readonly timerId: string | undefined;
   readonly message: string;
 }
 
-/** Problems and notes that are kept, of each; all are counted. */
+/** The most problems, and the most notes, to retain. Any beyond that are only counted. */
 export const findingsKept = 200;
 
-/** Keeps the first findings, and counts all. */
+/** Counts all findings and retains the first `findingsKept` of each kind. */
 export class Findings {
   readonly problems: Finding[] = [];
   readonly notes: Finding[] = [];

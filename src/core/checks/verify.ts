@@ -1,6 +1,6 @@
 /**
- * The audit of a log, for `kron doctor`: replays it, and checks the invariants 5 to 8 of the design. It reads each
- * entry once, in bounded memory, and may begin at the state of a snapshot.
+ * Verifies a log for `kron doctor` by replaying it and checking that every occurrence and attempt is accounted for. It reads each entry
+ * once, uses bounded memory, and can start from a snapshot.
  */
 
 import type { Outcome } from "../apply/applied.ts";
@@ -10,20 +10,20 @@ import { formatRunId, lastAttemptOf, type Run } from "../model/run.ts";
 import type { State } from "../state/state.ts";
 import { Findings, type RecurrenceOf, TimerAudit } from "./verify-timers.ts";
 
-/** Replays entries into a state and audits them. */
+/** Replays entries into a state and verifies them. */
 export class LogAudit {
   readonly findings = new Findings();
   readonly runs: RunAudit;
   readonly timers: TimerAudit;
-  /** Records by kind, and the refused ones among them. */
+  /** Record counts by kind, in total and rejected. */
   readonly records = new Map<KindName, number>();
   readonly refused = new Map<KindName, number>();
-  /** Starts of a runtime, and those of them after a crash. */
+  /** How many times a runtime started, and how many of those starts followed a crash. */
   startCount = 0;
   crashCount = 0;
   readonly state: State;
 
-  /** Begins with `state`, and changes it. */
+  /** Mutates `state` as entries are replayed. */
   constructor(state: State, recurrenceOf: RecurrenceOf) {
     this.state = state;
     this.runs = new RunAudit(state, this.findings);
@@ -37,7 +37,7 @@ export class LogAudit {
       const message = `The wall clock went back by ${this.state.atMs - atMs} ms`;
       this.findings.note("clock-went-back", index, undefined, message);
     }
-    // A log whose beginning is lost is audited from where it begins.
+    // If the start of the log is missing, verify from the first available entry.
     if (this.state.appliedIndex === 0) this.state.appliedIndex = index - 1;
     let wasRunning = this.state.isRunning;
     const provisional = this.state.distrust?.timers ?? [];
@@ -59,7 +59,7 @@ export class LogAudit {
   }
 
   #takeRecord(index: number, atMs: number, record: LogRecord, outcome: Outcome): void {
-    // Records of unknown kinds cannot be read.
+    // Entries with unknown record kinds are rejected before they get here.
     const name = kindName(record[0]) as KindName;
     this.records.set(name, (this.records.get(name) ?? 0) + 1);
     if (record[0] === Kind.RUNTIME_STARTED) this.startCount += 1;
@@ -84,29 +84,29 @@ interface LiveRun {
   attempt: number;
   token: number;
   isUnderWay: boolean;
-  /** The limit of attempts when the run began, or at its last failure. */
+  /** The attempt limit as of the run's creation or its last failure. */
   attemptsMax: number;
 }
 
 interface RunTally {
-  /** Runs that the schedule asked for, and runs asked for by hand. */
+  /** Runs created by a schedule, and runs triggered manually. */
   scheduled: number;
   manual: number;
   attempts: number;
   succeeded: number;
   dead: number;
   cancelled: number;
-  /** Attempts that failed, by the reason. */
+  /** Unsuccessful attempts, by cause. */
   failed: number;
   timedOut: number;
   lost: number;
-  /** Attempts that workers returned before they began them. They do not count as attempts. */
+  /** Attempts that were released before they executed. These aren't included in `attempts`. */
   released: number;
 }
 
 /**
- * Checks the attempts, from the records alone: that they do not overlap, stay within their limit and get growing
- * tokens, and that no run is lost.
+ * Verifies, from the records alone, that a run's attempts never overlap or exceed their limit, that fencing tokens increase, and that no
+ * run is lost.
  */
 export class RunAudit {
   readonly tally: RunTally = {
@@ -127,11 +127,11 @@ export class RunAudit {
   #lastRun: number;
   #lastToken: number;
 
-  /** Begins where `state` is: empty, or loaded from a snapshot. */
+  /** Starts from `state`, which is either empty or loaded from a snapshot. */
   constructor(state: State, findings: Findings) {
     this.#state = state;
     this.#findings = findings;
-    // Ids and tokens are numbers of records.
+    // Run IDs and tokens are record numbers.
     this.#lastRun = state.recordCount;
     this.#lastToken = state.recordCount;
     for (const run of state.runs.values()) this.#adopt(run);
@@ -186,20 +186,26 @@ export class RunAudit {
     }
   }
 
-  /** Compares the runs that have no outcome yet with those of the state. */
+  /** Compares the unfinished runs according to the records with those in the state. */
   finish(): void {
     const { runs } = this.#state;
     for (const id of this.#live.keys()) {
       if (!runs.has(id)) {
-        this.#findings.problem("run-unaccounted", 0, undefined, `Run ${formatRunId(id)} has no outcome and is gone`);
+        this.#findings.problem(
+          "run-unaccounted",
+          0,
+          undefined,
+          `Run ${formatRunId(id)} disappeared without an outcome`,
+        );
       }
     }
     for (const run of runs.values()) {
-      if (!this.#live.has(run.id)) this.#problem("run-unaccounted", 0, run, "is live, but no record left it so");
+      if (!this.#live.has(run.id))
+        this.#problem("run-unaccounted", 0, run, "is live in the state, but not according to the records");
     }
   }
 
-  /** Begins with a run of the snapshot. If it waits for an attempt, that one is allowed. */
+  /** Starts tracking a run from the snapshot. If it's waiting to retry, that attempt is allowed. */
   #adopt(run: Run): void {
     const { attempt, token } = run;
     const attemptsMax = Math.max(this.#attemptsMax(run), run.state === "retrying" ? attempt + 1 : attempt);
@@ -217,7 +223,7 @@ export class RunAudit {
   #start(index: number, run: Run, attempt: number): void {
     const live = this.#live.get(run.id);
     if (live === undefined || live.isUnderWay || attempt !== live.attempt + 1) {
-      this.#problem("attempt-out-of-turn", index, run, `began attempt ${attempt} out of turn`);
+      this.#problem("attempt-out-of-turn", index, run, `started attempt ${attempt} out of order`);
     }
     if (live !== undefined) this.#startAttempt(index, run, live);
   }
@@ -228,7 +234,7 @@ export class RunAudit {
       this.#problem("token-not-growing", index, run, `got token ${run.token} after ${this.#lastToken}`);
     }
     if (run.attempt > live.attemptsMax) {
-      this.#problem("attempts-exceeded", index, run, `began attempt ${run.attempt} of at most ${live.attemptsMax}`);
+      this.#problem("attempts-exceeded", index, run, `started attempt ${run.attempt} (limit: ${live.attemptsMax})`);
     }
     this.#lastToken = run.token;
     live.attempt = run.attempt;
@@ -244,7 +250,7 @@ export class RunAudit {
   #endAttempt(index: number, run: Run, token: number): void {
     const live = this.#live.get(run.id);
     if (live === undefined || !live.isUnderWay || live.token !== token) {
-      this.#problem("attempt-out-of-turn", index, run, "ended an attempt that was not under way");
+      this.#problem("attempt-out-of-turn", index, run, "finished an attempt that wasn't running");
     }
     if (run.state === "finished") {
       this.#live.delete(run.id);
@@ -254,7 +260,7 @@ export class RunAudit {
     }
   }
 
-  /** An interrupted attempt is repeated even if the timer now allows fewer. */
+  /** An interrupted attempt is retried even if the timer's limit has since been lowered. */
   #allowAgain(run: Run): void {
     const live = this.#live.get(run.id);
     if (live !== undefined) live.attemptsMax = Math.max(live.attemptsMax, run.attempt + 1);
@@ -265,7 +271,7 @@ export class RunAudit {
     this.tally.attempts -= 1;
     const live = this.#live.get(run.id);
     if (live !== undefined) {
-      // It was allowed when it began, even if the timer now allows fewer.
+      // The attempt was allowed when it started, even if the limit has since been lowered.
       live.attemptsMax = Math.max(live.attemptsMax, live.attempt);
       live.attempt -= 1;
     }

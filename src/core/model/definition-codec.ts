@@ -35,17 +35,17 @@ const fieldCount = 16;
 const notificationIndex = 3;
 const maxOptionalFields = 1 + Math.max(notificationIndex, ...optionalPolicies.map(({ logIndex }) => logIndex));
 
-/** A text that is equal for two definitions exactly when they are equal; for interning, not for storing. */
+/** Returns a string that's equal for two definitions if and only if they're equal. Used for interning, and never persisted. */
 export function definitionKey(definition: TimerDefinition): string {
   const { schedule, target, overlap, retry, misfire, timeoutMs, graceMs, jitterMs, concurrency } = definition;
   const decides = definition.taskDecides === undefined ? "" : ` ${definition.taskDecides}`;
   const timing = `${timeoutMs},${graceMs},${jitterMs} ${definition.jitterMode},${concurrency}${decides}`;
   const optional = encodeOptionalFields(definition);
-  // User text comes last, and as JSON where there are several, so that it cannot look like another field.
+  // User-supplied strings come last, JSON-encoded if there are several, so that they can't be mistaken for other fields.
   return `${target.kind},${overlap},${retryKey(retry)},${misfireKey(misfire)},${timing},${historyKey(definition.history)},${optional === undefined ? "" : JSON.stringify(optional)}${targetKey(target)}${scheduleKey(schedule)}`;
 }
 
-/** The definition without the options that its task decides, as these may change at each start of a process. */
+/** Strips the options inherited from the task, since those can change whenever a process restarts. */
 export function ownDefinition(definition: TimerDefinition): TimerDefinition {
   const { target } = definition;
   if (target.kind !== "task") return definition;
@@ -62,7 +62,7 @@ export function ownDefinition(definition: TimerDefinition): TimerDefinition {
   return own;
 }
 
-/** Defaults, which nearly all timers have, are left out: a key is built for every call of `schedule`. */
+/** Defaults are omitted to keep the common case cheap, since every `schedule` call builds a key. */
 function retryKey(retry: RetryPolicy): string {
   const { maxAttempts, maxInterruptions, backoff, baseMs, maxDelayMs, jitter } = retry;
   const isDefault =
@@ -104,12 +104,12 @@ function scheduleKey(schedule: ScheduleSpec): string {
 }
 
 /**
- * The definition for the log: `[schedule, target, overlap, maxAttempts, backoff, baseMs, maxDelayMs, jittered (0 or 1), [misfire mode,
- * withinMs, max], timeoutMs, graceMs, [jitterMs, jitterMode], concurrency, [count, ageMs], maxInterruptions, taskDecides,
+ * Encodes a definition for the log as `[schedule, target, overlap, maxAttempts, backoff, baseMs, maxDelayMs, jittered (0 or 1), [misfire
+ * mode, withinMs, max], timeoutMs, graceMs, [jitterMs, jitterMode], concurrency, [count, ageMs], maxInterruptions, inherited options,
  * optional fields]`.
  *
- * The history, its elements, `maxInterruptions` and `taskDecides` are null if unset. The schedule is `[0, expression, timezone, dst,
- * dayMatch]`, `[1, everyMs]`, `[2, afterMs]` or `[3]`. See also `encodeTarget` and `encodeOptionalFields`.
+ * The history pair, its elements, `maxInterruptions`, and the inherited options are null if unset. The schedule is `[0, expression,
+ * timezone, dst, dayMatch]`, `[1, everyMs]`, `[2, afterMs]`, or `[3]`. See also `encodeTarget` and `encodeOptionalFields`.
  */
 export function encodeDefinition(definition: TimerDefinition): unknown {
   const { schedule, target, overlap, retry, misfire, history } = definition;
@@ -163,7 +163,10 @@ function decodeOptionalFields(value: unknown): Partial<TimerDefinition> {
   return fields;
 }
 
-/** Reverses `encodeDefinition`. Throws `KRON_JOURNAL_CORRUPT` for a wrong shape, and as `refuseUnreleased` does. */
+/**
+ * The inverse of `encodeDefinition`. Throws `KRON_JOURNAL_CORRUPT` if the value is malformed, or `KRON_DATA_VERSION` if it's pre-release
+ * data.
+ */
 export function decodeDefinition(value: unknown): TimerDefinition {
   refuseUnreleased(value);
   const fields = asTuple(

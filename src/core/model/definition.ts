@@ -1,8 +1,7 @@
 /**
- * The definition of a timer: what is stored, compared and shared. Thousands of timers may have equal ones, so id, due
- * time of `at` and payload are not in it.
+ * Timer definitions. Thousands of timers may share one definition, so it excludes the ID, the payload, and the due time of `at`.
  *
- * `definition-codec.ts` encodes it for the log. Choices are stored by their position in the lists below, which can only grow at the end.
+ * `definition-codec.ts` encodes it for the log. Enum values are stored by their position in the lists below, so those are append-only.
  */
 
 import { unreachable } from "../../primitives/assert.ts";
@@ -13,15 +12,15 @@ import type { DayMatch, DstPolicy } from "../time/cron.ts";
 import { durationMsMax } from "../time/duration.ts";
 import type { RetryPolicy } from "./retry.ts";
 
-/** How much history of one timer is kept. The runtime decides about members that are undefined. */
+/** A timer's own history limits. Undefined fields fall back to the scheduler's limits. */
 export interface HistoryPolicy {
-  /** Finished occurrences that its history shows, from 1. */
+  /** The most finished occurrences to show in the timer's history. At least 1. */
   readonly count?: number;
-  /** Milliseconds after which they are dropped. */
+  /** How long to retain them, in milliseconds. */
   readonly ageMs?: number;
 }
 
-/** The rule that gives due times. The instant of `at` is kept beside the definition. */
+/** A timer's schedule. The due time of `at` is stored on the timer, not in the definition. */
 export type ScheduleSpec =
   | {
       readonly kind: "cron";
@@ -34,28 +33,28 @@ export type ScheduleSpec =
   | { readonly kind: "after"; readonly afterMs: number }
   | { readonly kind: "at" };
 
-/** The rule of a cron expression. */
+/** A cron schedule. */
 export type CronSpec = Extract<ScheduleSpec, { kind: "cron" }>;
 
-/** What happens when an occurrence is due while an earlier run of the timer has not finished. */
+/** What to do when an occurrence comes due while the timer's previous run is still unfinished. */
 export type OverlapPolicy = "delay" | "skip" | "allow" | "queue" | "replace";
 
-/** What happens to occurrences that passed while nothing could run them. */
+/** What to do with occurrences that passed while nothing could run them. */
 export interface MisfirePolicy {
-  /** Run none of them, one for all of them, or each. */
+  /** `skip` runs none of them, `once` starts a single run for all of them, and `all` runs each one. */
   readonly mode: "skip" | "once" | "all";
-  /** Occurrences older than this many milliseconds are missed in any case. */
+  /** Occurrences older than this many milliseconds are missed, whatever the mode. */
   readonly withinMs: number;
-  /** With `all`, at most this many are run; the oldest are missed. */
+  /** With `all`, the most occurrences to run. Any older ones are missed. */
   readonly max: number;
 }
 
-/** Whether jitter is the same at every occurrence of a timer or drawn anew. */
+/** Whether a timer's jitter is the same for every occurrence (`stable`) or varies (`random`). */
 export type JitterMode = "stable" | "random";
 
-/** The part of a timer that timers with equal options share. */
+/** The part of a timer that's shared between timers with equal options. */
 export interface TimerDefinition extends FixedFields, OptionalFields {
-  /** Set for the job of a notification: the format for its web hook. Its target is a secret. */
+  /** Set only on notification jobs: the format of the webhook body. Such a job's target is treated as a secret. */
   readonly notification?: NotificationFormat;
 }
 
@@ -66,134 +65,141 @@ export interface FixedFields {
   readonly overlap: OverlapPolicy;
   readonly retry: RetryPolicy;
   readonly misfire: MisfirePolicy;
-  /** The longest an attempt may take, in milliseconds; 0 is no limit. */
+  /** The time limit per attempt, in milliseconds. 0 means no limit. */
   readonly timeoutMs: number;
-  /** Milliseconds between asking an attempt to stop and giving it up. */
+  /** How long an attempt has to stop after being signaled, in milliseconds, before it's terminated or abandoned. */
   readonly graceMs: number;
-  /** Due times are put off by up to this many milliseconds; 0 is none. */
+  /** Runs are delayed by up to this many milliseconds. 0 means no jitter. */
   readonly jitterMs: number;
   readonly jitterMode: JitterMode;
-  /** How many runs of the timer may execute at the same time; 0 for no limit of its own. */
+  /** How many of the timer's runs may execute concurrently. 0 means no per-timer limit. */
   readonly concurrency: number;
-  /** How much history is kept; undefined if the runtime decides. */
+  /** Undefined to use the scheduler's history limits. */
   readonly history?: HistoryPolicy;
   /** The options that are inherited from the task, as the sum of their `inheritBit`s. Undefined if there are none. */
   readonly taskDecides?: number;
 }
 
-/** Every format of the body for a web hook, in the order of their numbers in the log. With `auto` it follows from the URL. */
+/** The webhook body formats, in log encoding order. `auto` picks one based on the URL. */
 export const notificationFormats = ["auto", "json", "slack", "teams", "discord", "google-chat"] as const;
 
 /** One of `notificationFormats`. */
 export type NotificationFormat = (typeof notificationFormats)[number];
 
-/** Whether attempts need no slot. A notification must go out when all slots are taken, and a hook that hangs must delay no timer. */
+/**
+ * Whether attempts bypass the concurrency limit. Notifications must go out even when every slot is busy, and a hung webhook mustn't block
+ * timers.
+ */
 export function isSlotless({ notification, target }: TimerDefinition): boolean {
   return notification !== undefined && target.kind !== "task";
 }
 
-/** Every `DstPolicy`, in the order of their numbers in the log. */
+/** Every `DstPolicy`, in log encoding order. */
 export const dstPolicies: readonly DstPolicy[] = ["vixie", "fixed", "wildcard", "skip"];
-/** Every `DayMatch`, in the order of their numbers in the log. */
+/** Every `DayMatch`, in log encoding order. */
 export const dayMatches: readonly DayMatch[] = ["or", "and"];
-/** Every `OverlapPolicy`, in the order of their numbers in the log. */
+/** Every `OverlapPolicy`, in log encoding order. */
 export const overlapPolicies: readonly OverlapPolicy[] = ["delay", "skip", "allow", "queue", "replace"];
-/** Every backoff, in the order of their numbers in the log. */
+/** Every backoff strategy, in log encoding order. */
 export const backoffs: readonly RetryPolicy["backoff"][] = ["fixed", "linear", "exponential"];
-/** Every misfire mode, in the order of their numbers in the log. */
+/** Every misfire mode, in log encoding order. */
 export const misfireModes: readonly MisfirePolicy["mode"][] = ["skip", "once", "all"];
-/** Every `JitterMode`, in the order of their numbers in the log. */
+/** Every `JitterMode`, in log encoding order. */
 export const jitterModes: readonly JitterMode[] = ["stable", "random"];
 
-/** One run for all missed occurrences of the last day. */
+/** Starts a single catch-up run for the occurrences missed in the past day. */
 export const defaultMisfire: MisfirePolicy = Object.freeze({ mode: "once", withinMs: 86_400_000, max: 1_000 });
 
-/** A one-shot has no later occurrence that could replace it, so it runs however late. */
+/** A one-time timer has no later occurrence to fall back on, so it runs no matter how late it is. */
 export const oneShotMisfire: MisfirePolicy = Object.freeze({ ...defaultMisfire, withinMs: durationMsMax });
 
-// Targets: what a run of a timer executes. Callbacks live in a process, which attaches them at each start. Other
-// targets are in the definition, so any runtime of the directory can execute them.
+// Targets are what runs execute. Callbacks live in a process, which must register them each time it starts. Other targets are fully
+// described by the definition, so any runtime can execute them.
 
-/** The target of a timer. */
+/** What a timer's runs execute. */
 export type TargetSpec = CallbackTarget | ModuleTarget | CommandTarget | HttpTarget | TaskTarget;
 
-/** Whether the target is a function of an application. */
+/** Whether the target is a handler in application code: a callback or a task. */
 export function isFunction(target: TargetSpec): target is CallbackTarget | TaskTarget {
   return target.kind === "callback" || target.kind === "task";
 }
 
-/** A function that a process has attached. */
+/** A function passed to `schedule`. */
 export interface CallbackTarget {
   readonly kind: "callback";
 }
 
-/** Where a module runs: in a thread that other modules share, in a new thread for each run, or in a process of its own. */
+/** Where a module runs: in a thread shared with other modules, in a new thread per run, or in a separate process. */
 export type Isolation = "thread" | "thread-per-run" | "process";
 
-/** An exported function of a file. */
+/** A function exported by a module. */
 export interface ModuleTarget {
   readonly kind: "module";
-  /** A path (relative ones are resolved against the runtime's base directory) or a `file:` URL. */
+  /** A path or a `file:` URL. Relative paths are resolved against the scheduler's base directory. */
   readonly path: string;
-  /** The name of the export; `default` unless said otherwise. */
+  /** The export's name, usually `default`. */
   readonly export: string;
   readonly isolate: Isolation;
-  /** V8's limit of the old generation of the thread, in MiB; 0 is Node's own. */
+  /** The thread's V8 old-generation limit, in MiB. 0 means Node's default. */
   readonly maxHeapMb: number;
-  /** Attempts after which the thread is replaced; 0 is never. */
+  /** Recycle the thread after this many attempts. 0 means never. */
   readonly maxRunsPerThread: number;
-  /** Resident bytes of the hosting process above which it is replaced; 0 is no limit. */
+  /** Recycle the host process once its RSS exceeds this many bytes. 0 means no limit. */
   readonly maxMemoryBytes: number;
 }
 
-/** A program with its arguments. */
+/** An external program. */
 export interface CommandTarget {
   readonly kind: "command";
-  /** The program, then its arguments; with `shell`, one string for the shell. */
+  /** The program followed by its arguments, or a single command line if `shell` is set. */
   readonly command: readonly string[];
-  /** Undefined: the runtime's base directory. */
+  /** Undefined means the scheduler's base directory. */
   readonly cwd: string | undefined;
-  /** Variables set besides those of the runtime. */
+  /** Environment variables to set on top of the scheduler's own. */
   readonly env: Readonly<Record<string, string>>;
   readonly shell: boolean;
 }
 
-/** A request. */
+/** An HTTP request. */
 export interface HttpTarget {
   readonly kind: "http";
   readonly method: string;
   readonly url: string;
-  /** Lower-case names and their values, in the order given. */
+  /** Header names in lowercase, in the order given. */
   readonly headers: readonly (readonly [name: string, value: string])[];
-  /** A string as it is, anything else as JSON; undefined: the payload, where the method has a body. */
+  /** A string is sent as is, and anything else as JSON. If undefined, the payload is sent, provided that the method allows a body. */
   readonly body: unknown;
-  /** Status codes that count as success, as ranges, both ends included. */
+  /** Inclusive ranges of status codes that count as success. */
   readonly success: readonly (readonly [from: number, to: number])[];
 }
 
-/** A function with a name, of an application or a worker. Runs wait until a process has it. */
+/** A named handler in an app or worker. Runs wait until some process registers it. */
 export interface TaskTarget {
   readonly kind: "task";
   readonly task: string;
-  /** The tags of the task, as far as a process has told them; undefined for none. */
+  /** The task's tags, as last reported by a process. Undefined if there are none. */
   readonly tags?: readonly string[];
 }
 
-/** Every `Isolation`, in the order of their numbers in the log. */
+/** Every `Isolation`, in log encoding order. */
 export const isolations: readonly Isolation[] = ["thread", "thread-per-run", "process"];
-/** Every method that a request may have. */
+/** The supported HTTP methods. */
 export const httpMethods = ["GET", "HEAD", "POST", "PUT", "PATCH", "DELETE", "OPTIONS"] as const;
 const targetKinds: readonly TargetSpec["kind"][] = ["callback", "module", "command", "http", "task"];
 
-/** A text that is equal for equal targets; empty for callbacks, which nearly all timers have. */
+/** Returns a string that's equal for equal targets. It's empty for callbacks, the common case. */
 export function targetKey(target: TargetSpec): string {
   return target.kind === "callback" ? "" : `${JSON.stringify(encodeTarget(target))},`;
 }
 
 /**
- * The target for the log: `[0]`, `[1, path, export, isolate, maxHeapMb, maxRunsPerThread, maxMemoryBytes]`, `[2, command,
- * cwd or null, [name, value, …], shell (0 or 1)]`, `[3, method, url, [name, value, …], body as JSON or null, [from, to,
- * …]]` or `[4, task, …tags]`.
+ * Encodes a target for the log as one of:
+ *
+ * - `[0]`
+ * - `[1, path, export, isolate, maxHeapMb, maxRunsPerThread, maxMemoryBytes]`
+ * - `[2, command, cwd or null, [name, value, …], shell (0 or 1)]`
+ * - `[3, method, url, [name, value, …], body as JSON or null, [from, to, …]]`
+ * - `[4, task, …tags]`
  */
 export function encodeTarget(target: TargetSpec): readonly unknown[] {
   const kind = targetKinds.indexOf(target.kind);
@@ -220,7 +226,7 @@ export function encodeTarget(target: TargetSpec): readonly unknown[] {
   }
 }
 
-/** The target that `encodeTarget` wrote. Throws `KRON_JOURNAL_CORRUPT`. */
+/** The inverse of `encodeTarget`. Throws `KRON_JOURNAL_CORRUPT` if the value is malformed. */
 export function decodeTarget(value: unknown): TargetSpec {
   const fields = asArray(value, "target");
   const kind = asChoice(fields[0], targetKinds, "target");
@@ -304,35 +310,35 @@ function parseBody(value: unknown): unknown {
   }
 }
 
-// Reads the parts of a stored definition. Each function returns a checked value or throws `KRON_JOURNAL_CORRUPT`.
+// Decoding helpers. Each returns a validated value or throws `KRON_JOURNAL_CORRUPT`.
 
-/** An array of any length. */
+/** Validates an array of any length. */
 export function asArray(value: unknown, what: string): readonly unknown[] {
   if (!Array.isArray(value)) throw corrupt(what, "an array", value);
   return value;
 }
 
-/** An array of exactly `length` fields. */
+/** Validates an array of exactly `length` elements. */
 export function asTuple(value: unknown, length: number, what: string): readonly unknown[] {
   const fields = asArray(value, what);
   if (fields.length !== length) throw corrupt(what, `${length} fields`, fields.length);
   return fields;
 }
 
-/** A string that is not empty. */
+/** Validates a non-empty string. */
 export function asText(value: unknown, what: string): string {
   if (typeof value !== "string" || value === "") throw corrupt(what, "a string", value);
   return value;
 }
 
-/** A whole number from `min` on. */
+/** Validates a safe integer of at least `min`. */
 export function asCount(value: unknown, what: string, min = 0): number {
   if (typeof value !== "number" || !Number.isSafeInteger(value) || value < min)
-    throw corrupt(what, `a whole number from ${min}`, value);
+    throw corrupt(what, `an integer of at least ${min}`, value);
   return value;
 }
 
-/** One of `choices`, stored by its position among them. */
+/** Decodes an index into `choices`. */
 export function asChoice<Choice>(value: unknown, choices: readonly Choice[], what: string): Choice {
   const index = asCount(value, what);
   const choice = choices[index];
@@ -340,16 +346,15 @@ export function asChoice<Choice>(value: unknown, choices: readonly Choice[], wha
   return choice;
 }
 
-/** The error for a field that has the wrong form. */
+/** Creates the error for a malformed field. */
 export function corrupt(what: string, expected: string, got: unknown): KronError {
   return new KronError(
     "KRON_JOURNAL_CORRUPT",
-    `Expected ${what} of a timer definition to be ${expected}, got ${describe(got)}`,
+    `Expected ${what} in a timer definition to be ${expected}, got ${describe(got)}`,
     { hint: "Run `kron doctor`" },
   );
 }
 
-/** The result of `read`, or undefined for null. */
 function asOptional<Part>(value: unknown, read: (value: unknown) => Part): Part | undefined {
   return value === null ? undefined : read(value);
 }

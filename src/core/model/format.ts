@@ -1,42 +1,36 @@
 /**
- * The format: one number for the form and the meaning of all records and snapshots. docs/internals/journal-format.md explains it.
+ * The log format: a single version number that covers the layout and meaning of all records and snapshots. See
+ * docs/internals/journal-format.md.
  *
- * A log begins with format 1, and the record `FORMAT_RAISED` changes it. A snapshot has the format of its state. Kron writes only what
- * `state.format` allows, and refuses a format above `formatMax`.
+ * A log starts at format 1, and a `FORMAT_RAISED` record upgrades it. A snapshot has the format of the state it contains. Kron writes only
+ * what `state.format` allows, and rejects any format above `formatMax`.
  */
 
 import { KronError } from "../../primitives/errors.ts";
 
-/** The latest format that this version reads. CONTRIBUTING.md says when and how to raise it. */
+/** The newest format this version can read. CONTRIBUTING.md explains when and how to raise it. */
 export const formatMax = 1;
 
-/** The only error for data of a later version. `what` names the data. */
+/** Creates the error for data written by a newer version. `what` describes the data. */
 export function laterVersionError(what: string): KronError {
-  return new KronError("KRON_DATA_VERSION", `Expected data that this version of Kron can read, got ${what}`, {
+  return new KronError("KRON_DATA_VERSION", `This version of Kron can't read ${what}`, {
     hint: laterVersionHint,
   });
 }
 
-/** The hint of that error. */
+/** The hint for `laterVersionError`. */
 export const laterVersionHint =
-  "A later version of Kron wrote it: use that version, or a newer one. The data is not damaged";
+  "The data isn't damaged, but a newer version of Kron wrote it. Upgrade to that version or later";
 
-/** Throws `KRON_DATA_VERSION` if this version cannot read `format`. `where` names the data. */
+/** Throws `KRON_DATA_VERSION` if this version can't read `format`. `where` describes the data's location. */
 export function requireFormat(format: number, where: string): void {
   if (format > formatMax) throw laterVersionError(`format ${format} in ${where}`);
 }
 
-/**
- * Throws `KRON_DATA_VERSION` for a definition or the meta value of a snapshot from before the first release. Only these begin with a
- * number.
- */
+/** Throws `KRON_DATA_VERSION` for a definition or snapshot metadata from before the first release, recognizable by a leading number. */
 export function refuseUnreleased(fields: unknown): void {
   if (!Array.isArray(fields) || typeof fields[0] !== "number") return;
-  throw new KronError(
-    "KRON_DATA_VERSION",
-    "This data was written before the first release of Kron, and cannot be read",
-    {
-      hint: "Start with an empty directory. To keep the timers, run `kron export` with the old build, and `kron import` with this one",
-    },
-  );
+  throw new KronError("KRON_DATA_VERSION", "This data was written by a pre-release version of Kron and can't be read", {
+    hint: "Start with an empty directory. To keep your timers, run `kron export` with the old build and `kron import` with this one",
+  });
 }

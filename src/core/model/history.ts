@@ -1,6 +1,6 @@
 /**
- * History: the occurrences that have ended. `apply` gives each one a number and passes it to a sink; it never reads one again.
- * `src/history/` keeps them, and everybody reads them through `HistorySource`.
+ * Run history. `apply` gives each finished occurrence a sequence number, passes it to a sink, and never reads it again. `src/history/`
+ * stores the rows, and all reads go through `HistorySource`.
  */
 
 import type { TimerDefinition } from "./definition.ts";
@@ -9,108 +9,110 @@ import type { Ending, RunOutcome } from "./outcome.ts";
 import type { AttemptRecord } from "./run.ts";
 import type { RunNotes } from "./run-details.ts";
 
-/** Data that only some rows have. It is stored as a map, so a new member needs no other change. No member may be undefined. */
+/** Optional row data. It's stored as a map, so adding a field needs no other change. Omit fields rather than setting them to undefined. */
 export interface HistoryDetail extends RunNotes {
   readonly failures?: readonly AttemptRecord[];
   readonly result?: unknown;
-  /** Why a result is not here although there was one. */
+  /** Why the handler's result wasn't stored. */
   readonly resultNote?: string;
   /** Why occurrences were missed or the run was cancelled. */
   readonly reason?: string;
-  /** How the last attempt of a run that was cancelled was ended by force. */
+  /** How a cancelled run's last attempt was forcibly stopped. */
   readonly ending?: Ending;
-  /** The id of the worker that had the last attempt, with its tenant, and the attempt's fencing token. */
+  /** The tenant-scoped ID of the worker that ran the last attempt, and that attempt's fencing token. */
   readonly worker?: string;
   readonly token?: number;
 }
 
-/** One finished occurrence, or `count` of them that share an outcome without having run. */
+/** One finished run, or `count` occurrences that were missed or skipped together. */
 export interface HistoryRow {
   readonly outcome: RunOutcome;
-  /** The run's id; 0 when no run was made. */
+  /** The run ID, or 0 if no run was created. */
   readonly run: number;
   readonly isManual: boolean;
   readonly attempts: number;
   readonly scheduledAtMs: number;
-  /** The scheduled time of the last of `count` occurrences; equals `scheduledAtMs` for one. */
+  /** The scheduled time of the last of the `count` occurrences. Equals `scheduledAtMs` if `count` is 1. */
   readonly lastScheduledAtMs: number;
   readonly dueAtMs: number;
   readonly startedAtMs: number;
   readonly finishedAtMs: number;
-  /** Microseconds that the last attempt took. */
+  /** The duration of the last attempt, in microseconds. */
   readonly tookUs: number;
-  /** Occurrences accounted for: 1 for a run. */
+  /** How many occurrences this row covers. Always 1 for a run. */
   readonly count: number;
   readonly missedCount: number;
-  /** The process that had the last attempt; empty if there was none. */
+  /** The process that ran the last attempt, or "" if there was none. */
   readonly process: string;
-  /** The code of what the run has waited for, 0 to 15; 0 for nothing. */
+  /** What delayed the run, as a `waitCode` from 0 to 15. 0 means nothing did. */
   readonly waitedFor: number;
   readonly detail: HistoryDetail | undefined;
 }
 
-/** Receives each new row during `apply`. It must not throw, and must not change the state. */
+/** Receives each new row during `apply`. It must not throw or change the state. */
 export interface HistorySink {
-  /** The row is of the timer in `slot`, and has the number `State.historyCount`. `ownPayload` is that of its run, see `Run.payload`. */
+  /** The row's sequence number is `State.historyCount`. `ownPayload` is the run's `Run.payload`. */
   add(slot: number, row: HistoryRow, ownPayload: unknown): void;
 }
 
 /**
- * A row as it is read, with what its timer was when the row was added. Some members are getters, so spreading does not copy them. `payload`,
- * `detail` and `definition` cost much more than the others.
+ * A stored row, with its timer's details as of when the row was added. Some properties are getters, so spreading won't copy them.
+ * `payload`, `detail`, and `definition` are much more expensive to read than the rest.
  */
 export interface FinishedRun extends HistoryRow {
-  /** Its position among all rows, from 1. It is the same on each node. */
+  /** The row's sequence number, starting at 1. It's the same on every node. */
   readonly n: number;
-  /** With the tenant. */
+  /** Includes the tenant. */
   readonly timerId: string;
   readonly task: string | undefined;
   readonly tags: readonly string[];
   readonly isOneShot: boolean;
-  /** In its logged form; undefined for none. Of a recurring timer's payload, only dead runs keep more than some 250 bytes. */
+  /**
+   * In its logged form, or undefined if there's none. For recurring timers, payloads over about 250 bytes are only stored for dead runs.
+   */
   readonly payload: unknown;
-  /** Whether the payload was given to the run, and is not that of its timer. */
+  /** Whether the payload belongs to this run rather than to its timer. */
   readonly hasOwnPayload: boolean;
-  /** Only of one-shots. It has their secrets. */
+  /** Only set for one-time timers. Contains unredacted secrets. */
   readonly definition: TimerDefinition | undefined;
-  /** Only of one-shots, otherwise 0. */
+  /** Only set for one-time timers, and 0 otherwise. */
   readonly createdAtMs: number;
   readonly anchorMs: number;
 }
 
-/** Selects rows. All members that are given must match. */
+/** A row must match every field that's set. */
 export interface HistoryFilter {
   /** Null selects timers without a tenant. */
   readonly tenant?: Tenant | undefined;
-  /** With the tenant. */
+  /** Includes the tenant. */
   readonly timerId?: string | undefined;
   readonly run?: number | undefined;
   readonly task?: string | undefined;
-  /** A row needs all of them. */
+  /** Matches rows that have all of these tags. */
   readonly tags?: readonly string[] | undefined;
-  /** A row needs one of them. */
+  /** Matches rows that have any of these outcomes. */
   readonly outcomes?: readonly RunOutcome[] | undefined;
-  /** Finished from this instant on. */
+  /** The earliest finish time, inclusive. */
   readonly sinceMs?: number | undefined;
-  /** Finished before this instant. */
+  /** The latest finish time, exclusive. */
   readonly beforeMs?: number | undefined;
-  /** `n` is less than this. */
+  /** An exclusive upper bound on the sequence number. */
   readonly below?: number | undefined;
-  /** `n` is greater than this. */
+  /** An exclusive lower bound on the sequence number. */
   readonly above?: number | undefined;
   /**
-   * Skips many rows at once by their bytes. It gets their ids, tasks, tags and processes in UTF-8, and then their payloads and details in
-   * msgpack. The rows are skipped if it returns false for both.
+   * A prefilter that can skip a whole block without decoding it. It's called with the block's IDs, tasks, tags, and processes in UTF-8,
+   * then with its payloads and details in msgpack. The block is skipped if both calls return false.
    */
   readonly mayHold?: ((bytes: Uint8Array) => boolean) | undefined;
 }
 
-/** Some rows, newest first; there may be none. */
+/** A batch of rows, newest first. May be empty. */
 export interface HistoryPart {
   readonly rows: readonly FinishedRun[];
-  /** All rows from this `n` on have been looked at. As `HistoryFilter.below`, it continues after this part. */
+  /** Every row from this sequence number up has been scanned. Pass it as `HistoryFilter.below` to resume after this batch. */
   readonly below: number;
-  /** About when the oldest of them has finished; undefined if that is not known yet. */
+  /** Roughly when the oldest scanned row finished, or undefined if that isn't known yet. */
   readonly reachedMs: number | undefined;
 }
 
@@ -130,12 +132,14 @@ export interface HistoryScope extends Pick<HistoryFilter, "outcomes" | "sinceMs"
   readonly ageMs?: number | undefined;
 }
 
-/** Gives finished occurrences, wherever they are kept. */
+/** Reads finished runs, regardless of where they're stored. */
 export interface HistorySource {
-  /** The `n` of the newest row. */
+  /** The sequence number of the newest row. */
   readonly count: number;
   readonly retention: Retention;
-  /** Up to these `n`, all rows of one-shots that did not die, and all rows of dead runs, have been dropped. 0 until the first checkpoint. */
+  /**
+   * The sequence numbers through which all non-dead job rows, and all dead rows, have been pruned. Both are 0 until the first checkpoint.
+   */
   readonly droppedThrough: { readonly jobs: number; readonly dead: number };
   /** The trusted time as of which retention was last enforced, or 0 if it hasn't been yet. */
   readonly prunedAtMs: number;
@@ -144,36 +148,36 @@ export interface HistorySource {
   /** Reports what a query may have missed. Call it after `read`, which is what finds damaged blocks. Rejects as `read` does. */
   gaps(scope?: HistoryScope): Promise<HistoryGaps>;
   /**
-   * The rows that exist at the call, newest first. It works in time slices, so it delays no run. Damaged rows are left out. Rejects with
-   * errors of the disk or the database.
+   * Yields the matching rows that exist at the time of the call, newest first, skipping damaged ones. Works in time slices so that it
+   * doesn't delay runs. Rejects on a disk or database error.
    */
   read(filter: HistoryFilter): AsyncIterable<HistoryPart>;
 }
 
-/** The newest row that matches. Rejects as `HistorySource.read` does. */
+/** Resolves to the newest matching row, if any. Rejects as `HistorySource.read` does. */
 export async function newestRun(history: HistorySource, filter: HistoryFilter): Promise<FinishedRun | undefined> {
   for await (const { rows } of history.read(filter)) if (rows.length > 0) return rows[0];
   return undefined;
 }
 
-// How much history is kept. `src/history/pruning.ts` applies it.
+// Retention limits, enforced by `src/history/pruning.ts`.
 
-/** How much history a runtime keeps. A timer may have its own `count` and `ageMs`. */
+/** How much history to retain. A timer can override `count` and `ageMs`. */
 export interface Retention {
-  /** The most rows that the history of one timer shows. A search finds all that are kept. */
+  /** The most rows to show in one timer's history. A search still finds every stored row. */
   readonly count: number;
   readonly ageMs: number;
   readonly bytes: number;
 }
 
-/** All rows of 30 days, in 256 MiB. */
+/** 30 days, up to 256 MiB. */
 export const defaultRetention: Retention = {
   count: Number.POSITIVE_INFINITY,
   ageMs: 30 * 86_400_000,
   bytes: 256 * 2 ** 20,
 };
 
-/** All rows, except those that a timer's own policy hides. The runtime's policy is not in the log. */
+/** No limits, apart from each timer's own. Used when the configured retention is unknown, since it isn't in the log. */
 export const everyRow: Retention = {
   count: Number.POSITIVE_INFINITY,
   ageMs: Number.POSITIVE_INFINITY,

@@ -1,38 +1,37 @@
 /**
- * Ids of timers and workers. A tenant is a namespace on one server. Names are unique within a tenant, and an id in the log has both:
- * `acme␟report`. The separator is visible in terminals and files, and not allowed in names.
+ * Timer and worker IDs. A tenant is a namespace within a server, and names are unique per tenant. An ID in the log combines the two, as in
+ * `acme␟report`. The separator is visible in terminals and files, and isn't allowed in names.
  */
 
 import { utf8Length } from "../../primitives/bytes.ts";
 import { codePointName, describe, unsafeCharacterAt } from "../../primitives/describe.ts";
 import { KronError } from "../../primitives/errors.ts";
 
-/** The longest timer id, in bytes of UTF-8. */
+/** In UTF-8 bytes. */
 const timerIdBytesMax = 200;
 
-/** Visible ASCII, which needs no further check. */
+/** The fast path: printable ASCII needs no further checks. */
 const usualId = new RegExp(`^[!-~]{1,${timerIdBytesMax}}$`);
 
-/** Separates the tenant from the name in ids of the log. Names cannot contain it. */
+/** Separates the tenant from the name in a scoped ID. Names can't contain it. */
 export const tenantSeparator = "\u241f";
 
 /**
- * Returns `id` if it is valid: 1 to 200 bytes of UTF-8 without control characters, line separators, bidirectional
- * controls, `tenantSeparator`, and white space at either end. Not normalised. Throws `KRON_ID_INVALID`.
+ * Validates a timer ID and returns it as is, without Unicode normalization. It must be 1 to 200 bytes of UTF-8, with no control characters,
+ * line separators, bidirectional controls, `tenantSeparator`, or leading or trailing whitespace. Throws `KRON_ID_INVALID`.
  */
 export function parseTimerId(id: unknown): string {
   if (typeof id !== "string") throw invalid(`got ${describe(id)}`);
   if (usualId.test(id)) return id;
   if (id === "") throw invalid("got an empty string");
-  // Very long texts need not be measured.
+  // Don't bother measuring a string that's obviously too long.
   const bytes = id.length > timerIdBytesMax ? id.length : utf8Length(id);
-  if (bytes < 0) throw invalid(`got ${describe(id)}, which holds half of a surrogate pair`);
+  if (bytes < 0) throw invalid(`got ${describe(id)}, which contains a lone surrogate`);
   if (bytes > timerIdBytesMax) throw invalid(`got a longer one, ${describe(id)}`);
   const unsafeAt = unsafeCharacterAt(id);
-  if (unsafeAt >= 0) throw invalid(`got ${describe(id)} with ${codePointName(id.charCodeAt(unsafeAt))} in it`);
-  if (id.includes(tenantSeparator))
-    throw invalid(`got ${describe(id)} with the character that separates tenant and id`);
-  if (id.trim() !== id) throw invalid(`got ${describe(id)} with white space at an end`);
+  if (unsafeAt >= 0) throw invalid(`got ${describe(id)}, which contains ${codePointName(id.charCodeAt(unsafeAt))}`);
+  if (id.includes(tenantSeparator)) throw invalid(`got ${describe(id)}, which contains the tenant separator`);
+  if (id.trim() !== id) throw invalid(`got ${describe(id)}, which has leading or trailing whitespace`);
   return id;
 }
 
@@ -47,12 +46,12 @@ export function parseNewTimerId(id: unknown): string {
     "KRON_ID_INVALID",
     `Cannot use the ID ${describe(name)}: the "${reservedPrefix}" prefix is reserved`,
     {
-      hint: "Choose an ID with another prefix",
+      hint: "Choose an ID with a different prefix",
     },
   );
 }
 
-/** Whether the table of timers can hold `id`: well-formed, 1 to 200 bytes of UTF-8. */
+/** Whether the timer table can store `id`: it must be 1 to 200 bytes of well-formed UTF-8. */
 export function isHoldableId(id: string): boolean {
   if (id === "" || id.length > timerIdBytesMax) return false;
   const bytes = utf8Length(id);
@@ -62,75 +61,75 @@ export function isHoldableId(id: string): boolean {
 function invalid(got: string): KronError {
   return new KronError(
     "KRON_ID_INVALID",
-    `Expected a timer id to be a string of 1 to ${timerIdBytesMax} bytes, ${got}`,
+    `Expected a timer ID to be a string of 1 to ${timerIdBytesMax} bytes, ${got}`,
     {
-      hint: 'Use a short visible name such as "reports:daily"',
+      hint: 'Use a short, readable name such as "reports:daily"',
     },
   );
 }
 
-/** A tenant's name; null for the space of names that belongs to none. */
+/** A tenant's name, or null for the default namespace. */
 export type Tenant = string | null;
 
-/** The name of a timer or worker within its tenant. */
+/** A timer or worker name, and the tenant it belongs to. */
 export interface TenantName {
   readonly tenant: Tenant;
   readonly name: string;
 }
 
-/** The id of `name` in the log. Throws `KRON_ID_INVALID` when it is no name, or too long with its tenant. */
+/**
+ * Returns the ID under which `name` is stored in the log. Throws `KRON_ID_INVALID` if it's invalid, or too long once the tenant is added.
+ */
 export function scopedId(tenant: Tenant, name: unknown): string {
   const own = parseTimerId(name);
   if (tenant === null) return own;
   const id = `${parseTimerId(tenant)}${tenantSeparator}${own}`;
   if (utf8Length(id) <= timerIdBytesMax) return id;
-  throw new KronError(
-    "KRON_ID_INVALID",
-    `Expected names of tenant "${tenant}" to be shorter, got ${own.length} units`,
-    {
-      hint: `Tenant and id together may take ${timerIdBytesMax - utf8Length(tenantSeparator)} bytes of UTF-8`,
-    },
-  );
+  throw new KronError("KRON_ID_INVALID", `This ID is too long for tenant "${tenant}" (${own.length} characters)`, {
+    hint: `The tenant and ID together can be at most ${timerIdBytesMax - utf8Length(tenantSeparator)} bytes of UTF-8`,
+  });
 }
 
-/** The same timer under its id in the log. Throws as `scopedId` does. */
+/** Returns the timer with its ID scoped to `tenant`. Throws as `scopedId` does. */
 export function ofTenant<Timer extends { readonly id: string }>(tenant: Tenant, timer: Timer): Timer {
   return tenant === null ? timer : { ...timer, id: scopedId(tenant, timer.id) };
 }
 
-/** Returns `id` if it is a name, or one that `scopedId` has made. Throws `KRON_ID_INVALID`. */
+/** Validates an ID that may include a tenant. Throws `KRON_ID_INVALID`. */
 export function parseScopedId(id: unknown): string {
   if (typeof id !== "string") return parseTimerId(id);
   const { tenant, name } = splitScopedId(id);
   return scopedId(tenant, name);
 }
 
-/** The name and the tenant that `scopedId` made an id of. */
+/** The inverse of `scopedId`. */
 export function splitScopedId(id: string): TenantName {
   const at = id.indexOf(tenantSeparator);
   return at < 0 ? { tenant: null, name: id } : { tenant: id.slice(0, at), name: id.slice(at + 1) };
 }
 
-/** Whether the name begins with `prefix`. A prefix may also name the tenant, as the command line shows ids. */
+/** Whether the name starts with `prefix`. The prefix may include a tenant, since that's how the CLI prints IDs. */
 export function hasPrefix({ tenant, name }: TenantName, prefix: string): boolean {
   const wanted = splitScopedId(prefix);
   return (wanted.tenant === null || wanted.tenant === tenant) && name.startsWith(wanted.name);
 }
 
-/** The same result, with the name of its timer within the tenant as `timerId`. Other values are returned unchanged. */
+/** Strips the tenant from a result's `timerId`. Values without a scoped `timerId` are returned as is. */
 export function withName<Result>(result: Result): Result {
   const { timerId = "" } = (result ?? {}) as { readonly timerId?: string };
   const { tenant, name } = splitScopedId(timerId);
   return tenant === null ? result : { ...result, timerId: name };
 }
 
-/** The tenant of an id. */
+/** Returns the tenant in a scoped ID, or null if there's none. */
 export function tenantOf(id: string): Tenant {
   const at = id.indexOf(tenantSeparator);
   return at < 0 ? null : id.slice(0, at);
 }
 
-/** The id for a name that was given in a request; undefined if it cannot be a name, so that a request cannot reach another tenant. */
+/**
+ * Scopes a name from a request to `tenant`. Returns undefined if it contains the separator, so that a request can't reach another tenant.
+ */
 export function lookupId(tenant: Tenant, name: string): string | undefined {
   if (name.includes(tenantSeparator)) return undefined;
   return tenant === null ? name : `${tenant}${tenantSeparator}${name}`;

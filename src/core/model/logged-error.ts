@@ -1,10 +1,10 @@
-/** Converts a thrown value to the form in which the log keeps it, with limited sizes. */
+/** Converts thrown values to and from the size-limited form stored in the log. */
 
 import { isKronErrorCode, KronError } from "../../primitives/errors.ts";
 import { checkPayload, copyPayload } from "./payload.ts";
 import type { LoggedDetails, LoggedError } from "./record.ts";
 
-/** The largest size of an error's details as msgpack. Members that do not fit are left out. */
+/** The size limit for an error's details, in msgpack bytes. Properties that don't fit are dropped. */
 export const detailsBytesMax = 2_048;
 
 const nameCharsMax = 200;
@@ -13,10 +13,10 @@ const stackCharsMax = 16_384;
 const detailsMembersMax = 64;
 const innerErrorsMax = 8;
 
-/** The member in which an error says whether and when to retry. A subclass cannot replace it by accident, unlike `name` and `details`. */
+/** The property through which an error controls retries. Unlike `name` and `details`, a subclass can't override it by accident. */
 export const retryInstruction = Symbol.for("kron.retryInstruction");
 
-/** Name, message, stack, code and `details` of `thrown`, which may be anything. Never throws. */
+/** Captures the name, message, stack, code, and `details` of any thrown value. Never throws. */
 export function toLoggedError(thrown: unknown): LoggedError {
   try {
     if (!isError(thrown)) return ["Error", cut(describe(thrown), messageCharsMax), null, null];
@@ -31,12 +31,12 @@ export function toLoggedError(thrown: unknown): LoggedError {
     const logged: LoggedError = details === undefined ? base : [...base, details];
     return isLoggedDetails(instruction) ? withInstruction(logged, instruction) : logged;
   } catch {
-    // A getter or proxy of the thrown object failed.
+    // A getter or proxy trap on the thrown object threw.
     return ["Error", "The thrown value could not be read", null, null];
   }
 }
 
-/** The error with `instruction` in its details. It comes first there, as details that do not fit are left out at the end. */
+/** Adds `instruction` to the error's details. It goes first, so that it survives if the details have to be trimmed. */
 export function withInstruction(
   [name, message, stack, code, details]: LoggedError,
   instruction: LoggedDetails,
@@ -44,14 +44,14 @@ export function withInstruction(
   return [name, message, stack, code, fittingMembers({ ...instruction, ...details, ...instruction })];
 }
 
-/** `error` with the details of another one, if that has any. */
+/** Returns `error` with the second error's details, if there are any. */
 export function withDetailsOf(error: LoggedError, { 4: details }: LoggedError): LoggedError {
   if (details === undefined) return error;
   const [name, message, stack, code] = error;
   return [name, message, stack, code, details];
 }
 
-/** Whether the log accepts a value as the details of an error. */
+/** Whether a value can be stored as an error's details. */
 export function isLoggedDetails(value: unknown): value is LoggedDetails {
   try {
     if (!isRecord(value)) return false;
@@ -67,15 +67,15 @@ function detailsOf(error: Error): LoggedDetails | undefined {
     const { details } = error as { details?: unknown };
     if (!isRecord(details)) return undefined;
     const copy = isLoggedDetails(details) ? copyPayload(details) : copyPayload(fittingMembers(details));
-    // A getter may return another value to the copy than to the check.
+    // Check the copy too, because a getter can return a different value each time.
     return isLoggedDetails(copy) && Object.keys(copy).length > 0 ? copy : undefined;
   } catch {
-    // Details that cannot be read are no reason to lose the error itself.
+    // Unreadable details shouldn't cost us the error itself.
     return undefined;
   }
 }
 
-/** The first members that are plain data and fit together. */
+/** Keeps as many plain-data properties as fit, in order. */
 function fittingMembers(details: Readonly<Record<string, unknown>>): Record<string, unknown> {
   let kept: Record<string, unknown> = {};
   for (const [name, member] of Object.entries(details).slice(0, detailsMembersMax)) {
@@ -89,7 +89,7 @@ function isRecord(value: unknown): value is Readonly<Record<string, unknown>> {
   return typeof value === "object" && value !== null && !Array.isArray(value) && !ArrayBuffer.isView(value);
 }
 
-/** A logged error as an `Error` again; `toLoggedError` reverses this. */
+/** Rebuilds an `Error` from its logged form. The inverse of `toLoggedError`. */
 export function fromLoggedError([name, message, stack, code, details]: LoggedError): Error {
   const isOurs = code !== null && isKronErrorCode(code);
   const error = isOurs ? new KronError(code, message, details === undefined ? {} : { details }) : new Error(message);
@@ -99,7 +99,7 @@ export function fromLoggedError([name, message, stack, code, details]: LoggedErr
   return error;
 }
 
-/** An `Error` of this realm or of another, such as a `vm` context, where `instanceof` does not know it. */
+/** Also recognizes errors from other realms, such as `vm` contexts, where `instanceof` fails. */
 function isError(thrown: unknown): thrown is Error {
   return thrown instanceof Error || Object.prototype.toString.call(thrown) === "[object Error]";
 }
@@ -109,7 +109,7 @@ function withCause(error: Error): string {
   return isError(cause) ? `${messageOf(error)} (cause: ${messageOf(cause)})` : messageOf(error);
 }
 
-/** The message, followed by those of the errors in an `AggregateError`, whose own message is often empty. */
+/** Appends an `AggregateError`'s inner messages, since its own is often empty. */
 function messageOf(error: Error): string {
   const { message, errors } = error as { message: unknown; errors?: unknown };
   if (!Array.isArray(errors)) return String(message);
@@ -123,16 +123,16 @@ function describe(thrown: unknown): string {
   return JSON.stringify(thrown) ?? String(thrown);
 }
 
-/** Cut between code points, with a note of what is missing. */
+/** Truncates at a code point boundary, and says how much was omitted. */
 function cut(text: string, charsMax: number): string {
   if (text.length <= charsMax) return wellFormed(text);
-  // The text is longer, so there is a code point.
+  // The string is longer than the limit, so this index exists.
   const isPairSplit = (text.codePointAt(charsMax - 1) as number) > 0xffff;
   const length = isPairSplit ? charsMax - 1 : charsMax;
   return `${wellFormed(text.slice(0, length))}… (${text.length - length} more characters)`;
 }
 
-/** Lone surrogates cannot be written as UTF-8 and read back, so each becomes U+FFFD. */
+/** Replaces lone surrogates with U+FFFD, since they don't survive a round trip through UTF-8. */
 export function wellFormed(text: string): string {
   return text.replace(/[\uD800-\uDBFF](?![\uDC00-\uDFFF])|(?<![\uD800-\uDBFF])[\uDC00-\uDFFF]/g, "\uFFFD");
 }

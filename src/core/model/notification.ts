@@ -1,7 +1,8 @@
 /**
- * Notifications: the rules that ask for them, what they say, and their text. `apply-notifications.ts` creates them.
+ * Notification types and message text. `apply-notifications.ts` creates the notifications.
  *
- * A notification is a job whose payload has the facts. The text is added when an attempt begins, so its words can change without a new format.
+ * A notification is a job whose payload holds the facts. The text is rendered when an attempt starts, so the wording can change without a
+ * new log format.
  */
 
 import { durationText, groupedNumber } from "../../text/format.ts";
@@ -12,47 +13,50 @@ import type { ErrorInfo } from "../views/views.ts";
 import type { TimerDefinition } from "./definition.ts";
 import { type MissReason, missReasons } from "./record.ts";
 
-/** What a rule can ask to be told. */
+/** An event that a notification rule can subscribe to. */
 export type NotifyEvent = "dead" | "missed" | "late" | "slow" | "recovered";
 
 /** Every `NotifyEvent`. */
 export const notifyEvents: readonly NotifyEvent[] = ["dead", "missed", "late", "slow", "recovered"];
 
-/** Who has declared rules: `new Kron()`, or the configuration of a runtime, supervisor or server. Each replaces only its own. */
+/**
+ * Where rules were declared: in `new Kron()`, or in the configuration of a runtime, supervisor, or server. Each source replaces only its
+ * own rules.
+ */
 export type RuleSource = "application" | "configuration";
 
-/** The ids of the jobs of notifications begin with this. */
+/** The ID prefix for notification jobs. */
 export const notificationPrefix = "kron:notify:";
 
-/** A timer or job that a notification names. Times are epoch milliseconds. */
+/** A timer or job mentioned in a notification. Times are in epoch milliseconds. */
 export interface NotifiedTimer {
   readonly timerId: string;
   readonly tenant?: string;
   readonly task?: string;
-  /** With `dead` and `slow`. */
+  /** Set for `dead` and `slow`. */
   readonly runId?: string;
-  /** With `dead`, `missed` and `late`: when it was due. With `slow`: when the attempt began. With `recovered`: when the trouble began. */
+  /** The due time for `dead`, `missed`, and `late`, the attempt's start for `slow`, and the start of the problem for `recovered`. */
   readonly sinceMs: number;
-  /** With `late`: its `expect.within`. */
+  /** For `late`, the timer's `expect.within`. */
   readonly withinMs?: number;
-  /** With `slow`: how long its longest success took. */
+  /** For `slow`, the duration of the longest successful run. */
   readonly longestMs?: number;
-  /** Set if this entry stands for the jobs of `task`. `timerId` is then the first of them. */
+  /** Set if this entry represents the jobs of `task` as a group. `timerId` is then the first job's ID. */
   readonly isTask?: true;
   /** How many times it happened, if more than once. */
   readonly count?: number;
-  /** With `dead`: its first error, if that differs from the notification's. */
+  /** For `dead`, this entry's first error, if it differs from the notification's. */
   readonly error?: ErrorInfo;
 }
 
-/** What a web hook with the format `json`, a command and a task get. */
+/** The payload that a notification delivers to a command, a task, or a webhook with the `json` format. */
 export interface Notification {
   readonly event: NotifyEvent | "test";
-  /** All of it for people, in several lines. */
+  /** A human-readable, multiline summary. */
   readonly text: string;
-  /** The `name` of the rule. */
+  /** The rule's `name`. */
   readonly name?: string;
-  /** How often it has happened. */
+  /** How many times the event happened. */
   readonly count: number;
   /** When it first happened. */
   readonly firstAtMs: number;
@@ -60,20 +64,20 @@ export interface Notification {
   readonly lastAtMs: number;
   /** One entry per timer or task, up to 20. */
   readonly timers: readonly NotifiedTimer[];
-  /** Set if there are more than these. */
+  /** Set if `timers` was truncated. */
   readonly hasMoreTimers?: true;
-  /** With `dead`: the error of the first, without stack and details. */
+  /** For `dead`, the first error, without its stack or details. */
   readonly error?: ErrorInfo;
-  /** Set if the others may have other errors, as there were too many causes at a time. */
+  /** Set if there were too many distinct errors to report separately, so the other runs may have failed for different reasons. */
   readonly hasOtherErrors?: true;
-  /** With `missed`: `"late"` or `"orphaned"`. */
+  /** For `missed`, either `"late"` or `"orphaned"`. */
   readonly reason?: MissReason;
 }
 
-/** The payload of a notification in the state. */
+/** A notification's payload as stored in the state. */
 export type NotificationFacts = Omit<Notification, "text">;
 
-/** The payload that a timer gives to its attempts: that of a notification has its text, and no secrets in its error. */
+/** Returns the payload to pass to an attempt. For a notification, this renders the text and redacts secrets from its errors. */
 export function payloadToSend({ notification }: TimerDefinition, payload: unknown): unknown {
   if (notification === undefined) return payload;
   const facts = payload as NotificationFacts;
@@ -86,7 +90,7 @@ function redactError<Holder extends { readonly error?: ErrorInfo }>(holder: Hold
   return error === undefined ? holder : { ...holder, error: { ...error, message: redactErrorText(error.message) } };
 }
 
-/** The headline for one timer, and the ones that follow a count of jobs or of anything else. */
+/** Headline endings for a single timer, for several jobs of one task, and for a mixed list. */
 const headlines: Readonly<Record<NotifyEvent, readonly [one: string, jobs: string, many: string]>> = {
   dead: ["has failed", "have failed", "runs have failed"],
   missed: ["did not run", "did not run", "runs were missed"],
@@ -98,12 +102,12 @@ const headlines: Readonly<Record<NotifyEvent, readonly [one: string, jobs: strin
   ],
   recovered: ["has recovered", "have recovered", "timers and tasks have recovered"],
 };
-/** Where an error that follows a timer's name is truncated. */
+/** Errors shown next to a timer's name are truncated to this length. */
 const maxInlineErrorChars = 160;
 
 function textOf(facts: NotificationFacts): string {
   const { event, name = "Kron", count, timers, error, reason } = facts;
-  if (event === "test") return `${name}: this is a test. Notifications arrive here.`;
+  if (event === "test") return `${name}: this is a test. Notifications are working.`;
   const [headline, ...details] =
     timers.length > 1 ? listLines(event, count, timers) : singleLines(event, count, timers[0] as NotifiedTimer);
   const lines = [`${name}: ${headline}`];
@@ -170,9 +174,9 @@ function detailOf(event: NotifyEvent, { runId, sinceMs, withinMs, longestMs = 0 
   }[event];
 }
 
-/** What the task of `onDead` gets as its payload. */
+/** The payload passed to an `onDead` task. */
 export interface DeadJob<Payload = unknown> {
-  /** The timer or job whose run is dead. The job of `onDead` has the same tenant. */
+  /** The timer or job whose run is dead. The `onDead` job belongs to the same tenant. */
   readonly timerId: string;
   readonly task?: string;
   readonly runId: string;
@@ -180,9 +184,9 @@ export interface DeadJob<Payload = unknown> {
   readonly scheduledAtMs: number;
   /** How many attempts the run used. */
   readonly attempts: number;
-  /** The error of the last attempt, without stack and details. */
+  /** The last attempt's error, without its stack or details. */
   readonly error: ErrorInfo;
   readonly payload?: Payload;
-  /** Set in place of a payload that is too large, or too deep, to be part of another. */
+  /** Set instead of `payload` if the original is too large or too deeply nested to embed. */
   readonly payloadOmitted?: true;
 }

@@ -1,10 +1,13 @@
-/** How a run, or an occurrence that never became one, ended. */
+/** The final outcome of a run, or of an occurrence that never became one. */
 export type RunOutcome = "SUCCEEDED" | "DEAD" | "CANCELLED" | "MISSED" | "SKIPPED_OVERLAP";
 
-/** How one attempt ended. */
+/** The outcome of a single attempt. */
 export type AttemptOutcome = "SUCCEEDED" | "FAILED" | "TIMED_OUT" | "LOST" | "CANCELLED";
 
-/** How an attempt was ended that did not stop when asked. `given-up`: it could not be ended, as most callbacks, and was abandoned. */
+/**
+ * How an attempt was stopped after it ignored the abort signal. `given-up` means that it couldn't be stopped, as with most callbacks, and
+ * was abandoned.
+ */
 export type Ending = "thread-terminated" | "process-terminated" | "process-killed" | "given-up";
 
 const endings: ReadonlySet<unknown> = new Set<Ending>([
@@ -14,7 +17,7 @@ const endings: ReadonlySet<unknown> = new Set<Ending>([
   "given-up",
 ]);
 
-/** Whether a value of the log is an ending. */
+/** Whether a value read from the log is an `Ending`. */
 export function isEnding(value: unknown): value is Ending {
   return endings.has(value);
 }
@@ -24,29 +27,31 @@ const attemptOutcomes: readonly AttemptOutcome[] = ["SUCCEEDED", "FAILED", "TIME
 /** Every `RunOutcome`. */
 export const runOutcomes: readonly RunOutcome[] = ["SUCCEEDED", "DEAD", "CANCELLED", "MISSED", "SKIPPED_OVERLAP"];
 
-/** 1 to 5 for a run outcome; 0 is left to mean "none yet". */
+/** Encodes a run outcome as 1 to 5, leaving 0 for "none yet". */
 export function outcomeCode(outcome: RunOutcome): number {
   return runOutcomes.indexOf(outcome) + 1;
 }
 
-/** The run outcome of a code from `outcomeCode`, undefined for 0. */
+/** The inverse of `outcomeCode`. Returns undefined for 0. */
 export function outcomeOf(code: number): RunOutcome | undefined {
   return runOutcomes[code - 1];
 }
 
-/** 1 to 5 for the outcome of an attempt. */
+/** Encodes an attempt outcome as 1 to 5. */
 export function attemptOutcomeCode(outcome: AttemptOutcome): number {
   return attemptOutcomes.indexOf(outcome) + 1;
 }
 
-/** The outcome of a code from `attemptOutcomeCode`, undefined for any other number. */
+/** The inverse of `attemptOutcomeCode`. Returns undefined for any other number. */
 export function attemptOutcomeOf(code: number): AttemptOutcome | undefined {
   return attemptOutcomes[code - 1];
 }
 
 /**
- * The status of a timer in the log. Whether it is orphaned, running or retrying follows from other data. `RUN_CANCELLED`: a one-shot whose
- * run was cancelled. Unlike a cancelled timer it keeps its id, so a declaration does not run it again.
+ * A timer's stored status. Whether it's orphaned, running, or retrying is derived from other data.
+ *
+ * `RUN_CANCELLED` is a one-time timer whose run was cancelled. Unlike a cancelled timer, it keeps its ID reserved, so declaring it again
+ * doesn't rerun it.
  */
 export const Status = {
   ACTIVE: 1,
@@ -58,15 +63,18 @@ export const Status = {
   RUN_CANCELLED: 7,
 } as const;
 
-/** Whether a timer of this status will never run again by itself. */
+/** Whether a timer with this status has finished, and so won't run again unless it's triggered or rescheduled. */
 export function isDone(status: number): boolean {
   return status >= Status.COMPLETED;
 }
 
-/** The states of a timer that has ended, as users see them. */
+/** The user-facing states of a finished timer. */
 export type EndState = "completed" | "dead" | "missed" | "cancelled";
 
-/** The state of a timer that has ended with this status and `outcomeCode`. It is `completed` if a later run by hand has succeeded. */
+/**
+ * Derives a finished timer's state from its status and last `outcomeCode`. A later successful manual run makes it `completed`, unless the
+ * timer was cancelled.
+ */
 export function endStateOf(status: number, lastOutcome: number): EndState {
   const outcome = outcomeOf(lastOutcome);
   if (status === Status.CANCELLED) return "cancelled";
@@ -76,5 +84,5 @@ export function endStateOf(status: number, lastOutcome: number): EndState {
   return status === Status.MISSED || outcome === "MISSED" ? "missed" : "completed";
 }
 
-/** All of `EndState`. */
+/** Every `EndState`. */
 export const endStates: readonly EndState[] = ["completed", "dead", "missed", "cancelled"];

@@ -1,10 +1,10 @@
 /**
- * What can be a payload or a result: plain data that reads back as it was written.
+ * Payloads and results must be plain data that survives a round trip through the log.
  *
- * Allowed are null, booleans, finite numbers, 64-bit bigints, strings, `Uint8Array`, arrays without holes,
- * and plain objects whose keys are neither symbols nor `__proto__`. Members that are undefined are left out, as in JSON.
- * Everything else is refused with the path to it, also `Date`, `Map`, `Set` and class instances, as they would lose their
- * type. `-0` becomes `0`, and a lone surrogate becomes U+FFFD because UTF-8 can't represent it.
+ * That means null, booleans, finite numbers, 64-bit bigints, strings, `Uint8Array`s, arrays without holes, and plain objects with no symbol
+ * or `__proto__` keys. Undefined properties are dropped, as in JSON. Anything else is rejected with its path, including `Date`, `Map`,
+ * `Set`, and class instances, which would lose their type. `-0` becomes `0`, and a lone surrogate becomes U+FFFD because UTF-8 can't
+ * represent it.
  */
 
 import { utf8Length } from "../../primitives/bytes.ts";
@@ -12,18 +12,16 @@ import { describe, quote } from "../../primitives/describe.ts";
 import { KronError } from "../../primitives/errors.ts";
 import { isPlainObject, optionError } from "../options/option-parser.ts";
 
-/** The largest payload of a timer, in bytes of msgpack. */
+/** The payload size limit, in msgpack bytes. */
 export const payloadBytesMax = 256 * 1024;
 
-/** The largest result that history keeps, in bytes of msgpack. */
+/** The size limit for a result stored in the history, in msgpack bytes. */
 const resultBytesMax = 16 * 1024;
 
-/**
- * The deepest nesting of arrays and objects. A frame allows 40 levels, which leaves room for whatever contains the payload.
- */
+/** The nesting limit for arrays and objects. A frame allows 40 levels, which leaves room for the structures around the payload. */
 export const payloadDepthMax = 28;
 
-const plainDataHint = "Use null, booleans, numbers, strings, Uint8Array, arrays and plain objects";
+const plainDataHint = "Use only null, booleans, numbers, strings, Uint8Arrays, arrays, and plain objects";
 const bigintMin = -(2n ** 63n);
 const bigintMax = 2n ** 64n - 1n;
 
@@ -32,18 +30,17 @@ interface Walk {
   readonly bytesMax: number;
   /** Bytes counted so far. */
   bytes: number;
-  /** Where the walk is: keys and indexes from the outermost value. */
+  /** The keys and indexes from the root to the current value. */
   readonly path: (string | number)[];
-  /** The containers around the current value, the outermost first. */
+  /** The containers that enclose the current value, outermost first. */
   readonly around: object[];
 }
 
 /**
- * Checks that `value` is plain data, and returns its size in msgpack. Nothing is encoded, copied or changed: `copyPayload`
- * leaves out what is undefined.
+ * Validates that `value` is plain data, and returns its msgpack size without encoding, copying, or changing it. Undefined properties are
+ * skipped, since `copyPayload` drops them.
  *
- * Throws `KRON_PAYLOAD_INVALID` with the path of the first wrong member, or if a limit is passed. The work is bounded
- * by `bytesMax`.
+ * Throws `KRON_PAYLOAD_INVALID`, with the offending path, at the first invalid value or exceeded limit. The work is bounded by `bytesMax`.
  */
 export function checkPayload(value: unknown, what: string, bytesMax: number = payloadBytesMax): number {
   const walk: Walk = { what, bytesMax, bytes: 0, path: [], around: [] };
@@ -70,7 +67,7 @@ function leafBytes(value: unknown, walk: Walk): number {
 }
 
 function textBytes(text: string, walk: Walk): number {
-  // A string has at least as many bytes as units, so one that is far too long need not be read.
+  // A string has at least as many bytes as code units, so there's no need to scan one that's obviously too long.
   const bytes = text.length > walk.bytesMax ? text.length : utf8Length(text.toWellFormed());
   return headerBytes(bytes, 32) + bytes;
 }
@@ -94,14 +91,13 @@ function visitElements(elements: readonly unknown[], walk: Walk): void {
 
 function visitMembers(members: Readonly<Record<string, unknown>>, walk: Walk): void {
   if (!isPlainObject(members)) throw refusal(walk, "plain data", members);
-  if (Object.getOwnPropertySymbols(members).length > 0)
-    throw problem(walk, "to have no symbols as keys", plainDataHint);
+  if (Object.getOwnPropertySymbols(members).length > 0) throw problem(walk, "to have no symbol keys", plainDataHint);
   const keys = Object.keys(members);
   add(walk, containerBytes(keys.length));
   for (const key of keys) {
     if (members[key] === undefined) continue;
     walk.path.push(key);
-    if (key === "__proto__") throw problem(walk, "to have another name", "JavaScript treats this name as special");
+    if (key === "__proto__") throw problem(walk, "to have a different name", "JavaScript treats __proto__ specially");
     add(walk, textBytes(key, walk));
     visit(members[key], walk);
     walk.path.pop();
@@ -111,14 +107,10 @@ function visitMembers(members: Readonly<Record<string, unknown>>, walk: Walk): v
 function add(walk: Walk, bytes: number): void {
   walk.bytes += bytes;
   if (walk.bytes <= walk.bytesMax) return;
-  throw new KronError(
-    "KRON_PAYLOAD_INVALID",
-    `Expected ${walk.what} to take at most ${walk.bytesMax} bytes, got more`,
-    {
-      hint: "Store large data elsewhere and pass a reference to it",
-      details: { path: pathText(walk), bytesMax: walk.bytesMax },
-    },
-  );
+  throw new KronError("KRON_PAYLOAD_INVALID", `The ${walk.what} is too large (limit: ${walk.bytesMax} bytes)`, {
+    hint: "Store large data elsewhere and pass a reference to it",
+    details: { path: pathText(walk), bytesMax: walk.bytesMax },
+  });
 }
 
 function numberBytes(value: number): number {
@@ -127,7 +119,7 @@ function numberBytes(value: number): number {
   return value >= -0x20 ? 1 : value >= -0x80 ? 2 : value >= -0x8000 ? 3 : 5;
 }
 
-/** Bytes in front of a string or binary; lengths below `shortMax` share the first byte with the type. */
+/** The size of a string or binary header. Lengths below `shortMax` fit in the type byte. */
 function headerBytes(length: number, shortMax: number): number {
   return length < shortMax ? 1 : length < 0x100 ? 2 : length < 0x10000 ? 3 : 5;
 }
@@ -137,15 +129,15 @@ function containerBytes(count: number): number {
 }
 
 function tooDeep(value: object, walk: Walk): KronError {
-  // A value that contains itself is refused here, as it is endlessly deep.
+  // Circular values end up here too, since they're infinitely deep.
   const around = [...walk.around, value];
   const again = around.findIndex((one, index) => around.indexOf(one) < index);
-  if (again < 0) return problem(walk, `to nest at most ${payloadDepthMax} levels deep`, "Keep the data flatter");
+  if (again < 0) return problem(walk, `to be nested at most ${payloadDepthMax} levels deep`, "Flatten the data");
   walk.path.length = again;
   return problem(
     walk,
-    "not to be an object that contains it",
-    "Break the cycle, for instance by ids in place of objects",
+    "not to be a circular reference",
+    "Break the cycle, for example by passing IDs instead of objects",
   );
 }
 
@@ -177,9 +169,9 @@ function pathText({ what, path }: Walk): string {
   return memberPath(what, path);
 }
 
-/** The place of a member as it would be written in code: `payload.items[3].fn`. `path` has the keys and indexes that lead to it. */
+/** Formats a path as it would be written in code, such as `payload.items[3].fn`. */
 function memberPath(what: string, path: readonly PropertyKey[]): string {
-  // Keys may be long; `quote` cuts those that would not fit a line.
+  // `quote` truncates long keys.
   return path.reduce<string>((text, step) => {
     if (typeof step === "number") return `${text}[${step}]`;
     const key = String(step);
@@ -187,14 +179,14 @@ function memberPath(what: string, path: readonly PropertyKey[]): string {
   }, what);
 }
 
-/** A frozen deep copy of data that `checkPayload` has accepted. Bytes are copied too, but cannot be frozen. */
+/** Returns a frozen deep copy of data that has passed `checkPayload`. Byte arrays are copied, but can't be frozen. */
 export function copyPayload(value: unknown): unknown {
   if (typeof value === "string") return value.toWellFormed();
   if (typeof value !== "object" || value === null) return value;
   if (value instanceof Uint8Array) return Uint8Array.from(value);
   if (Array.isArray(value)) return Object.freeze(value.map(copyPayload));
   const copy: Record<string, unknown> = {};
-  // `Object.entries` takes several times as long.
+  // `Object.entries` is several times slower.
   for (const key of Object.keys(value)) {
     const member = (value as Readonly<Record<string, unknown>>)[key];
     if (member !== undefined) copy[key.toWellFormed()] = copyPayload(member);
@@ -203,52 +195,52 @@ export function copyPayload(value: unknown): unknown {
 }
 
 /**
- * A payload or result as the log holds it. There, null means none. So null is logged as NaN, which no payload can be. `givenPayload` reverses
- * this.
+ * Converts a payload or result to its logged form. In the log, null means "none", so an actual null is stored as NaN, which is never a
+ * valid payload. `givenPayload` is the inverse.
  */
 export function loggedPayload(payload: unknown): unknown {
   return payload === null ? Number.NaN : copyPayload(payload);
 }
 
-/** The own payload of a run that has none, although its timer has one now. No payload can be this. */
+/** Marks a run that has no payload, even though its timer has since been given one. Infinity is never a valid payload. */
 export const noPayload = Number.POSITIVE_INFINITY;
 
-/** The payload of a run in its logged form, from its own and that of its timer; undefined for none. */
+/** Returns a run's logged payload, falling back to its timer's. Returns undefined if there's none. */
 export function payloadOfRun(own: unknown, ofTimer: unknown): unknown {
   return own === noPayload ? undefined : (own ?? ofTimer);
 }
 
-/** A copy of a payload as its user gave it. */
+/** Converts a logged payload back to a copy of what the user passed. */
 export function givenPayload(logged: unknown): unknown {
   return Number.isNaN(logged) ? null : copyPayload(logged);
 }
 
-/** The bytes of a payload in its logged form, 0 for none. Throws as `checkPayload` does. */
+/** Returns the size of a logged payload in bytes, or 0 if there's none. Throws as `checkPayload` does. */
 export function loggedBytes(logged: unknown, bytesMax?: number): number {
   return logged === null || logged === undefined || logged === noPayload || Number.isNaN(logged)
     ? 0
     : checkPayload(logged, "payload", bytesMax);
 }
 
-/** A copy of a result with its size in bytes, or why the history cannot keep it. */
+/** A copy of a result with its size in bytes, or the reason it can't be stored. */
 export type KeptResult = { readonly value: unknown; readonly bytes: number } | { readonly note: string };
 
-/** Checks and copies what a function has returned. Undefined for no result. Never throws. */
+/** Validates and copies a handler's return value. Returns undefined if there's no result. Never throws. */
 export function keptResult(result: unknown): KeptResult | undefined {
   if (result === undefined) return undefined;
   try {
     checkPayload(result, "result", resultBytesMax);
     const value = copyPayload(result);
-    // Checked after the copy, as getters may return another value each time.
+    // Check the copy too, because a getter can return a different value each time.
     return { value, bytes: checkPayload(value, "result", resultBytesMax) };
   } catch (error) {
     return { note: error instanceof KronError ? error.message : "The result could not be read" };
   }
 }
 
-/** Deep equality of plain data: null and undefined are one, bytes compare by value, key order does not matter. */
+/** Deep equality for plain data. Null equals undefined, byte arrays compare by value, and key order is ignored. */
 export function isEqualPayload(a: unknown, b: unknown): boolean {
-  // NaN is a payload that is null, see `loggedPayload`.
+  // `Object.is` handles NaN, which stands for a null payload. See `loggedPayload`.
   if (Object.is(a, b) || a === b) return true;
   if (a === null || a === undefined) return b === null || b === undefined;
   if (typeof a !== "object" || typeof b !== "object" || b === null) return false;
@@ -273,9 +265,9 @@ function isEqualObject(a: Record<string, unknown>, b: Record<string, unknown>): 
   return keys.every((key) => Object.hasOwn(b, key) && isEqualPayload(a[key], b[key]));
 }
 
-// Payloads that are checked by a schema of zod, valibot, arktype or any other library with the interface of standardschema.dev.
+// Payload validation with zod, valibot, arktype, or any other library that implements standardschema.dev.
 
-/** A schema of any library that follows standardschema.dev. It accepts an `Input` and returns an `Output`. */
+/** A schema from any library that implements standardschema.dev. It accepts an `Input` and returns an `Output`. */
 export type StandardSchema<Input = unknown, Output = Input> = {
   readonly "~standard": {
     readonly version: 1;
@@ -285,15 +277,15 @@ export type StandardSchema<Input = unknown, Output = Input> = {
   };
 };
 
-/** The value that the schema returned, or the errors. */
+/** The validated value, or the validation issues. */
 export type SchemaResult<Output> =
   | { readonly value: Output; readonly issues?: undefined }
   | { readonly issues: readonly SchemaIssue[] };
 
-/** One thing that is wrong with a value. */
+/** A single validation issue. */
 export interface SchemaIssue {
   readonly message: string;
-  /** Keys and indexes from the value to the member, each perhaps as the `key` of an object. */
+  /** The path to the invalid value. Each segment is a key or index, optionally wrapped as `{ key }`. */
   readonly path?: readonly (PropertyKey | { readonly key: PropertyKey })[] | undefined;
 }
 
@@ -303,21 +295,25 @@ export type SchemaInput<Schema extends StandardSchema> = NonNullable<Schema["~st
 /** The type that the schema returns. */
 export type SchemaOutput<Schema extends StandardSchema> = NonNullable<Schema["~standard"]["types"]>["output"];
 
-/** Issues that an error has in its details. */
+/** The most issues to include in an error's details. */
 const issuesMax = 20;
 
-/** Reads the option `payload` of a task. Throws `KRON_OPTION_INVALID`. */
+/** Validates a task's `payload` option. Throws `KRON_OPTION_INVALID`. */
 export function readSchema(schema: unknown): StandardSchema {
   // Some schemas are functions.
   const isObject = (typeof schema === "object" && schema !== null) || typeof schema === "function";
   const standard = isObject ? (schema as Partial<StandardSchema>)["~standard"] : undefined;
   if (typeof standard?.validate === "function") return schema as StandardSchema;
   const got = isPlainObject(schema) ? "an object without ~standard" : describe(schema);
-  const hint = "Write payload: z.object({ to: z.string() }), or the same with valibot, arktype, …";
-  throw optionError("payload", `Expected a schema for the payloads of the task, got ${got}`, hint);
+  const hint =
+    "Use payload: z.object({ to: z.string() }), or the equivalent in valibot, arktype, or another Standard Schema library";
+  throw optionError("payload", `Expected the task's payload option to be a schema, got ${got}`, hint);
 }
 
-/** The value that the schema returns for a payload of `task`, or a promise of it. Throws or rejects with `KRON_PAYLOAD_INVALID`. */
+/**
+ * Validates a payload for `task` and returns the schema's output, or a promise if the schema is async. Throws or rejects with
+ * `KRON_PAYLOAD_INVALID`.
+ */
 export function parsePayload(schema: StandardSchema, payload: unknown, task: string): unknown {
   const result = schema["~standard"].validate(payload);
   return "then" in result ? result.then((settled) => outputOf(settled, task)) : outputOf(result, task);
@@ -329,8 +325,8 @@ function outputOf(result: SchemaResult<unknown>, task: string): unknown {
     const keys = path.map((step) => (typeof step === "object" ? step.key : step));
     return { path: memberPath("payload", keys), message };
   });
-  const { path, message } = issues[0] ?? { path: "payload", message: "it gives no reason" };
-  throw new KronError("KRON_PAYLOAD_INVALID", `Expected ${path} to fit the schema of the task "${task}": ${message}`, {
+  const { path, message } = issues[0] ?? { path: "payload", message: "no reason given" };
+  throw new KronError("KRON_PAYLOAD_INVALID", `Expected ${path} to match the schema for task "${task}": ${message}`, {
     details: { path, issues },
   });
 }

@@ -1,5 +1,5 @@
 /**
- * The fields of records: their names and types. Entries from files and other nodes are checked before `apply` sees
+ * The field names and types of each record kind. Entries from disk or from other nodes are validated against these before `apply` sees
  * them.
  */
 
@@ -24,7 +24,7 @@ import {
 } from "./record.ts";
 import { isKeptLine } from "./run-details.ts";
 
-/** What a field may hold. `expected` is for the message about a wrong value. */
+/** A field validator. `expected` describes valid values in error messages. */
 interface FieldRule {
   readonly expected: string;
   readonly fits: (value: unknown) => boolean;
@@ -40,40 +40,37 @@ const isNote = (value: unknown): boolean => value === null || isText(value);
 const listOf = (fits: FieldRule["fits"]) => (value: unknown) => Array.isArray(value) && value.every(fits);
 
 const fieldTypes = {
-  count: rule("a whole number from 0", isWhole),
-  counts: rule("whole numbers from 0", listOf(isWhole)),
-  time: rule("milliseconds from 1970 to 9999", isTime),
-  keepable: rule("milliseconds from 1970 to 9999, or -1", (value) => value === -1 || isTime(value)),
-  timer: rule("a whole number from -1", (value) => value === timerBefore || isWhole(value)),
-  delta: rule("a whole number", Number.isSafeInteger),
-  format: rule("a whole number from 1", isFormat),
+  count: rule("a non-negative integer", isWhole),
+  counts: rule("an array of non-negative integers", listOf(isWhole)),
+  time: rule("a timestamp from 1970 to 9999", isTime),
+  keepable: rule("a timestamp from 1970 to 9999, or -1", (value) => value === -1 || isTime(value)),
+  timer: rule("an integer of at least -1", (value) => value === timerBefore || isWhole(value)),
+  delta: rule("an integer", Number.isSafeInteger),
+  format: rule("a positive integer", isFormat),
   text: rule("a well-formed string", isText),
-  texts: rule("texts", listOf(isText)),
+  texts: rule("an array of strings", listOf(isText)),
   flag: rule("0 or 1", (value) => value === 0 || value === 1),
-  start: rule("0, 1 or 2", (value) => value === 0 || value === 1 || value === 2),
-  definition: rule("a timer definition or the number of one", (value) => isWhole(value) || isDefinition(value)),
+  start: rule("0, 1, or 2", (value) => value === 0 || value === 1 || value === 2),
+  definition: rule("a timer definition or definition number", (value) => isWhole(value) || isDefinition(value)),
   value: rule("any value", () => true),
-  error: rule("[name, message, stack, code] and perhaps details", isLoggedError),
+  error: rule("[name, message, stack, code] with optional details", isLoggedError),
   "maybe-error": rule("an error or null", (value) => value === null || isLoggedError(value)),
   note: rule("a string or null", isNote),
-  ending: rule("how an attempt was ended by force", isEndingOrLater),
-  "maybe-ending": rule(
-    "how an attempt was ended by force, or null",
-    (value) => value === null || isEndingOrLater(value),
-  ),
-  lines: rule("log lines, each [atMs, attempt, level, message] and perhaps fields", listOf(isKeptLine)),
-  limits: rule("limits of tasks, each [task, concurrency, count, withinMs]", listOf(isTaskLimit)),
-  tags: rule("tags of tasks, each [task, tag, …]", listOf(listOf(isText))),
-  rules: rule("rules for notifications, each [definition, on, gatherMs, repeatMs, match, name]", listOf(isNotifyRule)),
+  ending: rule("a forced termination method", isEndingOrLater),
+  "maybe-ending": rule("a forced termination method or null", (value) => value === null || isEndingOrLater(value)),
+  lines: rule("log lines, each [atMs, attempt, level, message] with optional fields", listOf(isKeptLine)),
+  limits: rule("task limits, each [task, concurrency, count, withinMs]", listOf(isTaskLimit)),
+  tags: rule("task tags, each [task, tag, …]", listOf(listOf(isText))),
+  rules: rule("notification rules, each [definition, on, gatherMs, repeatMs, match, name]", listOf(isNotifyRule)),
 };
 
-/** The name of what a field may hold. */
+/** The name of a field validator. */
 export type FieldType = keyof typeof fieldTypes;
 
 /** One field of a record: its name, its type, and whether it may be absent. Optional fields come last. */
 export type Field = readonly [name: string, type: FieldType, isOptional?: true];
 
-/** One text for each field of a record after its kind, so that the compiler counts them. */
+/** One "name: type" string per field after the kind, so that the compiler checks the field count. */
 type FieldTexts<Tuple> = Tuple extends readonly [unknown, ...infer Fields]
   ? { readonly [At in keyof Fields]-?: `${string}: ${FieldType}` }
   : never;
@@ -171,13 +168,13 @@ const firstShapes = readShapes({
   DEADLINES_PASSED: ["timers: counts", "runs: counts"],
 });
 
-/** The fields of one kind, and the test of each. Every record is checked, and to find a test by its name takes longer than the test. */
+/** A kind's fields and their validators. The validators are resolved up front, because looking one up costs more than running it. */
 interface Shape {
   readonly fields: readonly Field[];
   readonly tests: readonly FieldRule["fits"][];
 }
 
-/** By kind. */
+/** Indexed by record kind. */
 type Shapes = readonly (Shape | undefined)[];
 
 function readShapes(table: { readonly [Name in KindName]: FieldTexts<RecordOf<Name>> }): Shapes {
@@ -194,32 +191,32 @@ function readShapes(table: { readonly [Name in KindName]: FieldTexts<RecordOf<Na
   return shapes;
 }
 
-/** The records of each format, from 1. A released table never changes: a new format gets a changed copy. */
+/** The record shapes for each format, starting at format 1. A released table never changes: a new format gets a modified copy. */
 const shapesOfFormats: readonly Shapes[] = [firstShapes];
 
 function shapesOf(format: number): Shapes {
-  // The latest formats need no table if they have changed no record.
+  // Newer formats don't need a table unless they change a record.
   return shapesOfFormats[Math.min(format, shapesOfFormats.length) - 1] as Shapes;
 }
 
-/** The fields of a record kind in order, or undefined for a number that is no kind. */
+/** Returns a record kind's fields in order, or undefined for an unknown kind. */
 export function recordFields(kind: number, format = formatMax): readonly Field[] | undefined {
   return shapesOf(format)[kind]?.fields;
 }
 
 /**
- * Returns decoded data as an entry, or throws `KRON_JOURNAL_CORRUPT` with the wrong field. `where`: its origin, for the
- * message. Throws `KRON_DATA_VERSION` for a kind or a field that `format` does not have.
+ * Validates decoded data as an entry. `where` describes its origin for error messages.
+ *
+ * Throws `KRON_JOURNAL_CORRUPT` for an invalid field, or `KRON_DATA_VERSION` for a kind or field that `format` doesn't have.
  */
 export function checkEntry(data: unknown, where: string, format = formatMax): Entry {
   const shapes = shapesOf(format);
   if (!Array.isArray(data) || !isTime(data[0])) throw corrupt(where, "expected [atMs, record, …]");
   for (let i = 1; i < data.length; i++) checkRecord(data[i], shapes, where, i - 1);
-  // Every element was checked just above.
   return data as unknown as Entry;
 }
 
-/** Throws `KRON_DATA_VERSION` if a later version wrote the entry at `index`. For readers that do not apply entries. */
+/** Throws `KRON_DATA_VERSION` if a newer version wrote the entry. For readers that don't apply entries. */
 export function refuseLater(index: number, _term: number, entry: Entry): void {
   try {
     checkEntry(entry, `index ${index}`);
@@ -250,7 +247,7 @@ function checkRecord(data: unknown, shapes: Shapes, where: string, position: num
   }
 }
 
-/** Whether a value from a file or another process is a rule for notifications. */
+/** Whether a value from disk or from another process is a valid notification rule. */
 export function isNotifyRule(value: unknown): value is NotifyRule {
   const types = ["definition", "texts", "count", "count", "texts", "text"] as const;
   const hasShape =
@@ -260,7 +257,7 @@ export function isNotifyRule(value: unknown): value is NotifyRule {
   return hasShape && !isWhole(value[0]) && decodeDefinition(value[0]).notification !== undefined;
 }
 
-/** Throws for the format of a later version: that is not damage. */
+/** Throws for a newer format instead of returning false, because that isn't corruption. */
 function isFormat(value: unknown): boolean {
   if (!isWhole(value)) return false;
   requireFormat(value, "the log");
@@ -271,7 +268,7 @@ function isTime(value: unknown): boolean {
   return isWhole(value) && (value as number) <= instantMsMax;
 }
 
-/** False, or the error itself when the definition is of a later version: that is not damage. */
+/** Throws for a definition from another version instead of returning false, because that isn't corruption. */
 function isDefinition(value: unknown): boolean {
   try {
     decodeDefinition(value);
@@ -289,7 +286,7 @@ function isLoggedError(value: unknown): boolean {
   return isError && (value.length === 4 || isLoggedDetails(details));
 }
 
-/** One that this version does not know was written by a later one: that is not damage. */
+/** An unknown string must come from a newer version, so it throws rather than being reported as corruption. */
 function isEndingOrLater(value: unknown): boolean {
   if (typeof value !== "string" || isEnding(value)) return typeof value === "string";
   throw laterVersionError(`an attempt that ended as ${describe(value)}`);

@@ -1,14 +1,14 @@
 /**
- * Records: everything that can change the state, as the tuples in the log.
+ * Log records, which describe every possible change to the state.
  *
- * A record is `[kind, ...fields]`; an entry is `[atMs, ...records]`, one atomic group with the leader's wall-clock
- * time. The number of a kind is never reused, and fields are only added at the end, with a new format (`format.ts`). Timers are named by reference (see
- * `timer-table.ts`), runs by id. A time of 0 means "none"; optional fields can be absent.
+ * A record is `[kind, ...fields]`. An entry is `[atMs, ...records]`: an atomic group, stamped with the leader's wall-clock time. Kind
+ * numbers are never reused, and fields are only ever appended, with a new format (`format.ts`). Records refer to timers by reference (see
+ * `timer-table.ts`) and to runs by ID. A time of 0 means "none".
  *
- * One record can make two events, which halves the bytes of a run: a RUN_DUE can also start attempt 1, and a failure
- * says whether the run is retried or dead.
+ * One record can represent two events, which halves the bytes per run: `RUN_DUE` can also start attempt 1, and a failure also says whether
+ * the run is retrying or dead.
  *
- * CONTRIBUTING.md lists the steps to add a kind.
+ * CONTRIBUTING.md lists the steps for adding a kind.
  */
 
 import type { TaskLimit } from "../policy/task-limit.ts";
@@ -17,8 +17,8 @@ import type { KeptLine } from "./run-details.ts";
 import type { TaskTags } from "./tags.ts";
 
 /**
- * A rule for notifications. `definition` is the encoded one of its jobs, and has secrets. An empty `match` stands for all timers, an empty
- * `name` for none.
+ * A notification rule. `definition` is the encoded definition for its jobs, and contains secrets. An empty `match` matches every timer, and
+ * an empty `name` means that the rule is unnamed.
  */
 export type NotifyRule = readonly [
   definition: unknown,
@@ -29,10 +29,10 @@ export type NotifyRule = readonly [
   name: string,
 ];
 
-/** Particulars of an error: plain data, see `detailsBytesMax`. */
+/** An error's details: plain data of up to `detailsBytesMax`. */
 export type LoggedDetails = Readonly<Record<string, unknown>>;
 
-/** An error as the log keeps it: name, message, stack, code, details. Stack and code are null when there is none. */
+/** An error as stored in the log. The stack and code are null if absent. */
 export type LoggedError = readonly [
   name: string,
   message: string,
@@ -41,7 +41,7 @@ export type LoggedError = readonly [
   details?: LoggedDetails,
 ];
 
-/** Kind numbers of all records. */
+/** The number that identifies each record kind in the log. */
 export const Kind = {
   RUNTIME_STARTED: 1,
   RUNTIME_STOPPED: 2,
@@ -83,16 +83,16 @@ export const Kind = {
   DEADLINES_PASSED: 71,
 } as const;
 
-/** The name of a record kind, as users see it. */
+/** The user-facing name of a record kind. */
 export type KindName = keyof typeof Kind;
 
-/** Why a run was cancelled, as users see it. */
+/** The user-facing reason for a run's cancellation. */
 export type CancelReason = "requested" | "replaced" | "timer-cancelled";
 
-/** The reasons for missed occurrences, with the words that commands print. */
+/** The reasons why occurrences are missed, with their user-facing descriptions. */
 export const missReasons = {
   late: "too late to run",
-  orphaned: "no process could execute it",
+  orphaned: "no process had a handler for it",
   cancelled: "the timer was cancelled",
   updated: "the timer was changed",
   paused: "the timer was paused",
@@ -101,22 +101,27 @@ export const missReasons = {
 /** Why occurrences were missed. */
 export type MissReason = keyof typeof missReasons;
 
-/** Stands for the timer of the record before, in the same entry. A new timer has no reference until its record is applied. */
+/**
+ * A timer reference that means "the previous record's timer". It's needed because a new timer has no reference until its record is applied.
+ */
 export const timerBefore = -1;
 
-/** A request ID that isn't remembered. Instead, if any timer in the request can't be created, all of its records are refused. */
+/** A request ID that isn't deduplicated. Instead, if any timer in the request can't be created, all of its records are rejected. */
 export const atomicBatch = "";
 
-/** More record numbers than the entries can have had that a crash or a repair takes. */
+/** An upper bound on how many record numbers a crash or repair can lose. */
 export const lostNumbersMax = 2 ** 32;
 
-/** A start skips no record numbers beyond this one, so that enough exact ones remain. */
+/** `RUNTIME_STARTED` never skips past this record number, so that plenty of safe integers remain. */
 export const skippedNumberMax = 2 ** 52;
 
 /**
- * A runtime took over the log; `boot` identifies its process. `skipped` record numbers are not used: lost entries may
- * have given them out as run ids and tokens. If the previous runtime did not stop and its `boot` is the id of an application, its process
- * may live on: its attempts become those of the worker with that id. `process`: see `processText`.
+ * A runtime became the log's leader. `boot` identifies its process, and `process` comes from `processText`.
+ *
+ * The next `skipped` record numbers go unused, because lost entries may already have issued them as run IDs and tokens.
+ *
+ * If the previous leader didn't stop cleanly and its `boot` is an app ID, its process may still be alive, so its attempts are transferred
+ * to the worker with that ID.
  */
 export type RuntimeStarted = readonly [
   kind: typeof Kind.RUNTIME_STARTED,
@@ -124,21 +129,25 @@ export type RuntimeStarted = readonly [
   skipped?: number,
   process?: string,
 ];
-/** A runtime gave the log back in good order. */
+/** The leader shut down cleanly. */
 export type RuntimeStopped = readonly [kind: typeof Kind.RUNTIME_STOPPED];
-/** The wall clock moved `deltaMs` against the monotonic one: set, stepped, or the machine slept. */
+/** The wall clock jumped by `deltaMs` relative to the monotonic clock, because it was adjusted or the machine slept. */
 export type ClockStepped = readonly [kind: typeof Kind.CLOCK_STEPPED, deltaMs: number];
 /** The clock is earlier than `untilMs`, which is known to have passed. `shiftMs` is the running total of its steps; see `apply-clock.ts`. */
 export type ClockDistrusted = readonly [kind: typeof Kind.CLOCK_DISTRUSTED, shiftMs: number, untilMs: number];
 /** The clock is trusted again, and provisional deadlines are final. */
 export type ClockTrusted = readonly [kind: typeof Kind.CLOCK_TRUSTED, shiftMs: number];
-/** Later entries and snapshots may use this format, see `format.ts`. This record never changes its form. */
+/** Later entries and snapshots may use this format. The layout of this record must never change. See `format.ts`. */
 export type FormatRaised = readonly [kind: typeof Kind.FORMAT_RAISED, format: number];
-/** No attempt of the tenant's timers begins; with an empty `tenant`, none at all. It replaces the end and the reason of a pause in effect. */
+/**
+ * Stops attempts from starting for a tenant, or for everyone if `tenant` is empty. Replaces the end time and reason of an existing pause.
+ */
 export type AllPaused = readonly [kind: typeof Kind.ALL_PAUSED, tenant: string, untilMs: number, reason: string];
-/** Ends a pause. `untilMs`: the end that it must have, as another record may have moved it; 0 for any. */
+/** Ends a pause, but only if its end time is still `untilMs`, since another record may have moved it. 0 matches any end time. */
 export type AllResumed = readonly [kind: typeof Kind.ALL_RESUMED, tenant: string, untilMs: number];
-/** `definition` is its number when the state already holds it, else its encoded shape. `traceparent` is for the next run. */
+/**
+ * Creates a timer. `definition` is encoded, or is a definition number if the state already has it. `traceparent` applies to the next run.
+ */
 export type TimerCreated = readonly [
   kind: typeof Kind.TIMER_CREATED,
   id: string,
@@ -150,8 +159,11 @@ export type TimerCreated = readonly [
   traceparent?: string,
 ];
 /**
- * As `TimerCreated`, for a timer that exists; `nextAtMs` -1 keeps anchor, due time and status. `another` 1: new
- * work follows a one-shot under the same id; runs of the one-shot keep their payload. With -1 it must not have begun. Without `tags` they stay.
+ * Like `TimerCreated`, for an existing timer. A `nextAtMs` of -1 keeps the anchor, due time, and status. Omitting `tags` keeps the current
+ * ones.
+ *
+ * `another` is 1 if this reuses a one-time timer's ID for new work. Its unfinished runs then keep their payload, and if `nextAtMs` is -1,
+ * it must not have started.
  */
 export type TimerUpdated = readonly [
   kind: typeof Kind.TIMER_UPDATED,
@@ -164,15 +176,16 @@ export type TimerUpdated = readonly [
   tags?: readonly string[],
   traceparent?: string,
 ];
-/** The timer starts no runs until it is resumed. A trigger still does. `timer` may be `timerBefore`. */
+/** Stops the timer from starting runs until it's resumed. Manual triggers still work. `timer` may be `timerBefore`. */
 export type TimerPaused = readonly [kind: typeof Kind.TIMER_PAUSED, timer: number];
-/** The timer continues. Occurrences that passed in the pause have an outcome, or the misfire policy decides about them. */
+/** Resumes the timer. Occurrences that passed during the pause either have an outcome already or fall under the misfire policy. */
 export type TimerResumed = readonly [kind: typeof Kind.TIMER_RESUMED, timer: number];
-/** The timer starts no more runs. */
+/** Permanently stops the timer from starting runs. */
 export type TimerCancelled = readonly [kind: typeof Kind.TIMER_CANCELLED, timer: number];
 /**
- * The wall clock had been ahead and was corrected: the timer continues at the earlier `nextAtMs`. Occurrences from `aheadFromMs` to the
- * latest one have run already; 0 for schedules without fixed instants. `nextAtMs` may only be later for a timer that `hasStaleDueTime`.
+ * The wall clock was ahead and has been corrected, so the timer resumes at the earlier `nextAtMs`. Occurrences from `aheadFromMs` through
+ * the latest one have already run. That field is 0 for schedules without fixed instants. `nextAtMs` may only move later if the timer
+ * `hasStaleDueTime`.
  */
 export type TimerRewound = readonly [
   kind: typeof Kind.TIMER_REWOUND,
@@ -181,11 +194,11 @@ export type TimerRewound = readonly [
   nextAtMs: number,
   aheadFromMs: number,
 ];
-/** These timers have ended and leave the state. Of a one-shot with history, its id stays; see `tombstones.ts`. */
+/** Evicts finished timers from the state. A one-time timer with history leaves a tombstone. See `tombstones.ts`. */
 export type TimersForgotten = readonly [kind: typeof Kind.TIMERS_FORGOTTEN, timers: readonly number[]];
 /**
- * A forgotten one-shot is in the state again, as it has ended. The fields come from its rows in history, which `apply` cannot read.
- * `lastRow` must be that of its ended id.
+ * Restores an evicted one-time timer in its finished state. The fields come from its history rows, which `apply` can't read. `lastRow` must
+ * match its tombstone.
  */
 export type TimerRestored = readonly [
   kind: typeof Kind.TIMER_RESTORED,
@@ -205,13 +218,18 @@ export type TimerRestored = readonly [
   deadCount: number,
   missedCount: number,
 ];
-/** History has dropped the rows of one-shots up to `jobsThrough`, and those of dead runs up to `deadThrough`. Their ids are free again. */
+/** The history has pruned job rows through `jobsThrough` and dead rows through `deadThrough`, so their IDs can be reused. */
 export type IdsDropped = readonly [kind: typeof Kind.IDS_DROPPED, jobsThrough: number, deadThrough: number];
-/** Whether the first attempt begins with a run, see `RunDue`. */
+/** Whether the first attempt starts as soon as the run is created. See `RunDue`. */
 export type RunStart = 0 | 1 | 2;
 /**
- * An occurrence became a run; `timer` may be `timerBefore`. `nextAtMs` 0: the finish decides. `start`: attempt 1 begins now, 1 of any target but a task,
- * 2 of a task. `worker` has the attempt under a lease; without it, or with 0, the runtime executes it. `waitedFor`: see `waitCode`.
+ * An occurrence became a run.
+ *
+ * - `timer` may be `timerBefore`.
+ * - `nextAtMs` is 0 if the next due time depends on when the run finishes.
+ * - `start` is nonzero if attempt 1 starts now: 2 for a task, and 1 for any other target.
+ * - `worker` holds the attempt's lease. If it's 0 or absent, the runtime executes the attempt.
+ * - `waitedFor` is a `waitCode`.
  */
 export type RunDue = readonly [
   kind: typeof Kind.RUN_DUE,
@@ -223,7 +241,10 @@ export type RunDue = readonly [
   worker?: number,
   waitedFor?: number,
 ];
-/** A run that was triggered by hand; it uses no occurrence. `payload` null: that of the timer. `worker` as in `RunDue`. `by`: who asked. */
+/**
+ * A manually triggered run, which doesn't consume an occurrence. A null `payload` means the timer's. `worker` is as in `RunDue`, and `by`
+ * says who triggered it.
+ */
 export type RunTriggered = readonly [
   kind: typeof Kind.RUN_TRIGGERED,
   timer: number,
@@ -234,8 +255,8 @@ export type RunTriggered = readonly [
   traceparent?: string,
 ];
 /**
- * A waiting or retrying run begins the attempt of this number. `ahead` 1: the runtime executes it when a slot is free, see `prefetch.ts`. With
- * such attempts, a timer may have twice its `concurrency` under way.
+ * Starts an attempt of a waiting or retrying run. `ahead` is 1 for a prefetched attempt, which executes once a slot is free (see
+ * `prefetch.ts`). Counting those, a timer may have up to twice its `concurrency` running.
  */
 export type RunStarted = readonly [
   kind: typeof Kind.RUN_STARTED,
@@ -244,7 +265,10 @@ export type RunStarted = readonly [
   ahead?: 0 | 1,
   waitedFor?: number,
 ];
-/** `tookUs`: microseconds the attempt took. `nextAtMs`: the fixed delay's next due time, else 0. `result`: see `loggedPayload`. */
+/**
+ * An attempt succeeded after `tookUs` microseconds. `nextAtMs` is a fixed-delay timer's next due time, or 0. `result` comes from
+ * `loggedPayload`.
+ */
 export type RunSucceeded = readonly [
   kind: typeof Kind.RUN_SUCCEEDED,
   run: number,
@@ -255,8 +279,8 @@ export type RunSucceeded = readonly [
   resultNote: string | null,
 ];
 /**
- * An attempt failed; `retryAtMs` 0: the run is dead. `ending`: how it was ended by force. `interrupted` 1: it does not
- * count as failed, see `retry.ts`. All four kinds have this shape.
+ * An attempt failed, timed out, was lost, or let its lease expire. A `retryAtMs` of 0 means the run is dead. `ending` says how the attempt
+ * was forcibly stopped. If `interrupted` is 1, it doesn't count toward `maxAttempts` (see `retry.ts`).
  */
 export type RunFailed = readonly [
   kind: typeof Kind.RUN_FAILED | typeof Kind.RUN_TIMED_OUT | typeof Kind.RUN_LOST | typeof Kind.RUN_LEASE_EXPIRED,
@@ -269,7 +293,7 @@ export type RunFailed = readonly [
   ending?: Ending | null,
   interrupted?: 0 | 1,
 ];
-/** A run was ended before its time. `nextAtMs` as with `RunSucceeded`, `ending` as with `RunFailed`. */
+/** A run was cancelled. `nextAtMs` is as in `RunSucceeded`, and `ending` is as in `RunFailed`. */
 export type RunCancelled = readonly [
   kind: typeof Kind.RUN_CANCELLED,
   run: number,
@@ -277,7 +301,7 @@ export type RunCancelled = readonly [
   nextAtMs: number,
   ending?: Ending,
 ];
-/** `count` occurrences from `firstAtMs` to `lastAtMs` did not run; the next one is `nextAtMs`. `timer` may be `timerBefore`. */
+/** `count` occurrences from `firstAtMs` through `lastAtMs` were missed, and the next is at `nextAtMs`. `timer` may be `timerBefore`. */
 export type RunMissed = readonly [
   kind: typeof Kind.RUN_MISSED,
   timer: number,
@@ -287,7 +311,7 @@ export type RunMissed = readonly [
   nextAtMs: number,
   reason: MissReason,
 ];
-/** As `RunMissed`, because a run of the same timer was under way. */
+/** Like `RunMissed`, for occurrences skipped because the timer's previous run was still in progress. */
 export type RunSkippedOverlap = readonly [
   kind: typeof Kind.RUN_SKIPPED_OVERLAP,
   timer: number,
@@ -298,8 +322,8 @@ export type RunSkippedOverlap = readonly [
 ];
 
 /**
- * A worker begins an attempt under a lease; `worker` 0: the runtime does. `run` 0: the run made by the record before.
- * The number of this record is the fencing token. `countsMs`: how long the start counts for the rate of the task; 0: not at all.
+ * A worker starts an attempt under a lease. This record's number is the fencing token. `worker` 0 is the runtime itself, and `run` 0 is the
+ * run created by the previous record. `countsMs` is how long the start counts toward the task's rate limit, or 0 if it doesn't.
  */
 export type RunClaimed = readonly [
   kind: typeof Kind.RUN_CLAIMED,
@@ -309,11 +333,11 @@ export type RunClaimed = readonly [
   countsMs?: number,
   waitedFor?: number,
 ];
-/** A worker or the runtime gives an attempt back that it never began: it does not count, and the run waits again. */
+/** A worker or the runtime returns an attempt that it never executed. The attempt doesn't count, and the run goes back to waiting. */
 export type RunReleased = readonly [kind: typeof Kind.RUN_RELEASED, run: number, token: number];
-/** The next attempt of a run between two attempts is due now. */
+/** Advances a retrying run's next attempt to `retryAtMs`, or to now. */
 export type RunHastened = readonly [kind: typeof Kind.RUN_HASTENED, run: number, retryAtMs?: number];
-/** A run has written log lines, of which `droppedCount` are not here, and perhaps reported its progress. */
+/** A run's new log lines, and optionally its progress. `droppedCount` more lines were written but discarded. */
 export type RunLogged = readonly [
   kind: typeof Kind.RUN_LOGGED,
   run: number,
@@ -322,8 +346,8 @@ export type RunLogged = readonly [
   progress?: unknown,
 ];
 /**
- * A worker registered, or its tasks changed. `id` includes its tenant, see `ids.ts`. The number of the record identifies the worker.
- * `limits` and `tags` are those of its tasks.
+ * A worker registered or changed its tasks. `id` includes the tenant (see `ids.ts`). Other records refer to the worker by the number of the
+ * record that first registered it. `limits` and `tags` apply to its tasks.
  */
 export type WorkerRegistered = readonly [
   kind: typeof Kind.WORKER_REGISTERED,
@@ -334,25 +358,25 @@ export type WorkerRegistered = readonly [
   process?: string | null,
   tags?: readonly TaskTags[],
 ];
-/** A worker is alive. This is written now and then for each worker, however many runs it has. */
+/** A worker is still alive. Written periodically per worker, not per run. */
 export type WorkerHeartbeat = readonly [kind: typeof Kind.WORKER_HEARTBEAT, worker: number];
-/** A worker sent no heartbeat for the length of its lease. */
+/** A worker's lease expired without a heartbeat. */
 export type WorkerLost = readonly [kind: typeof Kind.WORKER_LOST, worker: number];
 /**
- * The next `count` records carry out the request `id`. If that was done before, they are refused with the earlier
- * result, so that a request whose answer was lost can be repeated. See also `atomicBatch`.
+ * The next `count` records belong to request `id`. If it's a duplicate, they're rejected with the original result, which makes it safe to
+ * retry a request whose response was lost. See also `atomicBatch`.
  */
 export type RequestNoted = readonly [kind: typeof Kind.REQUEST_NOTED, id: string, count: number];
-/** These rules for notifications replace those of `source`. */
+/** Replaces the notification rules declared by `source`. */
 export type RulesDeclared = readonly [kind: typeof Kind.RULES_DECLARED, source: string, rules: readonly NotifyRule[]];
-/** These timers may be late now, these runs slow, and troubles may be over. `apply` checks each, see `apply-alerts.ts`. */
+/** These timers may now be late, these runs may be slow, and recoveries may be due. `apply` rechecks each one. See `apply-alerts.ts`. */
 export type DeadlinesPassed = readonly [
   kind: typeof Kind.DEADLINES_PASSED,
   timers: readonly number[],
   runs: readonly number[],
 ];
 
-/** Any record. */
+/** Any log record. */
 export type LogRecord =
   | RuntimeStarted
   | RuntimeStopped
@@ -390,17 +414,17 @@ export type LogRecord =
   | RulesDeclared
   | DeadlinesPassed;
 
-/** The records of some kinds, by their names. */
+/** The record types for the given kind names. */
 export type RecordOf<Name extends KindName, Each extends LogRecord = LogRecord> = Each extends unknown
   ? [(typeof Kind)[Name] & Each[0]] extends [never]
     ? never
     : Each
   : never;
 
-/** The records whose names begin with `Prefix`, such as `RUN_`. */
+/** The record types whose kind names start with `Prefix`, such as `RUN_`. */
 export type RecordsOf<Prefix extends string> = RecordOf<KindName & `${Prefix}${string}`>;
 
-/** One atomic group of changes: the leader's wall-clock stamp, then the records in order. */
+/** An atomic group of changes: the leader's wall-clock timestamp, followed by the records in order. */
 export type Entry = readonly [atMs: number, ...records: LogRecord[]];
 
 type NameOf<Value> = { [Name in KindName]: (typeof Kind)[Name] extends Value ? Name : never }[KindName];
@@ -409,16 +433,16 @@ const kindNames = new Map<number, KindName>(
   (Object.keys(Kind) as KindName[]).map((name) => [Kind[name], name] as const),
 );
 
-/** The name of a kind number, or undefined for a number that is no kind. */
+/** Returns the name for a kind number, or undefined for an unknown kind. */
 export function kindName<Value extends (typeof Kind)[KindName]>(kind: Value): NameOf<Value>;
 export function kindName(kind: number): KindName | undefined;
 export function kindName(kind: number): KindName | undefined {
   return kindNames.get(kind);
 }
 
-// Names for fields that several kinds of records have in the same position. Other fields get their names where a record is taken apart.
+// Accessors for fields that several record kinds share. Other fields are named by destructuring.
 
-/** The reference of the timer that a record is about; may be `timerBefore`. */
+/** Returns the record's timer reference, which may be `timerBefore`. */
 export function timerOf(
   record:
     | Exclude<RecordsOf<"TIMER_">, TimerCreated | TimerRestored>
@@ -430,53 +454,53 @@ export function timerOf(
   return record[1];
 }
 
-/** The id of the run that a record is about. */
+/** Returns the record's run ID. */
 export function runOf(
   record: Exclude<RecordsOf<"RUN_">, RunDue | RunTriggered | RunMissed | RunSkippedOverlap>,
 ): number {
   return record[1];
 }
 
-/** Whether the first attempt begins with the record that makes its run. */
+/** Whether the record also starts the new run's first attempt. */
 export function beginsAttempt(record: RunDue | RunTriggered): boolean {
   return (record[0] === Kind.RUN_DUE ? record[5] : record[2]) !== 0;
 }
 
 /**
- * The record with these fields. Use it for frequent records of numbers: V8 keeps such a literal as an array of floats, and converts it when
- * it is first read beside other records. That takes a fiftieth of a run.
+ * Builds a record from its fields. Use this for all-numeric records on hot paths: V8 stores such a literal as a float array and converts it
+ * on first polymorphic access, which costs about 2% of a run.
  */
 export function recordOf<const Made extends LogRecord>(...fields: Made): Made {
   return fields;
 }
 
-/** The number of the worker that gets the attempt which a record begins; 0 for the runtime itself. */
+/** Returns the number of the worker that gets the attempt, or 0 for the runtime itself. */
 export function workerOf(record: RunDue | RunTriggered | RunStarted | RunClaimed): number {
   if (record[0] === Kind.RUN_STARTED) return 0;
   return (record[0] === Kind.RUN_DUE ? record[6] : record[0] === Kind.RUN_TRIGGERED ? record[4] : record[3]) ?? 0;
 }
 
-/** The fencing token of the attempt that a record ends. */
+/** Returns the attempt's fencing token. */
 export function tokenOf(record: RunSucceeded | RunFailed | RunReleased): number {
   return record[2];
 }
 
-/** How long an attempt took, in microseconds. */
+/** Returns the attempt's duration in microseconds. */
 export function tookUsOf(record: RunSucceeded | RunFailed): number {
   return record[3];
 }
 
-/** Whether the occurrences were missed because of a change that a user made. */
+/** Whether the occurrences were missed because a user cancelled, updated, or paused the timer. */
 export function isMissedByChange(record: RunMissed): boolean {
   return record[6] !== "late" && record[6] !== "orphaned";
 }
 
-/** How many occurrences did not run. */
+/** Returns how many occurrences were missed or skipped. */
 export function countOf(record: RunMissed | RunSkippedOverlap): number {
   return record[4];
 }
 
-/** The first due time of a timer that is defined; -1 if an update keeps the due time. */
+/** Returns the timer's first due time, or -1 for an update that keeps the current one. */
 export function nextAtMsOf(record: TimerCreated | TimerUpdated): number {
   return record[4];
 }

@@ -1,7 +1,6 @@
 /**
- * When another attempt follows. A failed one (error, timeout) uses up one of `maxAttempts`. An interrupted one, whose
- * process, thread, worker or machine ended, does not: the run continues as soon as it can. The jitter comes from a seed
- * in the log, so all nodes agree.
+ * Retry policies. A failed attempt (an error or a timeout) counts toward `maxAttempts`. An interrupted attempt, whose thread, process,
+ * worker, or machine died, doesn't count, and the run resumes as soon as possible. Jitter is seeded from the log, so all nodes agree on it.
  */
 
 import { unreachable } from "../../primitives/assert.ts";
@@ -9,22 +8,22 @@ import { type DurationInput, parseDuration } from "../time/duration.ts";
 import { retryInstruction } from "./logged-error.ts";
 import type { LoggedError } from "./record.ts";
 
-/** How often and when a run is attempted. */
+/** How many times a run is attempted, and how long to wait between attempts. */
 export interface RetryPolicy {
-  /** Attempts in all, the first included and interrupted ones not counted; at least 1. */
+  /** Total attempts, including the first but excluding interrupted ones. At least 1. */
   readonly maxAttempts: number;
-  /** How many interruptions a run survives; undefined for the default, see `interruptionsMaxOf`. */
+  /** How many interruptions a run survives. See `interruptionsMaxOf` for the default. */
   readonly maxInterruptions?: number;
   readonly backoff: "fixed" | "linear" | "exponential";
   /** The delay before attempt 2, in milliseconds. */
   readonly baseMs: number;
-  /** No delay is longer, in milliseconds. */
+  /** The cap on any delay, in milliseconds. */
   readonly maxDelayMs: number;
-  /** Whether a delay is drawn between 0 and its length ("full jitter"), so that failures spread. */
+  /** Whether to randomize each delay between 0 and its full length ("full jitter"), which spreads out retries. */
   readonly jitter: boolean;
 }
 
-/** Three attempts, 30 s and 60 s apart; the delay would double up to an hour. */
+/** Three attempts, with delays of 30 and 60 seconds. With more attempts, the delay keeps doubling up to an hour. */
 export const defaultRetry: RetryPolicy = Object.freeze({
   maxAttempts: 3,
   backoff: "exponential",
@@ -33,19 +32,17 @@ export const defaultRetry: RetryPolicy = Object.freeze({
   jitter: false,
 });
 
-/** The default of `maxInterruptions`. */
 const defaultInterruptionsMax = 10;
-/** Interruptions after which a run is not delayed. With more of them, the run itself may end its process. */
+/** This many interruptions are retried immediately. Beyond that we back off, since the run itself may be crashing its process. */
 const interruptionsTrusted = 2;
 
-/** One attempt, no retry. The delays have no effect; they are those of the default. */
+/** A single attempt. The delay settings are unused. */
 export const noRetry: RetryPolicy = Object.freeze({ ...defaultRetry, maxAttempts: 1 });
 
 /**
- * The delay before attempt `attempt`, from 0 to `policy.maxDelayMs` milliseconds.
+ * Returns the delay before `attempt`, from 0 to `policy.maxDelayMs` milliseconds. Returns 0 for the first attempt.
  *
- * `attempt` counts from 2; 1 and less give 0. With jitter, a hash of `seed` (such as the number of the run) and
- * `attempt` selects the delay from 0 to its full length.
+ * With jitter, the delay is a fraction of its full length, chosen by hashing `attempt` and `seed` (such as the run ID).
  */
 export function delayMs(policy: RetryPolicy, attempt: number, seed: number): number {
   if (attempt < 2) return 0;
@@ -53,12 +50,12 @@ export function delayMs(policy: RetryPolicy, attempt: number, seed: number): num
   return policy.jitter ? Math.floor((fullMs + 1) * fractionOf(seed, attempt)) : fullMs;
 }
 
-/** How many interruptions a run survives. With a single attempt allowed, it is never executed again. */
+/** Returns how many interruptions a run survives. By default, a run with `maxAttempts: 1` is never executed twice. */
 export function interruptionsMaxOf({ maxAttempts, maxInterruptions }: RetryPolicy): number {
   return maxInterruptions ?? (maxAttempts > 1 ? defaultInterruptionsMax : 0);
 }
 
-/** Delay after the `count`th interruption of a run, in milliseconds: none at first, then growing like that of failures. */
+/** Returns the delay after a run's `count`th interruption, in milliseconds: none at first, then exponential backoff. */
 export function interruptionDelayMs(policy: RetryPolicy, count: number, seed: number): number {
   return delayMs({ ...policy, backoff: "exponential" }, count - interruptionsTrusted + 1, seed);
 }
@@ -76,61 +73,61 @@ function backoffMs(policy: RetryPolicy, attempt: number): number {
   }
 }
 
-/** The wait `baseMs`, doubled `times` times, but at most `maxDelayMs`. */
+/** Returns `baseMs` doubled `times` times, capped at `maxDelayMs`. */
 export function doubledMs(baseMs: number, times: number, maxDelayMs: number): number {
-  // Higher powers are infinite, and 0 times infinity is no number.
+  // Higher powers overflow to Infinity, and 0 * Infinity is NaN.
   return Math.min(maxDelayMs, baseMs * 2 ** Math.min(times, 1_023));
 }
 
-/** A number from 0 (included) to 1 (not included) with 32 bits, from the 64 bits of `seed` and `attempt`. */
+/** Hashes `seed` and `attempt` to a 32-bit fraction in [0, 1). */
 function fractionOf(seed: number, attempt: number): number {
   const low = mix((seed % 2 ** 32) ^ mix(attempt));
   return (mix(Math.floor(seed / 2 ** 32) ^ low) >>> 0) / 2 ** 32;
 }
 
-/** Spreads each bit over all 32, with constants of Chris Wellons' "hash prospector" (nullprogram.com). */
+/** A 32-bit integer mixer, with constants from Chris Wellons's "hash prospector" (nullprogram.com). */
 function mix(value: number): number {
   let bits = Math.imul(value ^ (value >>> 16) ^ 0x9e3779b9, 0x21f0aaad);
   bits = Math.imul(bits ^ (bits >>> 15), 0x735a2d97);
   return bits ^ (bits >>> 15);
 }
 
-// Errors by which a function says whether and when to retry. The log keeps what identifies them, so they work in every
-// process and worker.
+// Errors that let a handler control retries. They're identified by their logged form, so they work across processes and workers.
 
 const finalName = "NonRetriableError";
 const secondMs = 1_000;
-/** A server that asks for more than a day is not believed. */
+/** Caps a `Retry-After` header at one day. */
 const headerMsMax = 86_400_000;
 
 /**
- * Thrown by a callback or task when a retry cannot help: the run is dead at once. This also holds for subclasses.
- * Construct it like any error: `new NonRetriableError(message, { cause })`.
+ * Throw this, or a subclass, from a handler when retrying won't help. The run is marked dead immediately.
+ *
+ * Construct it like any other error: `new NonRetriableError(message, { cause })`.
  */
 export class NonRetriableError extends Error {
   override name: string = finalName;
 }
 Object.defineProperty(NonRetriableError.prototype, retryInstruction, { value: { noRetry: true } });
 
-/** Thrown by a callback or task to be tried again after `delay`, whatever the retry policy says. This also holds for subclasses. */
+/** Throw this, or a subclass, from a handler to wait `delay` before the next attempt, overriding the policy's backoff. */
 export class RetryAfterError extends Error {
   override name = "RetryAfterError";
 
-  /** Throws `KRON_DURATION_INVALID` when `delay` cannot be read. */
+  /** Throws `KRON_DURATION_INVALID` if `delay` isn't a valid duration. */
   constructor(message: string, delay: DurationInput, options?: { readonly cause?: unknown }) {
     super(message, options);
     Object.defineProperty(this, retryInstruction, { value: { retryAfterMs: parseDuration(delay, "delay") } });
   }
 }
 
-/** Whether no further attempt is wanted after this error. */
+/** Whether this error rules out further attempts. */
 export function isNonRetriable({ 0: name, 4: details }: LoggedError): boolean {
   return name === finalName || details?.noRetry === true;
 }
 
 /**
- * How long to wait after an error, by default `policyMs`. `retryAfter`: the header of an answer, in seconds, is the
- * minimum.
+ * Returns the delay before retrying after an error. A `RetryAfterError` overrides `policyMs`, and a response's `Retry-After` header, in
+ * seconds, can only lengthen it.
  */
 export function retryDelayMs({ 4: details }: LoggedError, policyMs: number): number {
   const { retryAfterMs, retryAfter } = details ?? {};

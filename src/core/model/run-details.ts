@@ -1,4 +1,4 @@
-/** What a run says about itself besides its times and errors: its process, its wait, who started it, its log lines and its progress. */
+/** A run's metadata beyond its times and errors: its process, what delayed it, who triggered it, its log lines, and its progress. */
 
 import { cutText } from "../../primitives/describe.ts";
 import { isWhole } from "../options/option-parser.ts";
@@ -8,38 +8,38 @@ import type { LogLine, ProcessName, WaitReason } from "../views/views.ts";
 import { wellFormed } from "./logged-error.ts";
 import { checkPayload } from "./payload.ts";
 
-/** The reasons for a late start, as commands print them after "waited for". The log has their position from 1, so add new ones at the end. */
+/** The reasons for a delayed start, worded to follow "waited for". The log stores their 1-based position, so only append to this list. */
 export const waitReasons: Readonly<Record<WaitReason, string>> = {
   slot: "a free slot",
-  process: "a process with its function",
-  limit: "the limit of its task",
-  run: "an earlier run of its timer",
-  runtime: "Kron to run",
-  pause: "the end of a pause",
+  process: "a process with its handler",
+  limit: "its task's limit",
+  run: "its timer's previous run",
+  runtime: "Kron to start",
+  pause: "a pause to end",
 };
 
 const waitNames = Object.keys(waitReasons) as WaitReason[];
 
-/** The number of a reason in the log, from 1. */
+/** Encodes a wait reason for the log, starting at 1. */
 export function waitCode(reason: WaitReason): number {
   return waitNames.indexOf(reason) + 1;
 }
 
-/** Reverses `waitCode`; undefined for 0. */
+/** The inverse of `waitCode`. Returns undefined for 0. */
 export function waitReasonOf(code: number): WaitReason | undefined {
   return waitNames[code - 1];
 }
 
-/** The longest name of a process, a host or a user. */
+/** The length limit for a process, host, or user name. */
 export const nameCharsMax = 100;
 
-/** A process as the log has it: `name@host:pid`. */
+/** Formats a process for the log as `name@host:pid`. */
 export function processText({ name, host, pid }: ProcessName): string {
   const part = (text: string): string => wellFormed(text.slice(0, nameCharsMax));
   return `${part(name)}@${part(host).replaceAll("@", "-")}:${pid}`;
 }
 
-/** Reverses `processText`; undefined for other text. */
+/** The inverse of `processText`. Returns undefined if the string isn't in that format. */
 export function parseProcess(text: string): ProcessName | undefined {
   const [, name = "", host = "", pid] = /^(.*)@([^@]*):(\d{1,15})$/s.exec(text) ?? [];
   return pid === undefined ? undefined : { name, host, pid: Number(pid) };
@@ -48,7 +48,7 @@ export function parseProcess(text: string): ProcessName | undefined {
 /** The levels of `context.log`. */
 export const lineLevels: readonly LogLine["level"][] = ["debug", "info", "warn", "error"];
 
-/** A log line as the log has it. `fields` is the JSON of an object. */
+/** A run's log line in its stored form. `fields` is a JSON-encoded object. */
 export type KeptLine = readonly [
   atMs: number,
   attempt: number,
@@ -57,26 +57,26 @@ export type KeptLine = readonly [
   fields?: string,
 ];
 
-/** The log lines of a run: the first and the latest, and how many between them were dropped. */
+/** A run's earliest and latest log lines, and how many were dropped in between. */
 export interface KeptLog {
   readonly lines: readonly KeptLine[];
   readonly droppedCount: number;
 }
 
-/** What only some runs have. No member may be undefined. */
+/** Optional run metadata. Omit fields rather than setting them to undefined. */
 export interface RunNotes {
-  /** Who has started it by hand. */
+  /** Who triggered the run manually. */
   readonly startedBy?: string;
-  /** The span that has handed it over, as in W3C Trace Context. */
+  /** The W3C Trace Context of the span that enqueued the run. */
   readonly traceparent?: string;
-  /** How late its first attempt began. It is here only if the other times of the run do not tell: with jitter, and after a failure. */
+  /** The first attempt's start delay. Only stored if it can't be derived from the run's other times: with jitter, or after a failure. */
   readonly lateMs?: number;
   readonly log?: KeptLog;
-  /** The latest that was reported. */
+  /** The most recently reported progress. */
   readonly progress?: unknown;
 }
 
-/** How long after its due time the first attempt of a run began; undefined if it has not begun. */
+/** Returns how long after its due time a run's first attempt started, or undefined if it hasn't. */
 export function lateMsOf(
   { scheduledAtMs, startedAtMs }: { readonly scheduledAtMs: number; readonly startedAtMs: number },
   notes: RunNotes | undefined,
@@ -85,14 +85,14 @@ export function lateMsOf(
 }
 
 const linesMax = 100;
-/** So many first lines of a run are never dropped. */
+/** This many lines at the start of a run's log are never dropped. */
 export const firstLinesKept = 10;
 const logCharsMax = 32_000;
 const lineCharsMax = 1_000;
-/** The fields of a line are deep in an answer, whose levels are limited. */
+/** A line's fields are nested deep inside a response, and responses have a depth limit. */
 const fieldsDepthMax = 8;
 
-/** `log` with the lines of `more`. It keeps the first 10 lines, and as many of the latest as fit into 100 lines and 32,000 characters. */
+/** Appends `more` to `log`. Keeps the first 10 lines, plus as many of the latest as fit within 100 lines and 32,000 characters. */
 export function joinLogs(log: KeptLog | undefined, more: KeptLog): KeptLog {
   const lines = [...(log?.lines ?? []), ...more.lines];
   let chars = charsOf(lines);
@@ -104,14 +104,16 @@ export function joinLogs(log: KeptLog | undefined, more: KeptLog): KeptLog {
   return { lines, droppedCount };
 }
 
-/** The characters of messages and fields. */
+/** Returns the total length of the lines' messages and fields. */
 export function charsOf(lines: readonly KeptLine[]): number {
   let chars = 0;
   for (const { 3: message, 4: fields = "" } of lines) chars += message.length + fields.length;
   return chars;
 }
 
-/** A line that a function has logged, cut to its limits and without secrets. `message` and `fields` may be anything. Never throws. */
+/**
+ * Converts a line that a handler logged to its stored form, truncated and redacted. `message` and `fields` may be anything. Never throws.
+ */
 export function keepLine({
   atMs,
   attempt,
@@ -124,12 +126,12 @@ export function keepLine({
     const text = keptText(String(message));
     return fields === undefined ? [...line, text] : [...line, text, fieldsJson(fields)];
   } catch {
-    // A getter has thrown, or the fields contain themselves.
+    // A getter threw, or the fields are circular.
     return [...line, typeof message === "string" ? keptText(message) : "", '{"text":"fields that cannot be read"}'];
   }
 }
 
-/** The arguments of `context.progress` as a run keeps them. */
+/** Converts the arguments of `context.progress` to their stored form. */
 export function keptProgress(fraction: number, note: unknown): { readonly fraction: number; readonly note?: string } {
   return note === undefined ? { fraction } : { fraction, note: wellFormed(String(note).slice(0, lineCharsMax)) };
 }
@@ -151,14 +153,14 @@ function keptText(text: string): string {
   return wellFormed(cutText(redactedInText(text.slice(0, 2 * lineCharsMax)), lineCharsMax));
 }
 
-/** The object in `json`; undefined if it is none, or too large or too deep for a line. */
+/** Parses a line's fields. Returns undefined unless `json` is an object within the size and depth limits. */
 function fieldsOf(json: string, charsMax = lineCharsMax): LogLine["fields"] {
   try {
     const fields: unknown = json.length > charsMax ? undefined : JSON.parse(json);
     checkPayload(fields, "fields");
     return json.startsWith("{") && depthOf(fields) <= fieldsDepthMax ? (fields as LogLine["fields"]) : undefined;
   } catch {
-    // It is no JSON, or has a member `__proto__`.
+    // Invalid JSON, or a `__proto__` key.
     return undefined;
   }
 }
@@ -167,13 +169,13 @@ function depthOf(value: unknown): number {
   return typeof value === "object" && value !== null ? 1 + Math.max(0, ...Object.values(value).map(depthOf)) : 0;
 }
 
-/** A line as users see it. */
+/** Converts a stored line to its public form. */
 export function viewLine([atMs, attempt, level, message, json = ""]: KeptLine): LogLine {
   const fields = json === "" ? undefined : fieldsOf(json, logCharsMax);
   return { atMs, attempt, level, message, ...(fields !== undefined && { fields }) };
 }
 
-/** Whether a value of the log is a line. */
+/** Whether a value read from the log is a valid `KeptLine`. */
 export function isKeptLine(value: unknown): value is KeptLine {
   if (!Array.isArray(value) || value.length > 5) return false;
   const [atMs, attempt, level, message, fields = ""] = value as unknown[];
@@ -186,11 +188,11 @@ export function isKeptLine(value: unknown): value is KeptLine {
   );
 }
 
-/** The number of each level, as in pino; no line has the level `silent`. */
+/** Numeric log levels, as in pino. `silent` is only a threshold, never the level of a line. */
 export const logRanks = { trace: 10, debug: 20, info: 30, warn: 40, error: 50, fatal: 60, silent: 100 } as const;
 
 /** The level of a log line. */
 export type LogLevel = keyof typeof logRanks;
 
-/** Every `LogLevel`, the lightest first. */
+/** Every `LogLevel`, from least to most severe. */
 export const logLevels = Object.keys(logRanks) as readonly LogLevel[];

@@ -1,4 +1,4 @@
-/** A run while it lives: from the moment its occurrence became due until its one outcome. */
+/** A live run, from the moment its occurrence comes due until it has an outcome. */
 
 import { formatInstant } from "../time/instant.ts";
 import type { AttemptOutcome, Ending } from "./outcome.ts";
@@ -6,87 +6,87 @@ import type { LoggedError } from "./record.ts";
 import type { RetryPolicy } from "./retry.ts";
 import type { RunNotes } from "./run-details.ts";
 
-/** Where a live run is. `waiting` for its first attempt, `running` one, or `retrying`: waiting for the next. */
+/** A run is `waiting` for its first attempt, `running` an attempt, `retrying` (waiting for its next attempt), or `finished`. */
 export type RunState = "waiting" | "running" | "retrying" | "finished";
 
-/** How an earlier attempt of a run ended. Times in milliseconds since 1970, duration in microseconds. */
+/** An unsuccessful attempt. Times are in epoch milliseconds, and the duration is in microseconds. */
 export interface AttemptRecord {
   readonly attempt: number;
   readonly outcome: AttemptOutcome;
   readonly endedAtMs: number;
   readonly tookUs: number;
   readonly error: LoggedError;
-  /** The id of the worker that had it, with its tenant; null for what the runtime executed itself. */
+  /** The tenant-scoped ID of the worker that ran it, or null if the runtime ran it itself. */
   readonly worker: string | null;
-  /** Its fencing token, where a worker had it; else 0. */
+  /** The fencing token if a worker ran it, and 0 otherwise. */
   readonly token: number;
-  /** How it was ended by force; null when it ended by itself. */
+  /** How it was forcibly stopped, or null if it finished on its own. */
   readonly ending: Ending | null;
-  /** As `Run.process`; absent if that is not known. */
+  /** As in `Run.process`. Absent if unknown. */
   readonly process?: string;
 }
 
-/** Failed attempts that a run remembers: the first and the latest. */
+/** The most failed attempts to store per run: the earliest few, and the latest. */
 export const failuresMax = 20;
-/** How many of the kept failures are the first ones. */
+/** How many of the stored failures are the earliest ones. */
 export const firstFailuresKept = 4;
 
-/** One occurrence while it is carried out. Only `apply` changes it. */
+/** An unfinished run. Only `apply` modifies it. */
 export interface Run {
   readonly kind: "run";
-  /** The sequence number of the record that made it; unique and growing for the life of the log. */
+  /** The sequence number of the record that created the run, so IDs are unique and increasing for the life of the log. */
   readonly id: number;
-  /** The timer's slot and reference. */
+  /** The timer's index and reference. */
   readonly slot: number;
   readonly timer: number;
-  /** Triggered by hand, not by the schedule. */
+  /** Whether the run was triggered manually rather than by the schedule. */
   readonly isManual: boolean;
   readonly scheduledAtMs: number;
-  /** When the log recorded it as due. */
+  /** When the run was created in the log. */
   readonly dueAtMs: number;
   readonly missedCount: number;
-  /** The run's own payload: from a manual trigger, or from an earlier one-shot. Null means that of the timer; see `payloadOfRun`. */
+  /** The run's own payload, from a manual trigger or pinned when its timer was rescheduled. Null means the timer's. See `payloadOfRun`. */
   payload: unknown;
   state: RunState;
-  /** The number of the current or latest attempt; 0 while it waits for the first. */
+  /** The current or latest attempt number, or 0 before the first. */
   attempt: number;
-  /** The fencing token of the current attempt: the sequence number of the record that started it. */
+  /** The current attempt's fencing token: the sequence number of the record that started it. */
   token: number;
-  /** The number of the worker that has, or had, this attempt under a lease; 0 for what the runtime executes itself. */
+  /** The number of the worker that holds or held this attempt's lease, or 0 for the runtime itself. */
   worker: number;
   startedAtMs: number;
   /** When the next attempt is due, while `retrying`. */
   retryAtMs: number;
-  /** How many attempts were interrupted. These do not count as failed. */
+  /** How many attempts were interrupted. These don't count toward `maxAttempts`. */
   interruptions: number;
-  /** Attempts that did not succeed: the first 4 and the last 16, or null before the first. */
+  /** The first 4 and last 16 unsuccessful attempts, or null if there are none. */
   failures: AttemptRecord[] | null;
-  /** The process that has, or had, this attempt, see `processText`; empty if that is not known. */
+  /** The process that runs or ran this attempt (see `processText`), or "" if unknown. */
   process: string;
-  /** What its first attempt has waited for, see `waitCode`; 0 for nothing. */
+  /** What delayed the first attempt, as a `waitCode`. 0 means nothing did. */
   waitedFor: number;
-  /** Replaced as a whole with each change. */
+  /** Replaced rather than mutated. */
   notes: RunNotes | undefined;
 }
 
-/** The number of the last attempt that a run may have, unless more of them are interrupted. */
+/** Returns the highest attempt number the run may reach, barring further interruptions. */
 export function lastAttemptOf({ interruptions }: Run, { maxAttempts }: RetryPolicy): number {
   return maxAttempts + interruptions;
 }
 
 const digits = "0123456789abcdefghijklmnopqrstuvwxyz";
 const lowIds = 36 ** 5;
-/** The characters of the name that is being made, without the last one. */
+/** Scratch space for the ID being formatted, minus its last digit. */
 const units = Array.from("run_000000000", (character) => character.charCodeAt(0));
 
-/** The last name without its last digit, and the first id that has it. Runs that are named in a row mostly share it. */
+/** Caches all but the last digit of the latest formatted ID, since consecutive runs usually share that prefix. */
 const last = { firstId: Number.NaN, prefix: "" };
 
-/** `run_` and the id in base 36, ten digits, so that names sort as the log does. */
+/** Formats a run ID as `run_` plus ten base-36 digits, so that IDs sort in log order. */
 export function formatRunId(id: number): string {
   const digit = id - last.firstId;
   if (digit >= 0 && digit < 36) return last.prefix + digits.charAt(digit);
-  // In a database ids have 51 bits, and `toString(36)` takes several times as long as this.
+  // With PostgreSQL, IDs have 51 bits, and `toString(36)` is several times slower than this.
   const high = Math.floor(id / lowIds);
   if (high >= lowIds) return `run_${id.toString(36)}`;
   const low = (id - high * lowIds) | 0;
@@ -97,21 +97,21 @@ export function formatRunId(id: number): string {
   return last.prefix + digits.charAt(low % 36);
 }
 
-/** Writes `count` digits to `units` from `at` on. */
+/** Writes `count` digits into `units`, starting at `at`. */
 function writeDigits(number: number, at: number, count: number): void {
   for (let i = at + count - 1, left = number | 0; i >= at; i--, left = (left / 36) | 0) {
     units[i] = digits.charCodeAt(left % 36);
   }
 }
 
-/** Reverses `formatRunId`; undefined for other text. */
+/** The inverse of `formatRunId`. Returns undefined if the string isn't a run ID. */
 export function parseRunId(text: string): number | undefined {
   if (!/^run_[0-9a-z]{1,12}$/.test(text)) return undefined;
   const id = Number.parseInt(text.slice(4), 36);
   return Number.isSafeInteger(id) && formatRunId(id) === text ? id : undefined;
 }
 
-/** The data that identifies an occurrence. */
+/** The fields that identify an occurrence. */
 export interface NamedOccurrence {
   readonly timerId: string;
   readonly runId: string;
@@ -119,7 +119,10 @@ export interface NamedOccurrence {
   readonly scheduledAtMs: number;
 }
 
-/** The same for all attempts of an occurrence; unique to it: its due time, or its run if it has none. */
+/**
+ * Returns a key that's unique to an occurrence and the same for all of its attempts. It's based on the due time, or on the run ID for a
+ * manual run.
+ */
 export function idempotencyKeyOf({ timerId, runId, isManual, scheduledAtMs }: NamedOccurrence): string {
   return `${timerId}:${isManual ? runId : formatInstant(scheduledAtMs)}`;
 }

@@ -1,4 +1,4 @@
-/** Converts a definition to the options of `schedule`, with all defaults, for other programs and later versions. */
+/** Converts a definition back to `schedule` options with every default spelled out, for other tools and future versions. */
 
 import { unreachable } from "../../primitives/assert.ts";
 import type { TargetSpec, TimerDefinition } from "../model/definition.ts";
@@ -11,8 +11,8 @@ import type { ScheduleOptions } from "./options.ts";
 import type { TargetOptions } from "./target-options.ts";
 
 /**
- * Returns options that `parseScheduleOptions` turns into an equal definition, without those that the task decides. Durations are text.
- * `anchorMs`: the instant of `at`.
+ * Returns options that `parseScheduleOptions` turns into an equal definition. Inherited options are omitted, and durations are formatted as
+ * strings. `anchorMs` supplies the value of `at`.
  */
 export function scheduleOptionsOf(definition: TimerDefinition, anchorMs: number): ScheduleOptions {
   const options: Record<string, unknown> = { ...ruleOf(definition, anchorMs), ...targetOptionsOf(definition.target) };
@@ -30,15 +30,15 @@ export function formatPolicy(definition: TimerDefinition, policy: Policy): unkno
   return stored === undefined ? undefined : policy.type.format(stored);
 }
 
-/** The options of a timer that are not in its definition. */
+/** The options that are stored on the timer rather than in its definition. */
 interface OwnOptions {
   readonly payload: unknown;
   readonly tags: readonly string[];
 }
 
 /**
- * Returns a function that gives the frozen options of a timer, with its payload and tags. It is for one answer: timers with the same definition share
- * their options, or all parts of them.
+ * Returns a function that builds a timer's frozen options, including its payload and tags. Create one per response: it caches by
+ * definition, so that timers with the same definition share objects.
  */
 export function sharedOptions(): (definition: TimerDefinition, anchorMs: number, own: OwnOptions) => ScheduleOptions {
   const known = new Map<TimerDefinition, ScheduleOptions>();

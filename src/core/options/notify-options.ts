@@ -1,4 +1,4 @@
-/** Reads the option `notify`. Its errors show no texts from it, as each may be the URL of a hook. */
+/** Parses the `notify` option. Errors avoid echoing its strings, since any of them could be a secret webhook URL. */
 
 import { describe } from "../../primitives/describe.ts";
 import { quietMsMax } from "../apply/apply-notifications.ts";
@@ -11,27 +11,27 @@ import { type DurationInput, parseDuration } from "../time/duration.ts";
 import { isPlainObject, optionError, type RawOptions, readChoice, readOptions } from "./option-parser.ts";
 import { readHeaders, readHookUrl, readTarget, readTaskName } from "./target-options.ts";
 
-/** One rule of the option `notify`: what to tell, and exactly one of `http`, `command` and `task`. */
+/** One `notify` rule: the events to report, and exactly one of `http`, `command`, or `task` to deliver them to. */
 export interface NotifyOptions {
-  /** What to tell; default all. */
+  /** The events to report. Defaults to all of them. */
   readonly on?: readonly NotifyEvent[] | undefined;
-  /** The URL of a web hook, or `"${env:NAME}"` for a variable that has it. */
+  /** A webhook URL, or `"${env:NAME}"` to read it from an environment variable. */
   readonly http?: string | undefined;
-  /** The body for `http`; by default it follows from the URL, and is `"json"` for an unknown one. */
+  /** The body format for `http`. By default it's detected from the URL, falling back to `"json"`. */
   readonly format?: "json" | "slack" | "teams" | "discord" | "google-chat" | undefined;
   /** Headers for `http`. */
   readonly headers?: Readonly<Record<string, string>> | undefined;
-  /** A program and its arguments. It reads the `Notification` as JSON from its standard input. */
+  /** A program and its arguments. It receives the `Notification` as JSON on stdin. */
   readonly command?: readonly string[] | undefined;
-  /** A task. It gets the `Notification` as its payload. */
+  /** A task that receives the `Notification` as its payload. */
   readonly task?: string | undefined;
-  /** Only timers with one of these ids or tasks; `*` at the end stands for any text. Default all. */
+  /** Limits the rule to these timer IDs or task names. A trailing `*` matches any suffix. Defaults to all timers. */
   readonly match?: readonly string[] | undefined;
-  /** The first words of each text, such as the name of the application; default `"Kron"`. */
+  /** The prefix for each message, such as your app's name. Defaults to `"Kron"`. */
   readonly name?: string | undefined;
-  /** How long a notification waits for more of the same cause, up to a day; default 10 s. */
+  /** How long to wait for more events with the same cause before sending, up to a day. Defaults to 10 seconds. */
   readonly gather?: DurationInput | undefined;
-  /** The minimum interval between notifications about the same timer or task and cause, up to a day; default 15 minutes. */
+  /** The minimum interval between notifications about the same timer or task and cause, up to a day. Defaults to 15 minutes. */
   readonly repeat?: DurationInput | undefined;
 }
 
@@ -48,9 +48,9 @@ const names: ReadonlySet<string> = new Set([
 ]);
 const rulesMax = 20;
 const patternsMax = 100;
-const example = 'Write notify: [{ on: ["dead", "late"], http: process.env.SLACK_URL }]';
+const example = 'For example, notify: [{ on: ["dead", "late"], http: process.env.SLACK_URL }]';
 
-/** Attempts for three days. */
+/** Keeps retrying for about three days. */
 const retry: RetryPolicy = {
   maxAttempts: 440,
   maxInterruptions: 100,
@@ -60,7 +60,7 @@ const retry: RetryPolicy = {
   jitter: false,
 };
 
-/** The rules as the log has them. Throws `KRON_OPTION_INVALID` or `KRON_DURATION_INVALID`. */
+/** Parses the rules into their logged form. Throws `KRON_OPTION_INVALID` or `KRON_DURATION_INVALID`. */
 export function readNotify(value: unknown): NotifyRule[] {
   return readList(value, "notify", 0, rulesMax).map((rule, at) => readRule(rule, `notify[${at}]`));
 }
@@ -101,9 +101,9 @@ function readRule(value: unknown, what: string): NotifyRule {
 function readChannel(raw: RawOptions, what: string): TargetSpec {
   const given = channels.filter((name) => raw[name] !== undefined);
   if (given.length !== 1) {
-    const message = `Expected exactly one of http, command and task in ${what}, got ${given.join(" and ") || "none"}`;
+    const message = `Expected exactly one of http, command, or task in ${what}, got ${given.join(" and ") || "none"}`;
     const isUnset = given.length === 0 && "http" in raw;
-    throw optionError(what, message, isUnset ? `${what}.http is undefined: is its variable set?` : example);
+    throw optionError(what, message, isUnset ? `${what}.http is undefined. Is its environment variable set?` : example);
   }
   const { http, headers = {}, command, task } = raw;
   if (http !== undefined) {
@@ -113,16 +113,17 @@ function readChannel(raw: RawOptions, what: string): TargetSpec {
   }
   const misplaced = ["format", "headers"].find((name) => raw[name] !== undefined);
   if (misplaced !== undefined) {
-    throw optionError(what, `Expected ${what}.${misplaced} only together with http, got it with ${given[0]}`);
+    throw optionError(what, `${what}.${misplaced} requires http, and can't be used with ${given[0]}`);
   }
-  if (command !== undefined) readList(command, `${what}.command`, 1, patternsMax, 'Write command: ["sh", "-c", "…"]');
+  if (command !== undefined)
+    readList(command, `${what}.command`, 1, patternsMax, 'For example, command: ["sh", "-c", "…"]');
   return readTarget({ command, task }, (option) => `${what}.${option}`);
 }
 
 function readList(value: unknown, what: string, min: number, max: number, hint = example): unknown[] {
   if (Array.isArray(value) && value.length >= min && value.length <= max) return Array.from(value);
   const got = Array.isArray(value) ? `${value.length}` : kindOf(value);
-  throw optionError(what, `Expected ${what} to be a list of ${min} to ${max}, got ${got}`, hint);
+  throw optionError(what, `Expected ${what} to be an array of ${min} to ${max} items, got ${got}`, hint);
 }
 
 function kindOf(value: unknown): string {

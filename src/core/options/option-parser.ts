@@ -1,8 +1,8 @@
 /**
- * Readers of options from outside. Each returns a checked value or throws with the name of the option.
+ * Parsers for user-supplied options. Each returns a validated value, or throws an error that names the option.
  *
- * All options follow the same rules, in the API, in configurations and on the command line (`test/option-names.test.ts`):
- * `parseDuration` reads each duration and `readSize` each size. So a name has no unit. A limit has `max` in front.
+ * Options follow the same conventions in the API, in config files, and on the command line (`test/option-names.test.ts`). Durations go
+ * through `parseDuration` and sizes through `readSize`, so names don't carry units. Limits start with `max`.
  */
 
 import { describe, quote } from "../../primitives/describe.ts";
@@ -10,25 +10,25 @@ import { KronError } from "../../primitives/errors.ts";
 import { didYouMean } from "../../primitives/suggest.ts";
 import { parseDuration } from "../time/duration.ts";
 
-/** An object of options whose values were not checked yet. */
+/** An options object whose values haven't been validated yet. */
 export type RawOptions = Readonly<Record<string, unknown>>;
 
-/** A size: text such as `"512KB"` or `"1.5GB"`, in units of 1,024, or whole bytes. */
+/** A size: a string such as `"512KB"` or `"1.5GB"` (powers of 1,024), or an integer number of bytes. */
 export type SizeInput = string | number;
 
-/** Gives the name by which the user knows an option: for `retry.base` that may be `--retry-base`. Messages use this name. */
+/** Maps an option to the name that the user knows it by, for error messages. For example, `retry.base` may be `--retry-base`. */
 export type Named = (option: string) => string;
 
-/** The names of options in code and in configurations. */
+/** Uses option names as they appear in code and config files. */
 export const asInCode: Named = (option) => option;
 
-/** The bytes of one MB. */
+/** The number of bytes in a MiB. */
 export const mebi = 1024 * 1024;
 
-/** The time for running attempts at a shutdown. With the default grace it fits into the 30 s that Kubernetes waits. */
+/** The default drain timeout. Together with the default `grace`, it fits within Kubernetes's 30-second termination grace period. */
 export const defaultDrainMs = 10_000;
 
-/** Our names of options, with the names that people try in their place, all in lower case. Most are from other schedulers. */
+/** Maps our option names to the names people try instead, mostly from other schedulers. All lowercase. */
 const otherNames: Readonly<Record<string, readonly string[]>> = {
   after: ["delay", "in"],
   at: ["date", "when"],
@@ -56,39 +56,41 @@ const otherNames: Readonly<Record<string, readonly string[]>> = {
 };
 
 /**
- * `value` as an object that only has members with these `names`. Undefined members count as absent.
+ * Validates that `value` is a plain object with no keys besides `names`.
  *
- * Messages call it `what`, and its members `prefix` and their name. Throws `KRON_OPTION_INVALID`, with a suggestion for
- * an unknown name.
+ * Errors refer to the object as `what`, and to its properties as `prefix` plus their name. Throws `KRON_OPTION_INVALID`, with a suggestion
+ * for an unknown key.
  */
 export function readOptions(value: unknown, what: string, prefix: string, names: ReadonlySet<string>): RawOptions {
   if (!isPlainObject(value)) throw optionError(what, `Expected ${what} to be a plain object, got ${describe(value)}`);
   for (const name of Object.keys(value)) {
     if (names.has(name)) continue;
-    throw optionError(prefix + name, `Expected a known option, got ${quote(prefix + name)}`, optionHint(name, names));
+    throw optionError(prefix + name, `Unknown option: ${quote(prefix + name)}`, optionHint(name, names));
   }
   return value;
 }
 
-/** The hint for an unknown option: the one of `names` that was probably meant, or all of them. */
+/** Returns the hint for an unknown option: the likely intended name, or else the full list. */
 export function optionHint(name: string, names: ReadonlySet<string>): string {
-  // HTTP has the names in snake case.
+  // The HTTP API uses snake case.
   const plain = (text: string): string => text.replaceAll("_", "").toLowerCase();
   const word = plain(name.replace(/(Ms|Seconds|Mb|_ms|_seconds)$/, "")).replace(/bytes$/, "size");
   const all = [...names];
   const meant = all.find((one) => otherNames[plain(one)]?.includes(word)) ?? all.find((one) => plain(one) === word);
   if (meant !== undefined) return `Did you mean ${meant}?`;
-  return didYouMean(name, names) ?? (all.length === 0 ? "There are no options" : `Options are ${all.join(", ")}`);
+  return (
+    didYouMean(name, names) ?? (all.length === 0 ? "No options are supported here" : `Valid options: ${all.join(", ")}`)
+  );
 }
 
-/** Whether `value` is an object literal or an object without a prototype, in this realm or another. */
+/** Whether `value` is an object literal or a null-prototype object, from any realm. */
 export function isPlainObject(value: unknown): value is RawOptions {
   if (typeof value !== "object" || value === null || Array.isArray(value)) return false;
   const prototype: unknown = Object.getPrototypeOf(value);
   return prototype === Object.prototype || prototype === null || Object.getPrototypeOf(prototype) === null;
 }
 
-/** One of `choices`. */
+/** Validates that `value` is one of `choices`. */
 export function readChoice<Choice extends string>(value: unknown, what: string, choices: readonly Choice[]): Choice {
   const choice = choices.find((one) => one === value);
   if (choice !== undefined) return choice;
@@ -100,26 +102,26 @@ export function readChoice<Choice extends string>(value: unknown, what: string, 
   );
 }
 
-/** A whole number from `min` to `max`, both included. */
+/** Validates an integer from `min` to `max`, inclusive. */
 export function readCount(value: unknown, what: string, min: number, max = Number.MAX_SAFE_INTEGER): number {
   if (typeof value === "number" && Number.isInteger(value) && value >= min && value <= max) return value;
-  const range = max === Number.MAX_SAFE_INTEGER ? `, ${min} or more` : ` from ${min} to ${max}`;
-  throw optionError(what, `Expected ${what} to be a whole number${range}, got ${describe(value)}`);
+  const range = max === Number.MAX_SAFE_INTEGER ? ` of at least ${min}` : ` from ${min} to ${max}`;
+  throw optionError(what, `Expected ${what} to be an integer${range}, got ${describe(value)}`);
 }
 
-/** For `readCount`: the text of a flag or variable as a number. A text that is no number stays as it is, and is refused there. */
+/** Converts a flag or environment variable to a number for `readCount`. Non-numeric strings pass through, to be rejected there. */
 export function numberIn(text: string | undefined): unknown {
   return text !== undefined && /^\d{1,16}$/.test(text) ? Number(text) : text;
 }
 
-/** The bytes of a `SizeInput`, from `bytesMin` to `bytesMax`, both included. */
+/** Parses a `SizeInput` into bytes, from `bytesMin` to `bytesMax` inclusive. */
 export function readSize(value: unknown, what: string, bytesMin = 1, bytesMax = Number.MAX_SAFE_INTEGER): number {
   const bytes = typeof value === "string" ? bytesOf(value) : value;
   const refuse = (expected: string): KronError =>
     optionError(
       what,
       `Expected ${what} to be ${expected}, got ${describe(value)}`,
-      'Write a unit (KB, MB, GB, TB) as in "512MB", or a number of bytes',
+      'Use a number of bytes, or a unit (KB, MB, GB, TB) as in "512MB"',
     );
   if (typeof bytes !== "number" || !Number.isSafeInteger(bytes)) throw refuse('a size such as "512MB"');
   if (bytes < bytesMin) throw refuse(`at least ${sizeText(bytesMin)}`);
@@ -136,45 +138,45 @@ function bytesOf(text: string): number | undefined {
     : Math.round(Number(amount) * 2 ** (10 * sizeUnits.indexOf(unit.toUpperCase())));
 }
 
-/** A limit in the largest unit that gives a whole number: `64KB`. */
+/** Formats a limit in the largest unit that divides it evenly, such as `64KB`. */
 function sizeText(bytes: number): string {
   const power = sizeUnits.findLastIndex((_, at) => bytes % 2 ** (10 * at) === 0);
   return `${bytes / 2 ** (10 * power)}${sizeUnits[power]}B`;
 }
 
-/** The milliseconds that running attempts have at a shutdown, up to 24 days, the longest timeout of Node. */
+/** Parses a drain timeout into milliseconds. The maximum of 24 days is about the longest timeout Node supports. */
 export function readDrain(value: unknown, what: string): number {
   return value === undefined ? defaultDrainMs : parseDuration(value, what, { maxMs: 24 * 86_400_000 });
 }
 
-/** The milliseconds for which a worker keeps its runs without a heartbeat, from 1 s to a day; default 30 s. */
+/** Parses how long a worker keeps its runs without a heartbeat, from 1 second to a day. Defaults to 30 seconds. */
 export function readWorkerLease(value: unknown, what: string): number {
   return parseDuration(value ?? 30_000, what, { minMs: 1_000, maxMs: 86_400_000 });
 }
 
-/** True or false. */
+/** Validates a boolean. */
 export function readFlag(value: unknown, what: string): boolean {
   if (typeof value === "boolean") return value;
   throw optionError(what, `Expected ${what} to be true or false, got ${describe(value)}`);
 }
 
-/** Any string. */
+/** Validates a string, which may be empty. */
 export function readString(value: unknown, what: string): string {
   if (typeof value === "string") return value;
   throw optionError(what, `Expected ${what} to be a string, got ${describe(value)}`);
 }
 
-/** A text of 1 to `lengthMax` UTF-16 units, without the white space around it. */
+/** Validates a non-blank string of up to `lengthMax` UTF-16 code units, and returns it trimmed. */
 export function readText(value: unknown, what: string, lengthMax = 4_096): string {
   const given = readString(value, what);
   if (given.length > lengthMax)
     throw optionError(what, `Expected ${what} to have at most ${lengthMax} characters, got ${given.length}`);
   const text = given.trim();
-  if (text === "") throw optionError(what, `Expected ${what} to be a string, got an empty one`);
+  if (text === "") throw optionError(what, `Expected ${what} to be a string, got an empty string`);
   return text;
 }
 
-/** A `KRON_OPTION_INVALID` about the option `what`. */
+/** Creates a `KRON_OPTION_INVALID` error for the option `what`. */
 export function optionError(what: string, message: string, hint?: string): KronError {
   const details = { option: what };
   return new KronError("KRON_OPTION_INVALID", message, hint === undefined ? { details } : { details, hint });
@@ -182,37 +184,40 @@ export function optionError(what: string, message: string, hint?: string): KronE
 
 const triggerNames: ReadonlySet<string> = new Set(["payload", "by"]);
 
-/** The options of `trigger`. The payload is not checked; undefined stands for the timer's own. Throws `KRON_OPTION_INVALID`. */
+/**
+ * Parses the options of `trigger`, without validating the payload. An undefined payload means the timer's own. Throws
+ * `KRON_OPTION_INVALID`.
+ */
 export function readTriggerOptions(options: unknown): { readonly payload: unknown; readonly by: string | undefined } {
-  const { payload, by } = readOptions(options, "the options of trigger()", "", triggerNames);
+  const { payload, by } = readOptions(options, "the trigger() options", "", triggerNames);
   return { payload, by: by === undefined ? undefined : readText(by, "by", 100) };
 }
 
-/** An address of a machine, and a port there. To listen, port 0 stands for any free port. */
+/** A host and port. When listening, port 0 means any free port. */
 export interface NetworkAddress {
   readonly host: string;
   readonly port: number;
 }
 
-/** `host:port`, with an IPv6 address in brackets. */
+/** Formats an address as `host:port`, with brackets around an IPv6 host. */
 export function addressText({ host, port }: NetworkAddress): string {
   return host.includes(":") ? `[${host}]:${port}` : `${host}:${port}`;
 }
 
-/** Reads what `addressText` writes. */
+/** The inverse of `addressText`. Throws `KRON_OPTION_INVALID`. */
 export function parseAddress(
   text: string,
   option: string,
-  hint = "Write 127.0.0.1:7379, localhost:7379 or [::1]:7379",
+  hint = "For example, 127.0.0.1:7379, localhost:7379, or [::1]:7379",
 ): NetworkAddress {
   const [, inBrackets, plain, digits] = /^(?:\[([^\]]+)\]|([^:[\]]+)):(\d{1,5})$/.exec(text) ?? [];
   const host = inBrackets ?? plain;
   const port = Number(digits);
   if (host !== undefined && port <= 65_535) return { host, port };
-  throw optionError(option, `Expected ${option} to be an address and a port, got "${text}"`, hint);
+  throw optionError(option, `Expected ${option} to be host:port, got "${text}"`, hint);
 }
 
-/** Whether `value` is a whole number from 0 to 2^53 - 1. */
+/** Whether `value` is an integer from 0 to 2^53 - 1. */
 export function isWhole(value: unknown): value is number {
   return Number.isSafeInteger(value) && (value as number) >= 0;
 }

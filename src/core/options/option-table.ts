@@ -81,7 +81,7 @@ export const policyOptions = {
   },
   onDead: {
     type: taskName("task"),
-    help: "a task that gets a job for each dead run",
+    help: "a task to enqueue for each dead run",
     field: "onDead",
     logIndex: 2,
     inheritBit: 16,

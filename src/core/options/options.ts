@@ -42,7 +42,7 @@ import {
 import type { ParseContext } from "./option-types.ts";
 import { readTarget, type TargetOptions } from "./target-options.ts";
 
-/** An instant: RFC 3339 text with an offset, milliseconds since 1970, or a `Date`. */
+/** A point in time: an RFC 3339 string with an offset, epoch milliseconds, or a `Date`. */
 export type InstantInput = string | number | { getTime(): number };
 
 /**
@@ -53,40 +53,38 @@ export type RetryWhen = (error: unknown, attempt: number) => RetryDecision | Pro
 
 type RetryDecision = boolean | DurationInput | undefined;
 
-/** How failed attempts are tried again. */
+/** How to retry failed attempts. */
 export interface RetryOptions {
-  /** Attempts in all, the first included, from 1 to 1,000,000; default 3. Interrupted ones do not count. */
+  /** Total attempts, including the first, from 1 to 1,000,000. Interrupted attempts don't count. Defaults to 3. */
   readonly maxAttempts?: number | undefined;
-  /**
-   * How often a run is repeated after its process, thread, worker or machine ended, from 0; default 10, or 0 with one
-   * attempt.
-   */
+  /** How many times to restart a run after its thread, process, worker, or machine dies. Defaults to 10, or to 0 if `maxAttempts` is 1. */
   readonly maxInterruptions?: number | undefined;
-  /**
-   * How delays grow: `"fixed"` not at all, `"linear"` by `base` each time, `"exponential"` (the default) by doubling.
-   */
+  /** How the delay grows: `"fixed"` keeps it constant, `"linear"` adds `base` each time, and `"exponential"` (the default) doubles it. */
   readonly backoff?: RetryPolicy["backoff"] | undefined;
-  /** Delay before the second attempt; default 30 s, or the interval of the timer or `maxDelay` if that is less. */
+  /** The delay before the second attempt. Defaults to 30 seconds, capped at the timer's interval and at `maxDelay`. */
   readonly base?: DurationInput | undefined;
-  /** The longest delay; default one hour, or `base` if that is more. */
+  /** The cap on any delay. Defaults to one hour, or to `base` if that's longer. */
   readonly maxDelay?: DurationInput | undefined;
-  /** Whether each delay is random between 0 and its length; default false. Unlike the `jitter` of a timer, it is no duration. */
+  /** Whether to randomize each delay between 0 and its full length. Unlike a timer's `jitter`, this is a boolean. Defaults to false. */
   readonly jitter?: boolean | undefined;
-  /** Judges each error, in the process that executes the function. Only with a callback, and as an option of a task. */
+  /**
+   * Decides whether and when to retry each error. It runs in the same process as the handler, so you can only set it on a task or with a
+   * callback.
+   */
   readonly when?: RetryWhen | undefined;
 }
 
-/** What happens to occurrences that were due while nothing could run them. */
+/** What to do with occurrences that came due while nothing could run them. */
 export interface MisfireOptions {
-  /** `"skip"` runs none of them, `"once"` (the default) one for all, `"all"` each. */
+  /** `"skip"` runs none of them, `"once"` (the default) starts a single run for all of them, and `"all"` runs each one. */
   readonly mode?: MisfirePolicy["mode"] | undefined;
-  /** An occurrence runs only within this time from its due time; default one day, and no limit for one-shots. Not with `"skip"`. */
+  /** How late an occurrence may be and still run. Defaults to one day, or to no limit for one-time timers. Not allowed with `"skip"`. */
   readonly within?: DurationInput | undefined;
-  /** How many of the newest run at most, from 1 to 1,000 (the default); only with `"all"`. */
+  /** The most occurrences to run, keeping the latest, from 1 to 1,000 (the default). Only with `"all"`. */
   readonly max?: number | undefined;
 }
 
-/** How due times are delayed, so that timers do not start all at once. */
+/** Delays due times so that timers don't all start at once. */
 export interface JitterOptions {
   /** The longest delay. */
   readonly maxDelay: DurationInput;
@@ -95,117 +93,126 @@ export interface JitterOptions {
 }
 
 /**
- * How much history is kept. A timer takes missing members from its runtime, a runtime from the defaults.
+ * How much history to keep. Any limit that a timer omits falls back to the scheduler's.
  *
- * The limits apply to dead runs too. A finished job expires with its history, which frees its ID. Kron drops [whole
- * files](docs/internals/history-format.md#series-and-files), so the limits have [some slack](docs/limits.md#history) on disk.
- * Tenants share `size`, so a busy tenant can push out the history of others.
+ * The limits apply to dead runs too. A finished job expires with its history, which frees its ID. Kron prunes [whole
+ * files](docs/internals/history-format.md#series-and-files), so the limits have [some slack](docs/limits.md#history) on disk. Tenants share
+ * `size`, so a busy tenant can push out the history of others.
  */
 export interface HistoryOptions {
-  /** The most occurrences that the history of one timer shows, from 1 to 10,000,000; default no limit. A search finds all. */
+  /** The most occurrences to show in one timer's history, from 1 to 10,000,000. A search still finds the rest. No limit by default. */
   readonly count?: number | undefined;
-  /** Older ones are dropped; from 1 ms, default 30 days. */
+  /** How long to keep finished runs, at least 1 ms. Defaults to 30 days. */
   readonly age?: DurationInput | undefined;
   /**
-   * Disk space, at least 4 KiB; default 256 MiB. Runtime only. Above it, the oldest entries are dropped: busy timers
-   * first, dead runs last.
+   * The disk space limit, at least 4 KiB. Defaults to 256 MiB, and can't be set per timer. Above it, Kron prunes the oldest runs, starting
+   * with busy timers and leaving dead runs for last.
    */
   readonly size?: SizeInput | undefined;
 }
 
-/** What a timer is expected to do. */
+/** When a timer counts as late. */
 export interface ExpectOptions {
-  /** The timer is late if it has no success within this time from a due time; from 1 s. */
+  /** The timer is late unless it succeeds within this long of being due. At least 1 second. */
   readonly within: DurationInput;
 }
 
-/** How runs are executed. Timers, jobs and tasks all accept these options. A timer or job inherits the ones it omits from its task. */
+/** How runs are executed. Timers, jobs, and tasks all accept these options. A timer or job inherits the ones it omits from its task. */
 export interface AttemptOptions {
-  /** How failed attempts are tried again; default three attempts. `false`: not at all. */
+  /** How to retry failed attempts, or `false` to disable retries. Defaults to three attempts. */
   readonly retry?: false | RetryOptions | undefined;
-  /** The same as `retry.maxAttempts`. The first attempt counts, so 1 is no retry. */
+  /** Shorthand for `retry.maxAttempts`. It includes the first attempt, so 1 disables retries. */
   readonly maxAttempts?: number | undefined;
-  /** The longest an attempt may take; default (and 0) no limit. */
+  /** The time limit for each attempt. Defaults to 0, which means no limit. */
   readonly timeout?: DurationInput | undefined;
-  /** How long an attempt may take to stop after its signal was aborted; default 5 s. */
+  /** How long an attempt has to stop after its signal is aborted. Defaults to 5 seconds. */
   readonly grace?: DurationInput | undefined;
-  /** When the timer is late, for `notify`. By default a recurring timer is late if its run has not begun after 15 minutes. */
+  /** When `notify` reports the timer as late. By default, a recurring timer is late if its run hasn't started within 15 minutes. */
   readonly expect?: ExpectOptions | undefined;
-  /** A task that gets a job for each dead run, with a `DeadJob` as its payload. */
+  /** A task to enqueue for each dead run, with a `DeadJob` as its payload. */
   readonly onDead?: string | undefined;
 }
 
-/** The options of a timer. It executes the callback that is passed with them, or one of `module`, `command`, `http` and `task`. */
+/** A timer's options. It runs either the callback passed alongside them, or one of `module`, `command`, `http`, or `task`. */
 export interface TimerOptions<Payload = unknown> extends AttemptOptions, TargetOptions {
-  /** A cron expression, for instance `"0 9 * * 1-5"`. See [Cron](docs/guide/cron.md). */
+  /** A cron expression, such as `"0 9 * * 1-5"`. See [Cron](docs/guide/cron.md). */
   readonly cron?: string | undefined;
-  /**
-   * 10 ms or more, counted from the end of each run. With another `overlap` than `"delay"`, counted from its due time.
-   */
+  /** An interval of at least 10 ms. It's measured from the end of each run, or from its due time if `overlap` isn't `"delay"`. */
   readonly every?: DurationInput | undefined;
-  /** Once, after this time from the `schedule` call. */
+  /** Runs once, this long after the `schedule` call. */
   readonly after?: DurationInput | undefined;
-  /** Once, at this instant. */
+  /** Runs once, at this time. */
   readonly at?: InstantInput | undefined;
-  /** IANA name of the zone in which `cron` is read; default that of the runtime, else UTC. Only with `cron`. */
+  /** The IANA time zone for `cron`. Defaults to the scheduler's time zone, or to UTC. Only with `cron`. */
   readonly timezone?: string | undefined;
-  /** What happens when clocks change; default `"vixie"`. Only with `cron`. */
+  /** How to handle daylight saving time changes. Defaults to `"vixie"`. Only with `cron`. */
   readonly dst?: DstPolicy | undefined;
-  /** Whether one (`"or"`, the default) or both (`"and"`) of the day fields must match. Only with `cron`. */
+  /** Whether either (`"or"`, the default) or both (`"and"`) of the day-of-month and day-of-week fields must match. Only with `cron`. */
   readonly dayMatch?: DayMatch | undefined;
-  /** What happens when an occurrence is due during a run; default `"delay"`. */
+  /** What to do when an occurrence comes due while the previous run is unfinished. Defaults to `"delay"`. */
   readonly overlap?: OverlapPolicy | undefined;
-  /** What happens to occurrences that were due while nothing could run them; default `"once"` within a day. One-shots have no limit. */
+  /**
+   * What to do with occurrences that came due while nothing could run them. Defaults to `"once"`, within a day. One-time timers have no
+   * cutoff by default.
+   */
   readonly misfire?: MisfirePolicy["mode"] | MisfireOptions | undefined;
-  /** The longest delay of due times, so that timers do not start all at once; default none, at most `every`. */
+  /** The maximum delay to add to each due time, so that timers don't all start at once. It can't exceed `every`. Defaults to none. */
   readonly jitter?: DurationInput | JitterOptions | undefined;
-  /** Runs of this timer at a time in all processes, from 1 to 100,000; default no limit. More than 1 only with `overlap: "allow"`. */
+  /**
+   * The most concurrent runs of this timer across all processes, from 1 to 100,000. More than 1 requires `overlap: "allow"`. No limit by
+   * default.
+   */
   readonly concurrency?: number | undefined;
-  /** How much history is kept of this timer. Defaults to the runtime's `history`. */
+  /** How much of this timer's history to keep. Defaults to the scheduler's `history`. */
   readonly history?: Omit<HistoryOptions, "size"> | undefined;
-  /** Words by which `search` and `list` find the timer and its runs: up to 20, each of 1 to 100 characters without spaces, commas and quotes. */
+  /**
+   * Up to 20 labels for finding the timer and its runs with `search` and `list`. Each is 1 to 100 characters, with no spaces, commas, or
+   * quotes.
+   */
   readonly tags?: readonly string[] | undefined;
-  /** A URL of healthchecks.io, Sentry Crons or the like, or `"${env:NAME}"`. It is called when a run begins and when it ends. */
+  /**
+   * A URL to ping when a run starts and finishes, for healthchecks.io, Sentry Crons, or similar. Use `"${env:NAME}"` to read it from an
+   * environment variable.
+   */
   readonly heartbeat?: string | undefined;
-  /** Given to every run: plain data up to 256 KiB, at most 28 levels deep. Lone surrogates are replaced with U+FFFD. */
+  /** Plain data to pass to every run, up to 256 KiB and 28 levels deep. Lone surrogates are replaced with U+FFFD. */
   readonly payload?: (Payload & PlainData<Payload>) | undefined;
 }
 
-/** An object with exactly one of the members of `Choices`. */
+/** An object with exactly one of the properties of `Choices`. */
 export type OneOf<Choices> = {
   [Name in keyof Choices]-?: { readonly [Only in Name]-?: NonNullable<Choices[Name]> } & {
     readonly [Other in Exclude<keyof Choices, Name>]?: undefined;
   };
 }[keyof Choices];
 
-/** What `schedule(id, options)` takes: exactly one of `cron`, `every`, `after` and `at`, and any of the rest. */
+/** The options for `schedule(id, options)`: exactly one of `cron`, `every`, `after`, or `at`, plus any of the rest. */
 export type ScheduleOptions<Payload = unknown> = TimerOptions<Payload> &
   OneOf<Pick<TimerOptions, "cron" | "every" | "after" | "at">>;
 
-/** `Value`, if it is plain data. In place of a member that is not, it has a text, which the compiler shows in its error. */
+/** `Value`, if it's plain data. Anything else is replaced with a type whose name explains the problem in the compiler's error. */
 export type PlainData<Value> = Value extends Uint8Array
   ? Value
   : Value extends { getTime(): number; toISOString(): string }
-    ? { readonly "a Date is not plain data: write date.toISOString() or date.getTime()": true }
+    ? { readonly "a Date is not plain data: use date.toISOString() or date.getTime()": true }
     : Value extends ReadonlyMap<unknown, unknown> | ReadonlySet<unknown>
-      ? { readonly "a Map or Set is not plain data: write [...values]": true }
+      ? { readonly "a Map or Set is not plain data: use [...values]": true }
       : Value extends ((...args: never) => unknown) | symbol
         ? never
         : Value extends object
           ? { readonly [Name in keyof Value]: PlainData<Value[Name]> }
           : Value;
 
-/** A request to make or change a timer. */
+/** A request to create or update a timer. */
 export interface TimerRequest {
   readonly id: string;
   readonly definition: TimerDefinition;
-  /** The instant of `at`; undefined for every other schedule. */
+  /** The value of `at`, or undefined for other schedules. */
   readonly atMs: number | undefined;
-  /** The caller's own object, not a copy; undefined when there is none. */
+  /** The caller's own object, not a copy. Undefined if there's no payload. */
   readonly payload: unknown;
-  /** What the payload takes as msgpack; 0 when there is none. */
+  /** The payload's size in msgpack bytes, or 0 if there's none. */
   readonly payloadBytes: number;
-  /** Undefined for none. */
   readonly tags?: readonly string[];
 }
 
@@ -213,19 +220,19 @@ const everyMsMin = 10;
 /** 2000-01-03T00:00Z, a Monday. */
 const measuredFromMs = 946_857_600_000;
 
-/** For calls as in other libraries: `schedule(expression, callback)`. */
-const callHint = 'Write schedule("report", { cron: "0 9 * * *" }, callback)';
+/** For callers used to other libraries' `schedule(expression, callback)`. */
+const callHint = 'For example, schedule("report", { cron: "0 9 * * *" }, callback)';
 const atSchedule = Object.freeze({ kind: "at" });
 
-/** The options that say when a timer is due; each timer has one of them. */
+/** The options that set a timer's schedule. Every timer has exactly one. */
 export const scheduleChoices = ["cron", "every", "after", "at"] as const;
 const optionNames: ReadonlySet<string> = new Set(Object.keys(timerOptions));
 
 /**
- * Reads the options of `schedule`. `compile` checks the expression and zone of a cron schedule.
+ * Parses the options of `schedule`. `compile` validates a cron schedule's expression and time zone.
  *
- * Throws `KRON_ID_INVALID`, `KRON_OPTION_INVALID`, `KRON_DURATION_INVALID`, `KRON_PAYLOAD_INVALID`, and what `compile`
- * throws. The payload is checked, not copied: encode it before the caller can change it.
+ * Throws `KRON_ID_INVALID`, `KRON_OPTION_INVALID`, `KRON_DURATION_INVALID`, `KRON_PAYLOAD_INVALID`, or whatever `compile` throws. The
+ * payload is validated but not copied, so encode it before the caller can change it.
  */
 export function parseScheduleOptions(
   id: unknown,
@@ -235,9 +242,13 @@ export function parseScheduleOptions(
 ): TimerRequest {
   const timerId = parseNewTimerId(id);
   if (typeof options === "string" || typeof options === "function")
-    throw optionError("options", `Expected the options as second argument, got ${describe(options)}`, callHint);
+    throw optionError(
+      "options",
+      `Expected the second argument to be an options object, got ${describe(options)}`,
+      callHint,
+    );
   if (isPlainObject(options) && isPlainObject(options.schedule))
-    throw optionError("schedule", "Expected options, got the definition of a timer", "Pass on its `options` instead");
+    throw optionError("schedule", "Expected options, got a timer definition", "Pass its `options` property instead");
   const raw = readOptions(options, "the options", "", optionNames);
   const atMs = raw.at === undefined ? undefined : readInstant(raw.at, named("at"));
   const schedule = readSchedule(raw, named);
@@ -279,7 +290,7 @@ function inheritedBits(options: RawOptions): number {
   return all & ~given;
 }
 
-/** `definition` with the options that its task decides, and with its tags, taken from the `options` of the task. Throws as `parseScheduleOptions` does. */
+/** Fills in `definition`'s inherited options and task tags from the task's `options`. Throws as `parseScheduleOptions` does. */
 export function withTaskOptions(
   definition: TimerDefinition,
   options: RawOptions,
@@ -308,8 +319,8 @@ function readSchedule(raw: RawOptions, named: Named): ScheduleSpec {
     const got = kind === undefined ? "none" : given.join(" and ");
     throw optionError(
       "cron",
-      `Expected exactly one of cron, every, after and at, got ${got}`,
-      'Write, for instance, every: "10m"',
+      `Expected exactly one of cron, every, after, or at, got ${got}`,
+      'For example, every: "10m"',
     );
   }
   if (kind === "cron") return readCron(raw, named);
@@ -317,7 +328,7 @@ function readSchedule(raw: RawOptions, named: Named): ScheduleSpec {
   if (misplaced !== undefined)
     throw optionError(
       misplaced,
-      `Expected ${named(misplaced)} only together with ${named("cron")}, got it with ${named(kind)}`,
+      `${named(misplaced)} requires ${named("cron")}, and can't be used with ${named(kind)}`,
     );
   switch (kind) {
     case "every":
@@ -336,7 +347,7 @@ function readCron(raw: RawOptions, named: Named): ScheduleSpec {
   const { cron, timezone = "UTC", dst = "vixie", dayMatch = "or" } = raw;
   return {
     kind: "cron",
-    // Equal schedules should be equal texts, so that they are compiled and stored once.
+    // Normalize whitespace, so that equal schedules are compiled and stored only once.
     expression: scheduleOptions.cron.type.parse(cron, "cron", named).replace(/\s+/g, " "),
     timezone: scheduleOptions.timezone.type.parse(timezone, "timezone", named),
     dst: readChoice(dst, "dst", dstPolicies),
@@ -345,8 +356,8 @@ function readCron(raw: RawOptions, named: Named): ScheduleSpec {
 }
 
 /**
- * The time between occurrences; Infinity if longer than any first retry waits. Measured at a fixed time for a cron over
- * seconds, so that it is the same at each start.
+ * Returns the time between occurrences, or Infinity if it's too long to affect the default retry delay. A cron expression with a seconds
+ * field is sampled at a fixed date, so that the result is the same on every start.
  */
 function intervalMs(schedule: ScheduleSpec, cron: Cron | undefined): number {
   if (schedule.kind === "every") return schedule.everyMs;
@@ -356,10 +367,10 @@ function intervalMs(schedule: ScheduleSpec, cron: Cron | undefined): number {
   return secondMs === undefined ? Number.POSITIVE_INFINITY : secondMs - firstMs;
 }
 
-/** `parseInstant` checks the type of the value. */
+/** The cast is safe because `parseInstant` checks the type. */
 function readInstant(value: unknown, what: string): number {
   const atMs = parseInstant(value as string, what);
-  // The log keeps instants as whole numbers from 1, and 0 means "none".
+  // The log stores times as positive integers, with 0 meaning "none".
   if (atMs > 0) return atMs;
   throw optionError(what, `Expected ${what} to be after 1970-01-01T00:00:00Z, got ${formatInstant(atMs)}`);
 }

@@ -55,7 +55,7 @@ const retryProperties: OptionSpecs = {
   maxAttempts: { type: integer(1), help: "total attempts; 1 disables retries (default: 3)", flag: "--max-attempts" },
   maxInterruptions: {
     type: integer(0),
-    help: "how often to restart a run whose process exited (default: 10)",
+    help: "how many times to restart a run whose process exited (default: 10)",
     flag: "--max-interruptions",
   },
   backoff: { type: oneOf("kind", backoffs), help: "how retry delays grow (default: exponential)" },
@@ -84,22 +84,25 @@ function parseRetry({ retry, maxAttempts }: RawOptions, { intervalMs, named }: P
   if (maxAttempts === undefined) return policy;
   if (retry === false || (isPlainObject(retry) && retry.maxAttempts !== undefined)) {
     const got = retry === false ? "retry: false" : "retry.maxAttempts";
-    throw optionError("maxAttempts", `Expected maxAttempts or ${got}, got both`);
+    throw optionError("maxAttempts", `Pass either maxAttempts or ${got}, not both`);
   }
   return { ...policy, maxAttempts: readCount(maxAttempts, named("maxAttempts"), 1, maxAttemptsLimit) };
 }
 
-/** Throws `KRON_OPTION_INVALID` for `retry.when` without a function: the log does not keep `when`. */
+/**
+ * Throws `KRON_OPTION_INVALID` if `retry.when` is set. Call it where there's no handler to attach it to, since the log can't store
+ * functions.
+ */
 export function refuseRetryWhen(retry: unknown): void {
   if (!isPlainObject(retry) || retry.when === undefined) return;
   throw optionError(
     "retry.when",
-    "Expected retry.when only with a function, which it belongs to",
-    'Give it with the task: kron.task("remind", { retry: { when } }, async (context) => { … })',
+    "retry.when can only be set together with a handler",
+    'Set it on the task: kron.task("remind", { retry: { when } }, async (context) => { … })',
   );
 }
 
-/** The default wait after a failure is at most the time until the next occurrence. */
+/** The default first retry delay is capped at the timer's interval. */
 function parseRetryPolicy(value: unknown, intervalMs: number, named: Named): RetryPolicy {
   const defaultBaseMs = Math.min(defaultRetry.baseMs, intervalMs);
   if (value === undefined)
@@ -109,7 +112,7 @@ function parseRetryPolicy(value: unknown, intervalMs: number, named: Named): Ret
     throw optionError(
       "retry",
       `Expected retry to be false or an object, got ${describe(value)}`,
-      "Write retry: { maxAttempts: 5 }, or leave it out for the default",
+      "Use retry: { maxAttempts: 5 }, or omit it for the default",
     );
   refuseRetryWhen(value);
   const given = readOptions(value, "retry", "retry.", retryNames);
@@ -120,7 +123,7 @@ function parseRetryPolicy(value: unknown, intervalMs: number, named: Named): Ret
   if (base !== undefined && baseMs > maxDelayMs)
     throw optionError(
       "retry.maxDelay",
-      `Expected ${named("retry.maxDelay")} to be at least ${named("retry.base")}, which is ${formatDuration(baseMs)}, got ${formatDuration(maxDelayMs)}`,
+      `Expected ${named("retry.maxDelay")} to be at least ${named("retry.base")} (${formatDuration(baseMs)}), got ${formatDuration(maxDelayMs)}`,
     );
   return {
     maxAttempts: readCount(maxAttempts, named("retry.maxAttempts"), 1, maxAttemptsLimit),
@@ -168,10 +171,10 @@ function parseMisfire(value: unknown, defaults: MisfirePolicy, named: Named): Mi
   if (within !== undefined && policy === "skip")
     throw optionError(
       "misfire.within",
-      `Expected ${named("misfire.within")} only with mode "once" or "all", got it with "skip"`,
+      `${named("misfire.within")} requires mode "once" or "all", and can't be used with "skip"`,
     );
   if (given.max !== undefined && policy !== "all")
-    throw optionError("misfire.max", `Expected ${named("misfire.max")} only with mode "all", got it with "${policy}"`);
+    throw optionError("misfire.max", `${named("misfire.max")} requires mode "all", and can't be used with "${policy}"`);
   return {
     mode: policy,
     withinMs: durationOr(within, named("misfire.within"), defaults.withinMs),
@@ -207,8 +210,8 @@ function parseJitter(value: unknown, { schedule, named }: ParseContext): Pick<Fi
   if (schedule.kind === "every" && ms > schedule.everyMs)
     throw optionError(
       what,
-      `Expected ${what} to be at most ${named("every")}, which is ${formatDuration(schedule.everyMs)}, got ${formatDuration(ms)}`,
-      "Occurrences put off by more than the interval would overtake each other",
+      `Expected ${what} to be at most ${named("every")} (${formatDuration(schedule.everyMs)}), got ${formatDuration(ms)}`,
+      "Jitter longer than the interval would make occurrences run out of order",
     );
   // The mode has no effect without a delay. Normalize it, so that such timers share a definition.
   return { jitterMs: ms, jitterMode: ms === 0 ? "stable" : mode };
@@ -227,7 +230,7 @@ function parseConcurrency({ concurrency: value, overlap = "delay" }: RawOptions,
   if (limit > 1 && overlap !== "allow")
     throw optionError(
       "concurrency",
-      `Expected ${named("concurrency")} over 1 only with ${named("overlap")} "allow", got ${limit} with "${overlap}"`,
+      `${named("concurrency")} above 1 requires ${named("overlap")} "allow", got ${limit} with "${overlap}"`,
     );
   return limit;
 }
@@ -253,12 +256,8 @@ export const history: CustomOption = {
 function parseHistory(value: unknown, named = asInCode): HistoryPolicy {
   const { count, age, size } = readOptions(value, "history", "history.", historyNames);
   if (size !== undefined) {
-    const hint = "All timers share the space: write new Kron({ history: { size } })";
-    throw optionError(
-      "history.size",
-      "Expected history.size only among the options of the runtime, got it for a timer",
-      hint,
-    );
+    const hint = "All timers share the space, so use new Kron({ history: { size } })";
+    throw optionError("history.size", "history.size can't be set on a timer", hint);
   }
   return {
     ...(count !== undefined && { count: readCount(count, named("history.count"), 1, maxHistoryCount) }),
@@ -288,7 +287,7 @@ export const deadline: OptionType & Codec<number> = {
       throw optionError(
         name,
         `Expected ${name} to be an object, got ${describe(value)}`,
-        `Write ${name}: { within: "2h" }`,
+        `For example, ${name}: { within: "2h" }`,
       );
     const { within } = readOptions(value, name, `${name}.`, deadlineNames);
     return parseDuration(within, named(`${name}.within`), { minMs: 1_000 });

@@ -1,6 +1,4 @@
-/**
- * The options for what a timer executes: `module`, `command`, `http` or `task`, and the options that belong to each.
- */
+/** The options that choose what a timer executes (`module`, `command`, `http`, or `task`), and the options that go with each. */
 
 import { utf8Length } from "../../primitives/bytes.ts";
 import { describe, quote, unsafeCharacterAt } from "../../primitives/describe.ts";
@@ -44,15 +42,15 @@ import {
 } from "./option-types.ts";
 
 /**
- * The part of `ScheduleOptions` that chooses what a timer executes. Without any of these, it is the callback given to
- * `schedule`. Together, these options can take up to 128 KiB. See [Targets](docs/guide/targets.md).
+ * The part of `ScheduleOptions` that chooses what a timer executes. With none of these, it runs the callback passed to `schedule`.
+ * Together, these options are limited to 128 KiB. See [Targets](docs/guide/targets.md).
  */
 export interface TargetOptions {
-  /** A file whose export runs in a thread: a path relative to the runtime's `baseDir`, or a `file:` URL. */
+  /** A module whose export runs in a thread: a path relative to the scheduler's `baseDir`, or a `file:` URL. */
   readonly module?: string | { readonly href: string } | undefined;
-  /** The name of the export; default `default`. Only with `module`. */
+  /** The export to call. Defaults to the default export. Only with `module`. */
   readonly export?: string | undefined;
-  /** Default `"thread"`: threads shared with other modules. Only with `module`. */
+  /** Where the module runs. Defaults to `"thread"`, a pool shared with other modules. Only with `module`. */
   readonly isolate?: Isolation | undefined;
   /** The thread's heap limit, at least 16 MiB. Defaults to Node's own limit. Only with `module`. */
   readonly maxHeap?: SizeInput | undefined;
@@ -62,40 +60,38 @@ export interface TargetOptions {
   readonly maxMemory?: SizeInput | undefined;
   /** A program and up to 1,000 arguments, such as `["pg_dump", "--file", "x.sql"]`. With `shell`, a single string. */
   readonly command?: readonly string[] | string | undefined;
-  /** The working directory. Defaults to the runtime's `baseDir`. Only with `command`. */
+  /** The working directory. Defaults to the scheduler's `baseDir`. Only with `command`. */
   readonly cwd?: string | undefined;
-  /** Up to 1,000 environment variables, added to the runtime's own. Only with `command`. */
+  /** Up to 1,000 environment variables, added to the scheduler's own. Only with `command`. */
   readonly env?: Readonly<Record<string, string>> | undefined;
-  /** Whether `command` is one string for the shell; default false. */
+  /** Whether to run `command`, a single string, through the shell. Defaults to false. */
   readonly shell?: boolean | undefined;
-  /** A request; a string is the URL of a GET. */
+  /** An HTTP request to send. A string is shorthand for a GET request to that URL. */
   readonly http?: string | HttpOptions | undefined;
-  /**
-   * The name of a function, 1 to 200 characters: see `kron.task` and `Worker.task`. Runs wait until a process has it.
-   */
+  /** A task name of 1 to 200 characters. Runs wait until some process registers it with `kron.task` or `Worker.task`. */
   readonly task?: string | undefined;
 }
 
-/** A request, as the option `http` takes it. */
+/** The full form of the `http` option. */
 export interface HttpOptions {
-  /** `http:` or `https:`, without user name and password; those belong into the header `authorization`. */
+  /** An `http:` or `https:` URL. Put credentials in the `authorization` header, not in the URL. */
   readonly url: string;
-  /** GET, HEAD, POST, PUT, PATCH, DELETE or OPTIONS; default GET, or POST where there is a body. */
+  /** GET, HEAD, POST, PUT, PATCH, DELETE, or OPTIONS. Defaults to GET, or to POST if there's a body. */
   readonly method?: string | undefined;
   /** Up to 100 headers. Names are case-insensitive and must be unique; each value is a single line of Latin-1. */
   readonly headers?: Readonly<Record<string, string>> | undefined;
   /**
-   * A string as it is, other plain data as JSON; default the payload, where the method has a body. Not allowed with GET
-   * or HEAD.
+   * A string is sent as is, and other plain data as JSON. Defaults to the payload if the method allows a body. Not allowed with GET or
+   * HEAD.
    */
   readonly body?: unknown;
-  /** Which status codes are a success: `"2xx"` (the default), `"200-299"`, a number, or a list of these. */
+  /** The status codes that count as success: `"2xx"` (the default), `"200-299"`, a number, or an array of these. */
   readonly success?: number | string | readonly (number | string)[] | undefined;
 }
 
-/** The options for targets that the runtime itself executes. */
+/** The targets that the runtime executes without an app's handler. */
 export const ownTargets = ["module", "command", "http"] as const;
-/** The options that name what is executed. */
+/** The options that select a target. */
 export const targetChoices = [...ownTargets, "task"] as const;
 
 const taskLengthMax = 200;
@@ -143,7 +139,7 @@ export const targetOptions: Readonly<Record<keyof TargetOptions, OptionSpec>> = 
     type: either(string("url"), object(httpProperties)),
     help: "send an HTTP request; a string is the URL for a GET",
   },
-  task: { type: taskName("name"), help: "run a task that an application or worker defines" },
+  task: { type: taskName("name"), help: "run a task that an app or worker defines" },
   // On the command line, this is everything after `--`.
   command: {
     type: either(string("line"), { kind: "list", label: "word" }),
@@ -159,19 +155,19 @@ export const targetOptions: Readonly<Record<keyof TargetOptions, OptionSpec>> = 
   shell: { type: boolean, help: "pass it to the shell as one string", requires: "command" },
 };
 
-/** The names of all options that belong to targets. */
+/** The names of all target options. */
 export const targetOptionNames: readonly string[] = Object.keys(targetOptions);
 const companions = Object.entries(targetOptions).flatMap(([name, { requires }]) =>
   requires === undefined ? [] : [[name, requires] as const],
 );
 
-/** Maximum size of a target in the log, in bytes: program and arguments, variables, headers and body. */
+/** The size limit for an encoded target, in bytes. It covers the arguments, environment variables, headers, and body. */
 export const targetBytesMax = 128 * 1024;
 
 const textLengthMax = 4_096;
 const argumentsMax = 1_000;
 const variablesMax = 1_000;
-/** With a heap in which no thread can start, Node 22 and later end the whole process. */
+/** Node 22 and later abort the whole process if a thread's heap is too small for it to start. */
 const heapBytesMin = 16 * 1024 * 1024;
 const heapBytesMax = mebi * mebi;
 const runsMax = 1_000_000_000;
@@ -180,21 +176,21 @@ const httpNames: ReadonlySet<string> = new Set(Object.keys(httpProperties));
 const methodsWithoutBody: ReadonlySet<string> = new Set(["GET", "HEAD"]);
 const headersMax = 100;
 const rangesMax = 100;
-/** Headers that are set by the request itself or name the run. */
+/** Headers that the HTTP client sets itself, or that identify the run. */
 const ownHeaders =
   /^(connection|content-length|expect|keep-alive|proxy-connection|te|trailer|transfer-encoding|upgrade|x-kron-.*)$/;
 
-/** The target in the options, as a copy. Throws `KRON_OPTION_INVALID`, or `KRON_PAYLOAD_INVALID` for a wrong body. */
+/** Parses the target options into a copy. Throws `KRON_OPTION_INVALID`, or `KRON_PAYLOAD_INVALID` for an invalid body. */
 export function readTarget(raw: RawOptions, named = asInCode): TargetSpec {
   const given = targetChoices.filter((name) => raw[name] !== undefined);
   if (given.length > 1) {
-    throw optionError("module", `Expected at most one of module, command, http and task, got ${given.join(" and ")}`);
+    throw optionError("module", `Expected at most one of module, command, http, or task, got ${given.join(" and ")}`);
   }
   const [kind] = given;
   for (const [name, owner] of companions) {
     if (raw[name] !== undefined && owner !== kind) {
-      const got = kind === undefined ? "alone" : `with ${named(kind)}`;
-      throw optionError(name, `Expected ${named(name)} only together with ${named(owner)}, got it ${got}`);
+      const got = kind === undefined ? "" : `, and can't be used with ${named(kind)}`;
+      throw optionError(name, `${named(name)} requires ${named(owner)}${got}`);
     }
   }
   if (kind === undefined) return callbackTarget;
@@ -210,23 +206,23 @@ const readers: Readonly<Record<(typeof targetChoices)[number], (raw: RawOptions,
   task: ({ task }, named) => ({ kind: "task", task: readTaskName(task, named("task")) }),
 };
 
-/** The name of a task: a string of 1 to 200 characters without any that cannot be seen. Throws `KRON_OPTION_INVALID`. */
+/** Validates a task name: 1 to 200 characters, none of them invisible. Throws `KRON_OPTION_INVALID`. */
 export function readTaskName(value: unknown, what: string): string {
   const name = readArgument(readText(value, what, taskLengthMax), what);
   if (unsafeCharacterAt(name) < 0) return name;
   throw optionError(what, `Expected ${what} to have no control characters, got ${describe(name)}`);
 }
 
-/** Each text was checked by itself. Together they must fit into an entry of the log. */
+/** Each string has been checked individually, but together they must also fit in a log entry. */
 function checkSize(target: TargetSpec, kind: string): void {
   try {
     checkPayload(encodeTarget(target), kind, targetBytesMax);
   } catch {
-    // Only the size can be wrong here.
+    // At this point, only the size check can fail.
     throw optionError(
       kind,
-      `Expected ${kind} and its options to take at most ${targetBytesMax} bytes, got more`,
-      "Keep large data in a file, or hand it over as payload",
+      `${kind} and its options are too large (limit: ${targetBytesMax} bytes)`,
+      "Put large data in a file, or pass it as the payload",
     );
   }
 }
@@ -246,13 +242,13 @@ function readModule(raw: RawOptions, named: Named): TargetSpec {
   };
 }
 
-/** A `URL`, or an object that looks like one, counts as its `href`. */
+/** Accepts a `URL`, or any object with an `href`. */
 function readModulePath(value: unknown, what: string): string {
   const href = typeof value === "object" && value !== null ? (value as { readonly href?: unknown }).href : undefined;
   const path = readName(href ?? value, what);
   const scheme = /^([a-z][a-z0-9+.-]+):/i.exec(path)?.[1]?.toLowerCase();
   if (scheme === undefined || scheme === "file") return path;
-  throw optionError(what, `Expected ${what} to be a path or a file: URL, got one of ${describe(`${scheme}:`)}`);
+  throw optionError(what, `Expected ${what} to be a path or a file: URL, got a ${describe(`${scheme}:`)} URL`);
 }
 
 function readCommand({ command, cwd, env = {}, shell = false }: RawOptions, named: Named): TargetSpec {
@@ -274,35 +270,35 @@ function readShellText(value: unknown): string {
 
 function readArguments(value: unknown): string[] {
   if (!Array.isArray(value) || value.length === 0 || value.length > argumentsMax) {
-    const got = Array.isArray(value) ? `a list of ${value.length}` : describe(value);
+    const got = Array.isArray(value) ? `an array of length ${value.length}` : describe(value);
     throw optionError(
       "command",
-      `Expected command to be a list of 1 to ${argumentsMax} strings, got ${got}`,
-      'Write command: ["pg_dump", "--file", "x.sql"], or add shell: true for a string',
+      `Expected command to be an array of 1 to ${argumentsMax} strings, got ${got}`,
+      'Use command: ["pg_dump", "--file", "x.sql"], or add shell: true to pass a string',
     );
   }
-  // Not `map`, which passes over holes.
+  // Not `map`, which skips holes.
   const argv = Array.from(value as readonly unknown[], (part, index) => readArgument(part, `command[${index}]`));
   if (argv[0]?.trim() === "")
     throw optionError("command[0]", "Expected command[0] to name a program, got an empty string");
   return argv;
 }
 
-/** A text that can be passed to a program and stored in the log. Errors do not contain it, as it may be secret. */
+/** Validates a string that can be passed to a program and stored in the log. Errors don't echo it, since it may be a secret. */
 function readArgument(value: unknown, what: string): string {
   const text = readString(value, what);
   if (text.length > targetBytesMax) {
     throw optionError(what, `Expected ${what} to have at most ${targetBytesMax} characters, got ${text.length}`);
   }
   if (!text.includes("\0") && utf8Length(text) >= 0) return text;
-  throw optionError(what, `Expected ${what} to be a string without NUL and lone surrogates, got one`);
+  throw optionError(what, `${what} can't contain NUL characters or lone surrogates`);
 }
 
 function readName(value: unknown, what: string): string {
   return readArgument(readText(value, what), what);
 }
 
-/** In the order of their names, so that the same variables make the same definition. */
+/** Sorted by name, so that the same variables always produce the same definition. */
 function readEnv(value: unknown, what: string): Record<string, string> {
   if (!isPlainObject(value)) throw optionError(what, `Expected ${what} to be a plain object, got ${describe(value)}`);
   const names = Object.keys(value).sort();
@@ -310,13 +306,13 @@ function readEnv(value: unknown, what: string): Record<string, string> {
     throw optionError(what, `Expected at most ${variablesMax} variables in ${what}, got ${names.length}`);
   const variables = names.map((name): [string, string] => {
     if (!/^[A-Za-z_][A-Za-z0-9_]{0,255}$/.test(name) || name === "__proto__")
-      throw optionError(what, `Expected names of variables in ${what}, got ${describe(name)}`);
+      throw optionError(what, `Invalid environment variable name in ${what}: ${describe(name)}`);
     return [name, readArgument(value[name], `${what}.${name}`)];
   });
   return Object.fromEntries(variables);
 }
 
-/** Reads the option `http`; throws `KRON_OPTION_INVALID` naming what is wrong, or `KRON_PAYLOAD_INVALID` for the body. */
+/** Parses the `http` option. Throws `KRON_OPTION_INVALID`, or `KRON_PAYLOAD_INVALID` for an invalid body. */
 export function readHttp(value: unknown, named = asInCode): HttpTarget {
   const raw: RawOptions = typeof value === "string" ? { url: value } : readOptions(value, "http", "http.", httpNames);
   const { headers = {}, success = "2xx" } = raw;
@@ -336,71 +332,64 @@ function readMethod(value: unknown, body: unknown, named: Named): string {
   const method = readChoice(value, named("http.method"), httpMethods);
   if (body === undefined || !methodsWithoutBody.has(method)) return method;
   const what = named("http.body");
-  throw optionError(what, `Expected ${what} only with a method that has a body, got it with ${method}`);
+  throw optionError(what, `${what} can't be used with ${method}`);
 }
 
-/**
- * Accepts only URLs that all clients understand in the same way. Errors do not contain the URL, as it may hold a
- * secret.
- */
+/** Accepts only URLs that every client parses the same way. Errors don't echo the URL, since it may contain a secret. */
 function readUrl(value: unknown, what: string): string {
   const text = readText(value, what);
   const [, authority] = /^https?:\/\/([^/?#]*)/i.exec(text) ?? [];
   if (authority === undefined || /[\s\\\p{Cc}]/u.test(text) || utf8Length(text) < 0)
-    throw optionError(what, `Expected ${what} to begin with http:// or https:// and to have no blanks`);
+    throw optionError(what, `Expected ${what} to start with http:// or https:// and contain no whitespace`);
   if (authority.includes("@"))
     throw optionError(
       what,
-      `Expected ${what} to be without user name and password`,
-      'Write headers: { authorization: "Basic …" }',
+      `${what} can't contain a username or password`,
+      'Use headers: { authorization: "Basic …" } instead',
     );
   const [, host, port = ""] = /^(\[[\d.:A-Fa-f]+\]|[^:[\]<>^|%]+)(?::(\d{0,5}))?$/.exec(authority) ?? [];
   if (host === undefined || Number(port) > 65_535)
-    throw optionError(what, `Expected ${what} to name a host, got ${describe(authority)}`);
+    throw optionError(what, `Expected ${what} to have a valid host, got ${describe(authority)}`);
   return text;
 }
 
-/** The URL of a hook, or a reference to a variable that has it. Throws `KRON_OPTION_INVALID`. */
+/** Validates a webhook URL, or a reference to an environment variable that holds one. Throws `KRON_OPTION_INVALID`. */
 export function readHookUrl(value: unknown, what: string): string {
   return typeof value === "string" && isReference(value) ? value : readUrl(value, what);
 }
 
-/** Names in lower case, with their values. Throws `KRON_OPTION_INVALID`. */
+/** Validates headers and returns them with lowercase names. Throws `KRON_OPTION_INVALID`. */
 export function readHeaders(value: unknown, what: string): [string, string][] {
   if (!isPlainObject(value)) throw optionError(what, `Expected ${what} to be a plain object, got ${describe(value)}`);
   const given = Object.entries(value);
   if (given.length > headersMax)
-    throw optionError(what, `Expected at most ${headersMax} members of ${what}, got ${given.length}`);
+    throw optionError(what, `Expected at most ${headersMax} headers in ${what}, got ${given.length}`);
   const headers = new Map<string, string>();
   for (const [name, text] of given) {
     const key = name.toLowerCase();
     if (!/^[!#$%&'*+.^_`|~0-9a-z-]{1,200}$/.test(key) || key === "__proto__")
-      throw optionError(what, `Expected names of headers in ${what}, got ${describe(name)}`);
-    if (ownHeaders.test(key))
-      throw optionError(what, `Expected no header ${key} in ${what}, as it follows from the request`);
-    if (headers.has(key)) throw optionError(what, `Expected each header once, got ${key} twice`);
+      throw optionError(what, `Invalid header name in ${what}: ${describe(name)}`);
+    if (ownHeaders.test(key)) throw optionError(what, `${what} can't include ${key}, because Kron manages that header`);
+    if (headers.has(key)) throw optionError(what, `Duplicate header: ${key}`);
     headers.set(key, readHeaderText(text, `${what}.${key}`));
   }
   return [...headers];
 }
 
-/** Errors do not contain the text, as it may be secret. */
+/** Errors don't echo the value, since it may be a secret. */
 function readHeaderText(value: unknown, what: string): string {
   const text = readString(value, what);
   if (text.length <= textLengthMax && !/[^\t\x20-\x7e\x80-\xff]/.test(text)) return text;
-  throw optionError(
-    what,
-    `Expected ${what} to be a string on one line of at most ${textLengthMax} characters of Latin-1, got another one`,
-  );
+  throw optionError(what, `Expected ${what} to be a single line of at most ${textLengthMax} Latin-1 characters`);
 }
 
-/** A copy, as the caller's own may change later. */
+/** Returns a copy, since the caller may mutate the original. */
 function readBody(value: unknown, what: string): unknown {
   checkPayload(value, what);
   return jsonCopy(copyPayload(value), what);
 }
 
-/** A copy of plain data as JSON represents it. It is not made from JSON text, as a `toJSON` could change that. */
+/** Copies plain data the way JSON would represent it. It avoids `JSON.stringify`, which a `toJSON` method could subvert. */
 function jsonCopy(value: unknown, path: string): unknown {
   if (value === null || typeof value === "string" || typeof value === "boolean") return value;
   // JSON has no -0.
@@ -413,7 +402,7 @@ function jsonCopy(value: unknown, path: string): unknown {
 
 function notJson(value: unknown, path: string): KronError {
   return new KronError("KRON_PAYLOAD_INVALID", `Expected ${quote(path)} to be JSON data, got ${describe(value)}`, {
-    hint: "Write integers as text, and bytes as base64",
+    hint: "Convert bigints to strings, and bytes to base64",
     details: { path },
   });
 }
@@ -422,7 +411,7 @@ function readSuccess(value: unknown, what: string): [number, number][] {
   const list: readonly unknown[] = Array.isArray(value) ? value : [value];
   if (list.length === 0 || list.length > rangesMax)
     throw optionError(what, `Expected 1 to ${rangesMax} codes in ${what}, got ${list.length}`);
-  // Not `map`, which passes over holes.
+  // Not `map`, which skips holes.
   return Array.from(list, (one) => readRange(one, what));
 }
 
@@ -433,5 +422,8 @@ function readRange(value: unknown, what: string): [number, number] {
   const [, from = "", to = from] = /^(\d{3})(?:-(\d{3}))?$/.exec(text) ?? [];
   const [low, high] = [Number(from), Number(to)];
   if (low >= 100 && low <= high && high <= 599) return [low, high];
-  throw optionError(what, `Expected ${what} to be codes such as 200, "2xx" or "200-204", got ${describe(value)}`);
+  throw optionError(
+    what,
+    `Expected ${what} to be status codes such as 200, "2xx", or "200-204", got ${describe(value)}`,
+  );
 }

@@ -1,39 +1,38 @@
 /**
- * Which of many timers is due next. An indexed 4-ary min-heap over typed arrays: 20 bytes an item, no
- * allocation per operation, no object the garbage collector would have to visit.
+ * Finds which of many timers is due next. This is an indexed 4-ary min-heap over typed arrays: 20 bytes per item, no allocation per
+ * operation, and no objects for the garbage collector to visit.
  *
- * Items are small integers (slots in the caller's tables), so memory follows the largest item ever set, not
- * the number of items. Of equal due times the one with the smaller rank comes first, then the smaller item, whatever the
- * order of insertion, so that the order of work depends on the state alone and not on its history.
+ * Items are small integers (indexes into the caller's tables), so memory grows with the largest item ever set, not with the item count.
+ * Ties on due time are broken by rank and then by item, never by insertion order, so that the order of work depends only on the state.
  *
  *     index      0 1 2   3     4 5 6 7        8 9 10 11   12 …
  *                unused  root  its children   children of 4, of 5 …
  *
- * With the root at 3 the children of `i` are `4i - 8 …  4i - 5`: four due times that start at a multiple of
- * four and so share a cache line. It also leaves position 0 to mean "not in the queue".
+ * With the root at 3, the children of `i` are `4i - 8 … 4i - 5`. Their due times start at a multiple of four, and so share a cache line. It
+ * also frees position 0 to mean "not in the queue".
  */
 
 import { assert } from "../../primitives/assert.ts";
 import { wordColumn } from "../state/column.ts";
 
 const root = 3;
-/** Memory above this is freed when the queue is empty: a million items may be due at a start, but rarely later. */
+/** Larger arrays are freed once the queue is empty. A million items may be due at startup, but rarely after that. */
 const keptLengthMax = 2 ** 16;
 
-/** Items must be below this; it bounds what one wrong slot number could make the queue allocate. */
+/** The exclusive upper bound on items, which limits how much memory one bad index can make the queue allocate. */
 export const dueQueueItemMax = 2 ** 28;
 
-/** A priority queue of integer items by due time; see the head of this file. */
+/** A priority queue of integer items, ordered by due time. */
 export class DueQueue {
   #dueMs: Float64Array;
-  /** The low 32 bits of the rank, and the item, by heap index: side by side, as a comparison of equal due times needs both. */
+  /** The rank's low 32 bits and the item, interleaved by heap index, since breaking a tie needs both. */
   #words: Uint32Array;
-  /** Heap index by item; 0 when the item is not in the queue. */
+  /** Each item's heap index, or 0 if it isn't in the queue. */
   #positions: Uint32Array;
   /** One past the last heap index in use. */
   #end = root;
 
-  /** `capacity`: the number of items that fit before the queue first grows. */
+  /** `capacity` is how many items fit before the queue first grows. */
   constructor(capacity = 16) {
     assert(Number.isInteger(capacity) && capacity >= 1 && capacity <= dueQueueItemMax, "capacity is in range");
     this.#dueMs = new Float64Array(root + capacity);
@@ -46,8 +45,8 @@ export class DueQueue {
   }
 
   /**
-   * Puts `item` into the queue, or moves it, so that it is due at `dueMs` (finite). `rank`: its order among those due at the same time, a
-   * whole number. These ranks should differ by less than 2^31, because only 32 bits are kept.
+   * Inserts `item`, or moves it if it's already queued. `dueMs` must be finite. `rank` is an integer that breaks ties. Only 32 bits of it
+   * are stored, so tied ranks should differ by less than 2^31.
    */
   set(item: number, dueMs: number, rank = 0): void {
     checkItem(item, dueMs);
@@ -62,14 +61,14 @@ export class DueQueue {
     }
   }
 
-  /** Takes `item` out; false when it was not in. */
+  /** Removes `item`. Returns false if it wasn't in the queue. */
   remove(item: number): boolean {
     const position = this.#positions[item] ?? 0;
     if (position === 0) return false;
     this.#positions[item] = 0;
     this.#end -= 1;
     const end = this.#end;
-    // The last item fills the hole; it may belong above or below it.
+    // The last item fills the hole, and may need to move either up or down.
     if (position < end) {
       this.#settle(position, this.#itemAt(end), msAt(this.#dueMs, end), this.#rankAt(end));
     } else if (end === root && this.#dueMs.length > keptLengthMax) {
@@ -82,22 +81,22 @@ export class DueQueue {
     return (this.#positions[item] ?? 0) !== 0;
   }
 
-  /** The item that is due first, or -1 when the queue is empty. */
+  /** Returns the item that's due first, or -1 if the queue is empty. */
   peek(): number {
     return this.#end === root ? -1 : this.#itemAt(root);
   }
 
-  /** When the first item is due, or `Infinity` when the queue is empty. */
+  /** Returns the earliest due time, or Infinity if the queue is empty. */
   peekDueMs(): number {
     return this.#end === root ? Number.POSITIVE_INFINITY : msAt(this.#dueMs, root);
   }
 
-  /** Whether an item would come before all that are here. */
+  /** Whether this item would come before everything in the queue. */
   wouldBeFirst(item: number, dueMs: number, rank: number): boolean {
     return this.#end === root || this.#isBefore(dueMs, rank, item, root);
   }
 
-  /** How many items are due at `dueMs` or before. The work grows with that number, not with the queue. */
+  /** Counts the items due at or before `dueMs`, in time proportional to the result. */
   countUntil(dueMs: number): number {
     const open = [root];
     let count = 0;
@@ -110,7 +109,7 @@ export class DueQueue {
     return count;
   }
 
-  /** Takes the first item out and returns it, or -1 when the queue is empty. */
+  /** Removes and returns the first item, or returns -1 if the queue is empty. */
   pop(): number {
     const item = this.peek();
     if (item >= 0) this.remove(item);
@@ -123,7 +122,7 @@ export class DueQueue {
     else this.#sink(position, item, dueMs, rank);
   }
 
-  /** Writes the item at `position` or at that of an ancestor that is due after it. */
+  /** Sifts the item up from heap index `from`. */
   #rise(from: number, item: number, dueMs: number, rank: number): void {
     let position = from;
     for (let parent = parentOf(position); position > root; parent = parentOf(position)) {
@@ -135,8 +134,8 @@ export class DueQueue {
   }
 
   /**
-   * Writes the item at `position` or at that of a descendant that is due before it. Most items belong near the leaves. So the earliest
-   * children move up all the way, without a comparison with the item, which then rises.
+   * Sifts the item down, bottom-up. Most items belong near the leaves, so we move the hole all the way down without comparing against the
+   * item, then sift it back up.
    */
   #sink(from: number, item: number, dueMs: number, rank: number): void {
     const times = this.#dueMs;
@@ -159,7 +158,7 @@ export class DueQueue {
     this.#rise(position, item, dueMs, rank);
   }
 
-  /** Whether an item comes before the one at a heap index. */
+  /** Whether an item comes before the one at `index` in the heap. */
   #isBefore(dueMs: number, rank: number, item: number, index: number): boolean {
     return isBefore(dueMs, rank, item, msAt(this.#dueMs, index), this.#rankAt(index), this.#itemAt(index));
   }
@@ -203,7 +202,7 @@ export class DueQueue {
 }
 
 function checkItem(item: number, dueMs: number): void {
-  assert(item >= 0 && item < dueQueueItemMax && Number.isInteger(item), "item is a slot number");
+  assert(item >= 0 && item < dueQueueItemMax && Number.isInteger(item), "the item is a valid index");
   assert(Number.isFinite(dueMs), "a due time is finite");
 }
 
@@ -216,7 +215,7 @@ function isBefore(
   other: number,
 ): boolean {
   if (dueMs !== otherMs) return dueMs < otherMs;
-  // As a signed number of 32 bits, the difference is right also where the low bits of a rank start from 0 again.
+  // Taking the difference as a signed 32-bit integer keeps it correct when a rank's low bits wrap around.
   const lead = (rank - otherRank) | 0;
   return lead === 0 ? item < other : lead < 0;
 }
@@ -225,8 +224,7 @@ function parentOf(index: number): number {
   return (index >> 2) + 2;
 }
 
-// The compiler cannot know that each index is below the length. Two functions, so that each stays fast for one type of
-// array.
+// The compiler can't prove that these indexes are in bounds. There are two functions so that each stays monomorphic.
 function msAt(numbers: Float64Array, index: number): number {
   return numbers[index] as number;
 }
@@ -235,21 +233,21 @@ function wordAt(words: Uint32Array, index: number): number {
   return words[index] as number;
 }
 
-/** Stands for an item that has left a line. */
+/** Marks the position of an item that was removed from a `DueLine`. */
 const gap = -1;
 const placesMin = 4;
 
 /**
- * A `DueQueue` for a backlog, whose items mostly come in the order in which they are due. These are kept in a sorted array, the line, where
- * a change takes constant time. Only items that come out of order go into a heap.
+ * A `DueQueue` optimized for backlogs, where items mostly arrive in due order. Those go in a sorted array, where every operation takes
+ * constant time. Only out-of-order items go in a heap.
  */
 export class DueLine implements Omit<DueQueue, "wouldBeFirst"> {
   readonly #others = new DueQueue(1);
-  /** By place, from `#first` to before `#end`. Place 0 is unused. Neither end of the line is a gap. */
+  /** Indexed by position, from `#first` up to but excluding `#end`. Position 0 is unused, and neither end is ever a gap. */
   #dueMs = new Float64Array(placesMin);
   #ranks = new Uint32Array(placesMin);
   #items = new Int32Array(placesMin);
-  /** By item; 0 when it is not in the line. */
+  /** Each item's position, or 0 if it isn't in the array. */
   #places = wordColumn();
   #first = 1;
   #end = 1;
@@ -332,7 +330,7 @@ export class DueLine implements Omit<DueQueue, "wouldBeFirst"> {
     this.#places.set(item, place);
   }
 
-  /** Moves the items to the first places, without gaps, so that at least as many places are free as there are items. */
+  /** Compacts the items to the front, growing the arrays if necessary so that at least half of the positions are free. */
   #fit(): void {
     const [dueMs, ranks, items, first, end] = [this.#dueMs, this.#ranks, this.#items, this.#first, this.#end];
     const length = placesMin + 2 * this.#count;
@@ -360,7 +358,7 @@ export class DueLine implements Omit<DueQueue, "wouldBeFirst"> {
   }
 }
 
-/** Objects by due time. The number from `add` removes one again. */
+/** A set of objects ordered by due time. `add` returns a handle for `remove`. */
 export class TimedSet<T> {
   readonly #queue = new DueLine();
   readonly #items: (T | undefined)[] = [];
@@ -370,17 +368,17 @@ export class TimedSet<T> {
     return this.#queue.size;
   }
 
-  /** The earliest due time; Infinity when it is empty. */
+  /** Returns the earliest due time, or Infinity if the set is empty. */
   peekDueMs(): number {
     return this.#queue.peekDueMs();
   }
 
-  /** The earliest item, or undefined when it is empty. */
+  /** Returns the earliest item, or undefined if the set is empty. */
   peek(): T | undefined {
     return this.#queue.size === 0 ? undefined : this.#items[this.#queue.peek()];
   }
 
-  /** Holds `item` until `dueMs`; returns the handle for `remove`. `rank`: its order among those due at the same time. */
+  /** Adds `item` and returns a handle for `remove`. `rank` breaks ties between equal due times. */
   add(item: T, dueMs: number, rank = 0): number {
     const handle = this.#free.pop() ?? this.#items.length;
     this.#items[handle] = item;
@@ -388,14 +386,14 @@ export class TimedSet<T> {
     return handle;
   }
 
-  /** Removes an item, if it is still there. */
+  /** Removes an item if it's still in the set. */
   remove(handle: number): void {
     if (!this.#queue.remove(handle)) return;
     this.#items[handle] = undefined;
     this.#free.push(handle);
   }
 
-  /** Takes the earliest item out if it is due at `nowMs`. */
+  /** Removes and returns the earliest item if it's due by `nowMs`. */
   takeDue(nowMs: number): T | undefined {
     if (this.#queue.size === 0 || this.#queue.peekDueMs() > nowMs) return undefined;
     const handle = this.#queue.pop();

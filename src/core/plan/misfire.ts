@@ -1,9 +1,8 @@
 /**
- * The misfire policy: what happens to occurrences that passed while nothing ran, all slots were taken, or the timer was
- * paused.
+ * The misfire policy decides what happens to occurrences that passed while Kron was down, every slot was busy, or the timer was paused.
  *
- * If several have passed, `skip` and `once` run the latest and count the others as missed; `all` runs each of the last
- * `max`. Nothing older than `withinMs` (a minute for `skip`) runs.
+ * If several have passed, `skip` and `once` run the latest and record the rest as missed, while `all` runs each of the last `max`. Nothing
+ * older than `withinMs` runs, or older than a minute for `skip`.
  */
 
 import type { MisfirePolicy, TimerDefinition } from "../model/definition.ts";
@@ -13,22 +12,22 @@ import { countOccurrences, isFixedDelay, nextOccurrence, previousOccurrence, typ
 /** How late an occurrence may be under `skip` before it counts as missed. */
 export const lateGraceMs = 60_000;
 
-/** Occurrences that passed without running: the first, the last, and how many. */
+/** A range of occurrences that passed without running. */
 export interface Passed {
   readonly firstAtMs: number;
   readonly lastAtMs: number;
   readonly count: number;
 }
 
-/** What to do about what is due: account for `missed` first, then run `runAtMs` if there is one. */
+/** What to do about a timer's due occurrences: record `missed` first, then run `runAtMs` if it's set. */
 export interface MisfirePlan {
   readonly missed: Passed | undefined;
   readonly runAtMs: number | undefined;
-  /** The next occurrence after these; 0 for none. Under `all` it may be in the past. */
+  /** The next occurrence after these, or 0 if there's none. Under `all`, it may be in the past. */
   readonly nextAtMs: number;
 }
 
-/** Judges the occurrences from `firstMs` (the timer's next one, at or before `nowMs`) up to `nowMs`. */
+/** Applies the misfire policy to the occurrences from `firstMs`, the timer's next due time, through `nowMs`. */
 export function planMisfires(recurrence: Recurrence, firstMs: number, nowMs: number): MisfirePlan {
   const oldestMs = oldestToRunMs(recurrence.definition, nowMs);
   const secondMs = nextOccurrence(recurrence, firstMs) ?? 0;
@@ -45,7 +44,7 @@ export function planMisfires(recurrence: Recurrence, firstMs: number, nowMs: num
   return { missed, runAtMs, nextAtMs: after(recurrence, runAtMs) };
 }
 
-/** Of the occurrences from `firstMs` up to `nowMs`, all of which have passed, the first that is run; undefined when none is. */
+/** Returns the first occurrence from `firstMs` through `nowMs` that should run, or undefined if none should. */
 export function firstToRunMs(
   recurrence: Recurrence,
   firstMs: number,
@@ -58,24 +57,24 @@ export function firstToRunMs(
   return policy.mode === "all" ? firstOfAll(recurrence, policy, firstMs, lastMs, oldestMs) : lastMs;
 }
 
-/** Occurrences before this instant are too old to run. */
+/** Returns the cutoff before which occurrences are too old to run. */
 export function oldestToRunMs({ misfire }: TimerDefinition, nowMs: number): number {
   return nowMs - (misfire.mode === "skip" ? lateGraceMs : misfire.withinMs);
 }
 
-/** All occurrences from `firstMs` up to `untilMs`, to record what passed during a run or a pause. */
+/** Returns the occurrences from `firstMs` through `untilMs`, such as those that passed during a run or a pause. */
 export function passedUntil(recurrence: Recurrence, firstMs: number, untilMs: number): Passed {
   return passed(recurrence, firstMs, previousOccurrence(recurrence, untilMs + 1, firstMs));
 }
 
-/** Occurrences from `firstMs`, the timer's next one, up to and including `untilMs`. */
+/** The occurrences from `firstMs`, the timer's next due time, through `untilMs`. */
 export interface DueSpan {
   readonly firstMs: number;
   readonly untilMs: number;
   readonly nowMs: number;
 }
 
-/** The record for a span in which nothing ran: skipped because of `overlap`, or missed for another reason. */
+/** Builds the record for a span in which nothing ran. It's skipped if the reason is `overlap`, and missed otherwise. */
 export function passedRecord(
   timer: number,
   recurrence: Recurrence,
@@ -88,13 +87,13 @@ export function passedRecord(
   return [Kind.RUN_MISSED, timer, firstAtMs, lastAtMs, count, nextAtMs, reason];
 }
 
-/** When a fixed delay is due next after its only due occurrence did not run: one period from now; 0 for other schedules. */
+/** Returns a fixed-delay timer's next due time when its occurrence didn't run: one interval from now. Returns 0 for other schedules. */
 export function restartMs(definition: TimerDefinition, nowMs: number): number {
   const { schedule } = definition;
   return schedule.kind === "every" && isFixedDelay(definition) ? nowMs + schedule.everyMs : 0;
 }
 
-/** The first of the latest `max` that are not older than `oldestMs`, counted from the nearer end. */
+/** Returns the earliest of the last `max` occurrences at or after `oldestMs`, stepping from whichever end is closer. */
 function firstOfAll(
   recurrence: Recurrence,
   policy: MisfirePolicy,

@@ -1,4 +1,4 @@
-/** Occurrences that are due and have no outcome yet: those that never became a run, and runs that have not ended. */
+/** Finds the work that's due but has no outcome yet: occurrences that haven't become runs, and unfinished runs. */
 
 import type { RecurrenceOf } from "../checks/verify-timers.ts";
 import { Status } from "../model/outcome.ts";
@@ -7,20 +7,20 @@ import type { State } from "../state/state.ts";
 import { passedUntil } from "./misfire.ts";
 import { isFixedDelay, jitterOf } from "./recurrence.ts";
 
-/** Due occurrences of one timer that have not become runs. */
+/** One timer's due occurrences that haven't become runs. */
 export interface DueOccurrences {
   readonly slot: number;
   readonly timerId: string;
-  /** The scheduled times of the first and the last, and how many there are. */
+  /** The scheduled times of the first and last occurrences, and their count. */
   readonly firstAtMs: number;
   readonly lastAtMs: number;
   readonly count: number;
   readonly isPaused: boolean;
-  /** Whether a run of the timer is under way, for which they wait. */
+  /** Whether they're waiting for one of the timer's runs to finish. */
   readonly hasLiveRun: boolean;
 }
 
-/** Pending occurrences and runs: the first `limit` of each kind, and the total numbers. */
+/** Up to `limit` each of the due timers and unfinished runs, with their total counts. */
 export interface Pending {
   readonly due: readonly DueOccurrences[];
   readonly runs: readonly Run[];
@@ -28,7 +28,7 @@ export interface Pending {
   readonly runCount: number;
 }
 
-/** Finds what has no outcome at `nowMs`. A schedule that this machine cannot compute counts as one occurrence. */
+/** Finds everything without an outcome at `nowMs`. A schedule that this machine can't evaluate counts as one occurrence. */
 export function findPending(state: State, nowMs: number, recurrenceOf: RecurrenceOf, limit: number): Pending {
   const due: DueOccurrences[] = [];
   let dueTimerCount = 0;
@@ -72,7 +72,7 @@ function describeDue(
     try {
       return passedUntil(recurrenceOf(timerId, definition, timers.anchorMs.get(slot)), firstAtMs, untilMs);
     } catch {
-      // The number of occurrences is unknown, as this machine does not know the zone.
+      // This machine doesn't know the time zone, so we can't count the occurrences.
       return undefined;
     }
   }

@@ -1,8 +1,8 @@
 /**
- * When a timer is due, as arithmetic over its definition. `dueAtMs` adds the jitter.
+ * Computes a timer's occurrences from its definition. Jitter is added separately, by `jitterOf`.
  *
- * `every` has a fixed rate from its anchor. With overlap `delay` it counts from the end of each run, which is not known
- * here, so it has no next occurrence.
+ * `every` runs at a fixed rate from its anchor. With `overlap: "delay"` it's a fixed delay from the end of each run instead, so its next
+ * occurrence can't be computed here.
  */
 
 import { stableHash } from "../../primitives/hash.ts";
@@ -11,27 +11,27 @@ import type { Span } from "../state/clock-history.ts";
 import type { State } from "../state/state.ts";
 import type { Cron } from "../time/cron.ts";
 
-/** The schedule of a timer, ready to compute due times. `cron` is there if the schedule is a cron expression. */
+/** A timer's schedule, ready to evaluate. `cron` is set for cron schedules. */
 export interface Recurrence {
   readonly definition: TimerDefinition;
   readonly anchorMs: number;
   readonly cron: Cron | undefined;
-  /** Occurrences that had their turn while the wall clock was ahead; they are passed over. */
+  /** Occurrences that already ran while the wall clock was ahead, and so are skipped. */
   readonly ahead?: Span | undefined;
 }
 
-/** Whether each due time counts from the finish of the run before it. */
+/** Whether each due time is measured from the end of the previous run. */
 export function isFixedDelay(definition: TimerDefinition): boolean {
   return definition.schedule.kind === "every" && definition.overlap === "delay";
 }
 
-/** Whether both definitions give the same due times, counted from the same instant. */
+/** Whether two definitions produce the same due times from the same anchor. */
 export function isSameRule(one: TimerDefinition, other: TimerDefinition): boolean {
   const isSameSchedule = JSON.stringify(one.schedule) === JSON.stringify(other.schedule);
   return isSameSchedule && isFixedDelay(one) === isFixedDelay(other);
 }
 
-/** The first occurrence strictly after `afterMs`, or undefined when the rule knows none. */
+/** Returns the first occurrence strictly after `afterMs`, or undefined if there's none or it can't be computed. */
 export function nextOccurrence(recurrence: Recurrence, afterMs: number): number | undefined {
   const { ahead } = recurrence;
   const atMs = nextByRule(recurrence, afterMs);
@@ -47,7 +47,7 @@ function nextByRule(recurrence: Recurrence, afterMs: number): number | undefined
   return recurrence.anchorMs + (periods + 1) * schedule.everyMs;
 }
 
-/** The last occurrence strictly before `beforeMs`. There must be one at or after `firstMs`. */
+/** Returns the last occurrence strictly before `beforeMs`. There must be one at or after `firstMs`. */
 export function previousOccurrence(recurrence: Recurrence, beforeMs: number, firstMs: number): number {
   const { ahead } = recurrence;
   const atMs = previousByRule(recurrence, beforeMs, firstMs);
@@ -60,11 +60,13 @@ function previousByRule(recurrence: Recurrence, beforeMs: number, firstMs: numbe
   if (recurrence.cron !== undefined) return Math.max(firstMs, recurrence.cron.prev(beforeMs) ?? firstMs);
   if (schedule.kind !== "every" || isFixedDelay(recurrence.definition)) return firstMs;
   const periods = Math.ceil((beforeMs - recurrence.anchorMs) / schedule.everyMs) - 1;
-  // The anchor itself is not due.
+  // The anchor itself isn't an occurrence.
   return periods < 1 ? firstMs : Math.max(firstMs, recurrence.anchorMs + periods * schedule.everyMs);
 }
 
-/** Counts occurrences from `firstMs` to `lastMs`, both of which are occurrences. The first may be off the rhythm of an interval. */
+/**
+ * Counts the occurrences from `firstMs` through `lastMs`, which must both be occurrences. The first needn't be aligned with the interval.
+ */
 export function countOccurrences(recurrence: Recurrence, firstMs: number, lastMs: number): number {
   const { ahead } = recurrence;
   const count = countByRule(recurrence, firstMs, lastMs);
@@ -83,8 +85,8 @@ function countByRule(recurrence: Recurrence, firstMs: number, lastMs: number): n
 }
 
 /**
- * The delay of an occurrence, from 0 to `jitterMs`. `stable` depends on the timer only, so that its pace stays even;
- * `random` also on the occurrence.
+ * Returns an occurrence's delay, from 0 to `jitterMs`. `stable` hashes only the timer's ID, which keeps its runs evenly spaced. `random`
+ * also hashes the occurrence.
  */
 export function jitterMs(definition: TimerDefinition, id: string, scheduledAtMs: number): number {
   if (definition.jitterMs === 0) return 0;
@@ -92,18 +94,18 @@ export function jitterMs(definition: TimerDefinition, id: string, scheduledAtMs:
   return stableHash(text) % (definition.jitterMs + 1);
 }
 
-/** Whole periods from the anchor to `atMs`, which is how often an interval was due; 0 before its first period. */
+/** Counts the full intervals between the anchor and `atMs`. */
 function periodsUntil(anchorMs: number, everyMs: number, atMs: number): number {
   return Math.max(0, Math.floor((atMs - anchorMs) / everyMs));
 }
 
-/** The jitter of an occurrence of the timer in `slot`. Most timers have none; then their id, a new string each time, is not created. */
+/** Returns the jitter for one of a timer's occurrences. Most timers have none, in which case this avoids allocating the ID string. */
 export function jitterOf(state: State, slot: number, scheduledAtMs: number): number {
   const definition = state.definitionOf(slot);
   return definition.jitterMs === 0 ? 0 : jitterMs(definition, state.timers.idOf(slot) as string, scheduledAtMs);
 }
 
-/** Whether exactly one occurrence of the timer is ever due. */
+/** Whether the timer has exactly one occurrence. */
 export function isOneShot(definition: TimerDefinition): boolean {
   return definition.schedule.kind === "at" || definition.schedule.kind === "after";
 }

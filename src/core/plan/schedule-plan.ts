@@ -1,10 +1,10 @@
 /**
- * What `schedule` and other changes of due times write: the same rule for runtimes and for commands that change the files without a runtime.
+ * Plans the records for `schedule` and other changes to due times. Runtimes and offline commands share this logic.
  *
- * A call is a declaration or a request. A declaration says that a timer shall exist. An application repeats it at each start, so it leaves
- * an equal one-shot as it is. A request asks for a run: `after` counts from the call, whatever the one-shot has done before.
+ * A call is either a declaration or a request. A declaration means "make sure this timer exists". Apps repeat it on every start, so it
+ * leaves an identical one-time timer alone. A request means "run this": `after` counts from the call, whatever the timer has done before.
  *
- * The due times of a one-shot increase, like those of other timers. So no two of its occurrences have the same idempotency key.
+ * A one-time timer's due times increase like any other timer's, so no two of its occurrences share an idempotency key.
  */
 
 import { assert } from "../../primitives/assert.ts";
@@ -30,28 +30,27 @@ import type { State } from "../state/state.ts";
 import { oldestToRunMs, passedRecord, restartMs } from "./misfire.ts";
 import { isFixedDelay, isOneShot, isSameRule, jitterMs, nextOccurrence, type Recurrence } from "./recurrence.ts";
 
-/** A timer as it was asked for. */
+/** A timer as the caller requested it. */
 export interface TimerRequest {
   readonly id: string;
   readonly definition: TimerDefinition;
   /** The definition's `definitionKey`. */
   readonly key: string;
-  /** The instant of `at`; undefined for other schedules. */
+  /** The value of `at`, or undefined for other schedules. */
   readonly atMs: number | undefined;
   readonly payload: unknown;
-  /** Undefined for none. */
   readonly tags?: readonly string[] | undefined;
-  /** The span of the caller. The run of a one-shot is linked to it. */
+  /** The caller's trace context. A one-time timer's run is linked to it. */
   readonly traceparent?: string | undefined;
-  /** When it was asked for; `after` counts from it. */
+  /** When the call was made. `after` counts from this time. */
   readonly askedAtMs: number;
-  /** Whether the call is a declaration; by default it is a request. */
+  /** Whether the call is a declaration rather than a request. Defaults to false. */
   readonly isDeclared?: boolean | undefined;
-  /** For a timer from an export. Its schedule counts from `fromMs`, and a one-shot of any age is due. */
+  /** Set for an imported timer. Its schedule counts from `fromMs`, and a one-time timer runs no matter how old it is. */
   readonly imported?: { readonly fromMs?: number | undefined; readonly isPaused: boolean } | undefined;
 }
 
-/** The timers on record, and the time at which they are changed. */
+/** The state to plan against, and the time of the change. */
 export interface Planning {
   readonly state: State;
   readonly recurrences: { readonly make: RecurrenceOf; of(state: State, slot: number): Recurrence };
@@ -60,16 +59,16 @@ export interface Planning {
 
 /** The records that `schedule` writes. */
 export interface SchedulePlan {
-  /** Gives an outcome to occurrences that were due under the old schedule; must be written before `change`. */
+  /** Records an outcome for occurrences that were due under the old schedule. Must be written before `change`. */
   readonly missed: LogRecord | undefined;
   readonly change: TimerCreated | TimerUpdated;
-  /** The outcome of a one-shot that is too old to run; must follow `change` in the same entry. */
+  /** Records a one-time timer that's too old to run as missed. Must follow `change` in the same entry. */
   readonly late?: RunMissed;
 }
 
 /**
- * The records that make the timer match `request`; undefined if it already does. `definitionField`: the definition as the record has it.
- * Due times stay if the schedule does, unless the call asks for another run of a one-shot.
+ * Returns the records that make the timer match `request`, or undefined if it already does. `definitionField` is the definition in its
+ * record form. Due times are kept if the schedule is unchanged, unless the call requests another run of a one-time timer.
  */
 export function planSchedule(
   planning: Planning,
@@ -79,7 +78,7 @@ export function planSchedule(
   const plan = planChange(planning, request, definitionField);
   const { traceparent, definition, tags = noTags } = request;
   if (plan === undefined || traceparent === undefined || !isOneShot(definition)) return plan;
-  // The fields before it can no longer be absent.
+  // `traceparent` is positional, so the optional fields before it must be present.
   const { change } = plan;
   const before = change.slice(0, change[0] === Kind.TIMER_CREATED ? 6 : 7);
   return { ...plan, change: [...before, tags, traceparent] as unknown as SchedulePlan["change"] };
@@ -109,9 +108,9 @@ function planChange(planning: Planning, request: TimerRequest, definitionField: 
     (isSameDefinition || isSameRule(state.definitionOf(slot), definition)) &&
     (fixedMs === undefined || fixedMs === timers.anchorMs.get(slot));
   const dueMs = fixedMs === undefined ? undefined : fixedMs + (schedule.kind === "after" ? schedule.afterMs : 0);
-  // An import never repeats a one-shot that has had its turn here.
+  // An import never repeats a one-time timer that has already run here.
   if (request.imported !== undefined && dueMs === timers.lastScheduledAtMs.get(slot)) return undefined;
-  // The run of a one-shot keeps its payload, so another payload needs another run.
+  // A one-time timer's run keeps its payload, so a new payload needs a new run.
   const isOtherWork = isOneShot(definition) && !isSamePayload;
   if (isSameSchedule && !(isOtherWork && timers.nextAtMs.get(slot) === 0) && !asksForRun(request)) {
     if (isSameDefinition && isSamePayload && newTags.length === 0) return undefined;
@@ -122,7 +121,8 @@ function planChange(planning: Planning, request: TimerRequest, definitionField: 
   }
   const missed = missedBefore(planning, slot, "updated");
   const lastMs = Math.max(timers.lastScheduledAtMs.get(slot), missed?.[3] ?? 0);
-  // The instant has run already, under an earlier schedule. Only a request for a one-shot that was moved meanwhile needs another run.
+  // This instant was already used under an earlier schedule. Only a request for a one-time timer that has since been moved needs another
+  // run.
   const another = isOneShot(state.definitionOf(slot)) ? 1 : 0;
   if (atMs === lastMs && isSamePayload && missed === undefined && (isDeclared || another === 0)) {
     return { change: [Kind.TIMER_UPDATED, timer, definitionField, atMs, atMs, payload, 0, ...newTags], missed };
@@ -144,22 +144,24 @@ function planChange(planning: Planning, request: TimerRequest, definitionField: 
 }
 
 /**
- * The records for a change of the timer in `slot`; none if nothing has to change. The last one is the change, and the others prepare it.
- * Only a `RUN_DUE` may follow the change. `Commands.change` writes them. Each due time needs an outcome, and `kron doctor` recomputes all of them from the schedule:
+ * Plans a change to a timer, for `Commands.change` to write. Returns no records if nothing needs to change. The last record is the change
+ * itself, unless a `RUN_DUE` follows it, and the earlier ones prepare for it.
  *
- * - `RUN_MISSED` leaves occurrences out, also future ones. It begins at `nextAtMs` of the timer, which is 0 if there is none, and while a
- *   fixed delay runs. The due time after `ms` is `nextOccurrence(recurrence, ms) ?? restartMs(definition, ms)`. A later schedule begins
- *   after these occurrences, too.
- * - `TIMER_UPDATED` moves a schedule. It sets `anchorMs` and `nextAtMs`, which must agree as in `firstTimes`. Occurrences that are due need
- *   the record of `missedBefore` first. It also replaces the definition and the payload: to keep them, give it
- *   `encodeDefinition(state.definitionOf(slot))` and `state.timers.payload(slot) ?? null`.
+ * Every due time needs an outcome, and `kron doctor` recomputes them all from the schedule, so:
+ *
+ * - Use `RUN_MISSED` to skip occurrences, including future ones. It must start at the timer's `nextAtMs`, which is 0 if there's no due time
+ *   or a fixed-delay run is in progress. The due time after `ms` is `nextOccurrence(recurrence, ms) ?? restartMs(definition, ms)`. Any
+ *   later schedule also starts after the skipped occurrences.
+ * - Use `TIMER_UPDATED` to move a schedule. Its `anchorMs` and `nextAtMs` must be consistent, as in `firstTimes`, and any due occurrences
+ *   need the record from `missedBefore` first. It also replaces the definition and payload. To keep them, pass
+ *   `encodeDefinition(state.definitionOf(timerIndex))` and `state.timers.payload(timerIndex) ?? null`.
  */
 export type ChangePlan = (planning: Planning, slot: number) => readonly LogRecord[];
 
 /** A plan must fit into one log entry. Once the timer is cancelled, the scheduler cancels any runs beyond this limit. */
 const maxRecordsPerCancel = 10_000;
 
-/** Ends a timer, with its due occurrences and its runs that wait. */
+/** Cancels a timer, along with its due occurrences and its waiting or retrying runs. */
 export const planCancel: ChangePlan = (planning, slot) => {
   const { timers, runs } = planning.state;
   if (timers.status.get(slot) === Status.CANCELLED) return [];
@@ -173,13 +175,13 @@ export const planCancel: ChangePlan = (planning, slot) => {
   return records;
 };
 
-/** Pauses a timer. Throws `KRON_TIMER_STATE` if it has ended. */
+/** Pauses a timer. Throws `KRON_TIMER_STATE` if it has finished. */
 export const planPause: ChangePlan = ({ state }, slot) =>
   statusBeforeEnd(state, slot) === Status.PAUSED ? [] : [[Kind.TIMER_PAUSED, state.timers.reference(slot)]];
 
 /**
- * Resumes a timer. Occurrences of the pause are recorded as missed, or with `catchUp` left to the misfire policy. A one-shot whose time has
- * passed runs, however long ago that was. Throws `KRON_TIMER_STATE` if the timer has ended.
+ * Resumes a timer. Occurrences that passed during the pause are recorded as missed, or left to the misfire policy if `catchUp` is set. An
+ * overdue one-time timer runs no matter how late it is. Throws `KRON_TIMER_STATE` if the timer has finished.
  */
 export function planResume(catchUp: boolean): ChangePlan {
   return (planning, slot) => {
@@ -199,27 +201,27 @@ export function planResume(catchUp: boolean): ChangePlan {
 function statusBeforeEnd({ timers }: State, slot: number): number {
   const status = timers.status.get(slot);
   if (!isDone(status)) return status;
-  throw new KronError("KRON_TIMER_STATE", `Timer "${timers.idOf(slot)}" was not changed: the timer has ended`);
+  throw new KronError("KRON_TIMER_STATE", `Timer "${timers.idOf(slot)}" was not changed: the timer has finished`);
 }
 
-/** Whether each such call asks for a run of its own. Other calls name the state that they want, so a repetition changes nothing. */
+/** Whether every such call requests a new run. Other calls describe a desired state, and so are idempotent. */
 export function asksForRun({ definition, isDeclared }: TimerRequest): boolean {
   return definition.schedule.kind === "after" && isDeclared !== true;
 }
 
-/** The latest due time of the cancelled timer in `slot`; 0 for none, and if the clock was set back since. */
+/** Returns a cancelled timer's latest due time, or 0 if there's none or the clock has since been set back. */
 function latestBefore({ state, nowMs }: Planning, slot: number | undefined): number {
   const lastMs = slot === undefined ? 0 : state.timers.lastScheduledAtMs.get(slot);
   return lastMs > nowMs ? 0 : lastMs;
 }
 
-/** Adds the outcome of an `at` that is too old to run, if the scheduler could not tell that from the due time. */
+/** Marks an `at` as missed if it's too old to run, in cases where the scheduler couldn't tell from the due time alone. */
 function withLateness({ state, nowMs }: Planning, request: TimerRequest, plan: SchedulePlan): SchedulePlan {
   const { definition, atMs, isDeclared } = request;
   if (atMs === undefined) return plan;
   const dueMs = nextAtMsOf(plan.change);
   const isOverLimit = dueMs !== atMs && atMs < oldestToRunMs(definition, nowMs);
-  // An application may declare a one-shot of last year. It must not run on each machine where the application is installed.
+  // An app may still declare a job from last year. It mustn't run on every machine that the app is installed on.
   const isOutdated =
     isDeclared === true &&
     request.imported === undefined &&
@@ -230,13 +232,13 @@ function withLateness({ state, nowMs }: Planning, request: TimerRequest, plan: S
     : plan;
 }
 
-/** The options that the task decides are looked up when an attempt begins. */
+/** Inherited options can be ignored, because they're resolved when an attempt starts. */
 function isSameApartFromTask(existing: TimerDefinition, asked: TimerDefinition): boolean {
   if (asked.target.kind !== "task" || existing.taskDecides !== asked.taskDecides) return false;
   return definitionKey(ownDefinition(existing)) === definitionKey(ownDefinition(asked));
 }
 
-/** Gives an outcome to occurrences that are due but have no run, before their schedule changes; undefined if there are none. */
+/** Returns the record that marks a timer's due occurrences as missed before its schedule changes, or undefined if none are due. */
 export function missedBefore(
   { state, recurrences, nowMs }: Planning,
   slot: number,
@@ -246,15 +248,15 @@ export function missedBefore(
   const firstMs = timers.nextAtMs.get(slot);
   if (firstMs === 0 || firstMs > nowMs) return undefined;
   const id = timers.idOf(slot);
-  assert(id !== undefined, "the timer is there");
+  assert(id !== undefined, "the timer exists");
   const definition = state.definitionOf(slot);
-  // The jitter of a due time during the pause may reach beyond the pause.
+  // Jitter may push an occurrence that fell within the pause past its end.
   const untilMs = nowMs - (reason === "paused" ? jitterMs(definition, id, firstMs) : 0);
   if (firstMs > untilMs) return undefined;
   return passedRecord(timers.reference(slot), recurrences.of(state, slot), { firstMs, untilMs, nowMs }, reason);
 }
 
-/** The instant from which a new schedule counts, and its first due time. `lastMs`: the latest due time that has had its turn. */
+/** Returns a new schedule's anchor and first due time. `lastMs` is the latest due time that has already been used. */
 function firstTimes(
   { recurrences, nowMs }: Planning,
   { id, definition, atMs = 0, askedAtMs, imported }: TimerRequest,
@@ -273,7 +275,7 @@ function firstTimes(
   return [fromMs, nextOccurrence(recurrence, doneMs) ?? restartMs(definition, doneMs)];
 }
 
-/** The due time for a one-shot of `wantedMs`: after `lastMs`. If the clock was set back, the one-shot does not wait until it has caught up. */
+/** Returns `wantedMs`, bumped to just after `lastMs` if necessary. If the clock was set back, the timer doesn't wait for it to catch up. */
 function unusedMs(wantedMs: number, lastMs: number, nowMs: number): number {
   return wantedMs === lastMs || (wantedMs < lastMs && lastMs <= nowMs) ? lastMs + 1 : wantedMs;
 }

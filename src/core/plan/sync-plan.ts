@@ -1,8 +1,7 @@
 /**
- * Decides how to make the timers on record equal to those of a configuration.
+ * Plans the changes that make the stored timers match a config file.
  *
- * A timer is only pruned if this configuration declared it before (it has a mark), and it is unchanged since: its
- * fingerprint must be one of the mark.
+ * A timer is only pruned if this config declared it earlier (it has a mark) and it hasn't changed since (its fingerprint matches the mark).
  */
 
 import { stableHash } from "../../primitives/hash.ts";
@@ -15,39 +14,39 @@ import { isPlainObject } from "../options/option-parser.ts";
 import { redactDefinition, redactedPlaces } from "../views/redact.ts";
 import { isOneShot } from "./recurrence.ts";
 
-/** A timer that a configuration declares. */
+/** A timer declared in a config file. */
 export interface DeclaredTimer {
   readonly id: string;
   readonly definition: TimerDefinition;
-  /** The instant of `at`; undefined for other schedules. */
+  /** The value of `at`, or undefined for other schedules. */
   readonly atMs: number | undefined;
   readonly payload: unknown;
   readonly tags?: readonly string[] | undefined;
 }
 
-/** A timer on record that is not cancelled. */
+/** A stored timer that isn't cancelled. */
 export interface RecordedTimer {
   readonly id: string;
   readonly definition: TimerDefinition;
   readonly anchorMs: number;
   readonly payload: unknown;
   readonly tags?: readonly string[] | undefined;
-  /** Whether secrets are `[redacted]` in the definition. */
+  /** Whether the definition's secrets have been replaced with `[redacted]`. */
   readonly hidesSecrets?: boolean;
 }
 
 /**
- * Notes that a configuration declared a timer: fingerprints of the timer that it made, and of the one that it was about
- * to make.
+ * Evidence that a config declared a timer: the fingerprints of the timer it last wrote (`settled`) and of the one it was about to write
+ * (`pending`).
  */
 export interface Mark {
   readonly settled?: string;
   readonly pending?: string;
 }
 
-/** An option that an update changes; undefined where it has no value. */
+/** An option that an update changes. `before` or `after` is undefined if the option is unset. */
 export interface OptionChange {
-  /** The name, with those above it: `retry.maxAttempts`. */
+  /** The option's full path, such as `retry.maxAttempts`. */
   readonly option: string;
   readonly before: unknown;
   readonly after: unknown;
@@ -61,7 +60,7 @@ export type SyncStep =
       readonly id: string;
       readonly declared: DeclaredTimer;
       readonly changes: readonly OptionChange[];
-      /** Whether the timer was not made by this configuration. */
+      /** Whether the timer was created by something other than this config. */
       readonly adopts: boolean;
     }
   | {
@@ -69,17 +68,17 @@ export type SyncStep =
       readonly id: string;
       readonly declared: DeclaredTimer;
       readonly adopts: boolean;
-      /** Whether secrets, which are not shown, may differ. */
+      /** Whether the timer has redacted secrets, which may differ. */
       readonly isUnsure: boolean;
     }
-  /** A one-shot that ran and was forgotten: it must not run again. */
+  /** A one-time timer that has run and been evicted, and so mustn't run again. */
   | { readonly kind: "finished"; readonly id: string; readonly declared: DeclaredTimer }
   | { readonly kind: "prune"; readonly id: string }
-  /** No longer declared, but kept: pruning was not requested, or the timer has changed since. */
+  /** No longer declared, but kept because pruning wasn't requested or the timer has since changed. */
   | { readonly kind: "keep"; readonly id: string; readonly why: "not-asked" | "changed-since" }
-  /** No longer declared, and no longer there. */
+  /** No longer declared, and already gone. */
   | { readonly kind: "forget"; readonly id: string }
-  /** Refused: another configuration declares it, or an application runs it by a callback. */
+  /** Rejected, because another config declares it or an app runs it with a callback. */
   | {
       readonly kind: "refuse";
       readonly id: string;
@@ -87,21 +86,21 @@ export type SyncStep =
       readonly source: string;
     };
 
-/** The input of a plan. */
+/** The input to `planSync`. */
 export interface SyncInput {
   readonly declared: readonly DeclaredTimer[];
-  /** Timers on record that are not cancelled, by id; those declared or marked are enough. */
+  /** Stored timers that aren't cancelled, by ID. Only the declared and marked ones are needed. */
   readonly recorded: ReadonlyMap<string, RecordedTimer>;
-  /** The timers that this configuration declared before. */
+  /** The timers that this config declared earlier. */
   readonly marks: ReadonlyMap<string, Mark>;
-  /** The timers that other configurations declared, with the names of these. */
+  /** Maps the IDs of timers declared by other configs to those configs' names. */
   readonly otherMarks: ReadonlyMap<string, string>;
   readonly prune: boolean;
-  /** Whether timers of other configurations are taken over. */
+  /** Whether to adopt timers that belong to other configs. */
   readonly adopt: boolean;
 }
 
-/** The steps, one for each timer that is declared or marked, sorted by id. */
+/** Returns one step for each declared or marked timer, sorted by ID. */
 export function planSync(input: SyncInput): SyncStep[] {
   const declared = new Map(input.declared.map((timer) => [timer.id, timer]));
   const gone = [...input.marks.keys()].filter((id) => !declared.has(id));
@@ -112,10 +111,7 @@ export function planSync(input: SyncInput): SyncStep[] {
   return steps.sort((a, b) => (a.id < b.id ? -1 : 1));
 }
 
-/**
- * Identifies a definition without its secrets, and the instant of `at`; the same in every version of Kron. Not for
- * security.
- */
+/** Hashes a definition, minus its secrets, together with the value of `at`. It's stable across Kron versions, but isn't cryptographic. */
 export function fingerprint(definition: TimerDefinition, anchorMs: number | undefined): string {
   const { taskDecides: _, ...own } = ownDefinition(definition);
   const text = JSON.stringify([
@@ -148,7 +144,7 @@ function stepForGone(id: string, { recorded, marks, prune }: SyncInput): SyncSte
   return prune ? { kind: "prune", id } : { kind: "keep", id, why: "not-asked" };
 }
 
-/** If there are many timers, ended ones are forgotten; the mark remembers that this one was made. */
+/** Finished timers eventually get evicted, so we rely on the mark to know that this one was created. */
 function hasFinished({ definition, atMs }: DeclaredTimer, mark: Mark | undefined): boolean {
   return isOneShot(definition) && mark?.settled === fingerprint(definition, atMs);
 }
@@ -159,7 +155,7 @@ function isMarked(mark: Mark | undefined, { definition, anchorMs }: RecordedTime
   return mark.settled === found || mark.pending === found;
 }
 
-/** Whether `schedule` would change nothing. */
+/** Whether `schedule` would be a no-op. */
 function isSame(declared: DeclaredTimer, recorded: RecordedTimer): boolean {
   const keys = [declared, recorded].map(({ definition }) => definitionKey(ownDefinition(definition)));
   if (keys[0] !== keys[1]) return false;
@@ -185,7 +181,7 @@ function flattened(
   const options = new Map<string, unknown>();
   const add = (prefix: string, members: object): void => {
     for (const [name, value] of Object.entries(members)) {
-      // Bodies and payloads are data of the user, and shown as a whole.
+      // Bodies and payloads are user data, so they're shown whole.
       if (isPlainObject(value) && `${prefix}${name}` !== "http.body") add(`${prefix}${name}.`, value);
       else options.set(`${prefix}${name}`, value);
     }

@@ -1,8 +1,8 @@
 /**
- * Decides who may make the runtime execute something with its own rights: a module, a command or an HTTP request.
+ * Decides who may make the runtime execute something with its own privileges: a module, a command, or an HTTP request.
  *
  * The operations call these checks. An entry point (HTTP, the dashboard, MCP) only states what its caller was granted, in the `targets`
- * input. Without `targets` the caller owns the data directory, and may do anything.
+ * input. Without `targets`, the caller owns the data directory and may do anything.
  */
 
 import { KronError } from "../../primitives/errors.ts";
@@ -37,6 +37,6 @@ function requireTarget(kind: string, allowed: AllowedTargets, action: string): v
   const hint =
     kind === "callback"
       ? "Only the application can change its own callback timers"
-      : `This needs --allow ${kind} on kron mcp, or on kron server start along with the token of an admin without a tenant`;
+      : `This needs --allow ${kind} on kron mcp, or on kron server start along with an admin token that has no tenant`;
   throw new KronError("KRON_FORBIDDEN", `Not allowed to ${action}`, { hint, details: { target: kind } });
 }

@@ -1,4 +1,4 @@
-/** What the state keeps for notifications, besides their jobs. Changed by `apply` alone: see `apply-alerts.ts`. */
+/** The notification state, apart from the notification jobs themselves. Only `apply` modifies it. See `apply-alerts.ts`. */
 
 import { stableHash } from "../../primitives/hash.ts";
 import type { TimerDefinition } from "../model/definition.ts";
@@ -6,45 +6,45 @@ import { decodeDefinition } from "../model/definition-codec.ts";
 import type { NotificationFacts, NotifiedTimer } from "../model/notification.ts";
 import type { NotifyRule } from "../model/record.ts";
 
-/** A series of notifications about subjects that share a rule, an event and a cause. See `apply-notifications.ts`. */
+/** A series of notifications about subjects that share a rule, an event, and a cause. See `apply-notifications.ts`. */
 export interface Gathering {
   readonly ruleKey: string;
-  /** With `dead`: the error pattern, or "" for mixed errors. */
+  /** For `dead`, the error pattern, or "" for mixed errors. */
   readonly cause?: string;
   readonly subjects: readonly string[];
-  /** The id of its job. */
+  /** The ID of the group's latest notification job. */
   readonly id: string;
-  /** When it is due, or when its last attempt began. */
+  /** When that job is due, or when its last attempt started. */
   readonly dueMs: number;
-  /** The next one of this cause comes this much later, at the earliest. */
+  /** The minimum interval before the group's next notification. */
   readonly repeatMs: number;
-  /** News that arrived after the job's first attempt began. */
+  /** Events that arrived after the job's first attempt started. */
   readonly unsent?: { readonly dueMs: number; readonly facts: NotificationFacts };
 }
 
-/** A problem of one subject, whose recovery one rule is waiting to report. */
+/** One subject's ongoing problem, whose recovery a rule is waiting to report. The property names are stored in snapshots. */
 export interface Trouble {
   readonly sinceMs: number;
-  /** When the last notification about it is due. */
+  /** When the latest notification about the problem is due. */
   readonly toldAtMs: number;
   /** Only an attempt with a higher fencing token, which started after the last failure, proves a recovery. */
   readonly afterToken: number;
   /** How long it must go without a failure after a success. Nonzero after a relapse, so that flapping doesn't flood the channel. */
   readonly holdMs: number;
-  /** After a success: the subject to report, and when. */
+  /** Set after a success: the subject to report as recovered, and when. */
   readonly well?: { readonly timer: NotifiedTimer; readonly isOneOff: boolean; readonly atMs: number };
 }
 
 /** A rule, with hashes that identify its channel and the rule itself. */
 export type ChannelRule = readonly [channel: string, rule: NotifyRule, ruleKey: string];
 
-/** `rule` is the rule's position, from 1, as `kron notify test` shows it. `failingSinceMs` is undefined unless its last delivery failed. */
+/** `rule` is the rule's 1-based position, as shown by `kron notify test`. `failingSinceMs` is undefined unless its last delivery failed. */
 export interface ChannelHealth {
   readonly rule: number;
   readonly failingSinceMs: number | undefined;
 }
 
-/** All of it as plain data, for snapshots and the digest. */
+/** The whole alert state as plain data, for snapshots and the digest. */
 export type AlertLists = readonly [
   rules: readonly (readonly [source: string, rules: readonly NotifyRule[]])[],
   gatherings: readonly (readonly [cause: string, gathering: Gathering])[],
@@ -54,29 +54,29 @@ export type AlertLists = readonly [
   failingChannels: readonly (readonly [channel: string, sinceMs: number])[],
 ];
 
-/** The most troubles, and the most tasks whose longest run is known. */
+/** The limit on tracked incidents, and separately on tasks with a recorded longest run. */
 const entriesMax = 10_000;
-/** Many are forgotten at once, as a `Map` passes all deleted keys each time it looks for its first one. */
+/** Evict in batches, because a `Map` skips over all of its deleted keys every time it looks for the first one. */
 const entriesKept = 9_000;
 
-/** Rules, and what was reported. Values are replaced and never changed, so a snapshot need not copy them. */
+/** The notification rules, and what has been reported so far. Values are replaced rather than mutated, so a snapshot needn't copy them. */
 export class Alerts {
   readonly #bySource = new Map<string, readonly NotifyRule[]>();
   #rules: readonly ChannelRule[] = [];
   #events: ReadonlySet<string> = new Set();
   readonly #failingSinceMs = new Map<string, number>();
-  /** Keyed by rule, event, cause and number. */
+  /** Keyed by rule, event, cause, and group number. */
   readonly gatherings = new Map<string, Gathering>();
   /** Keyed by rule and subject, least recently updated first. */
   readonly troubles = new Map<string, Trouble>();
-  /** How long the longest success of the jobs of each task took. That of a timer is a column. */
+  /** The duration of each task's longest successful job. For timers, this is a column in the timer table. */
   readonly longestMs = new Map<string, number>();
   /** Live runs that were reported as slow. */
   readonly slowRuns = new Set<number>();
-  /** No trouble ends before this time. It only wakes the leader, so nodes may differ in it. */
+  /** A lower bound on when the next recovery is due. It's only used to wake the leader, so it may differ between nodes. */
   nextWellMs = Number.POSITIVE_INFINITY;
 
-  /** The rules of all sources. */
+  /** The rules from all sources. */
   get rules(): readonly ChannelRule[] {
     return this.#rules;
   }
@@ -85,12 +85,12 @@ export class Alerts {
     return this.#bySource.get(source) ?? [];
   }
 
-  /** Whether a rule asks for this event. */
+  /** Whether any rule subscribes to this event. */
   wants(event: string): boolean {
     return this.#events.has(event);
   }
 
-  /** Replaces the rules of a source. */
+  /** Replaces one source's rules. */
   declare(source: string, rules: readonly NotifyRule[]): void {
     if (rules.length === 0) this.#bySource.delete(source);
     else this.#bySource.set(source, rules);
@@ -119,7 +119,7 @@ export class Alerts {
     if (this.#failingSinceMs.size > 0) this.#failingSinceMs.delete(channelOf(notification));
   }
 
-  /** Notes a trouble, and forgets the oldest beyond the limit. */
+  /** Stores an incident, evicting the oldest if there are too many. */
   noteTrouble(subject: string, trouble: Trouble): void {
     setLatest(this.troubles, subject, trouble);
     this.nextWellMs = Math.min(this.nextWellMs, trouble.well?.atMs ?? Number.POSITIVE_INFINITY);
@@ -129,7 +129,7 @@ export class Alerts {
     setLatest(this.longestMs, task, ms);
   }
 
-  /** Undefined if there is nothing. */
+  /** Returns undefined if there's no alert state. */
   lists(): AlertLists | undefined {
     const { gatherings, troubles, longestMs, slowRuns } = this;
     const lists: AlertLists = [

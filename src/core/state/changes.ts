@@ -1,11 +1,9 @@
 /**
- * What has changed since the last checkpoint, by page: 32 neighbouring slots of the timer table are written
- * together. `apply` touches a slot before it changes anything that belongs to it (columns, payload, retries,
- * live runs), which marks the page.
+ * Tracks which pages have changed since the last checkpoint. A page is 32 adjacent timers that are written together. `apply` must touch a
+ * timer before changing anything that belongs to it (columns, payload, retries, live runs), which marks its page dirty.
  *
- * A checkpoint freezes the marked pages and writes them over many turns, while entries continue being applied. A
- * frozen page that is about to change is written at that moment, so that what is written is the state as of
- * one index: copy on write.
+ * A checkpoint freezes the dirty pages and writes them over many event loop iterations, while entries continue to be applied. A frozen page
+ * that's about to change is written first (copy-on-write), so the checkpoint reflects the state at a single log index.
  *
  *     clean ──touch──▶ dirty ──freeze──▶ frozen ──release──▶ clean
  *                                          │ touch: captured first, and dirty again
@@ -15,20 +13,20 @@ import { assert } from "../../primitives/assert.ts";
 import type { Run } from "../model/run.ts";
 import { byteColumn } from "./column.ts";
 
-/** Timer slots that are written together. With 256, changes of 1 % of all timers at random would write nearly every page again. */
+/** Timers per page. At 256, changing a random 1% of the timers would rewrite nearly every page. */
 export const slotsPerPage = 32;
 const pageShift = Math.log2(slotsPerPage);
 const clean = 0;
 const dirty = 1;
 const frozen = 2;
 
-/** Writes a frozen page; called at the latest before its next change. */
+/** Writes a frozen page. Called just before the page changes, if it hasn't been written yet. */
 export type CapturePage = (page: number) => void;
 
-/** Called before a live run changes, after its page was captured. */
+/** Called before a live run changes, after its page has been captured. */
 export type CaptureRun = (run: Run) => void;
 
-/** Marks of changed pages, and of changed data outside of them. */
+/** Dirty marks for pages, and for data stored outside of them. */
 export class Changes {
   readonly #marks = byteColumn();
   #pages: number[] = [];
@@ -36,7 +34,7 @@ export class Changes {
   #capture: CapturePage | undefined;
   #captureRun: CaptureRun | undefined;
 
-  /** To be called before anything of the slot changes. `run`: the live run that changes. */
+  /** Call before changing anything that belongs to the timer. Pass `run` if one of its live runs is changing. */
   touch(slot: number, run?: Run): void {
     this.#touchPage(slot);
     if (run !== undefined) this.#captureRun?.(run);
@@ -51,19 +49,19 @@ export class Changes {
     this.#marks.set(page, dirty);
   }
 
-  /** To be called when a large payload is set or taken away, after `touch`. */
+  /** Call after `touch` when a large payload is set or removed. */
   touchLargePayload(slot: number): void {
     this.#largePayloads.add(slot);
   }
 
-  /** Pages that have changed since the last `freeze`. */
+  /** How many pages have changed since the last `freeze`. */
   get pageCount(): number {
     return this.#pages.length;
   }
 
   /**
-   * Freezes the changed pages. `capture` gets each frozen page before it changes again. Returns the pages to write and release, and the
-   * slots whose large payloads have changed.
+   * Freezes the dirty pages. `capture` is called with each frozen page before it changes again. Returns the pages to write and release, and
+   * the timers whose large payloads changed.
    */
   freeze(capture: CapturePage, captureRun?: CaptureRun): FrozenChanges {
     assert(this.#capture === undefined, "one checkpoint runs at a time");
@@ -81,12 +79,12 @@ export class Changes {
     return this.#marks.get(page) === frozen;
   }
 
-  /** The page has been written as it was when it was frozen. */
+  /** Call once a frozen page has been written. */
   release(page: number): void {
     if (this.isFrozen(page)) this.#marks.set(page, clean);
   }
 
-  /** The checkpoint is over. Unless it was `written`, all that was frozen counts as changed again. */
+  /** Ends the checkpoint. Unless `isWritten`, everything that was frozen becomes dirty again. */
   thaw(taken: FrozenChanges, isWritten: boolean): void {
     this.#capture = undefined;
     this.#captureRun = undefined;

@@ -1,7 +1,7 @@
 /**
- * The wall time in which the log was written, as spans. Between two spans the clock jumped: the machine was off or asleep, or its clock was
- * set. When a clock turns out to have been wrong, the spans tell which due times were handled, and which the clock jumped over. `apply`
- * does not use them, so the digest of a state leaves them out.
+ * The spans of wall-clock time during which the log was written. Between two spans the clock jumped, because the machine was off or asleep,
+ * or its clock was set. When a clock turns out to have been wrong, the spans show which due times were handled and which it skipped.
+ * `apply` never bases a decision on them, so the state digest leaves them out.
  *
  *     ──[ 2026-03 … 2026-12-20 13:00 ]─────────────[ 2027-12-20 13:00 … 13:01 ]──▶    a year ahead for a minute
  *                                     [ 13:01 … ]                                     corrected: the current span
@@ -9,16 +9,13 @@
 
 import { formatInstant } from "../time/instant.ts";
 
-/** From one instant to another, both included. */
+/** An inclusive time range. */
 export interface Span {
   readonly fromMs: number;
   readonly toMs: number;
 }
 
-/**
- * A leap of the clock may be a mistake until it has lasted this long. Until then it decides nothing that cannot be
- * undone.
- */
+/** Treat a forward clock step as suspect until it has persisted this long. Until then, nothing irreversible may depend on it. */
 export const leapLastsMs = 60_000;
 
 /** A clock may be this far behind the log and still be trusted. */
@@ -33,7 +30,7 @@ export interface Distrust {
   readonly untilMs: number;
   /** The sum of all steps that provisional deadlines have followed. */
   readonly shiftMs: number;
-  /** Slots of the timers, and IDs of the retrying runs, whose deadlines are provisional. */
+  /** The timer indexes and retrying run IDs whose deadlines are provisional. */
   readonly timers: Set<number>;
   readonly runs: Set<number>;
 }
@@ -55,26 +52,26 @@ export function distrustedUntilMs(
   return nowMs < untilMs - (distrust === undefined ? clockToleranceMs : 0) ? untilMs : undefined;
 }
 
-/** The warning in the log, `kron runtime status` and `kron doctor`. */
+/** Formats the warning shown in the log, `kron runtime status`, and `kron doctor`. */
 export function distrustText(untilMs: number): string {
   return `The clock looks wrong: it should be ${formatInstant(untilMs)} or later. Scheduled work is waiting for it`;
 }
 
-/** What to do about `distrustText`. */
+/** The hint that goes with `distrustText`. */
 export const distrustHint = "Set the clock. If it's already right, run `kron runtime trust-clock`";
 
-/** Shorter leaps are believed at once. */
+/** Smaller steps are trusted immediately. */
 const doubtMsMin = 86_400_000;
 /** Shorter gaps are ignored. */
 const gapMsMin = 60_000;
 const spansMax = 16;
 
-/** Spans of wall time. Changed by `apply` alone. */
+/** The spans of wall-clock time that the log covers. Only `apply` modifies this. */
 export class LivedTime {
-  /** In the order of the log; the last one is still growing. */
+  /** In log order. The last span is still growing. */
   #spans: Span[] = [];
 
-  /** All of them; the last one ends at the latest entry, or later where the clock was set back within it. */
+  /** The last span implicitly extends to the latest entry, or beyond it if the clock was set back within the span. */
   get spans(): readonly Span[] {
     return this.#spans;
   }
@@ -84,9 +81,9 @@ export class LivedTime {
     this.#spans = [...spans];
   }
 
-  /** The clock went from `beforeMs` (0 at the beginning of the log) to `atMs` at once. */
+  /** Records a clock step from `beforeMs` (0 at the start of the log) to `atMs`. */
   leap(beforeMs: number, atMs: number): void {
-    // The time before the first span is unknown, so all of it counts.
+    // We know nothing about the time before the first span, so assume that the log covers all of it.
     const first = beforeMs === 0 ? { fromMs: atMs, toMs: atMs } : { fromMs: 0, toMs: beforeMs };
     const current = this.#spans.pop() ?? first;
     const toMs = Math.max(current.toMs, beforeMs);
@@ -101,8 +98,8 @@ export class LivedTime {
   }
 
   /**
-   * Whether the last leap undid an earlier leap forward: the clock is no earlier than it would be if it had kept running from before that
-   * leap. A clock that lands in a time it has already shown hasn't returned, it has gone back.
+   * Whether the last step undid an earlier forward step: the clock is no earlier than it would be if it had kept running from before that
+   * step. A clock that lands in a time it has already shown has gone back rather than returned.
    */
   get hasReturned(): boolean {
     const current = this.#spans.at(-1);
@@ -116,8 +113,8 @@ export class LivedTime {
   }
 
   /**
-   * The reliable wall time: `nowMs`, or the time before a leap of a day or more in the last minute. `latestMs`: time of
-   * the latest entry.
+   * Returns the trusted time. That's `nowMs`, unless the clock stepped forward by a day or more within the last minute, in which case it's
+   * the time before the step. `latestMs` is the latest entry's timestamp.
    */
   settledMs(latestMs: number, nowMs: number): number {
     const current = this.#spans.at(-1);
@@ -129,13 +126,13 @@ export class LivedTime {
     return beforeMs > 0 && current.fromMs - beforeMs >= doubtMsMin ? beforeMs : nowMs;
   }
 
-  /** Whether the clock was set back after the span `at`, which had not lasted. The same mistake again must not confirm it. */
+  /** Whether span `at` was brief and the clock was later set back past it. Repeating the same error mustn't confirm it. */
   #wasShortMistake(at: number): boolean {
     const [{ fromMs, toMs }, ...later] = this.#spans.slice(at) as [Span, ...Span[]];
     return toMs - fromMs < leapLastsMs && later.some((span) => span.fromMs < fromMs);
   }
 
-  /** Joins the two closest spans, except the last two. */
+  /** Merges the two closest spans, leaving the last two alone. */
   #joinClosest(): void {
     const latest = this.#spans.splice(-2);
     const spans = this.#spans.sort((one, other) => one.fromMs - other.fromMs);

@@ -1,8 +1,8 @@
 /**
- * Growing typed arrays: a column has one number per slot, in chunks.
+ * Growable typed arrays. A column stores one number per index, in chunks.
  *
- * A chunk is made with its first value other than 0, so unused columns cost nothing, and growing copies nothing. Only
- * the first chunk grows by doubling, for small tables.
+ * A chunk is allocated on its first nonzero write, so unused columns cost nothing and growth never copies. The exception is the first
+ * chunk, which grows by doubling to keep small tables small.
  */
 
 import { assert } from "../../primitives/assert.ts";
@@ -15,10 +15,10 @@ const chunkLength = 2 ** chunkShift;
 const chunkMask = chunkLength - 1;
 const firstLength = 64;
 
-/** A column of numbers indexed by slot, a whole number from 0 to 2^32 - 1; a slot never set reads as 0. */
+/** A column of numbers with indexes from 0 to 2^32 - 1. Unset cells read as 0. */
 export class Column {
   readonly #make: CellsConstructor;
-  /** Without cells where no chunk has been made. */
+  /** The placeholder for chunks that haven't been allocated. */
   readonly #empty: Cells;
   readonly #chunks: Cells[] = [];
 
@@ -42,13 +42,13 @@ export class Column {
     this.set(slot, this.get(slot) + delta);
   }
 
-  /** Sets these slots to 0. */
+  /** Sets these cells to 0. */
   clear(slots: readonly number[]): void {
     if (this.#chunks.length === 0) return;
     for (let i = 0; i < slots.length; i++) this.set(slots[i] as number, 0);
   }
 
-  /** Sets neighbouring cells from `slot` on to `values` from `from` to before `to`. They have to be in one chunk. */
+  /** Copies `values[from..to)` into consecutive cells. They must all be in one chunk. */
   setAll(slot: number, values: Float64Array, from: number, to: number): void {
     const at = slot >>> chunkShift;
     const first = slot & chunkMask;
@@ -59,7 +59,7 @@ export class Column {
     for (let i = from; i < to; i++) chunk[first + i - from] = values[i] as number;
   }
 
-  /** Makes the chunk `at`, or makes the first one longer, so that it has the cell. */
+  /** Allocates chunk `at`, or grows the first chunk, so that it includes `cell`. */
   #extend(at: number, cell: number): Cells {
     while (this.#chunks.length <= at) this.#chunks.push(this.#empty);
     const old = this.#chunks[at] as Cells;
@@ -72,24 +72,24 @@ export class Column {
   }
 }
 
-/** `length` doubled until it has the cell. */
+/** Doubles `length` until it includes `cell`. */
 function lengthFor(cell: number, length: number): number {
   let enough = length;
   while (enough <= cell) enough *= 2;
   return enough;
 }
 
-/** A column of 64-bit floats: times and counters beyond 32 bits. */
+/** Creates a column of 64-bit floats, for times and for counters that exceed 32 bits. */
 export function floatColumn(): Column {
   return new Column(Float64Array);
 }
 
-/** A column of unsigned 32-bit integers. */
+/** Creates a column of unsigned 32-bit integers. */
 export function wordColumn(): Column {
   return new Column(Uint32Array);
 }
 
-/** A column of unsigned bytes. */
+/** Creates a column of unsigned bytes. */
 export function byteColumn(): Column {
   return new Column(Uint8Array);
 }

@@ -1,6 +1,6 @@
 /**
- * The definitions that timers share. Each is stored once, numbered in the order of the log, and dropped with its last
- * user. A definition with one user costs 1 to 2 KB; docs/guide/targets.md says so.
+ * Interns the definitions that timers share. Each is stored once, numbered in log order, and dropped along with its last user. An unshared
+ * definition costs 1 to 2 KB, as documented in docs/guide/targets.md.
  */
 
 import { assert } from "../../primitives/assert.ts";
@@ -17,40 +17,40 @@ interface Shared {
 /** The definitions that a checkpoint has to write. */
 export interface DefinitionChanges {
   readonly fresh: readonly (readonly [number: number, definition: TimerDefinition])[];
-  /** Numbers that are no longer kept and had been written. */
+  /** The numbers of dropped definitions that an earlier checkpoint wrote. */
   readonly gone: readonly number[];
 }
 
-/** Interned definitions by number and by canonical key. Numbers only grow and are never given twice. */
+/** Reference-counted definitions, indexed by number and by canonical key. Numbers are never reused. */
 export class DefinitionTable {
   readonly #byNumber = new Map<number, Shared>();
   readonly #byKey = new Map<string, Shared>();
-  /** By the object that is shared, which most records lead to by its number. */
+  /** Keyed by object identity, which avoids building a key for records that refer to a definition by number. */
   readonly #byDefinition = new Map<TimerDefinition, Shared>();
-  /** Numbers given out, and numbers dropped that had been written, since the last checkpoint. */
+  /** Since the last checkpoint: the numbers assigned, and the previously written numbers that were dropped. */
   #fresh = new Set<number>();
   #gone: number[] = [];
-  /** The one that was asked for last: neighbouring timers mostly have the same. */
+  /** Caches the last lookup, since adjacent timers usually share a definition. */
   #latest: Shared | undefined;
   #lastNumber = 0;
   #rebootCount = 0;
   #taskCount = 0;
   #alertCount = 0;
 
-  /** The number under which an equal definition is kept, or 0. */
+  /** Returns the number of the definition with this key, or 0 if there's none. */
   numberOf(key: string): number {
     return this.#byKey.get(key)?.number ?? 0;
   }
 
   get(number: number): TimerDefinition {
     const shared = this.#sharedOf(number);
-    assert(shared !== undefined, "the definition is kept");
+    assert(shared !== undefined, "the definition exists");
     return shared.definition;
   }
 
   keyOf(number: number): string {
     const shared = this.#sharedOf(number);
-    assert(shared !== undefined, "the definition is kept");
+    assert(shared !== undefined, "the definition exists");
     return shared.key;
   }
 
@@ -60,14 +60,14 @@ export class DefinitionTable {
   }
 
   /**
-   * The definition of a record, encoded or by number; undefined if the number is no longer kept. Throws like
-   * `decodeDefinition`.
+   * Resolves a record's definition field, which is either encoded or a number. Returns undefined if that number has been dropped. Throws as
+   * `decodeDefinition` does.
    */
   read(field: unknown): TimerDefinition | undefined {
     return typeof field === "number" ? this.#byNumber.get(field)?.definition : decodeDefinition(field);
   }
 
-  /** Counts one more user of a definition, keeping it if none equal is kept; returns its number. */
+  /** Increments a definition's reference count, interning it if it's new, and returns its number. */
   addUser(definition: TimerDefinition): number {
     const shared = this.#byDefinition.get(definition) ?? this.#share(definition);
     shared.users += 1;
@@ -108,7 +108,7 @@ export class DefinitionTable {
     if (!this.#fresh.delete(number)) this.#gone.push(number);
   }
 
-  /** The changes since the last call. */
+  /** Returns and resets the changes since the last call. */
   takeChanges(): DefinitionChanges {
     const fresh = [...this.#fresh].map((number) => [number, this.get(number)] as const);
     const taken: DefinitionChanges = { fresh, gone: this.#gone };
@@ -117,18 +117,18 @@ export class DefinitionTable {
     return taken;
   }
 
-  /** Gives back what `takeChanges` returned, after a failed write. */
+  /** Undoes `takeChanges` after a failed write. */
   returnChanges({ fresh, gone }: DefinitionChanges): void {
     for (const [number] of fresh) if (this.#byNumber.has(number)) this.#fresh.add(number);
     for (const number of gone) this.#gone.push(number);
   }
 
-  /** Puts back a definition that has no users yet. */
+  /** Restores a definition from a snapshot, with no users yet. */
   restore(number: number, definition: TimerDefinition): void {
     this.#hold({ number, definition, key: definitionKey(definition), users: 0 });
   }
 
-  /** Counts one more user of a definition that was put back; false when it is not kept. */
+  /** Increments a restored definition's reference count. Returns false if it doesn't exist. */
   restoreUser(number: number): boolean {
     const shared = this.#sharedOf(number);
     if (shared === undefined) return false;
@@ -136,17 +136,17 @@ export class DefinitionTable {
     return true;
   }
 
-  /** Puts back the latest number given out. */
+  /** Restores the most recently assigned number. */
   restoreLastNumber(number: number): void {
     this.#lastNumber = number;
   }
 
-  /** Whether any definition waits for the runtime to start. */
+  /** Whether any definition uses `@reboot`. */
   get hasReboot(): boolean {
     return this.#rebootCount > 0;
   }
 
-  /** Whether any definition is for workers. */
+  /** Whether any definition has a task as its target. */
   get hasTasks(): boolean {
     return this.#taskCount > 0;
   }
@@ -156,17 +156,17 @@ export class DefinitionTable {
     return this.#alertCount > 0;
   }
 
-  /** How many timers share a definition; 0 when it is not kept. */
+  /** Returns how many timers share a definition, or 0 if it doesn't exist. */
   usersOf(number: number): number {
     return this.#byNumber.get(number)?.users ?? 0;
   }
 
-  /** The numbers of all definitions kept, in growing order. */
+  /** Returns every definition's number, in ascending order. */
   numbers(): number[] {
     return [...this.#byNumber.keys()].sort((a, b) => a - b);
   }
 
-  /** The latest number given out. */
+  /** The most recently assigned number. */
   get lastNumber(): number {
     return this.#lastNumber;
   }
@@ -180,7 +180,7 @@ function asksForAlerts({ expectMs, heartbeat, onDead }: TimerDefinition): boolea
   return (expectMs ?? heartbeat ?? onDead) !== undefined;
 }
 
-/** Whether the schedule is `@reboot`: due once at each start of the runtime. */
+/** Whether the schedule is `@reboot`, which is due each time the runtime starts. */
 export function isReboot(definition: TimerDefinition): boolean {
   return definition.schedule.kind === "cron" && definition.schedule.expression === "@reboot";
 }

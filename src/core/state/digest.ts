@@ -1,16 +1,15 @@
 /**
- * The digest of a state: equal for equal logs on each node and after each restart. `kron doctor` and clusters compare
- * it.
+ * A hash of the state. Equal logs produce equal digests on every node and after every restart, which `kron doctor` and clusters verify.
  *
- * The state is walked in a fixed order into two 32-bit lanes, so it takes no memory. It finds mistakes, not attacks.
- * Rows of history are left out, as each runtime keeps a different number; how many were added counts.
+ * The state is streamed in a fixed order into two 32-bit lanes, so nothing is buffered. The hash detects bugs, not tampering. History rows
+ * are excluded, since each runtime retains a different number of them, but their count is included.
  */
 
 import type { AttemptRecord, Run } from "../model/run.ts";
 import { distrustFields } from "./clock-history.ts";
 import type { State } from "./state.ts";
 
-/** Sixteen hexadecimal digits that identify the whole state. */
+/** Returns the state's digest as 16 hex digits. */
 export function digest(state: State): string {
   const lanes = new Lanes();
   for (const number of [state.appliedIndex, state.appliedTerm, state.recordCount, state.runningCount, state.atMs]) {
@@ -25,7 +24,7 @@ export function digest(state: State): string {
   pourRuns(lanes, state);
   pourWork(lanes, state);
   lanes.value(state.alerts.lists());
-  // This order decides which timer is forgotten next and which slot is used next, so it is part of the state.
+  // This order determines which timer is evicted next and which index is reused next, so it's part of the state.
   lanes.value([...state.retired.keys()]);
   lanes.value(state.endedIds.head);
   for (const part of state.endedIds.parts()) lanes.value(part);
@@ -50,7 +49,7 @@ function pourTimers(lanes: Lanes, state: State): void {
   lanes.number(timers.slotCount);
   for (let slot = 0; slot < timers.slotCount; slot++) {
     const id = timers.idOf(slot);
-    // An empty slot still counts how often it was given out.
+    // An unused index still has a generation counter.
     lanes.number(timers.reference(slot));
     if (id === undefined) continue;
     lanes.text(id);
@@ -96,18 +95,18 @@ function pourFailures(lanes: Lanes, failures: readonly AttemptRecord[] | null | 
   }
 }
 
-/** Tags separate values of different types, such as the string "1" and the number 1. */
+/** Type tags, which distinguish values such as the string "1" and the number 1. */
 const Tag = { NONE: 1, FALSE: 2, TRUE: 3, NUMBER: 4, TEXT: 5, BIGINT: 6, BYTES: 7, LIST: 8, MEMBERS: 9, TIME: 10 };
 
-/** Two 32-bit lanes and the rules by which values become words. */
+/** A streaming hash over two 32-bit lanes. */
 class Lanes {
   #a = 0x243f6a88;
   #b = 0x85a308d3 | 0;
   readonly #float = new DataView(new ArrayBuffer(8));
 
-  /** Any number, by the bits of its 64-bit float; -0 counts as 0, and there is one NaN. */
+  /** Hashes a number's 64-bit representation, normalizing -0 and NaN. */
   number(value: number): void {
-    // Not every machine writes NaN with the same bits.
+    // NaN's bit pattern varies between machines.
     this.#float.setFloat64(0, Number.isNaN(value) ? Number.POSITIVE_INFINITY : value + 0);
     if (Number.isNaN(value)) this.#word(Tag.NONE);
     this.#word(this.#float.getInt32(0));
@@ -119,7 +118,7 @@ class Lanes {
     for (let i = 0; i < value.length; i++) this.#word(value.charCodeAt(i));
   }
 
-  /** Plain data, with members in the order of their names. Undefined counts as null, as in the log. */
+  /** Hashes plain data, with properties sorted by key. Undefined is treated as null, as in the log. */
   value(value: unknown): void {
     switch (typeof value) {
       case "number":
@@ -146,7 +145,7 @@ class Lanes {
     }
   }
 
-  /** The lanes, each mixed with the other once more. */
+  /** Cross-mixes the lanes and returns them in hex. */
   end(): string {
     const a = finish(this.#a ^ this.#b);
     const b = finish(this.#b + a);

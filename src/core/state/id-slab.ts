@@ -1,15 +1,15 @@
 /**
- * The bytes of many short texts, in blocks of 64 KiB, so that a million of them are a few objects to the garbage
- * collector and growing copies nothing. Only the first block starts small and doubles.
+ * A slab allocator for short byte strings. It uses 64 KiB blocks, so a million entries are only a few objects to the garbage collector, and
+ * growth never copies. The exception is the first block, which starts small and doubles.
  *
  *     block     0   1 2     …                          each entry at an even offset
  *               unused      length | bytes | padding   a length of 0 ends the block
  *
  *     position = block * 2^15 + offset / 2             never 0, so 0 can mean "none"; 8 GiB at most
  *
- * Taking an entry out leaves its bytes as garbage. A full block that is garbage by half is *sparse*: its owner, who
- * alone knows which entries live, puts these back in and releases the block. Up to two sparse blocks wait for that,
- * as their other entries often leave soon. Apart from these, garbage is never more than what lives.
+ * Dropping an entry leaves its bytes as garbage. A full block that's more than half garbage is *sparse*. Only the slab's owner knows which
+ * entries are live, so it reinserts those and releases the block. Up to two sparse blocks are left waiting, since their remaining entries
+ * are often dropped soon. Apart from those, garbage never exceeds live data.
  */
 
 import { assert } from "../../primitives/assert.ts";
@@ -23,13 +23,13 @@ const positionsPerBlock = 2 ** blockShift;
 const firstOffset = 2;
 const waitingMax = 2;
 
-/** The longest entry, in bytes. */
+/** The size limit for an entry, in bytes. */
 export const slabEntryBytesMax = 255;
 
-/** Texts by position; see the head of this file. */
+/** Stores byte strings and addresses them by position. */
 export class IdSlab {
   readonly #blocks: DataView[] = [blockOf(firstBlockBytes)];
-  /** Bytes of entries that live, by block. */
+  /** The live bytes in each block. */
   readonly #live: number[] = [0];
   readonly #released: number[] = [];
   readonly #sparse: number[] = [];
@@ -40,7 +40,7 @@ export class IdSlab {
     return this.#blocks.reduce((sum, block) => sum + block.byteLength, 0);
   }
 
-  /** Keeps the bytes from `from` to before `to`, 1 to 255 of them; returns their position. */
+  /** Stores `bytes[from..to)`, which must be 1 to 255 bytes, and returns the entry's position. */
   put(bytes: DataView, from: number, to: number): number {
     const length = to - from;
     assert(length > 0 && length <= slabEntryBytesMax, "an entry has 1 to 255 bytes");
@@ -55,21 +55,21 @@ export class IdSlab {
     return this.#last * positionsPerBlock + offset / 2;
   }
 
-  /** Forgets an entry. */
+  /** Marks an entry as garbage. */
   drop(position: number): void {
     const block = position >>> blockShift;
     this.#addLive(block, -entryBytes(this.lengthAt(position)));
     if (block !== this.#last) this.#noteIfSparse(block);
   }
 
-  /** A block to be released, or -1. Each is named once. */
+  /** Returns a block that should be compacted, or -1. Each block is returned only once. */
   takeSparse(): number {
     const sparse = this.#sparse;
     const isDue = sparse.length > waitingMax || (sparse.length > 0 && this.#live[sparse[0] as number] === 0);
     return isDue ? (sparse.shift() as number) : -1;
   }
 
-  /** Calls `visit` with the position of every entry of a block, also of dropped ones. It skips a block in which all were dropped. */
+  /** Calls `visit` with the position of every entry in a block, including dropped ones. Skips a block with no live entries. */
   visit(block: number, visit: (position: number) => void): void {
     if (this.#live[block] === 0) return;
     const bytes = this.#blockOf(block);
@@ -81,24 +81,24 @@ export class IdSlab {
     }
   }
 
-  /** Gives back a block whose living entries have been put in again. */
+  /** Frees a block once its live entries have been reinserted. */
   release(block: number): void {
     this.#blocks[block] = blockOf(0);
     this.#live[block] = 0;
     this.#released.push(block);
   }
 
-  /** The bytes among which the entry at `position` is; it starts at `offsetAt(position)`. */
+  /** Returns the block that contains the entry, whose data starts at `offsetAt(position)`. */
   bytesAt(position: number): DataView {
     return this.#blockOf(position >>> blockShift);
   }
 
-  /** Where the text of an entry starts in `bytesAt(position)`. */
+  /** Returns the offset of the entry's data within `bytesAt(position)`. */
   offsetAt(position: number): number {
     return (position & (positionsPerBlock - 1)) * 2 + 1;
   }
 
-  /** Bytes of the text of an entry. */
+  /** Returns the length of the entry's data, in bytes. */
   lengthAt(position: number): number {
     return this.bytesAt(position).getUint8(this.offsetAt(position) - 1);
   }
@@ -117,7 +117,7 @@ export class IdSlab {
     }
     const before = this.#last;
     this.#last = this.#released.pop() ?? this.#blocks.length;
-    assert(this.#last < blocksMax, "there is room for an id");
+    assert(this.#last < blocksMax, "the slab has room for another block");
     this.#blocks[this.#last] = blockOf(blockBytes);
     this.#live[this.#last] = 0;
     this.#end = firstOffset;
@@ -139,7 +139,7 @@ function blockOf(bytes: number): DataView {
   return new DataView(new ArrayBuffer(bytes));
 }
 
-/** With its length, and padded to an even number. */
+/** The size including the length prefix, padded to an even number. */
 function entryBytes(length: number): number {
   return (length + 2) & ~1;
 }

@@ -1,11 +1,11 @@
 /**
- * Ids by slot and slots by id, without a string or an object for any of them: 12 bytes an id, and its text.
+ * A two-way map between IDs and timer indexes that allocates no string or object per ID. Each ID costs 12 bytes plus its UTF-8.
  *
- * The texts lie in a slab. A hash table leads to them whose buckets are chains through the slots. It grows by one
- * bucket with each id (Litwin, "Linear hashing", VLDB 1980): the buckets below the next power of two are split in
- * order, so growing never means moving them all, and taking out leaves no mark behind.
+ * The bytes live in a slab. They're indexed by a hash table whose buckets are chains through the timer indexes. The table grows by one
+ * bucket per ID (Litwin, "Linear hashing", VLDB 1980), splitting buckets in order, so it never rehashes everything at once, and removals
+ * leave no tombstones.
  *
- *     link = tag * 2^24 + slot      tag: 1 to 255, from the hash, so that nearly no text is compared in vain;
+ *     link = tag * 2^24 + index     tag: 1 to 255, from the hash, which avoids nearly all failed comparisons;
  *                                   0 ends a chain
  */
 
@@ -17,35 +17,35 @@ import { IdSlab, slabEntryBytesMax } from "./id-slab.ts";
 const slotsMax = 2 ** 24;
 const slotMask = slotsMax - 1;
 const bucketsMin = 16;
-/** A text of this many units has at most three times as many bytes. */
+/** In UTF-16 code units, each of which takes at most three bytes. */
 const unitsMax = slabEntryBytesMax;
-/** How many ids are kept as strings: a power of two, and more than there usually are runs at a time. */
+/** How many IDs to cache as strings: a power of two, and more than the usual number of concurrent runs. */
 const latestCount = 2_048;
-/** Restored ids are linked by parts of 2^15 buckets. */
+/** Restored IDs are linked in partitions of 2^15 buckets. */
 const partShift = 15;
-/** The result of the loop that brings chains into the cache of the processor. V8 would leave out a loop without a result. */
+/** A sink for the loop that prefetches chains into the CPU cache. Without it, V8 would eliminate the loop. */
 const fetched = new Uint32Array(1);
 
-/** Ids of 1 to 255 bytes of UTF-8, each in a slot below 2^24. */
+/** Stores IDs of 1 to 255 UTF-8 bytes, each at an index below 2^24. */
 export class IdTable {
   readonly #slab = new IdSlab();
-  /** The position in the slab by slot; 0 when the slot is empty. */
+  /** Each ID's position in the slab, or 0 if the index is unused. */
   readonly #positions = wordColumn();
-  /** The next link of the chain, by slot; of a restored id that is not linked yet, its hash. */
+  /** The next link in each ID's chain. For a restored ID that isn't linked yet, its hash. */
   readonly #next = wordColumn();
-  /** The first link of the chain, by bucket. */
+  /** The first link in each bucket's chain. */
   readonly #heads = wordColumn();
   #bucketCount = bucketsMin;
-  /** One less than the least power of two that is not below the number of buckets. */
+  /** The bucket count rounded up to a power of two, minus one. */
   #bucketMask = bucketsMin - 1;
   #size = 0;
-  /** The bytes of the id that a caller gave as a string. */
+  /** Scratch space for encoding the caller's ID. */
   readonly #scratch = new DataView(new ArrayBuffer(3 * unitsMax));
-  /** The id that `slotOf` looked for last, not found, with its hash and its end in the scratch: it is inserted next. */
+  /** The last ID that `slotOf` didn't find, with its hash and its end offset in the scratch space. It's likely to be inserted next. */
   #missing: string | undefined;
   #missingHash = 0;
   #missingEnd = 0;
-  /** The latest ids that were asked for, by the end of their slot's number, and these slots plus 1: a run asks several times. */
+  /** A direct-mapped cache of recently read IDs, and their indexes plus 1. Each run reads its timer's ID several times. */
   readonly #latestIds: string[] = Array.from({ length: latestCount }, () => "");
   readonly #latestSlots = new Uint32Array(latestCount);
 
@@ -53,18 +53,18 @@ export class IdTable {
     return this.#size;
   }
 
-  /** Bytes allocated for texts. */
+  /** The bytes allocated for the IDs themselves. */
   get textBytes(): number {
     return this.#slab.bytes;
   }
 
-  /** Whether a slot holds an id. */
+  /** Whether an index is in use. */
   has(slot: number): boolean {
     return this.#positionOf(slot) !== 0;
   }
 
   slotOf(id: string): number | undefined {
-    // A caller that makes a timer asks several times whether it exists.
+    // Creating a timer checks several times whether it exists.
     if (id === this.#missing) return undefined;
     this.#missing = undefined;
     if (id.length > unitsMax) return undefined;
@@ -78,7 +78,7 @@ export class IdTable {
     return undefined;
   }
 
-  /** The id in a slot: mostly a new string, 0.1 µs. */
+  /** Returns the ID at an index. A cache miss allocates a string, which takes about 0.1 µs. */
   idOf(slot: number): string | undefined {
     const cell = slot % latestCount;
     if (this.#latestSlots[cell] === slot + 1) return this.#latestIds[cell];
@@ -89,14 +89,17 @@ export class IdTable {
     return id;
   }
 
-  /** The id in a slot that has one, for a caller that asks once. It does not use the cache of `idOf`. */
+  /** Like `idOf`, but bypasses the cache, for one-off reads. The index must be in use. */
   read(slot: number): string {
     const position = this.#positionOf(slot);
     const offset = this.#slab.offsetAt(position);
     return readUtf8(this.#slab.bytesAt(position), offset, offset + this.#slab.lengthAt(position));
   }
 
-  /** The text before the first `mark` in the id of a slot; undefined without one, and then no string is made. `mark` must not be ASCII. */
+  /**
+   * Returns the part of an ID before the first `mark`, which must not be ASCII. Returns undefined, without allocating, if there's no
+   * `mark`.
+   */
   partBefore(slot: number, mark: DataView): string | undefined {
     const position = this.#positionOf(slot);
     if (position === 0) return undefined;
@@ -109,40 +112,39 @@ export class IdTable {
     return undefined;
   }
 
-  /** Bytes of UTF-8 of the id in a slot; 0 when the slot is empty. */
+  /** Returns an ID's length in UTF-8 bytes, or 0 if the index is unused. */
   byteLengthOf(slot: number): number {
     const position = this.#positionOf(slot);
     return position === 0 ? 0 : this.#slab.lengthAt(position);
   }
 
-  /** Copies the UTF-8 of the id in a slot to `target` from `at` on, where there is room; returns where it ends. */
+  /** Copies an ID's UTF-8 into `target` at offset `at`, and returns the end offset. There must be enough room. */
   copyInto(slot: number, target: DataView, at: number): number {
     const position = this.#positionOf(slot);
-    assert(position !== 0, "the slot holds an id");
+    assert(position !== 0, "the index is in use");
     const offset = this.#slab.offsetAt(position);
     const length = this.#slab.lengthAt(position);
     copyBytes(this.#slab.bytesAt(position), offset, target, at, length);
     return at + length;
   }
 
-  /** Puts an id, which must be new, into an empty slot. */
+  /** Inserts a new ID at an unused index. */
   insert(slot: number, id: string): void {
-    if (id !== this.#missing) assert(this.slotOf(id) === undefined, "the id is new");
-    assert(this.#missing !== undefined, "an id has at most 255 bytes");
+    if (id !== this.#missing) assert(this.slotOf(id) === undefined, "the ID is new");
+    assert(this.#missing !== undefined, "an ID has at most 255 bytes");
     this.#put(slot, this.#scratch, 0, this.#missingEnd, this.#missingHash);
   }
 
-  /** The same for an id in UTF-8, from `from` to before `to`, of a table that is being restored. It is found after `linkRestored`. */
+  /** Inserts an ID from `bytes[from..to)` while restoring a snapshot. It can't be looked up until `linkRestored` is called. */
   restore(slot: number, bytes: DataView, from: number, to: number): void {
     this.#enter(slot, bytes, from, to);
     this.#next.set(slot, idHash(bytes, from, to));
   }
 
   /**
-   * Completes a table of which all ids were restored, in slots below `slotCount`. Returns false if one of them is there twice.
+   * Builds the hash table once every ID has been restored, at indexes below `slotCount`. Returns false if there's a duplicate.
    *
-   * Ids are linked in the order of their buckets, roughly sorted, so that the memory in use at a time fits into the cache of a processor.
-   * With a million ids that takes half as long.
+   * IDs are linked in approximate bucket order, so that the working set fits in the CPU cache. That halves the time for a million IDs.
    */
   linkRestored(slotCount: number): boolean {
     this.#bucketCount = Math.max(bucketsMin, this.#size);
@@ -169,10 +171,10 @@ export class IdTable {
     return true;
   }
 
-  /** Empties slots. */
+  /** Removes the IDs at these indexes. */
   remove(slots: readonly number[]): void {
     const buckets = slots.map((slot) => this.#bucketOf(this.#hashOf(slot)));
-    // Most of the time is the wait for memory. In a loop that only reads, the processor waits for many places at once.
+    // Cache misses dominate here. A read-only pass lets the CPU overlap them.
     for (const bucket of buckets) fetched[0] = this.#nextOf(this.#heads.get(bucket) & slotMask);
     for (let i = 0; i < slots.length; i++) this.#empty(slots[i] as number, buckets[i] as number);
     this.#compact();
@@ -180,7 +182,7 @@ export class IdTable {
 
   #empty(slot: number, bucket: number): void {
     const position = this.#positionOf(slot);
-    assert(position !== 0, "the slot holds an id");
+    assert(position !== 0, "the index is in use");
     this.#unlink(slot, bucket);
     this.#positions.set(slot, 0);
     this.#next.set(slot, 0);
@@ -197,14 +199,14 @@ export class IdTable {
   }
 
   #enter(slot: number, bytes: DataView, from: number, to: number): void {
-    assert(Number.isInteger(slot) && slot >= 0 && slot < slotsMax, "a slot is below 2^24");
-    assert(!this.has(slot), "the slot is empty");
+    assert(Number.isInteger(slot) && slot >= 0 && slot < slotsMax, "the index is below 2^24");
+    assert(!this.has(slot), "the index is unused");
     this.#missing = undefined;
     this.#positions.set(slot, this.#slab.put(bytes, from, to));
     this.#size += 1;
   }
 
-  /** Links a restored slot, unless the same id is linked already. */
+  /** Links a restored ID. Returns false if it's a duplicate. */
   #linkNew(slot: number, hash: number): boolean {
     const tag = tagOf(hash);
     for (let link = this.#heads.get(this.#bucketOf(hash)); link !== 0; link = this.#nextOf(link & slotMask)) {
@@ -225,7 +227,7 @@ export class IdTable {
     return -1;
   }
 
-  /** Whether two slots have the same id. */
+  /** Whether two indexes hold the same ID. */
   #isSame(slot: number, other: number): boolean {
     const position = this.#positionOf(other);
     const offset = this.#slab.offsetAt(position);
@@ -244,7 +246,7 @@ export class IdTable {
     return bucket < this.#bucketCount ? bucket : bucket & (this.#bucketMask >>> 1);
   }
 
-  /** The buckets of a part are neighbours. */
+  /** A partition is a run of adjacent buckets. */
   #partOf(hash: number): number {
     return this.#bucketOf(hash) >>> partShift;
   }
@@ -266,7 +268,7 @@ export class IdTable {
     this.#next.set(before, next);
   }
 
-  /** Adds a bucket and shares the chain of the one it is split from between the two. */
+  /** Adds a bucket by splitting an existing bucket's chain. */
   #splitNext(): void {
     if (this.#bucketCount > this.#bucketMask) this.#bucketMask = this.#bucketMask * 2 + 1;
     const from = this.#bucketCount & (this.#bucketMask >>> 1);
@@ -280,7 +282,7 @@ export class IdTable {
     }
   }
 
-  /** Moves entries out of blocks that are mostly garbage. This may fill up another block, which may then be such a block itself. */
+  /** Moves live entries out of sparse blocks. That can fill up the current block, which may then be sparse itself. */
   #compact(): void {
     for (let block = this.#slab.takeSparse(); block >= 0; block = this.#slab.takeSparse()) {
       this.#slab.visit(block, (position) => this.#move(position));
@@ -288,7 +290,7 @@ export class IdTable {
     }
   }
 
-  /** Puts the entry at `position` into the slab once more, if it is the id of a slot. */
+  /** Reinserts the entry at `position` into the slab if it's still live. */
   #move(position: number): void {
     const bytes = this.#slab.bytesAt(position);
     const from = this.#slab.offsetAt(position);
@@ -322,22 +324,22 @@ function tagOf(hash: number): number {
   return Math.max(1, hash >>> 24);
 }
 
-/** Seeds of `idHash`, which only lives in memory, so it may change with each version. */
+/** `idHash` values are never persisted, so these seeds can change between versions. */
 
 const seedA = 0x243f6a88;
 const seedB = 0x85a308d3 | 0;
 
 /**
- * A 32-bit hash of the bytes from `from` to before `to`.
+ * Returns a 32-bit hash of `bytes[from..to)`.
  *
- * Two 32-bit lanes over words of four bytes, then the finaliser of MurmurHash3. With 64 bits of state, colliding ids
- * cannot be composed of colliding pieces, as with FNV or MurmurHash3.
+ * It runs two 32-bit lanes over four-byte words, then applies MurmurHash3's finalizer. With 64 bits of state, an attacker can't build
+ * colliding IDs out of colliding pieces, as they can with FNV or MurmurHash3.
  */
 export function idHash(bytes: DataView, from: number, to: number): number {
   let a = seedA ^ (to - from);
   let b = seedB;
   for (let at = from; at < to; at += 4) {
-    // The shorter last word is filled with zeros; the length in the seed tells it from real ones.
+    // A short final word is zero-padded. The length in the seed distinguishes the padding from real zeros.
     const word = at + 4 <= to ? bytes.getInt32(at, true) : lastWord(bytes, at, to);
     a = Math.imul(a ^ word, 0x2545f491);
     a = (a << 13) | (a >>> 19);

@@ -1,47 +1,47 @@
-/** Pauses of everything, and of all timers of a tenant. A pause changes no timer, so those that were paused on their own stay paused after it. */
+/** Global and per-tenant pauses. They don't modify any timer, so individually paused timers stay paused afterward. */
 
 import type { Tenant } from "../model/ids.ts";
 import { formatInstant } from "../time/instant.ts";
 import type { TimerTable } from "./timer-table.ts";
 
-/** A time in which no attempt begins. Times are epoch milliseconds. */
+/** A period in which no attempts start. Times are in epoch milliseconds. */
 export interface Pause {
-  /** Null: everything is paused, also the timers of all tenants. */
+  /** Null for a global pause, which covers every tenant. */
   readonly tenant: Tenant;
   readonly sinceMs: number;
-  /** When it ends by itself; absent if it lasts until it is resumed. */
+  /** When the pause ends automatically. Absent if it lasts until resumed. */
   readonly untilMs?: number | undefined;
   readonly reason?: string | undefined;
 }
 
-/** The pauses in effect. Changed by `apply` alone. */
+/** The active pauses. Only `apply` modifies this. */
 export class Pauses {
   readonly #byTenant = new Map<Tenant, Pause>();
   #firstToEnd: Pause | undefined;
 
-  /** All of them, the oldest first. */
+  /** Every active pause, oldest first. */
   get all(): readonly Pause[] {
     return [...this.#byTenant.values()];
   }
 
-  /** Of the pauses with an end, the one that ends first. */
+  /** The pause with the earliest end time, if any has one. */
   get firstToEnd(): Pause | undefined {
     return this.#firstToEnd;
   }
 
-  /** The pause of exactly this tenant; with null that of everything. */
+  /** Returns this tenant's own pause, or the global pause for null. */
   get(tenant: Tenant): Pause | undefined {
     return this.#byTenant.get(tenant);
   }
 
-  /** The pause for the timers of a tenant: that of everything, else its own. */
+  /** Returns the pause that applies to a tenant's timers. The global pause takes precedence. */
   of(tenant: Tenant): Pause | undefined {
     return this.#byTenant.get(null) ?? this.#byTenant.get(tenant);
   }
 
-  /** The pause for the timer in a slot. */
+  /** Returns the pause that applies to a timer. */
   ofSlot(timers: TimerTable, slot: number): Pause | undefined {
-    // This is called for each run, and usually nothing is paused.
+    // Fast path: this runs for every run, and usually nothing is paused.
     return this.#byTenant.size === 0 ? undefined : this.of(timers.tenantOf(slot));
   }
 
@@ -61,23 +61,23 @@ export class Pauses {
   }
 }
 
-/** A pause from its values in the log, where an empty text and 0 stand for none. */
+/** Builds a pause from its logged fields, where "" and 0 mean none. */
 export function pauseOf(tenant: string, sinceMs: number, untilMs: number, reason: string): Pause {
   return { tenant: tenant || null, sinceMs, ...(untilMs !== 0 && { untilMs }), ...(reason !== "" && { reason }) };
 }
 
-/** `everything is paused until 2026-11-24T11:30:00.000Z: move`. `time` writes the end. */
+/** Formats a pause, as in `everything is paused until 2026-11-24T11:30:00.000Z: move`. `time` formats the end time. */
 export function pauseText(
   { tenant, untilMs, reason }: Pause,
   time: (ms: number) => string = formatInstant,
   verb = "is",
 ): string {
-  const what = tenant === null ? "everything" : `everything of the tenant "${tenant}"`;
-  const end = untilMs === undefined ? "it is resumed" : time(untilMs);
+  const what = tenant === null ? "everything" : `everything in tenant "${tenant}"`;
+  const end = untilMs === undefined ? "resumed" : time(untilMs);
   return `${what} ${verb} paused until ${end}${reason === undefined ? "" : `: ${reason}`}`;
 }
 
-/** Whether both have the same tenant, end and reason. */
+/** Whether two pauses have the same tenant, end time, and reason. */
 export function isSamePause(one: Pause | undefined, other: Pause): boolean {
   return one?.tenant === other.tenant && one.untilMs === other.untilMs && one.reason === other.reason;
 }

@@ -1,10 +1,10 @@
 /**
- * Payloads by timer slot. A million jobs may wait, so small payloads are kept as bytes among those of others, and not as objects:
- * a third of the memory, and nothing for the garbage collector to visit. Others are kept as they are.
+ * Payloads by timer index. A million jobs may be waiting, so small payloads are packed into a slab rather than stored as objects. That
+ * takes a third of the memory, and leaves nothing for the garbage collector to visit. Other payloads are stored as is.
  *
- *     entry   slot:24, payload     msgpack, with numbers in place of the names of members that many payloads have
+ *     entry   index:24, payload     msgpack, with common property names replaced by numbers
  *
- * The bytes never leave the process, so their form may change at any time.
+ * The packed bytes never leave the process, so their layout can change at any time.
  */
 
 import { copyBytes, readUtf8, sameBytes, writeUtf8 } from "../../primitives/bytes.ts";
@@ -13,14 +13,14 @@ import { wordColumn } from "./column.ts";
 import { IdSlab, slabEntryBytesMax } from "./id-slab.ts";
 
 const slotBytes = 3;
-/** Names of members that have a number: most payloads have the same ones. */
+/** How many property names to intern. Most payloads share the same few. */
 const namesMax = 128;
 const nestingMax = 8;
 
-/** The most bytes that `copyInto` writes: every second byte of an entry may stand for a long name. */
+/** The most bytes that `copyInto` can write, since every other byte of an entry may expand to a long name. */
 export const copiedBytesMax = (slabEntryBytesMax * (slabEntryBytesMax + 3) + 1) >>> 1;
 
-/** First bytes of msgpack. */
+/** msgpack type bytes. */
 const tag = {
   none: 0xc0,
   no: 0xc2,
@@ -40,7 +40,7 @@ const negative = 0xe0;
 const fewMax = 15;
 const shortTextMax = 31;
 
-/** Bytes of a value by its first byte, without the items of a container and the text of a `tag.text`; 0 for what this table does not hold. */
+/** A value's size by its type byte, excluding a container's items and the contents of a `tag.text`. 0 marks unsupported types. */
 const sizes = Uint8Array.from({ length: 256 }, (_, first) => {
   if (first >= shortText && first < tag.none) return 1 + first - shortText;
   return first < tag.none || first >= negative ? 1 : 0;
@@ -51,21 +51,21 @@ for (const first of [tag.half, tag.list, tag.members]) sizes[first] = 3;
 sizes[tag.word] = 5;
 sizes[tag.float] = 9;
 
-/** Where payloads are packed before they are kept. No single text or number goes beyond it when it begins within an entry. */
+/** Scratch space for packing. It's large enough that no single string or number that starts within an entry can overflow it. */
 const packed = new DataView(new ArrayBuffer(4 * slabEntryBytesMax + 16));
-/** The items that are left in each open container, see `#copy`. */
+/** How many items remain in each open container. See `#copy`. */
 const open = new Int32Array(nestingMax + 1);
 
-/** Plain data by slot. `null` and `undefined` mean that there is none. */
+/** Stores plain data by timer index. `null` and `undefined` both mean no payload. */
 export class PayloadTable {
   readonly #positions = wordColumn();
   readonly #slab = new IdSlab();
   readonly #others = new Map<number, unknown>();
   readonly #names: string[] = [];
-  /** The names as snapshots have them, with their length. */
+  /** The interned names in msgpack, as snapshots store them. */
   readonly #nameBytes: DataView[] = [];
   readonly #numbers = new Map<string, number>();
-  /** The name that followed each, by number. */
+  /** For each name, the name that followed it last time. */
   readonly #following: number[] = Array.from({ length: namesMax }, () => 0);
   #lastName = 0;
 
@@ -73,7 +73,7 @@ export class PayloadTable {
     return this.#positions.get(slot) !== 0 || this.hasLarge(slot);
   }
 
-  /** A payload, made anew at each call where it is kept as bytes; undefined without one. */
+  /** Returns the payload, or undefined if there's none. A packed payload is decoded again on every call. */
   get(slot: number): unknown {
     const position = this.#positions.get(slot);
     if (position === 0) return this.#others.size === 0 ? undefined : this.#others.get(slot);
@@ -81,12 +81,12 @@ export class PayloadTable {
     return new Reader(this.#slab.bytesAt(position), from, this.#names).value();
   }
 
-  /** Whether the slot has a payload that is not kept as bytes. Snapshots have these under keys of their own. */
+  /** Whether the timer has a payload that isn't packed. Snapshots store these under separate keys. */
   hasLarge(slot: number): boolean {
     return this.#others.size > 0 && this.#others.has(slot);
   }
 
-  /** About the bytes that a payload takes. */
+  /** Returns a payload's approximate size in bytes. */
   bytesOf(slot: number): number {
     const position = this.#positions.get(slot);
     if (position !== 0) return this.#slab.lengthAt(position);
@@ -94,8 +94,8 @@ export class PayloadTable {
   }
 
   /**
-   * Writes a payload that is kept as bytes to `target`, in plain msgpack, and returns its size; 0 if there is none. `target` has
-   * `copiedBytesMax` bytes. It takes a tenth of the time of reading and packing the payload.
+   * Writes a packed payload to `target` as standard msgpack and returns its size, or 0 if there's none. `target` must hold `copiedBytesMax`
+   * bytes. This is ten times faster than decoding and re-encoding.
    */
   copyInto(slot: number, target: DataView): number {
     const position = this.#positions.get(slot);
@@ -136,15 +136,15 @@ export class PayloadTable {
   }
 
   /**
-   * Sets the payload of a slot without one from its msgpack in `bytes`, from `from` to before `to`, as a snapshot has it. Returns false,
-   * and changes nothing, when that has to be decoded first. A start with a million payloads takes half of the time by this.
+   * Sets a payload directly from a snapshot's msgpack in `bytes[from..to)`. The timer must not already have one. Returns false, changing
+   * nothing, if the caller has to decode it instead. This halves startup time with a million payloads.
    */
   restore(slot: number, bytes: DataView, from: number, to: number): boolean {
     if (to === from + 1 && bytes.getUint8(from) === tag.none) return true;
     return this.#keep(slot, this.#copy(bytes, from, to));
   }
 
-  /** Stores the packed value, which ends at `end`; false if this table does not take it. */
+  /** Stores the value in the scratch space, which ends at `end`. Returns false if it couldn't be packed or is too large. */
   #keep(slot: number, end: number): boolean {
     if (end < 0 || end > slabEntryBytesMax) return false;
     for (let i = 0; i < slotBytes; i++) packed.setUint8(i, slot >>> (8 * i));
@@ -168,7 +168,7 @@ export class PayloadTable {
     }
   }
 
-  /** Stores an entry again, if it is still the one of its slot. */
+  /** Reinserts an entry if it's still live. */
   #move(position: number): void {
     const bytes = this.#slab.bytesAt(position);
     const from = this.#slab.offsetAt(position);
@@ -178,7 +178,7 @@ export class PayloadTable {
     this.#positions.set(slot, this.#slab.put(bytes, from, from + this.#slab.lengthAt(position)));
   }
 
-  /** Packs a value from `at` on; returns where it ends, or -1 when it is not for here. */
+  /** Packs a value at offset `at`. Returns the end offset, or -1 if the value can't be packed. */
   #pack(value: unknown, at: number, nesting: number): number {
     if (at < 0 || at > slabEntryBytesMax) return -1;
     switch (typeof value) {
@@ -204,7 +204,7 @@ export class PayloadTable {
       for (const item of value) to = this.#pack(item, to, nesting);
       return to;
     }
-    // Bytes are not kept here.
+    // Byte arrays aren't packed.
     if (Object.getPrototypeOf(value) !== Object.prototype) return -1;
     const names = Object.keys(value);
     let to = packCount(names.length, fewMembers, tag.members, at);
@@ -218,7 +218,7 @@ export class PayloadTable {
 
   #numberOf(name: string): number | undefined {
     const known = this.#numbers.get(name);
-    // The decoder of snapshots renames members that would change the prototype.
+    // The snapshot decoder renames `__proto__`, so don't intern it.
     if (known !== undefined || this.#names.length === namesMax || name === "__proto__") return known;
     const end = packText(name, slabEntryBytesMax);
     if (end < 0) return undefined;
@@ -227,12 +227,12 @@ export class PayloadTable {
     return this.#names.push(name) - 1;
   }
 
-  /** As `#pack`, for msgpack from `from` to before `to`. It is one loop, as a start spends much of its time here. */
+  /** Like `#pack`, but from the msgpack in `bytes[from..to)`. It's a single loop because it's hot during startup. */
   #copy(bytes: DataView, from: number, to: number): number {
     let at = from;
     let end = slotBytes;
     let depth = 0;
-    // Below 0 in a list. Above 0 in an object, where names and values count, so that a name is next when it is even.
+    // Negative inside an array. Positive inside an object, where it counts both keys and values, so an even count means a key is next.
     let left = -1;
     while (left !== 0 || depth > 0) {
       if (left === 0) {
@@ -265,7 +265,10 @@ export class PayloadTable {
     return at === to ? end : -1;
   }
 
-  /** The number of the member's name at `at`, or -1. Most payloads have the same names, so the one that followed before is compared first. */
+  /**
+   * Returns the number of the property name at `at`, or -1. Most payloads have the same shape, so we first try the name that came next last
+   * time.
+   */
   #nameAt(bytes: DataView, at: number, to: number): number {
     const expected = this.#following[this.#lastName] as number;
     if (this.#isNameAt(expected, bytes, at, to)) {
@@ -275,7 +278,7 @@ export class PayloadTable {
     const size = sizeAt(bytes, at, to);
     const from = at + (size > 0 && bytes.getUint8(at) === tag.text ? 2 : 1);
     const name = size === 0 ? undefined : this.#numberOf(readUtf8(bytes, from, at + size));
-    // Other names are rare, and so are lengths that take more bytes than they need.
+    // Uninterned names and non-minimal length encodings are rare, so leave them to the slow path.
     if (name === undefined || !this.#isNameAt(name, bytes, at, to)) return -1;
     this.#following[this.#lastName] = name;
     this.#lastName = name;
@@ -292,14 +295,14 @@ function isContainer(first: number): boolean {
   return (first >= fewMembers && first < shortText) || first === tag.list || first === tag.members;
 }
 
-/** What is left when the container at `at` opens: the names and values of an object, or the items of a list as a negative number. */
+/** Returns the initial count for the container at `at`: keys plus values for an object, or the negated length for an array. */
 function leftIn(bytes: DataView, at: number): number {
   const first = bytes.getUint8(at);
   const count = first < shortText ? first % 16 : bytes.getUint16(at + 1);
   return first < fewItems || first === tag.members ? 2 * count : 0 - count;
 }
 
-/** Bytes of the value at `at`, of a container only its head; 0 for what this table does not hold, and for a value that ends behind `to`. */
+/** Returns the size of the value at `at`, or just the header for a container. Returns 0 if it's unsupported or extends past `to`. */
 function sizeAt(bytes: DataView, at: number, to: number): number {
   if (at >= to) return 0;
   const first = bytes.getUint8(at);
@@ -336,7 +339,7 @@ function packText(text: string, at: number, headBytes = text.length <= shortText
   if (text.length > slabEntryBytesMax) return -1;
   const to = writeUtf8(text, packed, at + headBytes);
   const bytes = to - at - headBytes;
-  // A few characters may take many bytes, and then their number needs a byte of its own.
+  // A short string can still exceed 31 bytes, in which case its length needs a separate byte.
   if (headBytes === 1 && bytes > shortTextMax) return packText(text, at, 2);
   if (bytes > slabEntryBytesMax) return -1;
   packed.setUint8(at, headBytes === 1 ? shortText + bytes : tag.text);
@@ -352,7 +355,7 @@ function packCount(count: number, few: number, many: number, at: number): number
   return at + 3;
 }
 
-/** Reads values that `PayloadTable` has packed. */
+/** Decodes the values that `PayloadTable` packs. */
 class Reader {
   readonly #bytes: DataView;
   readonly #names: readonly string[];
@@ -417,7 +420,7 @@ class Reader {
     return this.#bytes.getUint8(this.#skip(1));
   }
 
-  /** Passes over bytes; returns where they begin. */
+  /** Advances by `count` bytes and returns the previous offset. */
   #skip(count: number): number {
     this.#at += count;
     return this.#at - count;

@@ -1,4 +1,4 @@
-/** The state that follows from the log. Only `apply` changes it, so equal logs give equal states on every node. */
+/** The state derived from the log. Only `apply` modifies it, so equal logs produce equal states on every node. */
 
 import { BusyMap, BusySet, NumberMap } from "../../primitives/churn-map.ts";
 import type { TimerDefinition } from "../model/definition.ts";
@@ -16,15 +16,15 @@ import { TimerTable } from "./timer-table.ts";
 import { EndedIds } from "./tombstones.ts";
 import { WorkerTable } from "./worker-table.ts";
 
-/** Limits that are part of how the log is read: every node of a cluster must use the same. */
+/** Limits that affect how the log is applied. Every node in a cluster must use the same values. */
 export interface StateLimits {
-  /** How many ended timers the engine keeps in the state: so many dead ones, cancelled ones, and others. */
+  /** How many finished timers the engine keeps in the state. Dead, cancelled, and other timers each get this many. */
   readonly retiredMax: number;
-  /** The most timers at a time, of any status; default and maximum 2^24. */
+  /** The most timers of any status. The default and maximum is 2^24. */
   readonly timersMax?: number;
 }
 
-/** Ten thousand retired timers. */
+/** Keeps 10,000 retired timers of each kind. */
 export const defaultStateLimits: StateLimits = { retiredMax: 10_000 };
 
 /** The replicated state, as of `appliedIndex`. */
@@ -44,26 +44,26 @@ export class State {
   readonly changes = new Changes();
   readonly retired = new RetiredTimers();
   readonly endedIds = new EndedIds();
-  /** The latest format that records and snapshots may use, see `format.ts`. */
+  /** The newest format that records and snapshots may use. See `format.ts`. */
   format = 1;
   appliedIndex = 0;
   appliedTerm = 0;
-  /** Records applied so far; the next record gets this plus one as its sequence number. */
+  /** The latest record's sequence number. */
   recordCount = 0;
-  /** Rows of history so far; the newest has this number. */
+  /** The latest history row's sequence number. */
   historyCount = 0;
-  /** Receives new rows of history; they are dropped without one. It is no part of the state. */
+  /** Receives new history rows, which are discarded if it's unset. It isn't part of the replicated state. */
   historySink: HistorySink | undefined;
-  /** Attempts under way, over all timers. */
+  /** Running attempts across all timers. */
   runningCount = 0;
-  /** Of these, the ones that workers have. */
+  /** How many of those are leased to workers. */
   leasedCount = 0;
-  /** The stamp of the latest entry. */
+  /** The latest entry's timestamp. */
   atMs = 0;
-  /** Which runtime wrote last, and whether it closed in good order. */
+  /** The ID of the last runtime to start, and whether it has yet to record a clean shutdown. */
   boot = "";
   isRunning = false;
-  /** The process of that runtime, see `processText`; empty if that is not known. */
+  /** That runtime's process (see `processText`), or "" if unknown. */
   process = "";
 
   constructor(limits: StateLimits = defaultStateLimits) {
@@ -71,18 +71,17 @@ export class State {
     this.timers = new TimerTable(limits.timersMax === undefined ? {} : { timersMax: limits.timersMax });
   }
 
-  /** The pause of everything, or of its tenant, that covers the timer in `slot`. No pause covers a notification. */
+  /** Returns the global or tenant pause that covers a timer. Notifications are never paused. */
   pauseOf(slot: number): Pause | undefined {
     const pause = this.pauses.ofSlot(this.timers, slot);
     return pause !== undefined && this.definitionOf(slot).notification === undefined ? pause : undefined;
   }
 
-  /** The definition of the timer in `slot`. */
   definitionOf(slot: number): TimerDefinition {
     return this.definitions.get(this.timers.definition.get(slot));
   }
 
-  /** The tags of the timer in `slot`, and those of its task. */
+  /** Returns a timer's tags, including its task's. */
   tagsOf(slot: number): readonly string[] {
     const own = this.timers.ownTags(slot);
     const { target } = this.definitionOf(slot);
@@ -94,10 +93,10 @@ export class State {
 const none: readonly Run[] = Object.freeze([]);
 const several = -1;
 
-/** Live runs. Changed by `apply` alone. */
+/** The live runs. Only `apply` modifies this. */
 export class RunTable {
   readonly #byId = new NumberMap<Run>();
-  /** The id of a timer's only run, by slot; 0 for none, or `several`. */
+  /** Per timer index: the ID of its only run, 0 if it has none, or `several`. */
   readonly #idOfSlot = floatColumn();
   readonly #several = new BusyMap<number, BusySet<Run>>();
 
@@ -113,12 +112,12 @@ export class RunTable {
     return this.#byId.get(id) !== undefined;
   }
 
-  /** All runs, in the order in which they were made. */
+  /** Iterates over all runs in creation order. */
   values(): IterableIterator<Run> {
     return this.#byId.values();
   }
 
-  /** The runs of one timer, in the order in which they were made; stays as it is when the table changes. */
+  /** Returns a copy of one timer's runs, in creation order. */
   ofSlot(slot: number): readonly Run[] {
     const id = this.#idOfSlot.get(slot);
     if (id === 0) return none;
@@ -148,18 +147,18 @@ export class RunTable {
 }
 
 /**
- * Slots of timers that have ended, each with the number of the record that ended it, in the order of the log. So every node forgets the
+ * The indexes of finished timers, in log order, each with the number of the record that finished it. This order makes every node evict the
  * same timer first.
  *
- * A chain through columns, as each job that ends is added here: a map takes five times as long.
+ * It's a doubly linked list stored in columns, because every finished job passes through it, and a `Map` is five times slower.
  */
 export class RetiredTimers {
-  /** The number of the record by slot; 0 if the slot is not in the chain. */
+  /** Each timer's record number, or 0 if it isn't in the list. */
   readonly #records = floatColumn();
-  /** The neighbours of a slot, each as its slot plus 1; 0 for none. */
+  /** Each timer's neighbors, as their index plus 1, or 0 for none. */
   readonly #before = wordColumn();
   readonly #after = wordColumn();
-  /** Also slots plus 1. */
+  /** These are also indexes plus 1. */
   #first = 0;
   #last = 0;
   #size = 0;
@@ -172,12 +171,12 @@ export class RetiredTimers {
     return this.#records.get(slot) !== 0;
   }
 
-  /** The number of the record that ended the timer in a slot; undefined if the slot is not here. */
+  /** Returns the number of the record that finished a timer, or undefined if it isn't retired. */
   get(slot: number): number | undefined {
     return this.#records.get(slot) || undefined;
   }
 
-  /** Adds a slot behind all others. */
+  /** Appends a timer, or moves it to the end. */
   add(slot: number, record: number): void {
     this.delete(slot);
     this.#records.set(slot, record);
@@ -201,48 +200,48 @@ export class RetiredTimers {
     this.#size -= 1;
   }
 
-  /** The slot that ended last; undefined if there is none. */
+  /** The index of the most recently finished timer, or undefined if there's none. */
   get newest(): number | undefined {
     return this.#last === 0 ? undefined : this.#last - 1;
   }
 
-  /** The slot that ended before this one; undefined for the first. */
+  /** Returns the index of the timer that finished before this one, or undefined for the oldest. */
   before(slot: number): number | undefined {
     const before = this.#before.get(slot);
     return before === 0 ? undefined : before - 1;
   }
 
-  /** All slots, the one that ended first at the beginning. Nothing may change meanwhile. */
+  /** Iterates over the indexes, oldest first. The list must not change during iteration. */
   *keys(): Generator<number, void> {
     for (let next = this.#first; next !== 0; next = this.#after.get(next - 1)) yield next - 1;
   }
 }
 
-// Requests that were carried out, by the ids of their clients, with their runs. A client that got no answer repeats the
-// id, and gets the first result. The latest are kept for a while.
+// Request deduplication. A client that gets no response retries with the same request ID and receives the original result. Only recent
+// requests are retained.
 
-/** A request that was carried out. */
+/** A request that has been applied. */
 export interface NotedRequest {
   readonly atMs: number;
-  /** The id of each run, followed by its fencing token at that time; 0 for none. */
+  /** Pairs of a run ID and its fencing token at the time, or 0 if it had none. */
   readonly runs: readonly number[];
 }
 
-/** How much is remembered. */
+/** Retention limits for applied requests. */
 export interface RequestLimits {
   readonly requestsMax: number;
-  /** The length of all lists of runs together. */
+  /** The combined length of all `runs` lists. */
   readonly numbersMax: number;
   readonly keptMs: number;
 }
 
-/** The latest 16,384 of the last ten minutes, if they were about 131,072 runs at most. */
+/** The latest 16,384 requests from the past ten minutes, covering at most 131,072 runs. */
 const defaultRequestLimits: RequestLimits = { requestsMax: 16_384, numbersMax: 262_144, keptMs: 600_000 };
 
-/** Noted requests by id. Changed by `apply` alone. */
+/** Applied requests by ID. Only `apply` modifies this. */
 export class RequestTable {
   readonly #limits: RequestLimits;
-  /** In the order of the log, the oldest first. */
+  /** In log order. */
   readonly #byId = new BusyMap<string, NotedRequest>();
   #numberCount = 0;
 
@@ -258,19 +257,19 @@ export class RequestTable {
     return this.#byId.get(id);
   }
 
-  /** With their ids, the oldest first. */
+  /** Iterates over the IDs and requests, oldest first. */
   entries(): IterableIterator<[string, NotedRequest]> {
     return this.#byId[Symbol.iterator]();
   }
 
-  /** Remembers a request that is not there yet, and forgets the oldest beyond the limits. */
+  /** Adds a new request, and evicts the oldest ones beyond the limits. */
   note(id: string, request: NotedRequest): void {
     this.#byId.set(id, request);
     this.#numberCount += request.runs.length;
     const { requestsMax, numbersMax, keptMs } = this.#limits;
     for (const [oldest, { atMs, runs }] of this.#byId) {
       const isWithin = this.#byId.size <= requestsMax && this.#numberCount <= numbersMax;
-      // A clock that was set back makes no request old.
+      // Setting the clock back never expires a request.
       if (isWithin && atMs >= request.atMs - keptMs) return;
       this.#byId.delete(oldest);
       this.#numberCount -= runs.length;
@@ -278,32 +277,32 @@ export class RequestTable {
   }
 }
 
-// When runs of tasks with a rate began, so that the next process or leader continues to count.
+// Start times for rate-limited tasks, so that the count survives a restart or failover.
 
-/** The starts of one task. */
+/** One task's recent starts. */
 export interface Starts {
-  /** How long each start counts. */
+  /** The rate limit's window. */
   readonly withinMs: number;
-  /** In the order of the log. */
+  /** In log order. */
   readonly timesMs: number[];
 }
 
-/** Starts by task. Changed by `apply` alone. */
+/** Recent starts by task. Only `apply` modifies this. */
 export class TaskStarts {
-  /** The task that was noted last is the last. */
+  /** Ordered from least to most recently started. */
   readonly #byTask = new Map<string, Starts>();
 
-  /** When runs of the task have begun, as far as that still counted with the last of them. */
+  /** Returns the task's start times that were still within the window as of its latest start. */
   of(task: string): readonly number[] {
     return this.#byTask.get(task)?.timesMs ?? [];
   }
 
-  /** By task; the one that was noted last is the last. */
+  /** Iterates over the tasks, from least to most recently started. */
   entries(): Iterable<readonly [task: string, starts: Starts]> {
     return this.#byTask;
   }
 
-  /** Notes a start that counts for `withinMs`, and forgets what no longer counts. */
+  /** Records a start that counts for `withinMs`, and evicts the expired ones. */
   note(task: string, atMs: number, withinMs: number): void {
     const timesMs = this.#byTask.get(task)?.timesMs ?? [];
     // Times in the future come from a clock that was ahead.

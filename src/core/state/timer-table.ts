@@ -1,11 +1,10 @@
 /**
- * All timers, one slot each, a column per field: some 40 bytes a timer, its id, and 60 more once it has run.
+ * All timers, stored as one column per field. A timer costs about 40 bytes plus its ID, and 60 more once it has run.
  *
- * A *slot* is an index and is used again after its timer was forgotten. A *reference* is a slot with the
- * number of times it has been given out, and is what records hold, so that a change meant for a forgotten
- * timer can never reach the one that took its slot.
+ * A timer's *index* is its position in the columns, and is reused after the timer is evicted. A *reference* combines the index with a
+ * generation counter. Records hold references, so a change meant for an evicted timer can never reach the one that took over its index.
  *
- *     reference = generation * 2^24 + slot        at most 16,777,216 timers at a time
+ *     reference = generation * 2^24 + index       at most 16,777,216 timers at once
  */
 
 import { assert } from "../../primitives/assert.ts";
@@ -20,61 +19,61 @@ import { IdTable } from "./id-table.ts";
 import { PayloadTable } from "./payload-table.ts";
 
 const slotsMax = 2 ** 24;
-/** A slot is given out this many times at most, so that references stay exact. */
+/** An index is reused at most this many times, which keeps references within the safe integer range. */
 const generationMax = 2 ** 29 - 1;
 const separatorBytes = new DataView(new ArrayBuffer(3));
 writeUtf8(tenantSeparator, separatorBytes, 0);
 
-/** Limits of a timer table; smaller ones are for tests. */
+/** A timer table's limits. Tests use smaller ones. */
 export interface TimerTableLimits {
-  /** The most timers at a time, of any status; at most 2^24. */
+  /** The most timers of any status. At most 2^24. */
   readonly timersMax?: number;
-  /** How often a slot is given to another timer before it is left empty; at most 2^29 - 1. */
+  /** How many times an index is reused before it's abandoned. At most 2^29 - 1. */
   readonly generationMax?: number;
 }
 
-/** All data of timers. Everybody may read columns, ids and payloads; only `apply` and the loading of a snapshot write them. */
+/** The timers' data. Anyone may read the columns, IDs, and payloads, but only `apply` and snapshot loading may write them. */
 export class TimerTable {
   readonly definition = wordColumn();
-  /** The sequence number of the record that defined the timer last. */
+  /** The sequence number of the record that last defined the timer. */
   readonly revision = floatColumn();
   readonly status = byteColumn();
-  /** The instant from which `every` and `after` count, or the one `at` names. */
+  /** The time from which `every` and `after` count, or the value of `at`. */
   readonly anchorMs = floatColumn();
-  /** The scheduled time of the earliest occurrence without an outcome; 0 when there is none. */
+  /** The scheduled time of the earliest occurrence without an outcome, or 0 if there's none. */
   readonly nextAtMs = floatColumn();
   readonly createdAtMs = floatColumn();
-  /** The scheduled time of the latest occurrence that has, or is getting, an outcome. */
+  /** The scheduled time of the latest occurrence that was run, missed, or skipped. */
   readonly lastScheduledAtMs = floatColumn();
-  /** When the latest run became due, as the log stamped it. */
+  /** The log timestamp at which the latest scheduled run was created. */
   readonly lastDueAtMs = floatColumn();
   readonly lastFinishedAtMs = floatColumn();
-  /** When the latest run that the schedule asked for was finished; `delay` schedules from it. */
+  /** When the latest scheduled (not manual) run finished. `overlap: "delay"` counts from this. */
   readonly busyUntilMs = floatColumn();
   readonly lastTookUs = floatColumn();
   readonly lastOutcome = byteColumn();
-  /** Runs that have not ended. */
+  /** Unfinished runs. */
   readonly liveRuns = wordColumn();
-  /** Of these, the ones whose attempt is under way. */
+  /** Live runs that have a running attempt. */
   readonly runningRuns = wordColumn();
-  /** Of these, the ones that wait for their first attempt. */
+  /** Live runs that are waiting for their first attempt. */
   readonly waitingRuns = wordColumn();
   readonly succeededCount = floatColumn();
   readonly deadCount = floatColumn();
   readonly missedCount = floatColumn();
   readonly skippedCount = floatColumn();
-  /** Rows of history ever added. */
+  /** How many history rows the timer has ever added. */
   readonly historyCount = floatColumn();
-  /** The `n` of the newest of them; 0 for none. */
+  /** The sequence number of its newest history row, or 0 if there's none. */
   readonly lastRow = floatColumn();
-  /** The fencing token of the latest attempt that a worker had; 0 when there was none. */
+  /** The fencing token of the latest attempt leased to a worker, or 0 if there's none. */
   readonly lastToken = floatColumn();
-  /** As `aheadOf`, 0 for none. */
+  /** The bounds of `aheadOf`, or 0 if there's no such span. */
   readonly aheadFromMs = floatColumn();
   readonly aheadToMs = floatColumn();
-  /** Since when a success is owed, see `apply-alerts.ts`; 0 if none is. */
+  /** The time since which a success has been expected, or 0 if none is. See `apply-alerts.ts`. */
   readonly expectedMs = floatColumn();
-  /** How long the longest success took, since a rule asks for slow runs. */
+  /** The duration of the longest success. Only tracked while a rule subscribes to `slow`. */
   readonly longestMs = floatColumn();
 
   readonly ids = new IdTable();
@@ -83,34 +82,34 @@ export class TimerTable {
   readonly #free: number[] = [];
   readonly #freePosition = wordColumn();
   readonly payloads = new PayloadTable();
-  /** By slot: the last error of the latest run that had one, unless a later run has succeeded at its first attempt. */
+  /** Each timer's most recent error. Cleared when a run succeeds on its first attempt. */
   readonly lastErrors = new Map<number, LoggedError>();
-  /** The span that has scheduled a one-shot, until its run takes it over; see `setTraceparent`. */
+  /** The trace context of the call that scheduled a one-time timer, until its run inherits it. See `setTraceparent`. */
   readonly traceparents = new Map<number, string>();
-  /** The list of tags of each timer that has some; see `ownTags` and `setTags`. */
+  /** The timers' own tags. See `ownTags` and `setTags`. */
   readonly tags = new PayloadTable();
   readonly #retries = new Map<number, RetryWindow>();
   readonly #timersMax: number;
   readonly #generationMax: number;
-  /** The public columns. Their order above is their order in snapshots. */
+  /** The public columns. Snapshots store them in the order they're declared above. */
   readonly #columns: readonly Column[] = Object.values(this).filter((field) => field instanceof Column);
 
   constructor(limits: TimerTableLimits = {}) {
     this.#timersMax = limits.timersMax ?? slotsMax;
     this.#generationMax = limits.generationMax ?? generationMax;
-    assert(this.#timersMax <= slotsMax && this.#generationMax <= generationMax, "references are exact");
+    assert(this.#timersMax <= slotsMax && this.#generationMax <= generationMax, "references fit in a safe integer");
   }
 
   get size(): number {
     return this.ids.size;
   }
 
-  /** One more than the highest slot ever used; slots below it may be empty. */
+  /** One more than the highest index ever used. Lower indexes may be unused. */
   get slotCount(): number {
     return this.#slotCount;
   }
 
-  /** The slot that the next `insert` takes. */
+  /** The index that the next `insert` will use. */
   get nextSlot(): number {
     return this.#free.at(-1) ?? this.#slotCount;
   }
@@ -120,7 +119,6 @@ export class TimerTable {
     return this.#free.length + Math.max(0, this.#timersMax - this.#slotCount);
   }
 
-  /** Whether the table is full. */
   get isFull(): boolean {
     return this.room === 0;
   }
@@ -133,17 +131,17 @@ export class TimerTable {
     return this.ids.has(slot);
   }
 
-  /** Returns a new string at each call. To check whether a timer exists, call `has`. */
+  /** May allocate a string. To check whether a timer exists, call `has`. */
   idOf(slot: number): string | undefined {
     return this.ids.idOf(slot);
   }
 
-  /** The tenant of the timer in a slot. A million timers may be asked for theirs, so no id is decoded. */
+  /** Returns a timer's tenant without decoding its whole ID, since this may be called for a million timers. */
   tenantOf(slot: number): Tenant {
     return this.ids.partBefore(slot, separatorBytes) ?? null;
   }
 
-  /** How often a slot was given to a timer that is forgotten now. */
+  /** Returns how many times an index has been freed. */
   generationOf(slot: number): number {
     return this.#generation.get(slot);
   }
@@ -152,14 +150,14 @@ export class TimerTable {
     return this.#generation.get(slot) * slotsMax + slot;
   }
 
-  /** The slot a reference names, or undefined when its timer has been forgotten. */
+  /** Returns the index for a reference, or undefined if its timer has been evicted. */
   resolve(reference: number): number | undefined {
-    // `%` would give a float, and V8 would compile everything again that gets this slot.
+    // `%` would produce a float, making V8 deoptimize every function that receives this index.
     const slot = reference & (slotsMax - 1);
     return this.ids.has(slot) && this.reference(slot) === reference ? slot : undefined;
   }
 
-  /** Takes a slot for a new id, all columns zero. */
+  /** Allocates an index for a new ID, with all columns set to 0. */
   insert(id: string): number {
     assert(!this.isFull, "there is room for a timer");
     const slot = this.nextSlot;
@@ -170,10 +168,10 @@ export class TimerTable {
     return slot;
   }
 
-  /** Forgets timers: their ids are free, their references are stale, their columns zero. */
+  /** Removes timers, freeing their IDs, invalidating their references, and zeroing their columns. */
   remove(slots: readonly number[]): void {
     this.ids.remove(slots);
-    // Column by column, as neighbouring cells come from memory together.
+    // Clear column by column, for cache locality.
     for (const column of this.#columns) column.clear(slots);
     for (const slot of slots) this.#release(slot);
   }
@@ -190,18 +188,18 @@ export class TimerTable {
     this.#freePosition.set(slot, this.#free.length);
   }
 
-  /** Occurrences that ran while the wall clock was ahead, and whose time has not come yet. */
+  /** Returns the span of future occurrences that already ran while the wall clock was ahead. */
   aheadOf(slot: number): Span | undefined {
     const toMs = this.aheadToMs.get(slot);
     return toMs === 0 ? undefined : { fromMs: this.aheadFromMs.get(slot), toMs };
   }
 
-  /** The payload, or undefined when the timer has none; to know whether it has one, ask `payloads.has`. */
+  /** Returns the payload, or undefined if there's none. To check without decoding it, call `payloads.has`. */
   payload(slot: number): unknown {
     return this.payloads.get(slot);
   }
 
-  /** The tags that were given to the timer itself. `State.tagsOf` adds those of its task. */
+  /** Returns the timer's own tags. `State.tagsOf` also includes its task's. */
   ownTags(slot: number): readonly string[] {
     return (this.tags.get(slot) as readonly string[] | undefined) ?? noTags;
   }
@@ -224,68 +222,65 @@ export class TimerTable {
     window.add(atMs);
   }
 
-  /** Retries in the seven days before `nowMs`, to the hour. */
+  /** Counts the retries in the seven days before `nowMs`, at one-hour resolution. */
   retriesIn7Days(slot: number, nowMs: number): number {
     return this.#retries.get(slot)?.total(nowMs) ?? 0;
   }
 
-  /** The counts of a timer's retries, in a fixed order, for the digest; empty without any. */
+  /** Serializes a timer's retry counts for the digest. Empty if it has never retried. */
   retryNumbers(slot: number): readonly number[] {
     return this.#retries.get(slot)?.numbers() ?? [];
   }
 
-  /** Empty slots, the one that is given out next last. */
+  /** The unused indexes, as a stack: the last one is reused first. */
   get freeSlots(): readonly number[] {
     return this.#free;
   }
 
-  /** Numbers that `copyNumbers` gives of a slot: how often it was given out, then every column. */
+  /** How many numbers `copyNumbers` writes: the generation, then every column. */
   get numberCount(): number {
     return this.#columns.length + 1;
   }
 
-  /** Every number kept of a slot, in a fixed order, for the digest. */
+  /** Returns a timer's reference followed by every column value, for the digest. */
   numbers(slot: number): number[] {
     return [this.reference(slot), ...this.#columns.map((column) => column.get(slot))];
   }
 
-  /** As `numbers`, into the first `numberCount` cells of `into`, with the generation in place of the reference. */
+  /** Like `numbers`, but writes to the first `numberCount` cells of `into`, with the generation instead of the reference. */
   copyNumbers(slot: number, into: Float64Array): void {
     into[0] = this.#generation.get(slot);
     for (let i = 0; i < this.#columns.length; i++) into[i + 1] = (this.#columns[i] as Column).get(slot);
   }
 
-  /** The position of an empty slot among `freeSlots`, from 1; 0 when it is never given out again. */
+  /** Returns an unused index's 1-based position in `freeSlots`, or 0 if it will never be reused. */
   freePosition(slot: number): number {
     return this.#freePosition.get(slot);
   }
 
   /**
-   * Restores a timer, with its id in UTF-8 as `ids.copyInto` wrote it. Restore slots once, in growing order, then their numbers, and in
-   * the end call `linkRestored`.
+   * Restores a timer from its UTF-8 ID, as written by `ids.copyInto`. Restore each index once, in ascending order, then restore the column
+   * values, and finally call `linkRestored`.
    */
   restore(slot: number, generation: number, bytes: DataView, from: number, to: number): void {
-    assert(slot === this.#slotCount, "slots are restored in order");
+    assert(slot === this.#slotCount, "timers are restored in index order");
     this.ids.restore(slot, bytes, from, to);
     this.#slotCount += 1;
     this.#generation.set(slot, generation);
   }
 
-  /** Makes restored timers known by their ids. Returns false if two have the same one. */
+  /** Makes the restored timers findable by ID. Returns false if there's a duplicate. */
   linkRestored(): boolean {
     return this.ids.linkRestored(this.#slotCount);
   }
 
-  /**
-   * Restores one of the numbers (`position` as in `copyNumbers`) of neighbouring slots from `slot` on, from `numbers[from,
-   * to)`.
-   */
+  /** Restores one column for consecutive timers from `numbers[from..to)`. `position` identifies the column, as in `copyNumbers`. */
   restoreNumbers(position: number, slot: number, numbers: Float64Array, from: number, to: number): void {
     (this.#columns[position - 1] as Column).setAll(slot, numbers, from, to);
   }
 
   restoreEmpty(slot: number, generation: number, freePosition: number): void {
-    assert(slot === this.#slotCount, "slots are restored in order");
+    assert(slot === this.#slotCount, "timers are restored in index order");
     this.#slotCount += 1;
     this.#generation.set(slot, generation);
     if (freePosition === 0) return;
@@ -299,17 +294,17 @@ export class TimerTable {
   }
 }
 
-/** Retries of one timer in a moving window of seven days, counted by the hour in 168 cells. */
+/** A `RetryWindow` has one bucket per hour for seven days. */
 
 const hours = 7 * 24;
 const countMax = 65_535;
 
-/** A counter of the last seven days. */
+/** Counts one timer's retries over a sliding seven-day window. */
 export class RetryWindow {
   readonly #cells = new Uint16Array(hours);
   #latestHour = 0;
 
-  /** Counts one retry at `atMs`; one before the window's start is too old to count. */
+  /** Counts a retry at `atMs`, unless that's before the start of the window. */
   add(atMs: number): void {
     const hour = Math.floor(atMs / hourMs);
     this.#forgetUntil(hour);
@@ -317,7 +312,7 @@ export class RetryWindow {
     this.#cells[hour % hours] = Math.min(countMax, this.#countOf(hour) + 1);
   }
 
-  /** Retries in the seven days before `nowMs`. */
+  /** Counts the retries in the seven days before `nowMs`. */
   total(nowMs: number): number {
     const nowHour = Math.floor(nowMs / hourMs);
     let sum = 0;
@@ -327,12 +322,12 @@ export class RetryWindow {
     return sum;
   }
 
-  /** The latest hour counted, then the cells, for the digest. */
+  /** Serializes the window as the latest hour followed by the buckets. */
   numbers(): number[] {
     return [this.#latestHour, ...this.#cells];
   }
 
-  /** Restores the window from `numbers`. */
+  /** The inverse of `numbers`. */
   static of(numbers: readonly number[]): RetryWindow {
     const window = new RetryWindow();
     const [latestHour, ...cells] = numbers;
@@ -341,7 +336,7 @@ export class RetryWindow {
     return window;
   }
 
-  /** Every hour from 0 has a cell. */
+  /** `hour` must not be negative. */
   #countOf(hour: number): number {
     return this.#cells[hour % hours] as number;
   }

@@ -1,42 +1,44 @@
 /**
- * The ids of one-shots that have ended and left the table of timers. An id stays here until history has dropped its last row, so it
- * protects from repeats for as long. Everything else about such a timer is in its rows.
- * A new timer with such an id, as after a cancellation, comes first. The old entry stays until that timer is forgotten, which saves each new job a search.
+ * Tombstones for one-time timers that have finished and been evicted from the timer table. A tombstone keeps the ID reserved until the
+ * history prunes the timer's last row. Everything else about the timer is in its history rows.
  *
- * An id is kept as its keyed hash of 64 bits, in 16 bytes. With 10 million ids here and as many new ones each month, a new id is taken for
- * an ended one once in 15,000 years. The first 12 bits of the hash choose one of the parts, which are sorted arrays:
+ * A live timer with the same ID, such as one re-created after a cancellation, takes precedence. The stale tombstone stays until that timer
+ * is evicted, which saves a lookup for every new job.
+ *
+ * A tombstone takes 16 bytes and identifies its ID by a keyed 64-bit hash. With 10 million tombstones and as many new IDs each month, a
+ * false match happens once in 15,000 years. Twelve bits of the hash select a *part*, which is a sorted array of entries:
  *
  *     0          4                               8            14                    15
  *     | hash: 32 | hash: 20, hash of the task: 12 | lastRow: 48 | status: 4, outcome: 4 | rows: 8 |      little-endian
  *
- * So equal logs give equal bytes, and no change moves more than a part.
+ * Equal logs therefore produce equal bytes, and no change moves more than one part.
  *
- * New ids change all parts. So a snapshot has the entries in _groups_ by their last row, and a checkpoint writes only the newest groups. In a
- * group, bytes 12 and 13 of an entry are the number of its part.
+ * New tombstones land in every part, so snapshots instead store the entries in *groups* by last row, and a checkpoint only has to write the
+ * newest groups. Within a group, bytes 12 and 13 of an entry hold its part number.
  */
 
 import { keyedHash, stableHash } from "../../primitives/hash.ts";
 import { type EndState, endStateOf, outcomeCode } from "../model/outcome.ts";
 
-/** What is known of a timer that was forgotten. */
+/** What's retained about an evicted timer. */
 export interface EndedId {
-  /** The `n` of its newest row. */
+  /** The sequence number of its newest history row. */
   readonly lastRow: number;
   /** Its `Status`, and the `outcomeCode` of that row. */
   readonly status: number;
   readonly lastOutcome: number;
-  /** How many rows it had; 255 stands for any greater number. */
+  /** How many history rows it had, capped at 255. */
   readonly rowCount: number;
   /** See `taskCheckOf`. */
   readonly taskCheck: number;
 }
 
-/** An `EndedId` with the id itself. */
+/** A tombstone together with its ID. */
 export interface NamedEnd extends EndedId {
   readonly id: string;
 }
 
-/** The values of `EndedIds` besides its parts: the key of the hash, the limits of `drop`, and the number of ids. */
+/** Everything in the table apart from its entries: the hash key, the watermarks from `drop`, and the size. */
 export type EndedIdsHead = readonly [
   key0: number,
   key1: number,
@@ -45,16 +47,16 @@ export type EndedIdsHead = readonly [
   size: number,
 ];
 
-/** A part or a group, with its number. */
+/** A part or group, with its number. */
 export type NumberedBytes = readonly [number: number, bytes: Uint8Array];
 
-/** The numbers of the groups that have changed, and all parts as they were then. */
+/** The numbers of the groups that changed, and a point-in-time view of all parts. */
 export interface IdChanges {
   readonly groups: readonly number[];
   readonly parts: readonly (Entries | undefined)[];
 }
 
-/** The most rows that `EndedId.rowCount` counts. */
+/** The cap on a tombstone's `rowCount`. */
 export const countedRowsMax = 255;
 
 const entryBytes = 16;
@@ -68,7 +70,7 @@ const checkMask = (1 << checkBits) - 1;
 const noBytes = new Uint8Array(0);
 const deadCode = outcomeCode("DEAD");
 const addedTogether = 64;
-/** The parts and hashes of the ids that are being added. Nothing reads `fetched`, but V8 would leave out a loop without a result. */
+/** Scratch space for the batch being added. Nothing reads `fetched`, but without it V8 would eliminate the prefetch loop. */
 const added = {
   numbers: new Uint32Array(addedTogether),
   firstWords: new Uint32Array(addedTogether),
@@ -76,19 +78,19 @@ const added = {
   fetched: new Uint8Array(addedTogether),
 };
 
-/** The state of an ended id, as users see it. */
+/** Returns the user-facing state of an evicted timer. */
 export function stateOfEnded({ status, lastOutcome }: EndedId): EndState {
   return endStateOf(status, lastOutcome);
 }
 
-/** Ended ids by their hashes. Changed by `apply` alone. */
+/** Tombstones, keyed by the hash of their ID. Only `apply` modifies this. */
 export class EndedIds {
-  /** How many ids are in each state. */
+  /** How many tombstones are in each state. */
   readonly counts: Record<EndState, number> = { completed: 0, dead: 0, missed: 0, cancelled: 0 };
-  /** By their numbers; empty until the first id is added. */
+  /** Indexed by part number. Empty until the first tombstone is added. */
   #parts: (Entries | undefined)[] = [];
   readonly #changedGroups = new Set<number>();
-  /** 0 and 0 until the first id is added. */
+  /** All zeros until the first tombstone is added. */
   readonly #key = new Uint32Array(2);
   readonly #hash = new Uint32Array(2);
   #jobsThrough = 0;
@@ -111,8 +113,8 @@ export class EndedIds {
   }
 
   /**
-   * Adds or replaces ids, except those whose row was dropped already. An empty table takes its key from `secret`, so that a tenant cannot
-   * choose ids with the hashes of others.
+   * Adds or replaces tombstones, except for those whose last row has already been pruned. An empty table derives its hash key from
+   * `secret`, so that a tenant can't craft IDs that collide with another's.
    */
   add(all: readonly NamedEnd[], secret: string): void {
     const kept: NamedEnd[] = [];
@@ -124,7 +126,7 @@ export class EndedIds {
     for (let from = 0; from < kept.length; from += addedTogether) this.#addSome(kept.slice(from, from + addedTogether));
   }
 
-  /** Most of the time of a change is the wait for memory. In a loop that only reads, the processor waits for many places at once. */
+  /** Cache misses dominate here, so a read-only pass first lets the CPU overlap them. */
   #addSome(some: readonly NamedEnd[]): void {
     const hash = this.#hash;
     for (let i = 0; i < some.length; i++) {
@@ -158,12 +160,12 @@ export class EndedIds {
     this.#count(ended, -1);
   }
 
-  /** Whether `drop` with these limits would move one of them. */
+  /** Whether calling `drop` with these values would advance either watermark. */
   isBehind(jobsThrough: number, deadThrough: number): boolean {
     return jobsThrough > this.#jobsThrough || deadThrough > this.#deadThrough;
   }
 
-  /** Removes the ids whose last row is at most `jobsThrough`, or for dead ones `deadThrough`. It looks at all ids. */
+  /** Removes the tombstones whose last row is at or below `jobsThrough`, or `deadThrough` for dead timers. Scans the whole table. */
   drop(jobsThrough: number, deadThrough: number): void {
     this.#jobsThrough = Math.max(this.#jobsThrough, jobsThrough);
     this.#deadThrough = Math.max(this.#deadThrough, deadThrough);
@@ -187,14 +189,14 @@ export class EndedIds {
     }
   }
 
-  /** All parts that have ids, by their numbers. */
+  /** Returns every non-empty part, in order. */
   parts(): NumberedBytes[] {
     return this.#parts.flatMap((part, number): NumberedBytes[] =>
       part?.length ? [[number, part.sorted().bytes]] : [],
     );
   }
 
-  /** What has changed since the last call. Later changes leave the result as it is. */
+  /** Returns and resets the changes since the last call. Later changes don't affect the result. */
   takeChanges(): IdChanges {
     const groups = [...this.#changedGroups].sort((one, other) => one - other);
     this.#changedGroups.clear();
@@ -202,19 +204,19 @@ export class EndedIds {
     return { groups, parts: [...this.#parts] };
   }
 
-  /** Gives back what `takeChanges` returned, after a failed write. */
+  /** Undoes `takeChanges` after a failed write. */
   returnChanges({ groups }: IdChanges): void {
     for (const group of groups) this.#changedGroups.add(group);
   }
 
-  /** Fills an empty table. `visitGroups` passes each group to its argument. The size follows from the groups, not from the head. */
+  /** Fills an empty table. `visitGroups` must call its argument with each group. The actual size comes from the groups, not from `head`. */
   restore(head: EndedIdsHead, visitGroups: (take: (...group: NumberedBytes) => void) => void): void {
     const [key0, key1, jobsThrough, deadThrough, size] = head;
     this.#key.set([key0, key1]);
     this.#jobsThrough = jobsThrough;
     this.#deadThrough = deadThrough;
     if (size > 0) this.#parts = Array.from({ length: partCount });
-    // Few parts have more entries than two standard deviations above the mean.
+    // Preallocate two standard deviations above the mean, which is enough for nearly every part.
     const room = Math.ceil(size / partCount + 2 * Math.sqrt(size / partCount)) * entryBytes;
     const ends = new Uint32Array(256);
     visitGroups((group, bytes) => {
@@ -233,7 +235,7 @@ export class EndedIds {
     }
   }
 
-  /** The number of the part of an id. The rest of its hash is in `#hash` afterwards, as in an entry. */
+  /** Returns an ID's part number, and leaves the rest of its hash in `#hash`, as it would appear in an entry. */
   #numberOf(id: string): number {
     const hash = this.#hash;
     keyedHash(id, this.#key, hash);
@@ -242,7 +244,7 @@ export class EndedIds {
     return number;
   }
 
-  /** A part that may be changed. A checkpoint may still be writing the bytes that it has taken, so the first change after it copies them. */
+  /** Returns a writable part. A checkpoint may still be writing the bytes it took, so the first change after that copies them. */
   #toChange(number: number): Entries {
     const present = this.#parts[number];
     if (present !== undefined && !present.isTaken) return present;
@@ -267,7 +269,7 @@ export class EndedIds {
   }
 }
 
-/** Yields the bytes that it has read, after each part. Returns the groups that have changed, also empty ones. */
+/** Builds the groups that changed, including any that are now empty. Yields the number of bytes scanned after each part. */
 export function* gatherGroups({ groups, parts }: IdChanges): Generator<number, NumberedBytes[]> {
   const gathered = new Map(groups.map((group) => [group, new Entries(noBytes, 0)]));
   const leastRow = groups.reduce((one, other) => Math.min(one, other), Number.POSITIVE_INFINITY) * rowsPerGroup;
@@ -287,17 +289,17 @@ function groupOf(row: number): number {
   return Math.floor(row / rowsPerGroup);
 }
 
-/** The bytes for a part that grows: an eighth more. A small part gets 24 entries more, as it takes long to get new memory. */
+/** Returns the next capacity for a part: an eighth more, but at least 24 more entries, since allocation is slow. */
 function roomFor(length: number): number {
   return length + Math.max(length >> 3, 24 * entryBytes);
 }
 
-/** A part or a group. Positions count bytes. */
+/** A part or group. Positions are byte offsets. */
 class Entries {
   length: number;
-  /** A restored part is sorted when it is first used, as sorting takes most of the time of a start. */
+  /** Restored parts are sorted lazily, since sorting would otherwise dominate startup time. */
   isSorted = true;
-  /** Whether a checkpoint has taken it. Then it must not change. */
+  /** Whether a checkpoint holds a reference to it, in which case it must not change. */
   isTaken = false;
   #bytes: Uint8Array;
   #view: DataView;
@@ -318,12 +320,12 @@ class Entries {
     return this.#view;
   }
 
-  /** Where a hash with this first word is expected. Hashes are spread evenly. */
+  /** Estimates the index of a hash from its first word. Hashes are uniformly distributed. */
   #placeOf(word: number): number {
     return Math.floor((word / 2 ** 32) * (this.length / entryBytes));
   }
 
-  /** Reads bytes around the place of a hash with this first word, which brings them into the processor's cache. */
+  /** Prefetches the bytes around a hash's expected position into the CPU cache. */
   fetch(word: number): number {
     if (this.length === 0) return 0;
     const at = this.#placeOf(word) * entryBytes;
@@ -333,7 +335,7 @@ class Entries {
     return view.getUint8(before) ^ view.getUint8(at) ^ view.getUint8(after) ^ view.getUint8(this.length - 1);
   }
 
-  /** The position of a hash. If it is missing, the bitwise complement of the position at which it belongs. */
+  /** Returns a hash's position, or the bitwise complement of its insertion point if it's missing. */
   find(hash: Uint32Array): number {
     this.sorted();
     let at = this.#placeOf(hash[0] as number) * entryBytes;
@@ -398,7 +400,7 @@ class Entries {
     for (let at = 0; at < entryBytes; at += 4) view.setInt32(to + at, source.getInt32(from + at, true), true);
   }
 
-  /** Adds an entry at the end, with `value` in its bytes 12 and 13. */
+  /** Appends an entry, overwriting its bytes 12 and 13 with `value`. */
   append(source: DataView, from: number, value: number): void {
     const at = this.length;
     if (at + entryBytes > this.#bytes.length) this.#resize(roomFor(this.length));
@@ -414,7 +416,7 @@ class Entries {
     return this;
   }
 
-  /** Sorts by hash: a counting sort by the expected places, and an insertion sort among entries with the same place. */
+  /** Sorts by hash, using a counting sort on the estimated index and an insertion sort to break ties. */
   #sort(): void {
     const source = new DataView(this.bytes.slice().buffer, 0, this.length);
     const ends = new Uint32Array(this.length / entryBytes + 1);
@@ -422,7 +424,7 @@ class Entries {
       (ends[this.#placeOf(source.getUint32(at, true)) + 1] as number) += entryBytes;
     }
     for (let place = 1; place < ends.length; place++) (ends[place] as number) += ends[place - 1] as number;
-    // An unused entry then comes before every hash.
+    // Zeroed entries sort before every hash.
     this.#bytes.fill(0);
     const hash = new Uint32Array(2);
     for (let at = 0; at < this.length; at += entryBytes) {
@@ -438,7 +440,7 @@ class Entries {
     }
   }
 
-  /** Keeps only the first `length` bytes, and frees the memory if that is less than half of it. */
+  /** Truncates to `length` bytes, and shrinks the buffer if less than half of it is still in use. */
   cut(length: number): void {
     this.length = length;
     if (2 * length < this.#bytes.length) this.#resize(length);

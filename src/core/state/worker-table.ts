@@ -1,6 +1,6 @@
 /**
- * Workers: other programs that execute tasks, and attached applications. A lost worker is remembered until room is needed for one that
- * was lost later, or longer while it has runs. Users never see an application as a worker.
+ * Registered workers, including attached apps, which users never see as workers. A lost worker is retained until more recently lost ones
+ * push it out, and always for as long as it has runs.
  */
 
 import { type Tenant, tenantOf, tenantSeparator } from "../model/ids.ts";
@@ -8,55 +8,55 @@ import type { TaskTags } from "../model/tags.ts";
 import { isWithinQuota } from "../policy/fair-share.ts";
 import type { TaskLimit } from "../policy/task-limit.ts";
 
-/** The id of an attached application begins with this. No other worker can have such an id, as the name of a tenant is never empty. */
+/** The ID prefix for attached apps. It can't clash with a real worker, since tenant names are never empty. */
 export const appIdPrefix = tenantSeparator;
 
-/** An application that is silent for longer loses its attempts, unless it is known to compute. */
+/** An app that's unresponsive for this long loses its attempts, unless it's known to be merely CPU-bound. */
 export const appLeaseMs = 10_000;
 
-/** Whether a worker with this id is an attached application. */
+/** Whether a worker ID belongs to an attached app. */
 export function isAppId(id: string): boolean {
   return id.startsWith(appIdPrefix);
 }
 
-/** A worker. Only `apply` changes it. */
+/** A registered worker. Only `apply` modifies it. */
 export interface Worker {
-  /** The number of the record that registered it; runs and records refer to it. */
+  /** The number of the record that first registered it. Runs and records refer to the worker by this number. */
   readonly number: number;
-  /** With its tenant, see `ids.ts`. */
+  /** Includes the tenant. See `ids.ts`. */
   readonly id: string;
   tasks: readonly string[];
-  /** The limits that it has declared for them; undefined for none. */
+  /** The limits it declared for its tasks, if any. */
   limits?: readonly TaskLimit[] | undefined;
-  /** The tags of those that have some; undefined for none. */
+  /** The tags it declared for its tasks, if any. */
   tags?: readonly TaskTags[] | undefined;
-  /** See `processText`; undefined if it has not said. */
+  /** In the format of `processText`, or undefined if it wasn't reported. */
   process?: string | undefined;
-  /** A worker that is silent for longer is lost. */
+  /** The worker is lost if it's unresponsive for longer than this. */
   leaseMs: number;
   readonly registeredAtMs: number;
-  /** Time of its last message. */
+  /** When it last registered or had a heartbeat logged. */
   seenAtMs: number;
   isLost: boolean;
-  /** Attempts that it is running. */
+  /** How many attempts it's running. */
   runningCount: number;
 }
 
-/** How many workers are known. */
+/** How many live and lost workers to track. */
 export interface WorkerLimits {
   readonly aliveMax: number;
   readonly lostMax: number;
 }
 
-/** Ten thousand alive and a thousand that were lost. */
+/** 10,000 live workers and 1,000 lost ones. */
 export const defaultWorkerLimits: WorkerLimits = { aliveMax: 10_000, lostMax: 1_000 };
 
-/** Workers by number and by id. Changed by `apply` alone. */
+/** Workers, indexed by number and by ID. Only `apply` modifies this. */
 export class WorkerTable {
   readonly #limits: WorkerLimits;
   readonly #byNumber = new Map<number, Worker>();
   readonly #byId = new Map<string, Worker>();
-  /** In the order in which they were lost; the first is forgotten first. */
+  /** In the order they were lost, which is also the eviction order. */
   readonly #lost = new Set<Worker>();
   readonly #apps = new Set<number>();
 
@@ -64,31 +64,31 @@ export class WorkerTable {
     this.#limits = limits;
   }
 
-  /** All of them, lost ones included. */
+  /** Includes lost workers and apps. */
   get size(): number {
     return this.#byNumber.size;
   }
 
-  /** Without applications. */
+  /** Excludes apps. */
   get aliveCount(): number {
     let count = this.#byNumber.size - this.#lost.size;
     for (const number of this.#apps) if (this.#byNumber.get(number)?.isLost === false) count -= 1;
     return count;
   }
 
-  /** The attempts of workers, without those of applications. */
+  /** Attempts running on workers, excluding apps. */
   get runningCount(): number {
     let count = 0;
     for (const { number, runningCount } of this.#byNumber.values()) if (!this.#apps.has(number)) count += runningCount;
     return count;
   }
 
-  /** Whether the worker of this number is an application. */
+  /** Whether this worker number belongs to an attached app. */
   isApp(number: number): boolean {
     return this.#apps.has(number);
   }
 
-  /** The id of a worker for users; undefined for an application, for the runtime itself (0), and for a forgotten worker. */
+  /** Returns a worker's user-facing ID, or undefined for an app, an evicted worker, or the runtime itself (0). */
   shownIdOf(number: number): string | undefined {
     return number === 0 || this.#apps.has(number) ? undefined : this.#byNumber.get(number)?.id;
   }
@@ -101,13 +101,15 @@ export class WorkerTable {
     return this.#byId.get(id);
   }
 
-  /** Those alive by their numbers, then those that were lost, in the order of their loss. */
+  /** Iterates over the live workers by number, then the lost ones in the order they were lost. */
   *values(): Generator<Worker> {
     for (const worker of this.#byNumber.values()) if (!worker.isLost) yield worker;
     yield* this.#lost;
   }
 
-  /** Those alive that have the task. With `tenant`, only those that execute its runs, which those without a tenant do too. */
+  /**
+   * Iterates over the live workers that registered `task`. With `tenant`, only includes that tenant's workers and those without a tenant.
+   */
   *withTask(task: string, tenant?: Tenant): Generator<Worker> {
     for (const worker of this.#byNumber.values()) {
       if (worker.isLost || !worker.tasks.includes(task)) continue;
@@ -116,7 +118,7 @@ export class WorkerTable {
     }
   }
 
-  /** Makes a worker known, or known anew; undefined when there are too many. */
+  /** Registers or re-registers a worker. Returns undefined if there are too many. */
   register(worker: Omit<Worker, "isLost" | "runningCount">): Worker | undefined {
     const known = this.#byId.get(worker.id);
     const isNew = known === undefined || known.isLost;
@@ -147,7 +149,7 @@ export class WorkerTable {
 
   /** Restores the result of `values`, in the same order. */
   restore(workers: readonly Worker[]): void {
-    // A lost worker that came back is in the order of its number.
+    // Insert by number, so that a lost worker that comes back is in the right position.
     for (const worker of [...workers].sort((a, b) => a.number - b.number)) this.#hold(worker);
     for (const worker of workers) if (worker.isLost) this.#lost.add(worker);
   }

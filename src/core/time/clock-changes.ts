@@ -1,35 +1,35 @@
-/** When the clocks of a zone change, and what that does to a cron expression. For `kron explain` and the dashboard. */
+/** Finds a time zone's offset changes and their effect on a cron expression, for `kron explain` and the dashboard. */
 
 import { type CronOptions, compileCron, type DstPolicy } from "./cron.ts";
 import { parseCron } from "./cron-parse.ts";
 import { formatInstant } from "./instant.ts";
 import type { Zone } from "./zone.ts";
 
-/** A change of the offset of a zone. */
+/** A change in a time zone's UTC offset. */
 export interface ZoneChange {
-  /** `gap`: local times that no clock shows. `overlap`: local times that are shown twice. */
+  /** A `gap` skips some local times, and an `overlap` repeats them. */
   readonly kind: "gap" | "overlap";
   readonly atMs: number;
   readonly offsetBeforeMs: number;
   readonly offsetAfterMs: number;
 }
 
-/** A change that touches due times. */
+/** An offset change that affects due times. */
 export interface ClockChange extends ZoneChange {
-  /** The number of due times in the gap or overlap, and the first of them, as local milliseconds. */
+  /** How many due times fall in the gap or overlap, and the first of them in local milliseconds. */
   readonly count: number;
   readonly firstLocalMs: number;
   readonly effect: "made up" | "left out" | "run twice" | "run once";
 }
 
-/** The changes of `zone` in (fromMs, untilMs]. */
+/** Returns the offset changes of `zone` in (fromMs, untilMs]. */
 export function zoneChanges(zone: Zone, fromMs: number, untilMs: number): ZoneChange[] {
   const changes: ZoneChange[] = [];
   for (let span = zone.spanAt(Math.floor(fromMs / 1_000)); span.end * 1_000 <= untilMs; ) {
     const offsetBeforeMs = span.offset * 1_000;
     span = zone.spanAt(span.end);
     const offsetAfterMs = span.offset * 1_000;
-    // Spans may also end without a change.
+    // A span can also end without an offset change.
     if (offsetAfterMs === offsetBeforeMs) continue;
     const kind = offsetAfterMs > offsetBeforeMs ? "gap" : "overlap";
     changes.push({ kind, atMs: span.start * 1_000, offsetBeforeMs, offsetAfterMs });
@@ -37,7 +37,7 @@ export function zoneChanges(zone: Zone, fromMs: number, untilMs: number): ZoneCh
   return changes;
 }
 
-/** What `change` does to `expression`; undefined if it touches no due time. The zone of `inUtc` must be UTC. */
+/** Returns how `change` affects `expression`, or undefined if it doesn't. The zone in `inUtc` must be UTC. */
 export function effectOf(
   change: ZoneChange,
   expression: string,
@@ -54,24 +54,24 @@ export function effectOf(
   return { ...change, count, firstLocalMs, effect: rule === "wildcard" ? "run twice" : "run once" };
 }
 
-/** The policy that applies to `expression`: `vixie` is one of the others. */
+/** Resolves `vixie` to the concrete policy that applies to `expression`. */
 export function ruleOf(expression: string, dst: DstPolicy): Exclude<DstPolicy, "vixie"> {
   if (dst !== "vixie") return dst;
   const parsed = parseCron(expression, 0);
   return parsed.kind === "fields" && parsed.fields.wildcard ? "wildcard" : "fixed";
 }
 
-/** Such as `02:30:00 comes twice; it runs the first time only`. */
+/** Describes the effect, as in `02:30:00 occurs twice; it runs the first time only`. */
 export function effectWords({ kind, atMs, offsetAfterMs, count, firstLocalMs, effect }: ClockChange): string {
   const clock = (localMs: number): string => formatInstant(localMs).slice(11, 19);
   const [what, s, it, is] =
     count === 1
       ? [clock(firstLocalMs), "s", "it", "is"]
-      : [`${count} due times from ${clock(firstLocalMs)} on`, "", "they", "are"];
-  const happens = kind === "gap" ? `${s === "s" ? "does" : "do"} not exist` : `come${s} twice`;
+      : [`${count} due times starting at ${clock(firstLocalMs)}`, "", "they", "are"];
+  const happens = kind === "gap" ? `${s === "s" ? "does" : "do"} not exist` : `occur${s} twice`;
   const effects = {
     "made up": `there is one run at ${clock(atMs + offsetAfterMs)} instead`,
-    "left out": `${it} ${is} left out`,
+    "left out": `${it} ${is} skipped`,
     "run twice": `${it} run${s} both times`,
     "run once": `${it} run${s} the first time only`,
   };

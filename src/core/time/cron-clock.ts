@@ -1,25 +1,25 @@
 /**
- * The due times of a cron expression on a wall clock that is never changed, in local seconds (see `instant.ts`);
- * `cron.ts` adds time zones. The last month is remembered, as most questions are about the same one.
+ * Evaluates a cron expression against a wall clock with no offset changes, in local seconds (see `instant.ts`). `cron.ts` adds time zones.
+ * The most recent month is cached, since consecutive queries usually hit the same one.
  */
 
 import { bitCount, lowestBit } from "../../primitives/bit-set.ts";
 import { type CronFields, type MonthDays, nextYear, prevYear, type WeekDays, yearMax, yearMin } from "./cron-parse.ts";
 import { dayOfDate, daysInMonth, firstDayOfMonth, monthOfDay, secondsPerDay, weekdayOfDay } from "./instant.ts";
 
-/** The due times of one expression on a wall clock. It is immutable, except for a cache of one month. */
+/** One expression's due times in local time. Immutable, apart from a one-month cache. */
 export class CronClock {
   readonly #fields: CronFields;
   readonly #rule: DayRule;
   readonly #firstTime: number;
   readonly #lastTime: number;
   readonly #timesPerDay: number;
-  // The cached month: its first day, the first day after it, and the mask of its matching days.
+  // The cached month: its first day, the first day of the next month, and a mask of its matching days.
   #monthStart = 0;
   #monthEnd = 0;
   #monthMask = 0;
 
-  /** `fields` must name at least one date (`hasAnyDay`), and `rule` must be made from them. */
+  /** `fields` must match at least one date (see `hasAnyDay`), and `rule` must be built from them. */
   constructor(fields: CronFields, rule: DayRule) {
     const { seconds, minutes, hours } = fields;
     this.#fields = fields;
@@ -29,7 +29,7 @@ export class CronClock {
     this.#timesPerDay = hours.size * minutes.size * seconds.size;
   }
 
-  /** The first due time at or after a local second; Infinity when there is none before the year 10000. */
+  /** Returns the first due time at or after `from`, or Infinity if there's none before the year 10000. */
   next(from: number): number {
     const day = Math.floor(from / secondsPerDay);
     if (this.#isDue(day)) {
@@ -39,7 +39,7 @@ export class CronClock {
     return this.#nextDay(day + 1) * secondsPerDay + this.#firstTime;
   }
 
-  /** The last due time at or before a local second; -Infinity when there is none since 1970. */
+  /** Returns the last due time at or before `from`, or -Infinity if there's none since 1970. */
   prev(from: number): number {
     const day = Math.floor(from / secondsPerDay);
     if (this.#isDue(day)) {
@@ -49,7 +49,7 @@ export class CronClock {
     return this.#prevDay(day - 1) * secondsPerDay + this.#lastTime;
   }
 
-  /** How many due times lie in [from, until); the work grows with the months between, not with the answer. */
+  /** Counts the due times in [from, until), in time proportional to the number of months. */
   count(from: number, until: number): number {
     if (from >= until) return 0;
     const firstDay = Math.floor(from / secondsPerDay);
@@ -103,7 +103,7 @@ export class CronClock {
     return this.#monthStart + 31 - Math.clz32(mask);
   }
 
-  /** The first named month number at or after `month`, or Infinity. */
+  /** Returns the first matching month number at or after `month`, or Infinity. */
   #nextMonth(month: number): number {
     const year = Math.floor(month / 12);
     const named = nextYear(this.#fields.years, year);
@@ -112,7 +112,7 @@ export class CronClock {
     return nextYear(this.#fields.years, year + 1) * 12 + this.#fields.months.next(1) - 1;
   }
 
-  /** The last named month number at or before `month`, or -Infinity. */
+  /** Returns the last matching month number at or before `month`, or -Infinity. */
   #prevMonth(month: number): number {
     const year = Math.floor(month / 12);
     const named = prevYear(this.#fields.years, year);
@@ -153,7 +153,7 @@ export class CronClock {
     return found < 0 ? -1 : found * 3600 + minutes.prev(59) * 60 + seconds.prev(59);
   }
 
-  /** Due times of a matching day before the given second of it. */
+  /** Counts the due times on a matching day before the given second of that day. */
   #timesBefore(second: number): number {
     const { seconds, minutes, hours } = this.#fields;
     const hour = Math.floor(second / 3600);
@@ -164,7 +164,7 @@ export class CronClock {
     return minutes.has(minute) ? count + seconds.countBelow(second % 60) : count;
   }
 
-  /** Matching days in [from, until). */
+  /** Counts the matching days in [from, until). */
   #dueDays(from: number, until: number): number {
     let count = 0;
     let day = this.#nextDay(from);
@@ -179,23 +179,23 @@ export class CronClock {
   }
 }
 
-// The days of a month that a cron expression names, as a 31-bit mask: bit 0 is the first.
+// A month's matching days are represented as a 31-bit mask, where bit 0 is the 1st.
 //
-// As in Vixie cron, either day field may match if both are restricted. Both must match if one starts with `*` or is
-// `?`, or with `+` and `dayMatch: "and"`.
+// As in Vixie cron, if both day fields are restricted, a day only has to match one of them. It must match both if either field starts with
+// `*` or is `?`, or with `+` or `dayMatch: "and"`.
 
 const sunday = 0;
 const saturday = 6;
-/** The Gregorian calendar repeats itself, weekdays included, after this many years. */
+/** The Gregorian calendar, including weekdays, repeats after this many years. */
 const yearsOfCalendar = 400;
 
-/** The days of a month on which a schedule may be due; `maskOf` allocates nothing. */
+/** Determines which days of a month match. `maskOf` doesn't allocate. */
 export class DayRule {
   readonly #monthDays: MonthDays;
   readonly #needsBoth: boolean;
   readonly #plainMonthDays: number;
   readonly #weekDays: WeekDays;
-  /** Mask of the plain and n-th weekdays, by the weekday of the first of the month. */
+  /** The mask for plain and nth weekdays, indexed by the weekday that the month starts on. */
   readonly #byFirstWeekday: Int32Array;
 
   constructor(fields: CronFields, dayMatch: "or" | "and") {
@@ -206,7 +206,7 @@ export class DayRule {
     this.#byFirstWeekday = Int32Array.from({ length: 7 }, (_, first) => weekdayMask(fields.weekDays, first));
   }
 
-  /** Mask of the matching days of a month with `length` days whose first is the given weekday. */
+  /** Returns the matching days of a month that has `length` days and starts on `firstWeekday`. */
   maskOf(firstWeekday: number, length: number): number {
     const byMonthDay = this.#monthDayMask(firstWeekday, length);
     const byWeekday = this.#weekdayMask(firstWeekday, length);
@@ -257,7 +257,7 @@ export function hasAnyDay(fields: CronFields, rule: DayRule): boolean {
   return false;
 }
 
-/** The Monday to Friday nearest to a day, in the same month (Quartz's `W`). */
+/** Returns the Monday-to-Friday day nearest to `day` within the same month (Quartz's `W`). */
 function nearestWeekday(day: number, firstWeekday: number, length: number): number {
   const weekday = (firstWeekday + day - 1) % 7;
   if (weekday === saturday) return day > 1 ? day - 1 : day + 2;
@@ -265,7 +265,7 @@ function nearestWeekday(day: number, firstWeekday: number, length: number): numb
   return day;
 }
 
-/** The plain and n-th weekdays of a month whose first is the given weekday, as if it had 31 days. */
+/** Returns the mask for plain and nth weekdays in a 31-day month that starts on `firstWeekday`. */
 function weekdayMask(weekDays: WeekDays, firstWeekday: number): number {
   let mask = 0;
   for (let day = 1; day <= 31; day += 1) {

@@ -1,4 +1,4 @@
-/** The grammar of cron expressions, see `docs/guide/cron.md`. */
+/** The cron expression parser. See `docs/guide/cron.md` for the grammar. */
 
 import { BitSet } from "../../primitives/bit-set.ts";
 import { KronError } from "../../primitives/errors.ts";
@@ -6,12 +6,12 @@ import { stableHash } from "../../primitives/hash.ts";
 import { didYouMean } from "../../primitives/suggest.ts";
 import { loadCronParser } from "./load-cron-parser.cts";
 
-/** The first year that a schedule can name or reach. */
+/** The earliest year that a schedule can specify or reach. */
 export const yearMin = 1970;
-/** The last one. */
+/** The latest year that a schedule can specify or reach. */
 export const yearMax = 9999;
 
-/** Longer expressions are refused; listing every minute, second and hour takes 500. */
+/** Listing every second, minute, and hour takes about 500 characters. */
 const expressionCharactersMax = 1000;
 
 const nicknames: ReadonlyMap<string, string> = new Map([
@@ -29,15 +29,15 @@ const nicknames: ReadonlyMap<string, string> = new Map([
   ["@secondly", "* * * * * *"],
 ]);
 
-/** The result of parsing: the fields, or `@reboot`, which has no due times. */
+/** A parsed expression: either its fields, or `@reboot`, which has no due times. */
 export type ParsedCron =
   | { readonly kind: "reboot" }
-  /** `dates` is where the expression names its dates: from the day of the month to the end. */
+  /** `dates` locates the date fields, from the day of the month to the end of the expression. */
   | { readonly kind: "fields"; readonly fields: CronFields; readonly dates: CronPlace };
 
 /**
- * Reads a cron expression; `hashSeed` is for `H`. Does not check whether any date matches. Throws KRON_CRON_INVALID
- * with `details: { field, offset, length }`.
+ * Parses a cron expression, using `hashSeed` to resolve `H`. Doesn't check that any date matches. Throws `KRON_CRON_INVALID` with `details:
+ * { field, offset, length }`.
  */
 export function parseCron(expression: string, hashSeed: number): ParsedCron {
   const { length } = expression;
@@ -61,8 +61,8 @@ export function parseCron(expression: string, hashSeed: number): ParsedCron {
 }
 
 /**
- * Refuses `1/2` as day of the week in new schedules: cron-parser includes Sunday, Kron does not. Throws
- * KRON_CRON_INVALID.
+ * Rejects an open-ended day-of-week step such as `1/2` in new schedules, because it's ambiguous: cron-parser includes Sunday, and Kron
+ * doesn't. Throws `KRON_CRON_INVALID`.
  */
 export function refuseOpenWeek(expression: string): void {
   const words = splitWords(expression);
@@ -70,12 +70,12 @@ export function refuseOpenWeek(expression: string): void {
   const open = /(?<![\w/-])(?!0+\/|SUN\/)(\w+)\/(\d+)/i.exec(text);
   if (open === null || /^H/i.test(open[0])) return;
   const [whole, from, step] = open;
-  const hint = `Write ${from}-SAT/${step}, or ${from}-7/${step} to continue to Sunday as cron-parser does`;
+  const hint = `Use ${from}-SAT/${step}, or ${from}-7/${step} to include Sunday as cron-parser does`;
   const place = { field: "dayOfWeek", offset: offset + open.index, length: whole.length } as const;
   throw cronError(
     expression,
     place,
-    `Bad day-of-week field: expected where the range ends, got ${quoted(whole)}`,
+    `Invalid day-of-week field: expected a range with an explicit end, got ${quoted(whole)}`,
     hint,
   );
 }
@@ -109,41 +109,41 @@ function parseFields(expression: string, words: readonly Word[], hashSeed: numbe
 
 function wrongCount(expression: string, words: readonly Word[]): Error {
   const texts = words.map(({ text }) => text);
-  // cron-parser takes the fields that are missing for `*`, from the minute on.
+  // cron-parser pads a short expression with leading `*` fields.
   const full = ["*", "*", "*", "*", "*"].slice(texts.length).concat(texts).join(" ");
   const hint =
     texts.length > 0 && texts.length < 5
-      ? `Write minute, hour, day of month, month and day of week; cron-parser reads this as ${quoted(full)}`
-      : "Fields are: [second] minute hour day-of-month month day-of-week [year]";
+      ? `The fields are minute, hour, day of month, month, and day of week. cron-parser reads this as ${quoted(full)}`
+      : "The fields are: [second] minute hour day-of-month month day-of-week [year]";
   const place = { offset: 0, length: Math.max(expression.length, 1) };
-  return cronError(expression, place, `Expected 5, 6 or 7 fields, got ${texts.length}`, hint);
+  return cronError(expression, place, `Expected 5, 6, or 7 fields, got ${texts.length}`, hint);
 }
 
-// Reads one field of a cron expression.
+// Field parsing.
 //
-// cron-parser reads numbers, names, ranges, steps, `?`, `L` and `#`. Kron adds `W`, `L-n`, `LW`, `d#L`, `+`, ranges
-// that wrap around, years, and `H`, whose numbers must never change. Items are read one by one, so that an error can
-// point at its part, and cached, as many schedules share them.
+// cron-parser handles numbers, names, ranges, steps, `?`, `L`, and `#`. Kron adds `W`, `L-n`, `LW`, `d#L`, `+`, wraparound ranges, years,
+// and `H`, whose values must never change. Items are parsed one at a time so that errors can point at them, and cached because many
+// schedules share them.
 
 const fragmentCharactersMax = 80;
-/** `L-30` is the first day of the longest months; more would never match. */
+/** `L-30` is the 1st of a 31-day month, so anything larger would never match. */
 const fromLastMax = 30;
 const rememberedMax = 1000;
 
-/** The name of a field in messages, and its numbers. */
+/** A field's name in messages, and its valid range. */
 interface Grammar {
   readonly title: string;
   readonly min: number;
   readonly max: number;
   readonly names?: readonly string[];
-  /** The hint for an invalid item whose parts are each valid. */
+  /** The hint for an item that's invalid even though each of its parts is valid. */
   readonly hint?: string;
 }
 
 const months = ["JAN", "FEB", "MAR", "APR", "MAY", "JUN", "JUL", "AUG", "SEP", "OCT", "NOV", "DEC"];
 const weekdays = ["SUN", "MON", "TUE", "WED", "THU", "FRI", "SAT"];
-const monthDayHint = "Write L for the last day, L-2 for two days before, 15W or LW for the nearest weekday";
-const weekDayHint = "Write 5L or FRI#L for the last Friday, FRI#2 for the second, 6 or SAT for Saturday";
+const monthDayHint = "Use L for the last day, L-2 for two days before that, or 15W or LW for the nearest weekday";
+const weekDayHint = "Use 5L or FRI#L for the last Friday, FRI#2 for the second Friday, or 6 or SAT for Saturday";
 const grammars: Readonly<Record<CronFieldName, Grammar>> = {
   second: { title: "second", min: 0, max: 59 },
   minute: { title: "minute", min: 0, max: 59 },
@@ -151,30 +151,30 @@ const grammars: Readonly<Record<CronFieldName, Grammar>> = {
   dayOfMonth: { title: "day-of-month", min: 1, max: 31, hint: monthDayHint },
   month: { title: "month", min: 1, max: 12, names: months },
   dayOfWeek: { title: "day-of-week", min: 0, max: 7, names: weekdays, hint: weekDayHint },
-  year: { title: "year", min: yearMin, max: yearMax, hint: "Write the earlier year first" },
+  year: { title: "year", min: yearMin, max: yearMax, hint: "Put the earlier year first" },
 };
 
-/** The fields that cron-parser has, in its order. */
+/** The fields that cron-parser supports, in its order. */
 const parserFields = ["second", "minute", "hour", "dayOfMonth", "month", "dayOfWeek"] as const;
 const atom = `(?:\\d{1,4}|${[...months, ...weekdays].join("|")})`;
-/** Items that cron-parser may read; it would take `JANFEB` for December. */
+/** Only items that match this are passed to cron-parser, which would otherwise read `JANFEB` as December. */
 const parserItem = new RegExp(`^(?:L|(?:[*?]|${atom}(?:-${atom})?)(?:/\\d{1,4})?|${atom}(?:L|#\\d))$`, "i");
 
-/** A piece of an expression, and where it begins. */
+/** A token in an expression, with its offset. */
 export interface Word {
   readonly text: string;
   readonly offset: number;
 }
 
-/** A part of an expression, in UTF-16 code units. */
+/** A location in an expression, in UTF-16 code units. */
 export interface CronPlace {
-  /** The field it belongs to; absent when it is the expression as a whole. */
+  /** Absent if the location refers to the whole expression. */
   readonly field?: CronFieldName;
   readonly offset: number;
   readonly length: number;
 }
 
-/** The error for an expression that does not follow the grammar; `place` marks the part that is wrong. */
+/** Creates a `KRON_CRON_INVALID` error. `place` locates the invalid part. */
 export function cronError(expression: string, place: CronPlace, message: string, hint?: string): KronError {
   return new KronError("KRON_CRON_INVALID", `${message} in cron expression ${quoted(expression)}`, {
     ...(hint === undefined ? {} : { hint }),
@@ -182,15 +182,15 @@ export function cronError(expression: string, place: CronPlace, message: string,
   });
 }
 
-/** Quotes a string for a terminal: long ones are cut, and all but plain ASCII is escaped. */
+/** Quotes a string for a terminal, truncating it and escaping everything but printable ASCII. */
 export function quoted(text: string): string {
   const cut = text.length > fragmentCharactersMax ? `${text.slice(0, fragmentCharactersMax)}...` : text;
   return JSON.stringify(cut).replace(/[^ -~]/g, (letter) => `\\u${letter.charCodeAt(0).toString(16).padStart(4, "0")}`);
 }
 
-/** One field. Call the method for its kind. All of them throw KRON_CRON_INVALID. */
+/** Parses one field. Call the method for its kind. They all throw `KRON_CRON_INVALID`. */
 class CronField {
-  /** Whether the field begins with `*` or `?`. */
+  /** Whether the field starts with `*` or `?`. */
   readonly isStar: boolean;
   readonly #expression: string;
   readonly #name: CronFieldName;
@@ -209,12 +209,12 @@ class CronField {
     });
   }
 
-  /** The numbers of a plain field. */
+  /** Parses a plain numeric field. */
   numbers(): BitSet {
     return BitSet.of(this.#items.flatMap((item) => this.#read(item).values.map(Number)));
   }
 
-  /** The day-of-month field. */
+  /** Parses the day-of-month field. */
   monthDays(): MonthDays {
     const days: number[] = [];
     const fromLast: number[] = [];
@@ -231,7 +231,7 @@ class CronField {
     return { ...sets, lastWeekday, star: this.isStar };
   }
 
-  /** The day-of-week field, without the `+` in front of it. */
+  /** Parses the day-of-week field, whose `+` prefix has already been removed. */
   weekDays(plus: boolean): WeekDays {
     const days: number[] = [];
     const nth: number[] = [];
@@ -248,7 +248,7 @@ class CronField {
     return { days: BitSet.of(days), nth: BitSet.of(nth), last: BitSet.of(last), star: this.isStar, plus };
   }
 
-  /** The year field, which cron-parser does not have. */
+  /** Parses the year field, which cron-parser doesn't support. */
   years(): YearRange[] {
     return this.#items.map((item) => {
       const [range, step] = splitStep(item.text);
@@ -271,7 +271,7 @@ class CronField {
     return isHash ? read : remember(`${this.#name} ${item.text}`, read);
   }
 
-  /** `H`, `H(0-29)`, `H/15`, `H(0-29)/10`: a number, or the first of a step, fixed by the seed. */
+  /** Resolves `H`, `H(0-29)`, `H/15`, or `H(0-29)/10`. The seed picks the value, or the starting point of the step. */
   #hashed(range: string, step: string | undefined): ReadItem | undefined {
     const { min } = grammars[this.#name];
     // Every month has a day 28.
@@ -284,7 +284,7 @@ class CronField {
     return this.#count(first, step === undefined ? first : until, Number(step ?? 1));
   }
 
-  /** Ranges that go around the end of the field; undefined for any other item. */
+  /** Expands a range that wraps around the end of the field, or an open-ended day-of-week step. Returns undefined for anything else. */
   #around(range: string, step: string | undefined): ReadItem | undefined {
     const [from, to] = this.#endsOf(range);
     if (from === undefined) return undefined;
@@ -301,14 +301,14 @@ class CronField {
     return { values, week: 0 };
   }
 
-  /** The ends of `a-b`, or `a` alone. */
+  /** Returns the endpoints of `a-b`, or just `a`. Returns an empty array if either is invalid. */
   #endsOf(range: string): readonly (number | undefined)[] {
     const [, from = "", to] = /^(\w+)(?:-(\w+))?$/.exec(range) ?? [];
     const ends = (to === undefined ? [from] : [from, to]).map((text) => this.#valueOf(text));
     return ends.includes(undefined) ? [] : ends;
   }
 
-  /** The number for digits or a name, if the field has it. */
+  /** Returns the value of a number or name, or undefined if it isn't valid in this field. */
   #valueOf(text: string): number | undefined {
     const { min, max } = grammars[this.#name];
     const number = /^\d{1,4}$/.test(text) ? Number(text) : undefined;
@@ -317,7 +317,7 @@ class CronField {
     return typeof value === "number" ? (number ?? value) : undefined;
   }
 
-  /** How many different numbers the field has: day 7 is day 0. */
+  /** How many distinct values the field has. Weekday 7 is the same as 0. */
   get #size(): number {
     const { min, max } = grammars[this.#name];
     return this.#name === "dayOfWeek" ? 7 : max - min + 1;
@@ -327,7 +327,7 @@ class CronField {
     return text === undefined || (/^\d{1,4}$/.test(text) && Number(text) >= 1 && Number(text) <= this.#size);
   }
 
-  /** The error for an item that cannot be read; it points at the first part that is wrong by itself, else at all of it. */
+  /** Creates the error for an invalid item. It points at the first part that's invalid on its own, or else at the whole item. */
   #refusal({ text, offset }: Word): KronError {
     const { title, min, max, names, hint } = grammars[this.#name];
     const pieces = text.split(/([-/#])/);
@@ -348,32 +348,30 @@ class CronField {
     const word = pieces[wrong] ?? "";
     const meant = didYouMean(word, names ?? []) ?? didYouMean(word.slice(0, 3), names ?? []);
     const place = { field: this.#name, offset: offset + start, length: Math.max(text.length - start, 1) };
-    const message = `Bad ${title} field: expected ${wanted}, got ${got}`;
+    const message = `Invalid ${title} field: expected ${wanted}, got ${got}`;
     return cronError(this.#expression, place, message, wrong < 0 ? hint : meant);
   }
 }
 
-/** The range of `range/step`, and the step, if there is one. */
+/** Splits `range/step`. The step is optional. */
 function splitStep(item: string): [range: string, step: string | undefined] {
   const slash = item.indexOf("/");
   return slash < 0 ? [item, undefined] : [item.slice(0, slash), item.slice(slash + 1)];
 }
 
-/** The meaning of an item: numbers, and `L` or `5L` as in cron-parser. */
+/** A parsed item. Its values are numbers, or strings such as `L` and `5L`, as in cron-parser. */
 interface ReadItem {
   readonly values: readonly (number | string)[];
-  /** The week of `MON#2`; 0 without one. */
+  /** The `2` in `MON#2`, or 0 if there's none. */
   readonly week: number;
 }
 
 const remembered = new Map<string, ReadItem>();
 
-/**
- * Reads an item with cron-parser; undefined if it is invalid. With this date and seed the result is always the same.
- */
+/** Parses an item with cron-parser, or returns undefined if it's invalid. The fixed date and seed make the result deterministic. */
 function readByParser(name: CronFieldName, text: string): ReadItem | undefined {
   if (!parserItem.test(text)) return undefined;
-  // cron-parser does not know 05L.
+  // cron-parser doesn't accept `05L`.
   const item = text.toUpperCase().replace(/^0+(?=\d)/, "");
   const key = `${name} ${item}`;
   const known = remembered.get(key);
@@ -396,45 +394,45 @@ function remember(key: string, read: ReadItem): ReadItem {
   return read;
 }
 
-// The meaning of a cron expression: sets of numbers and the special rules of the day fields, without time zones.
+// A parsed expression consists of sets of numbers and the special day rules. Time zones aren't involved.
 
-/** The fields of a cron expression, in the order of a seven-field one. */
+/** The field names, in the order of a seven-field expression. */
 type CronFieldName = "second" | "minute" | "hour" | "dayOfMonth" | "month" | "dayOfWeek" | "year";
 
-/** The day-of-month field. A day that a month does not have matches nothing in it. */
+/** The day-of-month field. A day never matches in a month that's too short for it. */
 export interface MonthDays {
   /** 1 to 31. */
   readonly days: BitSet;
-  /** `L-n` as n, `L` as 0: days counted back from the last one. */
+  /** Offsets from the last day: n for `L-n`, and 0 for `L`. */
   readonly fromLast: BitSet;
-  /** `nW` as n, 1 to 31: the weekday (Monday to Friday) nearest to day n, in the same month. */
+  /** The n in each `nW`, from 1 to 31: the weekday (Monday to Friday) nearest to day n in the same month. */
   readonly nearWeekdays: BitSet;
   /** `LW`: the last weekday (Monday to Friday) of the month. */
   readonly lastWeekday: boolean;
-  /** The field begins with `*` or `?`, so it does not restrict days. */
+  /** Whether the field starts with `*` or `?`, and so counts as unrestricted. */
   readonly star: boolean;
 }
 
-/** The day-of-week field; 0 is Sunday. */
+/** The day-of-week field, where 0 is Sunday. */
 export interface WeekDays {
   readonly days: BitSet;
-  /** `d#n` as n * 7 + d, n from 1 to 5: the n-th such day of the month. */
+  /** Each `d#n`, the nth such day of the month, encoded as n * 7 + d. n is 1 to 5. */
   readonly nth: BitSet;
   /** `dL`, `d#L`: the last such day of the month. */
   readonly last: BitSet;
   readonly star: boolean;
-  /** `+` before the field: both day fields must match. */
+  /** Whether the field has a `+` prefix, which requires both day fields to match. */
   readonly plus: boolean;
 }
 
-/** One stretch of the year field: `from`, `from + step`, … up to `to`. */
+/** One range in the year field: `from`, `from + step`, and so on up to `to`. */
 export interface YearRange {
   readonly from: number;
   readonly to: number;
   readonly step: number;
 }
 
-/** A cron expression, read. */
+/** A parsed cron expression's fields. */
 export interface CronFields {
   readonly seconds: BitSet;
   readonly minutes: BitSet;
@@ -443,13 +441,13 @@ export interface CronFields {
   /** 1 to 12. */
   readonly months: BitSet;
   readonly weekDays: WeekDays;
-  /** In no order; may overlap. */
+  /** Unordered, and possibly overlapping. */
   readonly years: readonly YearRange[];
-  /** The minute or hour field begins with `*`: the timer has an interval, not a fixed time of day. */
+  /** Whether the minute or hour field starts with `*` or `?`, which makes it an interval rather than a fixed time of day. */
   readonly wildcard: boolean;
 }
 
-/** A text that is equal for two expressions only when they mean the same, `H` resolved. */
+/** Returns a string that's equal for two expressions only if they mean the same thing once `H` is resolved. */
 export function fieldsKey(fields: CronFields): string {
   const { monthDays, weekDays } = fields;
   const flags = [fields.wildcard, monthDays.lastWeekday, monthDays.star, weekDays.star, weekDays.plus];
@@ -459,7 +457,7 @@ export function fieldsKey(fields: CronFields): string {
   return [...sets.map((set) => set.key()), flags.map(Number).join(""), ...years].join(" ");
 }
 
-/** The first named year at or after `year`, or Infinity. */
+/** Returns the first matching year at or after `year`, or Infinity. */
 export function nextYear(years: readonly YearRange[], year: number): number {
   let found = Number.POSITIVE_INFINITY;
   for (const { from, to, step } of years) {
@@ -469,7 +467,7 @@ export function nextYear(years: readonly YearRange[], year: number): number {
   return found;
 }
 
-/** The last named year at or before `year`, or -Infinity. */
+/** Returns the last matching year at or before `year`, or -Infinity. */
 export function prevYear(years: readonly YearRange[], year: number): number {
   let found = Number.NEGATIVE_INFINITY;
   for (const { from, to, step } of years) {

@@ -1,8 +1,8 @@
 /**
- * Cron schedules: an expression, a zone and a daylight-saving policy, compiled for next, previous and count.
+ * Compiles a cron expression, time zone, and daylight saving policy into a schedule that can find and count due times.
  *
- * `docs/guide/cron.md` is the reference. The parts: `cron-parse` (grammar and sets), `cron-clock` (a wall clock
- * without changes), the search below (gaps and overlaps of a zone).
+ * `docs/guide/cron.md` is the reference. `cron-parse.ts` has the grammar, `cron-clock.ts` evaluates it in local time, and the search below
+ * handles a time zone's gaps and overlaps.
  */
 
 import { assert } from "../../primitives/assert.ts";
@@ -24,44 +24,45 @@ import { secondsPerDay } from "./instant.ts";
 import type { Zone, ZoneSpan } from "./zone.ts";
 
 /**
- * What becomes of due times when clocks change.
+ * How to handle due times when the clocks change. A gap is the local times skipped when clocks go forward, and an overlap is the local
+ * times repeated when they go back.
  *
- * - `vixie`: a job with `*` in minute or hour is a wildcard job, any other a fixed one, each as below.
- * - `fixed`: due times in a gap are made up once, at its end; in an overlap only the first pass is due.
- * - `wildcard`: due times in a gap are left out; in an overlap both passes are due.
- * - `skip`: due times in a gap are left out; in an overlap only the first pass is due.
+ * - `vixie`: use `wildcard` if the minute or hour field starts with `*`, and `fixed` otherwise.
+ * - `fixed`: due times in a gap run once, at its end. In an overlap, only the first pass runs.
+ * - `wildcard`: due times in a gap are skipped. In an overlap, both passes run.
+ * - `skip`: due times in a gap are skipped. In an overlap, only the first pass runs.
  */
 export type DstPolicy = "vixie" | "fixed" | "wildcard" | "skip";
 
-/** Whether a day must match one day field, if both are restricted, or always both. */
+/** When both day fields are restricted, whether a day must match either one (`or`) or both (`and`). */
 export type DayMatch = "or" | "and";
 
-/** How to read an expression. */
+/** The options for `compileCron`. */
 export interface CronOptions {
   readonly zone: Zone;
-  /** Default `vixie`. */
+  /** Defaults to `vixie`. */
   readonly dst?: DstPolicy;
-  /** Default `or`. */
+  /** Defaults to `or`. */
   readonly dayMatch?: DayMatch;
-  /** Determines the value of `H`, for instance `stableHash(timerId)`; default 0. */
+  /** The seed for `H`, such as `stableHash(timerId)`. Defaults to 0. */
   readonly hashSeed?: number;
 }
 
-/** A compiled schedule. Safe to share between timers. Instants are milliseconds since 1970-01-01T00:00Z. */
+/** A compiled schedule, which is safe to share between timers. Times are in epoch milliseconds. */
 export interface Cron {
   /** The expression as given. */
   readonly expression: string;
-  /** Whether this is `@reboot`, which is due when Kron starts and at no instant. */
+  /** Whether this is `@reboot`, which runs when Kron starts and has no due times. */
   readonly isReboot: boolean;
-  /** The first due time strictly after an instant; undefined when there is none before the year 10000. */
+  /** Returns the first due time strictly after `afterMs`, or undefined if there's none before the year 10000. */
   next(afterMs: number): number | undefined;
-  /** The last due time strictly before an instant; undefined when there is none since 1970. */
+  /** Returns the last due time strictly before `beforeMs`, or undefined if there's none since 1970. */
   prev(beforeMs: number): number | undefined;
-  /** How many due times lie in (afterMs, untilMs]; quick for years of `* * * * * *`. */
+  /** Counts the due times in (afterMs, untilMs]. It's fast even for years of `* * * * * *`. */
   count(afterMs: number, untilMs: number): number;
-  /** Whether an instant is a due time. */
+  /** Whether `atMs` is a due time. */
   matches(atMs: number): boolean;
-  /** The schedule in plain English, with the rule for the day fields and for clock changes where they matter. */
+  /** Describes the schedule in plain English, including the day-matching and daylight saving rules where they matter. */
   describe(): string;
 }
 
@@ -72,8 +73,8 @@ const rules: Record<Exclude<DstPolicy, "vixie">, DstRule> = {
 };
 
 /**
- * Compiles a cron expression. Throws KRON_CRON_INVALID, with `details: { field, offset, length }`, if it is wrong or
- * names no date that exists.
+ * Compiles a cron expression. Throws `KRON_CRON_INVALID`, with `details: { field, offset, length }`, if it's malformed or never matches a
+ * real date.
  */
 export function compileCron(expression: string, options: CronOptions): Cron {
   const parsed = parseCron(expression, options.hashSeed ?? 0);
@@ -104,8 +105,8 @@ class FieldsCron implements Cron {
     const { zone, dst = "vixie", dayMatch = "or" } = options;
     const days = new DayRule(fields, dayMatch);
     if (!hasAnyDay(fields, days)) {
-      const hint = "Check the day against the months, weekdays and years: 30 February never comes";
-      throw cronError(expression, dates, `Expected a date that exists, got none from ${yearMin} to ${yearMax}`, hint);
+      const hint = "Check the day against the month, weekday, and year fields. For example, February 30 doesn't exist";
+      throw cronError(expression, dates, `No date from ${yearMin} to ${yearMax} matches the fields`, hint);
     }
     this.expression = expression;
     this.#fields = fields;
@@ -144,9 +145,9 @@ function ruleFor(dst: DstPolicy, fields: CronFields): DstRule {
   return fields.wildcard ? rules.wildcard : rules.fixed;
 }
 
-/** More times of day are not listed one by one. */
+/** The most times of day to list individually. */
 const timesListedMax = 4;
-/** Longer runs of numbers are shortened to their ends. */
+/** Longer runs of consecutive numbers are shown as a range. */
 const runListedMax = 3;
 
 const weekdays = ["Sunday", "Monday", "Tuesday", "Wednesday", "Thursday", "Friday", "Saturday"];
@@ -154,7 +155,7 @@ const months = "January February March April May June July August September Octo
 const everyDay = "every day";
 const ordinals = ["first", "second", "third", "fourth", "fifth"];
 
-/** One or two sentences: when, in which zone, how the day fields combine, what happens when clocks change. */
+/** Describes a schedule in one sentence, plus a second about clock changes unless the zone is UTC. */
 function describeFields(fields: CronFields, zone: string, rule: DstRule, dayMatch: "or" | "and"): string {
   const parts = [times(fields), days(fields, dayMatch), monthsAndYears(fields)].filter((part) => part !== "");
   const sentence = `${capital(parts.join(" "))}, in time zone ${zone}.`;
@@ -184,7 +185,7 @@ function times({ seconds, minutes, hours }: CronFields): string {
   return text.startsWith("every") ? text : `at ${text}`;
 }
 
-/** `every minute`, `every 5 minutes`, or the numbers. */
+/** Returns `every minute`, `every 5 minutes`, or a list of the values. */
 function pace(set: BitSet, size: number, unit: string): string {
   if (set.size === size) return `every ${unit}`;
   const step = size / set.size;
@@ -242,12 +243,12 @@ function yearWords({ from, to, step }: YearRange): string {
 }
 
 function clockChanges({ makesUp, repeats }: DstRule): string {
-  const gap = makesUp ? "times that they skip run once, right after" : "times that they skip are left out";
-  const overlap = repeats ? "times that they repeat run both times" : "times that they repeat run the first time only";
+  const gap = makesUp ? "skipped times run once, right after the change" : "skipped times don't run";
+  const overlap = repeats ? "repeated times run twice" : "repeated times run only the first time";
   return `When clocks change, ${gap}, and ${overlap}.`;
 }
 
-/** `1, 2 and 15`; runs of four or more as `1 to 5`. */
+/** Formats a set as `1, 2 and 15`, with runs of four or more as `1 to 5`. */
 function numbers(set: BitSet): string {
   const words: string[] = [];
   for (let first = set.next(0); first >= 0; ) {
@@ -273,29 +274,28 @@ function capital(text: string): string {
   return text.charAt(0).toUpperCase() + text.slice(1);
 }
 
-// A cron expression in a time zone: which instants are due, under a stated daylight-saving rule.
+// Finds due times in a time zone, under a given daylight saving rule.
 //
-// The search walks the zone's spans of constant offset. Within a span wall time and UTC run together, so the
-// question is one for `CronClock`; what is left is what happens between two spans:
+// The search steps through the zone's spans of constant offset. Within a span, local time and UTC advance together, so `CronClock` can do
+// the work. That leaves the boundaries between spans:
 //
 //     gap      clocks jump ahead: local seconds [reached, start + offset) are never shown
 //     overlap  clocks go back:    local seconds [start + offset, reached) are shown a second time
 //
-// A rule answers both: whether due times of a gap are made up, once, at its end; and whether an overlap is
-// due again. Everything is in whole seconds; nothing here allocates.
+// A `DstRule` decides both cases. All times are in whole seconds, and nothing here allocates.
 
 /** How due times are handled when clocks change. */
 interface DstRule {
-  /** Due times inside a gap are made up once, at its end. */
+  /** Whether due times in a gap run once, at its end. */
   readonly makesUp: boolean;
-  /** Whether due times inside an overlap come in both passes, or only in the first. */
+  /** Whether due times in an overlap run on both passes, rather than only the first. */
   readonly repeats: boolean;
 }
 
-// Instants are cut to these, so that no zone is asked about years it has no rules for.
+// Times are clamped to this range, so that we never query a zone for years it has no rules for.
 const secondMin = -62_135_596_800; // 0001-01-01T00:00Z
 const secondMax = 253_402_300_800; // 10000-01-01T00:00Z
-/** More than the difference between any two clocks on Earth, so a jump by local time cannot skip an instant. */
+/** Exceeds the difference between any two clocks on Earth, so jumping ahead by local time can't skip a due time. */
 const clockSpread = 2 * secondsPerDay;
 /**
  * A search visits about two spans for each due time that falls into a gap. After some 100 of those in a row, we conclude that the schedule
@@ -303,7 +303,7 @@ const clockSpread = 2 * secondsPerDay;
  */
 const maxSpansPerSearch = 200;
 
-/** The first due second at or after `from`, or undefined when there is none before the year 10000. */
+/** Returns the first due second at or after `from`, or undefined if there's none before the year 10000. */
 function nextDue(clock: CronClock, zone: Zone, rule: DstRule, from: number): number | undefined {
   if (from > secondMax) return undefined;
   const first = Math.max(from, secondMin);
@@ -313,8 +313,8 @@ function nextDue(clock: CronClock, zone: Zone, rule: DstRule, from: number): num
     if (rule.makesUp && span.start >= first && missesDue(clock, span)) return span.start;
     const due = clock.next(rule.repeats ? low : Math.max(low, span.reached));
     if (due < span.end + span.offset) return due - span.offset;
-    // Near `first`, an overlap may repeat earlier local seconds, so no span is skipped. Later, an overlap only repeats
-    // local seconds that this search has seen.
+    // Close to `first`, an overlap may repeat local seconds from before the search began, so visit every span. Further on, an overlap can
+    // only repeat seconds that we've already seen.
     const near = span.start < first + clockSpread;
     if (!near && due === Number.POSITIVE_INFINITY) return undefined;
     span = zone.spanAt(near ? span.end : Math.max(span.end, due - clockSpread));
@@ -323,7 +323,7 @@ function nextDue(clock: CronClock, zone: Zone, rule: DstRule, from: number): num
   return undefined;
 }
 
-/** The last due second at or before `from`, or undefined when there is none since 1970. */
+/** Returns the last due second at or before `from`, or undefined if there's none since 1970. */
 function prevDue(clock: CronClock, zone: Zone, rule: DstRule, from: number): number | undefined {
   if (from < secondMin) return undefined;
   const last = Math.min(from, secondMax);
@@ -342,7 +342,7 @@ function prevDue(clock: CronClock, zone: Zone, rule: DstRule, from: number): num
   return undefined;
 }
 
-/** How many due seconds lie in [from, until). */
+/** Counts the due seconds in [from, until). */
 function countDue(clock: CronClock, zone: Zone, rule: DstRule, from: number, until: number): number {
   const last = Math.min(until, secondMax);
   let count = 0;
@@ -352,33 +352,33 @@ function countDue(clock: CronClock, zone: Zone, rule: DstRule, from: number, unt
     const end = Math.min(span.end, last);
     const low = at + span.offset;
     count += clock.count(rule.repeats ? low : Math.max(low, span.reached), end + span.offset);
-    // If the end of the gap is a due time anyway, it counts once.
+    // Don't count it twice if the end of the gap is itself a due time.
     const madeUp = rule.makesUp && span.start === at && missesDue(clock, span) && !clock.isDue(low);
     if (madeUp) count += 1;
-    assert(end > at, "a span ends after any second it holds");
+    assert(end > at, "a span ends after every second it contains");
     at = end;
   }
   return count;
 }
 
-/** Whether the gap before a span, if there is one, holds a due time. */
+/** Whether there's a gap before this span that contains a due time. */
 function missesDue(clock: CronClock, span: ZoneSpan): boolean {
   const shown = span.start + span.offset;
   return span.reached < shown && clock.next(span.reached) < shown;
 }
 
-/** Maximum number of shared schedules. The oldest is dropped first, and still works where it is in use. */
+/** The cache size. The oldest schedule is evicted first, and keeps working for timers that already hold it. */
 const sharedMax = 10_000;
 
-/** Shares compiled schedules between timers with equal expressions, zones and policies. */
+/** Caches compiled schedules, so that timers with the same expression, zone, and policies share one. */
 export class Crons {
   readonly #shared = new Map<string, Cron>();
 
-  /** As `compileCron`, but parses each expression once. */
+  /** Like `compileCron`, but cached. */
   get(expression: string, options: CronOptions): Cron {
     const { zone, dst = "vixie", dayMatch = "or", hashSeed = 0 } = options;
     const situation = `${zone.name}\n${dst}\n${dayMatch}\n${expression}`;
-    // `H` has another value for each timer, so these schedules are shared by their resolved fields.
+    // `H` resolves differently for each timer, so those schedules are also keyed by their resolved fields.
     const key = mayHoldHash(expression) ? `${situation}\n${resolvedKey(expression, hashSeed)}` : situation;
     const known = this.#shared.get(key);
     if (known !== undefined) return known;
@@ -391,13 +391,13 @@ export class Crons {
     return cron;
   }
 
-  /** How many schedules are shared now. */
+  /** How many schedules are cached. */
   get size(): number {
     return this.#shared.size;
   }
 }
 
-/** Whether the schedule contains `H`, and so depends on the timer. The H of THU does not count. */
+/** Whether the expression contains `H`, and so depends on the timer. The H in THU doesn't count. */
 export function mayHoldHash(expression: string): boolean {
   return /(?:^|[ \t,+])[Hh]/.test(expression);
 }

@@ -1,27 +1,29 @@
 /**
- * Durations as people write them: numbers with units, each once, the largest first, a fraction only in the last part:
- * `500ms`, `1h30m`, `1.5h`, `2d 12h`, `1w`; or ISO 8601: `P1DT12H`, `PT1H30M`. Years and months are refused, as their
- * length varies. A number without a unit is milliseconds, also as text, as on the command line.
+ * Parses and formats durations.
+ *
+ * The compact form is a series of numbers with units, largest first, with no unit repeated and a fraction only in the last part: `500ms`,
+ * `1h30m`, `1.5h`, `2d 12h`, `1w`. ISO 8601 works too: `P1DT12H`, `PT1H30M`. Years and months are rejected because their length varies. A
+ * bare number means milliseconds, even in a string, as it would be on the command line.
  */
 
 import { describe, quote } from "../../primitives/describe.ts";
 import { KronError } from "../../primitives/errors.ts";
 
-/** A duration: text such as `"30s"`, `"1h30m"` or `"PT1H30M"`, or whole milliseconds. */
+/** A duration: a string such as `"30s"`, `"1h30m"`, or `"PT1H30M"`, or an integer number of milliseconds. */
 export type DurationInput = string | number;
 
-/** The longest duration that is accepted unless a limit says otherwise: 36,525 days, a hundred years. */
+/** The default upper limit for a duration: 100 years. */
 export const durationMsMax = 36_525 * 86_400_000;
 
-/** The range of a duration, both ends included. */
+/** The inclusive range of allowed durations. */
 export interface DurationLimits {
-  /** Default 0. */
+  /** Defaults to 0. */
   readonly minMs?: number;
-  /** Default `durationMsMax`. */
+  /** Defaults to `durationMsMax`. */
   readonly maxMs?: number;
 }
 
-/** Milliseconds of each unit, the largest first. */
+/** The milliseconds per unit, largest first. */
 type Units = ReadonlyMap<string, number>;
 
 const compactUnits: Units = new Map([
@@ -47,8 +49,8 @@ const textLengthMax = 100;
 const fractionDigitsMax = 6;
 
 /**
- * Whole milliseconds of a duration (see the head of this file); `what` names the option. Throws `KRON_DURATION_INVALID`
- * if it cannot be read, is no whole number of milliseconds, or outside `limits`.
+ * Parses a duration into milliseconds. `what` is the option's name in errors. Throws `KRON_DURATION_INVALID` if the value is malformed, has
+ * a fractional millisecond, or is outside `limits`.
  */
 export function parseDuration(value: unknown, what: string, limits: DurationLimits = {}): number {
   const ms = typeof value === "number" ? checkNumber(value, what) : parseText(value, what);
@@ -59,8 +61,8 @@ export function parseDuration(value: unknown, what: string, limits: DurationLimi
 }
 
 /**
- * `ms` as text, with days as the largest unit: `1h 30m`, `45d`, `0ms`. Rounds to milliseconds; `parseDuration` reads it
- * unless it is negative.
+ * Formats a duration with days as the largest unit, rounded to milliseconds: `1h 30m`, `45d`, `0ms`. `parseDuration` accepts the result
+ * unless it's negative.
  */
 export function formatDuration(ms: number): string {
   let rest = Math.round(Math.abs(ms));
@@ -75,17 +77,17 @@ export function formatDuration(ms: number): string {
 }
 
 function checkNumber(value: number, what: string): number {
-  if (!Number.isSafeInteger(value)) throw invalid(value, what, "a number must be a whole count of milliseconds");
-  if (value < 0) throw invalid(value, what, "it must not be negative");
+  if (!Number.isSafeInteger(value)) throw invalid(value, what, "milliseconds must be an integer");
+  if (value < 0) throw invalid(value, what, "it can't be negative");
   return value;
 }
 
 function parseText(value: unknown, what: string): number {
   if (typeof value !== "string") throw invalid(value, what, "it must be a string or a number");
-  if (value.length > textLengthMax) throw invalid(value, what, `it is longer than ${textLengthMax} characters`);
+  if (value.length > textLengthMax) throw invalid(value, what, `it's longer than ${textLengthMax} characters`);
   const text = value.trim();
-  if (text === "") throw invalid(value, what, "it is empty");
-  if (text.startsWith("-")) throw invalid(value, what, "it must not be negative");
+  if (text === "") throw invalid(value, what, "it's empty");
+  if (text.startsWith("-")) throw invalid(value, what, "it can't be negative");
   if (/^\d+$/.test(text)) return Number(text);
   return text.startsWith("P") ? parseIso(text, what) : sumParts(text, text, compactUnits, what).ms;
 }
@@ -94,7 +96,7 @@ function parseIso(text: string, what: string): number {
   const timeAt = text.indexOf("T");
   const date = text.slice(1, timeAt < 0 ? undefined : timeAt);
   const time = timeAt < 0 ? undefined : text.slice(timeAt + 1);
-  if (/\s/.test(text)) throw invalid(text, what, "ISO 8601 durations have no spaces");
+  if (/\s/.test(text)) throw invalid(text, what, "ISO 8601 durations can't contain spaces");
   if (date === "" && time === undefined) throw invalid(text, what, "nothing follows the P");
   if (time === "") throw invalid(text, what, "nothing follows the T");
   const days = date === "" ? { ms: 0, hasFraction: false } : sumParts(date, text, isoDateUnits, what);
@@ -103,7 +105,7 @@ function parseIso(text: string, what: string): number {
   return days.ms + sumParts(time, text, isoTimeUnits, what).ms;
 }
 
-/** Adds up `part`, whose units come from `units`, the largest first. */
+/** Sums the components of `part`, which must use `units` in descending order. */
 function sumParts(part: string, whole: string, units: Units, what: string): { ms: number; hasFraction: boolean } {
   const pattern = /(\d+)(?:[.,](\d+))?\s*([A-Za-z]*)\s*/y;
   let ms = 0;
@@ -112,34 +114,34 @@ function sumParts(part: string, whole: string, units: Units, what: string): { ms
   while (pattern.lastIndex < part.length) {
     const at = pattern.lastIndex;
     const match = pattern.exec(part);
-    if (match === null) throw invalid(whole, what, `no number at ${quote(part.slice(at, at + 10))}`);
+    if (match === null) throw invalid(whole, what, `expected a number at ${quote(part.slice(at, at + 10))}`);
     const [, digits = "", fraction = "", name = ""] = match;
     const unitMs = units.get(name);
     if (unitMs === undefined) throw invalid(whole, what, whyNoUnit(name, digits, units));
-    if (unitMs >= lastUnitMs) throw invalid(whole, what, `"${name}" is out of order or comes twice`);
+    if (unitMs >= lastUnitMs) throw invalid(whole, what, `"${name}" is out of order or repeated`);
     if (hasFraction) throw invalid(whole, what, "only the last part may have a fraction");
     lastUnitMs = unitMs;
     hasFraction = fraction !== "";
     ms += Number(digits) * unitMs + fractionMs(fraction, unitMs, whole, what);
   }
-  // Numbers that are too large to be exact exceed every limit, and the caller refuses them.
+  // Any number too large to be exact also exceeds every limit, so the caller will reject it.
   return { ms, hasFraction };
 }
 
 function fractionMs(fraction: string, unitMs: number, whole: string, what: string): number {
   if (fraction === "") return 0;
   if (fraction.length > fractionDigitsMax)
-    throw invalid(whole, what, `a fraction has at most ${fractionDigitsMax} digits`);
+    throw invalid(whole, what, `a fraction can have at most ${fractionDigitsMax} digits`);
   const scale = Number(`1e${fraction.length}`);
   const scaled = Number(fraction) * unitMs;
-  if (scaled % scale !== 0) throw invalid(whole, what, "it is not a whole number of milliseconds");
+  if (scaled % scale !== 0) throw invalid(whole, what, "it has a fraction of a millisecond");
   return scaled / scale;
 }
 
 function whyNoUnit(name: string, digits: string, units: Units): string {
   const known = [...units.keys()].join(", ");
-  if (name === "") return `no unit after ${quote(digits)}; units are ${known}`;
-  if (units === isoDateUnits && "HS".includes(name)) return `"${name}" needs a T before the hours, minutes and seconds`;
+  if (name === "") return `missing unit after ${quote(digits)}; units are ${known}`;
+  if (units === isoDateUnits && "HS".includes(name)) return `"${name}" must come after a T`;
   if (units !== isoTimeUnits && /^(y|Y|M|mo|years?|months?)$/.test(name))
     return "years and months have no fixed length; use days or weeks, or a cron schedule";
   return `unknown unit ${quote(name)}; units are ${known}`;
@@ -150,7 +152,7 @@ function invalid(value: unknown, what: string, why: string): KronError {
     "KRON_DURATION_INVALID",
     `Expected ${what} to be a duration such as "30s" or "1h30m", got ${describe(value)}: ${why}`,
     {
-      hint: 'Write units (ms, s, m, h, d, w) as in "500ms" or "1h30m", ISO 8601 as in "PT1H30M", or a number of milliseconds',
+      hint: 'Use units (ms, s, m, h, d, w) as in "500ms" or "1h30m", ISO 8601 as in "PT1H30M", or a number of milliseconds',
       details: { option: what },
     },
   );

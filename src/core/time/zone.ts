@@ -1,32 +1,32 @@
 /**
- * Time zones for the pure core: spans of constant offset, shared by name. The real `OffsetSource`, over `Intl`, is in
- * `zone-source.ts`.
+ * Time zones for the pure core, modeled as spans of constant offset and interned by name. The production `OffsetSource`, built on `Intl`,
+ * is in `zone-source.ts`.
  */
 
 import { secondsPerDay } from "./instant.ts";
 
 /** A source of UTC offsets. */
 export interface OffsetSource {
-  /** UTC offset of `zone` in milliseconds at an instant (east is positive); throws KRON_ZONE_INVALID for an unknown zone. */
+  /** Returns the UTC offset in milliseconds, positive to the east. Throws `KRON_ZONE_INVALID` for an unknown zone. */
   offsetMs(zone: string, atMs: number): number;
-  /** The name under which the source keeps the rules of `zone`; throws KRON_ZONE_INVALID, with a hint, if it has none. */
+  /** Resolves aliases and letter case. Throws `KRON_ZONE_INVALID`, with a hint, for an unknown zone. */
   canonicalName(zone: string, what: string): string;
 }
 
-/** One time zone. Two zones with the same name are the same object. */
+/** A time zone. Zones with the same name are the same object. */
 export interface Zone {
-  /** The IANA name as it was asked for, in its usual spelling. */
+  /** The IANA name as requested, with its case normalized unless it's an alias. */
   readonly name: string;
-  /** Local time minus UTC in milliseconds at an instant. */
+  /** Returns local time minus UTC, in milliseconds. */
   offsetMs(atMs: number): number;
-  /** The span of constant offset that holds an instant, given in whole seconds since 1970-01-01T00:00Z. */
+  /** Returns the span of constant offset that contains an instant, given in integer epoch seconds. */
   spanAt(second: number): ZoneSpan;
 }
 
-/** Only spellings such as `us/EASTERN` can exceed this; then zones are no longer shared. */
+/** Only odd spellings such as `us/EASTERN` can exceed this. Beyond it, zones aren't interned. */
 const zonesMax = 2000;
 
-/** The zones of one process, interned by name. */
+/** A process's time zones, interned by name. */
 export class Zones {
   readonly #source: OffsetSource;
   readonly #zones = new Map<string, Zone>();
@@ -36,12 +36,12 @@ export class Zones {
     this.#source = source;
   }
 
-  /** The zone of that name, in any case of letters; throws KRON_ZONE_INVALID, with a hint, for an unknown one. `what` names the option. */
+  /** Looks up a zone, ignoring case. Throws `KRON_ZONE_INVALID`, with a hint, if it's unknown. `what` is the option's name in errors. */
   get(name: string, what = "timezone"): Zone {
     const known = this.#zones.get(name);
     if (known !== undefined) return known;
     const canonical = this.#source.canonicalName(name, what);
-    // An alias keeps its name: users who write Asia/Kolkata do not see Asia/Calcutta.
+    // An alias keeps its name, so users who write Asia/Kolkata don't see Asia/Calcutta.
     const shown = canonical.toLowerCase() === name.toLowerCase() ? canonical : name;
     const zone = this.#zones.get(shown) ?? zoneOf(shown, this.#table(canonical));
     if (this.#zones.size < zonesMax) this.#zones.set(shown, zone);
@@ -65,48 +65,46 @@ function zoneOf(name: string, table: ZoneTable): Zone {
   };
 }
 
-// The spans of one time zone with the same UTC offset, found by probing an offset source.
+// A zone's spans are discovered by probing its offset source.
 //
-// Blocks of 1,024 days are probed when they are first needed. Spans are cut at the edges of blocks; such a cut is no
-// gap and no overlap.
+// Blocks of 1,024 days are probed on demand. Spans are split at block boundaries, which creates neither a gap nor an overlap.
 
-/** A stretch of time during which a zone keeps one UTC offset. All fields are whole seconds. */
+/** A period during which a zone's UTC offset is constant. All fields are in integer seconds. */
 export interface ZoneSpan {
-  /** First second of the span, since 1970-01-01T00:00Z. */
+  /** Inclusive, in epoch seconds. */
   readonly start: number;
-  /** First second after the span. */
+  /** Exclusive. */
   readonly end: number;
   /** Local time minus UTC. */
   readonly offset: number;
   /**
-   * The local second that clocks had reached before the span.
+   * The local second that clocks had reached before this span.
    *
-   * If it is less than `start + offset`, the seconds between are a gap that no clock showed; if more, an overlap that
-   * this span repeats.
+   * If it's less than `start + offset`, the seconds in between are a gap. If it's greater, they're an overlap that this span repeats.
    */
   readonly reached: number;
 }
 
 const blockSeconds = 1024 * secondsPerDay;
-/** Two changes within one step that cancel out are not found. The shortest such pair since 1900 lasted a week. */
+/** Two changes that cancel out within one step go undetected. The shortest such pair since 1900 was a week apart. */
 const probeStepSeconds = 6 * secondsPerDay;
-/** Offsets differ by less than this, so earlier changes cannot affect a block. */
+/** Offsets differ by less than this, so earlier changes can't affect a block. */
 const lookBackSeconds = 2 * secondsPerDay;
 /** About 350 years. Without a limit, listing due times up to the year 9999 would pin more than a megabyte per zone. */
 const maxCachedBlocks = 128;
 
-/** The spans of one zone. Only blocks that were asked for are kept. */
+/** One zone's spans, probed lazily and cached by block. */
 class ZoneTable {
   readonly #offsetAt: (second: number) => number;
   readonly #blocks = new Map<number, readonly ZoneSpan[]>();
   #recent: ZoneSpan | undefined;
 
-  /** `offsetAt` gives local time minus UTC at a second, in whole seconds. */
+  /** `offsetAt` returns local time minus UTC at a given second, in integer seconds. */
   constructor(offsetAt: (second: number) => number) {
     this.#offsetAt = offsetAt;
   }
 
-  /** The span that holds the given second. */
+  /** Returns the span that contains `second`. */
   spanAt(second: number): ZoneSpan {
     const recent = this.#recent;
     if (recent !== undefined && second >= recent.start && second < recent.end) return recent;
@@ -129,7 +127,7 @@ class ZoneTable {
     let reached = start + offset;
     while (start < blockEnd) {
       const end = this.#endOfOffset(start, blockEnd, offset);
-      // The span before the block is only needed for the local time at its end.
+      // A span before the block only matters for the local time at its end.
       if (end > blockStart) {
         const cutStart = Math.max(start, blockStart);
         spans.push({
@@ -146,7 +144,7 @@ class ZoneTable {
     return spans;
   }
 
-  /** The first second after `start` at which the offset is no longer `offset`; at most `limit`. */
+  /** Returns the first second after `start` at which the offset differs from `offset`, or `limit` if that comes first. */
   #endOfOffset(start: number, limit: number, offset: number): number {
     let same = start;
     while (same < limit) {
@@ -169,7 +167,7 @@ class ZoneTable {
   }
 }
 
-/** The last span that starts at or before `second`; `spans` is never empty and its first one does. */
+/** Returns the last span that starts at or before `second`. The first span always qualifies. */
 function lastStartingBy(spans: readonly ZoneSpan[], second: number): ZoneSpan {
   let low = 0;
   let high = spans.length;

@@ -1,31 +1,31 @@
-/** The status of a cluster, as one of its nodes reports it. */
+/** A cluster's status, as reported by one of its nodes. */
 
-/** One node. Values that only the leader knows are null elsewhere. */
+/** One node's status. Fields that only the leader knows are null when another node responds. */
 export interface NodeView {
   readonly id: number;
-  /** Its address for the other nodes; empty until it has reported one. */
+  /** Its Raft address, or "" if it hasn't reported one yet. */
   readonly address: string;
   readonly http: string;
-  /** A learner receives the log and has no vote yet. */
+  /** A learner receives the log but can't vote yet. */
   readonly role: "leader" | "voter" | "learner";
-  /** Whether there is a connection to it. True for the node that answers. */
+  /** Whether the responding node is connected to it. Always true for the responding node itself. */
   readonly isUp: boolean;
-  /** `silent`: no message for an election timeout. `behind`: it is still catching up. */
+  /** `silent` means it's been unresponsive for an election timeout. `behind` means it's still catching up. */
   readonly health: "ok" | "behind" | "silent" | null;
-  /** The term in which it last answered. */
+  /** The term of its last response. */
   readonly term: number | null;
-  /** The last entry on its disk, and the number of committed entries after it. */
+  /** The index of the last entry on its disk, and how many committed entries it's missing. */
   readonly match: number | null;
   readonly lag: number | null;
-  /** By how much its clock is ahead of the leader's, in milliseconds; negative if behind. */
+  /** Its clock skew relative to the leader, in milliseconds. Positive if it's ahead. */
   readonly clockOffsetMs: number | null;
 }
 
-/** The cluster. */
+/** The cluster's status. */
 export interface ClusterView {
-  /** The node that was asked. */
+  /** The responding node. */
   readonly nodeId: number;
-  /** Null while no node is known to lead. */
+  /** Null while there's no known leader. */
   readonly leaderId: number | null;
   readonly term: number;
   readonly commitIndex: number;

@@ -1,16 +1,16 @@
 /** Names a shell command after its program, for crontab timer IDs and for errors, which must not reveal the command line. */
 
-/** Words before a command that do not name it. */
+/** Programs that wrap the real command. */
 const wrappers: ReadonlySet<string> = new Set([
   ...["sudo", "nice", "ionice", "nohup", "env", "exec", "time", "timeout", "flock", "chronic", "command", "setsid"],
-  // It runs the programs of a folder, whose name says more.
+  // Runs every program in a directory, whose name is more informative.
   "run-parts",
 ]);
-/** Programs that run the following words. */
+/** Programs that run a script named in their arguments. */
 const interpreters: ReadonlySet<string> = new Set([
   ...["sh", "bash", "dash", "zsh", "node", "perl", "php", "python", "python2", "python3", "ruby", "deno", "bun"],
 ]);
-/** Commands that only prepare the one after the next `&&`, `||` or `;`. */
+/** Setup commands that precede the real one, before an `&&`, `||`, or `;`. */
 const preparations: ReadonlySet<string> = new Set([
   ...[
     "cd",
@@ -31,14 +31,16 @@ const preparations: ReadonlySet<string> = new Set([
     "exit",
   ],
 ]);
-/** Words that do not name it either: `$(…)`, the lock file of `flock`, and the user of `sudo`. */
+/** Other words to ignore: `$(…)`, `flock`'s lock file, and `sudo`'s user. */
 const asides =
   /\$\([^)]*\)|\S*\bflock\s+(?:[-\d][^\s|&;]*\s+)*[^\s|&;]+(?:\s+-c\b)?|(?<=\bsudo\s+(?:-\S+\s+)*)-u\s+\S+/g;
 const nameLengthMax = 40;
 /** The value is matched as the shell would parse it, so no part of a quoted password is mistaken for the program. */
 const assignments = /(?<![^\s;&|("'])\w+=(?:"[^"]*"|'[^']*'|\\.|[^\s;&|"'\\])*(?:["'][^"']*$(?<!["']))?/g;
 
-/** A short name for a command, of letters, digits, `.`, `_` and `-`: the program that does the work, or `fallback`. */
+/**
+ * Returns the name of the program that does the work, reduced to letters, digits, `.`, `_`, and `-`. Returns `fallback` if there's none.
+ */
 export function commandName(shellText: string, fallback = "job"): string {
   // The braces of `${HOME}` don't group commands.
   const text = shellText
@@ -60,7 +62,7 @@ function programOf(words: readonly string[]): string {
     if (preparations.has(program)) return "";
     if (word === "") continue;
     if (wrappers.has(program) || interpreters.has(program)) isAfterWrapper = true;
-    // Options of a wrapper, and numbers.
+    // Skip a wrapper's options and numeric arguments.
     else if (!isAfterWrapper || !/^(-|\d)/.test(word)) return slug(program);
   }
   return isAfterWrapper ? slug(words[0] as string) : "";

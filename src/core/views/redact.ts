@@ -47,7 +47,7 @@ export function redactedPlaces(target: TargetSpec, heartbeat = ""): string[] {
 export function refuseRedacted(target: TargetSpec, hint: string): void {
   const [place] = redactedPlaces(target);
   if (place === undefined) return;
-  throw optionError(place, `Expected the secret of ${place}, got ${redactedText} in its place`, hint);
+  throw optionError(place, `${place} contains ${redactedText} instead of its secret value`, hint);
 }
 
 /** Redacts free-form data, such as a payload or a runtime option called `name`, on a best-effort basis. */

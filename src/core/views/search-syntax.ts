@@ -1,6 +1,6 @@
 /**
- * The words of a search, such as `dead mail since:yesterday`. The API, `kron search`, the live view and the dashboard read them here.
- * docs/guide/search.md lists them.
+ * Parses search queries such as `dead mail since:yesterday`, for the API, `kron search`, the terminal UI, and the dashboard.
+ * docs/guide/search.md lists the terms.
  */
 
 import { describe } from "../../primitives/describe.ts";
@@ -13,31 +13,31 @@ import { parseDuration } from "../time/duration.ts";
 import { type Present, parseMoment } from "../time/moment.ts";
 import { lateMsMin, type SearchState } from "./views.ts";
 
-/** What a search looks for. All members that are given must match, but an item needs only one of `outcome` and `state` together. */
+/** A search filter. An item must match every field that's set, except that matching either `outcome` or `state` is enough. */
 export interface SearchFilter {
   readonly id?: string;
-  /** The beginning of the id. */
+  /** An ID prefix. */
   readonly prefix?: string;
   readonly runId?: string;
   readonly task?: string;
   readonly tags?: readonly string[];
   readonly outcome?: readonly RunOutcome[];
   readonly state?: readonly SearchState[];
-  /** Each is a part of the id, the task, a tag, an error, the payload or a log line, in any case of letters. */
+  /** Each must be a case-insensitive substring of the ID, the task, a tag, an error, the payload, or a log line. */
   readonly text?: readonly string[];
-  /** A part of an error, in any case of letters. */
+  /** A case-insensitive substring of an error. */
   readonly error?: string;
-  /** From this instant on. */
+  /** The earliest time, inclusive. */
   readonly since?: number;
-  /** Before this instant. */
+  /** The latest time, exclusive. */
   readonly until?: number;
-  /** The first attempt began at least this long after its due time, or has not begun for as long. */
+  /** The minimum start delay in milliseconds. Also matches runs that have been waiting this long to start. */
   readonly late?: number;
 }
 
 const searchWordsMax = 20;
 
-/** The words that need no `is:`. */
+/** The terms that also work without `is:`. */
 const kinds: ReadonlyMap<string, SearchFilter> = new Map<string, SearchFilter>([
   ["succeeded", { outcome: ["SUCCEEDED"] }],
   ["dead", { outcome: ["DEAD"] }],
@@ -56,7 +56,7 @@ const kinds: ReadonlyMap<string, SearchFilter> = new Map<string, SearchFilter>([
 
 type Reader = (value: string, present: Present) => SearchFilter;
 
-/** The words of the form `name:value`. Other such words, like `customer:4711`, are text. */
+/** The `name:value` terms. Anything else in that form, such as `customer:4711`, is searched for as text. */
 const readers: ReadonlyMap<string, Reader> = new Map<string, Reader>([
   ["is", readKind],
   ["id", (value) => (value.endsWith("*") ? { prefix: value.slice(0, -1) } : { id: value })],
@@ -70,19 +70,19 @@ const readers: ReadonlyMap<string, Reader> = new Map<string, Reader>([
   ["late", (value) => ({ late: parseDuration(value, "late:", { minMs: 1 }) })],
 ]);
 
-/** Anything but white space, and whatever is in double quotes. The last quote may be missing, as while somebody types. */
+/** Matches non-whitespace and double-quoted strings. The closing quote is optional, since the user may still be typing. */
 const wordPattern = /(?:[^\s"]|"[^"]*"?)+/g;
 
-/** The filter that `words` describe. Throws `KRON_OPTION_INVALID` and `KRON_DURATION_INVALID`. */
+/** Parses a search query. Throws `KRON_OPTION_INVALID` or `KRON_DURATION_INVALID`. */
 export function readSearchWords(words: string, present: Present): SearchFilter {
   const all = words.match(wordPattern) ?? [];
   if (all.length > searchWordsMax) {
-    throw optionError("words", `Expected at most ${searchWordsMax} words in a search, got ${all.length}`);
+    throw optionError("words", `Expected at most ${searchWordsMax} search terms, got ${all.length}`);
   }
   return all.reduce<SearchFilter>((filter, word) => joinFilters(filter, readWord(word, present)), {});
 }
 
-/** One filter with the members of both. Throws `KRON_OPTION_INVALID` if they differ in a member that is no list. */
+/** Merges two filters. Throws `KRON_OPTION_INVALID` if they disagree on a field that isn't a list. */
 export function joinFilters(one: SearchFilter, other: SearchFilter): SearchFilter {
   const joined: Record<string, unknown> = { ...one };
   for (const [name, value] of Object.entries(other)) {
@@ -90,7 +90,7 @@ export function joinFilters(one: SearchFilter, other: SearchFilter): SearchFilte
     const before = joined[name] ?? value;
     if (Array.isArray(before)) joined[name] = [...new Set([...before, ...value])];
     else if (before === value) joined[name] = value;
-    else throw optionError(name, `Expected one ${name.replace(/Ms$|Id$/, "")} in a search, got two`);
+    else throw optionError(name, `A search can have only one ${name.replace(/Ms$|Id$/, "")} filter`);
   }
   return joined;
 }
@@ -99,7 +99,7 @@ function readWord(word: string, present: Present): SearchFilter {
   const text = word.replaceAll('"', "");
   const [, name = ""] = /^([a-z]+):/i.exec(word) ?? [];
   const read = readers.get(name.toLowerCase());
-  // A payload may have a member with one of these names, as in `state:ohio`.
+  // Fall back to a text search if the value is unknown, since a payload may have such a field, as in `state:ohio`.
   const [, kind = word] = /^(?:state|outcome):(.*)/i.exec(word) ?? [];
   if (read === undefined) {
     if (parseRunId(word) !== undefined) return { runId: word };
@@ -107,8 +107,8 @@ function readWord(word: string, present: Present): SearchFilter {
   }
   const value = text.slice(name.length + 1);
   if (value !== "") return read(value, present);
-  const hint = `Write no space after the colon. To look for this text, write it in quotes: "${word}"`;
-  throw optionError("words", `Expected a value after ${describe(text)}, got none`, hint);
+  const hint = `Remove the space after the colon, or use quotes to search for this text: "${word}"`;
+  throw optionError("words", `Missing value after ${describe(text)}`, hint);
 }
 
 function readKind(value: string): SearchFilter {

@@ -1,4 +1,4 @@
-/** Timers, runs and history as users see them, everywhere. Times are epoch milliseconds. */
+/** The user-facing shapes of timers, runs, and history. Times are in epoch milliseconds. */
 
 import type { TargetSpec, TimerDefinition } from "../model/definition.ts";
 import type { HistoryGaps } from "../model/history.ts";
@@ -8,8 +8,12 @@ import type { LoggedDetails } from "../model/record.ts";
 import type { ScheduleOptions } from "../options/options.ts";
 
 /**
- * What a timer is doing. `paused`: also while a run continues. `orphaned`: on record, but nothing here can execute it. `missed`: it has ended,
- * and its last occurrence did not run. `cancelled`: the timer was cancelled, or the run of a one-shot.
+ * A timer's current state.
+ *
+ * - `paused` applies even while an earlier run is still going.
+ * - `orphaned` means that no running process has its handler.
+ * - `missed` means that it has finished without running its last occurrence.
+ * - `cancelled` means that the timer was cancelled or, for a one-time timer, that its run was.
  */
 export type TimerState =
   | "scheduled"
@@ -29,19 +33,19 @@ export const timerStates: readonly TimerState[] = [
   ...(["orphaned", "completed", "dead", "missed", "cancelled"] as const),
 ];
 
-/** An error as events and history show it. */
+/** An error, as it appears in events and the history. */
 export interface ErrorInfo {
   readonly name: string;
   readonly message: string;
   /** The stack trace, truncated to fit in the journal. */
   readonly stack?: string;
   readonly code?: string;
-  /** Particulars such as `exitCode`, `signal`, `status` or the end of `stderr`; up to 2 KiB as msgpack. */
+  /** Extra data such as `exitCode`, `signal`, `status`, or the tail of `stderr`. Limited to 2 KiB of msgpack. */
   readonly details?: LoggedDetails;
 }
 
 /**
- * A timer. Times are epoch milliseconds; undefined when there is none. `Kron`, `Client`, [HTTP](docs/guide/http-api.md) and
+ * A timer. Times are in epoch milliseconds, or undefined if they don't apply. `Kron`, `Client`, [HTTP](docs/guide/http-api.md), and
  * [`--json`](docs/guide/json-output.md) all return these fields.
  */
 export interface TimerView {
@@ -51,29 +55,29 @@ export interface TimerView {
   readonly tenant: Tenant;
   readonly state: TimerState;
   /**
-   * The options with which `schedule()` would create it again, with its payload. Values that may be secrets, in
-   * headers, variables and URLs, are `[redacted]`. Durations are strings. Don't modify them: timers with equal options
-   * may share one frozen object.
+   * The options that would re-create the timer with `schedule()`, including its payload. Potential secrets in headers, environment
+   * variables, and URLs are `[redacted]`, and durations are strings. Don't modify this object: it's frozen, and may be shared between
+   * timers.
    */
   readonly options: ScheduleOptions;
   /** A copy of the payload. */
   readonly payload: unknown;
-  /** Its own tags, which are also in `options`, and those of its task. */
+  /** The timer's own tags, which are also in `options`, plus its task's. */
   readonly tags: readonly string[];
   readonly createdAtMs: number;
-  /** When the next occurrence is due, jitter included; also one in the past that has not become a run. */
+  /** When the next occurrence is due, including jitter. It's in the past if that occurrence hasn't become a run yet. */
   readonly nextRunAtMs: number | undefined;
-  /** When the next attempt of a run that failed is due. */
+  /** When a failed run's next attempt is due. */
   readonly nextRetryAtMs: number | undefined;
   /** The scheduled time of the most recently finished occurrence. */
   readonly lastScheduledAtMs: number | undefined;
   /** When that occurrence finished. */
   readonly lastFinishedAtMs: number | undefined;
-  /** How long its attempts took. */
+  /** How long its last attempt took. */
   readonly lastDurationMs: number | undefined;
   /** Its outcome. */
   readonly lastOutcome: RunOutcome | undefined;
-  /** The latest error, of the current run or of the last one. A run that succeeds at its first attempt clears it. */
+  /** The most recent error. Cleared when a run succeeds on its first attempt. */
   readonly lastError: ErrorInfo | undefined;
   /** Attempts running now. */
   readonly runningCount: number;
@@ -89,39 +93,42 @@ export interface TimerView {
   readonly skippedCount: number;
   /** Retry attempts in the last seven days. */
   readonly retriesIn7Days: number;
-  /** The token of the latest attempt; 0 before the first. It never decreases, even if the timer is cancelled and made again. */
+  /** The fencing token of the latest attempt, or 0 before the first. It never decreases, even if the timer is cancelled and re-created. */
   readonly fencingToken: number;
-  /** What delays its runs: a pause of everything, that no process has its task, a limit of the task, or full slots. Lists have only the pause. */
+  /**
+   * What's blocking the timer's runs: a global pause, a missing handler, a task limit, or the concurrency limit. Lists only report the
+   * pause.
+   */
   readonly delayedBy?: string;
 }
 
-/** A timer as operations give it. Users get only `timer`; Kron's own commands need the rest. */
+/** A timer as operations return it. Users only see `timer`, but Kron's own commands need the rest. */
 export interface TimerRow {
-  /** The id in the log, which includes the tenant. */
+  /** The ID as stored in the log, including the tenant. */
   readonly id: string;
-  /** Without secrets. */
+  /** Secrets are redacted. */
   readonly definition: TimerDefinition;
-  /** The instant from which its schedule counts. */
+  /** The time from which its schedule counts. */
   readonly anchorMs: number;
   readonly timer: TimerView;
 }
 
 /** A process that executes runs. */
 export interface ProcessName {
-  /** `KRON_PROCESS_NAME`, else `process.title`, else the package and script name. */
+  /** `KRON_PROCESS_NAME`, falling back to `process.title` and then to the package and script name. */
   readonly name: string;
-  /** `KRON_HOST_NAME`, else the machine's host name. */
+  /** `KRON_HOST_NAME`, falling back to the machine's hostname. */
   readonly host: string;
   readonly pid: number;
 }
 
 /**
- * What a late run waited for: a free `slot`, a `process` with its handler, its task's `limit`, an earlier `run` of its
- * timer, the `runtime` to start, or the end of a `pause`.
+ * What a late run waited for: a free `slot`, a `process` with its handler, its task's `limit`, its timer's previous `run`, the `runtime` to
+ * start, or the end of a `pause`.
  */
 export type WaitReason = "slot" | "process" | "limit" | "run" | "runtime" | "pause";
 
-/** A line that a function has written with `context.log`. */
+/** A line that a handler wrote with `context.log`. */
 export interface LogLine {
   readonly atMs: number;
   readonly attempt: number;
@@ -129,27 +136,27 @@ export interface LogLine {
   readonly level: "debug" | "info" | "warn" | "error";
   /** Truncated to 1,000 characters. */
   readonly message: string;
-  /** As JSON has them. Values with secret names are `[redacted]`. */
+  /** The line's fields, after a round trip through JSON. Values whose names suggest a secret are `[redacted]`. */
   readonly fields?: Readonly<Record<string, unknown>>;
 }
 
-/** What a run says about itself. Members that are not known are absent. */
+/** A run's metadata. Unknown fields are absent. */
 export interface RunFacts {
-  /** The process that has, or had, its latest attempt. */
+  /** The process that runs or ran its latest attempt. */
   readonly process?: ProcessName;
-  /** How long after its due time, with jitter, the first attempt began. */
+  /** The start delay: how long after its due time, including jitter, the first attempt started. */
   readonly lateMs?: number;
-  /** Only if it began at least a second late. */
+  /** Only set if it started at least a second late. */
   readonly waitedFor?: WaitReason;
-  /** Who has started it by hand: the user of a command, the name of a token, or `by` of `trigger`. */
+  /** Who triggered it manually: the CLI user, a token's name, or the `by` option of `trigger`. */
   readonly startedBy?: string;
-  /** Its lines from the level `info` on: the first 10 and the latest, at most 100 in all. */
+  /** Its log lines at level `info` and above: the first 10 and the most recent, up to 100 in total. */
   readonly log?: readonly LogLine[];
-  /** How many lines are missing after the first 10. */
+  /** How many lines were dropped after the first 10. */
   readonly droppedLineCount?: number;
 }
 
-/** A run that has not ended. Times are epoch milliseconds, undefined when there is none. */
+/** An unfinished run. Times are in epoch milliseconds, or undefined if they don't apply. */
 export interface RunView extends RunFacts {
   readonly runId: string;
   readonly timerId: string;
@@ -158,40 +165,40 @@ export interface RunView extends RunFacts {
   readonly state: "waiting" | "running" | "retrying";
   /** Whether the run was triggered manually. */
   readonly isManual: boolean;
-  /** The number of the running attempt, or of the latest; 0 before the first. */
+  /** The current or latest attempt number, or 0 before the first. */
   readonly attempt: number;
   readonly maxAttempts: number;
   /** The scheduled time of the occurrence. */
   readonly scheduledAtMs: number;
   /** When the run was recorded as due. */
   readonly dueAtMs: number;
-  /** When the running attempt, or the latest, was started. */
+  /** When the current or latest attempt started. */
   readonly startedAtMs: number | undefined;
-  /** When the next attempt is due, between two. */
+  /** When the next attempt is due, if the run is retrying. */
   readonly retryAtMs: number | undefined;
   /** How many occurrences were missed just before this one. */
   readonly missedCount: number;
   readonly target: TargetSpec["kind"];
   readonly task: string | undefined;
-  /** The worker that executes it. */
+  /** The worker that's executing it. */
   readonly workerId: string | undefined;
-  /** The token of the running attempt, or of the latest. */
+  /** The current or latest attempt's fencing token. */
   readonly fencingToken: number;
-  /** When its worker loses it, unless the worker sends a heartbeat. */
+  /** When the worker's lease expires, unless it sends a heartbeat. */
   readonly leaseEndsAtMs: number | undefined;
-  /** The latest progress that it has reported: `{ fraction, note }`, or what a worker in another language sends. */
+  /** The most recently reported progress: `{ fraction, note }`, or whatever a worker in another language sends. */
   readonly progress: unknown;
   /** The attempts that have failed so far. */
   readonly failures: readonly AttemptView[];
 }
 
-/** The states of a run that has not ended. */
+/** The states of an unfinished run. */
 export const runStates: readonly RunView["state"][] = ["waiting", "running", "retrying"];
 
-/** A run is late if it begins at least this long after its due time. */
+/** A run counts as late if it starts at least this long after its due time. */
 export const lateMsMin = 1_000;
 
-/** One attempt that did not succeed. */
+/** An unsuccessful attempt. */
 export interface AttemptView {
   /** The attempt number, starting at 1. */
   readonly attempt: number;
@@ -199,19 +206,19 @@ export interface AttemptView {
   readonly endedAtMs: number;
   readonly durationMs: number;
   readonly error: ErrorInfo;
-  /** How it was ended by force; absent if it ended by itself. */
+  /** How it was forcibly stopped. Absent if it finished on its own. */
   readonly ending?: Ending;
   readonly process?: ProcessName;
-  /** The worker that had it, and its fencing token; only of timers with `task`. */
+  /** The worker that ran it, and its fencing token. Only set for tasks. */
   readonly workerId?: string;
   readonly fencingToken?: number;
 }
 
-/** One finished occurrence, or `count` of them that share an outcome without having run. */
+/** One finished run, or `count` occurrences that were missed or skipped together. */
 export interface HistoryEntry extends RunFacts {
   readonly timerId: string;
   readonly outcome: RunOutcome;
-  /** Undefined when no run was made (MISSED, SKIPPED_OVERLAP). */
+  /** Undefined for `MISSED` and `SKIPPED_OVERLAP`, which have no run. */
   readonly runId: string | undefined;
   /** Whether the run was triggered manually. */
   readonly isManual: boolean;
@@ -231,7 +238,7 @@ export interface HistoryEntry extends RunFacts {
   readonly attempts: number;
   /** How many occurrences were missed just before this one. */
   readonly missedCount: number;
-  /** The first 4 and the last 16 of them, when there were more. */
+  /** The unsuccessful attempts. If there were more than 20, only the first 4 and last 16. */
   readonly failures: readonly AttemptView[];
   /** The handler's return value. */
   readonly result?: unknown;
@@ -239,27 +246,27 @@ export interface HistoryEntry extends RunFacts {
   readonly resultNote?: string;
   /** Why the occurrence was cancelled or missed. */
   readonly reason?: string;
-  /** Of a run that was cancelled: how its last attempt was ended by force. */
+  /** For a cancelled run, how its last attempt was forcibly stopped. */
   readonly ending?: Ending;
-  /** The worker that had the last attempt, and its fencing token; only of timers with `task`. */
+  /** The worker that ran the last attempt, and its fencing token. Only set for tasks. */
   readonly workerId?: string;
   readonly fencingToken?: number;
-  /** The latest progress that it has reported, as in `RunView`. */
+  /** The most recently reported progress, as in `RunView`. */
   readonly progress?: unknown;
 }
 
-/** What a search has found: a timer that is `scheduled`, `paused` or `waiting`, a run that has not ended, or a `finished` occurrence. */
+/** The state of a search result: a `scheduled`, `paused`, or `waiting` timer, an unfinished run, or a `finished` occurrence. */
 export type SearchState = "scheduled" | "paused" | "waiting" | "running" | "retrying" | "finished";
 
 /** Every `SearchState`. */
 export const searchStates: readonly SearchState[] = ["scheduled", "paused", ...runStates, "finished"];
 
-/** One occurrence that a search has found. Members without a value are absent. */
+/** One search result. Fields without a value are absent. */
 export interface SearchItem {
   readonly timerId: string;
   readonly tenant: Tenant;
   readonly state: SearchState;
-  /** When it has finished; until then its due time. */
+  /** When it finished, or its due time if it hasn't. */
   readonly atMs: number;
   /** The timer's and its task's tags. For a finished run, as they were when it finished. */
   readonly tags: readonly string[];
@@ -267,22 +274,22 @@ export interface SearchItem {
   readonly outcome?: RunOutcome;
   readonly task?: string;
   readonly payload?: unknown;
-  /** Of the last attempt that failed, unless the run has succeeded since. */
+  /** The error from the last failed attempt, unless the run has since succeeded. */
   readonly error?: ErrorInfo;
-  /** What delays it now, as in `TimerView`. */
+  /** What's currently blocking it, as in `TimerView`. */
   readonly delayedBy?: string;
-  /** All about a finished occurrence. */
+  /** The full history entry, if it has finished. */
   readonly entry?: HistoryEntry;
-  /** All about a run that has not ended. */
+  /** The full run, if it's unfinished. */
   readonly run?: RunView;
 }
 
-/** The answer of a search. */
+/** A page of search results. */
 export interface SearchPage extends HistoryGaps {
-  /** What has not ended comes first. In both parts the newest comes first. */
+  /** Unfinished items come first, then finished ones. Each group is ordered newest first. */
   readonly items: readonly SearchItem[];
-  /** The `cursor` that continues after these items; absent if the search has looked at everything. */
+  /** The `cursor` for the next page. Absent once the search is complete. */
   readonly next?: string;
-  /** About how far back the search has looked; absent if it has looked at no history. */
+  /** Roughly how far back the search has scanned. Absent if it hasn't reached the history. */
   readonly searchedToMs?: number;
 }

@@ -82,7 +82,7 @@ test("all errors are reported with line and column, and nothing is changed", () 
   const at = place("0 25 * * * a\n@daily ok\n* * * *\n@dayly c\n");
   const refused = kron(asked(at, at.file));
   assert.is(refused.exitCode, 2);
-  assert.match(refused.stdout, /^line 1, column 3: Bad hour field/m);
+  assert.match(refused.stdout, /^line 1, column 3: Invalid hour field/m);
   assert.match(refused.stdout, /^line 3, column 8: Expected 5 fields/m);
   assert.match(refused.stdout, /^line 4, column 1: .*Did you mean @daily/m);
   assert.match(refused.stderr, /3 problems .*nothing was changed\nhint: .*--skip-invalid/);

@@ -230,14 +230,14 @@ test("all errors of an import are reported with their lines, and nothing is chan
     ["{", /Expected JSON: /],
     ["[]", /an object of JSON/],
     [JSON.stringify({ kind: "run" }), /kind to be "timer" or "history", got "run"/],
-    [timer("a", {}), /exactly one of cron, every, after and at, got none/],
+    [timer("a", {}), /exactly one of cron, every, after, or at, got none/],
     [timer("b", { every: "1h", evry: 1 }), /got "evry" .*Did you mean every/],
     [timer("c", { every: "1h" }, { colour: 1 }), /got "colour"/],
-    [timer("", { every: "1h" }), /Expected a timer id/],
+    [timer("", { every: "1h" }), /Expected a timer ID/],
     [timer("d", { cron: "61 * * * *" }), /61/],
     [timer("e", { cron: "* * * * *", timezone: "Mars/Base" }), /Mars/],
     [timer("f", { every: "1h" }, { status: "sleeping" }), /status to be one of "active", "paused"/],
-    [timer("g", { every: "1h" }, { nextAtMs: -5 }), /nextAtMs to be a whole number/],
+    [timer("g", { every: "1h" }, { nextAtMs: -5 }), /nextAtMs to be an integer/],
     [timer("h", { every: "1h" }, { nextAtMs: 5 }), /nextAtMs to be at least 3600000/],
     [timer("i", { after: "1h" }, { anchorMs: 5, nextAtMs: 6 }), /the one due time, 3600005, got 6/],
     [timer("j", { at: 5 }, { anchorMs: 6 }), /the instant of at, 5, got 6/],
@@ -431,7 +431,7 @@ test("secrets are left out of an export, which says so, and an import refuses th
   assert.is(refused.exitCode, 2);
   assert.match(
     refused.stderr,
-    /line 2: Expected the secret of env\.DB_PASSWORD, got \[redacted\] in its place \(Fill it in/,
+    /line 2: env\.DB_PASSWORD contains \[redacted\] instead of its secret value \(Fill it in/,
   );
   const filled = importText(fresh(), stdout.replaceAll("[redacted]", "found"));
   assert.is(filled.exitCode, 0, filled.stderr);

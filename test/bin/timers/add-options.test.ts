@@ -137,13 +137,13 @@ test("what cannot be is refused, and secrets are not repeated", () => {
     [{ every: "1h", http: "http://a/", module: "a" }, [], /exactly one/],
     [{ every: "1h", task: "send-mail" }, ["true"], /exactly one/],
     [{ every: "1h", body: "x" }, ["true"], /require --http/],
-    [{ every: "1h", concurrency: "1.5" }, ["true"], /--concurrency to be a whole number from 1 to 100000, got "1.5"/],
+    [{ every: "1h", concurrency: "1.5" }, ["true"], /--concurrency to be an integer from 1 to 100000, got "1.5"/],
     [{ every: "1h", payload: "{" }, ["true"], /--payload to be JSON/],
     [{ every: "1h", jitterMode: "random" }, ["true"], /--jitter to be a duration/],
-    [{ every: "1h", misfireMax: "3" }, ["true"], /--misfire-max only with mode/],
+    [{ every: "1h", misfireMax: "3" }, ["true"], /--misfire-max requires mode/],
     [{ every: "1h", shell: true }, [], /string for the shell/],
     [{ every: "1h", retryBase: "soon" }, ["true"], /Expected --retry-base to be a duration such as "30s"/],
-    [{ every: "1h", maxMemory: "1GB" }, ["true"], /Expected --max-memory only together with --module/],
+    [{ every: "1h", maxMemory: "1GB" }, ["true"], /--max-memory requires --module/],
     [{}, ["true"], /exactly one schedule: --cron, --every, --after, or --at/],
   ] as const) {
     assert.match(refusal(options, ...words), message);

@@ -20,7 +20,7 @@ test("explain says when, lists fields and due times, and what clock changes do",
   assert.snapshot(
     stdout,
     text(
-      "At 02:30 and 03:30 every day, in time zone Europe/Riga. When clocks change, times that they skip run once, right after, and times that they repeat run the first time only.",
+      "At 02:30 and 03:30 every day, in time zone Europe/Riga. When clocks change, skipped times run once, right after the change, and repeated times run only the first time.",
       "",
       "second:       0",
       "minute:       30",
@@ -37,7 +37,7 @@ test("explain says when, lists fields and due times, and what clock changes do",
       "",
       "clock changes that affect it in the next year:",
       "  2026-03-29  EET to EEST: 03:30:00 does not exist; there is one run at 04:00:00 instead",
-      "  2026-10-25  EEST to EET: 03:30:00 comes twice; it runs the first time only",
+      "  2026-10-25  EEST to EET: 03:30:00 occurs twice; it runs the first time only",
     ),
   );
 });
@@ -61,8 +61,8 @@ test("explain follows the policy for clock changes", () => {
   assert.equal(changes("30 3 * * *", "--dst", "wildcard"), ["1 left out", "1 run twice"]);
   assert.equal(changes("0 12 * * *"), []);
   const many = kron(["explain", "*/15 * * * *", "--tz", "Europe/Riga", ...now]).stdout;
-  assert.match(many, /: 4 due times from 03:00:00 on do not exist; they are left out\n/);
-  assert.match(many, /: 4 due times from 03:00:00 on come twice; they run both times\n$/);
+  assert.match(many, /: 4 due times starting at 03:00:00 do not exist; they are skipped\n/);
+  assert.match(many, /: 4 due times starting at 03:00:00 occur twice; they run both times\n$/);
 });
 
 test("explain --json has a version, a zone and the due times", () => {
@@ -114,7 +114,7 @@ test("explain marks the error in the expression, and exits with 2", () => {
     text(
       "  0 25 * * *",
       "    ^^",
-      'kron: Bad hour field: expected hour from 0 to 23, got "25" in cron expression "0 25 * * *"',
+      'kron: Invalid hour field: expected hour from 0 to 23, got "25" in cron expression "0 25 * * *"',
     ),
   );
   assert.match(

@@ -312,14 +312,14 @@ test("add says which option is wrong", () => {
   for (const [args, message] of [
     [["x", "--every", "1h"], /exactly one target: --module, --http, --task, or a command/],
     [["x", "--", "true"], /exactly one schedule: --cron, --every, --after, or --at/],
-    [["x", "--every", "1h", "--max-attempts", "many", "--", "true"], /--max-attempts to be a whole number/],
+    [["x", "--every", "1h", "--max-attempts", "many", "--", "true"], /--max-attempts to be an integer/],
     [["x", "--cron", "61 * * * *", "--", "true"], /minute/],
     [
       ["x", "--every", "1h", "--env", "SECRET", "--", "true"],
       /Expected --env to be a name and a value, such as --env PORT=8080$/m,
     ],
     [["x", "--every", "1h", "--method", "POST", "--", "true"], /require --http/],
-    [["x", "--every", "1h", "--cwd", "/", "--http", "http://a/"], /Expected --cwd only together with a command/],
+    [["x", "--every", "1h", "--cwd", "/", "--http", "http://a/"], /--cwd requires a command/],
     [[" ", "--every", "1h", "--", "true"], /timer id/],
   ] as const) {
     const { exitCode, stderr } = kron(["timer", "add", ...at, ...args]);

@@ -228,7 +228,7 @@ test("pause and resume change an active timer and a paused one, and refuse any o
   assert.is(lab.status("a"), Status.ACTIVE);
   lab.do([Kind.TIMER_CANCELLED, timer]);
   lab.refused([Kind.TIMER_PAUSED, timer], "KRON_TIMER_STATE");
-  assert.match(lab.refused([Kind.TIMER_RESUMED, timer], "KRON_TIMER_STATE"), "has ended");
+  assert.match(lab.refused([Kind.TIMER_RESUMED, timer], "KRON_TIMER_STATE"), "has finished");
 });
 
 test("TIMER_CANCELLED ends a timer once, and only a new creation starts it again", () => {

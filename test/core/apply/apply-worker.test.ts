@@ -50,8 +50,8 @@ test("RUN_CLAIMED by worker 0 is an attempt of the runtime itself, under no leas
 test("RUN_DUE with start 2 starts only a task, in the runtime itself or under a lease", () => {
   const { lab, timer, worker } = labWithWorker();
   const local = lab.create("b", definitionOf(), 10_000);
-  assert.match(lab.refused([Kind.RUN_DUE, local, 10_000, 11_000, 0, 2], "KRON_CONFLICT"), /different records/);
-  assert.match(lab.refused([Kind.RUN_DUE, timer, 10_000, 11_000, 0, 1], "KRON_CONFLICT"), /different records/);
+  assert.match(lab.refused([Kind.RUN_DUE, local, 10_000, 11_000, 0, 2], "KRON_CONFLICT"), /this kind of target/);
+  assert.match(lab.refused([Kind.RUN_DUE, timer, 10_000, 11_000, 0, 1], "KRON_CONFLICT"), /this kind of target/);
   const run = lab.run([Kind.RUN_DUE, timer, 10_000, 11_000, 0, 2]);
   assert.equal([run.state, run.attempt, run.token, run.worker], ["running", 1, run.id, 0]);
   assert.equal([lab.state.runningCount, lab.state.leasedCount], [1, 0]);
@@ -67,15 +67,15 @@ test("an application may begin callbacks and tasks, counts as no worker, and is 
   const command = lab.create("c", definitionOf({ target: commandTarget }), 10_000);
   for (const id of ["␟one", "␟other"]) lab.do([Kind.WORKER_REGISTERED, id, [], 10_000]);
   const [one = 0, other = 0] = ["␟one", "␟other"].map((id) => workers.withId(id)?.number);
-  assert.match(lab.refused([Kind.RUN_TRIGGERED, local, 1, null, worker], "KRON_CONFLICT"), /workers cannot execute/);
-  assert.match(lab.refused([Kind.RUN_TRIGGERED, command, 1, null, one], "KRON_CONFLICT"), /workers cannot execute/);
+  assert.match(lab.refused([Kind.RUN_TRIGGERED, local, 1, null, worker], "KRON_CONFLICT"), /workers can't execute/);
+  assert.match(lab.refused([Kind.RUN_TRIGGERED, command, 1, null, one], "KRON_CONFLICT"), /workers can't execute/);
   const run = lab.run([Kind.RUN_TRIGGERED, local, 1, null, one]);
   assert.equal([run.worker, workers.aliveCount, workers.runningCount], [one, 1, 0]);
   for (const number of [one, other]) lab.do([Kind.WORKER_LOST, number]);
   assert.equal([workers.get(one)?.isLost, workers.get(other), workers.aliveCount], [true, undefined, 1]);
   const idle = lab.create("d", definitionOf(), 10_000);
   for (const gone of [one, other])
-    assert.match(lab.refused([Kind.RUN_TRIGGERED, idle, 1, null, gone], "KRON_CONFLICT"), /not known, or was lost/);
+    assert.match(lab.refused([Kind.RUN_TRIGGERED, idle, 1, null, gone], "KRON_CONFLICT"), /unknown or was lost/);
   lab.succeed(run);
   assert.is(lab.history("b")[0]?.detail, undefined);
 });
@@ -102,7 +102,7 @@ for (const [boot, hasStopped, isKept] of [
 test("WORKER_REGISTERED is refused above the maximum number of workers", () => {
   const { lab } = labWithWorker();
   for (let n = 1; n < defaultWorkerLimits.aliveMax; n++) lab.state.workers.register(workerOf(n));
-  assert.match(lab.refused([Kind.WORKER_REGISTERED, "late", [], 1_000], "KRON_WORKERS_FULL"), /no room/);
+  assert.match(lab.refused([Kind.WORKER_REGISTERED, "late", [], 1_000], "KRON_WORKERS_FULL"), /worker limit/);
 });
 
 function workerOf(n: number) {
@@ -114,17 +114,17 @@ test("RUN_CLAIMED is refused for runs without a task, and for unknown workers", 
   const local = lab.create("b", definitionOf(), 10_000);
   const waiting = lab.due(timer, 10_000, 11_000, 0);
   const other = lab.due(local, 10_000, 11_000, 0);
-  assert.match(lab.refused([Kind.RUN_CLAIMED, waiting.id, 1, 1], "KRON_CONFLICT"), /not known/);
-  assert.match(lab.refused([Kind.RUN_CLAIMED, other.id, 1, worker], "KRON_CONFLICT"), /workers cannot execute/);
+  assert.match(lab.refused([Kind.RUN_CLAIMED, waiting.id, 1, 1], "KRON_CONFLICT"), /unknown/);
+  assert.match(lab.refused([Kind.RUN_CLAIMED, other.id, 1, worker], "KRON_CONFLICT"), /workers can't execute/);
   assert.match(lab.refused([Kind.RUN_CLAIMED, 0, 1, worker], "KRON_CONFLICT"), /finished/);
-  assert.match(lab.refused([Kind.RUN_CLAIMED, waiting.id, 2, worker], "KRON_CONFLICT"), /started already/);
-  assert.match(lab.refused([Kind.RUN_STARTED, waiting.id, 1], "KRON_CONFLICT"), /different records/);
+  assert.match(lab.refused([Kind.RUN_CLAIMED, waiting.id, 2, worker], "KRON_CONFLICT"), /already started/);
+  assert.match(lab.refused([Kind.RUN_STARTED, waiting.id, 1], "KRON_CONFLICT"), /this kind of target/);
   lab.run([Kind.RUN_CLAIMED, waiting.id, 1, worker]);
-  assert.match(lab.refused([Kind.RUN_CLAIMED, waiting.id, 2, worker], "KRON_CONFLICT"), /started already/);
+  assert.match(lab.refused([Kind.RUN_CLAIMED, waiting.id, 2, worker], "KRON_CONFLICT"), /already started/);
   lab.do([Kind.WORKER_LOST, worker]);
-  assert.match(lab.refused([Kind.RUN_CLAIMED, waiting.id, 2, worker], "KRON_CONFLICT"), /not known/);
-  assert.match(lab.refused([Kind.WORKER_LOST, worker], "KRON_CONFLICT"), /not known/);
-  assert.match(lab.refused([Kind.WORKER_HEARTBEAT, worker], "KRON_CONFLICT"), /not known/);
+  assert.match(lab.refused([Kind.RUN_CLAIMED, waiting.id, 2, worker], "KRON_CONFLICT"), /unknown/);
+  assert.match(lab.refused([Kind.WORKER_LOST, worker], "KRON_CONFLICT"), /unknown/);
+  assert.match(lab.refused([Kind.WORKER_HEARTBEAT, worker], "KRON_CONFLICT"), /unknown/);
 });
 
 test("RUN_LEASE_EXPIRED counts as a failure, and keeps the worker of the attempt", () => {
@@ -188,7 +188,7 @@ test("RUN_RELEASED undoes an attempt that was never begun, but for its token", (
 test("RUN_HASTENED has the next attempt come before its time, never later", () => {
   const { lab, timer, worker } = labWithWorker();
   const run = lab.due(timer, 10_000, 11_000, 0);
-  assert.match(lab.refused([Kind.RUN_HASTENED, run.id], "KRON_CONFLICT"), /does not wait/);
+  assert.match(lab.refused([Kind.RUN_HASTENED, run.id], "KRON_CONFLICT"), /isn't waiting/);
   lab.run([Kind.RUN_CLAIMED, run.id, 1, worker]);
   lab.fail(run, 12_000);
   lab.atMs = 11_000;

@@ -23,23 +23,26 @@ test("checkState() finds leases without a worker, and workers with a wrong count
   assert.ok(worker !== undefined);
   worker.runningCount = 2;
   lab.state.leasedCount = 3;
-  assert.equal(checkState(lab.state), ["3 leases are counted, 1 are there", 'worker "w" counts 2 attempts and has 1']);
+  assert.equal(checkState(lab.state), [
+    "the lease count is 3, but should be 1",
+    'worker "w" has an attempt count of 2, but should have 1',
+  ]);
   worker.runningCount = 0;
   lab.state.leasedCount = 1;
   run.worker = 99;
   assert.equal(checkState(lab.state), [
-    `run ${run.id} is with a worker that nobody knows`,
-    `run ${run.id} was claimed by a worker before it was known`,
+    `run ${run.id} is leased to an unknown worker`,
+    `run ${run.id} was claimed by a worker that hadn't registered yet`,
   ]);
 });
 
 test("checkState() finds a token that the timer has not heard of, and a worker that its id does not lead to", () => {
   const { lab, run } = leased();
   lab.state.timers.lastToken.set(run.slot, 1);
-  assert.equal(checkState(lab.state), [`run ${run.id} has token ${run.token}, its timer knows of 1`]);
+  assert.equal(checkState(lab.state), [`run ${run.id} has token ${run.token}, but its timer's last token is 1`]);
   lab.state.timers.lastToken.set(run.slot, run.token);
   Object.assign(lab.state.workers.get(2) ?? {}, { id: "other" });
-  assert.equal(checkState(lab.state), ['worker "other" is not found under its id']);
+  assert.equal(checkState(lab.state), [`worker "other" can't be found by its ID`]);
 });
 
 test.run();

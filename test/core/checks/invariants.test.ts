@@ -52,45 +52,47 @@ function damaged<T extends object>(target: T, change: object): void {
 }
 
 test("counters that do not agree with the runs are found", () => {
-  finds(/counts 4 live runs and has 3/, ({ timers, slot }) => timers.liveRuns.add(slot, 1));
-  finds(/counts 0 running runs and has 1/, ({ timers, slot }) => timers.runningRuns.add(slot, -1));
-  finds(/counts 2 waiting runs and has 1/, ({ timers, slot }) => timers.waitingRuns.add(slot, 1));
-  finds(/2 attempts are counted, 1 run/, ({ state }) => damaged(state, { runningCount: 2 }));
-  finds(/counts 1 live runs and has 0/, ({ lab, timers }) => timers.liveRuns.add(lab.slot("done"), 1));
+  finds(/live run count of 4, but should have 3/, ({ timers, slot }) => timers.liveRuns.add(slot, 1));
+  finds(/running run count of 0, but should have 1/, ({ timers, slot }) => timers.runningRuns.add(slot, -1));
+  finds(/waiting run count of 2, but should have 1/, ({ timers, slot }) => timers.waitingRuns.add(slot, 1));
+  finds(/running attempt count is 2, but should be 1/, ({ state }) => damaged(state, { runningCount: 2 }));
+  finds(/live run count of 1, but should have 0/, ({ lab, timers }) => timers.liveRuns.add(lab.slot("done"), 1));
   finds(/appliedIndex is -1/, ({ state }) => damaged(state, { appliedIndex: -1 }));
   finds(/atMs is 0.5/, ({ state }) => damaged(state, { atMs: 0.5 }));
-  finds(/holds the number -1/, ({ timers, slot }) => timers.deadCount.add(slot, -1));
+  finds(/invalid column value -1/, ({ timers, slot }) => timers.deadCount.add(slot, -1));
 });
 
 test("runs under a wrong name, of no timer, or made by no record are found", () => {
-  finds(/run 99 is kept under another id/, ({ running }) => damaged(running, { id: 99 }));
-  finds(/belongs to no timer/, ({ running }) => damaged(running, { timer: 2 ** 24 * 7 }));
-  finds(/belongs to no timer/, ({ running, lab }) => damaged(running, { slot: lab.slot("done") }));
-  finds(/was made by no record/, ({ running }) => damaged(running, { id: 1_000 }));
-  finds(/was made by no record/, ({ running }) => damaged(running, { id: 0 }));
-  finds(/was made by no record/, ({ running }) => damaged(running, { id: 1.5 }));
-  finds(/was interrupted more often than it began/, ({ running }) => damaged(running, { interruptions: 9 }));
-  finds(/the token of run .* was made by no record/, ({ running }) => damaged(running, { token: 1_000 }));
-  finds(/is older than the run/, ({ running }) => damaged(running, { token: 1 }));
+  finds(/run 99 is stored under another ID/, ({ running }) => damaged(running, { id: 99 }));
+  finds(/has no timer/, ({ running }) => damaged(running, { timer: 2 ** 24 * 7 }));
+  finds(/has no timer/, ({ running, lab }) => damaged(running, { slot: lab.slot("done") }));
+  finds(/wasn't created by any record/, ({ running }) => damaged(running, { id: 1_000 }));
+  finds(/wasn't created by any record/, ({ running }) => damaged(running, { id: 0 }));
+  finds(/wasn't created by any record/, ({ running }) => damaged(running, { id: 1.5 }));
+  finds(/more interruptions than attempts/, ({ running }) => damaged(running, { interruptions: 9 }));
+  finds(/token that wasn't issued by any record/, ({ running }) => damaged(running, { token: 1_000 }));
+  finds(/token older than the run/, ({ running }) => damaged(running, { token: 1 }));
   finds(/shares its fencing token/, ({ running, retrying }) => damaged(retrying, { token: running.token }));
 });
 
 test("runs with contradictory state and attempts are found", () => {
-  finds(/waits and has begun/, ({ waiting }) => damaged(waiting, { attempt: 1 }));
-  finds(/waits and has begun/, ({ waiting }) => damaged(waiting, { token: 9 }));
-  finds(/waits and has begun/, ({ waiting }) => damaged(waiting, { retryAtMs: 9 }));
-  finds(/waits and has begun/, ({ waiting, retrying }) => damaged(waiting, { failures: retrying.failures }));
-  finds(/runs and has not begun/, ({ running }) => damaged(running, { attempt: 0 }));
-  finds(/runs and has not begun/, ({ running }) => damaged(running, { attempt: 2 }));
-  finds(/runs and has not begun/, ({ running }) => damaged(running, { token: 0 }));
-  finds(/runs and has not begun/, ({ running }) => damaged(running, { startedAtMs: -1 }));
-  finds(/runs and has not begun/, ({ running }) => damaged(running, { retryAtMs: 5 }));
-  finds(/waits for a retry and has not failed/, ({ retrying }) => damaged(retrying, { attempt: 0 }));
-  finds(/waits for a retry and has not failed/, ({ retrying }) => damaged(retrying, { failures: null }));
-  finds(/waits for a retry and has not failed/, ({ retrying }) => damaged(retrying, { token: 0 }));
-  finds(/waits for a retry and has not failed/, ({ retrying }) => damaged(retrying, { retryAtMs: 0 }));
-  finds(/is finished and still kept/, ({ waiting }) => damaged(waiting, { state: "finished" }));
-  finds(/failed out of order/, ({ retrying }) => {
+  finds(/is waiting but has already started/, ({ waiting }) => damaged(waiting, { attempt: 1 }));
+  finds(/is waiting but has already started/, ({ waiting }) => damaged(waiting, { token: 9 }));
+  finds(/is waiting but has already started/, ({ waiting }) => damaged(waiting, { retryAtMs: 9 }));
+  finds(/is waiting but has already started/, ({ waiting, retrying }) =>
+    damaged(waiting, { failures: retrying.failures }),
+  );
+  finds(/is running but has no valid attempt/, ({ running }) => damaged(running, { attempt: 0 }));
+  finds(/is running but has no valid attempt/, ({ running }) => damaged(running, { attempt: 2 }));
+  finds(/is running but has no valid attempt/, ({ running }) => damaged(running, { token: 0 }));
+  finds(/is running but has no valid attempt/, ({ running }) => damaged(running, { startedAtMs: -1 }));
+  finds(/is running but has no valid attempt/, ({ running }) => damaged(running, { retryAtMs: 5 }));
+  finds(/is retrying but has no valid failure/, ({ retrying }) => damaged(retrying, { attempt: 0 }));
+  finds(/is retrying but has no valid failure/, ({ retrying }) => damaged(retrying, { failures: null }));
+  finds(/is retrying but has no valid failure/, ({ retrying }) => damaged(retrying, { token: 0 }));
+  finds(/is retrying but has no valid failure/, ({ retrying }) => damaged(retrying, { retryAtMs: 0 }));
+  finds(/is finished but still listed as live/, ({ waiting }) => damaged(waiting, { state: "finished" }));
+  finds(/failures out of order/, ({ retrying }) => {
     const failure = { attempt: 2, outcome: "FAILED", endedAtMs: 1, tookUs: 1, error: boom } as const;
     damaged(retrying, { failures: [failure] });
   });
@@ -108,7 +110,7 @@ test("more attempts than the policy has are found, unless they were promised und
 });
 
 test("more attempts under way than the rules allow are found, unless the rules are newer", () => {
-  finds(/has 2 attempts under way, at most 1/, ({ timers, slot, state, retrying }) => {
+  finds(/has 2 running attempts \(limit: 1\)/, ({ timers, slot, state, retrying }) => {
     const number = state.definitions.addUser(definitionOf({ overlap: "skip" }));
     state.definitions.dropUser(timers.definition.get(slot));
     timers.definition.set(slot, number);
@@ -125,33 +127,33 @@ test("more attempts under way than the rules allow are found, unless the rules a
 });
 
 test("timers that cannot be found are found", () => {
-  finds(/is not found under its id/, ({ timers }) => damaged(timers, { slotOf: () => undefined }));
-  finds(/is not found by its reference/, ({ timers, slot }) => damaged(timers, { reference: () => slot + 5 }));
-  finds(/3 timers are counted, 2 are there/, ({ timers }) => Object.defineProperty(timers, "size", { value: 3 }));
+  finds(/can't be found by its ID/, ({ timers }) => damaged(timers, { slotOf: () => undefined }));
+  finds(/can't be found by its reference/, ({ timers, slot }) => damaged(timers, { reference: () => slot + 5 }));
+  finds(/timer count is 3, but should be 2/, ({ timers }) => Object.defineProperty(timers, "size", { value: 3 }));
 });
 
 test("definitions counted wrongly or kept for no timer are found", () => {
-  finds(/counts 2 users and has 1/, ({ state }) => state.definitions.addUser(onceOf()));
-  finds(/is kept for no timer/, ({ state }) => state.definitions.addUser(cronOf("* * * * *")));
+  finds(/reference count of 2, but should have 1/, ({ state }) => state.definitions.addUser(onceOf()));
+  finds(/isn't used by any timer/, ({ state }) => state.definitions.addUser(cronOf("* * * * *")));
   finds(/timer "a" has no definition/, ({ timers, slot }) => timers.definition.set(slot, 77));
 });
 
 test("remains of a forgotten timer are found", () => {
-  finds(/slot 1 is empty and has numbers left/, ({ timers }) => timers.nextAtMs.set(1, 5));
-  finds(/slot 1 is empty and has a payload left/, ({ timers }) => timers.payloads.set(1, 5));
-  finds(/the empty slot 1 is retired/, ({ state }) => state.retired.add(1, 1));
+  finds(/unused timer index 1 has leftover column values/, ({ timers }) => timers.nextAtMs.set(1, 5));
+  finds(/unused timer index 1 has a leftover payload/, ({ timers }) => timers.payloads.set(1, 5));
+  finds(/unused timer index 1 is marked retired/, ({ state }) => state.retired.add(1, 1));
 });
 
 test("impossible statuses and due times are found", () => {
   finds(/has the unknown status 0/, ({ timers, slot }) => timers.status.set(slot, 0));
   finds(/has the unknown status 8/, ({ timers, slot }) => timers.status.set(slot, 8));
-  finds(/no known last outcome/, ({ timers, slot }) => timers.lastOutcome.set(slot, 6));
-  finds(/defined by a record yet to come/, ({ timers, slot }) => timers.revision.set(slot, 1_000));
-  finds(/is done and has a due time/, ({ timers, lab }) => timers.nextAtMs.set(lab.slot("done"), 50_000));
-  finds(/is done and not among the retired/, ({ state, lab }) => state.retired.delete(lab.slot("done")));
-  finds(/is retired and not done/, ({ state, slot }) => state.retired.add(slot, 1));
-  finds(/repeats and is completed or dead/, ({ timers, slot }) => timers.status.set(slot, Status.DEAD));
-  finds(/repeats and is completed or dead/, ({ timers, slot }) => timers.status.set(slot, Status.COMPLETED));
+  finds(/unknown last outcome/, ({ timers, slot }) => timers.lastOutcome.set(slot, 6));
+  finds(/defined by a record that doesn't exist yet/, ({ timers, slot }) => timers.revision.set(slot, 1_000));
+  finds(/is finished but has a due time/, ({ timers, lab }) => timers.nextAtMs.set(lab.slot("done"), 50_000));
+  finds(/is finished but not retired/, ({ state, lab }) => state.retired.delete(lab.slot("done")));
+  finds(/is retired but not finished/, ({ state, slot }) => state.retired.add(slot, 1));
+  finds(/is recurring but marked completed or dead/, ({ timers, slot }) => timers.status.set(slot, Status.DEAD));
+  finds(/is recurring but marked completed or dead/, ({ timers, slot }) => timers.status.set(slot, Status.COMPLETED));
   finds(/is due at 14000, which is not after 14000/, ({ timers, slot }) => timers.nextAtMs.set(slot, 14_000));
   finds(/neither a due time nor a run/, ({ lab }) => {
     lab.create("still", definitionOf(), 11_000);

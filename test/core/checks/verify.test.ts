@@ -110,7 +110,7 @@ test("an occurrence that was left out, or is not one, is a problem", () => {
     code: "occurrence-left-out",
     index: 2,
     timerId: "a",
-    message: "Expected 1970-01-01T00:02:00.000Z to follow by the schedule, the record says 1970-01-01T00:03:00.000Z",
+    message: "The schedule's next due time is 1970-01-01T00:02:00.000Z, but the record has 1970-01-01T00:03:00.000Z",
   });
   const ended = new Lab().create("a", everyMinute, minuteMs).entry([Kind.RUN_DUE, 0, minuteMs, 0, 0, 0]);
   assert.equal(ended.codes(), ["occurrence-left-out"]);
@@ -301,7 +301,7 @@ test("RunAudit finds runs that vanish or appear without a record", () => {
   lab.state.runs.remove(run);
   runs.finish();
   assert.equal(codesOf(findings), ["run-unaccounted", "run-unaccounted"]);
-  assert.match(findings.problems[1]?.message ?? "", /^Run run_\w+ has no outcome and is gone$/);
+  assert.match(findings.problems[1]?.message ?? "", /^Run run_\w+ disappeared without an outcome$/);
 });
 
 test("RunAudit allows the attempts that were granted before an update took them away", () => {

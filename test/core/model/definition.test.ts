@@ -216,7 +216,7 @@ test("decodeDefinition() refuses data of the wrong shape", () => {
     );
   assert.throws(
     () => decodeDefinition(withField(1, [7])),
-    /Expected target of a timer definition to be a number below 5, got 7/,
+    /Expected target in a timer definition to be a number below 5, got 7/,
   );
 });
 

@@ -25,7 +25,7 @@ test("a payload becomes the output of the schema, at once or later", async () =>
 test("a payload that does not fit is refused with the place of each issue, up to twenty", () => {
   const path = ["to", { key: "list" }, 3, Symbol("x")];
   equal(errorOf({ issues: [{ message: "too long", path }, { message: "odd" }] }), [
-    'Expected payload.to.list[3]["Symbol(x)"] to fit the schema of the task "mail": too long',
+    'Expected payload.to.list[3]["Symbol(x)"] to match the schema for task "mail": too long',
     {
       path: 'payload.to.list[3]["Symbol(x)"]',
       issues: [
@@ -34,7 +34,7 @@ test("a payload that does not fit is refused with the place of each issue, up to
       ],
     },
   ]);
-  match(String(errorOf({ issues: [] })[0]), /Expected payload to fit .*: it gives no reason/);
+  match(String(errorOf({ issues: [] })[0]), /Expected payload to match .*: no reason given/);
   const many = errorOf({ issues: Array.from({ length: 21 }, () => ({ message: "odd" })) })[1];
   is((many as { issues: unknown[] }).issues.length, 20);
 });
@@ -44,7 +44,7 @@ test("an invalid schema is refused", () => {
   is(readSchema(schema), schema);
   const callable = Object.assign(() => 5, schema) as unknown;
   is(readSchema(callable), callable);
-  throws(() => readSchema({ to: "string" }), /Expected a schema .* got an object without ~standard/);
+  throws(() => readSchema({ to: "string" }), /payload option to be a schema, got an object without ~standard/);
   throws(() => readSchema(5), /got 5/);
   throws(() => readSchema(null), /got null/);
 });

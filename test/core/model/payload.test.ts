@@ -83,7 +83,7 @@ test("checkPayload() names the path of a refused value", () => {
     [{ items: [1, 2, 3, { fn: () => 1 }] }, "Expected payload.items[3].fn to be plain data, got a function"],
     [new Array(1), "Expected payload[0] to be plain data, got undefined"],
     [{ s: Symbol("x") }, "Expected payload.s to be plain data, got a symbol"],
-    [{ [Symbol("x")]: 1 }, "Expected payload to have no symbols as keys"],
+    [{ [Symbol("x")]: 1 }, "Expected payload to have no symbol keys"],
     [{ a: { n: Number.NaN } }, "Expected payload.a.n to be a finite number, got NaN"],
     [[Number.POSITIVE_INFINITY], "Expected payload[0] to be a finite number, got Infinity"],
     [[Number.NEGATIVE_INFINITY], "Expected payload[0] to be a finite number, got -Infinity"],
@@ -102,7 +102,7 @@ test("checkPayload() names the path of a refused value", () => {
     [{ at: new ArrayBuffer(1) }, "Expected payload.at to be plain data, got an ArrayBuffer"],
     [{ at: new String("x") }, "Expected payload.at to be plain data, got a String"],
     [{ at: { toJSON: () => 1 } }, "Expected payload.at.toJSON to be plain data, got a function"],
-    [{ at: JSON.parse('{"__proto__":1}') }, "Expected payload.at.__proto__ to have another name"],
+    [{ at: JSON.parse('{"__proto__":1}') }, "Expected payload.at.__proto__ to have a different name"],
   ];
   for (const [value, message] of cases) {
     const error = refusal(value);
@@ -119,13 +119,13 @@ test("checkPayload() takes plain objects of another realm", () => {
 test("checkPayload() distinguishes a cycle from deep nesting", () => {
   assert.ok(checkPayload(nested(payloadDepthMax), "payload") > 0);
   const tooDeep = refusal(nested(payloadDepthMax + 1)).message;
-  assert.match(tooDeep, /to nest at most 28 levels deep$/);
+  assert.match(tooDeep, /to be nested at most 28 levels deep$/);
   const own: Record<string, unknown> = { name: "x" };
   own.own = own;
-  assert.is(refusal({ list: [own] }).message, "Expected payload.list[0].own not to be an object that contains it");
+  assert.is(refusal({ list: [own] }).message, "Expected payload.list[0].own not to be a circular reference");
   const list: unknown[] = [1];
   list.push({ list });
-  assert.is(refusal(list).message, "Expected payload[1].list not to be an object that contains it");
+  assert.is(refusal(list).message, "Expected payload[1].list not to be a circular reference");
 });
 
 test("a shared object is not a cycle", () => {
@@ -136,7 +136,7 @@ test("a shared object is not a cycle", () => {
 test("checkPayload() holds the limit of bytes on both sides", () => {
   assert.is(checkPayload("x".repeat(payloadBytesMax - 5), "payload"), payloadBytesMax);
   const error = refusal("x".repeat(payloadBytesMax - 4));
-  assert.is(error.message, "Expected payload to take at most 262144 bytes, got more");
+  assert.is(error.message, "The payload is too large (limit: 262144 bytes)");
   assert.equal(error.details, { path: "payload", bytesMax: payloadBytesMax });
   assert.is(checkPayload([1, 2, 3], "result", 4), 4);
   assert.equal(refusal({ a: [1, 2, 3] }, 6).details, { path: "payload.a[2]", bytesMax: 6 });
@@ -147,8 +147,8 @@ test("checkPayload() stops early at values that expand endlessly", () => {
   // Each level holds the next one ten times: 10^25 members, if anyone were to visit them.
   let bomb: unknown = [];
   for (let level = 0; level < 25; level++) bomb = new Array(10).fill(bomb);
-  assert.match(refusal(bomb).message, /at most 262144 bytes/);
-  assert.match(refusal("\ud800".repeat(2 ** 24)).message, /at most 262144 bytes/);
+  assert.match(refusal(bomb).message, /limit: 262144 bytes/);
+  assert.match(refusal("\ud800".repeat(2 ** 24)).message, /limit: 262144 bytes/);
   assert.match(refusal(new Array(2 ** 31)).message, /got undefined|at most/);
 });
 

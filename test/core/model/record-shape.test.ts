@@ -109,18 +109,18 @@ test("every unknown kind gives a hint to use a newer version", () => {
 test("an invalid field is named, with its value", () => {
   for (const [record, message] of [
     [[Kind.RUNTIME_STARTED, 5], /record 0 \(RUNTIME_STARTED\) has a bad boot: expected a well-formed string, got 5/],
-    [[Kind.CLOCK_STEPPED, 0.5], /bad deltaMs: expected a whole number/],
+    [[Kind.CLOCK_STEPPED, 0.5], /bad deltaMs: expected an integer/],
     [
       [Kind.TIMER_CREATED, "a", definition, 0, -1, null],
-      /bad nextAtMs: expected milliseconds from 1970 to 9999, got -1/,
+      /bad nextAtMs: expected a timestamp from 1970 to 9999, got -1/,
     ],
     [[Kind.TIMER_CREATED, "a", definition, instantMsMax + 1, 0, null], /bad anchorMs/],
     [[Kind.TIMER_CREATED, "a", [[3], 2], 0, 0, null], /bad definition: expected a timer definition/],
     [[Kind.TIMER_CREATED, "a", null, 0, 0, null], /bad definition/],
     [[Kind.TIMER_CREATED, "a", -1, 0, 0, null], /bad definition/],
     [[Kind.TIMER_UPDATED, 1, definition, 0, -2, null], /bad nextAtMs: .* or -1/],
-    [[Kind.TIMER_RESUMED, -1], /bad timer: expected a whole number from 0/],
-    [[Kind.TIMER_PAUSED, -2], /bad timer: expected a whole number from -1/],
+    [[Kind.TIMER_RESUMED, -1], /bad timer: expected a non-negative integer/],
+    [[Kind.TIMER_PAUSED, -2], /bad timer: expected an integer of at least -1/],
     [[Kind.TIMER_PAUSED, 2 ** 53], /bad timer/],
     [[Kind.TIMER_PAUSED, 1n], /bad timer: .* got a bigint/],
     [[Kind.RUN_DUE, 1, 2, 3, 0, 3], /bad start: expected 0, 1 or 2/],
@@ -145,7 +145,7 @@ test("the ending is optional, and only valid ones are accepted", () => {
   }
   for (const record of [failed, cancelled]) {
     for (const ending of [undefined, 1, {}])
-      refuses([5, [...record, ending]], /bad ending: expected how an attempt was ended by force/);
+      refuses([5, [...record, ending]], /bad ending: expected a forced termination method/);
     refuses([5, [...record, "vaporized"]], /ended as "vaporized"/, "KRON_DATA_VERSION");
     refuses([5, [...record, "given-up", 1, 1]], /with \d+ fields/, "KRON_DATA_VERSION");
   }
@@ -158,16 +158,16 @@ test("details of an error are an object of plain data, and small", () => {
   const failed = (details: unknown) => [5, [Kind.RUN_FAILED, 1, 1, 0, 0, 0, [...boom, details]]];
   checkEntry(failed({}), "here");
   for (const details of [null, undefined, [], "text", 1, new Date(0), { at: new Date(0) }, { text: "x".repeat(2_048) }])
-    refuses(failed(details), /bad error: expected \[name, message, stack, code\] and perhaps details/);
+    refuses(failed(details), /bad error: expected \[name, message, stack, code\] with optional details/);
   refuses([5, [Kind.RUN_FAILED, 1, 1, 0, 0, 0, [...boom, {}, 1]]], /bad error/);
 });
 
 test("a later format asks for a newer version, in a check and in apply(), which then changes nothing", () => {
   const later: Entry = [5, [Kind.CLOCK_STEPPED, 1], [Kind.FORMAT_RAISED, formatMax + 1]];
-  refuses(later, /got format \d+ in the log/, "KRON_DATA_VERSION");
-  assert.throws(() => refuseLater(1, 0, later), /got format/);
+  refuses(later, /can't read format \d+ in the log/, "KRON_DATA_VERSION");
+  assert.throws(() => refuseLater(1, 0, later), /can't read format/);
   const state = new State();
-  assert.throws(() => apply(state, 1, 0, later), /got format/);
+  assert.throws(() => apply(state, 1, 0, later), /can't read format/);
   assert.is(digest(state), digest(new State()));
   state.format += 1;
   assert.is.not(digest(state), digest(new State()));
@@ -176,7 +176,7 @@ test("a later format asks for a newer version, in a check and in apply(), which 
 });
 
 test("a log from before the first release is refused", () => {
-  refuses([5, [Kind.TIMER_CREATED, "a", [1, [3], [0]], 0, 0, null]], /before the first release/, "KRON_DATA_VERSION");
+  refuses([5, [Kind.TIMER_CREATED, "a", [1, [3], [0]], 0, 0, null]], /pre-release version/, "KRON_DATA_VERSION");
 });
 
 test("docs/internals/journal-format.md has a row for each kind of record, with its fields", () => {

@@ -26,7 +26,7 @@ test("parseTimerId() refuses what cannot name a timer and says why", () => {
     ["x".repeat(201), /got a longer one/],
     ["é".repeat(101), /got a longer one/],
     [`${"x".repeat(199)}é`, /got a longer one/],
-    ["a\ud800", /half of a surrogate pair/],
+    ["a\ud800", /lone surrogate/],
     ["a\u0000", /with U\+0000 in it/],
     ["a\nb", /with U\+000A in it/],
     ["\u001b[2J", /with U\+001B in it/],
@@ -36,11 +36,11 @@ test("parseTimerId() refuses what cannot name a timer and says why", () => {
     ["a\u2029", /with U\+2029 in it/],
     ["a\u202eb", /with U\+202E in it/],
     ["a\u2066b", /with U\+2066 in it/],
-    [" a", /white space at an end/],
-    ["a ", /white space at an end/],
-    ["   ", /white space at an end/],
-    ["\u00a0a", /white space at an end/],
-    ["\ufeffa", /white space at an end/],
+    [" a", /leading or trailing whitespace/],
+    ["a ", /leading or trailing whitespace/],
+    ["   ", /leading or trailing whitespace/],
+    ["\u00a0a", /leading or trailing whitespace/],
+    ["\ufeffa", /leading or trailing whitespace/],
     [undefined, /got undefined/],
     [null, /got null/],
     [5, /got 5/],
@@ -54,7 +54,7 @@ test("parseTimerId() refuses what cannot name a timer and says why", () => {
       parseTimerId(id);
     } catch (error) {
       assert.ok(isKronError(error, "KRON_ID_INVALID"));
-      assert.match(error.message, /^Expected a timer id to be a string of 1 to 200 bytes, got /);
+      assert.match(error.message, /^Expected a timer ID to be a string of 1 to 200 bytes, got /);
       assert.match(error.message, why);
       assert.ok(error.hint);
       continue;

@@ -49,8 +49,8 @@ test("url: what every client reads alike", () => {
     "http://a\tb",
     "http://a\\b",
   ])
-    refuses({ url: bad }, "http.url", /begin with http:\/\/ or https:\/\/ and to have no blanks/);
-  refuses({ url: "http://a/\ud800" }, "http.url", /begin with/);
+    refuses({ url: bad }, "http.url", /start with http:\/\/ or https:\/\/ and contain no whitespace/);
+  refuses({ url: "http://a/\ud800" }, "http.url", /start with/);
   refuses({ url: `http://a/${"x".repeat(4_096)}` }, "http.url", /at most 4096 characters/);
   for (const bad of [
     "http://",
@@ -61,12 +61,12 @@ test("url: what every client reads alike", () => {
     "http://a:123456",
     "http://[::1",
   ])
-    refuses({ url: bad }, "http.url", /to name a host/);
+    refuses({ url: bad }, "http.url", /to have a valid host/);
 });
 
 test("url: user name and password are refused, and not repeated", () => {
   for (const bad of ["http://user:hunter2@a/", "https://hunter2@a", "http://@a", "http://hunter2:@a:80?x"]) {
-    refuses({ url: bad }, "http.url", /without user name and password/);
+    refuses({ url: bad }, "http.url", /username or password/);
     assert.throws(
       () => readHttp(bad),
       (error: Error) => !error.message.includes("hunter2"),
@@ -75,7 +75,8 @@ test("url: user name and password are refused, and not repeated", () => {
 });
 
 test("method: with a body it is POST by default", () => {
-  for (const method of ["GET", "HEAD"]) refuses({ url, method, body: {} }, "http.body", /got it with (GET|HEAD)/);
+  for (const method of ["GET", "HEAD"])
+    refuses({ url, method, body: {} }, "http.body", /can't be used with (GET|HEAD)/);
   for (const method of ["get", "TRACE", "CONNECT", "", null, 5])
     refuses({ url, method }, "http.method", /one of "GET"/);
 });
@@ -87,25 +88,21 @@ test("headers: lower case, in the order given, each once", () => {
     ["x-a", " \tü"],
     ["authorization", ""],
   ]);
-  refuses({ url, headers: { "X-A": "1", "x-a": "2" } }, "http.headers", /each header once, got x-a twice/);
+  refuses({ url, headers: { "X-A": "1", "x-a": "2" } }, "http.headers", /Duplicate header: x-a/);
   refuses({ url, headers: [["a", "b"]] }, "http.headers", /a plain object, got an array/);
   refuses({ url, headers: new Headers() }, "http.headers", /a plain object, got a Headers/);
   for (const name of ["", "a b", "a:", "ü", "a\n", "x".repeat(201)])
-    refuses({ url, headers: { [name]: "x" } }, "http.headers", /names of headers in http\.headers, got/);
-  refuses({ url, headers: JSON.parse('{"__proto__": "x"}') }, "http.headers", /names of headers/);
+    refuses({ url, headers: { [name]: "x" } }, "http.headers", /Invalid header name in http\.headers:/);
+  refuses({ url, headers: JSON.parse('{"__proto__": "x"}') }, "http.headers", /Invalid header name/);
   for (const name of ["Content-Length", "transfer-encoding", "Connection"])
-    refuses({ url, headers: { [name]: "x" } }, "http.headers", /follows from the request/);
+    refuses({ url, headers: { [name]: "x" } }, "http.headers", /Kron manages that header/);
   const many = Object.fromEntries(Array.from({ length: 101 }, (_, n) => [`x-${n}`, ""]));
   refuses({ url, headers: many }, "http.headers", /at most 100 members of http\.headers, got 101/);
 });
 
 test("headers: a value that does not fit a line is refused, and not repeated", () => {
   for (const value of ["hunter2\r\nx: y", "hunter2\0", "hunter2 €", `hunter2${"x".repeat(4_096)}`]) {
-    refuses(
-      { url, headers: { a: value } },
-      "http.headers.a",
-      /a string on one line of at most 4096 characters of Latin-1/,
-    );
+    refuses({ url, headers: { a: value } }, "http.headers.a", /a single line of at most 4096 Latin-1 characters/);
     assert.throws(
       () => readHttp({ url, headers: { a: value } }),
       (error: Error) => !error.message.includes("hunter2"),
@@ -131,7 +128,7 @@ test("body: anything else is refused with the path to it", () => {
     [new Date(0), /http\.body to be plain data, got a Date/],
     [{ a: () => 1 }, /http\.body\.a to be plain data, got a function/],
     [Number.NaN, /http\.body to be a finite number/],
-    [JSON.parse('{"__proto__": 1}'), /to have another name/],
+    [JSON.parse('{"__proto__": 1}'), /to have a different name/],
     [5n, /"http\.body" to be JSON data, got a bigint/],
     [{ a: [1, 5n] }, /"http\.body\.a\[1\]" to be JSON data, got a bigint/],
     [{ a: { b: new Uint8Array(2) } }, /"http\.body\.a\.b" to be JSON data, got a Uint8Array/],
@@ -176,15 +173,15 @@ test("success: codes, families and ranges", () => {
     assert.equal(readHttp({ url, success }).success, ranges);
   const bad = [99, 600, 200.5, "", "20", "2x", "6xx", "0xx", "200-", "-200", "204-200", "200-600", "200,204", " 200"];
   for (const success of [...bad, null, {}, true, 5n, [[200]], [200, undefined], new Array(1), Symbol("s")])
-    refuses({ url, success }, "http.success", /to be codes such as 200, "2xx" or "200-204", got/);
+    refuses({ url, success }, "http.success", /to be status codes such as 200, "2xx", or "200-204", got/);
   refuses({ url, success: [] }, "http.success", /1 to 100 codes in http\.success, got 0/);
   refuses({ url, success: new Array(101).fill(200) }, "http.success", /got 101/);
 });
 
 test("other values are refused", () => {
   for (const value of [null, 5, [], new URL(url)]) refuses(value, "http", /Expected http to be a plain object/);
-  refuses({ url, methd: "GET" }, "http.methd", /a known option, got "http\.methd"/);
-  refuses(JSON.parse(`{"url": "${url}", "__proto__": {}}`), "http.__proto__", /a known option/);
+  refuses({ url, methd: "GET" }, "http.methd", /Unknown option: "http\.methd"/);
+  refuses(JSON.parse(`{"url": "${url}", "__proto__": {}}`), "http.__proto__", /Unknown option/);
 });
 
 test.run();

@@ -34,15 +34,15 @@ test("hasNoIds() is true only if no job has an id of its caller", () => {
 });
 
 test("what would be lost or done at another time is refused", () => {
-  refuses(() => readJob("mail", 1, { after: "2d" }, random), /without after/, /schedule\(/);
+  refuses(() => readJob("mail", 1, { after: "2d" }, random), /doesn't support the after option/, /schedule\(/);
   refuses(() => readJob("mail", undefined, { payload: 1 }, random), /got "payload"/);
   refuses(() => readJob("mail", 1, { jobId: "a" }, random), /got "jobId"/, /Did you mean id\?/);
   refuses(() => readJob("mail", 1, { idempotencyKey: "a" }, random), /got "idempotencyKey"/, /Did you mean id\?/);
-  refuses(() => readJob("mail", 1, 5, random), /options of a job to be a plain object, got 5/);
-  refuses(() => readJob(5, 1, {}, random), /the task of a job/);
+  refuses(() => readJob("mail", 1, 5, random), /job options to be a plain object, got 5/);
+  refuses(() => readJob(5, 1, {}, random), /the task name/);
   refuses(() => readJobs([{ task: "mail", runAt: 5 }], random), /without runAt/);
   refuses(() => readJobs([5], random), /a job to be a plain object, got 5/);
-  refuses(() => readJobs("mail", random), /a list of jobs, got "mail"/);
+  refuses(() => readJobs("mail", random), /an array of jobs, got "mail"/);
   refuses(() => readJobs(Array(1_001), random), /at most 1000 jobs in one call, got 1001/);
   refuses(() => readTaskOptions("mail", { id: "a" }), /got "id"/);
 });

@@ -21,21 +21,21 @@ const definitionOf = (rule: object) => decodeDefinition(readNotify([rule])[0]?.[
 
 test("readNotify() says what is wrong, without the URL", () => {
   const cases: [unknown, RegExp][] = [
-    [http, /notify to be a list of 0 to 20, got a string/],
-    [{ http }, /notify to be a list of 0 to 20, got an object/],
+    [http, /notify to be an array of 0 to 20 items, got a string/],
+    [{ http }, /notify to be an array of 0 to 20 items, got an object/],
     [Array(21).fill({ http }), /got 21/],
     [[http], /notify\[0\] to be a plain object, got a string/],
     [[{ http: undefined }], /got none notify\[0\].http is undefined/],
-    [[{}], /got none Write notify/],
+    [[{}], /got none For example, notify/],
     [[{ http, task: "a" }], /got http and task/],
-    [[{ url: http }], /known option, got "notify\[0\].url"/],
-    [[{ http: http.slice(8) }], /notify\[0\].http to begin with http/],
+    [[{ url: http }], /Unknown option: "notify\[0\].url"/],
+    [[{ http: http.slice(8) }], /notify\[0\].http to start with http/],
     [[{ http, on: ["dad"] }], /got "dad" Did you mean "dead"/],
-    [[{ http, on: [] }], /notify\[0\].on to be a list of 1/],
+    [[{ http, on: [] }], /notify\[0\].on to be an array of 1/],
     [[{ http, format: "xml" }], /notify\[0\].format to be one of/],
     [[{ http, gather: "2d" }], /notify\[0\].gather/],
-    [[{ task: "a", format: "slack" }], /format only together with http, got it with task/],
-    [[{ command: `curl ${http}` }], /notify\[0\].command to be a list of 1 to 100, got a string/],
+    [[{ task: "a", format: "slack" }], /format requires http, and can't be used with task/],
+    [[{ command: `curl ${http}` }], /notify\[0\].command to be an array of 1 to 100 items, got a string/],
   ];
   for (const [value, expected] of cases) {
     assert.throws(
@@ -66,7 +66,7 @@ test("expect, heartbeat and onDead are part of a definition", () => {
   }
   assert.throws(() => parse({ expect: "2h" }), /Expected expect to be an object/);
   assert.throws(() => parse({ expect: { within: 999 } }), /expect.within/);
-  assert.throws(() => parse({ heartbeat: "https://[redacted]" }), /heartbeat to name a host/);
+  assert.throws(() => parse({ heartbeat: "https://[redacted]" }), /heartbeat to have a valid host/);
 });
 
 test("no view has a part of the URL of a hook", () => {
@@ -81,7 +81,7 @@ test("no view has a part of the URL of a hook", () => {
 
 test("payloadToSend() gives a test its text", () => {
   const sent = payloadToSend(definitionOf({ http }), { event: "test", timers: [] });
-  assert.equal(sent, { event: "test", timers: [], text: "Kron: this is a test. Notifications arrive here." });
+  assert.equal(sent, { event: "test", timers: [], text: "Kron: this is a test. Notifications are working." });
 });
 
 test.run();

@@ -153,31 +153,23 @@ test("equal timers have equal definitions, however they were written", () => {
 const refusedOptions: readonly (readonly [unknown, string, RegExp])[] = [
   [undefined, "KRON_OPTION_INVALID", /^Expected the options to be a plain object, got undefined$/],
   [null, "KRON_OPTION_INVALID", /got null$/],
-  ["10s", "KRON_OPTION_INVALID", /^Expected the options as second argument, got "10s"$/],
-  [() => 1, "KRON_OPTION_INVALID", /^Expected the options as second argument, got a function$/],
+  ["10s", "KRON_OPTION_INVALID", /^Expected the second argument to be an options object, got "10s"$/],
+  [() => 1, "KRON_OPTION_INVALID", /^Expected the second argument to be an options object, got a function$/],
   [[], "KRON_OPTION_INVALID", /got an array$/],
   [new Date(0), "KRON_OPTION_INVALID", /got a Date$/],
   [Object.create({ every: "10s" }), "KRON_OPTION_INVALID", /plain object/],
-  [{}, "KRON_OPTION_INVALID", /^Expected exactly one of cron, every, after and at, got none$/],
-  [
-    { schedule: { kind: "every", everyMs: 5 } },
-    "KRON_OPTION_INVALID",
-    /^Expected options, got the definition of a timer$/,
-  ],
+  [{}, "KRON_OPTION_INVALID", /^Expected exactly one of cron, every, after, or at, got none$/],
+  [{ schedule: { kind: "every", everyMs: 5 } }, "KRON_OPTION_INVALID", /^Expected options, got a timer definition$/],
   [{ every: undefined }, "KRON_OPTION_INVALID", /got none$/],
   [{ every: "1s", cron: "* * * * *" }, "KRON_OPTION_INVALID", /got cron and every$/],
   [{ at: 0 }, "KRON_OPTION_INVALID", /^Expected at to be after 1970-01-01T00:00:00Z, got 1970-01-01T00:00:00.000Z$/],
   [{ every: "1s", after: "1s", at: 1 }, "KRON_OPTION_INVALID", /got every and after and at$/],
-  [{ every: "1s", evrey: 1 }, "KRON_OPTION_INVALID", /^Expected a known option, got "evrey"$/],
-  [
-    { every: "1s", timezone: "UTC" },
-    "KRON_OPTION_INVALID",
-    /^Expected timezone only together with cron, got it with every$/,
-  ],
+  [{ every: "1s", evrey: 1 }, "KRON_OPTION_INVALID", /^Unknown option: "evrey"$/],
+  [{ every: "1s", timezone: "UTC" }, "KRON_OPTION_INVALID", /^timezone requires cron, and can't be used with every$/],
   [{ after: "1s", dst: "skip" }, "KRON_OPTION_INVALID", /^Expected dst only .* with after$/],
   [{ at: 1, dayMatch: "or" }, "KRON_OPTION_INVALID", /^Expected dayMatch only .* with at$/],
   [{ cron: 5 }, "KRON_OPTION_INVALID", /^Expected cron to be a string, got 5$/],
-  [{ cron: "" }, "KRON_OPTION_INVALID", /^Expected cron to be a string, got an empty one$/],
+  [{ cron: "" }, "KRON_OPTION_INVALID", /^Expected cron to be a string, got an empty string$/],
   [{ cron: "  " }, "KRON_OPTION_INVALID", /empty/],
   [{ cron: "*".repeat(1_001) }, "KRON_OPTION_INVALID", /^Expected cron to have at most 1000 characters, got 1001$/],
   [{ cron: "* * * * *", timezone: 1 }, "KRON_OPTION_INVALID", /^Expected timezone to be a string, got 1$/],
@@ -199,20 +191,20 @@ const refusedOptions: readonly (readonly [unknown, string, RegExp])[] = [
   [{ after: "soon" }, "KRON_DURATION_INVALID", /^Expected after to be a duration/],
   [{ after: -1 }, "KRON_DURATION_INVALID", /negative/],
   [{ at: "2026-01-01" }, "KRON_OPTION_INVALID", /^Expected at to be an instant/],
-  [{ at: 8.64e15 }, "KRON_OPTION_INVALID", /years 0 to 9999/],
+  [{ at: 8.64e15 }, "KRON_OPTION_INVALID", /year must be from 0 to 9999/],
   [{ at: null }, "KRON_OPTION_INVALID", /got null/],
   [{ every: "1s", overlap: "skp" }, "KRON_OPTION_INVALID", /^Expected overlap to be one of/],
-  [{ every: "1s", retry: false, maxAttempts: 2 }, "KRON_OPTION_INVALID", /got both$/],
-  [{ every: "1s", retry: { maxAttempts: 2 }, maxAttempts: 2 }, "KRON_OPTION_INVALID", /got both$/],
-  [{ every: "1s", maxAttempts: 0 }, "KRON_OPTION_INVALID", /maxAttempts to be a whole number from 1/],
+  [{ every: "1s", retry: false, maxAttempts: 2 }, "KRON_OPTION_INVALID", /not both$/],
+  [{ every: "1s", retry: { maxAttempts: 2 }, maxAttempts: 2 }, "KRON_OPTION_INVALID", /not both$/],
+  [{ every: "1s", maxAttempts: 0 }, "KRON_OPTION_INVALID", /maxAttempts to be an integer from 1/],
   [{ every: "1s", retry: true }, "KRON_OPTION_INVALID", /^Expected retry to be false or an object, got true$/],
   [{ every: "1s", retry: 5 }, "KRON_OPTION_INVALID", /got 5$/],
   [{ every: "1s", retry: null }, "KRON_OPTION_INVALID", /got null$/],
-  [{ every: "1s", retry: { max: 5 } }, "KRON_OPTION_INVALID", /^Expected a known option, got "retry.max"$/],
+  [{ every: "1s", retry: { max: 5 } }, "KRON_OPTION_INVALID", /^Unknown option: "retry.max"$/],
   [
     { every: "1s", retry: { maxAttempts: 0 } },
     "KRON_OPTION_INVALID",
-    /^Expected retry.maxAttempts to be a whole number from 1 to 1000000, got 0$/,
+    /^Expected retry.maxAttempts to be an integer from 1 to 1000000, got 0$/,
   ],
   [{ every: "1s", retry: { maxAttempts: 1_000_001 } }, "KRON_OPTION_INVALID", /got 1000001$/],
   [{ every: "1s", retry: { maxAttempts: Number.POSITIVE_INFINITY } }, "KRON_OPTION_INVALID", /got Infinity$/],
@@ -223,7 +215,7 @@ const refusedOptions: readonly (readonly [unknown, string, RegExp])[] = [
   [
     { every: "1s", retry: { base: "2h", maxDelay: "1h" } },
     "KRON_OPTION_INVALID",
-    /^Expected retry.maxDelay to be at least retry.base, which is 2h, got 1h$/,
+    /^Expected retry.maxDelay to be at least retry.base \(2h\), got 1h$/,
   ],
   [{ every: "1s", retry: { jitter: 1 } }, "KRON_OPTION_INVALID", /^Expected retry.jitter to be true or false, got 1$/],
   [{ every: "1s", misfire: "never" }, "KRON_OPTION_INVALID", /^Expected misfire to be one of/],
@@ -232,24 +224,20 @@ const refusedOptions: readonly (readonly [unknown, string, RegExp])[] = [
   [
     { every: "1s", misfire: { mode: "all", max: 1_001 } },
     "KRON_OPTION_INVALID",
-    /^Expected misfire.max to be a whole number from 1 to 1000/,
+    /^Expected misfire.max to be an integer from 1 to 1000/,
   ],
   [
     { every: "1s", misfire: { max: 5 } },
     "KRON_OPTION_INVALID",
-    /^Expected misfire.max only with mode "all", got it with "once"$/,
+    /^misfire.max requires mode "all", and can't be used with "once"$/,
   ],
-  [
-    { every: "1s", misfire: { mode: "skip", within: 5 } },
-    "KRON_OPTION_INVALID",
-    /^Expected misfire.within only with mode/,
-  ],
+  [{ every: "1s", misfire: { mode: "skip", within: 5 } }, "KRON_OPTION_INVALID", /^misfire.within requires mode/],
   [{ every: "1s", misfire: { within: -5 } }, "KRON_DURATION_INVALID", /^Expected misfire.within/],
   [{ every: "1s", misfire: { wihtin: 5 } }, "KRON_OPTION_INVALID", /got "misfire.wihtin"$/],
   [{ every: "1s", timeout: "x" }, "KRON_DURATION_INVALID", /^Expected timeout/],
   [{ every: "1s", timeout: false }, "KRON_DURATION_INVALID", /^Expected timeout/],
   [{ every: "1s", grace: Number.NaN }, "KRON_DURATION_INVALID", /^Expected grace/],
-  [{ every: "1s", jitter: "2s" }, "KRON_OPTION_INVALID", /^Expected jitter to be at most every, which is 1s, got 2s$/],
+  [{ every: "1s", jitter: "2s" }, "KRON_OPTION_INVALID", /^Expected jitter to be at most every \(1s\), got 2s$/],
   [
     { every: "1s", jitter: { maxDelay: 1_001 } },
     "KRON_OPTION_INVALID",
@@ -258,11 +246,11 @@ const refusedOptions: readonly (readonly [unknown, string, RegExp])[] = [
   [{ every: "1s", jitter: {} }, "KRON_OPTION_INVALID", /^Expected jitter.maxDelay to be a duration, got undefined$/],
   [{ every: "1s", jitter: { maxDelay: 1, mode: "wild" } }, "KRON_OPTION_INVALID", /^Expected jitter.mode to be one of/],
   [{ every: "1s", jitter: true }, "KRON_DURATION_INVALID", /^Expected jitter to be a duration/],
-  [{ every: "1s", concurrency: 0 }, "KRON_OPTION_INVALID", /^Expected concurrency to be a whole number from 1/],
+  [{ every: "1s", concurrency: 0 }, "KRON_OPTION_INVALID", /^Expected concurrency to be an integer from 1/],
   [
     { every: "1s", concurrency: 2 },
     "KRON_OPTION_INVALID",
-    /^Expected concurrency over 1 only with overlap "allow", got 2 with "delay"$/,
+    /^concurrency above 1 requires overlap "allow", got 2 with "delay"$/,
   ],
   [{ every: "1s", payload: { fn: () => 1 } }, "KRON_PAYLOAD_INVALID", /^Expected payload.fn to be plain data/],
   [{ every: "1s", payload: "x".repeat(262_144) }, "KRON_PAYLOAD_INVALID", /at most 262144 bytes/],
@@ -287,8 +275,8 @@ test("an unknown option has a hint with the closest one", () => {
   assert.is(hint({ every: "1s", retry: { maxAttempt: 5 } }), "Did you mean maxAttempts?");
   assert.is(hint({ every: "1s", overlap: "skp" }), 'Did you mean "skip"?');
   assert.is(hint({ every: "1s", overlap: "whatever" }), undefined);
-  assert.is(hint({ every: "1s", misfire: { x: 5 } }), "Options are mode, within, max");
-  assert.match(hint({ every: "1s", ["z".repeat(10_000)]: 1 }) ?? "", /^Options are cron, every, after, at,/);
+  assert.is(hint({ every: "1s", misfire: { x: 5 } }), "Valid options: mode, within, max");
+  assert.match(hint({ every: "1s", ["z".repeat(10_000)]: 1 }) ?? "", /^Valid options: cron, every, after, at,/);
 });
 
 test("parseScheduleOptions() puts the first retry within the interval by default", () => {

@@ -25,17 +25,17 @@ test("without any of them a timer executes its callback", () => {
 
 test("at most one target, and no options of another", () => {
   refuses({ module: "a.js", http: "http://a" }, "module", /at most one of .* got module and http/);
-  refuses({ export: "run" }, "export", /only together with module, got it alone/);
-  refuses({ command: ["a"], maxMemory: 5 }, "maxMemory", /only together with module, got it with command/);
-  refuses({ http: "http://a", env: {} }, "env", /only together with command, got it with http/);
+  refuses({ export: "run" }, "export", /requires module$/);
+  refuses({ command: ["a"], maxMemory: 5 }, "maxMemory", /requires module, and can't be used with command/);
+  refuses({ http: "http://a", env: {} }, "env", /requires command, and can't be used with http/);
   for (const name of targetOptionNames.filter((one) => !["module", "command", "http", "task"].includes(one)))
-    refuses({ [name]: 1 }, name, /only together with/);
+    refuses({ [name]: 1 }, name, / requires /);
 });
 
 test("task: a name that people can read", () => {
   assert.equal(readTarget({ task: " send-mail " }), { kind: "task", task: "send-mail" });
   refuses({ task: "mail", http: "http://a" }, "module", /at most one of .* got http and task/);
-  refuses({ task: "" }, "task", /got an empty one/);
+  refuses({ task: "" }, "task", /got an empty string/);
   refuses({ task: 5 }, "task", /a string, got 5/);
   refuses({ task: "x".repeat(201) }, "task", /at most 200 characters, got 201/);
   refuses({ task: "a\u202eb" }, "task", /no control characters/);
@@ -70,12 +70,12 @@ test("module: defaults, every option, and a URL", () => {
 test("module: errors name the option", () => {
   for (const module of [null, 5, true, {}, [], { href: null }, { href: 7 }, Symbol("s")])
     refuses({ module }, "module", /Expected module to be a string, got/);
-  refuses({ module: "  " }, "module", /got an empty one/);
+  refuses({ module: "  " }, "module", /got an empty string/);
   refuses({ module: "x".repeat(4_097) }, "module", /at most 4096 characters, got 4097/);
-  refuses({ module: "a\0b" }, "module", /without NUL/);
+  refuses({ module: "a\0b" }, "module", /can't contain NUL/);
   refuses({ module: "a\ud800" }, "module", /lone surrogates/);
   for (const module of ["https://a/b.js", "data:text/javascript,1", "node:fs", new URL("http://a/b.js")])
-    refuses({ module }, "module", /a path or a file: URL, got one of "\w+:"/);
+    refuses({ module }, "module", /a path or a file: URL, got a "\w+:" URL/);
   refuses({ module: "a", export: "" }, "export", /empty/);
   refuses({ module: "a", export: null }, "export", /a string, got null/);
   refuses({ module: "a", isolate: "thraed" }, "isolate", /one of "thread", "thread-per-run", "process", got "thraed"/);
@@ -132,25 +132,25 @@ test("command: variables are sorted, and later changes by the caller have no eff
 });
 
 test("command: errors name the option, and never contain possible secrets", () => {
-  for (const command of [null, "a b", [], {}, 5]) refuses({ command }, "command", /a list of 1 to 1000 strings, got/);
-  refuses({ command: new Array(1_001).fill("a") }, "command", /got a list of 1001/);
+  for (const command of [null, "a b", [], {}, 5]) refuses({ command }, "command", /an array of 1 to 1000 strings, got/);
+  refuses({ command: new Array(1_001).fill("a") }, "command", /got an array of length 1001/);
   refuses({ command: [" "] }, "command[0]", /to name a program, got an empty string/);
   refuses({ command: ["a", 5] }, "command[1]", /a string, got 5/);
   refuses({ command: ["a", ...new Array(1), "b"] }, "command[1]", /a string, got undefined/);
   refuses({ command: Object.assign(new Array(2), { 0: "a" }) }, "command[1]", /a string, got undefined/);
-  refuses({ command: ["a", "b\0"] }, "command[1]", /without NUL/);
+  refuses({ command: ["a", "b\0"] }, "command[1]", /can't contain NUL/);
   refuses({ command: ["a", "b\udfff"] }, "command[1]", /lone surrogates/);
   refuses({ command: ["a", "x".repeat(targetBytesMax + 1)] }, "command[1]", /at most 131072 characters, got 131073/);
   for (const command of [["a"], "", "  ", null])
     refuses({ command, shell: true }, "command", /a string for the shell, got/);
-  refuses({ command: "a\0", shell: true }, "command", /without NUL/);
+  refuses({ command: "a\0", shell: true }, "command", /can't contain NUL/);
   refuses({ command: ["a"], shell: 1 }, "shell", /true or false/);
   refuses({ command: ["a"], cwd: "" }, "cwd", /empty/);
-  refuses({ command: ["a"], cwd: "\0" }, "cwd", /without NUL/);
+  refuses({ command: ["a"], cwd: "\0" }, "cwd", /can't contain NUL/);
   refuses({ command: ["a"], env: new Map() }, "env", /a plain object, got a Map/);
   refuses({ command: ["a"], env: null }, "env", /a plain object, got null/);
   for (const name of ["", "1A", "A-B", "A=B", "ü", "A".repeat(257)])
-    refuses({ command: ["a"], env: { [name]: "x" } }, "env", /names of variables in env/);
+    refuses({ command: ["a"], env: { [name]: "x" } }, "env", /environment variable name in env/);
   refuses({ command: ["a"], env: JSON.parse('{"__proto__": "x"}') }, "env", /got "__proto__"/);
   refuses({ command: ["a"], env: { A: 5 } }, "env.A", /a string, got 5/);
   refuses({ command: ["a"], env: { A: undefined } }, "env.A", /a string, got undefined/);
@@ -166,9 +166,9 @@ test("command: errors name the option, and never contain possible secrets", () =
 test("all of it together is limited, so that a definition fits an entry of the log", () => {
   const part = "x".repeat(1_000);
   readTarget({ command: new Array(130).fill(part) });
-  refuses({ command: new Array(135).fill(part) }, "command", /take at most 131072 bytes, got more/);
+  refuses({ command: new Array(135).fill(part) }, "command", /too large \(limit: 131072 bytes\)/);
   const env = Object.fromEntries(Array.from({ length: 150 }, (_, n) => [`V${n}`, part]));
-  refuses({ command: ["a"], env }, "command", /its options to take/);
+  refuses({ command: ["a"], env }, "command", /its options are too large/);
   refuses({ http: { url: "http://a", body: new Array(150).fill(part) } }, "http", /at most 131072 bytes/);
 });
 

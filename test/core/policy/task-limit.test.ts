@@ -15,10 +15,10 @@ test("the options of a task become its limit", () => {
 
 test("limits that make no sense are refused", () => {
   for (const [options, message] of [
-    [{ concurrency: 10_001 }, /concurrency to be a whole number/],
+    [{ concurrency: 10_001 }, /concurrency to be an integer/],
     [{ rate: "10" }, /such as "10\/1m", got "10"/],
     [{ rate: "10/" }, /such as "10\/1m"/],
-    [{ rate: "10001/1m" }, /the runs of rate to be/],
+    [{ rate: "10001/1m" }, /the count in rate to be/],
     [{ rate: "10/0ms" }, /rate/],
   ] as const) {
     throws(() => readTaskLimit("mail", options), message);

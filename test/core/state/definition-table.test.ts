@@ -39,8 +39,8 @@ test("read() returns the definition of a record, and does not keep it", () => {
 
 test("a definition that is not kept cannot be asked for", () => {
   const table = new DefinitionTable();
-  assert.throws(() => table.get(1), /the definition is kept/);
-  assert.throws(() => table.keyOf(1), /the definition is kept/);
+  assert.throws(() => table.get(1), /the definition exists/);
+  assert.throws(() => table.keyOf(1), /the definition exists/);
   assert.throws(() => table.dropUser(1), /the definition has a user/);
 });
 

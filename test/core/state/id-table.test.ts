@@ -59,7 +59,7 @@ test("ids go in and out as bytes too", () => {
   assert.is(table.copyInto(2, viewOf(copy), 4), bytes.length);
   assert.is(decoder.decode(copy.subarray(4)), "žurnāls 📅");
   assert.throws(() => table.copyInto(2, viewOf(copy), 5), RangeError);
-  assert.throws(() => table.copyInto(3, viewOf(copy), 0), /holds an id/);
+  assert.throws(() => table.copyInto(3, viewOf(copy), 0), /index is in use/);
 });
 
 test("an id that was not found and then inserted is the same one", () => {
@@ -75,19 +75,19 @@ test("an id that was not found and then inserted is the same one", () => {
   }
   for (let time = 0; time < 2; time++) assert.is(table.slotOf("twice"), undefined);
   table.insert(7, "twice");
-  assert.throws(() => table.insert(8, "twice"), /id is new/);
+  assert.throws(() => table.insert(8, "twice"), /ID is new/);
 });
 
 test("an invalid id is a programming error, and changes nothing", () => {
   const table = new IdTable();
   table.insert(0, "a");
-  assert.throws(() => table.insert(0, "b"), /slot is empty/);
-  assert.throws(() => table.insert(1, "a"), /id is new/);
+  assert.throws(() => table.insert(0, "b"), /index is unused/);
+  assert.throws(() => table.insert(1, "a"), /ID is new/);
   assert.throws(() => table.insert(1, ""), /1 to 255 bytes/);
   assert.throws(() => table.insert(1, "ā".repeat(128)), /1 to 255 bytes/);
   assert.throws(() => table.insert(1, "a".repeat(256)), /at most 255/);
   for (const slot of [-1, 0.5, 2 ** 24]) assert.throws(() => table.insert(slot, "c"), /below 2\^24/);
-  assert.throws(() => table.remove([1]), /holds an id/);
+  assert.throws(() => table.remove([1]), /index is in use/);
   assert.is(table.size, 1);
   table.insert(2 ** 24 - 1, "a".repeat(255));
   assert.is(table.slotOf("a".repeat(255)), 2 ** 24 - 1);

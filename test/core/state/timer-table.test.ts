@@ -66,7 +66,7 @@ test("a table is full at its limit, and accepts another timer after a removal", 
   table.remove([0]);
   assert.not.ok(table.isFull);
   assert.throws(() => table.insert("b"), /is new/);
-  assert.throws(() => table.remove([7]), /holds an id/);
+  assert.throws(() => table.remove([7]), /index is in use/);
 });
 
 test("a slot given out as often as references can count is left empty for good", () => {
@@ -81,8 +81,8 @@ test("a slot given out as often as references can count is left empty for good",
 });
 
 test("limits beyond what references can hold are a mistake", () => {
-  assert.throws(() => new TimerTable({ timersMax: 2 ** 24 + 1 }), /references are exact/);
-  assert.throws(() => new TimerTable({ generationMax: 2 ** 29 }), /references are exact/);
+  assert.throws(() => new TimerTable({ timersMax: 2 ** 24 + 1 }), /references fit in a safe integer/);
+  assert.throws(() => new TimerTable({ generationMax: 2 ** 29 }), /references fit in a safe integer/);
   assert.ok(Number.isSafeInteger((2 ** 29 - 1) * 2 ** 24 + 2 ** 24 - 1));
 });
 

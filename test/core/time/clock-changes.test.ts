@@ -27,13 +27,13 @@ test("zoneChanges() gives those after the first instant, up to the last", () => 
 test("effectWords() says what each policy does", () => {
   assert.equal(wordsOf("30 2 * * *"), [
     "02:30:00 does not exist; there is one run at 03:00:00 instead",
-    "02:30:00 comes twice; it runs the first time only",
+    "02:30:00 occurs twice; it runs the first time only",
   ]);
   assert.equal(wordsOf("*/30 * * * *"), [
-    "2 due times from 02:00:00 on do not exist; they are left out",
-    "2 due times from 02:00:00 on come twice; they run both times",
+    "2 due times starting at 02:00:00 do not exist; they are skipped",
+    "2 due times starting at 02:00:00 occur twice; they run both times",
   ]);
-  assert.is(wordsOf("30 2 * * *", "skip")[0], "02:30:00 does not exist; it is left out");
+  assert.is(wordsOf("30 2 * * *", "skip")[0], "02:30:00 does not exist; it is skipped");
 });
 
 test("effectOf() gives nothing for a change that touches no due time", () => {

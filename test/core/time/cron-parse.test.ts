@@ -123,7 +123,7 @@ test("refuseOpenWeek() refuses steps of weekdays that other schedulers read diff
   for (const expression of refused) {
     assert.throws(
       () => refuseOpenWeek(expression),
-      (error) => isKronError(error, "KRON_CRON_INVALID") && /^Write \w+-SAT\/2, or \w+-7\/2 /.test(error.hint ?? ""),
+      (error) => isKronError(error, "KRON_CRON_INVALID") && /^Use \w+-SAT\/2, or \w+-7\/2 /.test(error.hint ?? ""),
       expression,
     );
   }
@@ -202,9 +202,9 @@ test("parseCron() refuses errors, with their position", () => {
 });
 
 test("parseCron() says what may be meant", () => {
-  assert.match(errorOf("5 * *").hint ?? "", /^Write minute, hour, .* day of week; .*"\* \* 5 \* \*"$/);
-  assert.match(errorOf("0 0 * * 1-3#2").hint ?? "", /^Write 5L or FRI#L/);
-  assert.match(errorOf("0 0 L-31 * *").hint ?? "", /^Write L /);
+  assert.match(errorOf("5 * *").hint ?? "", /^The fields are minute, hour, .* day of week\. .*"\* \* 5 \* \*"$/);
+  assert.match(errorOf("0 0 * * 1-3#2").hint ?? "", /^Use 5L or FRI#L/);
+  assert.match(errorOf("0 0 L-31 * *").hint ?? "", /^Use L /);
   assert.equal(errorOf("@Daily").hint, "Did you mean @daily?");
   assert.equal(errorOf("@sometimes").hint?.startsWith("Known: @yearly"), true);
   assert.equal(errorOf("0 0 * JANUARY *").hint, "Did you mean JAN?");

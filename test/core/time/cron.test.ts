@@ -110,8 +110,7 @@ test("compileCron() refuses dates that never come, at once", () => {
   for (const expression of never) {
     assert.throws(
       () => compile(expression),
-      (error) =>
-        isKronError(error, "KRON_CRON_INVALID") && /^Expected a date that exists, got none/.test(error.message),
+      (error) => isKronError(error, "KRON_CRON_INVALID") && /^No date from 1970 to 9999 matches/.test(error.message),
       expression,
     );
   }
@@ -234,14 +233,11 @@ test("describe() says what happens when clocks change, outside UTC", () => {
     compile("30 2 * * *", { zone: riga, ...(dst === undefined ? {} : { dst }) })
       .describe()
       .split(" When clocks change, ")[1];
-  const fixed = "times that they skip run once, right after, and times that they repeat run the first time only.";
+  const fixed = "skipped times run once, right after the change, and repeated times run only the first time.";
   assert.equal(second(undefined), fixed);
   assert.equal(second("fixed"), fixed);
-  assert.equal(second("wildcard"), "times that they skip are left out, and times that they repeat run both times.");
-  assert.equal(
-    second("skip"),
-    "times that they skip are left out, and times that they repeat run the first time only.",
-  );
+  assert.equal(second("wildcard"), "skipped times don't run, and repeated times run twice.");
+  assert.equal(second("skip"), "skipped times don't run, and repeated times run only the first time.");
 });
 
 test.run();

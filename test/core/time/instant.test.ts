@@ -45,13 +45,13 @@ test("parseInstant() takes milliseconds and Dates", () => {
 });
 
 test("parseInstant() refuses other values with a reason", () => {
-  const form = /does not have this form/;
-  const years = /outside the years 0 to 9999/;
+  const form = /format isn't recognized/;
+  const years = /year must be from 0 to 9999/;
   const cases: readonly (readonly [unknown, RegExp])[] = [
     ["2026-03-29T09:30:00", /has no offset/],
     ["2026-03-29 09:30", /has no offset/],
-    ["2026-03-29", /a date alone/],
-    ["2026-03-29T09:30:00+02:00[Europe/Berlin]", /zone in brackets/],
+    ["2026-03-29", /no time of day/],
+    ["2026-03-29T09:30:00+02:00[Europe/Berlin]", /bracketed time zones/],
     ["2026-00-10T00:00Z", /no month 0/],
     ["2026-13-10T00:00Z", /no month 13/],
     ["2026-02-30T00:00Z", /2026-2 has no day 30/],
@@ -60,16 +60,16 @@ test("parseInstant() refuses other values with a reason", () => {
     ["2026-04-31T00:00Z", /no day 31/],
     ["2026-12-32T00:00Z", /no day 32/],
     ["2026-01-00T00:00Z", /no day 0/],
-    ["2026-01-01T24:00Z", /hours go/],
-    ["2026-01-01T00:60Z", /minutes go/],
+    ["2026-01-01T24:00Z", /hours must be/],
+    ["2026-01-01T00:60Z", /minutes must be/],
     ["2026-06-30T23:59:60Z", /leap seconds/],
-    ["2026-01-01T00:00+24:00", /offsets go/],
-    ["2026-01-01T00:00+00:60", /offsets go/],
+    ["2026-01-01T00:00+24:00", /offset must be/],
+    ["2026-01-01T00:00+00:60", /offset must be/],
     ["9999-12-31T23:59:59-00:01", years],
     ["0000-01-01T00:00+00:01", years],
     ["+010000-01-01T00:00:00Z", years],
     ["-000001-01-01T00:00:00Z", years],
-    ["1767225600000", /digits alone are not an instant/],
+    ["1767225600000", /a string of digits/],
     ["", form],
     ["now", form],
     ["tomorrow 9am", form],
@@ -84,11 +84,11 @@ test("parseInstant() refuses other values with a reason", () => {
     [instantMsMax + 1, years],
     [instantMsMin - 1, years],
     [Number.POSITIVE_INFINITY, years],
-    [Number.NaN, /holds no time/],
-    [0.5, /must be whole/],
-    [new Date(Number.NaN), /got a Date: it holds no time/],
+    [Number.NaN, /isn't a valid time/],
+    [0.5, /must be an integer/],
+    [new Date(Number.NaN), /got a Date: it isn't a valid time/],
     [new Date(8.64e15), years],
-    [{ getTime: () => "5" }, /holds no time/],
+    [{ getTime: () => "5" }, /isn't a valid time/],
     [{ getTime: 5 }, /a string, a number or a Date/],
     [{}, /a string, a number or a Date/],
     [null, /a string, a number or a Date/],

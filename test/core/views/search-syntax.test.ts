@@ -50,14 +50,14 @@ test("readSearchWords() takes quoted words and unknown names for text", () => {
 });
 
 test("readSearchWords() says what is wrong with a word", () => {
-  assert.throws(() => read("since: yesterday"), /Expected a value after "since:", got none/);
+  assert.throws(() => read("since: yesterday"), /Missing value after "since:"/);
   assert.throws(() => read("since:tuesday"), /Expected since: to be an instant .* got "tuesday"/);
   assert.throws(
     () => read("is:daed"),
     (error: { hint: string }) => error.hint.includes("dead"),
   );
-  assert.throws(() => read("task:a task:b"), /Expected one task in a search, got two/);
-  assert.throws(() => read("tag:a,b"), /without spaces, commas/);
+  assert.throws(() => read("task:a task:b"), /only one task filter/);
+  assert.throws(() => read("tag:a,b"), /with no spaces, commas/);
   assert.is(read("a ".repeat(20)).text?.length, 1);
   assert.throws(() => read("a ".repeat(21)), /at most 20 words/);
 });

@@ -141,10 +141,10 @@ test("the pause of a tenant holds only its timers, and outlasts that of everythi
   await pause(rig, { tenant: "initech", for: "1h" });
   for (const tenant of ["acme", "globex", undefined]) await enqueue(rig, tenant, "one");
   equal(ran.splice(0), ["globex", "null"]);
-  match(rig.view(ofTenant("acme", { id: "one" }).id).delayedBy ?? "", 'everything of the tenant "acme" is paused');
+  match(rig.view(ofTenant("acme", { id: "one" }).id).delayedBy ?? "", 'everything in tenant "acme" is paused');
   await pause(rig);
   await enqueue(rig, "globex", "two");
-  is(rig.view(ofTenant("globex", { id: "two" }).id).delayedBy, "everything is paused until it is resumed");
+  is(rig.view(ofTenant("globex", { id: "two" }).id).delayedBy, "everything is paused until resumed");
   const refused = await resume(rig, { tenant: "globex" });
   equal([refused.changed, refused.pause?.tenant, ran], [false, null, []]);
   const seen = await carryOut(askedOf(rig), "pause.list", { tenant: "acme" });

@@ -11,10 +11,10 @@ const test = suite("tags");
 test("readTags() drops repeated tags, and refuses what a search could not name", () => {
   assert.equal(readTags(["mail", "customer:4711", "mail", "ü".repeat(100)]).length, 3);
   assert.is(readTags(Array.from({ length: 20 }, (_, n) => `t${n}`)).length, 20);
-  assert.throws(() => readTags("mail"), /Expected tags to be a list, got "mail"/);
+  assert.throws(() => readTags("mail"), /Expected tags to be an array, got "mail"/);
   assert.throws(() => readTags(Array(21).fill("a")), /at most 20 tags, got 21/);
   for (const tag of ["", "a b", "a,b", 'a"', "a\u001b", "\ud800", "x".repeat(101), 5]) {
-    assert.throws(() => readTags([tag]), /Expected each of tags to be a string/);
+    assert.throws(() => readTags([tag]), /Expected each item in tags to be a string/);
   }
 });
 

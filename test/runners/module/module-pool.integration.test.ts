@@ -111,7 +111,7 @@ test("a result that cannot be kept is said to be none, and the attempt has succe
   const run = async (path: string) => show(await begin(pool, files.order(path)).end);
   assert.match(await run("function.mjs"), "succeeded null Expected result to be plain data, got a function");
   assert.match(await run("class.mjs"), "succeeded null Expected result to be plain data, got a Thing");
-  assert.match(await run("huge.mjs"), "succeeded null Expected result to take at most 16384 bytes");
+  assert.match(await run("huge.mjs"), "succeeded null The result is too large (limit: 16384 bytes)");
   assert.is(await run("trap.mjs"), "succeeded null The result could not be read");
   assert.is(await run("thenable.mjs"), "succeeded 5");
   assert.match(await run("changing.mjs"), "succeeded");

@@ -20,7 +20,7 @@ import { suite } from "../../support/suite.ts";
 const test = suite("later format");
 const stores = new Stores(test);
 const next = await importNext<typeof Package>("index.js");
-const refusal = { code: "KRON_DATA_VERSION", hint: /^A later version of Kron wrote it/ };
+const refusal = { code: "KRON_DATA_VERSION", hint: /a newer version of Kron wrote it/ };
 
 /** Starts the next version. `wake` resolves when its engine has woken up, and has written what it decided then. */
 async function startNext(options: Package.KronOptions) {
@@ -49,7 +49,7 @@ async function checkRefused(dataDir: string, commands: readonly string[]): Promi
     const words = command.split(" ").map((word) => (word === "FILE" ? join(scratchDirectory(), "file") : word));
     const { exitCode, stderr } = kron([...words, "--data-dir", dataDir]);
     equal(exitCode, 1, `${command}: ${stderr}`);
-    match(stderr, /Expected data that this version of Kron can read.*\nhint: A later version/, command);
+    match(stderr, /This version of Kron can't read .*\nhint: .*a newer version of Kron wrote it/, command);
   }
   deepEqual(files(), before);
 }
@@ -87,7 +87,7 @@ test("the format is raised only when every attached process reads it, and then a
   ];
   await checkRefused(dataDir, commands);
   const restored = kron(["restore", join(dataDir, snapshot), "--data-dir", join(scratchDirectory(), "data")]);
-  match(restored.stderr, /hint: A later version/);
+  match(restored.stderr, /hint: .*a newer version of Kron wrote it/);
   const damaged = copyOf(dataDir);
   appendFileSync(join(damaged, snapshot), "damage");
   await checkRefused(damaged, []);

@@ -190,7 +190,7 @@ const wrongRequests: readonly Wrong[] = [
     token: "admin",
     body: { ...timer, every: null, at: "+275760-09-13T00:00:00Z" },
     status: 400,
-    error: /years 0 to 9999/,
+    error: /year must be from 0 to 9999/,
   },
   {
     what: "a command from an operator",

@@ -51,7 +51,7 @@ for (const [what, schedule, isRight] of accepted) {
 }
 
 const refused: readonly (readonly [what: string, schedule: object, error: RegExp])[] = [
-  ["a date that never comes", { cron: "0 0 30 2 *" }, /a date that exists/],
+  ["a date that never comes", { cron: "0 0 30 2 *" }, /No date from 1970 to 9999 matches/],
   ["a step of nothing", { cron: "*/0 * * * *" }, /a step from 1 to 60/],
   ["a number without end", { cron: `1-${"9".repeat(900)} * * * *` }, /minute from 0 to 59/],
   ["a year that no calendar has", { cron: "0 0 0 1 1 * 275760" }, /year/],
