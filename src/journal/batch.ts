@@ -1,9 +1,8 @@
 /**
- * A batch: the frames that are written to disk together. It is built while the previous batch is synced.
+ * A batch is a group of frames that are written to disk together. The next batch fills up while the previous one is syncing.
  *
- * Frames are encoded, numbered and checksummed when their entries are proposed. Two things may change later: the last
- * frame is marked when the batch is closed, and all frames are numbered again when an earlier batch was refused or the
- * segment has changed.
+ * Frames are encoded, numbered, and checksummed as soon as their entries are proposed. Only their headers change after that: closing a
+ * batch flags its last frame, and all frames are restamped if an earlier batch is rejected or the segment rotates.
  */
 
 import type { Entry } from "../core/model/record.ts";
@@ -22,51 +21,51 @@ import {
 } from "./format/frame.ts";
 import { roundToSectors, sectorBytes } from "./fs/files.ts";
 
-/** Index and checksums for the next frame. */
+/** The running values that go into the next frame's header. */
 export interface Stamp {
-  /** The index of the last frame stamped. */
+  /** Index of the last stamped frame. */
   index: number;
-  /** Its header checksum. */
+  /** Header checksum of the last stamped frame. */
   prev: number;
   term: number;
   /** The highest index known to be synced. */
   durable: number;
-  /** The salt of the segment being written. */
+  /** The active segment's salt. */
   salt: number;
 }
 
 const bytesAtFirst = 64 * 1024;
 
-/** Frames that are being built. */
+/** A buffer of frames that will be written together. */
 export class Batch {
-  /** The entries, in index order. */
+  /** In index order. */
   entries: Entry[] = [];
-  /** The index of the first entry; meaningless while there is none. */
+  /** Meaningless while the batch is empty. */
   firstIndex = 0;
-  /** Bytes of the frames, without the padding of the batch. */
+  /** Total size of the frames, excluding the batch's padding. */
   frameBytes = 0;
   /** The header checksum of the last frame. */
   lastCrc = 0;
-  /** Whether no more may be added. */
+  /** A closed batch accepts no more entries. */
   isClosed = false;
   #bytes = Buffer.allocUnsafeSlow(bytesAtFirst);
   #lastFrameAt = 0;
   readonly #header = emptyHeader();
 
-  /** What is to be written, whole sectors; closed batches only. */
+  /** The bytes to write, padded to a sector boundary. Valid only once the batch is closed. */
   get bytes(): Uint8Array {
     return this.#bytes.subarray(0, this.sectorBytes);
   }
 
-  /** Bytes on disk: the frames and the padding to whole sectors. */
+  /** Size on disk, including padding. */
   get sectorBytes(): number {
     return roundToSectors(this.frameBytes);
   }
 
-  /** Adds a frame and returns its bytes. Throws `KRON_PAYLOAD_INVALID` and changes nothing. */
+  /** Appends a frame and returns its size. Throws `KRON_PAYLOAD_INVALID` without changing anything. */
   append(entry: Entry, stamp: Stamp): number {
     if (!isEntry(entry)) {
-      throw new KronError("KRON_PAYLOAD_INVALID", "Expected an entry of a whole time in ms and record tuples");
+      throw new KronError("KRON_PAYLOAD_INVALID", "Expected an entry: an integer timestamp followed by record tuples");
     }
     const at = this.frameBytes;
     const bodyBytes = this.#pack(entry, at + frameHeaderBytes);
@@ -92,8 +91,8 @@ export class Batch {
   }
 
   /**
-   * Marks the last frame as the end of the batch, with the newest durable index, and pads to whole sectors. Call it
-   * before the next batch gets its first frame, which needs the checksum of this one's last.
+   * Flags the last frame as the end of the batch, gives it the latest durable index, and pads to a sector boundary. Must be called before
+   * appending to the next batch, whose first frame chains to this checksum.
    */
   close(stamp: Stamp): void {
     const header = this.#header;
@@ -106,7 +105,7 @@ export class Batch {
     this.isClosed = true;
   }
 
-  /** Numbers all frames again, to follow `stamp`. Their bodies stay. */
+  /** Rewrites every frame header to follow `stamp`. Bodies are unchanged. */
   restamp(stamp: Stamp): void {
     const header = this.#header;
     this.firstIndex = stamp.index + 1;
@@ -120,7 +119,7 @@ export class Batch {
     this.lastCrc = stamp.prev;
   }
 
-  /** Empties the batch for reuse. A buffer that a large batch has enlarged is not kept. */
+  /** Empties the batch for reuse, releasing its buffer if it has grown past `bytesMax`. */
   reset(bytesMax: number): void {
     this.entries = [];
     this.frameBytes = 0;
@@ -128,7 +127,7 @@ export class Batch {
     if (this.#bytes.length > bytesMax) this.#bytes = Buffer.allocUnsafeSlow(bytesAtFirst);
   }
 
-  /** Packs a body at `at`, with its padding, and returns its bytes. */
+  /** Encodes a padded body at `at`, and returns its unpadded size. */
   #pack(entry: Entry, at: number): number {
     const { bytes, start, end } = packValue(entry);
     const length = end - start;
@@ -148,14 +147,11 @@ export class Batch {
   }
 }
 
-// Batches that wait for the disk, oldest first. New entries join the last one.
-
-/** Number of empty batches that are kept for reuse: one is filled while another is synced. */
+/** How many empty batches to pool. One fills while the other syncs. */
 const spareMax = 2;
 
-/** The queue in front of the disk. */
+/** The queue of batches waiting to be written, oldest first. New entries join the last batch. */
 export class Backlog {
-  /** Index and checksums for the next frame. */
   readonly stamp: Stamp;
   readonly #queue: Batch[] = [];
   readonly #spare: Batch[] = [];
@@ -170,15 +166,15 @@ export class Backlog {
     return this.#queue.length === 0;
   }
 
-  /** Adds an entry and returns its frame's bytes. Throws `KRON_PAYLOAD_INVALID` and changes nothing. */
+  /** Adds an entry and returns the size of its frame. Throws `KRON_PAYLOAD_INVALID` without adding anything. */
   append(entry: Entry): number {
     const last = this.#queue.at(-1);
     if (last !== undefined && !last.isClosed && last.frameBytes < this.#batchBytesMax) {
       return last.append(entry, this.stamp);
     }
-    // Only an entry that can be encoded may open a batch, so that none is ever empty. The previous batch must be closed
-    // first, as the new frame needs the checksum of its last frame. If the entry is then refused, the previous batch is
-    // only shorter than it could be.
+    // Queue the new batch only once its first entry has been encoded, so that no batch is ever empty. We have to close the previous batch
+    // first, because the new frame chains to its last checksum. If the entry is then rejected, that batch is just shorter than it could
+    // have been.
     if (last !== undefined && !last.isClosed) last.close(this.stamp);
     const batch = this.#spare.pop() ?? new Batch();
     try {
@@ -191,25 +187,25 @@ export class Backlog {
     }
   }
 
-  /** The oldest batch, closed; undefined when there is none. */
+  /** Closes and returns the oldest batch, if any. */
   first(): Batch | undefined {
     const batch = this.#queue[0];
     if (batch !== undefined && !batch.isClosed) batch.close(this.stamp);
     return batch;
   }
 
-  /** Removes the oldest batch. Pass it to `recycle` afterwards. */
+  /** Dequeues the oldest batch. Pass it to `recycle` when you're done with it. */
   removeFirst(): void {
     this.#queue.shift();
   }
 
-  /** Keeps an emptied batch for use again. */
+  /** Returns a batch to the pool. */
   recycle(batch: Batch): void {
     batch.reset(2 * this.#batchBytesMax);
     if (this.#spare.length < spareMax) this.#spare.push(batch);
   }
 
-  /** Numbers all waiting frames again, to follow the frame with this index and header checksum. */
+  /** Restamps all queued frames to follow the frame with this index and header checksum. */
   restamp(index: number, prev: number, salt: number): void {
     this.stamp.index = index;
     this.stamp.prev = prev;

@@ -1,15 +1,15 @@
 /**
- * Group commit: entries proposed during a sync are collected in a batch. When the sync has ended, that batch is written and synced in one
- * step, and then the entries of the previous batch are passed on.
+ * Group commit. Entries proposed during a sync accumulate in a batch. When the sync finishes, we write that batch and start syncing it,
+ * then deliver the previous batch's entries to the sink.
  *
  *            propose            turn ends / timer           write           sync done
  *    idle ──────────▶ gathering ────────────────▶ flush ────────────▶ syncing ──────────▶ flush, commit
- *                                                   │ the disk refuses
+ *                                                   │ write fails
  *                                                   ▼
- *                                            cut back, refuse, pause
+ *                                          roll back, reject, pause
  *
- * There is at most one sync of the journal at a time. A failed sync is final and never repeated: its data may be lost, but a second sync
- * would report success, as the system has marked the pages as clean.
+ * At most one journal sync is in flight. A failed sync is fatal and is never retried: the data may be lost, yet a second sync would report
+ * success because the OS has marked the pages clean.
  */
 
 import type { Entry } from "../core/model/record.ts";
@@ -21,7 +21,7 @@ import type { Backlog, Batch } from "./batch.ts";
 import { syncFailure, writeRefusal } from "./format/errors.ts";
 import type { JournalParts } from "./segments.ts";
 
-/** The parts that `GroupCommit` needs. */
+/** Dependencies of `GroupCommit`. */
 export interface CommitContext extends JournalParts {
   readonly durability: Durability;
   readonly backlog: Backlog;
@@ -29,12 +29,12 @@ export interface CommitContext extends JournalParts {
   readonly sink: LogSink;
 }
 
-/** Wait before the next write after the disk refused one. */
+/** How long to pause writing after a write fails. */
 const refusedPauseMs = 100;
-/** `everysec`: how long written entries wait for their sync to start, and how long that may take. */
+/** With `everysec`, both the delay before syncing written entries and how long a sync may take before it blocks writes. */
 const everysecMs = 1000;
 
-/** Writes, syncs and acknowledges. */
+/** Writes, syncs, and acknowledges batches of entries. */
 export class GroupCommit {
   readonly #context: CommitContext;
   readonly #isEverysec: boolean;
@@ -43,17 +43,17 @@ export class GroupCommit {
   #cancelFlush: CancelWait | undefined;
   #cancelEverysec: CancelWait | undefined;
   #pausedUntilMs = 0;
-  /** Whether the current refusal was reported. */
+  /** Keeps a persistent write failure from being reported more than once. */
   #isRefusalReported = false;
-  /** When the sync in flight was started; undefined when there is none. */
+  /** Undefined unless a sync is in flight. */
   #syncStartedMs: number | undefined;
-  /** The last frame written: its index and header checksum. */
+  /** The index and header checksum of the last frame written. */
   #writtenIndex: number;
   #writtenCrc: number;
   #writtenBytes = 0;
   #failure: KronError | undefined;
   #onDrained: (() => void) | undefined;
-  /** While entries are passed on, notifications about later ones wait here. */
+  /** While a batch is being delivered, notifications about later batches are queued here to preserve order. */
   #later: (() => void)[] | undefined;
 
   constructor(context: CommitContext) {
@@ -71,12 +71,12 @@ export class GroupCommit {
     return this.#pendingBytes;
   }
 
-  /** The index of the last entry that was written. */
+  /** Index of the last entry written, whether or not it's synced. */
   get writtenIndex(): number {
     return this.#writtenIndex;
   }
 
-  /** Bytes written so far, padding included. */
+  /** Bytes written so far, including padding. */
   get writtenBytes(): number {
     return this.#writtenBytes;
   }
@@ -86,24 +86,27 @@ export class GroupCommit {
     return this.#context.backlog.stamp.durable;
   }
 
-  /** The error after which nothing more is acknowledged, if there was one. */
+  /** The fatal error, if any. Nothing is acknowledged after it. */
   get failure(): KronError | undefined {
     return this.#failure;
   }
 
-  /** Queues an entry. Throws `KRON_BACKLOG_FULL` or `KRON_PAYLOAD_INVALID`, and then changes nothing. */
+  /** Queues an entry. Throws `KRON_BACKLOG_FULL` or `KRON_PAYLOAD_INVALID` without changing anything. */
   propose(entry: Entry): void {
     const { backlog, limits } = this.#context;
     const { pendingBytesMax } = limits;
     if (this.#pendingBytes >= pendingBytesMax) {
-      throw new KronError("KRON_BACKLOG_FULL", `Expected at most ${pendingBytesMax} bytes to wait for the disk`);
+      throw new KronError(
+        "KRON_BACKLOG_FULL",
+        `Too many changes are waiting to be written to disk (limit: ${pendingBytesMax} bytes)`,
+      );
     }
     this.#pendingBytes += backlog.append(entry);
     this.#pendingCount += 1;
     if (this.#cancelFlush === undefined && (this.#syncStartedMs === undefined || this.#isEverysec)) this.#flushLater();
   }
 
-  /** Calls `done` when everything proposed so far is synced or refused, but not before this returns. */
+  /** Calls `done`, always asynchronously, once everything proposed so far is synced or rejected. */
   drain(done: () => void): void {
     this.#onDrained = done;
     this.#cancelFlush?.();
@@ -115,7 +118,7 @@ export class GroupCommit {
     });
   }
 
-  /** Acknowledges nothing more. Also called for syncs that failed elsewhere. Must not be called from `propose`. */
+  /** Permanently stops acknowledging entries. Also called when a sync of another journal file fails. Must not be called from `propose`. */
   fail(cause: unknown): void {
     if (this.#failure !== undefined) return;
     const { sink, keeper, backlog, waiters } = this.#context;
@@ -126,11 +129,11 @@ export class GroupCommit {
     keeper.noteFailure(backlog.stamp.durable);
     waiters.end(error);
     this.#notify(() => sink.failed(error));
-    // The cancelled flush would have called the `drain` callback, so it is scheduled again.
+    // The flush we just cancelled would have called the `drain` callback, so schedule that again.
     if (this.#onDrained !== undefined) this.#cancelFlush = atEndOfTurn(() => this.#goOn());
   }
 
-  /** Flushes at the end of this turn, or after the wait that the policy or a refusal asks for. */
+  /** Flushes at the end of this event loop iteration, or later if the durability policy or a failed write calls for a delay. */
   #flushLater(): void {
     const { clock, durability } = this.#context;
     const pauseMs = this.#pausedUntilMs === 0 ? 0 : this.#pausedUntilMs - clock.monotonicMs();
@@ -143,7 +146,7 @@ export class GroupCommit {
     this.#cancelFlush = waitMs > 0 ? clock.wakeAfter(Math.ceil(waitMs), run) : atEndOfTurn(run);
   }
 
-  /** Writes the oldest batch and starts its sync, if that is possible now. */
+  /** Writes the oldest batch and starts syncing it, if possible. */
   #flush(): void {
     if (this.#failure !== undefined || this.#mustWaitForSync()) return;
     const batch = this.#context.backlog.first();
@@ -158,7 +161,7 @@ export class GroupCommit {
     this.#context.maker.prepareBehind(this.#context.segment, this.#context.limits.segmentBytesMax);
   }
 
-  /** With `everysec`, a write may overlap a sync, unless the sync takes longer than the policy allows. */
+  /** With `everysec`, writes can overlap a sync, unless the sync is overdue or the segment has to be rotated. */
   #mustWaitForSync(): boolean {
     if (this.#syncStartedMs === undefined) return false;
     return !this.#isEverysec || this.#isInTheWay(this.#syncStartedMs);
@@ -171,12 +174,12 @@ export class GroupCommit {
     return clock.monotonicMs() - syncStartedMs > everysecMs;
   }
 
-  /** Changes to the next segment if the batch does not fit. False when the batch was refused or all failed. */
+  /** Rotates to the next segment if the batch doesn't fit. Returns false if the batch was rejected or the journal failed. */
   #makeRoom(batch: Batch): boolean {
     const { segment, maker, disk, backlog } = this.#context;
     if (segment.hasRoom(batch.sectorBytes)) return true;
     try {
-      // Sealed means synced; only `everysec` can have something left to sync here.
+      // A segment must be synced before it's sealed. Only `everysec` can have unsynced data at this point.
       if (backlog.stamp.durable < this.#writtenIndex) disk.syncDataNow(segment.file);
     } catch (cause) {
       this.fail(cause);
@@ -216,7 +219,7 @@ export class GroupCommit {
     }
   }
 
-  /** Starts a sync of all that is written; `then` runs once that is durable. */
+  /** Starts syncing everything written so far, and calls `then` if that succeeds. */
   #sync(then: () => void): void {
     const { disk, segment, clock } = this.#context;
     const covered = this.#writtenIndex;
@@ -234,7 +237,7 @@ export class GroupCommit {
 
   #commit(batch: Batch): void {
     this.#later = [];
-    // The next write and sync start first, so that they run while these entries are applied.
+    // Start the next write and sync first, so they overlap with applying these entries.
     if (this.#context.durability.kind === "always" && this.#cancelFlush === undefined) this.#flush();
     this.#context.keeper.note(this.#context.backlog.stamp.durable);
     this.#handOn(batch);
@@ -261,7 +264,7 @@ export class GroupCommit {
   #syncWritten(): void {
     this.#cancelEverysec = undefined;
     const { backlog, keeper } = this.#context;
-    // A change of segments may have synced it all meanwhile.
+    // A segment rotation may have synced everything already.
     if (backlog.stamp.durable >= this.#writtenIndex) return;
     this.#sync(() => {
       keeper.note(backlog.stamp.durable);
@@ -284,7 +287,7 @@ export class GroupCommit {
     sink.settled();
   }
 
-  /** Continues after a sync or a refusal: with the next batch, or the `drain` callback. */
+  /** After a sync or a failed write, moves on to the next batch or finishes draining. */
   #goOn(): void {
     if (this.#syncStartedMs !== undefined) return;
     const { backlog, keeper } = this.#context;
@@ -304,7 +307,7 @@ export class GroupCommit {
 
   #noteDurable(index: number): void {
     const { stamp } = this.#context.backlog;
-    assert(index >= stamp.durable, "the durable index never goes back");
+    assert(index >= stamp.durable, "the durable index never decreases");
     stamp.durable = index;
     this.#context.waiters.reached(index);
   }
@@ -333,28 +336,24 @@ export class GroupCommit {
   }
 }
 
-// Callers that wait until entries up to some index are synced. With `everysec`, that is later than their commit.
-
 interface Waiter {
   readonly index: number;
   readonly resolve: () => void;
   readonly reject: (error: KronError) => void;
 }
 
-/** Waits by index. */
+/** Tracks callers waiting for an index to be synced. With `everysec`, that happens some time after it commits. */
 export class DurableWaiters {
   #waiters: Waiter[] = [];
   #end: KronError | undefined;
 
-  /**
-   * Resolves when `reached` is called with `index` or more. Rejects with the error that `end` is or was called with.
-   */
+  /** Resolves once `reached` is called with `index` or higher. Rejects if `end` is or has been called. */
   wait(index: number): Promise<void> {
     if (this.#end !== undefined) return Promise.reject(this.#end);
     return new Promise((resolve, reject) => this.#waiters.push({ index, resolve, reject }));
   }
 
-  /** Everything up to `durable` is synced. */
+  /** Resolves the waiters for every index up to `durable`. */
   reached(durable: number): void {
     if (this.#waiters.length === 0) return;
     const waiters = this.#waiters;
@@ -362,7 +361,7 @@ export class DurableWaiters {
     for (const { index, resolve } of waiters) if (index <= durable) resolve();
   }
 
-  /** Nothing more will be synced. Only the first reason counts. */
+  /** Rejects all current and future waiters. The first error wins. */
   end(error: KronError): void {
     this.#end ??= error;
     const waiters = this.#waiters;

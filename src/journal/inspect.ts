@@ -1,5 +1,5 @@
 /**
- * Surveys a directory: the sidecar, the list of segments, and the beginning of the active one. It only reads a few
+ * Takes a quick look at a journal directory: the sync marker, the list of segments, and the start of the active segment. Reads only a few
  * kilobytes.
  */
 
@@ -21,32 +21,32 @@ import { readSegmentHead, segmentHeadBytes } from "./format/segment-header.ts";
 import { readSidecar, type SidecarState } from "./format/sync-marker.ts";
 import { activeName, findSealed, readFully, type SealedSegment, sectorBytes, sidecarName } from "./fs/files.ts";
 
-/** A sealed segment and its size on the disk. */
+/** A sealed segment and its size on disk. */
 export interface SealedFile extends SealedSegment {
   readonly bytes: number;
 }
 
-/** A summary of a journal's directory. */
+/** The files that make up a journal. */
 export interface Survey {
   readonly sidecar: SidecarState | undefined;
   /** `kron.aof`, open for reading, if it exists. The caller must close it. */
   readonly activeFile: FileHandle | undefined;
-  /** The index of the active segment's first entry; undefined if nothing readable has it. */
+  /** Index of the active segment's first entry, or undefined if it's empty or unreadable. */
   readonly activeFirst: number | undefined;
-  /** The sealed segments that the journal must still have, in order. */
+  /** The sealed segments the journal still needs, oldest first. */
   readonly sealed: readonly SealedFile[];
-  /** Segments before `firstIndex`, left from a drop that a crash has interrupted. */
+  /** Segments before `firstIndex`, left behind when a crash interrupted a drop. */
   readonly leftovers: readonly SealedFile[];
-  /** The first index that the journal must have. */
+  /** The first index the journal must contain. */
   readonly firstIndex: number;
-  /** The journal's id, from the sidecar or the head of the oldest segment. */
+  /** The journal's ID, from the sync marker or else the oldest segment's header. */
   readonly uuid: Uint8Array | undefined;
 }
 
-/** Surveys `directory`. Throws `KRON_DATA_VERSION`, and errors of the disk. */
+/** Inspects the journal files in `directory`. Throws `KRON_DATA_VERSION` or a disk error. */
 export function surveyJournal(directory: string, disk: Disk): Survey {
-  // In this order it is safe while another process writes: the journal can only be longer than the sidecar says, and a segment that is
-  // sealed after it was opened appears in the list.
+  // This order is safe with a concurrent writer: the journal can only be longer than the sync marker says, and a segment that's sealed
+  // after we open it still shows up in the listing.
   const sidecar = sidecarIn(directory, disk);
   const activeFile = openIfThere(disk, join(directory, activeName));
   try {
@@ -72,17 +72,21 @@ export function surveyJournal(directory: string, disk: Disk): Survey {
 }
 
 /**
- * Throws `KRON_DATA_VERSION` for a directory of Kron for Python and Rust. Its files have the same names, and
- * lines of JSON, which would look like damage.
+ * Throws `KRON_DATA_VERSION` if the directory was written by the original Python and Rust implementation of Kron. It uses the same file
+ * names for JSON Lines, which would otherwise look like corruption.
  */
 function refuseOlderKron(directory: string, disk: Disk): void {
   const isOlder =
     disk.exists(join(directory, "raft", "manifest.json")) ||
     [activeName, "kron.snapshot"].some((name) => beginsAsJson(disk, join(directory, name)));
   if (!isOlder) return;
-  throw new KronError("KRON_DATA_VERSION", `Expected a journal in ${directory}, found one of Kron for Python`, {
-    hint: "Keep it, and choose another data directory; docs/migrate/kron-python.md explains how to move timers to this one",
-  });
+  throw new KronError(
+    "KRON_DATA_VERSION",
+    `${directory} contains data from Kron for Python, which this version can't read`,
+    {
+      hint: "Leave it in place and choose another data directory. See docs/migrate/kron-python.md for how to migrate your timers",
+    },
+  );
 }
 
 function beginsAsJson(disk: Disk, path: string): boolean {
@@ -91,7 +95,7 @@ function beginsAsJson(disk: Disk, path: string): boolean {
   return /^\{\s*"v":/.test(start.toString("latin1"));
 }
 
-/** Facts about the journal in `directory`. Throws as `surveyJournal`. */
+/** Returns a summary of the journal in `directory`. Throws the same errors as `surveyJournal`. */
 export function findJournal(directory: string, disk: Disk): FoundJournal {
   const { sidecar, activeFile, sealed, firstIndex, uuid } = surveyJournal(directory, disk);
   if (activeFile !== undefined) disk.close(activeFile);
@@ -99,13 +103,13 @@ export function findJournal(directory: string, disk: Disk): FoundJournal {
   return { uuid, firstIndex, durableIndex: sidecar?.durable ?? 0, hasSegments };
 }
 
-/** The content of the sidecar in `directory`, or undefined when none can be read. */
+/** Reads the sync marker in `directory`, or returns undefined if it's missing or damaged. */
 export function sidecarIn(directory: string, disk: Disk): SidecarState | undefined {
   const path = join(directory, sidecarName);
   return readIfThere(disk, path, (file) => readSidecar(disk, file, path));
 }
 
-/** The result of `read` for the open file; undefined if there is none. */
+/** Opens the file and calls `read`, or returns undefined if it doesn't exist. */
 function readIfThere<Value>(disk: Disk, path: string, read: (file: FileHandle) => Value): Value | undefined {
   const file = openIfThere(disk, path);
   if (file === undefined) return undefined;
@@ -116,7 +120,7 @@ function readIfThere<Value>(disk: Disk, path: string, read: (file: FileHandle) =
   }
 }
 
-/** Opens a file for reading; undefined if it does not exist. A writer may just have renamed or dropped it. */
+/** Opens a file for reading, or returns undefined if it doesn't exist. A writer may have just renamed or dropped it. */
 export function openIfThere(disk: Disk, path: string): FileHandle | undefined {
   try {
     return disk.openRead(path);
@@ -126,7 +130,7 @@ export function openIfThere(disk: Disk, path: string): FileHandle | undefined {
   }
 }
 
-/** Separates the segments with entries from `firstIndex` on from older ones. */
+/** Splits off the segments that end before `firstIndex`. */
 function divide(
   found: readonly SealedFile[],
   activeFirst: number | undefined,
@@ -134,14 +138,14 @@ function divide(
 ): { sealed: SealedFile[]; leftovers: SealedFile[] } {
   const kept = found.findIndex((segment, at) => {
     const next = found[at + 1]?.firstIndex ?? activeFirst;
-    // The end of the newest segment is unknown without its successor. It may also be the active one, see above.
+    // Without a following segment, we don't know where this one ends. It may also be the one we opened as active (see above).
     return next === undefined || next <= segment.firstIndex || next > firstIndex;
   });
   const count = kept < 0 ? found.length : kept;
   return { sealed: found.slice(count), leftovers: found.slice(0, count) };
 }
 
-/** The beginning of a segment. Members that cannot be read are undefined. */
+/** What a segment's first frames say. Unreadable fields are undefined. */
 interface SegmentStart {
   readonly uuid: Uint8Array | undefined;
   readonly firstIndex: number | undefined;
@@ -157,7 +161,7 @@ function peek(disk: Disk, file: FileHandle): SegmentStart {
   const bytes = Buffer.alloc(segmentHeadBytes + sectorBytes);
   readFully(disk, file, bytes, 0);
   const head = readSegmentHead(bytes, 0);
-  // The fault is reported when the whole segment is read.
+  // The full scan will report the fault.
   if (typeof head === "string") return noStart;
   const header = emptyHeader();
   const fault = readHeader(bytes, segmentHeadBytes, header, head.salt);
@@ -165,7 +169,7 @@ function peek(disk: Disk, file: FileHandle): SegmentStart {
   return { uuid: head.uuid, firstIndex: firstIndexOf(bytes, header) };
 }
 
-/** The index of a segment's first entry, from its first frame, whose header is good. */
+/** Returns a segment's first index, given the valid header of its first frame. */
 function firstIndexOf(bytes: Uint8Array, header: FrameHeader): number | undefined {
   if (header.kind === FRAME_KIND.entry && header.stream === 0) return header.seq;
   if (header.kind !== FRAME_KIND.hardState || frameBytes(header.bodyBytes) > sectorBytes) return undefined;
@@ -177,30 +181,30 @@ function firstIndexOf(bytes: Uint8Array, header: FrameHeader): number | undefine
   return lastIndex + 1;
 }
 
-/** Where a reading begins. */
+/** Where a scan should start. */
 export interface ReadingPlan {
-  /** The position of the first sealed segment to read; the number of segments if none must be read. */
+  /** Array index of the first sealed segment to read, or the array's length if none is needed. */
   readonly position: number;
-  /** The index of the first entry that is read. */
+  /** Index of the first entry to read. */
   readonly chainFirst: number;
-  /** The first entry to pass on. */
+  /** Index of the first entry to emit. */
   readonly wanted: number;
 }
 
-/** The shortest reading with all entries from `from` on, or from the first one that the journal must have. */
+/** Plans the shortest scan that covers every entry from `from`, or from the journal's first index if that's later. */
 export function planReading(
   { sealed, activeFirst, firstIndex }: Pick<Survey, "sealed" | "activeFirst" | "firstIndex">,
   from: number,
 ): ReadingPlan {
   const wanted = Math.max(firstIndex, from);
   const newest = sealed.at(-1);
-  // The active segment may have been sealed since it was opened. Then it is one of the sealed ones.
+  // The active segment may have been sealed since we opened it, in which case it's also listed in `sealed`.
   const isActiveLast = activeFirst !== undefined && (newest === undefined || newest.firstIndex < activeFirst);
   if (isActiveLast && activeFirst <= wanted) return { position: sealed.length, chainFirst: activeFirst, wanted };
   const position = sealed.findLastIndex((segment) => segment.firstIndex <= wanted);
   const first = sealed[position];
   if (first !== undefined) return { position, chainFirst: first.firstIndex, wanted };
-  // An empty journal ends before its first index. Otherwise the entries are missing.
+  // An empty journal ends just before its first index. In any other case, the entries are missing.
   const isEmpty = sealed.length === 0 && activeFirst === undefined;
   return { position: 0, chainFirst: isEmpty ? firstIndex : wanted, wanted };
 }

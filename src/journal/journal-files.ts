@@ -1,4 +1,7 @@
-/** Reads the segments of a directory in order, from a given index, and finds out how they end. It writes nothing. */
+/**
+ * Reads a directory's segments in order, starting at a given index, and determines whether the journal ends cleanly, in a torn write, or in
+ * damage. Read-only.
+ */
 
 import { join } from "node:path";
 import type { Entry } from "../core/model/record.ts";
@@ -32,57 +35,57 @@ import {
   startChain,
 } from "./segment-scan.ts";
 
-/** The active segment after a scan. */
+/** The result of scanning the active segment. */
 export interface ActiveReading {
   readonly end: ScanEnd;
   readonly salt: number | undefined;
   readonly isBatchOpen: boolean;
-  /** Whether damage was skipped in it. */
+  /** Whether the scan skipped over damage. */
   readonly hasSkipped: boolean;
   readonly entries: number;
   readonly bytes: number;
-  /** Index of its first entry, or of the next entry when it has none. */
+  /** Index of the first entry, or of the next entry if the segment is empty. */
   readonly firstIndex: number;
 }
 
-/** What a directory holds. */
+/** The result of scanning a journal's files. */
 export interface JournalFiles {
   readonly chain: Chain;
   readonly sidecar: SidecarState | undefined;
-  /** The first entry that should exist. */
+  /** Index of the first entry the journal should contain. */
   readonly firstIndex: number;
   readonly hasSegments: boolean;
   readonly active: ActiveReading | undefined;
-  /** All sealed segments, in order. */
+  /** Oldest first. */
   readonly sealed: readonly SealedFile[];
-  /** Segments before `firstIndex`, left by a drop that a crash has interrupted. */
+  /** Segments before `firstIndex`, left behind when a crash interrupted a drop. */
   readonly leftovers: readonly SealedFile[];
   readonly damage: Damage | undefined;
-  /** Whether an incomplete write ends the active segment. */
+  /** Whether the active segment ends in a torn write. */
   readonly isTorn: boolean;
   readonly skipped: Skipped | undefined;
-  /** With `again`: a writer has dropped the next segment, and the journal now begins here. */
+  /** Set only with `again`: a concurrent writer dropped the segment we needed next, and the journal now starts at this index. */
   readonly droppedTo: number | undefined;
   readonly segments: number;
   readonly bytes: number;
 }
 
 interface ReadingOptions {
-  /** The first entry to pass on. Segments that end before it are not read. */
+  /** The first entry to emit. Segments that end before it aren't read. */
   readonly from?: number | undefined;
-  /** The snapshot that the journal must continue from; `from` is then the entry after it, unless given. */
+  /** The snapshot that the journal must continue from. `from` defaults to the entry after it. */
   readonly base?: Base | undefined;
-  /** How often to read apparent damage again, as a writer may be active; 0 under the lock. */
+  /** How many times to reread apparent damage, which may be a write in progress. Use 0 while holding the lock. */
   readonly again?: number;
-  /** Whether to pass on entries that may not be committed, if the cluster is lost for good. */
+  /** Also emit entries that may not be committed. For recovering from the permanent loss of a cluster. */
   readonly withUncommitted?: boolean;
-  /** Receives the position of each entry, committed or not. */
+  /** Receives the position of every entry, committed or not. */
   readonly index?: EntryIndex | undefined;
 }
 
 /**
- * Reads the requested entries up to the first fault in them. Of a replica's journal, only entries that are known to be
- * committed are passed on. Throws `KRON_DATA_VERSION`, `KRON_SNAPSHOT_FOREIGN`, and errors of the disk.
+ * Reads the requested entries, stopping at the first damaged one. For a replica's journal, emits only entries known to be committed. Throws
+ * `KRON_DATA_VERSION`, `KRON_SNAPSHOT_FOREIGN`, or a disk error.
  */
 export function readJournalFiles(
   directory: string,
@@ -106,8 +109,8 @@ type Scanned = Omit<ActiveReading, "firstIndex"> & { readonly isOld: boolean };
 
 type Ending = Pick<JournalFiles, "chain" | "active" | "damage" | "isTorn">;
 
-/** The fault of a sidecar that names another journal than the segments do. */
-export const foreignSidecar = "sidecar of another journal";
+/** The fault reported when the sync marker and the segments have different journal IDs. */
+export const foreignSidecar = "sync marker belongs to another journal";
 
 class Reading {
   readonly #directory: string;
@@ -166,13 +169,13 @@ class Reading {
     const reading = this.#readFrom(position, startChain(chainFirst, this.#base));
     const last = sealed.at(-1);
     const isChainLost = position === sealed.length && reading.active?.entries === 0 && last !== undefined;
-    // The active segment has no valid entry. The next frame follows the last one of the newest sealed segment.
+    // The active segment has no valid entries, so the next frame has to chain to the last frame of the newest sealed segment.
     return isChainLost ? this.#readFrom(sealed.length - 1, startChain(last.firstIndex, this.#base)) : reading;
   }
 
   #readFrom(position: number, chain: Chain): Ending {
     const { sealed, activeFile } = this.#survey;
-    // The bad end of the last sealed segment. It had nothing that is needed if the next segment continues the entries.
+    // Damage at the end of the previous sealed segment. It's harmless if the next segment continues without a gap.
     let badEnd: Damage | undefined;
     for (const segment of sealed.slice(position)) {
       const gap = gapBefore(segment, chain);
@@ -195,15 +198,15 @@ class Reading {
     return this.#disk.exists(join(this.#directory, voteName));
   }
 
-  /** Damage if entries are missing between the snapshot and the beginning of the journal. */
+  /** Returns the damage if there's a gap between the snapshot and the start of the journal. */
   #judgeBeginning(): Damage | undefined {
     const { firstIndex } = this.#survey;
     if (this.#base === undefined || firstIndex <= this.#base.index + 1) return undefined;
-    const fault = `the journal begins at ${firstIndex}, its snapshot ends at ${this.#base.index}`;
+    const fault = `the journal starts at entry ${firstIndex}, but the snapshot ends at entry ${this.#base.index}`;
     return { segment: sidecarName, offset: 0, firstIndex: this.#base.index + 1, lastIndex: firstIndex - 1, fault };
   }
 
-  /** The new first index, if a writer has dropped the part that could not be read. */
+  /** Returns the journal's new first index if the unreadable part was dropped by a concurrent writer. */
   #droppedTo(damage: Damage): number | undefined {
     for (let times = 0; times < this.#again; times += 1) {
       const firstIndex = sidecarIn(this.#directory, this.#disk)?.firstIndex ?? 0;
@@ -212,7 +215,7 @@ class Reading {
     return undefined;
   }
 
-  /** Returns the place where the segment ends badly, if it does. */
+  /** Returns the damage at the end of the segment, if any. */
   #readSealed(segment: SealedFile, sealed: readonly SealedFile[], chain: Chain): Damage | undefined {
     const { name, firstIndex } = segment;
     const following = sealed.find((other) => other.firstIndex > firstIndex);
@@ -223,7 +226,7 @@ class Reading {
     }
     const { end, entries } = this.#scanAndClose(name, file, chain);
     if (end.kind === "end" && entries > 0) return undefined;
-    // A sealed segment was completely synced, so all entries in it were acknowledged.
+    // A segment is fully synced before it's sealed, so all of its entries were acknowledged.
     return {
       segment: name,
       offset: end.offset,
@@ -245,7 +248,7 @@ class Reading {
     const firstIndex = chain.index + 1;
     const scanned = this.#scan(activeName, file, chain);
     this.#activeBytes = scanned.bytes;
-    // It was sealed meanwhile, and was read under its new name.
+    // The segment was sealed after we opened it, and we've already read it under its new name.
     if (this.#again > 0 && scanned.isOld) return undefined;
     return { ...scanned, firstIndex };
   }
@@ -274,7 +277,7 @@ class Reading {
         chain.durableWrites = Math.max(chain.durableWrites, durable.writes);
         break;
       }
-      // A writer may have completed the frame meanwhile. Damage stays the same.
+      // A concurrent writer may have finished the frame by now. Real damage will look the same on a reread.
       window.forget();
       end = scan.run(onEntry);
     }
@@ -285,7 +288,7 @@ class Reading {
     return { end, salt, isBatchOpen, hasSkipped, entries, bytes: window.size, isOld };
   }
 
-  /** Records facts about each frame before its entry is passed on. */
+  /** Returns a callback that tracks positions, truncations, and the commit index. It sees each frame before its entry is emitted. */
   #framesOf(segment: string, chain: Chain): OnFrame {
     const index = this.#index;
     return (header, offset) => {
@@ -297,7 +300,9 @@ class Reading {
     };
   }
 
-  /** Decides by `endTable`. `badEnd` is that of the last sealed segment, if no frame follows it. */
+  /**
+   * Classifies the end of the journal using `endTable`. `badEnd` is damage at the end of the last sealed segment, if no frame follows it.
+   */
   #judge(chain: Chain, active: ActiveReading | undefined, badEnd: Damage | undefined): Ending {
     const { sidecar } = this.#survey;
     const base = this.#base;
@@ -306,7 +311,7 @@ class Reading {
     const lostWrites = judgeWrites(chain, active, sidecar?.writes ?? 0);
     const isBad = active !== undefined && (active.end.kind === "bad" || active.isBatchOpen);
     const isShort = base !== undefined && chain.index < base.index;
-    // The sidecar of a node says nothing about entries that the node has confirmed, but that are not committed.
+    // A replica's sync marker doesn't cover entries that it has acknowledged but that aren't committed yet.
     const isSame = sidecar?.durable === reached && !((isShort || badEnd !== undefined) && this.#isReplica());
     const decision = decide(endTable, {
       synced: known > reached || lostWrites !== undefined ? "more" : isSame ? "same" : "unknown",
@@ -324,23 +329,23 @@ class Reading {
     if (decision !== "skip") return { chain, active, damage, isTorn: decision === "cut" };
     this.#noteSkipped(place);
     if (!isShort) return { chain, active, damage, isTorn: isBad };
-    // The next entry follows the snapshot, in a new segment.
+    // The next entry will follow the snapshot, in a new segment.
     const after = { ...chain, index: base.index, term: base.term, prev: undefined };
     return { chain: after, active: active && { ...active, hasSkipped: true }, damage, isTorn: false };
   }
 
-  /** Damage if the files do not belong to one known journal. */
+  /** Returns the damage if the files belong to different journals, or to one that can't be identified. */
   #judgeOwner({ uuid }: Chain, active: ActiveReading | undefined, firstIndex: number): Damage | undefined {
     const { sidecar } = this.#survey;
     const place = { segment: activeName, offset: 0, firstIndex, lastIndex: firstIndex };
     if (sidecar !== undefined && uuid !== undefined && Buffer.compare(sidecar.uuid, uuid) !== 0) {
       return { ...place, segment: sidecarName, fault: foreignSidecar };
     }
-    // A valid head with another id is not a torn write, whatever follows it.
+    // A valid header with another journal's ID is never a torn write, whatever follows it.
     if (endFault(active) === foreignSegment) return { ...place, fault: foreignSegment };
-    // Without both, an empty journal looks like a lost one.
+    // With neither a header nor a sync marker, we can't tell an empty journal from a lost one.
     const isUnknown = active !== undefined && sidecar === undefined && this.#survey.uuid === undefined;
-    return isUnknown ? { ...place, fault: "neither segment head nor sidecar can be read" } : undefined;
+    return isUnknown ? { ...place, fault: "both the segment header and the sync marker are unreadable" } : undefined;
   }
 }
 
@@ -348,21 +353,21 @@ function refused(chain: Chain, damage: Damage): Ending {
   return { chain, active: undefined, damage, isTorn: false };
 }
 
-/** Damage if a sealed segment does not begin with the next entry. */
+/** Returns the damage if a sealed segment doesn't start with the next entry. */
 function gapBefore({ name, firstIndex }: SealedFile, chain: Chain): Damage | undefined {
   const next = chain.index + 1;
   if (firstIndex === next) return undefined;
-  const fault = firstIndex > next ? "a segment or its end is missing" : "segments overlap";
+  const fault = firstIndex > next ? "a segment is missing or truncated" : "segments overlap";
   return { segment: name, offset: 0, firstIndex: next, lastIndex: Math.max(next, firstIndex - 1), fault };
 }
 
-/** Why the active segment has no further entry. */
+/** Describes why the scan of the active segment stopped. */
 function endFault(active: ActiveReading | undefined): string {
   if (active === undefined) return "missing";
-  return active.end.kind === "bad" ? active.end.fault : "the end is missing";
+  return active.end.kind === "bad" ? active.end.fault : "the last entries are missing";
 }
 
-/** Describes synced writes of a replica that are missing. The node may have confirmed them to others. */
+/** Describes any synced replica writes that are missing. The node may already have acknowledged them to its peers. */
 function judgeWrites(chain: Chain, active: ActiveReading | undefined, ofSidecar: number): string | undefined {
   const known = Math.max(chain.durableWrites, ofSidecar, hasWrites(chain) && chain.writes === 0 ? 1 : 0);
   if (known === 0) return undefined;
@@ -371,7 +376,7 @@ function judgeWrites(chain: Chain, active: ActiveReading | undefined, ofSidecar:
   return known > whole ? `write ${whole + 1} of ${known} is damaged or missing` : undefined;
 }
 
-/** Called with each entry and the name of its segment. */
+/** Called with each entry and the name of the segment that contains it. */
 export type OnPlacedEntry = (segment: string, ...entry: Parameters<OnEntry>) => void;
 
 interface Uncommitted {
@@ -382,7 +387,7 @@ interface Uncommitted {
   readonly place: EntryPlace;
 }
 
-/** Passes entries on in index order, when they are final. */
+/** Buffers a replica's entries until they're committed, then emits them in index order. */
 class UncommittedEntries {
   readonly #onEntry: OnPlacedEntry;
   #entries: Uncommitted[] = [];
@@ -392,13 +397,13 @@ class UncommittedEntries {
     this.#onEntry = onEntry;
   }
 
-  /** Adds the next entry. An entry that cannot be replaced is passed on at once. */
+  /** Adds the next entry, or emits it immediately if it can no longer be replaced. */
   add(isReplaceable: boolean, segment: string, index: number, term: number, entry: Entry, place: EntryPlace): void {
     if (!isReplaceable || index <= this.#commit) this.#onEntry(segment, index, term, entry, place);
     else this.#entries.push({ segment, index, term, entry, place: { ...place } });
   }
 
-  /** Everything up to `index` is committed. */
+  /** Advances the commit index to `index`. */
   commit(index: number): void {
     if (index <= this.#commit) return;
     this.#commit = index;
@@ -407,7 +412,7 @@ class UncommittedEntries {
     for (const { segment, index: at, term, entry, place } of ready) this.#onEntry(segment, at, term, entry, place);
   }
 
-  /** The entries after `lastIndex` were replaced. */
+  /** Discards the entries after `lastIndex`, which a new leader replaced. */
   truncate(lastIndex: number): void {
     const count = this.#entries.findIndex((one) => one.index > lastIndex);
     if (count >= 0) this.#entries.length = count;

@@ -1,15 +1,17 @@
 /**
- * The journal: the durable, ordered log of one process, in a directory of files. Start reading here.
+ * The journal is a single process's durable, ordered log, stored as a directory of files. Start reading here.
  *
- *     lockJournal   lock, recover, replay                 opening.ts, recovery.ts, journal-files.ts, segment-scan.ts
- *     propose       pack into the current batch           batch.ts, codec.ts, frame.ts
- *     flush         one write, one sync, then commit      group-commit.ts, segments.ts
- *     in between    the next segment, the sidecar         segment-allocator.ts, sync-marker.ts
- *     dropBefore    old segments that a snapshot replaces segments.ts
+ *     lockJournal   lock, recover, replay                    opening.ts, recovery.ts, journal-files.ts, segment-scan.ts
+ *     propose       encode into the current batch            batch.ts, codec.ts, frame.ts
+ *     flush         one write, one sync, then commit         group-commit.ts, segments.ts
+ *     background    preallocation, the sync marker           segment-allocator.ts, sync-marker.ts
+ *     dropBefore    delete segments covered by a snapshot    segments.ts
  *
- * docs/internals/journal-format.md describes the bytes. The journal promises three things. A committed entry is still there after any crash, in
- * order, as far as the durability policy says. A write that a crash cut short is removed and reported. Damage to acknowledged entries is
- * refused, never skipped.
+ * docs/internals/journal-format.md describes the encoding. The journal makes three guarantees:
+ *
+ * - Committed entries survive any crash, in order, to the extent that the durability policy allows.
+ * - A torn write is removed and reported.
+ * - Damage to acknowledged entries that are still needed is an error, and is never skipped.
  */
 
 import { join } from "node:path";
@@ -29,55 +31,57 @@ import type { Recovered } from "./recovery.ts";
 import { SegmentMaker } from "./segment-allocator.ts";
 import { ActiveSegment, type Dropped, type JournalParts, SealedSegments, SegmentDropper } from "./segments.ts";
 
-/** How to open a journal. */
+/** Options for opening a journal. */
 export interface JournalOptions {
   readonly directory: string;
   readonly disk: Disk;
   readonly clock: Clock;
   readonly random: Random;
   readonly durability: Durability;
-  /** "edge" keeps files and buffers small: segments to 8 MiB instead of 64. */
+  /** "edge" keeps files and buffers small. For example, segments are capped at 8 MiB instead of 64 MiB. */
   readonly profile: "standard" | "edge";
-  /** Receives problems that were handled, such as a torn write at the end. Must not throw. */
+  /** Receives non-fatal problems, such as a torn write. Must not throw. */
   readonly report: Report;
-  /** Is told of segments, at the level `debug`. */
+  /** Logs segment rotation and deletion. */
   readonly logger?: Pick<Logger, "debug"> | undefined;
-  /** Limits that differ from those of the profile. */
+  /** Overrides for the profile's limits. */
   readonly limits?: Partial<JournalLimits>;
-  /** Locks the directory; default `acquireLock`. */
+  /** Defaults to `acquireLock`. */
   readonly acquireLock?: AcquireLock;
 }
 
-/** Receives the entries in the journal, in order. */
+/** Receives the journal's entries, in order. */
 export type Replay = (index: number, term: number, entry: Entry) => void;
 
 /**
- * A log that this process has locked, and has not read yet. The caller loads a snapshot that fits `found`, and then calls `recover`. If
- * either fails, it calls `abandon`.
+ * A log that this process has locked but not yet read. The caller loads a snapshot that matches `found`, then calls `recover`. If either
+ * step fails, it must call `abandon`.
  */
 export interface LockedLog<Journal> {
   readonly found: FoundJournal;
-  /** Passes all entries after `base` to `replay`, and gives the log for writing. */
+  /** Passes every entry after `base` to `replay`, and returns the log, open for writing. */
   recover(base: Base | undefined, replay: Replay): Journal | Promise<Journal>;
-  /** Releases the lock. Rejects if it finds the reason why the start has failed. */
+  /** Releases the lock. May reject with the underlying reason that startup failed, if it discovers one. */
   abandon(): void | Promise<void>;
 }
 
-/** Locks a log of some kind; see `lockJournal`. */
+/** Locks a log, whatever its storage. See `lockJournal`. */
 export type LockLog<Journal> = (options: JournalOptions) => LockedLog<Journal> | Promise<LockedLog<Journal>>;
 
-/** A `LockedLog` in files, whose steps are synchronous. */
+/** A file-based `LockedLog`, whose methods are synchronous. */
 export interface LockedFiles<Journal> extends LockedLog<Journal> {
   recover(base: Base | undefined, replay: Replay): Journal;
   abandon(): void;
 }
 
 /**
- * Locks the directory. Throws `KRON_DIR_UNUSABLE`, `KRON_DIR_LOCKED`, `KRON_DISK_FULL` and `KRON_DATA_VERSION`.
+ * Locks the directory. Throws `KRON_DIR_UNUSABLE`, `KRON_DIR_LOCKED`, `KRON_DISK_FULL`, or `KRON_DATA_VERSION`.
  *
- * `recover` throws errors of the disk and of `replay`; `KRON_JOURNAL_CORRUPT` if an acknowledged entry is damaged or missing;
- * `KRON_SNAPSHOT_FOREIGN` if the snapshot belongs to another journal; and `KRON_SNAPSHOT_CORRUPT` if there is no snapshot, but the journal
- * no longer has its beginning.
+ * Besides errors from the disk and from `replay`, `recover` can throw:
+ *
+ * - `KRON_JOURNAL_CORRUPT` if an acknowledged entry is damaged or missing.
+ * - `KRON_SNAPSHOT_FOREIGN` if the snapshot belongs to a different journal.
+ * - `KRON_SNAPSHOT_CORRUPT` if the journal's first entries were dropped and there's no snapshot.
  */
 export function lockJournal(options: JournalOptions): LockedFiles<OpenedJournal> {
   const opening = new JournalOpening(options);
@@ -86,7 +90,7 @@ export function lockJournal(options: JournalOptions): LockedFiles<OpenedJournal>
     try {
       return new OpenedJournal(options, recovered, opening.lock);
     } catch (error) {
-      // There is no active segment to close: only the creation of the first one can fail.
+      // There's no active segment to close, because the only step that can fail is creating one.
       quietly(() => recovered.sidecar.close());
       throw error;
     }
@@ -94,12 +98,15 @@ export function lockJournal(options: JournalOptions): LockedFiles<OpenedJournal>
   return { found: opening.found, recover, abandon: () => opening.abandon() };
 }
 
-/** Locks and recovers a journal, for callers that need no snapshot or have its `base` already. Rejects as these two steps do. */
+/**
+ * Locks and recovers a journal in one step, for callers that don't need a snapshot or already have its `base`. See `lockJournal` for
+ * errors.
+ */
 export async function openJournal(options: JournalOptions, replay: Replay, base?: Base): Promise<OpenedJournal> {
   return recoverOrAbandon(lockJournal(options), options.directory, replay, base);
 }
 
-/** Recovers a journal in `directory`, and releases its lock if that fails. Errors of the disk become errors of Kron. */
+/** Recovers a locked journal. On failure, releases the lock and wraps any disk error in a `KronError`. */
 export function recoverOrAbandon<Journal>(
   locked: LockedFiles<Journal>,
   directory: string,
@@ -114,7 +121,7 @@ export function recoverOrAbandon<Journal>(
   }
 }
 
-/** Continues in the recovered files. Throws errors of the disk if the first segment cannot be created. */
+/** Sets up the recovered files for writing. Throws a disk error if a new segment is needed and can't be created. */
 export function openParts(
   options: Omit<JournalOptions, "durability">,
   { uuid, sidecar, active, chain, sealed: files }: Recovered,
@@ -129,9 +136,9 @@ export function openParts(
   return { directory, disk, clock, report, limits, segment, sealed, maker, keeper };
 }
 
-/** A journal that is open for writing; `start` begins it. */
+/** A journal that's open for writing. Call `start` before proposing entries. */
 export class OpenedJournal implements Log {
-  /** The last entry in the journal or its snapshot when it was opened; 0 without any. */
+  /** The last index in the journal or its snapshot at the time it was opened, or 0 if both were empty. */
   readonly replayedIndex: number;
   readonly #lock: DirectoryLock;
   readonly #recovered: Recovered;
@@ -150,17 +157,17 @@ export class OpenedJournal implements Log {
     this.#parts = openParts(options, recovered, (cause) => this.#commit?.fail(cause));
   }
 
-  /** The journal's id, 16 bytes. */
+  /** The journal's 16-byte ID. */
   get uuid(): Uint8Array {
     return this.#recovered.uuid;
   }
 
-  /** The first entry in the journal. Earlier ones are in a snapshot. */
+  /** The journal's first entry. Earlier ones exist only in a snapshot. */
   get firstIndex(): number {
     return this.#recovered.sidecar.firstIndex;
   }
 
-  /** The last entry in the files. */
+  /** The last entry written, whether or not it's synced. */
   get lastIndex(): number {
     return this.#commit?.writtenIndex ?? this.replayedIndex;
   }
@@ -170,12 +177,12 @@ export class OpenedJournal implements Log {
     return this.#commit?.durableIndex ?? this.replayedIndex;
   }
 
-  /** Bytes written since it was opened, with padding. */
+  /** Bytes written since opening, including padding. */
   get writtenBytes(): number {
     return this.#commit?.writtenBytes ?? 0;
   }
 
-  /** Segments on the disk, the active one included. */
+  /** Includes the active segment. */
   get segmentCount(): number {
     return this.#parts.sealed.count + 1;
   }
@@ -184,15 +191,15 @@ export class OpenedJournal implements Log {
     return this.#parts.sealed.bytes;
   }
 
-  /** Bytes of all segments, with preallocated space. */
+  /** Total size of all segments, including preallocated space. */
   get bytes(): number {
     return this.#parts.sealed.bytes + this.#parts.segment.bytes;
   }
 
-  /** Starts to accept proposals and reports their outcome to `sink`. Call it once. */
+  /** Starts accepting proposals and reporting their outcomes to `sink`. Can only be called once. */
   start(sink: LogSink): void {
     if (this.#commit !== undefined || this.#closing !== undefined) {
-      throw new KronError("KRON_ALREADY_STARTED", "Expected start() to be called once, before close()");
+      throw new KronError("KRON_ALREADY_STARTED", "The journal has already been started or closed");
     }
     const parts = this.#parts;
     const { chain } = this.#recovered;
@@ -215,14 +222,14 @@ export class OpenedJournal implements Log {
   }
 
   /**
-   * Queues an entry. The sink receives the outcome later. The entry is packed at once, so it may be changed afterwards.
-   * Throws `KRON_PAYLOAD_INVALID`, `KRON_BACKLOG_FULL`, `KRON_NOT_STARTED` or `KRON_STOPPED`, and then changes nothing.
+   * Queues an entry, whose outcome is later reported to the sink. The entry is encoded immediately, so later mutations don't affect what's
+   * written. Throws `KRON_PAYLOAD_INVALID`, `KRON_BACKLOG_FULL`, `KRON_NOT_STARTED`, or `KRON_STOPPED` without changing anything.
    */
   propose(entry: Entry): void {
     if (this.#commit === undefined) throw notStarted("propose");
     const { failure } = this.#commit;
     if (this.#closing !== undefined || failure !== undefined) {
-      throw stopped("takes no more entries", failure);
+      throw stopped("is no longer accepting entries", failure);
     }
     this.#commit.propose(entry);
   }
@@ -235,10 +242,7 @@ export class OpenedJournal implements Log {
     return this.#commit?.pendingBytes ?? 0;
   }
 
-  /**
-   * Resolves when everything up to `index` is synced, which may be after its commit. Rejects if the journal fails or is
-   * closed before.
-   */
+  /** Resolves once everything up to `index` is synced, which can be later than its commit. Rejects if the journal fails or closes first. */
   synced(index: number): Promise<void> {
     if (index <= this.durableIndex) return Promise.resolve();
     if (this.#commit === undefined) return Promise.reject(notStarted("synced"));
@@ -246,24 +250,24 @@ export class OpenedJournal implements Log {
   }
 
   /**
-   * Removes the segments that only have entries before `index`, all of which must be synced and in a snapshot.
+   * Deletes the segments whose entries all precede `index`. Those entries must be synced and covered by a snapshot.
    *
-   * Resolves with what was removed. If the disk refuses to remove a file, this is reported, and the next call tries
-   * again. Rejects with the journal's failure, `KRON_NOT_STARTED`, or `KRON_STOPPED`.
+   * A file that can't be deleted is reported, and retried on the next call. Rejects with the journal's fatal error, `KRON_NOT_STARTED`, or
+   * `KRON_STOPPED`.
    */
   dropBefore(index: number): Promise<Dropped> {
     if (this.#dropper === undefined) return Promise.reject(notStarted("dropBefore"));
-    if (this.#closing !== undefined) return Promise.reject(stopped("drops no more segments"));
+    if (this.#closing !== undefined) return Promise.reject(stopped("is closed, so segments can't be dropped"));
     return this.#dropper.dropBefore(index);
   }
 
-  /** Resolves when everything proposed before is synced or refused. The journal stays open. */
+  /** Resolves once everything proposed so far is synced or rejected. The journal stays open. */
   drain(): Promise<void> {
     const commit = this.#commit;
     return commit === undefined ? Promise.resolve() : new Promise((done) => commit.drain(done));
   }
 
-  /** Waits for pending entries, syncs, closes the files and releases the lock. May be called again. */
+  /** Waits for pending entries, syncs, closes the files, and releases the lock. Idempotent. */
   close(): Promise<void> {
     this.#closing ??= this.#close();
     return this.#closing;
@@ -277,7 +281,7 @@ export class OpenedJournal implements Log {
       await this.#parts.keeper.close(this.#commit?.failure !== undefined);
     } finally {
       this.#parts.maker.discard();
-      // All data is synced, or its failure was reported. An error here only leaves a handle open.
+      // By now the data is synced or the failure has been reported, so an error here only leaks a handle.
       quietly(() => this.#parts.segment.close());
       this.#lock.release();
     }
@@ -285,7 +289,7 @@ export class OpenedJournal implements Log {
 }
 
 function notStarted(method: string): KronError {
-  return new KronError("KRON_NOT_STARTED", `Expected start() before ${method}()`);
+  return new KronError("KRON_NOT_STARTED", `Call start() before ${method}()`);
 }
 
 function stopped(what: string, cause?: unknown): KronError {

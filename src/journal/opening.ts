@@ -1,6 +1,6 @@
 /**
- * The steps to open a journal for writing: lock and survey the directory, load a snapshot, then recover the journal
- * from there. Each opening must be either completed or abandoned.
+ * Opens a journal for writing in two phases. First we lock and inspect the directory. The caller then loads a snapshot, and we recover the
+ * journal from that point. Every opening must be either completed or abandoned.
  */
 
 import { join } from "node:path";
@@ -20,19 +20,19 @@ import { type Recovered, type RecoveryContext, recover } from "./recovery.ts";
 import type { EntryIndex } from "./replica/entry-index.ts";
 
 interface OpeningContext extends RecoveryContext {
-  /** Locks the directory; default `acquireLock`. */
+  /** Defaults to `acquireLock`. */
   readonly acquireLock?: AcquireLock;
-  /** Whether to open or create the directory of a cluster node. Without it, such a directory is refused. */
+  /** Must be true to open or create a cluster node's directory. */
   readonly isReplica?: boolean;
 }
 
-/** A directory that is locked and not yet recovered. */
+/** A directory that has been locked but not yet recovered. */
 export class JournalOpening {
   readonly lock: DirectoryLock;
   readonly found: FoundJournal;
   readonly #context: OpeningContext;
 
-  /** Locks the directory and surveys it. Throws as `lockJournal` does, with the lock released. */
+  /** Locks and inspects the directory. On failure, releases the lock and throws the same errors as `lockJournal`. */
   constructor(context: OpeningContext) {
     const { directory, disk } = context;
     this.#context = context;
@@ -49,7 +49,7 @@ export class JournalOpening {
     }
   }
 
-  /** Recovers the journal after `base`. The lock stays, also if this throws. */
+  /** Recovers the entries after `base`. The lock is still held afterward, even if this throws. */
   recover(base: Base | undefined, replay: OnPlacedEntry, index?: EntryIndex): Recovered {
     const { firstIndex } = this.found;
     if (base === undefined && firstIndex > 1) throw baseMissingError(this.#context.directory, firstIndex);
@@ -61,45 +61,46 @@ export class JournalOpening {
   }
 }
 
-/** The error for a process that opens the directory of a cluster node without being that node. */
+/** Creates the error for opening a cluster node's directory as a standalone journal. */
 export function clusteredError(directory: string): KronError {
-  return new KronError("KRON_DIR_CLUSTERED", `The directory ${directory} belongs to a node of a cluster`, {
-    hint: "Start it with `kron server start`, which agrees on changes with the other nodes",
+  return new KronError("KRON_DIR_CLUSTERED", `${directory} belongs to a cluster node and can't be opened on its own`, {
+    hint: "Start the node with `kron server start`, so that changes are replicated to the rest of the cluster",
   });
 }
 
-/** Converts errors of the file system to errors of Kron. Other errors stay unchanged. */
+/** Wraps a file system error in a `KronError`. Returns any other error unchanged. */
 export function asOpenError(error: unknown, directory: string, doing = "open the journal in"): unknown {
   if (isKronError(error) || !(error instanceof Error) || !("code" in error)) return error;
   const isFull = isFullDisk(error);
-  const place = "Check the disk, the owner and the mode of the directory, or name another with dataDir or KRON_HOME";
+  const place =
+    "Check the disk and the directory's owner and permissions, or choose another directory with dataDir or KRON_HOME";
   return new KronError(
     isFull ? "KRON_DISK_FULL" : "KRON_DIR_UNUSABLE",
-    `Expected to ${doing} ${directory}: ${error.message}`,
-    { cause: error, hint: isFull ? "Free some space" : place },
+    `Cannot ${doing} ${directory}: ${error.message}`,
+    { cause: error, hint: isFull ? "Free up disk space" : place },
   );
 }
 
-/** A journal that begins after a snapshot, for a directory that is restored from a backup. */
+/** Options for an empty journal that starts after a snapshot, as when restoring a backup. */
 interface NewJournal {
-  /** The id of the snapshot's journal, 16 bytes. */
+  /** The snapshot's 16-byte journal ID. */
   readonly uuid: Uint8Array;
-  /** Its first entry, the one after the snapshot. */
+  /** The index right after the snapshot. */
   readonly firstIndex: number;
-  /** Locks the directory; default `acquireLock`. */
+  /** Defaults to `acquireLock`. */
   readonly acquireLock?: AcquireLock | undefined;
 }
 
 /**
- * Creates an empty journal in `directory`, which is created if it is missing. If this throws, there is no journal;
- * otherwise it survives power loss. It has only a sidecar; the first start adds a segment.
+ * Atomically and durably creates an empty journal in `directory`, creating the directory if needed. The journal is just a sync marker until
+ * the first start adds a segment.
  *
- * Throws `KRON_DIR_UNUSABLE`, also if the directory has a file of a journal, `KRON_DIR_LOCKED` and `KRON_DISK_FULL`.
+ * Throws `KRON_DIR_LOCKED`, `KRON_DISK_FULL`, or `KRON_DIR_UNUSABLE`, which includes a directory that already contains journal files.
  */
 export function createJournal(directory: string, disk: Disk, options: NewJournal): void {
   const { uuid, firstIndex } = options;
-  assert(uuid.length === uuidBytes, "a journal's uuid has 16 bytes");
-  assert(Number.isSafeInteger(firstIndex) && firstIndex >= 1, "indexes count from 1");
+  assert(uuid.length === uuidBytes, "a journal UUID is 16 bytes");
+  assert(Number.isSafeInteger(firstIndex) && firstIndex >= 1, "indexes start at 1");
   let lock: DirectoryLock | undefined;
   try {
     prepareDirectory(directory, disk);
@@ -120,7 +121,7 @@ export function createJournal(directory: string, disk: Disk, options: NewJournal
 }
 
 function occupied(directory: string, name: string): KronError {
-  return new KronError("KRON_DIR_UNUSABLE", `Expected no journal in ${directory}, found ${name}`, {
-    hint: "Restore into an empty directory, or move the files of the old journal away",
+  return new KronError("KRON_DIR_UNUSABLE", `${directory} already contains a journal file: ${name}`, {
+    hint: "Restore into an empty directory, or move the existing journal files elsewhere",
   });
 }

@@ -1,6 +1,6 @@
 /**
- * Reads a journal without the lock, for `kron journal`, `kron doctor` and backups. It writes nothing. A writer may be
- * active, so an incomplete last frame or a growing file is no error.
+ * Reads a journal without taking the lock, for `kron journal`, `kron doctor`, and backups. A writer may be active, so a growing file or an
+ * incomplete last frame isn't an error.
  */
 
 import type { Entry } from "../core/model/record.ts";
@@ -10,65 +10,64 @@ import { activeName } from "./fs/files.ts";
 import { planReading, surveyJournal } from "./inspect.ts";
 import { type JournalFiles, readJournalFiles } from "./journal-files.ts";
 
-/** The place of an entry. */
+/** An entry's location on disk. */
 export interface EntryWhere {
   readonly segment: string;
   readonly offset: number;
   readonly bytes: number;
 }
 
-/** The kinds of end that a reading can find. */
+/** How the journal ends. */
 export type JournalVerdict =
   | { readonly kind: "clean" }
-  /** An incomplete write follows the last good entry. */
+  /** The last valid entry is followed by a torn write. */
   | { readonly kind: "torn"; readonly segment: string; readonly offset: number; readonly bytes: number }
-  /** Acknowledged entries cannot be read. */
+  /** Acknowledged entries are unreadable. */
   | ({ readonly kind: "corrupt" } & Damage)
   /**
-   * A writer has dropped the next entries after a snapshot, and the journal now begins at `firstIndex`. The entries
-   * passed on so far are correct. Load the newest snapshot and read again. If no snapshot reaches `firstIndex - 1`, the
-   * directory is damaged.
+   * A writer took a snapshot and dropped the entries we needed next, so the journal now starts at `firstIndex`. The entries emitted so far
+   * are valid. Load the newest snapshot and read again. If no snapshot reaches `firstIndex - 1`, the directory is damaged.
    */
   | { readonly kind: "dropped"; readonly firstIndex: number }
   | { readonly kind: "missing" };
 
-/** The result of a reading. */
+/** The result of `readJournal`. */
 export interface JournalReading {
   readonly verdict: JournalVerdict;
-  /** Damage that cost none of the requested entries. */
+  /** Damage that didn't affect any of the requested entries. */
   readonly skipped: Skipped | undefined;
-  /** 16 bytes; undefined if it cannot be read. */
+  /** The journal's 16-byte ID, or undefined if it's unreadable. */
   readonly uuid: Uint8Array | undefined;
   readonly entries: number;
-  /** The first entry that the journal should have. */
+  /** The first entry the journal should contain. */
   readonly firstIndex: number;
-  /** The last good index; `firstIndex - 1` when there is none. */
+  /** The last valid index, or `firstIndex - 1` if there is none. */
   readonly lastIndex: number;
-  /** The term of that entry. `kron journal verify` prints it, to choose the newest node after a disaster. */
+  /** The term at `lastIndex`. `kron journal verify` prints it so operators can pick the most up-to-date node in disaster recovery. */
   readonly lastTerm: number;
   /** The highest index known to be synced. */
   readonly durableIndex: number;
   readonly segments: number;
-  /** Bytes of all segments, with preallocated space. */
+  /** Total size of all segments, including preallocated space. */
   readonly bytes: number;
 }
 
-/** What to read. */
+/** Options for `readJournal`. */
 export interface ReadOptions {
-  /** The first entry to pass on. Segments that end before it are not read, and damage before it is skipped. */
+  /** The first entry to emit. Segments that end before it aren't read, and earlier damage is skipped. */
   readonly from?: number;
-  /** The snapshot that was loaded. Entries after it are passed on, and must continue from it. */
+  /** The snapshot that was loaded. The journal must continue from it, and only later entries are emitted. */
   readonly base?: Base | undefined;
-  /** Whether to pass on entries of a node that may not be committed. */
+  /** Also emit a cluster node's entries that may not be committed. */
   readonly withUncommitted?: boolean;
 }
 
-/** How often to read apparent damage again, as a writer may be active. */
+/** How many times to reread apparent damage, which may be a write in progress. */
 const readAgain = 3;
 
 /**
- * Passes all good entries to `onEntry`, in order, and returns how the journal ends. Throws `KRON_DATA_VERSION`,
- * `KRON_SNAPSHOT_FOREIGN`, and errors of the disk.
+ * Calls `onEntry` for every valid entry, in order, and returns how the journal ends. Throws `KRON_DATA_VERSION`, `KRON_SNAPSHOT_FOREIGN`,
+ * or a disk error.
  */
 export function readJournal(
   directory: string,
@@ -126,9 +125,9 @@ function emptyReading(): JournalReading {
   };
 }
 
-// Reports the progress of reading a directory, by counting the bytes that are read from disk.
+// Progress reporting, based on the number of bytes read from disk.
 
-/** `disk`, with every byte read reported to `progress`; `disk` itself without `progress`. */
+/** Wraps `disk` so that reads are reported to `progress`, if there is one. */
 export function countedDisk(disk: Disk, progress: Progress | undefined): Disk {
   if (progress === undefined) return disk;
   const read: Disk["read"] = (file, into, position) => {
@@ -139,20 +138,20 @@ export function countedDisk(disk: Disk, progress: Progress | undefined): Disk {
   return changedDisk(disk, { read });
 }
 
-/** `disk` with some other methods. */
+/** Returns a view of `disk` with some methods overridden. */
 export function changedDisk(disk: Disk, methods: Partial<Disk>): Disk {
-  // A disk may be an instance of a class. A copy would not have its methods.
+  // `disk` may be a class instance, so spreading it would lose its methods.
   const others = new Proxy(disk, {
     get(target, name) {
       const value: unknown = Reflect.get(target, name);
       return typeof value === "function" ? value.bind(target) : value;
     },
   });
-  // Each write of the journal calls changed methods, so these are found without the slow proxy.
+  // Overrides are own properties, so the journal's write path bypasses the slow proxy.
   return Object.setPrototypeOf({ ...methods }, others) as Disk;
 }
 
-/** Reports that the journal after `base` is read next, and its size. Throws as `surveyJournal`. */
+/** Starts the progress phase for reading the journal after `base`. Throws the same errors as `surveyJournal`. */
 export function beginJournal(
   progress: Progress | undefined,
   directory: string,
@@ -162,7 +161,10 @@ export function beginJournal(
   progress?.begin("reading the journal", "bytes", bytesToRead(directory, disk, (base?.index ?? 0) + 1));
 }
 
-/** Bytes of the segments to read for the entries from `from` on, with preallocated space. Throws as `surveyJournal`. */
+/**
+ * Returns the total size of the segments that hold the entries from `from` on, including preallocated space. Throws the same errors as
+ * `surveyJournal`.
+ */
 export function bytesToRead(directory: string, disk: Disk, from: number): number {
   const survey = surveyJournal(directory, disk);
   let bytes = 0;

@@ -1,22 +1,22 @@
 /**
- * The decisions of recovery, as three tables. Each has exactly one row for every combination of its facts; `any` stands for all values.
- * docs/internals/journal-format.md has the same tables and explains their words, and a test compares them.
+ * Recovery decisions, as three tables. Every combination of facts matches exactly one row, and `any` is a wildcard.
+ * docs/internals/journal-format.md has the same tables and defines their terms, and a test keeps the two in sync.
  *
- * A start, `kron doctor`, `kron journal repair`, backups and the nodes of a cluster all read by these tables, so they agree. The rule behind
- * them: damage in what is not needed is skipped and reported. Damage in what is needed is refused, and nothing is changed.
+ * Startup, `kron doctor`, `kron journal repair`, backups, and cluster nodes all use these tables, so they always agree. The rule is that
+ * damage to data we don't need is skipped and reported, while damage to data we do need is an error and leaves the files untouched.
  *
- * The form is that of the table of recovery cases in TigerBeetle's journal.
+ * Modeled on the table of recovery cases in TigerBeetle's journal.
  */
 
 type Facts = Readonly<Record<string, readonly string[]>>;
 
-/** The values of each fact, and rows of facts with their decision. */
+/** The possible values of each fact, and rows that map facts to a decision. */
 export interface DecisionTable<Of extends Facts, Decision extends string> {
   readonly facts: Of;
   readonly rows: readonly (readonly [{ readonly [Name in keyof Of]: Of[Name][number] | "any" }, Decision])[];
 }
 
-/** One value for each fact of a table. */
+/** One value for each of a table's facts. */
 export type FactsOf<Table extends { readonly facts: Facts }> = {
   readonly [Name in keyof Table["facts"]]: Table["facts"][Name][number];
 };
@@ -29,8 +29,9 @@ function table<const Of extends Facts, const Decision extends string>(
 }
 
 /**
- * Where the state comes from. `newest` is the newest snapshot. `older` is the older snapshot
- * with the journal after it, and `journal` is the journal from entry 1: they give `all` entries, a `part` up to some damage, or `none`.
+ * Chooses where to restore the state from. `newest` is the condition of the newest snapshot. `older` is the previous snapshot plus the
+ * journal after it, and `journal` is the journal alone, from entry 1. Each of those two provides `all` entries, the `part` before some
+ * damage, or `none`.
  */
 export const sourceTable = table(
   {
@@ -55,8 +56,9 @@ export const sourceTable = table(
 );
 
 /**
- * What to do at a bad place in a segment. `bad` is the segment's `head`; the `body` of an entry whose header is good; other `bytes` of a
- * frame; a `gap` before the first frame; or the `order` of a good frame. `next` says whether the next entry is in the `snapshot`.
+ * Chooses how to handle a fault within a segment. `bad` is what's wrong: the segment header (`head`), the `body` of an entry with a valid
+ * header, any other `bytes` of a frame, a `gap` before the first frame, or a valid frame that's out of `order`. `next` is whether the next
+ * entry is covered by the `snapshot` or still `needed`.
  */
 export const frameTable = table({ bad: ["head", "body", "bytes", "gap", "order"], next: ["snapshot", "needed"] }, [
   [{ bad: "head", next: "any" }, "find-salt"],
@@ -70,9 +72,12 @@ export const frameTable = table({ bad: ["head", "body", "bytes", "gap", "order"]
 ]);
 
 /**
- * What the end of a reading means. `synced` says what is known to be on the disk: `more` than was read and is in the snapshot, the `same`
- * by the sidecar, or it is `unknown`. `reach` says whether the good entries reach the snapshot. `rest` is what follows them: `zeros`, or
- * bad bytes in the `active` or in a `sealed` segment.
+ * Classifies the end of a scan.
+ *
+ * - `synced` compares what's known to have been synced with what the scan and the snapshot cover: `more`, the `same` according to the sync
+ *   marker, or `unknown`.
+ * - `reach` is whether the valid entries reach the `snapshot` or fall `short` of it.
+ * - `rest` is what follows them: `zeros`, or invalid bytes in the `active` segment or a `sealed` one.
  */
 export const endTable = table(
   { synced: ["more", "same", "unknown"], reach: ["snapshot", "short"], rest: ["zeros", "active", "sealed"] },
@@ -90,7 +95,7 @@ export const endTable = table(
 );
 
 /**
- * The decision for `facts`. Some facts take time to find out, so they may be left out: the result is then undefined if the decision
+ * Looks up the decision for `facts`. Facts that are expensive to determine can be omitted, in which case the result is undefined if it
  * depends on them.
  */
 export function decide<Of extends Facts, Decision extends string>(

@@ -1,8 +1,8 @@
 /**
- * Recovery: reads a locked directory, removes an incomplete write at the end, and syncs everything that was passed to
- * `replay`. If needed entries are damaged, it refuses and changes nothing. `recovery-table.ts` has the decisions.
+ * Crash recovery. Reads a locked directory, truncates a torn write at the end, and syncs everything that was passed to `replay`. If any
+ * needed entries are damaged, it throws without modifying anything. The decisions are in `recovery-table.ts`.
  *
- * A crash may interrupt any step. The next start repeats it.
+ * Every step is safe to interrupt, because the next start repeats it.
  */
 
 import { join } from "node:path";
@@ -28,7 +28,7 @@ import type { EntryIndex } from "./replica/entry-index.ts";
 import type { Chain } from "./segment-scan.ts";
 import type { ActiveState } from "./segments.ts";
 
-/** What recovery needs. */
+/** Dependencies of `recover`. */
 export interface RecoveryContext {
   readonly directory: string;
   readonly disk: Disk;
@@ -37,20 +37,20 @@ export interface RecoveryContext {
   readonly report: Report;
 }
 
-/** A recovered journal. */
+/** A recovered journal's open files and position. */
 export interface Recovered {
   readonly uuid: Uint8Array;
   readonly chain: Chain;
   readonly sidecar: Sidecar;
-  /** The sealed segments, in order. */
+  /** Oldest first. */
   readonly sealed: readonly SealedFile[];
-  /** The open segment to continue in; undefined if a new one is needed. */
+  /** The segment to resume writing to, or undefined if a new one is needed. */
   readonly active: ActiveState | undefined;
 }
 
 /**
- * Recovers the directory, and passes entries after `base` to `replay`. For a replica, `index` receives the positions of
- * all entries. Throws `KRON_JOURNAL_CORRUPT`, `KRON_DATA_VERSION`, `KRON_SNAPSHOT_FOREIGN`, and errors of the disk.
+ * Recovers the directory and passes the entries after `base` to `replay`. For a replica, `index` receives the position of every entry.
+ * Throws `KRON_JOURNAL_CORRUPT`, `KRON_DATA_VERSION`, `KRON_SNAPSHOT_FOREIGN`, or a disk error.
  */
 export function recover(
   context: RecoveryContext,
@@ -59,7 +59,7 @@ export function recover(
   index?: EntryIndex,
 ): Recovered {
   const { directory, disk } = context;
-  // A crash may have interrupted a change of segments before this sync.
+  // A crash may have interrupted a segment rotation before it synced the directory.
   disk.syncDirectory(directory);
   const files = readJournalFiles(directory, disk, replay, { base, index });
   if (files.damage !== undefined) throw corruptError(directory, files.damage);
@@ -70,7 +70,7 @@ export function recover(
   for (const { name } of reopened.sealed) index?.seal(name);
   const { active } = reopened;
   try {
-    // A journal without entries begins after the snapshot.
+    // An empty journal starts right after the snapshot.
     const isEmpty = active === undefined && files.sealed.length + reopened.sealed.length === 0;
     const sidecar = openSidecar(context, files, uuid, isEmpty ? files.chain.index + 1 : files.firstIndex);
     const kept = removeLeftovers(context, files.leftovers);
@@ -82,7 +82,7 @@ export function recover(
   }
 }
 
-/** The result for the active segment: it continues, was sealed, or will be replaced. */
+/** What became of the active segment: it's either resumed, sealed, or about to be replaced. */
 interface Reopened {
   readonly active: ActiveState | undefined;
   readonly sealed: readonly SealedFile[];
@@ -91,8 +91,8 @@ interface Reopened {
 const nothingReopened: Reopened = { active: undefined, sealed: [] };
 
 /**
- * Completes an interrupted drop, oldest segment first. Returns what could not be removed, for the next drop. No sync is
- * needed, as the next start would repeat it.
+ * Finishes an interrupted drop, oldest segment first. Returns the segments it couldn't delete, for the next drop to retry. No sync is
+ * needed, since the next start would just delete them again.
  */
 function removeLeftovers(context: RecoveryContext, leftovers: readonly SealedFile[]): readonly SealedFile[] {
   for (const [at, { name }] of leftovers.entries()) {
@@ -106,7 +106,7 @@ function removeLeftovers(context: RecoveryContext, leftovers: readonly SealedFil
   return [];
 }
 
-/** Prepares the active segment for writing, or seals it. */
+/** Reopens the active segment for writing, or seals it if it's torn or damaged. */
 function reopenActive(context: RecoveryContext, files: JournalFiles, active: ActiveReading): Reopened {
   const { directory, disk } = context;
   const path = join(directory, activeName);
@@ -125,14 +125,14 @@ function reopenActive(context: RecoveryContext, files: JournalFiles, active: Act
         firstIndex: files.chain.index + 1,
       });
     } else if (files.sidecar?.syncFailed === true) rewriteTail(context, file, end.offset);
-    // The data may only be in memory, and must be on disk before it is used.
+    // The entries may exist only in the page cache, and must be durable before we act on them.
     disk.syncDataNow(file);
     if (!isTorn && !active.hasSkipped && salt !== undefined) {
       isKept = true;
       const capacity = Math.max(active.bytes, sectorBytes);
       return { active: { file, salt, offset: end.offset, capacity, firstIndex }, sealed: [] };
     }
-    // A segment without entries is replaced by the next one; others are sealed as they are.
+    // An empty segment is simply replaced by the next one. Any other is sealed as is.
     if (active.entries === 0) return nothingReopened;
     const name = sealedName(firstIndex, files.sealed.at(-1));
     disk.rename(path, join(directory, name));
@@ -146,7 +146,7 @@ function reopenActive(context: RecoveryContext, files: JournalFiles, active: Act
   }
 }
 
-/** Saves the bytes from `offset` on in another file, if there are any, then removes them. The caller syncs `file`. */
+/** Truncates `file` at `offset`, after saving any data past that point to a separate file. The caller must sync `file`. */
 export function cutTail(
   { directory, disk, clock }: Pick<RecoveryContext, "directory" | "disk" | "clock">,
   file: FileHandle,
@@ -163,7 +163,7 @@ export function cutTail(
   return { bytes, savedAs };
 }
 
-/** Copies `bytes` from `offset` to a new file and syncs it. */
+/** Copies `bytes` bytes starting at `offset` to a new file, and syncs it. */
 export function copyAside(disk: Disk, from: FileWindow, offset: number, bytes: number, path: string): void {
   const file = disk.openWrite(path, { create: true, exclusive: true });
   try {
@@ -181,8 +181,8 @@ export function copyAside(disk: Disk, from: FileWindow, offset: number, bytes: n
 }
 
 /**
- * Writes the segment again. After a failed sync, the system may consider pages written that differ from the disk, so
- * another sync would do nothing.
+ * Rewrites the segment in place. After a failed sync, the OS may mark pages clean even though they never reached the disk, so just syncing
+ * again would do nothing.
  */
 function rewriteTail(context: RecoveryContext, file: FileHandle, offset: number): void {
   const { disk, report } = context;
@@ -190,7 +190,7 @@ function rewriteTail(context: RecoveryContext, file: FileHandle, offset: number)
   let at = 0;
   while (at < offset) {
     const count = Math.min(offset - at, window.available(at));
-    // The padding of the last batch may be missing.
+    // The last batch's padding may be missing.
     if (count === 0) break;
     const start = window.ensure(at, count);
     writeFully(disk, file, window.bytes.subarray(start, start + count), at);
@@ -199,7 +199,7 @@ function rewriteTail(context: RecoveryContext, file: FileHandle, offset: number)
   report({ kind: "tail-rewritten", segment: activeName, offset: 0, bytes: at });
 }
 
-/** The last index that is synced and cannot be replaced. Entries that a cluster may not have committed are excluded. */
+/** Returns the last index that's both synced and final. In a cluster, that excludes entries that may not be committed. */
 export function durableIndexOf({ index, state }: Pick<Chain, "index" | "state">): number {
   return state === undefined ? index : Math.min(index, state.commit);
 }

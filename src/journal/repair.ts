@@ -1,9 +1,9 @@
 /**
- * Repair: makes a damaged journal usable again, without the entries from the damage on. Nothing is deleted: these bytes
- * are set aside under `kron.aof.torn-…` names.
+ * Makes a damaged journal usable again by discarding everything from the first damaged entry on. The discarded bytes aren't deleted, but
+ * moved to `kron.aof.torn-…` files.
  *
- * A crash may come between any two steps. Until the last one the directory still counts as damaged, so `openJournal`
- * refuses it, and the repair can be repeated.
+ * A repair is safe to interrupt. The directory counts as damaged until the last step, so `openJournal` keeps rejecting it and the repair
+ * can be run again.
  */
 
 import { join } from "node:path";
@@ -18,34 +18,34 @@ import { clusteredError } from "./opening.ts";
 import { cutTail } from "./recovery.ts";
 
 interface RepairOptions {
-  /** Whether to repair, and not only to report. */
+  /** If false, this is a dry run. */
   readonly acceptLoss: boolean;
   readonly clock: Clock;
   /** The snapshot that the next start will use. */
   readonly base?: Base | undefined;
-  /** Locks the directory; default `acquireLock`. */
+  /** Defaults to `acquireLock`. */
   readonly acquireLock?: AcquireLock;
 }
 
-/** The result of a repair, or of its preview. */
+/** The result of a repair or dry run. */
 export interface RepairReport {
   readonly outcome: "nothing to do" | "loss not accepted" | "repaired";
   readonly damage: Damage | undefined;
-  /** Damage that needs no repair, as a start skips it. */
+  /** Damage that needs no repair, because recovery skips it. */
   readonly skipped: Skipped | undefined;
-  /** The last entry that is known to have been acknowledged. */
+  /** The last entry known to have been acknowledged. */
   readonly knownIndex: number;
-  /** The last remaining entry, in the journal or the snapshot. */
+  /** The last surviving entry, in either the journal or the snapshot. */
   readonly lastIndex: number;
-  /** Paths of what was set aside. */
+  /** Paths of the files that hold the discarded data. */
   readonly setAside: readonly string[];
 }
 
 /**
- * Ends the journal in `directory` before the first damaged entry that a start needs, if there is one.
+ * Truncates the journal in `directory` just before the first damaged entry that recovery needs, if any.
  *
- * Throws `KRON_DIR_LOCKED`, `KRON_DIR_CLUSTERED` for the directory of a node, `KRON_DATA_VERSION`,
- * `KRON_SNAPSHOT_FOREIGN`, and errors of the disk.
+ * Throws `KRON_DIR_LOCKED`, `KRON_DIR_CLUSTERED` for a cluster node's directory, `KRON_DATA_VERSION`, `KRON_SNAPSHOT_FOREIGN`, or a disk
+ * error.
  */
 export function repairJournal(directory: string, disk: Disk, options: RepairOptions): RepairReport {
   const lock = (options.acquireLock ?? acquireLock)(directory);
@@ -58,7 +58,7 @@ export function repairJournal(directory: string, disk: Disk, options: RepairOpti
     const found = { damage, skipped, knownIndex, lastIndex };
     if (damage === undefined) return { outcome: "nothing to do", ...found, setAside: [] };
     if (!options.acceptLoss) return { outcome: "loss not accepted", ...found, setAside: [] };
-    // A node must not vote without entries that it has confirmed.
+    // A node must not vote after losing entries it has acknowledged.
     if (disk.exists(join(directory, voteName))) throw clusteredError(directory);
     const setAside = cut(directory, disk, options, files, damage);
     return { outcome: "repaired", ...found, setAside };
@@ -76,25 +76,29 @@ function cut(
 ): string[] {
   const known = files.chain.uuid ?? files.sidecar?.uuid;
   if (known === undefined) {
-    throw new KronError("KRON_JOURNAL_CORRUPT", `Expected a readable segment or sidecar in ${directory}`, {
-      hint: "Restore a backup, or move the kron.aof files away to start with an empty journal",
-    });
+    throw new KronError(
+      "KRON_JOURNAL_CORRUPT",
+      `Cannot repair ${directory}: it has no readable segment or sync marker`,
+      {
+        hint: "Restore a backup, or move the kron.aof files elsewhere to start with an empty journal",
+      },
+    );
   }
   const setAside: string[] = [];
   const lastIndex = Math.max(files.chain.index, base?.index ?? 0);
-  // The remaining journal would end before the snapshot. So the new one begins after the snapshot, without entries.
+  // If the surviving entries end before the snapshot does, start an empty journal right after the snapshot.
   const isOvertaken = files.chain.index < lastIndex;
-  // After this the directory counts as undamaged: no entry after the cut is recorded as durable.
+  // The last step. Once the sync marker no longer claims the discarded entries as durable, the directory counts as healthy.
   const finish = (): string[] => {
     const firstIndex = isOvertaken ? lastIndex + 1 : Math.min(files.firstIndex, lastIndex + 1);
     createSidecar(disk, join(directory, sidecarName), { uuid: known, firstIndex, durable: lastIndex });
     return setAside;
   };
-  // Then the segments are good, and only the sidecar belongs to another journal.
+  // The segments are fine. Only the sync marker needs replacing.
   if (damage.fault === foreignSidecar) return finish();
   const names = disk.list(directory);
   if (names.includes(nextName)) disk.remove(join(directory, nextName));
-  // Newest first, so that an interrupted repair never looks like a complete, shorter journal.
+  // Go newest first, so an interrupted repair never looks like a shorter, intact journal.
   const later = findSealed(names).filter(({ firstIndex }) => isOvertaken || firstIndex > files.chain.index);
   const whole = later.map(({ name }) => name).reverse();
   const isInActive =
@@ -113,7 +117,7 @@ function cut(
   return finish();
 }
 
-/** Saves the bytes from the damage on in another file, and removes them from the segment. */
+/** Truncates a segment at the damage, saving the removed bytes to a separate file. */
 function cutSegment(directory: string, disk: Disk, clock: Clock, { segment, offset }: Damage): string[] {
   const file = disk.openWrite(join(directory, segment), { create: false });
   try {

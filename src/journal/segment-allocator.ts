@@ -1,9 +1,9 @@
 /**
- * Prepares segments for writing: a head, then zeros up to the full size, synced, under the name `kron.aof.next`. A sync
- * takes half as long if the space is allocated already.
+ * Preallocates the next segment as `kron.aof.next`: a header, then zeros up to its full size, all synced. Syncing a write to preallocated
+ * space takes about half as long.
  *
- * This is done ahead of time, in slices with pauses, so that no write waits for longer than a slice. If a segment is
- * needed earlier, it is used with its current size.
+ * The zeros are written in the background, in slices, so a journal write never waits for more than one slice. If the segment is needed
+ * before it's complete, it's used at whatever size it has reached.
  */
 
 import { join } from "node:path";
@@ -15,17 +15,17 @@ import { nextName, quietly, roundToSectors, writeFully } from "./fs/files.ts";
 
 const sliceBytes = 256 * 1024;
 const pauseMs = 1;
-/** Wait after a failure, so that a full disk is not tried with every batch. */
+/** Backoff after a failure, so we don't hit a full disk again on every batch. */
 const failedPauseMs = 1_000;
-/** Zeros are synced in parts of this size, as one large sync would delay those of the journal. */
+/** Zeros are synced in chunks of this size, because one large sync would delay the journal's own syncs. */
 const syncEveryBytes = 4 * 1024 * 1024;
 const zeros = new Uint8Array(sliceBytes);
 
-/** A prepared segment. */
+/** A preallocated segment, ready to become the active one. */
 export interface ReadySegment {
   readonly file: FileHandle;
   readonly salt: number;
-  /** Bytes that are allocated. */
+  /** Allocated size in bytes. */
   readonly capacity: number;
 }
 
@@ -37,7 +37,7 @@ interface MakerContext {
   readonly uuid: Uint8Array;
   readonly limits: JournalLimits;
   readonly report: Report;
-  /** Called if a sync fails after the segment was put to use. */
+  /** Called if a background sync fails after the segment has become active. */
   readonly onSyncFailed: (cause: Error) => void;
 }
 
@@ -45,31 +45,31 @@ interface Making {
   readonly file: FileHandle;
   readonly salt: number;
   filled: number;
-  /** Bytes covered by syncs that have begun. */
+  /** Bytes covered by the syncs started so far. */
   synced: number;
-  /** The planned size. */
+  /** Target size in bytes. */
   capacity: number;
   isSyncing: boolean;
   isReady: boolean;
 }
 
-/** The next segment is prepared once this part of the active one is used. */
+/** Preallocation starts once the active segment is this full. */
 const prepareAtFill = 0.25;
 
-/** The active segment: the used part (0 to 1), and its size in bytes. */
+/** How full the active segment is (0 to 1), and its allocated size in bytes. */
 interface Filling {
   readonly fill: number;
   readonly capacity: number;
 }
 
-/** Prepares one segment at a time. */
+/** Preallocates one segment at a time. */
 export class SegmentMaker {
   readonly #context: MakerContext;
   readonly #path: string;
   #making: Making | undefined;
   #cancel: CancelWait | undefined;
   #failedAtMs = Number.NEGATIVE_INFINITY;
-  /** Whether the current failure was reported. */
+  /** Keeps a persistent failure from being reported more than once. */
   #isFailureTold = false;
   #isShortageTold = false;
 
@@ -79,8 +79,8 @@ export class SegmentMaker {
   }
 
   /**
-   * Starts to create a segment of `capacity` bytes in the background, unless one is ready or in progress. Failures are
-   * reported, not thrown.
+   * Starts preallocating a segment of `capacity` bytes in the background, unless one is ready or in progress. Failures are reported, not
+   * thrown.
    */
   prepare(capacity: number): void {
     if (this.#making !== undefined) return;
@@ -94,17 +94,17 @@ export class SegmentMaker {
     this.#continueLater();
   }
 
-  /** Prepares the next segment, with up to `bytesMax`, while the active one fills up. */
+  /** Paces preallocation against the active segment. The next segment is twice as large, up to `bytesMax`. */
   prepareBehind(segment: Filling, bytesMax: number): void {
     if (segment.fill < prepareAtFill) return;
     this.prepare(Math.min(bytesMax, segment.capacity * 2));
-    // Complete when three quarters are used, which leaves time for the sync.
+    // Finish by the time the active segment is 75% full, which leaves time for the sync.
     this.keepUp((segment.fill - prepareAtFill) / (0.75 - prepareAtFill));
   }
 
   /**
-   * Writes at least the part `share` (0 to 1) now. So the segment is ready in time, however fast the active one fills
-   * up.
+   * Synchronously writes zeros until at least `share` (0 to 1) of the segment is allocated, so it's ready in time however fast the active
+   * one fills.
    */
   keepUp(share: number): void {
     const making = this.#making;
@@ -114,8 +114,8 @@ export class SegmentMaker {
   }
 
   /**
-   * Returns the prepared segment, synced. Creates one if there is none. Call `release` when it is in use. Throws errors
-   * of the disk, and then leaves nothing behind.
+   * Returns the next segment, synced, creating it if necessary. Call `release` once it's active. On a disk error, removes the file and
+   * throws.
    */
   take(): ReadySegment {
     this.#cancel?.();
@@ -134,13 +134,13 @@ export class SegmentMaker {
     return making;
   }
 
-  /** The segment is in use now. */
+  /** Gives up ownership of the segment, which is now the active one. */
   release(): void {
     this.#making = undefined;
     this.#isFailureTold = false;
   }
 
-  /** Removes the prepared segment. Failures are ignored, as the next start removes it too. */
+  /** Deletes the preallocated segment. Errors are ignored, because recovery also deletes it. */
   discard(): void {
     this.#cancel?.();
     const making = this.#making;
@@ -174,7 +174,7 @@ export class SegmentMaker {
     }
   }
 
-  /** Writes the next zeros. If the disk is full, the segment becomes smaller, down to a minimum. */
+  /** Writes the next slice of zeros. If the disk is full, shrinks the segment instead, down to a minimum size. */
   #fillSlice(making: Making): void {
     const { disk } = this.#context;
     const bytes = Math.min(sliceBytes, making.capacity - making.filled);
@@ -183,7 +183,7 @@ export class SegmentMaker {
       making.filled += bytes;
       if (making.filled === making.capacity) this.#isShortageTold = false;
     } catch (cause) {
-      // Releases half of the space, so that zeros do not use up the disk.
+      // Give back half of the space, so that preallocation doesn't fill up the disk.
       const half = roundToSectors(disk.size(making.file) / 2);
       if (half < this.#context.limits.segmentBytesLeast) throw cause;
       if (!this.#isShortageTold) this.#context.report({ kind: "space-runs-out", path: this.#path });
@@ -203,7 +203,7 @@ export class SegmentMaker {
     if (making !== undefined && making.filled < making.capacity && this.#advance(making)) this.#continueLater();
   }
 
-  /** Writes one slice. Returns false if there is nothing left to write, or it failed. */
+  /** Writes one slice. Returns false if the segment is complete or the write failed. */
   #advance(making: Making): boolean {
     try {
       this.#fillSlice(making);
@@ -226,7 +226,7 @@ export class SegmentMaker {
   #onSynced(making: Making, error: Error | null): void {
     making.isSyncing = false;
     if (this.#making !== making || making.isReady) {
-      // The segment was taken or discarded meanwhile. If it is in use, the failure is final.
+      // The segment was taken or discarded during the sync. If it's in use, the failure is fatal.
       if (error !== null && making.isReady) this.#context.onSyncFailed(error);
     } else if (error !== null) this.#giveUp(error);
     else if (making.synced === making.capacity) making.isReady = true;

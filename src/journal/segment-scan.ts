@@ -1,6 +1,6 @@
 /**
- * Reads the entries of one segment, up to the first position without a good next frame. Damage in entries that are not wanted is skipped,
- * see `frameTable`. `journal-files.ts` decides whether the position is the end, an incomplete write, or damage.
+ * Reads one segment's entries until there's no valid next frame. Damage to entries we don't need is skipped, according to `frameTable`.
+ * `journal-files.ts` then decides whether the scan stopped at a clean end, a torn write, or damage.
  */
 
 import { laterVersionError } from "../core/model/format.ts";
@@ -26,28 +26,28 @@ import { type FileWindow, findNonZero } from "./fs/file-window.ts";
 import { roundToSectors } from "./fs/files.ts";
 import { decide, type FactsOf, frameTable } from "./recovery-table.ts";
 
-/** The state of a reading, which continues from one segment to the next. */
+/** Scan state that carries over from one segment to the next. */
 export interface Chain {
-  /** The journal's uuid, once it is known. */
+  /** The journal's ID, once known. */
   uuid: Uint8Array | undefined;
-  /** The index and term of the last good entry; 0 if there is none. */
+  /** The index and term of the last valid entry, or 0 if there is none. */
   index: number;
   term: number;
-  /** The header checksum of the last good entry; undefined if its segment was dropped or not read. */
+  /** The header checksum of the last valid frame. Undefined if its segment was dropped or wasn't read. */
   prev: number | undefined;
-  /** The greatest durable index in any good frame. */
+  /** The highest durable index in any valid frame. */
   durable: number;
-  /** The number of the last write in a replica's journal; 0 for any other journal, or before the first one is read. */
+  /** The sequence number of a replica's last write. 0 for a standalone journal, or until the first write is read. */
   writes: number;
-  /** The greatest number of a write that is known to have been synced. */
+  /** The highest write sequence number known to have been synced. */
   durableWrites: number;
-  /** Whether the hard state of a later write may have been skipped. */
+  /** Whether skipping damage may have skipped the hard state of a later write. */
   mayLackWrites: boolean;
-  /** The hard state of the last write; undefined with `writes` 0. */
+  /** The hard state from the last write. Undefined while `writes` is 0. */
   state: ReplicaState | undefined;
 }
 
-/** A chain that begins with the entry `firstIndex`; `base` is the snapshot to start from. */
+/** Creates a chain that expects `firstIndex` next. `base` is the snapshot to start from. */
 export function startChain(firstIndex: number, base?: Base): Chain {
   return {
     uuid: base?.uuid,
@@ -62,18 +62,18 @@ export function startChain(firstIndex: number, base?: Base): Chain {
   };
 }
 
-/** Whether the reading has reached writes of a replica, whose entries may be replaced. */
+/** Whether the scan has reached a replica's writes, whose entries can be replaced. */
 export function hasWrites({ writes, mayLackWrites }: Chain): boolean {
   return writes !== 0 || mayLackWrites;
 }
 
-/** The fault of a segment with a good head of another journal. */
-export const foreignSegment = "segment of another journal";
+/** The fault reported for a valid segment header with a different journal ID. */
+export const foreignSegment = "segment belongs to another journal";
 
-/** The place of an entry in its segment. The object is reused, so copy what you need. */
+/** An entry's position in its segment. The object is reused, so copy what you need. */
 export interface EntryPlace {
   offset: number;
-  /** Bytes of the whole frame. */
+  /** Size of the whole frame. */
   bytes: number;
 }
 
@@ -83,48 +83,48 @@ export type OnEntry = (index: number, term: number, entry: Entry, place: EntryPl
 /** Called with each valid frame, before its entry. The header object is reused. */
 export type OnFrame = (header: Readonly<FrameHeader>, offset: number) => void;
 
-/** What a scan reads, and whom it tells. */
+/** Options and callbacks for a `SegmentScan`. */
 export interface ScanOptions {
   readonly path: string;
-  /** Entries before this one are not passed on, and may be damaged. */
+  /** Entries before this index aren't emitted, and are allowed to be damaged. */
   readonly wanted: number;
-  /** Whether the directory belongs to a node of a cluster. Called only after damage. */
+  /** Whether the directory belongs to a cluster node. Only called after finding damage. */
   readonly isReplica: () => boolean;
   readonly onFrame: OnFrame;
-  /** Called when damage was skipped. `areFramesSkipped`: frames cannot be read there, and not only the segment's head. */
+  /** Called after skipping damage. `areFramesSkipped` is false if only the segment header was affected. */
   readonly onSkipped: (offset: number, fault: string, areFramesSkipped: boolean) => void;
 }
 
-/** The kind of a bad place, and its description. */
+/** A fault's category in `frameTable`, and its description. */
 type Fault = readonly [bad: FactsOf<typeof frameTable>["bad"], text: string];
 
-const looseFault: Fault = ["order", "does not follow the frame before"];
+const looseFault: Fault = ["order", "frame doesn't chain to the previous one"];
 
-/** How the scan of a segment ended. */
+/** Where and why a segment scan stopped. */
 export type ScanEnd =
-  /** Only zeros, or nothing, from `offset` on. */
+  /** There's nothing but zeros from `offset` on. */
   | { readonly kind: "end"; readonly offset: number }
-  /** Other bytes follow at `offset`. */
+  /** There are invalid bytes at `offset`. */
   | { readonly kind: "bad"; readonly offset: number; readonly fault: string };
 
-/** A scan of one segment. Call `run` again after the file has grown. */
+/** Scans one segment. `run` can be called again after the file has grown. */
 export class SegmentScan {
-  /** The expected position of the next frame. */
+  /** Where the next frame is expected. */
   offset = 0;
-  /** The segment's salt, once its head is read. */
+  /** Set once the segment header has been read. */
   salt: number | undefined;
-  /** Whether damage was skipped in this segment. */
+  /** Whether any damage was skipped in this segment. */
   hasSkipped = false;
-  /** Whether the last good frame was not the last of its batch, so the rest of that batch was lost. */
+  /** Whether the last valid frame was in the middle of a batch, which means the rest of the batch was lost. */
   isBatchOpen = false;
-  /** The number of good frames, without the head. */
+  /** The number of valid frames, excluding the segment header. */
   entries = 0;
   /**
-   * The segment's first entry if it is not the expected one, else 0. All entries before it were synced, as each segment
-   * is synced before the next one is written.
+   * The index of the segment's first entry if it isn't the one we expected, otherwise 0. Every entry before it must have been synced,
+   * because a segment is synced before the next one is written.
    */
   strayIndex = 0;
-  /** The same for the first write of a replica. */
+  /** Like `strayIndex`, for the sequence number of a replica's first write. */
   strayWrite = 0;
   readonly #window: FileWindow;
   readonly #chain: Chain;
@@ -138,7 +138,7 @@ export class SegmentScan {
     this.#options = options;
   }
 
-  /** Reads on from `offset`. Throws `KRON_DATA_VERSION` at a frame of a later version. */
+  /** Resumes reading at `offset`. Throws `KRON_DATA_VERSION` on a frame written by a newer version. */
   run(onEntry: OnEntry): ScanEnd {
     for (;;) {
       this.strayIndex = 0;
@@ -154,7 +154,7 @@ export class SegmentScan {
     }
   }
 
-  /** Moves behind a bad place, if nothing there is needed. Returns whether it did. */
+  /** Skips past a fault if nothing there is needed, and returns whether it did. */
   #skip(bad: Fault[0]): boolean {
     const next = this.#chain.index + 1 < this.#options.wanted ? "snapshot" : "needed";
     switch (decide(frameTable, { bad, next })) {
@@ -172,7 +172,7 @@ export class SegmentScan {
     }
   }
 
-  /** Moves to the next good frame from `from` on, if no wanted entry is missing before it. Returns whether there is one. */
+  /** Seeks to the next valid frame at or after `from`. Returns false if there is none, or if that would skip an entry we need. */
   #findFrame(from: number): boolean {
     const window = this.#window;
     const chain = this.#chain;
@@ -180,7 +180,7 @@ export class SegmentScan {
       const before = this.#indexBefore(offset);
       if (before === undefined || before < chain.index) continue;
       if (before >= this.#options.wanted) return false;
-      // Entries of term 0 are from before there was a cluster.
+      // Entries with term 0 predate the cluster.
       const mayLackWrites = this.#header.term > 0 && this.#options.isReplica();
       Object.assign(chain, { index: before, term: 0, prev: undefined, mayLackWrites });
       this.offset = offset;
@@ -189,7 +189,7 @@ export class SegmentScan {
     return false;
   }
 
-  /** The last entry before the frame at `offset`; undefined if a reading cannot continue with this frame. */
+  /** Returns the index of the last entry before the frame at `offset`, or undefined if the scan can't resume at that frame. */
   #indexBefore(offset: number): number | undefined {
     const window = this.#window;
     const header = this.#header;
@@ -203,7 +203,9 @@ export class SegmentScan {
     return header.kind === FRAME_KIND.truncate ? undefined : header.seq - 1;
   }
 
-  /** Loads the frame at `offset`, whose header was read. Returns the position of its body; -1 if that is cut short or damaged. */
+  /**
+   * Loads the frame at `offset`, whose header has been read. Returns the body's position in the window, or -1 if it's truncated or damaged.
+   */
   #goodBody(offset: number): number {
     const { bodyBytes, bodyCrc } = this.#header;
     const at = this.#window.ensure(offset, frameBytes(bodyBytes));
@@ -211,13 +213,13 @@ export class SegmentScan {
     return at >= 0 && bodyChecksum(this.#window.bytes, bodyAt, bodyBytes) === bodyCrc ? bodyAt : -1;
   }
 
-  /** Reads the segment's head, and returns its fault. */
+  /** Reads the segment header and returns its fault, if any. */
   #readHead(): Fault | undefined {
     const at = this.#window.ensure(0, segmentHeadBytes);
-    if (at < 0) return ["head", "segment head is cut short"];
+    if (at < 0) return ["head", "truncated segment header"];
     const head = readSegmentHead(this.#window.bytes, at);
     if (head === "version") throw versionError(this.#options.path, 0);
-    if (typeof head === "string") return ["head", `segment head: ${head}`];
+    if (typeof head === "string") return ["head", `invalid segment header: ${head}`];
     const known = this.#chain.uuid;
     if (known !== undefined && Buffer.compare(known, head.uuid) !== 0) return ["order", foreignSegment];
     this.#chain.uuid = head.uuid;
@@ -226,12 +228,12 @@ export class SegmentScan {
     return undefined;
   }
 
-  /** Reads and checks one entry. Returns its fault, or undefined when it was passed on. */
+  /** Reads and validates one frame, and returns its fault, if any. */
   #readEntry(salt: number, onEntry: OnEntry): Fault | undefined {
     const window = this.#window;
     const header = this.#header;
     const at = window.ensure(this.offset, frameHeaderBytes);
-    if (at < 0) return ["bytes", "header is cut short"];
+    if (at < 0) return ["bytes", "truncated frame header"];
     const headerFault = readHeader(window.bytes, at, header, salt);
     if (headerFault === "version") throw versionError(this.#options.path, this.offset);
     if (headerFault !== undefined) return ["bytes", headerFault];
@@ -253,20 +255,20 @@ export class SegmentScan {
     return undefined;
   }
 
-  /** The fault of a frame of `bytes` with a good header and a bad body. */
+  /** Classifies a frame of size `bytes` that has a valid header but an invalid body. */
   #bodyFault(bytes: number): Fault {
-    if (this.offset + bytes > this.#window.size) return ["bytes", "body is cut short"];
+    if (this.offset + bytes > this.#window.size) return ["bytes", "truncated frame body"];
     const { kind, seq } = this.#header;
     const isEntry = kind === FRAME_KIND.entry || kind === FRAME_KIND.membership;
     return [isEntry && seq === this.#chain.index + 1 && !this.#isLoose() ? "body" : "bytes", "body checksum"];
   }
 
-  /** A frame that only the journal of a replica has. */
+  /** Reads a frame kind that only appears in replica journals. */
   #readOther(bodyAt: number, bytes: number, onEntry: OnEntry): Fault | undefined {
     const header = this.#header;
     const chain = this.#chain;
     const { kind, stream, seq, term, bodyBytes } = header;
-    // The other kinds only follow a hard state.
+    // The other kinds are valid only after a hard state.
     if (kind === FRAME_KIND.hardState && stream === 1) return this.#readState(bodyAt, bytes);
     if (!hasWrites(chain) || stream !== 0) throw versionError(this.#options.path, this.offset);
     if (kind === FRAME_KIND.membership) {
@@ -285,23 +287,23 @@ export class SegmentScan {
     return undefined;
   }
 
-  /** Reads the hard state, with which each write of a replica begins. */
+  /** Reads the hard state that starts each replica write. */
   #readState(bodyAt: number, bytes: number): Fault | undefined {
     const chain = this.#chain;
     const { seq, term, bodyBytes } = this.#header;
     const body = unpackHardState(this.#window.bytes, bodyAt, bodyAt + bodyBytes);
-    if (body === undefined) return ["bytes", "hard state"];
+    if (body === undefined) return ["bytes", "invalid hard state"];
     const [vote, commit, lastIndex] = body;
     const isNext = chain.mayLackWrites ? seq > chain.writes : seq === chain.writes + 1;
     if (chain.writes !== 0 && !isNext) {
       if (this.entries === 0) this.strayWrite = seq;
-      return this.#strayFault(`write ${seq} where ${chain.writes + 1} was expected`);
+      return this.#strayFault(`expected write ${chain.writes + 1}, found ${seq}`);
     }
     if (lastIndex !== chain.index) {
       if (this.entries === 0) this.strayIndex = lastIndex + 1;
-      return this.#strayFault(`index ${lastIndex + 1} where ${chain.index + 1} was expected`);
+      return this.#strayFault(`expected index ${chain.index + 1}, found ${lastIndex + 1}`);
     }
-    // The first segments of a node may have had no entries. Then the next one also begins with entry 1.
+    // A node's first segments may have had no entries, in which case a later segment also starts at entry 1.
     const isFirstRead = chain.prev === 0 && chain.writes === 0 && seq > 1;
     if (!isFirstRead && this.#isLoose()) return looseFault;
     chain.writes = seq;
@@ -312,7 +314,7 @@ export class SegmentScan {
     return undefined;
   }
 
-  /** The fault of a good frame with an unexpected number. */
+  /** Classifies a valid frame with an unexpected sequence number. */
   #strayFault(text: string): Fault {
     return [this.entries === 0 ? "gap" : "order", text];
   }
@@ -326,11 +328,11 @@ export class SegmentScan {
     const header = this.#header;
     if (header.seq !== chain.index + 1) {
       if (this.entries === 0) this.strayIndex = header.seq;
-      return this.#strayFault(`index ${header.seq} where ${chain.index + 1} was expected`);
+      return this.#strayFault(`expected index ${chain.index + 1}, found ${header.seq}`);
     }
     if (this.#isLoose()) return looseFault;
     if (header.term < chain.term) return ["order", `term ${header.term} after ${chain.term}`];
-    return header.durable < header.seq ? undefined : ["order", "durable index ahead of its own"];
+    return header.durable < header.seq ? undefined : ["order", "durable index isn't below the entry's own index"];
   }
 
   #accept(bytes: number): void {
@@ -348,7 +350,7 @@ export class SegmentScan {
     this.entries += 1;
     this.isBatchOpen = (header.flags & FRAME_FLAG.lastOfBatch) === 0;
     this.offset += bytes;
-    // Batches do not share sectors, so that a write never touches synced data.
+    // Batches never share a sector, so a write can't damage data that's already synced.
     if (!this.isBatchOpen) this.offset = roundToSectors(this.offset);
   }
 }
@@ -357,19 +359,19 @@ function versionError(path: string, offset: number): KronError {
   return laterVersionError(`an unknown frame at ${path}:${offset}`);
 }
 
-/** Proof of synced data, from headers after a damaged place. */
+/** What the frame headers after a fault prove was synced. */
 export interface DurableEvidence {
-  /** The greatest durable index in any of them; 0 if there is none. */
+  /** The highest durable index among them, or 0. */
   readonly index: number;
-  /** The greatest number of a write that another one followed; 0 if there is none. */
+  /** The sequence number of the last write that was followed by another, or 0. */
   readonly writes: number;
 }
 
 /**
- * Searches for frame headers from `offset` on, in steps of 8 bytes, and returns what they prove.
+ * Searches for frame headers from `offset` on, and returns what they prove was synced.
  *
- * If synced data follows, the fault is damage; otherwise it is an incomplete write. Without the salt, headers cannot be
- * checked, and all that look valid count: refusing a readable journal is better than losing acknowledged entries.
+ * A fault followed by synced data is damage. Otherwise it's a torn write. Without the salt we can't verify headers, so every plausible one
+ * counts: it's better to reject a readable journal than to lose acknowledged entries.
  */
 export function findDurable(window: FileWindow, offset: number, salt: number | undefined): DurableEvidence {
   const header = emptyHeader();

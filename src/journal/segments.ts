@@ -1,4 +1,4 @@
-/** The active segment, which is being written, its replacement by the next one, and the sealed segments before it, until they are dropped. */
+/** The segment lifecycle: writing to the active segment, rotating to the next one, and tracking sealed segments until they're dropped. */
 
 import { join } from "node:path";
 import type { Clock, Disk, FileHandle, Logger } from "../ports.ts";
@@ -13,7 +13,7 @@ import { activeName, nextName, quietly, removeIfThere, sealedName, sidecarName, 
 import type { SealedFile } from "./inspect.ts";
 import type { ReadySegment, SegmentMaker } from "./segment-allocator.ts";
 
-/** What writing and dropping need, in the journal of one process and in that of a node. */
+/** Dependencies for writing and dropping segments, shared by standalone and replica journals. */
 export interface JournalParts {
   readonly directory: string;
   readonly disk: Disk;
@@ -26,15 +26,15 @@ export interface JournalParts {
   readonly keeper: SidecarKeeper;
 }
 
-/** The state of the active segment. */
+/** The active segment's open file and write position. */
 export interface ActiveState {
   readonly file: FileHandle;
   readonly salt: number;
-  /** The position of the next batch; a whole number of sectors. */
+  /** Where the next batch goes. Always sector-aligned. */
   offset: number;
-  /** Allocated bytes. Writing beyond them works, but makes syncs slower. */
+  /** Allocated size in bytes. Writing past it works, but makes syncs slower. */
   readonly capacity: number;
-  /** Index of its first entry, or of the next entry if it has none. */
+  /** Index of the first entry, or of the next entry if the segment is empty. */
   readonly firstIndex: number;
 }
 
@@ -53,8 +53,8 @@ export class ActiveSegment {
   }
 
   /**
-   * Continues in the recovered segment, or in a new one whose first entry will be `nextIndex`. `sealed` is updated when
-   * this segment and later ones are sealed. Throws errors of the disk, and then has discarded what `maker` had.
+   * Resumes the recovered segment, or starts a new one at `nextIndex`. Segments are added to `sealed` as they're rotated out. On a disk
+   * error, discards the preallocated segment and throws.
    */
   static open(
     disk: Disk,
@@ -93,7 +93,7 @@ export class ActiveSegment {
     return this.#state.capacity;
   }
 
-  /** The size on disk, with preallocated space. */
+  /** Size on disk, including preallocated space. */
   get bytes(): number {
     return Math.max(this.end, this.capacity);
   }
@@ -106,24 +106,25 @@ export class ActiveSegment {
     return this.end <= segmentHeadBytes;
   }
 
-  /** The used part of the allocated bytes, from 0 to more than 1. */
+  /** The fraction of the allocated space in use. Can exceed 1. */
   get fill(): number {
     return this.end / this.capacity;
   }
 
-  /** Whether a batch of `bytes` should be written here: it fits, or the segment is empty. */
+  /** Whether a batch of this size belongs here. An empty segment accepts a batch of any size. */
   hasRoom(bytes: number): boolean {
     return this.isEmpty || this.end + bytes <= this.capacity;
   }
 
-  /** Appends a batch. If it throws, `cutBack` must succeed before the next write. */
+  /** Appends a batch. If this throws, `cutBack` must succeed before the next write. */
   write(bytes: Uint8Array): void {
     writeFully(this.#disk, this.file, bytes, this.end);
     this.#state.offset += bytes.length;
   }
 
   /**
-   * Removes the remains of a failed write, and the allocated space after it, and syncs this: refused entries must not return after a crash.
+   * Truncates whatever a failed write left behind, along with the preallocated space after it. Syncs, so that rejected entries can't
+   * reappear after a crash.
    */
   cutBack(): void {
     this.#disk.truncate(this.file, this.end);
@@ -131,16 +132,17 @@ export class ActiveSegment {
   }
 
   /**
-   * Seals this segment, which must be synced, and continues in that of `maker`, whose first entry will be `nextIndex`. Returns
-   * the cause if the disk refuses and nothing has changed. Throws if a later step fails: then nothing more may be
-   * written, and the next start repairs the directory.
+   * Seals this segment, which must already be synced, and switches to the preallocated one, starting at `nextIndex`.
+   *
+   * Returns the disk error if it failed before changing anything. Throws if a later step fails. After that nothing more may be written, and
+   * recovery repairs the directory on the next start.
    */
   replaceBy(maker: SegmentMaker, nextIndex: number): unknown {
     const { file, offset, firstIndex } = this.#state;
     const activePath = join(this.#directory, activeName);
     const name = sealedName(firstIndex, this.#sealed.newest);
     const sealedPath = join(this.#directory, name);
-    assert(!this.#disk.exists(sealedPath), "no two segments begin with the same index");
+    assert(!this.#disk.exists(sealedPath), "sealed segment names are unique");
     let ready: ReadySegment;
     try {
       ready = maker.take();
@@ -150,7 +152,7 @@ export class ActiveSegment {
     }
     this.#disk.rename(join(this.#directory, nextName), activePath);
     this.#disk.syncDirectory(this.#directory);
-    // A failure here wastes only space or a file handle: a sealed segment may end in zeros.
+    // A failure here only leaks space or a file handle, since a sealed segment is allowed to end in zeros.
     quietly(() => this.#disk.truncate(file, offset));
     quietly(() => this.#disk.close(file));
     this.#sealed.add({ name, firstIndex, bytes: offset });
@@ -168,7 +170,7 @@ function stateOf({ file, salt, capacity }: ReadySegment, firstIndex: number): Ac
   return { file, salt, capacity, firstIndex, offset: segmentHeadBytes };
 }
 
-/** The list of sealed segments. */
+/** The sealed segments, oldest first. */
 export class SealedSegments {
   readonly #files: SealedFile[];
   readonly #logger: Pick<Logger, "debug"> | undefined;
@@ -192,19 +194,19 @@ export class SealedSegments {
     return this.#files.at(-1);
   }
 
-  /** The active segment was sealed, and is now the newest sealed one. */
+  /** Adds a segment that has just been sealed. */
   add(file: SealedFile): void {
     this.#files.push(file);
     this.#bytes += file.bytes;
-    this.#log(file, "A segment of the journal is full, and the next one begins");
+    this.#log(file, "Rotated to a new journal segment");
   }
 
-  /** The oldest, `file`, was removed. */
+  /** Call after deleting `file`, which must be the oldest segment. */
   removeOldest(file: SealedFile): void {
     assert(this.#files[0] === file, "segments are removed oldest first");
     this.#files.shift();
     this.#bytes -= file.bytes;
-    this.#log(file, "A segment of the journal was removed, as the snapshots have its entries");
+    this.#log(file, "Deleted a journal segment that is covered by snapshots");
   }
 
   #log({ name, firstIndex, bytes }: SealedFile, message: string): void {
@@ -212,8 +214,9 @@ export class SealedSegments {
   }
 
   /**
-   * The segments that only have entries before `index`, oldest first. `activeFirst` is the first entry of the active
-   * segment. If it has none, the newest sealed segment stays, as the next frame refers to its last one.
+   * Returns the segments whose entries all precede `index`, oldest first, and the first index that would remain without them. `activeFirst`
+   * is the active segment's first index, or undefined if it's empty. In that case the newest sealed segment is retained, because the next
+   * frame chains to its last one.
    */
   below(index: number, activeFirst: number | undefined): { files: readonly SealedFile[]; firstIndex: number } {
     let firstIndex = 0;
@@ -228,33 +231,32 @@ export class SealedSegments {
   }
 }
 
-// Drops old segments, which a snapshot replaces. First the sidecar records where the journal begins from now on, and is
-// synced. Then the files are removed, oldest first, one in each turn of the event loop.
+// Dropping the segments that a snapshot covers takes two steps. First we write the journal's new first index to the sync marker and sync
+// it. Then we delete the files, oldest first, one per event loop iteration.
 //
-// After a crash in between, the next start removes the remaining files. So the removals need no sync.
+// If we crash in between, recovery deletes the rest, so the deletions don't need to be synced.
 
 interface DropperContext extends JournalParts {
   /** The highest index known to be synced. */
   readonly durableIndex: () => number;
-  /** The failure of the journal, if there was one. */
+  /** Returns the journal's fatal error, if any. */
   readonly failure: () => KronError | undefined;
-  /** Called with the name of each removed segment. */
+  /** Called with the name of each deleted segment. */
   readonly onDropped?: (name: string) => void;
 }
 
-/** The result of a drop. */
+/** How much a drop deleted. */
 export interface Dropped {
   readonly segments: number;
-  /** Bytes of those segments. */
   readonly bytes: number;
 }
 
-/** Removes segments, one drop after another. */
+/** Deletes old segments. Concurrent drops are serialized. */
 export class SegmentDropper {
   readonly #context: DropperContext;
   #running: Promise<unknown> = Promise.resolve();
   #isStopped = false;
-  /** Whether the current failure was reported. */
+  /** Keeps a persistent failure from being reported more than once. */
   #isFailureTold = false;
 
   constructor(context: DropperContext) {
@@ -262,17 +264,17 @@ export class SegmentDropper {
   }
 
   /**
-   * Drops the segments that only have entries before `index`. If the disk refuses to remove a file, this is reported,
-   * and the next call tries again. Rejects if the journal has failed.
+   * Drops the segments whose entries all precede `index`. A file that can't be deleted is reported, and retried on the next call. Rejects
+   * if the journal has failed.
    */
   dropBefore(index: number): Promise<Dropped> {
     const drop = this.#running.then(() => this.#drop(index));
-    // A failed drop does not prevent the next one.
+    // A failed drop must not block the next one.
     this.#running = drop.catch(() => undefined);
     return drop;
   }
 
-  /** Ends the current drop at the next file. Resolves when it has ended. */
+  /** Stops the current drop before its next file, and waits for it to finish. */
   async stop(): Promise<void> {
     this.#isStopped = true;
     await this.#running;
@@ -303,7 +305,7 @@ export class SegmentDropper {
     return { segments, bytes };
   }
 
-  /** Records in the sidecar that the journal begins at `firstIndex`. Resolves with whether that was possible. */
+  /** Writes the journal's new `firstIndex` to the sync marker. Resolves to false if the write failed. */
   #moveFirst(firstIndex: number): Promise<boolean> {
     const { keeper, durableIndex, failure } = this.#context;
     return new Promise((resolve, reject) => {
@@ -312,7 +314,7 @@ export class SegmentDropper {
         if (error === undefined) resolve(true);
         else reject(error);
       };
-      // An earlier drop has changed the sidecar, but could not remove a file.
+      // The sync marker is already up to date if an earlier drop wrote it and then failed to delete a file.
       if (this.#isStopped || failure() !== undefined || firstIndex <= keeper.firstIndex) {
         settle();
         return;

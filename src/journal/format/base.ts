@@ -1,59 +1,59 @@
 /**
- * The snapshot that a journal continues from. It has all entries up to an index, so the journal need not keep them. The
- * journal only knows the index of a snapshot, not its content.
+ * A journal's base is the snapshot it continues from. The snapshot covers every entry up to some index, so the journal can drop those
+ * entries. The journal knows only the snapshot's position, not its contents.
  */
 
 import type { State } from "../../core/state/state.ts";
 import { KronError } from "../../primitives/errors.ts";
 
-/** A snapshot, as the journal sees it. */
+/** Identifies a snapshot by its position in a journal. */
 export interface Base {
-  /** The last entry in the snapshot; 0 for none. The journal had synced it before. */
+  /** The last entry the snapshot covers, or 0 if none. The journal synced that entry before the snapshot was taken. */
   readonly index: number;
-  /** The term of the entry at `index`; 0 when embedded. */
+  /** The term of the entry at `index`. Always 0 outside a cluster. */
   readonly term: number;
-  /** The journal that the snapshot belongs to, 16 bytes. */
+  /** The 16-byte ID of the journal that the snapshot belongs to. */
   readonly uuid: Uint8Array;
 }
 
-/** Facts about a journal before any entry is read. */
+/** What's known about a journal before reading any entries. */
 export interface FoundJournal {
-  /** The journal's id, 16 bytes; undefined if it cannot be read. */
+  /** The journal's 16-byte ID, or undefined if it's unreadable. */
   readonly uuid: Uint8Array | undefined;
-  /** The first entry that the journal must have. A snapshot must reach the one before it. */
+  /** The first entry the journal must contain. A snapshot has to cover everything before it. */
   readonly firstIndex: number;
-  /** The last index that the sidecar reports as synced; 0 without a sidecar. The journal may hold more. */
+  /** The last synced index according to the sync marker, or 0 if there's no marker. The journal may extend past it. */
   readonly durableIndex: number;
   readonly hasSegments: boolean;
-  /** The state of the snapshot with later entries, if this process has read them ahead. Recovery continues after its last entry. */
+  /** The state this process built up as a standby, from a snapshot and later entries. Recovery resumes after its last entry. */
   readonly state?: State | undefined;
 }
 
 /**
- * The base for reading without a snapshot: index 0, or undefined if the journal's id is unknown. With it, the reader
- * notices that a writer has dropped the beginning.
+ * Returns a base at index 0 for reading without a snapshot, or undefined if the journal's ID is unknown. Passing it lets a reader detect
+ * that a writer has dropped the start of the journal.
  */
 export function emptyBase({ uuid }: FoundJournal): Base | undefined {
   return uuid === undefined ? undefined : { index: 0, term: 0, uuid };
 }
 
-/** The error for a snapshot of another journal. */
+/** Creates the error for a snapshot that belongs to a different journal. */
 export function foreignError(directory: string, base: Base, uuid: Uint8Array): KronError {
   return new KronError(
     "KRON_SNAPSHOT_FOREIGN",
-    `Expected a snapshot of the journal ${hex(uuid)} in ${directory}, got one of ${hex(base.uuid)}`,
+    `The snapshot in ${directory} belongs to journal ${hex(base.uuid)}, but the directory contains journal ${hex(uuid)}`,
     {
-      hint: "Put back a snapshot and a journal that belong together, or restore a backup with `kron restore`",
+      hint: "Put back a matching snapshot and journal, or restore a backup with `kron restore`",
       details: { journal: hex(uuid), snapshot: hex(base.uuid) },
     },
   );
 }
 
-/** The error for a journal that no longer holds its beginning, without the snapshot that does. */
+/** Creates the error for a journal whose first entries were dropped, when the snapshot that covers them is gone. */
 export function baseMissingError(directory: string, firstIndex: number): KronError {
   return new KronError(
     "KRON_SNAPSHOT_CORRUPT",
-    `Expected a snapshot that holds entries 1 to ${firstIndex - 1}, as the journal in ${directory} begins after them; it is missing or cannot be read`,
+    `The journal in ${directory} starts at entry ${firstIndex}, and the snapshot of entries 1 to ${firstIndex - 1} is missing or unreadable`,
     {
       hint: "Put the snapshot back, or restore a backup with `kron restore`",
       details: { firstIndex: 1, lastIndex: firstIndex - 1 },
@@ -61,12 +61,12 @@ export function baseMissingError(directory: string, firstIndex: number): KronErr
   );
 }
 
-/** An id as hexadecimal digits. */
+/** Formats a UUID as hex digits, without dashes. */
 export function hex(uuid: Uint8Array): string {
   return Buffer.from(uuid).toString("hex");
 }
 
-/** Acknowledged entries that are missing or damaged. */
+/** A range of acknowledged entries that are missing or damaged. */
 export interface Damage {
   readonly segment: string;
   readonly offset: number;
@@ -75,17 +75,17 @@ export interface Damage {
   readonly fault: string;
 }
 
-/** The first damaged place that a reading has skipped, as nothing there was needed. */
+/** The first damage that a scan skipped because nothing in it was needed. */
 export type Skipped = Pick<Damage, "segment" | "offset" | "fault">;
 
-/** The error for damage. Nothing was changed. */
+/** Creates the error for damaged entries. Recovery throws it before modifying any file. */
 export function corruptError(directory: string, damage: Damage): KronError {
   const { segment, offset, firstIndex, lastIndex, fault } = damage;
   return new KronError(
     "KRON_JOURNAL_CORRUPT",
     `Acknowledged entries ${firstIndex} to ${lastIndex} are damaged or missing in ${directory} at ${segment}:${offset} (${fault})`,
     {
-      hint: "Restore a backup, or keep what comes before the damage with `kron journal repair --accept-loss`",
+      hint: "Restore a backup, or run `kron journal repair --accept-loss` to keep only the entries before the damage",
       details: { ...damage },
     },
   );

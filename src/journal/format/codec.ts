@@ -1,9 +1,9 @@
 /**
- * Encodes and decodes entries: msgpack by msgpackr, with the bounded scan on both sides. Written bytes are scanned too,
- * so that no entry is acknowledged that a later start would refuse to read.
+ * Encodes and decodes entries as msgpack, using msgpackr. Bytes are validated by `scanMsgpack` in both directions, so we never acknowledge
+ * an entry that recovery would reject.
  */
 
-// "msgpackr" itself would also load streams and an addon for long strings, which takes three times as long.
+// The main "msgpackr" entry point also loads streams and a native addon for long strings, which triples the import time.
 import { Packr, RESET_BUFFER_MODE, REUSE_BUFFER_MODE } from "msgpackr/pack";
 import { Unpackr } from "msgpackr/unpack";
 import type { Entry } from "../../core/model/record.ts";
@@ -12,7 +12,7 @@ import { KronError } from "../../primitives/errors.ts";
 import { bodyBytesMax } from "./frame.ts";
 import { hasByteOrderMark, type ScanFault, scanMsgpack } from "./msgpack-scan.ts";
 
-// Plain maps in their smallest form, no private extensions; buffers are copied out of the read window.
+// Use plain, minimal-size maps and no custom extensions. Decoded buffers are copied, because the read window gets reused.
 const packOptions = {
   useRecords: false,
   variableMapSize: true,
@@ -25,14 +25,14 @@ const undefinedPackr = new Packr({ ...packOptions, encodeUndefinedAsNil: false }
 const unpackr = new Unpackr({ useRecords: false, mapsAsObjects: true, copyBuffers: true });
 const packMode = REUSE_BUFFER_MODE | RESET_BUFFER_MODE;
 
-/** Bytes inside a larger array that will be reused. Copy them before the next call. */
+/** A range within a reused buffer. Copy it before packing anything else. */
 export interface PackedBytes {
   readonly bytes: Uint8Array;
   readonly start: number;
   readonly end: number;
 }
 
-/** msgpackr returns its own buffer, with the range in two properties. */
+/** msgpackr returns its internal buffer, with the range attached as properties. */
 interface ReusedBuffer extends Uint8Array {
   readonly start: number;
   readonly end: number;
@@ -41,18 +41,18 @@ interface ReusedBuffer extends Uint8Array {
 const packed = { bytes: new Uint8Array(0) as Uint8Array, start: 0, end: 0 };
 
 /**
- * The bytes of any value, valid until the next call. Lone surrogates become U+FFFD. `undefined` becomes null, unless
- * `allowUndefined` is set, in which case the reader must set it too.
+ * Encodes a value. The result is valid until the next call. Lone surrogates become U+FFFD. `undefined` becomes null unless `allowUndefined`
+ * is set, in which case the reader must set it too.
  *
- * Throws `KRON_PAYLOAD_INVALID` for values that msgpack cannot encode, or that a reader would refuse (class instances with private
- * extensions, maps with keys that are not strings, nesting over 40), and over 16 MiB.
+ * Throws `KRON_PAYLOAD_INVALID` if the value can't be encoded, exceeds 16 MiB, or would be rejected by a reader (class instances that need
+ * custom extensions, maps with non-string keys, or nesting deeper than 40).
  */
 export function packValue(value: unknown, allowUndefined = false): PackedBytes {
   let fault = packAndScan(value, allowUndefined);
   // msgpackr replaces lone surrogates in long strings, but writes them as invalid UTF-8 in short ones.
   if (fault === "invalid UTF-8") fault = packAndScan(replaceLoneSurrogates(value), allowUndefined);
   if (fault === undefined) return packed;
-  throw new KronError("KRON_PAYLOAD_INVALID", `Expected plain data that can be read back, got: ${fault}`);
+  throw new KronError("KRON_PAYLOAD_INVALID", `Cannot serialize the value as plain data (${fault})`);
 }
 
 /** Encodes `value` into `packed`, and returns the reason why a reader would reject those bytes, if there is one. */
@@ -61,14 +61,17 @@ function packAndScan(value: unknown, allowUndefined: boolean): ScanFault | undef
   try {
     buffer = (allowUndefined ? undefinedPackr : packr).pack(value, packMode) as unknown as ReusedBuffer;
   } catch (cause) {
-    throw new KronError("KRON_PAYLOAD_INVALID", "Expected values that msgpack can carry", { cause });
+    throw new KronError("KRON_PAYLOAD_INVALID", "Cannot serialize the value as msgpack", { cause });
   }
   packed.bytes = buffer;
   packed.start = buffer.start;
   packed.end = buffer.end;
   const length = packed.end - packed.start;
   if (length > bodyBytesMax) {
-    throw new KronError("KRON_PAYLOAD_INVALID", `Expected at most ${bodyBytesMax} bytes, got ${length}`);
+    throw new KronError(
+      "KRON_PAYLOAD_INVALID",
+      `The serialized value is too large: ${length} bytes (limit: ${bodyBytesMax})`,
+    );
   }
   return scanMsgpack(buffer, packed.start, packed.end, undefined, allowUndefined);
 }
@@ -82,7 +85,7 @@ function replaceLoneSurrogates(value: unknown): unknown {
   );
 }
 
-/** The bytes of any value, to keep. Throws as `packValue` does. */
+/** Like `packValue`, but returns a copy that's safe to retain. */
 export function packCopy(value: unknown): Uint8Array {
   const { bytes, start, end } = packValue(value);
   // `slice` would return a view of the buffer that msgpackr reuses.
@@ -91,7 +94,10 @@ export function packCopy(value: unknown): Uint8Array {
 
 const range = { start: 0, end: 0 };
 
-/** The value in `bytes[start, end)`, which comes from outside. It may have `containersMax` arrays and maps. Throws `KRON_FRAME_INVALID`. */
+/**
+ * Validates and decodes the untrusted value in `bytes[start, end)`, allowing up to `containersMax` arrays and maps. Throws
+ * `KRON_FRAME_INVALID`.
+ */
 export function unpackValue(
   bytes: Uint8Array,
   start: number,
@@ -100,11 +106,11 @@ export function unpackValue(
   allowUndefined?: boolean,
 ): unknown {
   const fault = scanMsgpack(bytes, start, end, containersMax, allowUndefined);
-  if (fault !== undefined) throw new KronError("KRON_FRAME_INVALID", `Expected bounded msgpack, got: ${fault}`);
+  if (fault !== undefined) throw new KronError("KRON_FRAME_INVALID", `Invalid msgpack: ${fault}`);
   return decode(bytes, start, end);
 }
 
-/** Decodes bytes that passed the scan. If the decoder throws, one of the two has a bug, which callers cannot handle. */
+/** Decodes bytes that passed the scan. An exception here means a bug in the scanner or the decoder, so callers don't handle it. */
 function decode(bytes: Uint8Array, start: number, end: number): unknown {
   if (hasByteOrderMark()) return unpackr.unpack(keepMarks(bytes.subarray(start, end))) as unknown;
   range.start = start;
@@ -113,10 +119,13 @@ function decode(bytes: Uint8Array, start: number, end: number): unknown {
 }
 
 const byteOrderMark = Buffer.from("\ufeff");
-/** msgpackr calls `subarray` for texts of more bytes than this, and for timestamps, which have 12 at most. */
+/** msgpackr calls `subarray` only for strings longer than this many bytes, and for timestamps, which are at most 12. */
 const shortTextMax = 64;
 
-/** msgpackr drops a byte order mark at the beginning of a long text. So it gets a copy of `bytes` that puts another one before each. */
+/**
+ * msgpackr strips a leading byte order mark from long strings. To preserve it, we pass a copy of `bytes` whose `subarray` prepends an extra
+ * one.
+ */
 function keepMarks(bytes: Uint8Array): Uint8Array {
   const copy = Uint8Array.from(bytes);
   const subarray = (from: number, to: number): Uint8Array => {
@@ -126,35 +135,35 @@ function keepMarks(bytes: Uint8Array): Uint8Array {
   return Object.assign(copy, { subarray });
 }
 
-/** Bytes of a journal's uuid. */
+/** Size of a journal's UUID. */
 export const uuidBytes = 16;
 
-/** The body of a segment's head and of a sidecar slot: `[uuid, number]`. Throws `KRON_FRAME_INVALID`. */
+/** Decodes `[uuid, number]`, the body of a segment header or sync marker slot. Throws `KRON_FRAME_INVALID`. */
 export function unpackUuidAndNumber(bytes: Uint8Array, start: number, end: number): [Uint8Array, number] {
   const value = unpackValue(bytes, start, end);
   if (!Array.isArray(value) || !(value[0] instanceof Uint8Array) || value[0].length !== uuidBytes) {
-    throw new KronError("KRON_FRAME_INVALID", "Expected a uuid of 16 bytes and a number");
+    throw new KronError("KRON_FRAME_INVALID", "Expected a 16-byte UUID followed by an integer");
   }
-  if (!Number.isSafeInteger(value[1])) throw new KronError("KRON_FRAME_INVALID", "Expected a whole number");
+  if (!Number.isSafeInteger(value[1])) throw new KronError("KRON_FRAME_INVALID", "Expected an integer after the UUID");
   return [value[0], value[1] as number];
 }
 
-/** The entry in `bytes[start, end)`, `[atMs, [kind, …], …]`, or the error as text. */
+/** Decodes the entry in `bytes[start, end)`, which has the shape `[atMs, [kind, …], …]`. Returns an error message if it's invalid. */
 export function readEntry(bytes: Uint8Array, start: number, end: number): Entry | string {
   const fault = scanMsgpack(bytes, start, end);
-  if (fault !== undefined) return `Expected bounded msgpack, got: ${fault}`;
+  if (fault !== undefined) return `Invalid msgpack: ${fault}`;
   const value = decode(bytes, start, end);
-  return isEntry(value) ? value : "Expected an entry of a time and record tuples";
+  return isEntry(value) ? value : "Expected an entry: a timestamp followed by record tuples";
 }
 
-/** As `readEntry`, but throws `KRON_FRAME_INVALID` with the error. */
+/** Like `readEntry`, but throws `KRON_FRAME_INVALID` instead of returning the message. */
 export function unpackEntry(bytes: Uint8Array, start: number, end: number): Entry {
   const entry = readEntry(bytes, start, end);
   if (typeof entry === "string") throw new KronError("KRON_FRAME_INVALID", entry);
   return entry;
 }
 
-/** Whether `value` has the shape of an entry. Its records are not checked here. */
+/** Checks an entry's outer shape, but not the fields of its records. */
 export function isEntry(value: unknown): value is Entry {
   if (!Array.isArray(value) || !Number.isSafeInteger(value[0])) return false;
   for (let index = 1; index < value.length; index += 1) {
@@ -164,24 +173,23 @@ export function isEntry(value: unknown): value is Entry {
   return true;
 }
 
-// Parts that only the journal of a replica has: the frame that begins each write, and entries without records. The
-// bytes are in docs/internals/journal-format.md.
+// The rest is used only by replica journals: the hard state frame that starts each write, and entries with no records. See
+// docs/internals/journal-format.md for the encoding.
 
-/** An entry without records: the beginning of a leader's term, or a change of membership. */
+/** An entry with no records. Stands in for a new leader's no-op entry or a membership change. */
 export const blankEntry: Entry = [0];
 
-/** The body of `blankEntry`. */
+/** The encoded form of `blankEntry`. */
 export const blankBody: Uint8Array = Uint8Array.of(0x91, 0);
 
-/** Whether the bytes from `start` to `end` are `blankBody`. */
+/** Whether `bytes[start, end)` equals `blankBody`. */
 export function isBlank(bytes: Uint8Array, start: number, end: number): boolean {
   return end - start === blankBody.length && bytes[start] === blankBody[0] && bytes[start + 1] === blankBody[1];
 }
 
-/** The body of the frame that begins each write. */
 type HardStateBody = readonly [vote: number, commit: number, lastIndex: number];
 
-/** The body in `bytes[start, end)`, or undefined when it is none. */
+/** Decodes a hard state body, or returns undefined if it's invalid. */
 export function unpackHardState(bytes: Uint8Array, start: number, end: number): HardStateBody | undefined {
   const value = readValue(bytes, start, end);
   if (!Array.isArray(value) || value.length < 3) return undefined;
@@ -194,7 +202,7 @@ function readValue(bytes: Uint8Array, start: number, end: number): unknown {
   try {
     return unpackValue(bytes, start, end);
   } catch {
-    // The caller reports a bad frame, as for any other.
+    // The caller reports this like any other bad frame.
     return undefined;
   }
 }

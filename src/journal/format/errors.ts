@@ -1,76 +1,73 @@
-/** Problems of the journal: notices of those that were handled and that an operator should know, and errors for a disk that fails. */
+/** Notices about problems that the journal handled but an operator should know about, and errors for disk failures. */
 
 import { isKronError, KronError, messageOf } from "../../primitives/errors.ts";
 import type { Skipped } from "./base.ts";
 
-/** A notice for the log. */
+/** A non-fatal problem to be logged. */
 export type JournalNotice =
-  /** The file system does not store owners and modes, so other users of this machine may be able to read and change the directory. */
+  /** The file system doesn't support owners or permissions, so other local users may be able to read and modify the directory. */
   | { readonly kind: "modes-not-kept"; readonly directory: string }
-  /** An incomplete write was found at the end and set aside. Nothing in it was acknowledged as synced. */
+  /** A torn write at the end of the journal was moved to a separate file. None of it had been acknowledged as synced. */
   | {
       readonly kind: "torn-tail-cut";
       readonly segment: string;
       readonly offset: number;
-      /** The size; 0 if none of it had reached the disk. */
+      /** 0 if none of the write reached the disk. */
       readonly bytes: number;
-      /** The file with these bytes, if there are any. */
+      /** Where the removed bytes were saved, if there were any. */
       readonly savedAs: string | undefined;
       /** The first missing index. */
       readonly firstIndex: number;
     }
-  /** Damaged bytes were skipped. The snapshot has their entries, or they had none. */
+  /** Damaged bytes were skipped, because they held no entries or the snapshot covers them. */
   | ({ readonly kind: "damage-skipped" } & Skipped)
-  /**
-   * The sidecar was missing or unreadable, and was created again. Until then it could not prove that the journal is
-   * complete.
-   */
+  /** The sync marker was missing or unreadable and has been recreated. Without it, recovery couldn't prove that the journal is complete. */
   | { readonly kind: "sidecar-rebuilt"; readonly path: string }
-  /** The sidecar could not be written. Reported once until it works again. */
+  /** The sync marker couldn't be written. Not reported again until a write has succeeded. */
   | { readonly kind: "sidecar-stale"; readonly path: string; readonly cause: unknown }
-  /** A sync had failed before the last stop. The data was written and synced again. */
+  /** A sync failed before the last shutdown, so the data was rewritten and synced again. */
   | { readonly kind: "tail-rewritten"; readonly segment: string; readonly offset: number; readonly bytes: number }
-  /** The disk refused a batch. Reported once until a write works again. */
+  /** A batch couldn't be written. Not reported again until a write has succeeded. */
   | { readonly kind: "write-refused"; readonly entries: number; readonly error: KronError }
-  /** The next segment is smaller than planned, as the disk is nearly full. Reported once until one has its size. */
+  /** The next segment is smaller than planned because the disk is nearly full. Not reported again until a segment reaches its full size. */
   | { readonly kind: "space-runs-out"; readonly path: string }
-  /** The next segment could not be prepared. Reported once until one is ready. */
+  /** The next segment couldn't be preallocated. Not reported again until the journal has rotated. */
   | { readonly kind: "next-segment-failed"; readonly cause: unknown }
-  /** An old segment could not be removed. The next drop tries again. Reported once until one works. */
+  /** An old segment couldn't be deleted, and the next drop will retry. Not reported again until a deletion has succeeded. */
   | { readonly kind: "drop-failed"; readonly file: string; readonly cause: unknown };
 
-/** Receives notices; must not throw. */
+/** Receives notices. Must not throw. */
 export type Report = (notice: JournalNotice) => void;
 
-/** The error after a failed sync. It is final, because it is unknown which data is on the disk. */
+/** Creates the error for a failed sync. It's fatal, because we no longer know what's on disk. */
 export function syncFailure(cause: unknown): KronError {
   if (isKronError(cause)) return cause;
   return new KronError(
     "KRON_JOURNAL_FAILED",
-    `A sync failed, so Kron can confirm no more changes: ${messageOf(cause)}`,
+    `A disk sync failed, so Kron can't accept any more changes: ${messageOf(cause)}`,
     {
       cause,
-      hint: "Check the disk, then start again: recovery keeps all confirmed changes",
+      hint: "Check the disk, then restart. No acknowledged changes will be lost",
     },
   );
 }
 
-/** Whether a call failed because the disk or the user's quota is full. */
+/** Whether a system call failed because the disk is full or the user's quota is exhausted. */
 export function isFullDisk(cause: unknown): boolean {
   const { code } = cause as NodeJS.ErrnoException;
   return code === "ENOSPC" || code === "EDQUOT";
 }
 
-/** The error for a write that the disk refused and that left nothing there. */
+/** Creates the error for a write that failed and was rolled back. */
 export function writeRefusal(what: string, cause: unknown): KronError {
   if (isKronError(cause)) return cause;
   const isFull = isFullDisk(cause);
   return new KronError(
     isFull ? "KRON_DISK_FULL" : "KRON_WRITE_REFUSED",
-    `The disk refused ${what}: ${messageOf(cause)}`,
+    `Cannot write ${what} to disk: ${messageOf(cause)}`,
     {
       cause,
-      hint: `${isFull ? "Free some space" : "Check the disk and its mount"}; Kron continues by itself once the disk accepts writes`,
+      hint: `${isFull ? "Free up disk space" : "Check the disk and how it's mounted"}. Kron will resume automatically once writes succeed`,
     },
   );
 }

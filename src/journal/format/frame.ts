@@ -1,6 +1,6 @@
 /**
- * The frame: a unit of bytes with checksums, the same in the journal, on sockets and between nodes. docs/internals/journal-format.md describes it,
- * with an example. Little-endian:
+ * The checksummed frame format shared by the journal, IPC sockets, and the Raft transport. docs/internals/journal-format.md has an
+ * annotated example. All fields are little-endian:
  *
  *      0   2  magic 0x4E4B ("KN")        20   6  durable
  *      2   1  version                    26   2  stream
@@ -10,25 +10,25 @@
  *     10   6  seq                        40   n  body, zero padding to 8
  *     16   4  term
  *
- * This file only knows bytes and checksums. The journal and the sockets give the fields their meaning.
+ * This module handles only layout and checksums. What the fields mean is up to the journal and each protocol.
  */
 
 import * as zlib from "node:zlib";
 import { laterVersionError } from "../../core/model/format.ts";
 import { viewOf } from "../../primitives/bytes.ts";
 
-/** Bytes of a frame before its body. */
+/** Size of a frame header. */
 export const frameHeaderBytes = 40;
-/** The largest body; some kinds allow less. */
+/** Maximum body size. Some frame kinds have a lower limit. */
 export const bodyBytesMax = 16 * 1024 * 1024;
-/** The only version that this code writes and reads. */
+/** The only frame version we read or write. */
 const frameVersion = 1;
-/** The greatest seq or durable index, 2^48 - 1. */
+/** The largest value of the 48-bit `seq` and `durable` fields. */
 export const seqMax = 2 ** 48 - 1;
 
-/** The kinds of frames. The documents of the journal, of IPC and of the protocol between nodes describe them. */
+/** Frame kinds, grouped by the format that uses them. */
 export const FRAME_KIND = {
-  // In the journal, docs/internals/journal-format.md. Unused parts of a file have zeros.
+  // Journal: docs/internals/journal-format.md. Kind 0 is reserved, because unused space is zero-filled.
   never: 0,
   segment: 1,
   entry: 2,
@@ -36,7 +36,7 @@ export const FRAME_KIND = {
   sidecar: 4,
   membership: 5,
   hardState: 6,
-  // Between processes, docs/internals/ipc-protocol.md.
+  // IPC: docs/internals/ipc-protocol.md.
   hello: 16,
   challenge: 17,
   proof: 18,
@@ -50,7 +50,7 @@ export const FRAME_KIND = {
   credit: 26,
   messages: 27,
   close: 28,
-  // Between nodes, docs/internals/raft-protocol.md.
+  // Raft transport: docs/internals/raft-protocol.md.
   nodeHello: 32,
   nodeChallenge: 33,
   nodeProof: 34,
@@ -64,17 +64,17 @@ export const FRAME_KIND = {
   nodeReceipt: 42,
 } as const;
 
-/** Bits of the flags field. */
+/** Bits of the `flags` field. */
 export const FRAME_FLAG = {
-  /** The last frame of a batch, which was written and synced as a whole. */
+  /** Marks the last frame of a batch. A batch is written and synced as a unit. */
   lastOfBatch: 1,
-  /** The body continues in the next frame; not used in the journal. */
+  /** The body continues in the next frame. Not used in the journal. */
   moreFragments: 2,
-  /** In the sidecar: a sync failed, so data after the durable index may only be in memory. */
+  /** Sync marker only: a sync failed, so data past the durable index may exist only in the page cache. */
   syncFailed: 4,
 } as const;
 
-/** The fields of a frame's header. It is mutable, so that a scan can reuse one object. */
+/** A decoded frame header. Mutable, so that a scan can reuse a single object. */
 export interface FrameHeader {
   version: number;
   kind: number;
@@ -89,10 +89,10 @@ export interface FrameHeader {
   headerCrc: number;
 }
 
-/** The fault of a header; `undefined` in results means that it is valid. */
+/** Why a frame header is invalid. */
 export type HeaderFault = "magic" | "header-checksum" | "version" | "length";
 
-/** A header with every field 0 and this version. */
+/** Returns a header for the current version, with all other fields set to 0. */
 export function emptyHeader(): FrameHeader {
   return {
     version: frameVersion,
@@ -109,19 +109,19 @@ export function emptyHeader(): FrameHeader {
   };
 }
 
-/** The size of a body with its padding. */
+/** Rounds a body size up to a multiple of 8. */
 export function paddedBytes(bodyBytes: number): number {
   return (bodyBytes + 7) & ~7;
 }
 
-/** The size of a frame whose body has `bodyBytes`. */
+/** Returns the total size of a frame, including its header and padding. */
 export function frameBytes(bodyBytes: number): number {
   return frameHeaderBytes + paddedBytes(bodyBytes);
 }
 
 /**
- * Writes the header at `at` and returns its CRC, which it also sets in `header`. `bodyCrc` must already be set. `salt` is that of the
- * segment; 0 on sockets and for a segment's first frame.
+ * Writes the header at `at`, stores its CRC in `header`, and returns the CRC. `bodyCrc` must already be set. `salt` is the segment's salt,
+ * or 0 for sockets and for the segment header itself.
  */
 export function writeHeader(bytes: Uint8Array, at: number, header: FrameHeader, salt: number): number {
   const view = viewOf(bytes);
@@ -130,7 +130,7 @@ export function writeHeader(bytes: Uint8Array, at: number, header: FrameHeader, 
   const seqHigh = seq === seqLow ? 0 : (seq - seqLow) / 0x1_0000_0000;
   const durableLow = durable >>> 0;
   const durableHigh = durable === durableLow ? 0 : (durable - durableLow) / 0x1_0000_0000;
-  // Ten writes of four bytes, as this runs for every entry.
+  // Hot path: pack the fields into ten 32-bit writes.
   view.setUint32(at, 0x4e4b | (header.version << 16) | (header.kind << 24), true);
   view.setUint32(at + 4, header.bodyBytes, true);
   view.setUint32(at + 8, header.flags | (seqLow << 16), true);
@@ -146,8 +146,8 @@ export function writeHeader(bytes: Uint8Array, at: number, header: FrameHeader, 
 }
 
 /**
- * Reads the 40 bytes at `at` into `header`, and returns the fault, if there is one. After "version" and "length" the checksum was right, so
- * the fields are as they were written. The body is not checked.
+ * Decodes the 40 bytes at `at` into `header`, and returns the fault, if any. The "version" and "length" faults imply a valid checksum, so
+ * the fields can still be trusted. Doesn't check the body.
  */
 export function readHeader(bytes: Uint8Array, at: number, header: FrameHeader, salt: number): HeaderFault | undefined {
   if (bytes[at] !== 0x4b || bytes[at + 1] !== 0x4e) return "magic";
@@ -158,7 +158,7 @@ export function readHeader(bytes: Uint8Array, at: number, header: FrameHeader, s
   return header.bodyBytes > bodyBytesMax ? "length" : undefined;
 }
 
-/** Reads the fields at `at` without checking the checksum, to examine a damaged file. */
+/** Decodes a header without verifying its checksum. */
 export function readFields(bytes: Uint8Array, at: number, header: FrameHeader): void {
   header.version = bytes[at + 2] as number;
   header.kind = bytes[at + 3] as number;
@@ -172,12 +172,12 @@ export function readFields(bytes: Uint8Array, at: number, header: FrameHeader): 
   header.bodyCrc = getU32(bytes, at + 32);
 }
 
-/** The checksum of a body of `bodyBytes` at `at`, padding included. */
+/** Computes the checksum of the body at `at`, including its padding. */
 export function bodyChecksum(bytes: Uint8Array, at: number, bodyBytes: number): number {
   return crc32(bytes, at, at + paddedBytes(bodyBytes));
 }
 
-/** Writes a whole frame around `body` at `at`; returns its bytes. Sets the lengths and checksums in `header`. */
+/** Writes a complete frame containing `body` at `at`, and returns its size. Fills in the length and checksums in `header`. */
 export function writeFrame(bytes: Uint8Array, at: number, header: FrameHeader, body: Uint8Array, salt = 0): number {
   const bodyAt = at + frameHeaderBytes;
   const end = bodyAt + paddedBytes(body.length);
@@ -193,7 +193,7 @@ function getU16(bytes: Uint8Array, at: number): number {
   return (bytes[at] as number) | ((bytes[at + 1] as number) << 8);
 }
 
-/** The four bytes at `at` as a number, little-endian. */
+/** Reads a little-endian unsigned 32-bit integer. */
 export function getU32(bytes: Uint8Array, at: number): number {
   return (getU16(bytes, at) | (getU16(bytes, at + 2) << 16)) >>> 0;
 }
@@ -202,12 +202,12 @@ function getU48(bytes: Uint8Array, at: number): number {
   return getU32(bytes, at) + getU16(bytes, at + 4) * 0x1_0000_0000;
 }
 
-// Slots: small files have two and write them in turn, so that an interrupted write damages only one. A slot is one frame without salt.
+// Small files alternate their writes between two slots (A/B), so a torn write can damage only one copy. Each slot holds one unsalted frame.
 
-/** Bytes of one slot. */
+/** Size of each A/B slot. */
 export const slotBytes = 4096;
 
-/** A good slot: its header, and where its body is. */
+/** A valid slot's header and body range. */
 export interface Slot {
   readonly header: FrameHeader;
   readonly bodyAt: number;
@@ -215,8 +215,8 @@ export interface Slot {
 }
 
 /**
- * The slot at `at`; undefined if it is damaged. Throws `KRON_DATA_VERSION` for another kind or version: the other
- * slot may be readable, but older than what a newer version has written.
+ * Decodes the slot at `at`, or returns undefined if it's damaged. Throws `KRON_DATA_VERSION` for an unknown kind or version, because
+ * falling back to the other slot would ignore what a newer version of Kron wrote.
  */
 export function readSlot(
   bytes: Uint8Array,
@@ -234,15 +234,15 @@ export function readSlot(
   return { header, bodyAt, bodyEnd: bodyAt + header.bodyBytes };
 }
 
-// CRC-32 (the polynomial of zlib, PNG and Ethernet). `zlib.crc32` is much faster for long ranges, but each call takes
-// about 200 ns. Most frames are short, so this file sums short ranges, eight bytes a step.
+// CRC-32, with the polynomial used by zlib, PNG, and Ethernet. `zlib.crc32` is much faster on long ranges, but has about 200 ns of overhead
+// per call. Most frames are short, so we use slicing-by-8 for those.
 
-// Not imported by name: an older Node, which does not have it, could then not load the module and report this.
+// A named import would fail at load time on older Node.js versions, before we could report that they're unsupported.
 const nativeCrc32 = zlib.crc32;
 const nativeFromBytes = 224;
 const noView = new DataView(new ArrayBuffer(0));
 
-/** The tables for a byte that is followed by 0 to 7 more bytes of the same step. */
+/** Slicing-by-8 lookup tables. Table N is for a byte followed by N more bytes in the same step. */
 const [step0, step1, step2, step3, step4, step5, step6, step7] = makeTables();
 
 type Tables = readonly [
@@ -268,12 +268,12 @@ function makeTables(): Tables {
   return [first, ...others];
 }
 
-/** CRC-32 of `bytes[start, end)`, 0 to 2^32 - 1; 0 for an empty range. */
+/** Returns the unsigned CRC-32 of `bytes[start, end)`, which is 0 for an empty range. */
 export function crc32(bytes: Uint8Array, start: number, end: number): number {
   if (end - start >= nativeFromBytes) return nativeCrc32(bytes.subarray(start, end));
   let sum = -1;
   let index = start;
-  // Less than a step needs no view.
+  // Avoid creating a view for fewer than 8 bytes.
   const view = end - start < 8 ? noView : viewOf(bytes);
   for (; index + 8 <= end; index += 8) {
     const first = sum ^ view.getInt32(index, true);
@@ -292,7 +292,7 @@ export function crc32(bytes: Uint8Array, start: number, end: number): number {
   return (sum ^ -1) >>> 0;
 }
 
-/** CRC-32 of a short array, byte by byte. For an array that is used once, this is faster than creating a view. */
+/** Computes the CRC-32 of a short array one byte at a time. That's faster than creating a view if the array is used only once. */
 export function crc32OfShort(bytes: Uint8Array): number {
   let sum = -1;
   for (let index = 0; index < bytes.length; index += 1) {

@@ -1,25 +1,25 @@
-/** The limits of every queue, file and buffer of the journal. */
+/** Size limits for the journal's files, queues, and buffers. */
 
 import { roundToSectors, sectorBytes } from "../fs/files.ts";
 
 const kibi = 1024;
 const mebi = 1024 * kibi;
 
-/** Limits of one journal, in bytes. */
+/** All limits are in bytes. */
 export interface JournalLimits {
-  /** Size of the first segment, and of any that is created without preparation. */
+  /** Size of the first segment, and of any segment that's needed before it could be preallocated. */
   readonly segmentBytesMin: number;
-  /** The largest segment; each is twice the one before until then. */
+  /** Each segment is twice the size of the previous one, up to this limit. */
   readonly segmentBytesMax: number;
-  /** Smallest size of a segment. A disk with less free space counts as full. */
+  /** How far a segment may shrink when space is low. A disk with less free space counts as full. */
   readonly segmentBytesLeast: number;
-  /** A batch takes no more entries after it has this size. */
+  /** A batch stops accepting entries once it reaches this size. */
   readonly batchBytesMax: number;
-  /** Maximum size of the entries that wait for the disk. */
+  /** Maximum total size of the entries waiting to be written and synced. */
   readonly pendingBytesMax: number;
 }
 
-/** The limits of each profile: "edge" is for small machines with slow flash. */
+/** Default limits by profile. "edge" is for small devices with slow flash storage. */
 export const profileLimits = {
   standard: {
     segmentBytesMin: mebi,
@@ -40,10 +40,7 @@ export const profileLimits = {
 const batchBytesLeast = 32 * kibi;
 const segmentBytesFloor = 2 * sectorBytes;
 
-/**
- * The limits of a profile, replaced by those in `given`. A smaller `segmentBytesMax` reduces the other sizes that are
- * not given, so that they fit.
- */
+/** Returns a profile's limits, overridden by `given`. Lowering `segmentBytesMax` scales down the remaining defaults to fit. */
 export function journalLimits(profile: keyof typeof profileLimits, given: Partial<JournalLimits> = {}): JournalLimits {
   const usual: JournalLimits = profileLimits[profile];
   const segmentBytesMax = given.segmentBytesMax ?? usual.segmentBytesMax;

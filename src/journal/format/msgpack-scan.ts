@@ -1,16 +1,15 @@
 /**
- * The bounded scan: checks that bytes are valid msgpack before they are decoded, without creating any values. It refuses extension types
- * other than timestamps, depth over 40, lengths beyond the available bytes, map keys that are not strings or come twice, `__proto__` as a
- * key, invalid UTF-8 and trailing bytes.
+ * Validates msgpack before it's decoded, without building any values. Rejects extension types other than timestamps, nesting deeper than
+ * 40, lengths that overrun the input, non-string or duplicate map keys, `__proto__` keys, invalid UTF-8, and trailing bytes.
  *
- * It runs over every byte that is replayed or written, so it is one loop over numbers with a stack of typed arrays. It is not re-entrant,
- * and need not be, as it calls no other code.
+ * Every byte that's written or replayed passes through here, so it's a single loop with an explicit stack in typed arrays. It isn't
+ * reentrant, which is safe because it never calls out.
  */
 
-/** The deepest allowed nesting of arrays and maps: a payload, with room for the record or message around it. */
+/** Maximum nesting of arrays and maps: enough for a payload plus the record or message that wraps it. */
 export const depthMax = 40;
 
-/** Why bytes were refused. */
+/** Why the input was rejected. */
 export type ScanFault =
   | "empty"
   | "cut short"
@@ -25,12 +24,12 @@ export type ScanFault =
   | "forbidden key"
   | "invalid UTF-8";
 
-/** Maps up to this size compare keys in pairs; larger ones use a `Set`. */
+/** Maps up to this size are checked for duplicate keys pairwise. Larger ones use a `Set`. */
 const pairwiseKeysMax = 16;
-/** The most keys that are compared at a time: one small map for each level. */
+/** Room for the keys of one small map per nesting level. */
 const keySlots = pairwiseKeysMax * (depthMax + 1);
 
-// The remaining items of each open level. A level is a map if `keysLeft` counts its keys and values.
+// The stack, indexed by nesting level. For a map, `itemsLeft` counts both keys and values.
 const itemsLeft = new Int32Array(depthMax + 1);
 const isMap = new Uint8Array(depthMax + 1);
 const keyCount = new Int32Array(depthMax + 1);
@@ -39,15 +38,13 @@ const keyEnd = new Int32Array(keySlots);
 const largeKeys: (Set<string> | undefined)[] = new Array(depthMax + 1).fill(undefined);
 let hasMark = false;
 
-/** Whether a text in the bytes that were scanned last begins with a byte order mark. */
+/** Whether the most recent scan found a string that starts with a byte order mark. */
 export function hasByteOrderMark(): boolean {
   return hasMark;
 }
 
 /**
- * The action for each first byte, by table:
- *     0..15     this number of bytes follows and is skipped (nil, booleans, numbers)
- *     16..      see below
+ * Each possible first byte maps to an action. Actions 0 to 15 skip that many bytes (nil, booleans, and numbers). The rest are named below.
  */
 const fixString = 16;
 const fixArray = 17;
@@ -73,7 +70,7 @@ const fixExtension1 = 0xd4;
 const undefinedType = 0;
 
 const actions = makeActions();
-/** By action: how many bytes of length follow the first byte. */
+/** Width in bytes of the length prefix, by action. */
 const lengthWidths = new Uint8Array(64);
 for (const action of [string8, binary8]) lengthWidths[action] = 1;
 for (const action of [string16, binary16, array16, map16]) lengthWidths[action] = 2;
@@ -94,9 +91,10 @@ function makeActions(): Uint8Array {
 }
 
 /**
- * Scans `bytes[start, end)` as one msgpack value; undefined if it can be decoded. An empty map is one byte, but takes some sixty once
- * decoded, so `containersMax` limits the number of arrays and maps in data from other processes. `allowUndefined` also accepts msgpackr's
- * extension for `undefined`.
+ * Scans `bytes[start, end)` as a single msgpack value, and returns the fault, or undefined if it's safe to decode.
+ *
+ * `containersMax` limits the number of arrays and maps in data from other processes, since a one-byte empty map takes about 60 bytes once
+ * decoded. `allowUndefined` accepts msgpackr's extension for `undefined`.
  */
 export function scanMsgpack(
   bytes: Uint8Array,
@@ -113,7 +111,7 @@ export function scanMsgpack(
   itemsLeft[0] = 1;
   isMap[0] = 0;
   for (;;) {
-    // Closes complete levels; the loop ends with the outermost value.
+    // Pop finished containers. We're done when the outermost value is complete.
     while (itemsLeft[depth] === 0) {
       if (depth === 0) return at === end ? undefined : "trailing bytes";
       largeKeys[depth] = undefined;
@@ -189,7 +187,7 @@ function readU32(bytes: Uint8Array, at: number): number {
   );
 }
 
-/** `at` is after the first byte. Seconds may have any value, nanoseconds may not. */
+/** `at` points just past the first byte. Any number of seconds is valid, but nanoseconds must be in range. */
 function scanTimestamp(bytes: Uint8Array, at: number, end: number, action: number): ScanFault | undefined {
   if (action === extension) return "extension type";
   if (action === timestamp12) {
@@ -200,7 +198,7 @@ function scanTimestamp(bytes: Uint8Array, at: number, end: number, action: numbe
   }
   if (at + (action === timestamp4 ? 5 : 9) > end) return "cut short";
   if (bytes[at] !== 0xff) return "extension type";
-  // The upper 30 of 64 bits are nanoseconds.
+  // The upper 30 of the 64 bits are nanoseconds.
   if (action === timestamp8 && readU32(bytes, at + 1) >>> 2 > 999_999_999) return "bad timestamp";
   return undefined;
 }
@@ -239,7 +237,7 @@ function isSame(bytes: Uint8Array, start: number, others: Uint8Array, otherStart
 
 const forbiddenKey = new TextEncoder().encode("__proto__");
 
-/** One character for each byte. This is not the text itself, but equal exactly when the bytes are equal. */
+/** Decodes as Latin-1. The result isn't the real string, but two results are equal exactly when their bytes are. */
 function asText(bytes: Uint8Array, start: number, end: number): string {
   let text = "";
   for (let index = start; index < end; index += 1) text += String.fromCharCode(bytes[index] as number);

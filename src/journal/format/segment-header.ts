@@ -1,8 +1,8 @@
 /**
- * The first frame of every segment: the id of its journal, and its salt.
+ * The segment header is the first frame of every segment, and holds the journal's ID and the segment's salt.
  *
- * The salt is random, and part of the header checksums of all later frames. So a frame of another file, or bytes of a payload, cannot be
- * taken for a frame of this segment.
+ * The salt is random and is mixed into the header checksum of every later frame. That way, a frame from another file or bytes inside a
+ * payload can't be mistaken for one of this segment's frames.
  */
 
 import type { Random } from "../../ports.ts";
@@ -25,23 +25,23 @@ import {
   writeFrame,
 } from "./frame.ts";
 
-/** The size of this frame with its padding. Entries follow. */
+/** Size of the segment header, including padding. Entries start at this offset. */
 export const segmentHeadBytes = sectorBytes;
 
-/** The content of a segment's first frame. */
+/** The decoded segment header. */
 export interface SegmentHead {
   readonly uuid: Uint8Array;
   readonly salt: number;
   readonly createdAtMs: number;
 }
 
-/** A head for a new segment of the journal `uuid`. */
+/** Creates a header with a fresh salt for a segment of the journal `uuid`. */
 export function newSegmentHead(uuid: Uint8Array, random: Random, createdAtMs: number): SegmentHead {
   const [a = 0, b = 0, c = 0, d = 0] = random.bytes(4);
   return { uuid, salt: ((a << 24) | (b << 16) | (c << 8) | d) >>> 0, createdAtMs };
 }
 
-/** The first sector of a segment. */
+/** Encodes a segment's first sector. */
 export function packSegmentHead(head: SegmentHead): Uint8Array {
   const sector = new Uint8Array(segmentHeadBytes);
   const header = emptyHeader();
@@ -52,7 +52,7 @@ export function packSegmentHead(head: SegmentHead): Uint8Array {
   return sector;
 }
 
-/** The head in the first sector at `at`, or its fault. */
+/** Decodes the segment header at `at`, or returns its fault. */
 export function readSegmentHead(bytes: Uint8Array, at: number): SegmentHead | HeaderFault | "body" {
   const header = emptyHeader();
   const fault = readHeader(bytes, at, header, 0);
@@ -66,8 +66,8 @@ export function readSegmentHead(bytes: Uint8Array, at: number): SegmentHead | He
 }
 
 /**
- * The salt of a segment whose head is damaged; undefined if it has no frame with a good body. The header checksum of each frame includes
- * the salt. A header may be damaged too, so the salt of most frames counts.
+ * Recovers the salt of a segment whose header is damaged, or returns undefined if no frame has a valid body. Every frame's header checksum
+ * includes the salt. Frame headers can be damaged too, so the most common value wins.
  */
 export function findSalt(window: FileWindow): number | undefined {
   const header = emptyHeader();
@@ -79,13 +79,13 @@ export function findSalt(window: FileWindow): number | undefined {
     if (at < 0 || bodyChecksum(window.bytes, at + frameHeaderBytes, header.bodyBytes) !== header.bodyCrc) continue;
     const salt = (crc32(window.bytes, at, at + 36) ^ viewOf(window.bytes).getUint32(at + 36, true)) >>> 0;
     counts.set(salt, (counts.get(salt) ?? 0) + 1);
-    // Bytes of a payload may look like a frame.
+    // Skip the body, since payload bytes can look like a frame.
     offset += bytes - 8;
   }
   return [...counts].sort(([, one], [, other]) => other - one)[0]?.[0];
 }
 
-/** The first position from `offset` on, in steps of 8 bytes, where a header may begin; -1 if there is none. */
+/** Returns the first 8-byte-aligned offset at or after `offset` that has the frame magic, or -1. */
 export function findMagic(window: FileWindow, offset: number): number {
   let at = Math.ceil(offset / 8) * 8;
   for (let start = window.ensure(at, frameHeaderBytes); start >= 0; start = window.ensure(at, frameHeaderBytes)) {

@@ -1,9 +1,9 @@
 /**
- * `kron.sync`, the sidecar: how far the journal is known to be synced. It distinguishes damage to the last batch from
- * an incomplete write.
+ * The sync marker, `kron.sync`, records how much of the journal is known to be synced. It lets recovery tell a damaged last batch from a
+ * torn write.
  *
- * Two slots of 4 KiB are written in turn, so that an interrupted write destroys one at most. The sidecar may be behind
- * the journal, but never ahead of it. docs/internals/journal-format.md has the bytes.
+ * Writes alternate between two 4 KiB slots, so a torn write destroys at most one. The marker may lag behind the journal, but is never ahead
+ * of it. See docs/internals/journal-format.md for the encoding.
  */
 
 import type { CancelWait, Clock, Disk, FileHandle } from "../../ports.ts";
@@ -15,23 +15,23 @@ import { emptyHeader, FRAME_FLAG, FRAME_KIND, readSlot, slotBytes, writeFrame } 
 
 const fileBytes = 2 * slotBytes;
 
-/** The content of a sidecar. */
+/** The decoded sync marker. */
 export interface SidecarState {
-  /** The journal it belongs to, 16 bytes. */
+  /** The journal's 16-byte ID. */
   readonly uuid: Uint8Array;
-  /** The first entry in the journal. Earlier ones were dropped. */
+  /** The journal's first entry. Earlier ones have been dropped. */
   readonly firstIndex: number;
   /** The highest index known to be synced. */
   readonly durable: number;
-  /** Whether a sync failed after `durable`, so that later data may only be in memory. */
+  /** Whether a sync failed after `durable`, so later data may exist only in the page cache. */
   readonly syncFailed: boolean;
-  /** How often it was written. */
+  /** Incremented on every write. */
   readonly serial: number;
-  /** In a cluster, the number of the last write known to be synced; else 0. */
+  /** In a cluster, the sequence number of the last write known to be synced. Otherwise 0. */
   readonly writes: number;
 }
 
-/** The newest good slot of the file, or undefined if there is none. Throws `KRON_DATA_VERSION`. */
+/** Reads the newest valid slot, or returns undefined if both are damaged. Throws `KRON_DATA_VERSION`. */
 export function readSidecar(disk: Disk, file: FileHandle, path: string): SidecarState | undefined {
   const bytes = Buffer.alloc(fileBytes);
   readFully(disk, file, bytes, 0);
@@ -40,7 +40,7 @@ export function readSidecar(disk: Disk, file: FileHandle, path: string): Sidecar
 }
 
 function readState(bytes: Uint8Array, at: number, path: string): SidecarState | undefined {
-  const slot = readSlot(bytes, at, { kind: FRAME_KIND.sidecar, name: "sidecar", path });
+  const slot = readSlot(bytes, at, { kind: FRAME_KIND.sidecar, name: "sync marker", path });
   if (slot === undefined) return undefined;
   const { header, bodyAt, bodyEnd } = slot;
   const [uuid, firstIndex] = unpackUuidAndNumber(bytes, bodyAt, bodyEnd);
@@ -63,7 +63,7 @@ function packBody(uuid: Uint8Array, firstIndex: number, writes: number): Uint8Ar
   return packCopy(writes === 0 ? [uuid, firstIndex] : [uuid, firstIndex, writes]);
 }
 
-/** Writes a new sidecar, in place of any other. After a crash it is there completely or not at all. */
+/** Atomically creates the sync marker, replacing any existing one. */
 export function createSidecar(
   disk: Disk,
   path: string,
@@ -80,7 +80,7 @@ export function createSidecar(
   replaceFile(disk, path, slots);
 }
 
-/** The sidecar of an open journal, for writing. */
+/** The sync marker file, open for writing. */
 export class Sidecar {
   readonly #disk: Disk;
   readonly #file: FileHandle;
@@ -91,7 +91,7 @@ export class Sidecar {
   readonly #slot = Buffer.alloc(slotBytes);
   #serial: number;
 
-  /** Opens the sidecar at `path`. `serial` is that of the slot that was read, 1 after `createSidecar`. */
+  /** `serial` is the serial number of the newest slot, which is 1 after `createSidecar`. */
   constructor(disk: Disk, path: string, uuid: Uint8Array, firstIndex: number, serial: number) {
     this.#disk = disk;
     this.#file = disk.openWrite(path, { create: false });
@@ -101,22 +101,22 @@ export class Sidecar {
     this.#header.kind = FRAME_KIND.sidecar;
   }
 
-  /** The first index that the journal must still have. */
+  /** The first index the journal must still contain. */
   get firstIndex(): number {
     return this.#firstIndex;
   }
 
-  /** Sets the first index for the next write. */
+  /** Takes effect on the next `write`. */
   set firstIndex(firstIndex: number) {
     this.#firstIndex = firstIndex;
   }
 
-  /** In a cluster: sets the number of the last synced write, for the next write here. */
+  /** The sequence number of a replica's last synced write. Takes effect on the next `write`. */
   set writes(writes: number) {
     this.#writes = writes;
   }
 
-  /** Records that everything up to `durable` is synced. Survives a crash of the machine only after a sync. */
+  /** Records that everything up to `durable` is synced. This won't survive a power loss until the marker itself is synced. */
   write(durable: number, syncFailed = false): void {
     const serial = this.#serial + 1;
     this.#header.seq = serial;
@@ -124,35 +124,32 @@ export class Sidecar {
     this.#header.flags = syncFailed ? FRAME_FLAG.syncFailed : 0;
     const bytes = writeFrame(this.#slot, 0, this.#header, packBody(this.#uuid, this.#firstIndex, this.#writes));
     writeFully(this.#disk, this.#file, this.#slot.subarray(0, bytes), (serial % 2) * slotBytes);
-    // After a failed write, the next one uses the same slot, and the other one stays good.
+    // Only advance on success, so a retry reuses the same slot and the other one stays valid.
     this.#serial = serial;
   }
 
-  /** Syncs in the background. */
   sync(done: (error: Error | null) => void): void {
     this.#disk.syncData(this.#file, done);
   }
 
-  /** Syncs and waits for it. */
   syncNow(): void {
     this.#disk.syncDataNow(this.#file);
   }
 
-  /** Closes the file. */
   close(): void {
     this.#disk.close(this.#file);
   }
 }
 
-// Updates the sidecar after each sync of the journal, which takes microseconds. The sidecar itself is synced when the journal was quiet for
-// some time, and when segments are dropped.
+// The marker is rewritten after every journal sync, which takes microseconds. It's synced only when the journal goes idle, and when
+// segments are dropped.
 //
-// Only one sync of it runs at a time: of two, only one might report a failure.
+// Syncs of the marker never overlap, because the OS might report a failure to only one of them.
 
-/** The sidecar is synced when the journal was not written for this long. */
+/** The marker is synced once the journal has been idle this long. */
 const quietMs = 100;
 
-/** The parts that `SidecarKeeper` needs. */
+/** Dependencies of `SidecarKeeper`. */
 export interface KeeperContext {
   readonly sidecar: Sidecar;
   readonly path: string;
@@ -161,7 +158,7 @@ export interface KeeperContext {
   readonly onSyncFailed: (cause: Error) => void;
 }
 
-/** Writes the sidecar now and syncs it later. */
+/** Writes the sync marker eagerly and syncs it lazily. */
 export class SidecarKeeper {
   readonly #context: KeeperContext;
   #cancel: CancelWait | undefined;
@@ -169,23 +166,23 @@ export class SidecarKeeper {
   #isBusy = false;
   #isFailing = false;
   #isSyncing = false;
-  /** The error after which no sync is tried. */
+  /** Once a sync fails, we never try another. */
   #failure: Error | null = null;
-  /** Callbacks that wait for the current sync to end. */
+  /** Callbacks waiting for the current sync to finish. */
   readonly #waiting: (() => void)[] = [];
 
   constructor(context: KeeperContext) {
     this.#context = context;
   }
 
-  /** The first index that the journal must still have. */
+  /** The first index the journal must still contain. */
   get firstIndex(): number {
     return this.#context.sidecar.firstIndex;
   }
 
   /**
-   * Records that everything up to `durable` is synced, and in a cluster the write number `writes`. A failure is
-   * reported once, and is no error.
+   * Records that everything up to index `durable` (and, in a cluster, write number `writes`) is synced. A failure isn't fatal, and is
+   * reported once.
    */
   note(durable: number, writes = 0): void {
     try {
@@ -201,19 +198,19 @@ export class SidecarKeeper {
     this.#cancel ??= this.#wait();
   }
 
-  /** Records that a sync failed after `durable`, if the disk still allows it. */
+  /** Makes a best effort to record that a sync failed after `durable`. */
   noteFailure(durable: number): void {
     this.#stop();
     try {
       this.#context.sidecar.write(durable, true);
     } catch {
-      // The disk is failing, and the failure is being reported.
+      // The disk is failing, and the caller is already reporting that.
     }
   }
 
   /**
-   * Records that the journal begins at `firstIndex`. Calls `done` when that is synced, or the sync has failed. If the
-   * disk refuses the write, throws and changes nothing.
+   * Records that the journal now starts at `firstIndex`, and calls `done` with the result of the sync. If the write itself fails, throws
+   * and changes nothing.
    */
   moveFirst(firstIndex: number, durable: number, done: (error: Error | null) => void): void {
     const { sidecar } = this.#context;
@@ -228,21 +225,21 @@ export class SidecarKeeper {
     this.#sync(done);
   }
 
-  /** Waits for the sync in flight, syncs once more unless the journal has failed, and closes the file. */
+  /** Waits for any sync in flight, syncs one last time unless the journal has failed, and closes the file. */
   async close(hasFailed: boolean): Promise<void> {
     this.#stop();
-    // A file must not be closed while it is synced.
+    // A file must not be closed during a sync.
     await new Promise<void>((done) => this.#whenIdle(done));
     try {
       if (!hasFailed) this.#context.sidecar.syncNow();
     } catch (cause) {
-      throw new KronError("KRON_JOURNAL_FAILED", "The last sync of the sidecar failed", { cause });
+      throw new KronError("KRON_JOURNAL_FAILED", "Cannot sync kron.sync while closing the journal", { cause });
     } finally {
       quietly(() => this.#context.sidecar.close());
     }
   }
 
-  /** Cancels the wait for a quiet time. */
+  /** Cancels the idle timeout. */
   #stop(): void {
     this.#cancel?.();
     this.#cancel = undefined;
@@ -269,7 +266,7 @@ export class SidecarKeeper {
     this.#sync(() => undefined);
   }
 
-  /** Syncs, after the sync in flight if there is one. */
+  /** Starts a sync, or queues it behind the one in flight. */
   #sync(done: (error: Error | null) => void): void {
     this.#whenIdle(() => {
       if (this.#failure !== null) {
@@ -286,7 +283,7 @@ export class SidecarKeeper {
     this.#failure = error;
     if (error !== null) this.#context.onSyncFailed(error);
     done(error);
-    // The first callback may start a sync. The others then wait again.
+    // If a callback starts another sync, the rest keep waiting.
     while (!this.#isSyncing) {
       const next = this.#waiting.shift();
       if (next === undefined) break;

@@ -1,6 +1,6 @@
 /**
- * Prepares the data directory. A new one, or one that only Kron uses, is made private. One that others could change is
- * refused.
+ * Prepares the data directory. A directory that's new or used only by Kron is made private. Any other directory that other users can access
+ * is rejected.
  */
 
 import { dirname, join } from "node:path";
@@ -12,9 +12,10 @@ import { createFile, quietly } from "./files.ts";
 import { exposure, keepsModes, makePrivate, mayBecomePrivate, userOfProcess } from "./ownership.ts";
 
 /**
- * Makes sure that `directory` belongs to this user and that nobody else can enter it. Creates it (0700) when it is missing. An existing one
- * is made private only if it is empty or holds a journal of this user. Reports `modes-not-kept` if the mount decides who may enter. Throws
- * `KRON_DIR_UNUSABLE`.
+ * Ensures that `directory` is owned by the current user and inaccessible to everyone else, creating it with mode 0700 if needed. An
+ * existing directory's mode is changed only if it's empty or contains this user's journal.
+ *
+ * Reports `modes-not-kept` if the file system doesn't support permissions. Throws `KRON_DIR_UNUSABLE`.
  */
 export function prepareDirectory(
   directory: string,
@@ -32,25 +33,25 @@ export function prepareDirectory(
   quietly(() => keepOutOfRepositories(directory, disk));
 }
 
-/** Keeps tokens and payloads out of a Git repository. An existing file stays. */
+/** Adds a `.gitignore`, unless there already is one, so tokens and payloads don't get committed. */
 function keepOutOfRepositories(directory: string, disk: Disk): void {
   const path = join(directory, ".gitignore");
   if (!disk.exists(path)) createFile(disk, path, Buffer.from("*\n"));
 }
 
-/** False where the file system keeps no modes. */
+/** Returns false if the file system doesn't support permissions. */
 function isMadePrivate(directory: string, disk: Disk, uid: number | undefined, keeps: typeof keepsModes): boolean {
   const found = disk.stat(directory);
-  if (found === undefined) throw unusable(directory, "nothing is there", "Check the path");
+  if (found === undefined) throw unusable(directory, "it doesn't exist", "Check the path");
   if (found.kind !== "directory") {
-    throw unusable(directory, "it is not a directory (symbolic links are not followed)", "Give the real path");
+    throw unusable(directory, "it isn't a directory (symbolic links aren't followed)", "Use the directory's real path");
   }
   let why = exposure(found, uid);
   if (why === undefined) return true;
   if (found.uid === uid) {
     const names = disk.list(directory);
     const foreign = names.find((name) => name.startsWith("kron.") && disk.stat(join(directory, name))?.uid !== uid);
-    if (foreign !== undefined) why = `${why}, and ${foreign} belongs to another user`;
+    if (foreign !== undefined) why = `${why}, and ${foreign} is owned by another user`;
     else if (mayBecomePrivate(names, true)) {
       makePrivate(directory, names);
       const made = disk.stat(directory);
@@ -58,10 +59,13 @@ function isMadePrivate(directory: string, disk: Disk, uid: number | undefined, k
     }
   }
   if (!keeps(directory)) return false;
-  const hint = found.uid === uid ? `If no other user needs it: chmod 700 ${directory}` : "Run as its owner";
+  const hint =
+    found.uid === uid
+      ? `If no other user needs access, run: chmod 700 ${directory}`
+      : "Run Kron as the directory's owner";
   throw unusable(directory, why, hint);
 }
 
 function unusable(directory: string, why: string, hint: string): KronError {
-  return new KronError("KRON_DIR_UNUSABLE", `Expected a private directory at ${directory}: ${why}`, { hint });
+  return new KronError("KRON_DIR_UNUSABLE", `Cannot use ${directory} as a private data directory: ${why}`, { hint });
 }

@@ -1,6 +1,6 @@
 /**
- * A window that moves forward over a file, so that a segment of any size needs one buffer. Each `ensure` may overwrite
- * the bytes of the last one.
+ * A sliding window over a file, so a segment of any size can be read through one buffer. Each `ensure` may overwrite the bytes from the
+ * previous call.
  */
 
 import type { Disk, FileHandle } from "../../ports.ts";
@@ -8,11 +8,11 @@ import { readFully } from "./files.ts";
 
 const windowBytes = 1024 * 1024;
 
-/** Bytes of an open file around a position. */
+/** Buffers part of an open file. */
 export class FileWindow {
-  /** The buffer. `ensure` returns the valid position. */
+  /** Index into this with the position returned by `ensure`. */
   bytes: Buffer;
-  /** Bytes of the file when it was opened or last forgotten. */
+  /** The file's size as of construction or the last `forget`. */
   size: number;
   readonly #disk: Disk;
   readonly #file: FileHandle;
@@ -26,7 +26,7 @@ export class FileWindow {
     this.bytes = Buffer.allocUnsafeSlow(Math.max(64, Math.min(windowBytes, this.size)));
   }
 
-  /** Loads `count` bytes from `position` and returns their position in `bytes`, or -1 if the file ends before. */
+  /** Loads `count` bytes starting at file offset `position`. Returns where they are in `bytes`, or -1 if the file is too short. */
   ensure(position: number, count: number): number {
     if (position >= this.#start && position + count <= this.#end) return position - this.#start;
     if (position + count > this.size) return -1;
@@ -36,14 +36,14 @@ export class FileWindow {
     return position + count <= this.#end ? 0 : -1;
   }
 
-  /** The number of loaded bytes from `position` on. Loads more if there are none; 0 at the end of the file. */
+  /** Returns how many bytes are buffered from `position` on, loading more if there are none. Returns 0 at the end of the file. */
   available(position: number): number {
     if (position >= this.size) return 0;
     if (position < this.#start || position >= this.#end) this.ensure(position, 1);
     return Math.max(0, this.#end - position);
   }
 
-  /** Makes the next `ensure` read the file again. */
+  /** Discards the buffered bytes and refreshes `size`. */
   forget(): void {
     this.size = this.#disk.size(this.#file);
     this.#start = 0;
@@ -51,7 +51,7 @@ export class FileWindow {
   }
 }
 
-/** The position of the first byte from `position` on that is not zero, or -1. */
+/** Returns the offset of the first nonzero byte at or after `position`, or -1. */
 export function findNonZero(window: FileWindow, position: number): number {
   let at = position;
   for (let count = window.available(at); count > 0; count = window.available(at)) {
@@ -63,7 +63,7 @@ export function findNonZero(window: FileWindow, position: number): number {
   return -1;
 }
 
-/** The position behind the last byte from `position` on that is not zero; `position` when all are. */
+/** Returns the offset just past the last nonzero byte, or `position` if there are only zeros from there on. */
 export function endOfData(window: FileWindow, position: number): number {
   let end = position;
   let at = position;
@@ -85,7 +85,7 @@ const zeros = Buffer.alloc(64 * 1024);
 function firstNonZero(bytes: Buffer, start: number, end: number): number {
   for (let at = start; at < end; at += zeros.length) {
     const stop = Math.min(end, at + zeros.length);
-    // Comparing memory is much faster than a loop, and usually finds only zeros.
+    // A native compare is much faster than a loop, and the range is usually all zeros.
     if (bytes.compare(zeros, 0, stop - at, at, stop) === 0) continue;
     let found = at;
     while (bytes[found] === 0) found += 1;

@@ -1,48 +1,48 @@
 /**
- * The names of the journal's files, and common operations on whole files.
+ * The journal's file names, and helpers for common file operations.
  *
- *     kron.aof                  the active segment, to which Kron writes
- *     kron.aof.<first index>    a sealed segment; 16 hexadecimal digits, of which the first four are 0 except in clusters
- *     kron.aof.next             the next segment, which has no entries yet
- *     kron.aof.torn-<time>      bytes that recovery or repair removed; Kron never reads them again
- *     kron.sync                 the durable-index sidecar
- *     kron.vote                 the identity and vote of a cluster's node
- *     kron.lock                 locked by the one process that writes
- *     kron.lock.pid             only on Windows: what `kron.lock` contains, for others to read
+ *     kron.aof                  the active segment
+ *     kron.aof.<first index>    a sealed segment (16 hex digits; the first four are 0 except in a cluster)
+ *     kron.aof.next             the preallocated next segment, still empty
+ *     kron.aof.torn-<time>      bytes removed by recovery or repair, never read again
+ *     kron.sync                 the sync marker
+ *     kron.vote                 a cluster node's identity and vote
+ *     kron.lock                 locked by the process that's writing
+ *     kron.lock.pid             Windows only: a readable copy of `kron.lock`
  */
 
 import { dirname, join } from "node:path";
 import type { Disk, FileHandle } from "../../ports.ts";
 import { assert } from "../../primitives/assert.ts";
 
-/** The name of the active segment. */
+/** The active segment's file name. */
 export const activeName = "kron.aof";
-/** The name of the next segment, which is being prepared. */
+/** The preallocated next segment's file name. */
 export const nextName = "kron.aof.next";
-/** The name of the sidecar. */
+/** The sync marker's file name. */
 export const sidecarName = "kron.sync";
-/** The name of the file that only the directory of a cluster's node has. */
+/** The vote file's name. Its presence marks a directory as belonging to a cluster node. */
 export const voteName = "kron.vote";
-/** The name of the lock file. */
+/** The lock file's name. */
 export const lockName = "kron.lock";
 
-/** The unit that a disk writes or loses as a whole. */
+/** The unit that a disk writes atomically. */
 export const sectorBytes = 512;
 
-/** `bytes` rounded up to whole sectors. */
+/** Rounds `bytes` up to a multiple of the sector size. */
 export function roundToSectors(bytes: number): number {
   return Math.ceil(bytes / sectorBytes) * sectorBytes;
 }
 
 /**
- * The name of the sealed segment whose first entry is `firstIndex`, and which follows the segment `last`.
+ * Returns the file name for a sealed segment that starts at `firstIndex` and follows the segment `last`.
  *
- * Names sort in the order of the segments. In a cluster a new leader may replace entries, so that an index repeats.
- * Then the first four digits are one higher than before.
+ * Names sort in segment order. In a cluster, a new leader can replace entries, which makes indexes repeat. When that happens we increment a
+ * generation number in the first four digits.
  */
 export function sealedName(firstIndex: number, last?: SealedSegment): string {
   const generation = last === undefined ? 0 : generationOf(last) + (firstIndex <= last.firstIndex ? 1 : 0);
-  assert(generation < 2 ** 16, "indexes went back across segments less than 65,536 times");
+  assert(generation < 2 ** 16, "the segment generation fits in 16 bits");
   return `${activeName}.${generation.toString(16).padStart(4, "0")}${firstIndex.toString(16).padStart(12, "0")}`;
 }
 
@@ -50,13 +50,13 @@ function generationOf({ name }: SealedSegment): number {
   return Number.parseInt(name.slice(-16, -12), 16);
 }
 
-/** A sealed segment in a listing. */
+/** A sealed segment, as identified by its file name. */
 export interface SealedSegment {
   readonly name: string;
   readonly firstIndex: number;
 }
 
-/** The sealed segments among `names`, in their order. */
+/** Picks the sealed segments out of a directory listing, oldest first. */
 export function findSealed(names: readonly string[]): SealedSegment[] {
   return names
     .filter((name) => /^kron\.aof\.[0-9a-f]{16}$/.test(name))
@@ -64,30 +64,30 @@ export function findSealed(names: readonly string[]): SealedSegment[] {
     .map((name) => ({ name, firstIndex: Number.parseInt(name.slice(-12), 16) }));
 }
 
-/** An unused path in `directory` for bytes that are set aside at `nowMs`. */
+/** Returns an unused `kron.aof.torn-<nowMs>` path for saving removed bytes. */
 export function asidePath(directory: string, disk: Disk, nowMs: number): string {
   return unusedPath(disk, join(directory, `${activeName}.torn-${nowMs}`));
 }
 
-/** `plain`, or if there is such a file, the same with a number. */
+/** Returns `plain`, with a numeric suffix if that path is taken. */
 export function unusedPath(disk: Disk, plain: string): string {
   let path = plain;
   for (let copy = 2; disk.exists(path); copy += 1) path = `${plain}-${copy}`;
   return path;
 }
 
-/** Writes all of `bytes` at `position`, with several calls if necessary. */
+/** Writes all of `bytes` at `position`, continuing after short writes. */
 export function writeFully(disk: Disk, file: FileHandle, bytes: Uint8Array, position: number): void {
   let done = disk.write(file, bytes, position);
   while (done < bytes.length) {
     const written = disk.write(file, bytes.subarray(done), position + done);
-    // Otherwise, a disk that writes nothing and reports no error would cause an endless loop.
-    if (written === 0) throw Object.assign(new Error("The disk accepted no bytes"), { code: "EIO" });
+    // Avoid looping forever if the disk makes no progress but reports no error.
+    if (written === 0) throw Object.assign(new Error("The write made no progress"), { code: "EIO" });
     done += written;
   }
 }
 
-/** Creates a small file with `content`, without a sync. Throws if it exists. */
+/** Creates a small file, without syncing it. Throws if the file exists. */
 export function createFile(disk: Disk, path: string, content: Uint8Array): void {
   const file = disk.openWrite(path, { create: true, exclusive: true });
   try {
@@ -97,14 +97,14 @@ export function createFile(disk: Disk, path: string, content: Uint8Array): void 
   }
 }
 
-/** Resolves when the data of `file` survives power loss. */
+/** Syncs `file`, and resolves once its data would survive a power loss. */
 export function synced(disk: Disk, file: FileHandle): Promise<void> {
   return new Promise((resolve, reject) => {
     disk.syncData(file, (error) => (error === null ? resolve() : reject(error)));
   });
 }
 
-/** Reads from `position` until `into` is full or the file ends; returns the bytes read. */
+/** Reads from `position` until `into` is full or the file ends. Returns the number of bytes read. */
 export function readFully(disk: Disk, file: FileHandle, into: Uint8Array, position: number): number {
   let done = 0;
   while (done < into.length) {
@@ -115,13 +115,10 @@ export function readFully(disk: Disk, file: FileHandle, into: Uint8Array, positi
   return done;
 }
 
-/**
- * Replaces a small file, and syncs it. After a crash it has either the old or the new content. Only one process may do
- * so at a time.
- */
+/** Atomically and durably replaces a small file. Not safe for concurrent use by multiple processes. */
 export function replaceFile(disk: Disk, path: string, content: Uint8Array): void {
   const unfinished = `${path}.new`;
-  // Left by a process that was killed.
+  // A killed process may have left this behind.
   removeIfThere(disk, unfinished);
   const file = disk.openWrite(unfinished, { create: true, exclusive: true });
   try {
@@ -139,21 +136,21 @@ export function replaceFile(disk: Disk, path: string, content: Uint8Array): void
   disk.syncDirectory(dirname(path));
 }
 
-/** Removes `path`, if it exists. */
+/** Deletes `path` if it exists. */
 export function removeIfThere(disk: Disk, path: string): void {
   if (disk.exists(path)) disk.remove(path);
 }
 
-/** Runs a cleanup, and ignores its failure. */
+/** Runs a best-effort cleanup step, ignoring any error. */
 export function quietly(action: () => void): void {
   try {
     action();
   } catch {
-    // The data is already safe, or the caller reports a more useful error.
+    // Either the data is already safe, or the caller has a more useful error to report.
   }
 }
 
-/** The content of a small file; undefined if there is none. */
+/** Reads a whole file, or returns undefined if it doesn't exist. */
 export function readSmallFile(disk: Disk, path: string): Buffer | undefined {
   if (!disk.exists(path)) return undefined;
   const file = disk.openRead(path);

@@ -1,11 +1,10 @@
 /**
- * The lock that makes one process the writer of a data directory: an exclusive lock on `kron.lock`, for the lifetime of
- * the process. The system releases it when the process ends, so a lock is never stale. The file stays: if it were
- * removed, two processes could each lock a file of this name.
+ * Ensures that a data directory has a single writer, by holding an exclusive lock on `kron.lock`. The OS releases the lock when the process
+ * exits, so it can never go stale. We never delete the file, because two processes could then each lock a different file with that name.
  *
- * Node cannot lock files. macOS, the BSDs and Windows lock a file when they open it. Elsewhere the command `flock`
- * (util-linux, busybox) locks a descriptor that it inherits. That lock belongs to the open file, so it stays when the
- * command ends. No other child process inherits the descriptor, as Node opens files with O_CLOEXEC.
+ * Node has no file locking API. On macOS, the BSDs, and Windows, we lock the file as we open it. Elsewhere we pass the descriptor to the
+ * `flock` command (util-linux or BusyBox). That lock belongs to the open file description, so it outlives the command. Other child
+ * processes don't inherit the descriptor, because Node opens files with O_CLOEXEC.
  */
 
 import { type SpawnSyncReturns, spawnSync } from "node:child_process";
@@ -15,15 +14,15 @@ import { codeOf, KronError } from "../../primitives/errors.ts";
 import { lockName, quietly } from "./files.ts";
 import { whenReleased } from "./node-disk.ts";
 
-/** The lock of a directory. */
+/** A held lock on a data directory. */
 export interface DirectoryLock {
   release(): void;
 }
 
-/** Takes the lock of a directory. Throws `KRON_DIR_LOCKED` if another process holds it. */
+/** Locks a directory. Throws `KRON_DIR_LOCKED` if another process holds the lock. */
 export type AcquireLock = (directory: string) => DirectoryLock;
 
-/** The system calls that the lock needs. Tests replace them. */
+/** The system calls used for locking, injectable for tests. */
 export interface LockSystem {
   readonly platform: NodeJS.Platform;
   readonly open: (path: string, flags: number, mode: number) => number;
@@ -31,16 +30,16 @@ export interface LockSystem {
   readonly flock: (file: number) => Pick<SpawnSyncReturns<string>, "error" | "status" | "stderr">;
 }
 
-// O_EXLOCK and O_NONBLOCK of macOS and the BSDs, see open(2) there.
+// O_EXLOCK | O_NONBLOCK on macOS and the BSDs. See their open(2).
 const lockNow = { flags: 0x20 | 0x4, taken: "EAGAIN" };
 
-/** Flags that lock a file as it is opened, and the error when another process has it. */
+/** By platform: the flags that lock a file on open, and the error code if another process holds the lock. */
 const lockingOpen: Partial<Record<NodeJS.Platform, typeof lockNow>> = {
   darwin: lockNow,
   freebsd: lockNow,
   netbsd: lockNow,
   openbsd: lockNow,
-  // UV_FS_O_EXLOCK: libuv opens the file without sharing it.
+  // UV_FS_O_EXLOCK makes libuv open the file with sharing disabled.
   win32: { flags: 0x1000_0000, taken: "EBUSY" },
 };
 
@@ -51,7 +50,7 @@ const thisSystem: LockSystem = {
   platform: process.platform,
   open: openSync,
   flock: (file) => {
-    // System directories come first, because npm adds directories of packages.
+    // Search system directories first, because npm puts packages' bin directories on the PATH.
     const path = [...commandDirectories, process.env.PATH ?? ""].filter((part) => part !== "").join(delimiter);
     const env = { ...process.env, PATH: path };
     const stdio = ["ignore", "ignore", "pipe", file] as const;
@@ -59,7 +58,7 @@ const thisSystem: LockSystem = {
   },
 };
 
-/** Takes the lock. Throws `KRON_DIR_LOCKED`, or `KRON_DIR_UNUSABLE` where locks do not work. */
+/** Locks a directory. Throws `KRON_DIR_LOCKED`, or `KRON_DIR_UNUSABLE` if locking isn't supported. */
 export function acquireLock(
   directory: string,
   open: (path: string) => number | undefined = openLocked,
@@ -86,17 +85,17 @@ export function acquireLock(
 }
 
 /**
- * Opens and locks the file at `path`, which is created if it is missing, until it is closed or the process ends.
- * Undefined if another process has locked it; does not wait. Throws `KRON_DIR_UNUSABLE` if locks do not work.
+ * Opens and locks the file at `path`, creating it if needed. The lock lasts until the file is closed or the process exits. Returns
+ * undefined, without waiting, if another process holds it. Throws `KRON_DIR_UNUSABLE` if locking isn't supported.
  */
 export function openLocked(path: string, system = thisSystem): number | undefined {
   const locking = lockingOpen[system.platform];
-  // Windows has no O_NOFOLLOW, and `|` takes the undefined there for 0.
+  // O_NOFOLLOW is undefined on Windows, which `|` treats as 0.
   const flags = constants.O_RDWR | constants.O_CREAT | constants.O_NOFOLLOW | (locking?.flags ?? 0);
   let file: number;
   try {
     const open = (): number => system.open(path, flags, 0o600);
-    // On Windows, a file that a virus scanner reads looks like a locked one.
+    // On Windows, a file that antivirus software is scanning looks locked.
     const mayBeScanned = system.platform === "win32" && !isAlive(readHolder(path, system.platform));
     file = mayBeScanned ? whenReleased(open, system.platform) : open();
   } catch (error) {
@@ -115,43 +114,43 @@ export function openLocked(path: string, system = thisSystem): number | undefine
 
 function lockOpenFile(path: string, file: number, { flock }: LockSystem): boolean {
   const first = flock(file);
-  // After a timeout it is tried again, as the machine may have stood still.
+  // Retry once after a timeout, in case the machine was suspended.
   const { error, status, stderr } = codeOf(first.error) === "ETIMEDOUT" ? flock(file) : first;
   if (error !== undefined) {
     const isMissing = (error as NodeJS.ErrnoException).code === "ENOENT";
-    throw noLocks(path, isMissing ? "the command `flock` is missing" : error.message, isMissing, error);
+    throw noLocks(path, isMissing ? "the `flock` command isn't installed" : error.message, isMissing, error);
   }
   if (status === 0) return true;
-  // If the file is locked, both commands end with 1 and print nothing. That of busybox also ends with 1 for errors.
+  // Both implementations exit silently with 1 if the file is locked. BusyBox also exits with 1 on errors, but prints a message.
   if (status === 1 && stderr === "") return false;
-  throw noLocks(path, stderr.trim() || `flock ended with ${status}`, false);
+  throw noLocks(path, stderr.trim() || `flock exited with code ${status}`, false);
 }
 
 function noLocks(path: string, why: string, isMissing: boolean, cause?: unknown): KronError {
   return new KronError("KRON_DIR_UNUSABLE", `Cannot lock ${path}: ${why}`, {
     cause,
     hint: isMissing
-      ? "Install util-linux or busybox; in an image without packages: COPY --from=busybox:musl /bin/busybox /usr/bin/flock"
+      ? "Install util-linux or busybox. In an image with no package manager, use: COPY --from=busybox:musl /bin/busybox /usr/bin/flock"
       : "Use a local file system that supports flock(2)",
   });
 }
 
-/** The error for a directory whose lock file at `path` is locked. */
+/** Creates the error for a directory that's locked by another process. `path` is the lock file. */
 export function lockedError(directory: string, path: string): KronError {
   const pid = readHolder(path);
   const who = pid === undefined ? "another process" : `process ${pid}`;
   return new KronError("KRON_DIR_LOCKED", `${directory} is already in use by ${who}`, {
-    hint: "End it with `kron runtime shutdown`, join it with start({ attach: true }), or use another directory",
+    hint: "Stop it with `kron runtime shutdown`, attach to it with start({ attach: true }), or use another directory",
     details: pid === undefined ? { directory } : { directory, pid },
   });
 }
 
-/** On Windows no other process can read a locked file. So a second file there has the same content. */
+/** On Windows, other processes can't read a locked file, so the holder's PID is also written to a second file. */
 function holderPath(lockPath: string, platform: string): string {
   return platform === "win32" ? `${lockPath}.pid` : lockPath;
 }
 
-/** The pid of the process with the lock; undefined if it is unknown, or from an earlier boot. */
+/** Returns the lock holder's PID, or undefined if it's unknown or predates the last reboot. */
 export function readHolder(path: string, platform = process.platform): number | undefined {
   try {
     const holder: unknown = JSON.parse(readFileSync(holderPath(path, platform), "utf8"));
@@ -159,12 +158,12 @@ export function readHolder(path: string, platform = process.platform): number | 
     const { pid, bootId } = holder as { pid?: unknown; bootId?: unknown };
     return typeof pid === "number" && bootId === readBootId() ? pid : undefined;
   } catch {
-    // The holder has not written its pid yet.
+    // The holder hasn't written its PID yet.
     return undefined;
   }
 }
 
-/** Whether there is a process with this id. */
+/** Whether a process with this PID exists. */
 export function isAlive(pid: number | undefined): boolean {
   try {
     return pid !== undefined && process.kill(pid, 0);
@@ -173,35 +172,35 @@ export function isAlive(pid: number | undefined): boolean {
   }
 }
 
-/** A process of this boot. Its id may belong to another one when it has ended. */
+/** Identifies a process within one boot. The start time guards against PID reuse. */
 export interface ProcessMark {
   readonly pid: number;
-  /** When it began, in clock ticks since the boot; 0 where the system does not say. */
+  /** Start time in clock ticks since boot, or 0 if the OS doesn't report it. */
   readonly startTicks: number;
 }
 
-/** The process that has this id now. */
+/** Identifies the process that currently has this PID. */
 export function markProcess(pid: number): ProcessMark {
   try {
     const stat = readFileSync(`/proc/${pid}/stat`, "latin1");
-    // See proc_pid_stat(5). The name of the program may contain spaces, and ends with the last parenthesis.
+    // See proc_pid_stat(5). The command name can contain spaces, so parse from its closing parenthesis.
     return { pid, startTicks: Number(stat.slice(stat.lastIndexOf(")")).split(" ")[20]) };
   } catch {
     return { pid, startTicks: 0 };
   }
 }
 
-/** Whether the process still exists. */
+/** Whether the same process is still running. */
 export function isThere({ pid, startTicks }: ProcessMark): boolean {
   return isAlive(pid) && markProcess(pid).startTicks === startTicks;
 }
 
-/** Identifies one boot of the machine; empty where the system has no such id. */
+/** Returns an ID that changes on every reboot, or an empty string if the OS has none. */
 export function readBootId(path = "/proc/sys/kernel/random/boot_id"): string {
   try {
     return readFileSync(path, "utf8").trim();
   } catch {
-    // Only Linux has it. Elsewhere, an error may name a pid from an earlier boot.
+    // Only Linux has a boot ID. Elsewhere, an error message may name a PID from before a reboot.
     return "";
   }
 }

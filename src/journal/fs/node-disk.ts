@@ -1,6 +1,6 @@
 /**
- * The real `Disk`, with `node:fs`. Calls are synchronous, because the thread pool takes longer than a write. Only the
- * sync of data uses the pool.
+ * Implements `Disk` with `node:fs`. Calls are synchronous, because a round trip through the thread pool takes longer than the write itself.
+ * Only `syncData` uses the pool.
  */
 
 import {
@@ -25,10 +25,10 @@ import { dirname } from "node:path";
 import type { Disk, FileHandle } from "../../ports.ts";
 import { codeOf } from "../../primitives/errors.ts";
 
-// Windows has no O_NOFOLLOW, and `|` takes the undefined there for 0.
+// O_NOFOLLOW is undefined on Windows, which `|` treats as 0.
 const { O_CREAT, O_EXCL, O_NOFOLLOW, O_RDONLY, O_RDWR } = constants;
 
-/** A `Disk` on the file system of this machine. */
+/** The `Disk` backed by the local file system. */
 export const nodeDisk: Disk = {
   openRead: (path) => whenReleased(() => openSync(path, O_RDONLY | O_NOFOLLOW)),
   openWrite(path, { create, exclusive = false }) {
@@ -51,18 +51,18 @@ export const nodeDisk: Disk = {
   stat,
 };
 
-/** Whether `error` is what Windows says about a file that is open elsewhere. */
+/** Whether `error` is one that Windows raises for a file that's open in another process. */
 export function isInUse(error: unknown): boolean {
   const code = codeOf(error);
   return code === "EPERM" || code === "EACCES" || code === "EBUSY";
 }
 
-/** Two seconds in all. */
+/** Adds up to about two seconds. */
 const inUsePausesMs = [5, 15, 30, 50, 100, 200, 400, 600, 600];
 
 /**
- * Calls `work`, and on Windows again while its file is in use. Virus scanners and indexers there open each new file for a moment. The
- * thread stands still meanwhile, for at most two seconds. Then the error is thrown.
+ * Calls `work`. On Windows, retries while the file is in use, because antivirus software and indexers briefly open every new file. Blocks
+ * the thread for up to two seconds, then throws.
  */
 export function whenReleased<Result>(
   work: () => Result,
@@ -84,19 +84,19 @@ function standStill(ms: number): void {
   Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, ms);
 }
 
-/** Also makes the folders above. The option `recursive` of Node never returns where nothing can be made, such as below `/proc`. */
+/** Creates parent directories too. Node's `recursive` option hangs where directories can't be created, such as under `/proc`. */
 function makeDirectory(path: string): void {
   const parent = dirname(path);
   if (parent !== path && !existsSync(parent)) makeDirectory(parent);
   try {
     mkdirSync(path, { mode: 0o700 });
   } catch (error) {
-    // Another process has made it meanwhile.
+    // Another process may have just created it.
     if (codeOf(error) !== "EEXIST") throw error;
   }
 }
 
-/** Syncs a directory. Does nothing on Windows, which cannot open one and keeps changes in order. */
+/** Syncs a directory. A no-op on Windows, which can't open directories and applies metadata changes in order. */
 export function syncDirectory(path: string, platform: string): void {
   if (platform === "win32") return;
   const directory: FileHandle = openSync(path, O_RDONLY);

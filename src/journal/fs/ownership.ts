@@ -1,6 +1,6 @@
 /**
- * Checks who can use a data directory. If other users can, for example a volume of root or a folder of the application,
- * Kron creates a private folder inside.
+ * Checks who can access a data directory. If it's shared, like a root-owned volume or the app's own directory, Kron uses a private
+ * subdirectory instead.
  */
 
 import { chmodSync, closeSync, fstatSync, lstatSync, openSync, readdirSync, rmSync } from "node:fs";
@@ -11,33 +11,33 @@ const innerName = "kron";
 const probeName = "kron.probe";
 const journalNames = [lockName, sidecarName, activeName];
 
-/** The user of this process; undefined on Windows, which has no numbers for users and no modes. */
+/** Returns the effective user ID, or undefined on Windows, which has no UIDs or modes. */
 export const userOfProcess = (): number | undefined => process.geteuid?.();
 
-/** Owner and mode, as `lstat` returns them. */
+/** A file's owner and mode, as returned by `lstat`. */
 export interface Access {
   readonly uid: number;
   readonly mode: number;
 }
 
-/** The reason why other users than `uid` can use a file: its owner or its mode. Undefined when they cannot. */
+/** Describes why users other than `uid` can access a file (its owner or its mode), or returns undefined if they can't. */
 export function exposure(found: Access, uid: number | undefined): string | undefined {
   if (uid === undefined) return undefined;
-  if (found.uid !== uid) return `it belongs to user ${found.uid}, this is user ${uid}`;
+  if (found.uid !== uid) return `it's owned by user ${found.uid}, but this process is running as user ${uid}`;
   if ((found.mode & 0o077) === 0) return undefined;
   return `its mode is ${(found.mode & 0o777).toString(8).padStart(4, "0")}`;
 }
 
 /**
- * The absolute path of Kron's files for the path that the user gave; default `KRON_HOME` or `.kron`. It is the folder
- * `kron` inside if the directory is open to others and has other files, or has another owner.
+ * Resolves the configured data directory (default: `KRON_HOME`, then `.kron`) to an absolute path. Uses a `kron` subdirectory if the
+ * directory has no journal yet and either has another owner, or is accessible to others and not empty.
  */
 export function dataDirectory(given: string | undefined, uid = userOfProcess()): string {
-  // An empty variable counts as not set, not as the working directory.
+  // Treat an empty KRON_HOME as unset, not as the working directory.
   const path = resolve(given ?? (process.env.KRON_HOME || ".kron"));
   const found = lstatSync(path, { throwIfNoEntry: false });
   if (found?.isDirectory() !== true || exposure(found, uid) === undefined) return path;
-  // A directory that cannot be listed counts as Kron's. The error appears when it is opened.
+  // If we can't list the directory, assume it's Kron's. Opening it will report the error.
   let names: readonly string[] = journalNames;
   quietly(() => {
     names = readdirSync(path);
@@ -45,14 +45,14 @@ export function dataDirectory(given: string | undefined, uid = userOfProcess()):
   return mayBecomePrivate(names, found.uid === uid) ? path : join(path, innerName);
 }
 
-/** Whether only Kron uses a directory with these files. */
+/** Whether a directory containing `names` is Kron's alone, so it's safe to restrict its permissions. */
 export function mayBecomePrivate(names: readonly string[], isOurs: boolean): boolean {
-  // A new ext4 volume has a folder `lost+found`.
+  // A fresh ext4 volume contains `lost+found`.
   const isEmpty = names.every((name) => name === "lost+found");
   return journalNames.some((name) => names.includes(name)) || (isOurs && isEmpty);
 }
 
-/** Removes the access rights of other users to a directory and Kron's files in it, as far as the file system allows. */
+/** Makes a best effort to revoke other users' access to a directory and to Kron's files in it. */
 export function makePrivate(directory: string, names: readonly string[]): void {
   quietly(() => chmodSync(directory, 0o700));
   for (const name of names.filter((each) => each.startsWith("kron."))) {
@@ -61,8 +61,8 @@ export function makePrivate(directory: string, names: readonly string[]): void {
 }
 
 /**
- * Whether the file system of `directory` stores owners and modes. Some do not, such as ntfs, exfat and folders shared with a container.
- * Also true if nothing can be written there.
+ * Whether the file system containing `directory` supports owners and modes. NTFS, exFAT, and some container mounts don't. Also returns true
+ * if the directory isn't writable.
  */
 export function keepsModes(directory: string): boolean {
   const path = join(directory, `${probeName}-${process.pid}`);
@@ -75,7 +75,7 @@ export function keepsModes(directory: string): boolean {
       rmSync(path);
     }
   } catch {
-    // The caller refuses the directory, with a more useful error.
+    // The caller will reject the directory with a more useful error.
     return true;
   }
 }

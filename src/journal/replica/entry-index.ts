@@ -1,6 +1,6 @@
 /**
- * Positions and terms of the entries in a replica's journal, so that any entry can be read for a node that lacks it.
- * There is one mark for about 64 KiB of journal, and one for each term.
+ * A sparse index of a replica's journal, so that any entry can be read back for a peer that's missing it. Stores one position per 64 KiB or
+ * so, and the first index of each term.
  */
 
 import { join } from "node:path";
@@ -24,9 +24,9 @@ import { activeName, quietly, roundToSectors } from "../fs/files.ts";
 
 const markEveryBytes = 64 * 1024;
 
-/** A segment with entries. */
+/** A shared reference to a segment. */
 export interface SegmentPlace {
-  /** The file name, which changes when the segment is sealed. */
+  /** Changes when the segment is sealed. */
   name: string;
 }
 
@@ -42,15 +42,15 @@ interface Term {
   readonly term: number;
 }
 
-/** Consecutive entries of a segment, up to before `end`. */
+/** A run of consecutive entries in one segment. `end` is exclusive. */
 export interface Span {
   readonly place: SegmentPlace;
-  /** The position from which to search for the first entry. */
+  /** Where to start scanning for the first entry. */
   readonly offset: number;
   readonly end: number;
 }
 
-/** Entries by index. */
+/** Maps entry indexes to their terms and approximate positions. */
 export class EntryIndex {
   #marks: Mark[] = [];
   #terms: Term[] = [];
@@ -59,25 +59,25 @@ export class EntryIndex {
   #lastIndex = 0;
   #isMarkWanted = true;
 
-  /** The index of the last entry; 0 when there has been none. */
+  /** 0 if there has never been an entry. */
   get lastIndex(): number {
     return this.#lastIndex;
   }
 
-  /** The first entry that can be read if the term before it is known; `lastIndex + 1` if there is none. */
+  /** The first readable entry whose predecessor's term is known, or `lastIndex + 1` if there is none. */
   get firstIndex(): number {
     const first = this.#marks[0]?.index ?? this.#lastIndex + 1;
     return first === 1 ? 1 : Math.max(first, (this.#terms[0]?.index ?? 0) + 1);
   }
 
-  /** Call it after the existing entries were added, with the last entry in the snapshot. */
+  /** Links the index to the snapshot's last entry. Call it after adding the existing entries. */
   connect({ index, term }: { readonly index: number; readonly term: number }): void {
     const first = this.#marks[0]?.index;
     if (first === undefined) this.#lastIndex = index;
     if (first === undefined || first === index + 1) this.#terms.unshift({ index, term });
   }
 
-  /** Adds the next entry, which is at `offset` of `segment`. */
+  /** Adds the next entry, located at `offset` in `segment`. */
   add(segment: string, offset: number, header: Readonly<Pick<FrameHeader, "seq" | "term" | "kind">>): void {
     const { seq: index, term, kind } = header;
     if (kind === FRAME_KIND.membership) this.#memberships.push(index);
@@ -103,37 +103,37 @@ export class EntryIndex {
     this.#isMarkWanted = true;
   }
 
-  /** Removes all entries so far, as some of them are damaged. Other nodes then get a snapshot in their place. */
+  /** Removes every entry so far, because some are damaged. Peers that need them will get a snapshot instead. */
   clear(): void {
     this.truncate(0);
   }
 
-  /** The active segment was sealed, under this name. */
+  /** Call when the active segment is sealed and renamed to `name`. */
   seal(name: string): void {
     if (this.#place.name === activeName) this.#place.name = name;
   }
 
-  /** Removes the entries of a dropped segment, and those before them. */
+  /** Removes the entries up to and including those in a dropped segment. */
   drop(name: string): void {
     const last = this.#marks.findLastIndex(({ place }) => place.name === name);
     if (last >= 0) this.#marks.splice(0, last + 1);
   }
 
-  /** The indexes of changes of membership, in order. */
+  /** Indexes of the membership changes, in ascending order. */
   get memberships(): readonly number[] {
     return this.#memberships;
   }
 
-  /** The term of an entry, also of the one before the first. */
+  /** Returns an entry's term. Also works for `firstIndex - 1`. */
   term(index: number): number {
     const at = this.#findLast(this.#terms, index);
     const found = this.#terms[at];
     if (index === 0) return 0;
-    assert(found !== undefined && index <= this.#lastIndex, `the term of entry ${index} is not known`);
+    assert(found !== undefined && index <= this.#lastIndex, `the term of entry ${index} is unknown`);
     return found.term;
   }
 
-  /** The position of the entry, and the end of the entries that follow it. */
+  /** Returns the span that contains the entry. */
   spanOf(index: number): Span {
     const at = this.#findLast(this.#marks, index);
     const mark = this.#marks[at];
@@ -141,7 +141,7 @@ export class EntryIndex {
     return { place: mark.place, offset: mark.offset, end: this.#marks[at + 1]?.index ?? this.#lastIndex + 1 };
   }
 
-  /** The position of the last of the sorted `items` whose index is at most `index`; -1 if there is none. */
+  /** Binary search for the last item whose index is at most `index`. Returns its array position, or -1. */
   #findLast(items: readonly { readonly index: number }[], index: number): number {
     let low = 0;
     let high = items.length;
@@ -155,13 +155,10 @@ export class EntryIndex {
   }
 }
 
-// Reads entries of a replica's journal by index, also while it is written. Consecutive reads continue at the same
-// position.
-
-/** Counted for each entry in addition to its data. */
+/** Per-entry overhead that counts toward a read's size limit. */
 const headerWeight = 24;
 
-/** A segment that is open for reading, and where the next entry is expected. */
+/** An open segment, and where its next entry is expected. */
 interface Cursor {
   readonly place: SegmentPlace;
   readonly file: FileHandle;
@@ -171,7 +168,7 @@ interface Cursor {
   index: number;
 }
 
-/** One reader of one journal. */
+/** Reads a replica's entries by index, even while the journal is being written. Sequential reads resume where the last one stopped. */
 export class EntryReader {
   readonly #directory: string;
   readonly #disk: Disk;
@@ -185,7 +182,7 @@ export class EntryReader {
     this.#index = index;
   }
 
-  /** As `ReplicaJournal.read`. */
+  /** See `ReplicaJournal.read`. */
   read(from: number, to: number, bytesMax: number): ReplicaEntry[] {
     const entries: ReplicaEntry[] = [];
     let bytes = 0;
@@ -202,7 +199,7 @@ export class EntryReader {
     return entries;
   }
 
-  /** Closes the segment, as entries were replaced or segments removed. */
+  /** Closes the open segment. Call this after replacing entries or dropping segments. */
   reset(): void {
     const cursor = this.#cursor;
     this.#cursor = undefined;
@@ -233,13 +230,13 @@ export class EntryReader {
     return this.#cursor;
   }
 
-  /** The entry `index`, at the cursor or after it. */
+  /** Scans forward from the cursor to the entry at `index`. */
   #next(cursor: Cursor, index: number): ReplicaEntry {
     const { window, salt, place } = cursor;
     const header = this.#header;
     for (;;) {
       const at = this.#ensure(cursor, frameHeaderBytes);
-      const fault = at < 0 ? "the end" : readHeader(window.bytes, at, header, salt);
+      const fault = at < 0 ? "end of file" : readHeader(window.bytes, at, header, salt);
       if (fault !== undefined) throw unreadable(place.name, cursor.offset, index, fault);
       const bytes = frameBytes(header.bodyBytes);
       const bodyAt = this.#ensure(cursor, bytes) + frameHeaderBytes;
@@ -248,7 +245,7 @@ export class EntryReader {
       }
       const isEntry = header.kind === FRAME_KIND.entry || header.kind === FRAME_KIND.membership;
       const isWanted = isEntry && header.seq === index;
-      // The entry may exceed the caller's limit. It is then requested again.
+      // If the entry exceeds the caller's size limit, the caller will request it again.
       const entry = isWanted ? this.#entryAt(window.bytes, bodyAt) : undefined;
       cursor.offset += bytes;
       if ((header.flags & FRAME_FLAG.lastOfBatch) !== 0) cursor.offset = roundToSectors(cursor.offset);
@@ -258,7 +255,7 @@ export class EntryReader {
     }
   }
 
-  /** The active segment grows while it is read, so the window is read again. */
+  /** The active segment grows while we read it, so reload the window if it has no data at the cursor. */
   #ensure({ window, offset }: Cursor, bytes: number): number {
     const at = window.ensure(offset, bytes);
     if (at >= 0 && window.bytes[at] !== 0) return at;
@@ -280,9 +277,9 @@ export class EntryReader {
 function unreadable(segment: string, offset: number, index: number, fault: string): KronError {
   return new KronError(
     "KRON_JOURNAL_CORRUPT",
-    `Expected entry ${index} at ${segment}:${offset}, found bad bytes (${fault})`,
+    `Cannot read entry ${index}: the journal is damaged at ${segment}:${offset} (${fault})`,
     {
-      hint: "Remove the node from the cluster, and join again with an empty directory",
+      hint: "Remove the node from the cluster, then rejoin with an empty data directory",
       details: { segment, offset, index, fault },
     },
   );

@@ -1,9 +1,9 @@
 /**
- * Writes for a replica: one write and one sync at a time, each with a hard state and its entries. Meanwhile the node collects the next
- * batch.
+ * Writes to a replica's journal. Each write contains a hard state and its entries. Only one write is in flight at a time, and the node
+ * collects the next batch while it syncs.
  *
- * If the disk refuses a write, it is repeated until it succeeds, as a node cannot take back an entry that it has accepted. A failed sync is
- * final, as in `group-commit.ts`.
+ * A failed write is retried until it succeeds, because a node can't take back an entry it has accepted. A failed sync is fatal, as in
+ * `group-commit.ts`.
  */
 
 import type { CancelWait, ReplicaEntry, ReplicaState } from "../../ports.ts";
@@ -27,12 +27,12 @@ import type { JournalParts } from "../segments.ts";
 import type { EntryIndex, EntryReader } from "./entry-index.ts";
 import type { VoteFile } from "./vote-file.ts";
 
-/** The parts that a replica writes with. */
+/** Dependencies of `ReplicaWriter`. */
 export interface ReplicaWriterContext extends JournalParts {
   readonly vote: VoteFile;
   readonly index: EntryIndex;
   readonly reader: EntryReader;
-  /** Called once, when a sync has failed and nothing more can be confirmed. */
+  /** Called once if a sync fails, after which nothing more is acknowledged. */
   readonly onFailed: (error: KronError) => void;
 }
 
@@ -42,10 +42,10 @@ interface Write {
   readonly done: () => void;
 }
 
-/** The wait before a refused write is repeated. */
+/** Delay before retrying a failed write. */
 const refusedPauseMs = 100;
 
-/** Writes and syncs. */
+/** Writes and syncs a replica's hard state and entries. */
 export class ReplicaWriter {
   readonly #context: ReplicaWriterContext;
   readonly #stamp: ReplicaStamp;
@@ -63,7 +63,7 @@ export class ReplicaWriter {
     this.#stamp = stamp;
   }
 
-  /** The highest index that is synced here and committed. */
+  /** The highest index that's both committed and synced locally. */
   get durableIndex(): number {
     return this.#stamp.durable;
   }
@@ -80,23 +80,23 @@ export class ReplicaWriter {
     return this.#isRefused;
   }
 
-  /** As `ReplicaJournal.write`. */
+  /** See `ReplicaJournal.write`. */
   write(state: ReplicaState, entries: readonly ReplicaEntry[], done: () => void): void {
-    // The node may not have ended yet.
+    // The node may not have stopped yet.
     if (this.#failure !== undefined) return;
-    assert(this.#write === undefined, "a replica has one write under way at a time");
+    assert(this.#write === undefined, "only one replica write is in flight at a time");
     this.#write = { state, entries, done };
     this.#attempt(this.#write);
   }
 
-  /** Abandons a refused write, and calls `done` when no sync is running. */
+  /** Stops retrying a failed write, and calls `done` once no sync is in flight. */
   stop(done: () => void): void {
     this.#cancelRetry?.();
     this.#onIdle = done;
     this.#checkIdle();
   }
 
-  /** Ends everything after a failed sync, also one of another file. */
+  /** Stops the writer permanently after a failed sync of any journal file. */
   fail(cause: unknown): void {
     if (this.#failure !== undefined) return;
     const error = syncFailure(cause);
@@ -130,11 +130,11 @@ export class ReplicaWriter {
     this.#context.maker.prepareBehind(this.#context.segment, this.#context.limits.segmentBytesMax);
   }
 
-  /** The term of the entry before `entries`, if they replace others. */
+  /** Returns the term of the entry before `entries` if they replace existing ones, otherwise 0. */
   #termBefore(entries: readonly ReplicaEntry[]): number {
     const first = entries[0];
     if (first === undefined || first.index > this.#stamp.lastIndex) return 0;
-    assert(first.index > this.#stamp.durable, "what is committed is never replaced");
+    assert(first.index > this.#stamp.durable, "committed entries are never replaced");
     return this.#context.index.term(first.index - 1);
   }
 
@@ -167,7 +167,7 @@ export class ReplicaWriter {
       try {
         vote.note(term, votedFor, onSynced);
       } catch (cause) {
-        // The space is allocated already, so a disk that refuses this write is broken.
+        // The space is already allocated, so if this write fails, the disk is broken.
         this.#syncsInFlight = 1;
         this.fail(cause);
       }
@@ -181,7 +181,7 @@ export class ReplicaWriter {
       const stamp = this.#stamp;
       stamp.durable = Math.max(stamp.durable, Math.min(write.state.commit, stamp.lastIndex));
       const { durable, writes } = stamp;
-      // The cluster waits for this write, and nothing waits for the sidecar.
+      // Acknowledge first. The cluster is waiting for this write, and nothing waits for the sync marker.
       if (this.#onIdle === undefined) write.done();
       if (this.failure === undefined) this.#context.keeper.note(durable, writes);
     }
@@ -195,7 +195,7 @@ export class ReplicaWriter {
     onIdle?.();
   }
 
-  /** Changes to the next segment if the write does not fit. Returns false if the disk refuses. */
+  /** Rotates to the next segment if the write doesn't fit. Returns false on a disk error. */
   #makeRoom(write: Write): boolean {
     const { segment, sealed, maker, index } = this.#context;
     if (segment.hasRoom(ReplicaBatch.bytesMax(write.entries))) return true;
@@ -211,7 +211,7 @@ export class ReplicaWriter {
       return false;
     }
     const { newest } = sealed;
-    assert(newest !== undefined, "the segment before was sealed");
+    assert(newest !== undefined, "rotation sealed the previous segment");
     index.seal(newest.name);
     this.#stamp.salt = segment.salt;
     return true;
@@ -225,7 +225,7 @@ export class ReplicaWriter {
       this.fail(second);
       return;
     }
-    const error = writeRefusal("a write", cause);
+    const error = writeRefusal("journal entries", cause);
     if (!this.#isRefused) report({ kind: "write-refused", entries: write.entries.length, error });
     this.#isRefused = true;
     this.#cancelRetry = clock.wakeAfter(refusedPauseMs, () => {
@@ -235,28 +235,28 @@ export class ReplicaWriter {
   }
 }
 
-/** The state after the last write, which the next one follows. */
+/** The running values that the next write continues from. */
 interface ReplicaStamp {
-  /** The number of the last write. */
+  /** Sequence number of the last write. */
   writes: number;
   lastIndex: number;
   /** The header checksum of the last frame. */
   prev: number;
-  /** The highest index that is synced here and committed. */
+  /** The highest index that's both committed and synced locally. */
   durable: number;
   salt: number;
 }
 
-/** Called with the position of each entry, from the beginning of its write. */
+/** Called with each entry's offset from the start of its write. */
 type OnWritten = (offset: number, entry: ReplicaEntry) => void;
 
 const bytesAtFirst = 64 * 1024;
-/** The maximum size of the first two frames. */
+/** Upper bound on the size of the hard state and truncation frames. */
 const leadBytesMax = 128;
 
 /**
- * The frames of one write: a hard state, a truncation if entries are replaced, then the entries. They have sectors of
- * their own.
+ * Builds the frames for one write: a hard state, a truncation if entries are being replaced, and then the entries. Writes never share a
+ * sector.
  */
 class ReplicaBatch {
   readonly #header = emptyHeader();
@@ -264,7 +264,7 @@ class ReplicaBatch {
   #at = 0;
   #lastAt = 0;
 
-  /** The maximum size of a write of `entries`. */
+  /** Returns an upper bound on the size of a write containing `entries`. */
   static bytesMax(entries: readonly ReplicaEntry[]): number {
     let bytes = leadBytesMax;
     for (const { data } of entries) bytes += frameBytes(Math.max(data.length, blankBody.length) + 5);
@@ -272,8 +272,7 @@ class ReplicaBatch {
   }
 
   /**
-   * The bytes of a write, valid until the next call. `stamp` is updated. `lastTerm` is the term of the entry before
-   * `entries`.
+   * Encodes a write and advances `stamp`. The result is valid until the next call. `lastTerm` is the term of the entry before `entries`.
    */
   build(
     state: ReplicaState,
@@ -289,7 +288,7 @@ class ReplicaBatch {
     this.#header.stream = 1;
     this.#header.durable = stamp.writes - 1;
     const before = (entries[0]?.index ?? stamp.lastIndex + 1) - 1;
-    // If the rest of the write is lost, the replaced entries must not count as committed.
+    // If the rest of this write is lost, the entries it replaces must not look committed.
     const commit = Math.min(state.commit, before);
     const { bytes, start, end } = packValue([state.vote, commit, stamp.lastIndex]);
     this.#finish(bytes, start, end, stamp);
@@ -325,7 +324,7 @@ class ReplicaBatch {
     header.stream = 0;
   }
 
-  /** Appends the body, and completes the header. */
+  /** Appends the body and writes the frame header. */
   #finish(body: Uint8Array, start: number, end: number, stamp: ReplicaStamp): void {
     const bytes = this.#bytes;
     const header = this.#header;

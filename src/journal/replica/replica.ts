@@ -1,9 +1,9 @@
 /**
- * The journal of one node of a cluster. It has the same files as any other journal, but entries may still be replaced,
- * and it also stores term and vote. Start reading in `journal.ts`. The differences are in `replica-writer.ts`,
- * `entry-index.ts` (any entry can be read again), and `vote-file.ts`.
+ * A cluster node's journal. It uses the same files as a standalone journal, but uncommitted entries can be replaced, and it also stores the
+ * Raft term and vote. Read `journal.ts` first. The differences are in `replica-writer.ts`, `entry-index.ts` (random access to entries), and
+ * `vote-file.ts`.
  *
- * The journal of a single process can become that of a node: its entries have term 0, and all of them are committed.
+ * A standalone journal can be upgraded to a replica. Its existing entries have term 0 and are all committed.
  */
 
 import type { ReplicaEntry, ReplicaJournal, ReplicaState } from "../../ports.ts";
@@ -19,21 +19,21 @@ import { EntryIndex, EntryReader } from "./entry-index.ts";
 import { ReplicaWriter } from "./replica-writer.ts";
 import { createVote, type NodeIdentity, readVote, VoteFile, type VoteState } from "./vote-file.ts";
 
-/** The first node of a cluster. The cluster has the id of its journal. */
+/** The identity of the node that bootstraps a cluster. Its journal's ID becomes the cluster ID. */
 export type Founder = Omit<NodeIdentity, "uuid">;
 
-/** How to open the journal of a node. */
+/** Options for opening a replica's journal. */
 export interface ReplicaOptions extends Omit<JournalOptions, "durability"> {
-  /** The first node of a new cluster, if the directory belongs to no node yet. */
+  /** Bootstraps a new cluster with this identity, unless the directory already belongs to a node. */
   readonly founder?: Founder | undefined;
-  /** Called once, if a sync has failed. The node must then stop. */
+  /** Called once if a sync fails. The node must then stop. */
   readonly onFailed: (error: KronError) => void;
 }
 
-/** The first term of a cluster. */
+/** A new cluster's first term. */
 const foundingTerm = 1;
 
-/** Creates the journal of a node that joins a cluster, in an empty directory. Throws as `createJournal` does. */
+/** Creates the journal for a joining node, in an empty directory. Throws the same errors as `createJournal`. */
 export function createReplica(
   directory: string,
   options: Pick<ReplicaOptions, "disk" | "acquireLock">,
@@ -46,8 +46,8 @@ export function createReplica(
 }
 
 /**
- * Locks the journal of a node, as `lockJournal` does. Only entries that are known to be committed are passed to
- * `replay`. Also throws `KRON_DIR_UNUSABLE` if the directory belongs to no node and there is no `founder`.
+ * Like `lockJournal`, for a replica. Only entries known to be committed are passed to `replay`. Also throws `KRON_DIR_UNUSABLE` if the
+ * directory doesn't belong to a node and `founder` isn't set.
  */
 export function lockReplica(options: ReplicaOptions): LockedFiles<OpenedReplica> {
   const opening = new JournalOpening({ ...options, isReplica: true });
@@ -67,7 +67,7 @@ export function lockReplica(options: ReplicaOptions): LockedFiles<OpenedReplica>
   }
 }
 
-/** As `openJournal`, for the journal of a node. */
+/** Like `openJournal`, for a replica. */
 export async function openReplica(options: ReplicaOptions, replay: Replay, base?: Base): Promise<OpenedReplica> {
   return recoverOrAbandon(lockReplica(options), options.directory, replay, base);
 }
@@ -84,7 +84,7 @@ function completeReplica(
   const recovered = opening.recover(base, (_segment, at, term, entry) => replay(at, term, entry), index);
   try {
     if (base !== undefined) index.connect(base);
-    // Only the founder can have led the first term.
+    // The bootstrap node votes for itself, since no other node can have led the first term.
     const { uuid } = recovered;
     const vote = "identity" in node ? node : createVote(directory, disk, { ...node, uuid }, foundingTerm, node.id);
     return new OpenedReplica(options, recovered, index, vote, base, opening.lock);
@@ -97,21 +97,19 @@ function completeReplica(
 }
 
 function nobody(directory: string): KronError {
-  return new KronError(
-    "KRON_DIR_UNUSABLE",
-    `Expected the directory of a node of a cluster at ${directory}, found another one`,
-    { hint: "Start a new cluster with `kron server start --raft`, or join one with an empty directory" },
-  );
-}
-
-/** A node always has a journal. Starting without it would silently lose entries that the node had confirmed. */
-function lostError(directory: string, id: number): KronError {
-  return new KronError("KRON_JOURNAL_CORRUPT", `Expected the journal of node ${id} in ${directory}, found none`, {
-    hint: "Put its files back, or remove the node from the cluster and join again with an empty directory",
+  return new KronError("KRON_DIR_UNUSABLE", `${directory} isn't a cluster node's data directory`, {
+    hint: "Start a new cluster with `kron server start --raft`, or join an existing one with an empty data directory",
   });
 }
 
-/** The journal of a node that is running. */
+/** Every node has a journal. Starting without it would silently lose entries that the node had acknowledged. */
+function lostError(directory: string, id: number): KronError {
+  return new KronError("KRON_JOURNAL_CORRUPT", `The journal for node ${id} is missing from ${directory}`, {
+    hint: "Put the journal files back, or remove the node from the cluster and rejoin with an empty data directory",
+  });
+}
+
+/** A running node's journal. */
 export class OpenedReplica implements ReplicaJournal {
   readonly state: ReplicaState;
   readonly identity: NodeIdentity;
@@ -162,7 +160,7 @@ export class OpenedReplica implements ReplicaJournal {
     });
   }
 
-  /** The cluster's id, 16 bytes. */
+  /** The 16-byte cluster ID. */
   get uuid(): Uint8Array {
     return this.#recovered.uuid;
   }
@@ -183,7 +181,7 @@ export class OpenedReplica implements ReplicaJournal {
     return this.#writer.isRefused;
   }
 
-  /** Bytes written since it was opened, with padding. */
+  /** Bytes written since opening, including padding. */
   get writtenBytes(): number {
     return this.#writer.writtenBytes;
   }
@@ -204,19 +202,19 @@ export class OpenedReplica implements ReplicaJournal {
     if (this.#closing === undefined) this.#writer.write(state, entries, done);
   }
 
-  /** Resolves when everything up to `index` is synced, which is always true for applied entries. */
+  /** Resolves once everything up to `index` is synced. Never has to wait, because entries are synced before they're applied. */
   async synced(index: number): Promise<void> {
     const { failure } = this.#writer;
     if (failure !== undefined) throw failure;
     if (index > this.lastIndex) throw new KronError("KRON_STOPPED", `Entry ${index} is not in the journal`);
   }
 
-  /** As `OpenedJournal.dropBefore`. */
+  /** See `OpenedJournal.dropBefore`. */
   dropBefore(index: number): Promise<Dropped> {
     return this.#dropper.dropBefore(index);
   }
 
-  /** Waits for the sync in flight, closes the files and releases the lock. May be called again. */
+  /** Waits for any sync in flight, closes the files, and releases the lock. Idempotent. */
   close(): Promise<void> {
     this.#closing ??= this.#close();
     return this.#closing;
@@ -230,7 +228,7 @@ export class OpenedReplica implements ReplicaJournal {
     } finally {
       this.#parts.maker.discard();
       this.#reader.reset();
-      // All data is synced, or its failure was reported. An error here only leaves a handle open.
+      // By now the data is synced or the failure has been reported, so an error here only leaks a handle.
       quietly(() => this.#vote.close());
       quietly(() => this.#parts.segment.close());
       this.#lock.release();
@@ -238,12 +236,12 @@ export class OpenedReplica implements ReplicaJournal {
   }
 }
 
-/** The term and vote of the node: the newer of the vote file and the journal. */
+/** Returns the node's hard state, taking the term and vote from the vote file or the journal, whichever is newer. */
 function stateOf(vote: VoteState, chain: Recovered["chain"], base: Base | undefined): ReplicaState {
   const commit = Math.max(durableIndexOf(chain), base?.index ?? 0);
   const { state } = chain;
   if (state === undefined || vote.term > state.term) return { term: vote.term, vote: vote.vote, commit };
-  // In the same term both have the same vote, unless one was written before the vote.
+  // Within a term the two agree, unless one was written before the node voted.
   const votedFor = vote.term === state.term && state.vote === 0 ? vote.vote : state.vote;
   return { term: state.term, vote: votedFor, commit };
 }

@@ -1,9 +1,9 @@
 /**
- * `kron.vote`: the node that a directory belongs to, with its term and vote.
+ * `kron.vote` stores the identity of the node that owns a directory, along with its term and vote.
  *
- * Term and vote are also in the journal. This file keeps them if the journal is damaged: a node that forgot its vote
- * could help to elect two leaders. Two copies of 4 KiB are written in turn, so that an interrupted write destroys one
- * at most. docs/internals/journal-format.md has the bytes.
+ * The term and vote are also in the journal. This file preserves them if the journal is damaged, since a node that forgot its vote could
+ * help elect two leaders. Writes alternate between two 4 KiB copies, so a torn write destroys at most one. See
+ * docs/internals/journal-format.md for the encoding.
  */
 
 import { join } from "node:path";
@@ -13,28 +13,31 @@ import { packCopy, unpackValue, uuidBytes } from "../format/codec.ts";
 import { emptyHeader, FRAME_KIND, frameBytes, readSlot, slotBytes, writeFrame } from "../format/frame.ts";
 import { readSmallFile, replaceFile, voteName, writeFully } from "../fs/files.ts";
 
-/** The identity of a node. */
+/** Identifies a cluster node. */
 export interface NodeIdentity {
-  /** The id of the cluster and of each node's journal, 16 bytes. */
+  /** The 16-byte cluster ID, which is also the ID of every node's journal. */
   readonly uuid: Uint8Array;
-  /** The node's number, from 1. Never used again for another node. */
+  /** The node ID, starting at 1. Never reused. */
   readonly id: number;
-  /** 16 random bytes for this disk. A node that has lost its files gets others, so it cannot come back as the old one. */
+  /**
+   * 16 random bytes that identify this data directory. A node that loses its files gets a new incarnation, so it can't pose as its old
+   * self.
+   */
   readonly incarnation: Uint8Array;
 }
 
-/** The newest good copy of a vote file. */
+/** The decoded vote file. */
 export interface VoteState {
   readonly identity: NodeIdentity;
   readonly term: number;
   readonly vote: number;
-  /** How often it was written. */
+  /** Incremented on every write. */
   readonly serial: number;
 }
 
 /**
- * The newest copy in the vote file of `directory`; undefined if there is no file. Throws `KRON_DIR_UNUSABLE` if both
- * copies are damaged, and `KRON_DATA_VERSION`.
+ * Reads the newest valid copy in `directory`'s vote file, or returns undefined if there's no file. Throws `KRON_DIR_UNUSABLE` if both
+ * copies are damaged, or `KRON_DATA_VERSION`.
  */
 export function readVote(directory: string, disk: Disk): VoteState | undefined {
   const path = join(directory, voteName);
@@ -44,13 +47,13 @@ export function readVote(directory: string, disk: Disk): VoteState | undefined {
   const copies = [readCopy(bytes, 0, path), readCopy(bytes, slotBytes, path)].filter((copy) => copy !== undefined);
   const newest = copies.sort((one, other) => other.serial - one.serial)[0];
   if (newest !== undefined) return newest;
-  throw new KronError("KRON_DIR_UNUSABLE", `The file ${path}, which has the number of this node, is damaged`, {
-    hint: "Remove the node from the cluster, and join again with an empty directory",
+  throw new KronError("KRON_DIR_UNUSABLE", `${path}, which stores this node's ID, is damaged`, {
+    hint: "Remove the node from the cluster, then rejoin with an empty data directory",
   });
 }
 
 function readCopy(bytes: Uint8Array, at: number, path: string): VoteState | undefined {
-  const slot = readSlot(bytes, at, { kind: FRAME_KIND.hardState, name: "vote", path });
+  const slot = readSlot(bytes, at, { kind: FRAME_KIND.hardState, name: "vote record", path });
   if (slot === undefined) return undefined;
   const { header, bodyAt, bodyEnd } = slot;
   const [uuid, id, incarnation, vote] = unpackValue(bytes, bodyAt, bodyEnd) as readonly unknown[];
@@ -64,7 +67,7 @@ function isUuid(value: unknown): value is Uint8Array {
   return value instanceof Uint8Array && value.length === uuidBytes;
 }
 
-/** Makes `directory` that of a node. If this throws, there is no vote file; otherwise it survives power loss. */
+/** Atomically and durably creates the vote file, which marks `directory` as a cluster node's. */
 export function createVote(
   directory: string,
   disk: Disk,
@@ -79,25 +82,25 @@ export function createVote(
   return state;
 }
 
-/** The vote file of a node that is running. */
+/** The vote file, open for writing. */
 export class VoteFile {
   readonly #disk: Disk;
   readonly #file: FileHandle;
   #state: VoteState;
 
-  /** Opens the file that `state` was read from. Throws errors of the disk. */
+  /** Opens the file that `state` was read from. Throws on a disk error. */
   constructor(directory: string, disk: Disk, state: VoteState) {
     this.#disk = disk;
     this.#file = disk.openWrite(join(directory, voteName), { create: false });
     this.#state = state;
   }
 
-  /** Whether the file contains this `term` and `vote`. */
+  /** Whether the file already contains this `term` and `vote`. */
   says(term: number, vote: number): boolean {
     return term === this.#state.term && vote === this.#state.vote;
   }
 
-  /** Records a term and vote. `done` is called when they are synced. Throws errors of the disk, and then changes nothing. */
+  /** Writes a term and vote, and calls `done` once they're synced. If the write fails, throws and changes nothing. */
   note(term: number, vote: number, done: (error: Error | null) => void): void {
     const { identity, serial } = this.#state;
     const next = { identity, term, vote, serial: serial + 1 };

@@ -207,7 +207,7 @@ test("an active segment of another journal is damage, not a torn write, however 
   const opened = open(young);
   await opened.journal.close();
   young.put(active, other.contents(active));
-  is(refusal(young, baseAt(0)).details?.fault, "segment of another journal");
+  is(refusal(young, baseAt(0)).details?.fault, "segment belongs to another journal");
 });
 
 test("entries missing between the snapshot and the journal's beginning are named", async () => {

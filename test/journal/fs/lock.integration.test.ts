@@ -157,7 +157,7 @@ test("prepareDirectory() refuses a journal that another user could have put ther
   };
   match(
     errorOf(() => prepareDirectory(path, { ...nodeDisk, stat }))?.message ?? "",
-    /kron.aof belongs to another user/,
+    /kron.aof is owned by another user/,
   );
 });
 
@@ -269,10 +269,10 @@ test("openLocked() distinguishes a lock of another process from a file system wi
   is(openLocked(path, flockSystem(ended)), undefined);
   const answers = [
     [{ status: 1, stderr: "flock: No locks available\n" }, /: flock: No locks available$/, /local file system/],
-    [{ status: 71, stderr: "" }, /flock ended with 71/, /local file system/],
+    [{ status: 71, stderr: "" }, /flock exited with code 71/, /local file system/],
     [
       { ...ended, error: Object.assign(new Error("x"), { code: "ENOENT" }) },
-      /command `flock` is missing/,
+      /`flock` command isn't installed/,
       /util-linux or busybox/,
     ],
     [{ ...ended, error: new Error("spawnSync flock EAGAIN") }, /EAGAIN/, /local file system/],
