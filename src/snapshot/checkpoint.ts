@@ -1,7 +1,7 @@
 /**
- * A checkpoint: writes the changes of the state since the last one to the snapshot, in one atomic write, as of
- * one index, while the engine continues. The work is done in slices of about 2 ms. A page that changes before the
- * page is reached is written just before the change (copy on write, see `core/state/changes.ts`).
+ * A checkpoint atomically writes everything that has changed since the previous one to the snapshot, as of a single index. It runs in time
+ * slices of about 2 ms, so the engine keeps going. If a page is about to change before the checkpoint has reached it, it's written first
+ * (copy-on-write; see `core/state/changes.ts`).
  */
 
 import { encodeDefinition } from "../core/model/definition-codec.ts";
@@ -19,16 +19,16 @@ import { encodeMeta, type SnapshotMeta } from "./codec/meta.ts";
 import { type BacklogTaker, PageEncoder, packRun } from "./codec/page-codec.ts";
 import { encodeWork, type FrozenIds, type FrozenWork, freezeWork, writeEndedIds } from "./codec/work-codec.ts";
 
-/** The approximate cost of one definition in a time slice, in bytes. */
+/** Rough costs, in bytes, to charge against the time slice. */
 const definitionBytes = 256;
 const keyBytes = 32;
 const pageBytes = 4_096;
 
-/** History, as checkpoints use it. The journal has its rows only until the entries are dropped. */
+/** What checkpoints need from the history. Its rows can be rebuilt from the journal only until their entries are dropped. */
 export interface CheckpointedHistory {
-  /** Called at the index of a checkpoint, so that a start can cut the history there. */
+  /** Called at the checkpoint's index, so that recovery can truncate the history to that point. */
   cut(): void;
-  /** Resolves when the first `count` rows survive a power failure. */
+  /** Resolves once the first `count` rows are durable. */
   flush(count: number): Promise<void>;
   /**
    * Enforces retention as of `nowMs`, and returns the time at which more will expire, or Infinity. Awaits `syncLog` before it drops
@@ -42,19 +42,19 @@ export interface CheckpointedHistory {
   close(): Promise<void>;
 }
 
-/** The parts that a checkpoint needs. */
+/** Dependencies of `writeCheckpoint`. */
 export interface CheckpointContext {
   readonly state: State;
   readonly store: SnapshotStore;
   readonly clock: Clock;
   readonly uuid: Uint8Array;
   readonly history?: Pick<CheckpointedHistory, "cut" | "flush"> | undefined;
-  /** Resolves when the journal has synced everything up to `index`: a snapshot is never ahead of it. */
+  /** Resolves once the journal has synced everything up to `index`. A snapshot must never get ahead of the journal. */
   synced(index: number): Promise<void>;
-  /** In a cluster: its members as of the state's applied index. */
+  /** In a cluster, returns the membership as of the state's applied index. */
   readonly members?: (() => Uint8Array) | undefined;
   readonly progress?: Progress | undefined;
-  /** Live runs of a timer that are written at once; 256 unless a test wants another number. */
+  /** How many of a timer's live runs to encode without yielding. Defaults to 256, and only tests change it. */
   readonly runsAtOnce?: number;
 }
 
@@ -67,8 +67,8 @@ interface Frozen {
 }
 
 /**
- * Writes the checkpoint after that with the number `serial`, as of the index that is applied when the store is ready. Rejects with errors
- * of the store, the journal or the history. The state is then unchanged.
+ * Writes checkpoint number `serial + 1`, as of whichever index is applied once the backend is ready. Rejects with errors from the backend,
+ * the journal, or the history, in which case the changes stay dirty for the next attempt.
  */
 export async function writeCheckpoint(context: CheckpointContext, serial: number): Promise<SnapshotMeta> {
   const { state, store, clock } = context;
@@ -92,7 +92,7 @@ export async function writeCheckpoint(context: CheckpointContext, serial: number
     if (frozen !== undefined) unfreeze(state, frozen);
     throw error;
   }
-  // The store resolves only after `fill` has run to its end.
+  // `write` resolves only after its callback has completed, so `frozen` is set.
   const { changes, meta } = frozen as unknown as Frozen;
   state.changes.thaw(changes, true);
   return meta;
@@ -176,7 +176,7 @@ async function writePages(
   }
 }
 
-/** Writes each frozen page once: when the checkpoint reaches it, or before `apply` changes it. */
+/** Writes each frozen page once: either when the checkpoint reaches it, or just before `apply` changes it. */
 class PageWriter {
   readonly #state: State;
   readonly #batch: SnapshotBatch;
@@ -193,12 +193,12 @@ class PageWriter {
     this.#encoder = new PageEncoder(state, this.#bytes, backlogs);
   }
 
-  /** Call it with the frozen changes before the first page. */
+  /** Must be called before the first page is written. */
   begin(changes: FrozenChanges): void {
     this.#largePayloads = changes.largePayloads;
   }
 
-  /** Writes a frozen page. Does not throw, as that would stop `apply`; see `check`. */
+  /** Writes a frozen page. Errors are deferred to `check`, because throwing here would abort `apply`. */
   write(page: number): void {
     try {
       this.#write(page);
@@ -208,7 +208,7 @@ class PageWriter {
     this.#state.changes.release(page);
   }
 
-  /** Call it before a run changes. Does not throw either. */
+  /** Call before a run changes. Errors are deferred to `check`. */
   capture(run: Run): void {
     try {
       this.backlogs.capture(run);
@@ -217,7 +217,7 @@ class PageWriter {
     }
   }
 
-  /** Throws the error that prevented a page from being written, if there was one. */
+  /** Throws the first deferred error, if any. */
   check(): void {
     if (this.#failure !== undefined) throw this.#failure;
   }
@@ -227,7 +227,7 @@ class PageWriter {
     this.#bytes.clear();
     this.#encoder.encode(page, (slot, bytes) => {
       large.add(slot);
-      // An unchanged payload is in the snapshot already.
+      // An unchanged payload is already in the snapshot.
       if (this.#largePayloads.has(slot)) this.#batch.put(payloadKeyOf(slot), bytes);
     });
     const bytes = this.#bytes.bytes();
@@ -239,20 +239,20 @@ class PageWriter {
   }
 }
 
-// Timers with thousands of live runs. Encoding all of them at once would block other work for a second, so their pages are written last, a
-// slice at a time. A run that is about to change is encoded just before the change.
+// A timer can have thousands of live runs, and encoding them all at once could block the event loop for a second. Such pages are written
+// last, in time slices. A run that's about to change is encoded first.
 
-/** The approximate cost of one run in a time slice, in bytes. */
+/** A run's rough cost, in bytes, to charge against the time slice. */
 const runBytes = 256;
 
-/** The live runs of one timer. They belong at `at` in the bytes of its page. */
+/** One timer's live runs, to be spliced into its encoded page at offset `at`. */
 interface Backlog {
   readonly at: number;
-  /** In the order of their ids. */
+  /** Sorted by ID. */
   readonly runs: readonly Run[];
-  /** The earlier encoding of runs that have changed since. */
+  /** The original encoding of runs that have changed since the checkpoint started. */
   readonly captured: Map<Run, Uint8Array>;
-  /** Runs before this one are written. */
+  /** Array index of the next run to write. */
   next: number;
 }
 
@@ -262,26 +262,26 @@ interface LatePage {
   readonly backlogs: readonly Backlog[];
 }
 
-/** Pages whose runs are still to be written. */
+/** Holds back pages until their runs have been written. */
 class RunBacklogs implements BacklogTaker {
   readonly #pages: LatePage[] = [];
   readonly #bySlot = new Map<number, Backlog>();
   #found: Backlog[] = [];
-  /** The number of runs that are encoded with their page. */
+  /** The most runs per timer that are encoded inline with the page. */
   readonly runsMax: number;
 
   constructor(runsMax = 256) {
     this.runsMax = runsMax;
   }
 
-  /** Adds the runs of a timer. They belong at `at` in the bytes of the page that is being encoded. */
+  /** Defers a timer's runs, which belong at offset `at` in the page being encoded. */
   add(slot: number, runs: readonly Run[], at: number): void {
     const backlog = { at, runs, captured: new Map<Run, Uint8Array>(), next: 0 };
     this.#found.push(backlog);
     this.#bySlot.set(slot, backlog);
   }
 
-  /** Takes an encoded page if runs are missing in it. */
+  /** Holds back the page that was just encoded if it has deferred runs, and returns whether it did. */
   takePage(page: number, bytes: Uint8Array): boolean {
     if (this.#found.length === 0) return false;
     this.#pages.push({ page, bytes: Uint8Array.from(bytes), backlogs: this.#found });
@@ -289,7 +289,7 @@ class RunBacklogs implements BacklogTaker {
     return true;
   }
 
-  /** Call it before a run changes. */
+  /** Call before a run changes. */
   capture(run: Run): void {
     const backlog = this.#bySlot.get(run.slot);
     if (backlog === undefined || backlog.captured.has(run)) return;
@@ -298,7 +298,7 @@ class RunBacklogs implements BacklogTaker {
     if (isLeft) backlog.captured.set(run, Uint8Array.from(packRun(run)));
   }
 
-  /** Writes the pages. */
+  /** Splices in the deferred runs and writes the pages. */
   async write(batch: SnapshotBatch, slice: TimeSlice): Promise<void> {
     for (const { page, bytes, backlogs } of this.#pages) {
       const writer = new ByteWriter();
@@ -315,6 +315,6 @@ class RunBacklogs implements BacklogTaker {
       writer.raw(bytes, from);
       batch.put(pageKeyOf(page), writer.bytes());
     }
-    assert(this.#found.length === 0, "every page was taken");
+    assert(this.#found.length === 0, "every deferred run belongs to a deferred page");
   }
 }

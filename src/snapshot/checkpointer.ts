@@ -1,12 +1,12 @@
 /**
- * Decides when to write a checkpoint: after a number of changes, bytes of journal or minutes, on request,
- * and at the end. After a checkpoint it copies the older generation, and drops segments of the journal that no generation needs.
+ * Schedules checkpoints: after enough records, journal bytes, or time, as well as on demand and at shutdown. After a checkpoint, it may
+ * copy the snapshot to become the older generation, then drop the journal segments that neither generation needs.
  *
  *     journal    ├── sealed ──┼── sealed ──┼── sealed ──┼── active ──▶
  *     snapshot                        ▲ older generation      ▲ newest
  *                dropped ─────────────┘
  *
- * The older generation is a copy of the snapshot with the segments after it. So no single damaged file loses acknowledged data.
+ * Because we retain the older generation and every segment after it, no single damaged file can lose acknowledged data.
  */
 
 import { doubledMs } from "../core/model/retry.ts";
@@ -21,21 +21,21 @@ import type { ReportSnapshot } from "./errors.ts";
 
 const checkpointCode = lazily(() => import("./checkpoint.ts"));
 
-/** The journal, as checkpoints use it. */
+/** What checkpoints need from the journal. */
 export interface CheckpointedJournal {
   readonly uuid: Uint8Array;
-  /** Bytes written since it was opened. */
+  /** Bytes written since opening. */
   readonly writtenBytes: number;
-  /** Bytes of sealed segments on the disk. */
+  /** Total size of the sealed segments. */
   readonly sealedBytes: number;
   synced(index: number): Promise<void>;
-  /** `writtenBytes`: as of the entry before `index`. */
+  /** `writtenBytes` is that counter's value as of the entry before `index`. */
   dropBefore(index: number, writtenBytes: number): Promise<unknown>;
-  /** Whether a copy of the snapshot should replace the entries now, because the next start reads all entries after the copy. */
+  /** Whether the log wants to be compacted now, because startup has to read every entry after the snapshot copy. */
   isCopyDue?(): boolean;
 }
 
-/** The parts that `CheckpointKeeper` needs. */
+/** Dependencies of `CheckpointKeeper`. */
 export interface KeeperContext {
   readonly state: State;
   readonly store: SnapshotStore;
@@ -43,15 +43,14 @@ export interface KeeperContext {
   readonly clock: Clock;
   readonly history?: CheckpointedHistory | undefined;
   readonly triggers: CheckpointTriggers;
-  /** The path of the older generation for a kind of store. */
+  /** Returns the older generation's path for a backend kind. */
   olderPath(kind: SnapshotStore["kind"]): string;
   readonly report: ReportSnapshot;
-  /** As in `CheckpointContext`. */
+  /** See `CheckpointContext`. */
   readonly members?: (() => Uint8Array) | undefined;
   readonly progress?: Progress | undefined;
-  /** Is told of checkpoints, at the level `debug`. */
   readonly logger?: Pick<Logger, "debug"> | undefined;
-  /** Whether the start has skipped damage in the journal. The older generation may need those entries, so a new one is made. */
+  /** Whether recovery skipped damage in the journal. The older generation may depend on those entries, so we replace it. */
   readonly isJournalDamaged?: boolean;
 }
 
@@ -67,7 +66,7 @@ const pauseMsMax = 600_000;
 /** The shortest wait before pruning by age again, and the delay after a failure. */
 const minPruneDelayMs = 60_000;
 
-/** Writes checkpoints, one at a time. */
+/** Schedules and serializes checkpoints and history pruning. */
 export class CheckpointKeeper {
   readonly #context: KeeperContext;
   #serial: number;
@@ -79,7 +78,7 @@ export class CheckpointKeeper {
   #cancelRetry: CancelWait | undefined;
   #cancelPrune: CancelWait | undefined;
   #isPruneWanted = false;
-  /** The time that the last pruning trusted, and when that was on the monotonic clock. */
+  /** The trusted time used by the last prune, and the monotonic time at that moment. */
   #lastPrune: { readonly nowMs: number; readonly monotonicMs: number } | undefined;
   #isMakingRoom = false;
   #needsOlder: boolean;
@@ -102,12 +101,12 @@ export class CheckpointKeeper {
     return this.#running !== undefined;
   }
 
-  /** The index of the newest snapshot; 0 for none. */
+  /** The newest snapshot's index, or 0 if there is none. */
   get snapshotIndex(): number {
     return this.#lastIndex;
   }
 
-  /** Calls `listener` after each checkpoint, before older entries are removed. Returns a function that ends this. */
+  /** Calls `listener` after each checkpoint, before old entries are dropped. Returns an unsubscribe function. */
   onWritten(listener: () => void): () => void {
     this.#listeners.add(listener);
     return () => {
@@ -115,12 +114,12 @@ export class CheckpointKeeper {
     };
   }
 
-  /** A start skips `count` record numbers, which do not count as changes. */
+  /** Excludes `count` record numbers that were skipped at startup from the change count. */
   noteSkipped(count: number): void {
     this.#lastRecords += count;
   }
 
-  /** Call it after each batch of entries; it costs almost nothing. */
+  /** Starts or schedules a checkpoint if one is needed. Cheap enough to call after every batch of entries. */
   note(): void {
     const { state, journal, clock, triggers } = this.#context;
     const isCopyDue = journal.isCopyDue?.() === true;
@@ -132,17 +131,17 @@ export class CheckpointKeeper {
     }
   }
 
-  /** Writes a checkpoint with at least everything that is applied now. Rejects if it cannot be written. */
+  /** Ensures that the snapshot covers everything applied so far. Rejects if the checkpoint fails. */
   async checkpoint(): Promise<void> {
     const wanted = this.#context.state.appliedIndex;
-    // A running checkpoint may have started before the latest change.
+    // A checkpoint that's already running may have started before the latest change.
     await this.#whenIdle(async () => {
       if (this.#lastIndex < wanted) await this.#write(false);
     });
   }
 
   /**
-   * Writes a checkpoint and a new older generation, so that all earlier segments can be dropped. Rejects as `checkpoint` does. Missing
+   * Writes a checkpoint and a new older generation, so that all earlier segments can be dropped. Rejects if the checkpoint fails. Missing
    * history can't be rebuilt from the journal afterward, and `writeOffMissing` records it as lost.
    */
   async compact({ writeOffMissing = false } = {}): Promise<void> {
@@ -168,8 +167,8 @@ export class CheckpointKeeper {
   }
 
   /**
-   * Call it when the disk is full, or soon will be. Writes a checkpoint and drops all segments that it replaces.
-   * Repeats this until it works. Failures are reported.
+   * Frees space on a full or nearly full disk, by writing a checkpoint and dropping every segment it covers. Failures are reported, and
+   * retried with backoff.
    */
   makeRoom(): void {
     if (this.#isMakingRoom) return;
@@ -187,7 +186,7 @@ export class CheckpointKeeper {
     this.#cancelRetry = clock.wakeAfter(waitMs, () => this.makeRoom(), false);
   }
 
-  /** Writes a last checkpoint. A failure is reported. */
+  /** Writes a final checkpoint and closes the history. A failed checkpoint is reported, not thrown. */
   async close(): Promise<void> {
     this.#stop();
     await this.#running?.catch(() => undefined);
@@ -195,17 +194,17 @@ export class CheckpointKeeper {
     await this.#context.history?.close();
   }
 
-  /** Ends without a last checkpoint. */
+  /** Closes without a final checkpoint. */
   async abandon(): Promise<void> {
     this.#stop();
     await this.#running?.catch(() => undefined);
     await this.#context.history?.close();
   }
 
-  /** The longest waiting caller continues first. The others find another checkpoint running and wait again. */
+  /** Runs `work` once nothing else is running. Waiters resume in FIFO order, so all but the first go back to waiting. */
   async #whenIdle(work: () => Promise<void>): Promise<void> {
     while (this.#running !== undefined) await this.#running.catch(() => undefined);
-    if (this.#isClosed) throw new KronError("KRON_STOPPED", "The runtime has been shut down");
+    if (this.#isClosed) throw new KronError("KRON_STOPPED", "Kron has been shut down");
     await this.#run(work);
   }
 
@@ -245,7 +244,7 @@ export class CheckpointKeeper {
   }
 
   #run(work: () => Promise<void>): Promise<void> {
-    assert(this.#running === undefined, "one checkpoint runs at a time");
+    assert(this.#running === undefined, "only one checkpoint runs at a time");
     const running = work().finally(() => {
       this.#running = undefined;
     });
@@ -269,16 +268,13 @@ export class CheckpointKeeper {
       members: this.#context.members,
       progress,
     };
-    // Loaded by the first checkpoint, as a start should not have to wait for it.
+    // Loaded lazily to keep it off the startup path.
     const { writeCheckpoint } = await checkpointCode();
-    // History is dropped also if the checkpoint fails, as that may be for lack of space.
+    // Prune the history even if the checkpoint fails, since the cause may be a full disk.
     const meta = await writeCheckpoint(context, this.#serial).finally(() => this.#dropHistory());
     const tookMs = Math.round(clock.monotonicMs() - beganMs);
     const entries = meta.appliedIndex - this.#lastIndex;
-    logger?.debug(
-      { snapshotIndex: meta.appliedIndex, entries, bytes: store.bytes, tookMs },
-      "A checkpoint was written",
-    );
+    logger?.debug({ snapshotIndex: meta.appliedIndex, entries, bytes: store.bytes, tookMs }, "Wrote a checkpoint");
     this.#serial = meta.serial;
     this.#lastIndex = meta.appliedIndex;
     this.#lastRecords = meta.recordCount;
@@ -289,15 +285,18 @@ export class CheckpointKeeper {
     const needsOlder = this.#needsOlder;
     this.#needsOlder = false;
     const isWanted = isCompacting || needsOlder || journal.isCopyDue?.() === true;
-    // Otherwise a copy should free at least as much space as it takes.
+    // Unless a copy is required, only make one if it frees at least as much space as it uses.
     if (!isWanted && journal.sealedBytes < Math.max(triggers.bytes, store.bytes)) return;
     progress?.begin("copying the snapshot", "bytes");
     await store.copyTo(this.#context.olderPath(store.kind));
-    logger?.debug({ snapshotIndex: meta.appliedIndex }, "The snapshot was copied, so older entries can be removed");
+    logger?.debug(
+      { snapshotIndex: meta.appliedIndex },
+      "Copied the snapshot so that older journal entries can be dropped",
+    );
     await journal.dropBefore(meta.appliedIndex + 1, bytes);
   }
 
-  /** A failure is reported, and must not keep the journal from being dropped. */
+  /** Reports failures instead of throwing, so they can't prevent journal segments from being dropped. */
   async #dropHistory(): Promise<void> {
     const { state, history, journal, clock, report } = this.#context;
     if (history === undefined) return;
@@ -310,7 +309,7 @@ export class CheckpointKeeper {
     }
     this.#cancelPrune?.();
     if (this.#isClosed || delayMs === Number.POSITIVE_INFINITY) return;
-    // An idle runtime writes no checkpoints, but its history still expires.
+    // An idle scheduler writes no checkpoints, but its history still expires.
     const waitMs = Math.min(Math.max(delayMs + 1, minPruneDelayMs), waitMsMax);
     this.#cancelPrune = clock.wakeAfter(waitMs, () => this.pruneHistory(), false);
   }

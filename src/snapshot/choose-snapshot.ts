@@ -1,4 +1,4 @@
-/** Chooses the generation of a snapshot to load, by `sourceTable`. A start and read-only commands choose by the same rules. */
+/** Chooses which snapshot generation to load, using `sourceTable`. Startup and read-only commands share these rules. */
 
 import { refuseLater } from "../core/model/record-shape.ts";
 import { State, type StateLimits } from "../core/state/state.ts";
@@ -11,25 +11,24 @@ import { storeKinds } from "./backends/snapshot-files.ts";
 import type { SnapshotMeta } from "./codec/meta.ts";
 import { loadSnapshot, readMeta } from "./load.ts";
 
-/** The journal in the same directory. */
+/** What we know about the journal in the snapshot's directory. */
 export interface JournalBeside {
-  /** Undefined if it is unknown. */
   readonly uuid: Uint8Array | undefined;
-  /** The first entry that it holds. */
+  /** The first entry it contains. */
   readonly firstIndex: number;
-  /** Whether there is any segment. Without one, entry 1 is missing too. */
+  /** If there are no segments, even entry 1 is missing. */
   readonly hasSegments: boolean;
-  /** As in `FoundJournal`: the snapshot need not be loaded again. */
+  /** See `FoundJournal`. If set, the snapshot doesn't need to be loaded again. */
   readonly state?: State | undefined;
 }
 
-/** A state and the meta value of its snapshot; without a snapshot the state is empty. */
+/** A state and its snapshot's metadata. With no snapshot, the state is empty. */
 export interface LoadedState {
   readonly state: State;
   readonly meta: SnapshotMeta | undefined;
 }
 
-/** A generation that was loaded. */
+/** A loaded snapshot generation. */
 export interface Generation<Opened> {
   readonly opened: Opened;
   /** Undefined if there is no snapshot. */
@@ -37,17 +36,20 @@ export interface Generation<Opened> {
   close(): Promise<void> | undefined;
 }
 
-/** Opens generations by the rules of `loadState`. */
+/** Opens each generation on demand, with the same errors as `loadState`. */
 export interface Generations<Newest, Older> {
   readonly directory: string;
   readonly disk: Disk;
   /** Opens the newest snapshot, if there is one. */
   newest(): Promise<Generation<Newest>>;
-  /** Opens the older generation of a kind; undefined if there is none, or the journal does not continue from it. */
+  /** Opens the older generation of the given kind. Resolves to undefined if there is none, or if the journal doesn't continue from it. */
   older(kind: SnapshotStore["kind"]): Promise<Generation<Older> | undefined>;
 }
 
-/** The chosen generation. `cause` is the fault of the newest, and `damage` that of the journal after the chosen one, if they were found. */
+/**
+ * The chosen source. `cause` is what's wrong with the newest snapshot, and `damage` is any damage found in the journal after the chosen
+ * source.
+ */
 export type Choice<Newest, Older> = { readonly cause: unknown; readonly damage?: Damage | undefined } & (
   | { readonly kind: "newest"; readonly opened: Newest }
   | { readonly kind: "older-snapshot"; readonly opened: Older }
@@ -57,8 +59,8 @@ export type Choice<Newest, Older> = { readonly cause: unknown; readonly damage?:
 type SourceFacts = FactsOf<typeof sourceTable>;
 
 /**
- * Chooses a generation, and changes nothing. If none can be used, rejects with the fault of the newest; also with `KRON_DATA_VERSION`. Other sources are examined only if
- * the decision depends on them.
+ * Chooses a generation without modifying any files. Fallback sources are examined only if the decision depends on them. If nothing is
+ * usable, rejects with the newest snapshot's error. Can also reject with `KRON_DATA_VERSION`.
  */
 export async function chooseGeneration<Newest, Older>(
   generations: Generations<Newest, Older>,
@@ -86,7 +88,7 @@ export async function chooseGeneration<Newest, Older>(
       kept = older;
       return { kind: "older-snapshot", opened: older.opened, cause: cause ?? noNewest(), damage };
     }
-    // Without a file, the newest is the empty state before entry 1.
+    // If there's no file, "newest" is the empty state before entry 1.
     if (decision === "journal" && fact !== "missing") return { kind: "journal", cause, damage };
     if (newest === undefined) throw cause;
     kept = newest;
@@ -96,7 +98,7 @@ export async function chooseGeneration<Newest, Older>(
   }
 }
 
-/** The state of the newest snapshot, and its fault. */
+/** Tries to open the newest snapshot, and classifies the result for `sourceTable`. */
 async function examineNewest<Newest>(
   generations: Generations<Newest, unknown>,
 ): Promise<{ readonly fact: SourceFacts["newest"]; readonly newest?: Generation<Newest>; readonly cause?: unknown }> {
@@ -116,14 +118,14 @@ async function openOlder<Older>(generations: Generations<unknown, Older>): Promi
       const opened = await generations.older(kind);
       if (opened !== undefined) return opened;
     } catch (error) {
-      // The fault of the newest is reported.
+      // Ignore damage here. The newest snapshot's error is the one we report.
       if (!isUnusable(error) && !isKronError(error, "KRON_SNAPSHOT_FOREIGN")) throw error;
     }
   }
   return undefined;
 }
 
-/** The damage in the entries after `base`, if there is any. Throws as `readJournal` does. */
+/** Returns any damage in the entries after `base`. Throws the same errors as `readJournal`. */
 function damageAfter(
   { directory, disk }: Pick<Generations<unknown, unknown>, "directory" | "disk">,
   base: Base | undefined,
@@ -134,14 +136,17 @@ function damageAfter(
   return damage;
 }
 
-/** Whether another generation may help after this error. None does for a snapshot of a later version, as the journal is as new. */
+/**
+ * Whether another generation might help after this error. It won't if a newer version wrote the snapshot, since that version wrote the
+ * journal too.
+ */
 export function isUnusable(error: unknown): boolean {
   return isKronError(error, "KRON_SNAPSHOT_CORRUPT");
 }
 
 /**
- * Loads the state in `store`. Throws `KRON_SNAPSHOT_FOREIGN` for a snapshot of another journal, and `KRON_DATA_VERSION`. Throws
- * `KRON_SNAPSHOT_CORRUPT` for damage, and if the store is empty but the journal no longer has its beginning.
+ * Loads the state from `store`. Throws `KRON_SNAPSHOT_CORRUPT` if it's damaged, or if it's empty but the journal's first entries have been
+ * dropped. Also throws `KRON_SNAPSHOT_FOREIGN` if it belongs to another journal, and `KRON_DATA_VERSION`.
  */
 export function loadState(
   store: SnapshotStore | undefined,
@@ -159,32 +164,33 @@ export function loadState(
   return { state, meta };
 }
 
-/**
- * Whether the journal continues from a snapshot. Otherwise the segments between an older generation and the journal
- * were dropped.
- */
+/** Whether the journal continues from a snapshot. It doesn't if the segments in between have been dropped. */
 export function connects(meta: SnapshotMeta | undefined, journal: JournalBeside): boolean {
   return (meta?.appliedIndex ?? 0) + 1 >= journal.firstIndex;
 }
 
 function noNewest(): KronError {
-  return new KronError("KRON_SNAPSHOT_CORRUPT", "Expected the newest snapshot beside the older one; there is none");
+  return new KronError("KRON_SNAPSHOT_CORRUPT", "The newest snapshot is missing, but an older one exists");
 }
 
-/** Called first, because a damaged snapshot may have no id. */
+/** Runs before loading, so a snapshot from another journal is reported as foreign even if it's also damaged. */
 function checkOwner(meta: SnapshotMeta, { uuid }: JournalBeside): void {
   if (uuid === undefined || Buffer.compare(uuid, meta.uuid) === 0) return;
   const [expected, got] = [uuid, meta.uuid].map((bytes) => Buffer.from(bytes).toString("hex"));
-  throw new KronError("KRON_SNAPSHOT_FOREIGN", `Expected a snapshot of the journal ${expected}, got one of ${got}`, {
-    hint: "Put back the files that belong together, or move the directory away and restore a backup with `kron restore`",
-    details: { journal: expected, snapshot: got },
-  });
+  throw new KronError(
+    "KRON_SNAPSHOT_FOREIGN",
+    `The snapshot belongs to journal ${got}, not to this directory's journal ${expected}`,
+    {
+      hint: "Put back a matching snapshot and journal, or move the directory aside and restore a backup with `kron restore`",
+      details: { journal: expected, snapshot: got },
+    },
+  );
 }
 
 function missing(lastIndex: number): KronError {
-  const message = `Expected a snapshot that holds entries 1 to ${lastIndex}, as the journal begins after them; there is none`;
+  const message = `The journal starts at entry ${lastIndex + 1}, and the snapshot of entries 1 to ${lastIndex} is missing`;
   return new KronError("KRON_SNAPSHOT_CORRUPT", message, {
-    hint: "Put the snapshot back, or move the directory away and restore a backup with `kron restore`",
+    hint: "Put the snapshot back, or move the directory aside and restore a backup with `kron restore`",
     details: { firstIndex: 1, lastIndex },
   });
 }

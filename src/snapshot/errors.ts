@@ -1,4 +1,7 @@
-/** Problems of snapshots: notices of those that were handled and that an operator should know, and the errors of the stores. */
+/**
+ * Notices about snapshot and history problems that were handled but that an operator should know about, and errors for the snapshot
+ * backends.
+ */
 
 import { constants } from "node:os";
 import { dirname } from "node:path";
@@ -6,48 +9,51 @@ import { codeOf, isKronError, KronError } from "../primitives/errors.ts";
 import { diskSpace } from "../system/disk-space.ts";
 import type { LmdbResult } from "./backends/lmdb-job.ts";
 
-/** A notice for the log. */
+/** A non-fatal problem to be logged. */
 export type SnapshotNotice =
-  /** LMDB does not work here, so snapshots are plain files. */
+  /** LMDB doesn't work here, so snapshots fall back to a plain file. */
   | { readonly kind: "snapshot-in-plain-file"; readonly reason: string }
-  /** The snapshot could not be used and was set aside. The state came from the source in `rebuiltFrom`. */
+  /** The snapshot was unusable and has been renamed to `path`. The state was rebuilt from `rebuiltFrom`. */
   | {
       readonly kind: "snapshot-set-aside";
       readonly path: string;
       readonly cause: unknown;
       readonly rebuiltFrom: "older-snapshot" | "journal";
     }
-  /** A block of history is damaged, and its rows are left out. Reported once. */
+  /** A history block is damaged, so its rows are omitted. Reported once. */
   | { readonly kind: "history-damaged"; readonly series: string; readonly firstN: number }
-  /** History could not be written for a long time, and took too much memory. */
+  /** History rows were discarded because they couldn't be written for so long that they used too much memory. */
   | { readonly kind: "history-lost"; readonly cause: unknown }
   /** Rows are neither stored nor recorded as dropped, because files were truncated or deleted. Reported at startup. */
   | { readonly kind: "history-missing"; readonly rows: number }
   /** Dead runs were dropped to stay within `history.size`, which is `sizeBytes`. Reported once. */
   | { readonly kind: "dead-runs-pruned"; readonly sizeBytes: number }
-  /** Old history could not be removed. The next checkpoint tries again. */
+  /** Old history couldn't be pruned. The next checkpoint will retry. */
   | { readonly kind: "history-not-dropped"; readonly cause: unknown }
-  /** A checkpoint failed, and will be repeated. Reported once until one succeeds. The journal keeps everything meanwhile. */
+  /**
+   * A checkpoint failed and will be retried. Nothing is lost, because the journal still has every entry. Not reported again until a
+   * checkpoint has succeeded.
+   */
   | { readonly kind: "checkpoint-failed"; readonly cause: unknown };
 
-/** Receives notices; must not throw. */
+/** Receives notices. Must not throw. */
 export type ReportSnapshot = (notice: SnapshotNotice) => void;
 
-const wayOut = "Run `kron doctor`; the older generation or a backup may hold what this file does not";
+const wayOut = "Run `kron doctor`. The older snapshot or a backup may still have this data";
 
-/** `KRON_SNAPSHOT_CORRUPT` for the file at `path`. */
+/** Creates a `KRON_SNAPSHOT_CORRUPT` error for the file at `path`. */
 export function corruptError(path: string, what: string, cause?: unknown): KronError {
   return new KronError("KRON_SNAPSHOT_CORRUPT", `${what} in ${path}`, { hint: wayOut, details: { path }, cause });
 }
 
-/** The error for a failed read of `path`. An unreadable medium counts as damage. */
+/** Creates the error for a failed read of `path`. An I/O error counts as damage. */
 export function readError(path: string, cause: unknown): KronError {
   if (isKronError(cause)) return cause;
-  if (codeOf(cause) === "EIO") return corruptError(path, "Unreadable bytes", cause);
+  if (codeOf(cause) === "EIO") return corruptError(path, "Unreadable data", cause);
   return new KronError("KRON_SNAPSHOT_FAILED", `Cannot read ${path}`, { cause, details: { path } });
 }
 
-/** The error for a failed write of `path`. Errors of Kron itself stay unchanged. */
+/** Creates the error for a failed write to `path`. A `KronError` is returned unchanged. */
 export function writeError(path: string, cause: unknown): KronError {
   if (isKronError(cause)) return cause;
   const code = codeOf(cause);
@@ -55,15 +61,14 @@ export function writeError(path: string, cause: unknown): KronError {
   return new KronError("KRON_SNAPSHOT_FAILED", `Cannot write ${path}`, { cause, details: { path } });
 }
 
-/** `KRON_DISK_FULL` for a write of `path`. */
 function fullError(path: string, cause: unknown): KronError {
-  return new KronError("KRON_DISK_FULL", `No space to write ${path}`, { cause, details: { path } });
+  return new KronError("KRON_DISK_FULL", `Cannot write ${path}: the disk is full`, { cause, details: { path } });
 }
 
-/** The error for a snapshot without `what`, which it should have. */
+/** Creates the error for a snapshot that should contain `what` but doesn't. */
 export function missing(what: string): KronError {
-  return new KronError("KRON_SNAPSHOT_CORRUPT", `Expected the snapshot to hold ${what}, it does not`, {
-    hint: "Run `kron doctor`; restore the newest backup with `kron restore`",
+  return new KronError("KRON_SNAPSHOT_CORRUPT", `The snapshot is damaged: it's missing ${what}`, {
+    hint: "Run `kron doctor`, or restore the latest backup with `kron restore`",
   });
 }
 
@@ -71,15 +76,15 @@ const { ENOSPC, EDQUOT, EIO } = constants.errno;
 const mapFull = -30792;
 
 /**
- * With less free space than this, a disk counts as full. LMDB reports a partial write as EIO, as it does for a failing
- * disk. A quota is not recognized.
+ * LMDB reports a partial write as EIO, just like a failing disk, so we treat EIO as a full disk if there's less free space than this. That
+ * doesn't detect an exhausted quota.
  */
 const freeBytesMin = 1024 * 1024;
 
-/** The error for a write of `path` with this `result`: `KRON_DISK_FULL` or `KRON_SNAPSHOT_FAILED`. */
+/** Converts a failed LMDB write to `KRON_DISK_FULL` or `KRON_SNAPSHOT_FAILED`. */
 export function lmdbFailure(path: string, result: Exclude<LmdbResult, { kind: "done" }>): KronError {
   if (result.kind === "unavailable") {
-    return new KronError("KRON_SNAPSHOT_FAILED", `Expected lmdb to load, got: ${result.reason}`, {
+    return new KronError("KRON_SNAPSHOT_FAILED", `Cannot load lmdb: ${result.reason}`, {
       hint: 'Install lmdb, or use `snapshot: "file"`',
     });
   }
@@ -90,7 +95,7 @@ export function lmdbFailure(path: string, result: Exclude<LmdbResult, { kind: "d
   return new KronError("KRON_SNAPSHOT_FAILED", `Cannot write ${path}: ${message}`, { cause, details: { path } });
 }
 
-/** Whether the disk has failed, which may be temporary, and not LMDB. */
+/** Whether the failure came from the disk, and so may be temporary, rather than from LMDB itself. */
 export function isDiskTrouble(result: LmdbResult): boolean {
   return result.kind === "failed" && (result.code === ENOSPC || result.code === EDQUOT || result.code === EIO);
 }

@@ -1,6 +1,6 @@
 /**
- * Examines every snapshot file of a directory without its lock: whether it can be used, its content, and which one a start would use.
- * Writes nothing.
+ * Inspects every snapshot file in a directory, to find out whether it's usable, what it contains, and which one startup would choose.
+ * Read-only, and doesn't take the lock.
  */
 
 import { digest } from "../core/state/digest.ts";
@@ -14,23 +14,23 @@ import type { SnapshotMeta } from "./codec/meta.ts";
 import { readMeta } from "./load.ts";
 import { openForReading, type ReadingContext } from "./read-snapshot.ts";
 
-/** A snapshot file with its facts. */
+/** The result of inspecting one snapshot file. */
 export interface ExaminedSnapshot {
   readonly path: string;
   readonly kind: SnapshotStore["kind"];
   readonly generation: "newest" | "older";
   readonly fileBytes: number;
-  /** Why it cannot be loaded: `KRON_SNAPSHOT_CORRUPT` or `_FOREIGN`; undefined if it can. */
+  /** `KRON_SNAPSHOT_CORRUPT` or `KRON_SNAPSHOT_FOREIGN` if the file can't be loaded. */
   readonly error: unknown;
-  /** Undefined if it cannot be read, or if it is empty. */
+  /** Undefined if the file is empty or its metadata is unreadable. */
   readonly meta: SnapshotMeta | undefined;
-  /** The digest of its state; undefined if it cannot be loaded. */
+  /** A digest of the state. Undefined if it can't be loaded. */
   readonly digest: string | undefined;
-  /** The number of its values, whose checksums are all right, and their size with their keys. */
+  /** How many values passed their checksums, and their total size including keys. */
   readonly verified?: { readonly values: number; readonly bytes: number };
 }
 
-/** All snapshot files, the newest generation first, LMDB before the plain file. */
+/** Inspects all snapshot files. The newest generation comes first, and within a generation, LMDB comes before the plain file. */
 export async function examineSnapshots(context: ReadingContext, journal: JournalBeside): Promise<ExaminedSnapshot[]> {
   const found: ExaminedSnapshot[] = [];
   for (const generation of ["newest", "older"] as const) {
@@ -43,20 +43,20 @@ export async function examineSnapshots(context: ReadingContext, journal: Journal
   return found;
 }
 
-/** The newest snapshot: of two kinds the one with the newest content. */
+/** Returns the newest-generation snapshot. If both kinds exist, picks the one with the higher index. */
 export function newestOf(found: readonly ExaminedSnapshot[]): ExaminedSnapshot | undefined {
   const newest = found.filter(({ generation }) => generation === "newest");
   return newest.reduce<ExaminedSnapshot | undefined>((one, other) => (isNewer(other, one) ? other : one), undefined);
 }
 
-/** The older generation, if the journal continues from it. */
+/** Returns the older generation, if it's intact and the journal continues from it. */
 export function olderOf(found: readonly ExaminedSnapshot[], journal: JournalBeside): ExaminedSnapshot | undefined {
   return found.find(({ generation, digest: loaded, meta }) => {
     return generation === "older" && loaded !== undefined && connects(meta, journal);
   });
 }
 
-/** Loads an examined file, to continue from it. Rejects as loading does. */
+/** Loads the state from an inspected file. See `loadState` for errors. */
 export async function loadExamined(
   { path, kind }: ExaminedSnapshot,
   context: ReadingContext,

@@ -1,4 +1,4 @@
-/** Reads a snapshot into an empty state, and checks that it is complete. */
+/** Loads a snapshot into an empty state, and checks that nothing is missing. */
 
 import { decodeDefinition } from "../core/model/definition-codec.ts";
 import type { Run } from "../core/model/run.ts";
@@ -13,15 +13,15 @@ import { PageDecoder, restorePayload } from "./codec/page-codec.ts";
 import { loadEndedIds, restoreWork } from "./codec/work-codec.ts";
 import { missing } from "./errors.ts";
 
-/** The meta value of a store; undefined if nothing was ever written to it. Throws as `decodeMeta`. */
+/** Reads a snapshot's metadata, or returns undefined if it's empty. Throws the same errors as `decodeMeta`. */
 export function readMeta(store: SnapshotStore): SnapshotMeta | undefined {
   const bytes = store.get(metaKey);
   return bytes === undefined ? undefined : decodeMeta(bytes);
 }
 
 /**
- * Fills the new `state` from the snapshot with the meta value `meta`. Throws `KRON_SNAPSHOT_CORRUPT`, and errors of definitions; then the
- * state cannot be used.
+ * Loads the snapshot described by `meta` into a fresh `state`. Throws `KRON_SNAPSHOT_CORRUPT`, or an error from decoding a definition.
+ * After a failure, the state is unusable.
  */
 export function loadSnapshot(store: SnapshotStore, meta: SnapshotMeta, state: State): void {
   const retired: [slot: number, retiredBy: number][] = [];
@@ -43,7 +43,7 @@ export function loadSnapshot(store: SnapshotStore, meta: SnapshotMeta, state: St
     page += 1;
     return true;
   });
-  if (!state.timers.linkRestored()) throw missing("each id once");
+  if (!state.timers.linkRestored()) throw missing("a unique ID for every timer");
   if (state.definitions.size !== meta.definitionCount) throw missing("a definition");
   for (const slot of large) loadPayload(store, state, slot);
   for (const [slot, retiredBy] of retired.sort(([, one], [, other]) => one - other)) state.retired.add(slot, retiredBy);
@@ -61,13 +61,13 @@ function addRun(state: State, run: Run): void {
   if (run.worker === 0) return;
   state.leasedCount += 1;
   const worker = state.workers.get(run.worker);
-  if (worker === undefined) throw missing(`the worker of run ${run.id}`);
+  if (worker === undefined) throw missing(`the worker for run ${run.id}`);
   worker.runningCount += 1;
 }
 
 function loadPayload(store: SnapshotStore, state: State, slot: number): void {
   const bytes = store.get(payloadKeyOf(slot));
-  if (bytes === undefined) throw missing(`the payload of slot ${slot}`);
+  if (bytes === undefined) throw missing(`the payload for timer index ${slot}`);
   restorePayload(state, slot, unpackValue(bytes, 0, bytes.length), true);
 }
 
@@ -75,7 +75,7 @@ function countUsers(state: State): void {
   const { timers, definitions } = state;
   for (let slot = 0; slot < timers.slotCount; slot++) {
     if (!timers.has(slot)) continue;
-    if (!definitions.restoreUser(timers.definition.get(slot))) throw missing(`the definition of slot ${slot}`);
+    if (!definitions.restoreUser(timers.definition.get(slot))) throw missing(`the definition for timer index ${slot}`);
   }
 }
 
@@ -83,8 +83,8 @@ function takeMeta(state: State, meta: SnapshotMeta): void {
   const { timers, runs, definitions } = state;
   if (timers.slotCount !== meta.slotCount || timers.size !== meta.timerCount) throw missing("a page");
   if (runs.size !== meta.runCount) throw missing("a run");
-  // A position that no page has filled is undefined.
-  if (timers.freeSlots.includes(undefined as unknown as number)) throw missing("a free slot");
+  // Any free list position that no page filled in is still undefined.
+  if (timers.freeSlots.includes(undefined as unknown as number)) throw missing("a free list entry");
   definitions.restoreLastNumber(meta.lastDefinitionNumber);
   state.appliedIndex = meta.appliedIndex;
   state.appliedTerm = meta.appliedTerm;

@@ -1,7 +1,6 @@
 /**
- * Finds the state to start from: the snapshot, if it can be used; otherwise the older generation; otherwise the
- * journal, if it still holds everything. Unusable files are set aside and reported, never deleted. A choice that would
- * lose acknowledged state is refused.
+ * Picks the state to start from: the newest snapshot if it's usable, else the older generation, else the journal alone if it's still
+ * complete. Unusable files are renamed and reported, never deleted. Startup fails rather than lose acknowledged state.
  */
 
 import type { State, StateLimits } from "../core/state/state.ts";
@@ -14,37 +13,37 @@ import { chooseGeneration, type JournalBeside, type LoadedState, loadState } fro
 import type { ReportSnapshot } from "./errors.ts";
 import { readMeta } from "./load.ts";
 
-/** Only a start with a damaged snapshot needs it. */
+/** Only needed when the newest snapshot is unusable. */
 const readingCode = lazily(() => import("./read-snapshot.ts"));
 
-/** How to open a snapshot. */
+/** Options for `openSnapshot`. */
 export interface SnapshotContext {
   readonly directory: string;
   readonly disk: Disk;
   readonly clock: Clock;
   readonly wish: StoreWish;
-  /** Default: those of `State`. */
+  /** Defaults to `State`'s own limits. */
   readonly limits?: StateLimits | undefined;
   readonly report: ReportSnapshot;
 }
 
-/** A snapshot to continue from. */
+/** A loaded snapshot, open for further checkpoints. */
 export interface OpenedSnapshot {
   readonly store: SnapshotStore;
   readonly state: State;
-  /** The entry that the journal must continue from; undefined for its beginning. */
+  /** The position that the journal must continue from. Undefined if there's no snapshot yet. */
   readonly base: { readonly index: number; readonly term: number; readonly uuid: Uint8Array } | undefined;
   /** The number of checkpoints so far. */
   readonly serial: number;
-  /** In a cluster: its members as of the snapshot. */
+  /** In a cluster, the membership as of the snapshot. */
   readonly members: Uint8Array | undefined;
   readonly index: number;
   readonly recordCount: number;
 }
 
 /**
- * Opens the snapshot of a directory that the caller has locked. Rejects with `KRON_SNAPSHOT_CORRUPT` or
- * `KRON_JOURNAL_CORRUPT` if acknowledged state would be lost, `KRON_DATA_VERSION`, `KRON_SNAPSHOT_FOREIGN`, and `KRON_SNAPSHOT_FAILED`.
+ * Opens the snapshot in a directory that the caller has locked. Rejects with `KRON_SNAPSHOT_CORRUPT` or `KRON_JOURNAL_CORRUPT` if
+ * acknowledged state would be lost. Can also reject with `KRON_DATA_VERSION`, `KRON_SNAPSHOT_FOREIGN`, or `KRON_SNAPSHOT_FAILED`.
  */
 export async function openSnapshot(context: SnapshotContext, journal: JournalBeside): Promise<OpenedSnapshot> {
   const { directory, disk, clock, limits } = context;
@@ -63,7 +62,7 @@ export async function openSnapshot(context: SnapshotContext, journal: JournalBes
     },
   };
   const choice = await chooseGeneration(generations, journal);
-  // The start would be refused, so no file is set aside.
+  // Startup is going to fail anyway, so leave every file where it is.
   if (choice.damage !== undefined) throw corruptError(directory, choice.damage);
   if (choice.kind === "journal") replace(context, choice.cause, choice.kind);
   else if (choice.kind === "older-snapshot") await putBack(context, choice.opened, choice.cause);
@@ -71,7 +70,7 @@ export async function openSnapshot(context: SnapshotContext, journal: JournalBes
   return await open(context, journal);
 }
 
-/** Replaces the newest snapshot by the older generation. */
+/** Replaces the newest snapshot with a copy of the older generation. */
 async function putBack(context: SnapshotContext, kind: SnapshotStore["kind"], cause: unknown): Promise<void> {
   const { directory, disk, clock } = context;
   const older = await openKind(olderSnapshotPath(directory, kind), kind, { disk, clock });

@@ -1,6 +1,6 @@
 /**
- * Loads the snapshot of a directory without the lock, for the command line and backups. It writes nothing, and a writer
- * may be active. It chooses the generation as a start would.
+ * Loads a directory's snapshot without taking the lock, for the CLI and backups. It's read-only and safe with a concurrent writer, and
+ * picks the same generation that startup would.
  */
 
 import type { State, StateLimits } from "../core/state/state.ts";
@@ -12,35 +12,35 @@ import { chooseGeneration, connects, type Generation, type JournalBeside, loadSt
 import type { SnapshotMeta } from "./codec/meta.ts";
 import { readMeta } from "./load.ts";
 
-/** How to read a snapshot. */
+/** Options for reading a snapshot. */
 export interface ReadingContext {
   readonly directory: string;
   readonly disk: Disk;
   readonly clock: Clock;
-  /** Default: those of `State`. */
+  /** Defaults to `State`'s own limits. */
   readonly limits?: StateLimits | undefined;
 }
 
-/** An open snapshot file and its meta value. */
+/** An open snapshot file and its metadata. */
 export interface SnapshotFile {
   readonly store: SnapshotStore;
   readonly generation: "newest" | "older";
   readonly meta: SnapshotMeta;
 }
 
-/** A loaded snapshot. */
+/** The result of `readSnapshot`. */
 export interface ReadSnapshot {
-  /** Empty when there was no snapshot, or none that can be used. */
+  /** Empty if there's no usable snapshot. */
   readonly state: State;
-  /** The file it was loaded from. The caller must close its store. */
+  /** The file that the state came from. The caller must close its `store`. */
   readonly file: SnapshotFile | undefined;
-  /** Why the newest snapshot was not used; undefined if it was, or there is none. */
+  /** Why the newest snapshot wasn't used. Undefined if it was, or if there's no snapshot at all. */
   readonly cause: unknown;
 }
 
 /**
- * Reads the snapshot that a start would choose. Rejects with `KRON_SNAPSHOT_CORRUPT` if neither a generation
- * nor the journal alone can be used, `KRON_DATA_VERSION`, `KRON_SNAPSHOT_FOREIGN`, and `KRON_SNAPSHOT_FAILED`.
+ * Reads the snapshot that startup would choose. Rejects with `KRON_SNAPSHOT_CORRUPT` if neither generation is usable and the journal alone
+ * isn't enough. Can also reject with `KRON_DATA_VERSION`, `KRON_SNAPSHOT_FOREIGN`, or `KRON_SNAPSHOT_FAILED`.
  */
 export async function readSnapshot(context: ReadingContext, journal: JournalBeside): Promise<ReadSnapshot> {
   const readNewest = async (): Promise<ReadSnapshot> => {
@@ -71,13 +71,13 @@ function generationOf(opened: ReadSnapshot): Generation<ReadSnapshot> {
   return { opened, base: baseOf(opened), close: () => opened.file?.store.close() };
 }
 
-/** The entry from which the journal continues; undefined for its beginning. */
+/** Returns the position that the journal continues from, or undefined if there's no snapshot. */
 export function baseOf({ file }: ReadSnapshot): Base | undefined {
   if (file === undefined) return undefined;
   return { index: file.meta.appliedIndex, term: file.meta.appliedTerm, uuid: file.meta.uuid };
 }
 
-/** Opens the file at `path` for reading beside a writer. Rejects as the stores do. */
+/** Opens a snapshot file read-only, which is safe with a concurrent writer. See `openKind` for errors. */
 export async function openForReading(
   path: string,
   kind: SnapshotStore["kind"],
@@ -86,7 +86,7 @@ export async function openForReading(
   return await openKind(path, kind, { disk, clock, readOnly: true });
 }
 
-/** The older generation of a kind; undefined when there is none, or the journal does not continue from it. */
+/** Loads the older generation of the given kind. Returns undefined if there is none, or if the journal doesn't continue from it. */
 export async function readOlder(
   context: ReadingContext,
   kind: SnapshotStore["kind"],
@@ -100,7 +100,7 @@ export async function readOlder(
   return undefined;
 }
 
-/** Loads the state in `store`. Closes the store if that fails, or if nothing was ever written to it. */
+/** Loads the state from `store`. Closes it if it's empty or loading fails. */
 async function load(
   store: SnapshotStore | undefined,
   generation: SnapshotFile["generation"],

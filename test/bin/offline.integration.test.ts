@@ -77,10 +77,7 @@ test("without a usable snapshot the missing entries are named, and the exit code
     damageFile(join(copy, `${snapshotName(directory)}.1`));
     const { exitCode, stdout, stderr } = kron(look(copy, "timer", "list"));
     assert.equal([exitCode, stdout], [6, ""]);
-    assert.match(
-      stderr,
-      /Expected a snapshot that holds entries 1 to \d+, .*there is none\nhint: Put the snapshot back/,
-    );
+    assert.match(stderr, /the snapshot of entries 1 to \d+ is missing\nhint: Put the snapshot back/);
   }
 });
 
@@ -91,7 +88,7 @@ test("a snapshot of another journal is refused", () => {
   cpSync(join(file, "kron.snapshot.pages"), join(copy, "kron.snapshot.pages"));
   const { exitCode, stderr } = kron(look(copy, "timer", "list"));
   assert.is(exitCode, 6);
-  assert.match(stderr, /Expected a snapshot of the journal [0-9a-f]{32}, got one of [0-9a-f]{32}/);
+  assert.match(stderr, /snapshot belongs to journal [0-9a-f]{32}, not to this directory's journal [0-9a-f]{32}/);
 });
 
 test("a snapshot with an empty journal is sufficient", async () => {

@@ -34,7 +34,7 @@ test("a start after a crash says what it has read and what was interrupted, and 
   cpSync(dataDir, crashed, { recursive: true });
   gate.emit("open");
   await first.kron.shutdown();
-  const [checkpoint] = first.all(/checkpoint was written/);
+  const [checkpoint] = first.all(/Wrote a checkpoint/);
   assert.equal(checkpoint?.level, "debug");
   const snapshotIndex = checkpoint.snapshotIndex;
   assert.ok(Number(snapshotIndex) > 0);
@@ -82,7 +82,7 @@ test("a segment is logged when it is full, and when it is removed", async () => 
   }
   await kron.checkpoint();
   await kron.shutdown();
-  const [[full], [removed]] = [all(/segment .* is full/), all(/segment .* was removed/)];
+  const [[full], [removed]] = [all(/Rotated .* segment/), all(/Deleted .* segment/)];
   assert.deepEqual([full?.level, full?.firstIndex], ["debug", 1]);
   assert.deepEqual([removed?.level, removed?.segment], ["debug", full?.segment]);
 });

@@ -49,14 +49,14 @@ test("numbers that are cut short, or too large, are corrupt", () => {
   for (const value of edges) {
     const bytes = written([value]);
     for (let length = 0; length < bytes.length; length++) {
-      assert.throws(() => new ByteReader(bytes.subarray(0, length), "a number").number(), /cut short/);
+      assert.throws(() => new ByteReader(bytes.subarray(0, length), "a number").number(), /truncated/);
     }
   }
   for (const last of [0x02, 0x10, 0x7f, 0x80, 0xff]) {
     const bytes = Uint8Array.from([...Array(7).fill(0xff), last, 0, 0, 0]);
     const read = (): number => new ByteReader(bytes, "a number").number();
     if (last < 0x10) assert.is(read(), 2 ** 49 * last + 2 ** 49 - 1);
-    else assert.throws(read, /beyond 53 bits/);
+    else assert.throws(read, /larger than 53 bits/);
   }
 });
 

@@ -190,13 +190,13 @@ test("a page with a place in the list of free slots that none has, and one of a 
       (error: unknown) => isKronError(error, "KRON_SNAPSHOT_CORRUPT") && message.test(error.message),
     );
   };
-  refuses([1, 0, 1, 2], /a free slot/);
+  refuses([1, 0, 1, 2], /a free list entry/);
   refuses([1, 0, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0x7f], /53 bits/);
   refuses([1, 0, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 1], /53 bits/);
   refuses([1, ...Array.from({ length: 33 * 3 }, () => 0)], /too many rows/);
   refuses([2], /unknown version/);
-  refuses([1, 3], /unknown form/);
-  refuses([1, 1, 0, 0, 0, 0, 0], /impossible length/);
+  refuses([1, 3], /unknown row type/);
+  refuses([1, 1, 0, 0, 0, 0, 0], /invalid length/);
 });
 
 test.run();

@@ -1,6 +1,6 @@
 /**
- * The snapshot in a plain file, for machines without LMDB and for network disks. Each write creates the whole file
- * again: first the changes, then the unchanged values of the old file.
+ * The plain-file snapshot backend, for small snapshots and for machines or file systems where LMDB doesn't work. Every write rewrites the
+ * whole file: first the changes, then the old file's unchanged values.
  */
 
 import { createHash } from "node:crypto";
@@ -13,15 +13,15 @@ import { corruptError, writeError } from "../errors.ts";
 import { hashBytes, openPagesFile, type PagesFile, PagesWriter } from "./pages-file.ts";
 import { discard, nextPath, OneAtATime, placeFile } from "./snapshot-files.ts";
 
-/** How to open a plain file. */
+/** Options for `openFileStore`. */
 export interface FileStoreOptions {
   readonly disk: Disk;
   readonly clock: Clock;
 }
 
 /**
- * Opens the plain file at `path`, and reads all of it once. The first write creates a missing file. A reader beside a
- * writer keeps the file that it has opened.
+ * Verifies and opens the plain file at `path`. If there is none, the first write creates it. A reader keeps seeing the file it opened, even
+ * if a writer replaces it.
  *
  * Rejects with `KRON_SNAPSHOT_CORRUPT`, `KRON_DATA_VERSION`, or `KRON_SNAPSHOT_FAILED`.
  */
@@ -105,7 +105,7 @@ class FileStore implements SnapshotStore {
     this.#file = undefined;
   }
 
-  /** Copies the values that the changes do not affect. */
+  /** Copies over the values that this write didn't touch. */
   async #keepOthers(writer: PagesWriter, slice: TimeSlice): Promise<void> {
     const file = this.#file;
     if (file === undefined) return;
@@ -121,17 +121,17 @@ class FileStore implements SnapshotStore {
     }
   }
 
-  /** Replaces the old file by the new one. Reads use the old one until the new one is durable. */
+  /** Swaps in the new file. Reads use the old one until the new one is durable. */
   #replace(written: PagesFile): void {
     const old = this.#file;
     const rename = (): void => this.#disk.rename(nextPath(this.#path), this.#path);
-    // Windows does not replace a file that is open.
+    // Windows can't replace a file that's open.
     let mustClose = old !== undefined && process.platform === "win32";
     try {
       try {
         if (!mustClose) rename();
       } catch (error) {
-        // Nor does a disk of Windows in a container.
+        // Neither can a Windows volume mounted into a container.
         if (old === undefined || !isInUse(error)) throw error;
         mustClose = true;
       }
@@ -144,7 +144,7 @@ class FileStore implements SnapshotStore {
     if (old !== undefined && !mustClose) quietly(() => old.close());
   }
 
-  /** Copies the whole file, and verifies its checksum. */
+  /** Copies the whole file, verifying its digest along the way. */
   async #copy(file: PagesFile, copy: FileHandle): Promise<void> {
     const hash = createHash("sha256");
     const tail = new Uint8Array(hashBytes);
@@ -158,6 +158,6 @@ class FileStore implements SnapshotStore {
       if (before < bytes.length) tail.set(bytes.subarray(before), at + before - hashAt);
       at += bytes.length;
     });
-    if (!hash.digest().equals(tail)) throw corruptError(this.#path, "Bad SHA-256");
+    if (!hash.digest().equals(tail)) throw corruptError(this.#path, "SHA-256 mismatch");
   }
 }

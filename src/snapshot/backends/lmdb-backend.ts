@@ -1,9 +1,9 @@
 /**
- * The snapshot in an LMDB file. A child process verifies the file (lmdb-verify.ts), the calling thread reads it, and a worker thread
- * writes it (lmdb-write.ts). Only the holder of the directory lock may write.
+ * The LMDB snapshot backend. A child process verifies the file (lmdb-verify.ts), the calling thread reads it, and a worker thread writes it
+ * (lmdb-write.ts). Only the holder of the directory lock may write.
  *
  * The verifier only sees what a read sees. Damage elsewhere, such as in the list of free pages, could make a write crash or overwrite live
- * data. So we only update files that this store created: its first write copies the entries into a new file.
+ * data. So we only update files that this instance created: its first write copies the entries into a new file.
  *
  * A write's changes are collected in memory first, since LMDB would hold them until the commit anyway.
  */
@@ -24,7 +24,7 @@ import { openVerified, verifyLmdb } from "./lmdb-verify.ts";
 import { makeEmptyFile, writeLmdb } from "./lmdb-write.ts";
 import { discard, nextPath, OneAtATime, placeFile } from "./snapshot-files.ts";
 
-/** How to open an LMDB file. */
+/** Options for `openLmdbStore`. */
 export interface LmdbStoreOptions {
   /** LMDB itself bypasses this, so it must be backed by the real file system. */
   readonly disk: Disk;
@@ -205,7 +205,7 @@ class LmdbStore implements SnapshotStore {
     }
   }
 
-  /** Syncs `next` and gives it its name. */
+  /** Syncs `next` and renames it to `path`. */
   async #place(next: string, path: string): Promise<void> {
     const handle = this.#disk.openWrite(next, { create: false });
     try {
@@ -218,6 +218,6 @@ class LmdbStore implements SnapshotStore {
 
   #requireWritable(): void {
     if (this.#options.readOnly !== true) return;
-    throw new KronError("KRON_SNAPSHOT_FAILED", `Expected a writer, got ${this.#path} opened for reading only`);
+    throw new KronError("KRON_SNAPSHOT_FAILED", `Cannot write ${this.#path}: it was opened read-only`);
   }
 }

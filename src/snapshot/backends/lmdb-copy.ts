@@ -18,7 +18,7 @@ import type { Database } from "./lmdb-database.ts";
 import { readHeader } from "./lmdb-header.ts";
 import { openVerified, verifyLmdb } from "./lmdb-verify.ts";
 
-/** A file that is open for reading. */
+/** An LMDB file that's mapped for reading. */
 export interface Mapping {
   readonly database: Database;
   close(): void;

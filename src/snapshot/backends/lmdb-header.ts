@@ -70,7 +70,7 @@ export function validateHeader(path: string, { pages, fileBytes }: Header): void
   }
 }
 
-/** Returns the content of a file without entries. */
+/** Returns the bytes of an empty LMDB file. */
 export function emptyLmdbFile(): Buffer {
   const file = Buffer.alloc(2 * lmdbPageBytes);
   for (const number of [0, 1]) {

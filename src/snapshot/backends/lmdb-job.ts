@@ -1,4 +1,4 @@
-/** The messages between a caller and the thread that writes with LMDB. */
+/** The protocol between the main thread and the LMDB writer thread. */
 
 import { viewOf } from "../../primitives/bytes.ts";
 import { requireKey, sealBytes, sealValue } from "../codec/keys.ts";
@@ -11,45 +11,45 @@ export interface LmdbWrite {
   readonly chunks: readonly BatchChunk[];
 }
 
-/** A job for the thread. */
+/** The writer thread's `workerData`. */
 export interface LmdbJob extends LmdbWrite {
-  /** The state of the thread, as one of the numbers below. */
+  /** Coordinates the thread with process exit. Holds one of the `gate…` states below. */
   readonly gate: Int32Array<SharedArrayBuffer>;
 }
 
-/** The thread has not begun. */
+/** The thread hasn't started yet. */
 export const gateOpen = 0;
-/** The thread loads or uses lmdb, so the process must not end. */
+/** The thread is loading or using lmdb, so the process must not exit. */
 export const gateBusy = 1;
-/** The thread has finished with lmdb. */
+/** The thread is done with lmdb. */
 export const gateOver = 2;
-/** The process is ending, so the thread must not begin. */
+/** The process is exiting, so the thread must not start. */
 export const gateShut = 3;
-/** The process is ending and waits for the current transaction. No other one may follow. */
+/** The process is exiting and is waiting for the current transaction. The thread must not start another. */
 export const gateEnding = 4;
 
-/** The result of a job. */
+/** What the writer thread reports back. */
 export type LmdbResult =
   | { readonly kind: "done" }
-  /** lmdb or its binary is missing here; nothing was written. */
+  /** lmdb or its native binary couldn't be loaded. Nothing was written. */
   | { readonly kind: "unavailable"; readonly reason: string }
-  /** `code` is LMDB's: an error number of the operating system, or a negative one of its own. */
+  /** `code` is an OS error number, or a negative LMDB-specific one. */
   | { readonly kind: "failed"; readonly message: string; readonly code: number | undefined };
 
-// The changes of one write, packed into a few large buffers that can be transferred to another thread without copying.
+// A write's changes are packed into a few large buffers, which can be transferred to the thread without copying.
 //
-//     change    u8 key size, u32 size of the sealed value (all ones: remove the key), key, sealed value
+//     change    u8 key size, u32 size of the sealed value (all ones to remove the key), key, sealed value
 
-/** A buffer of changes, filled up to `used`. */
+/** A buffer of packed changes, filled up to `used`. */
 export interface BatchChunk {
   readonly bytes: Uint8Array;
   used: number;
 }
 
-/** A change in a chunk. The arrays are views. */
+/** A decoded change. The arrays are views into its chunk. */
 export interface Change {
   readonly key: Uint8Array;
-  /** Undefined removes the key. */
+  /** Undefined for a removal. */
   readonly sealed: Uint8Array | undefined;
 }
 
@@ -57,7 +57,7 @@ const headerBytes = 5;
 const removal = 0xffff_ffff;
 const chunkBytesMin = 1024 * 1024;
 
-/** Appends setting `key` to `value`; both are copied. */
+/** Appends a put, copying both `key` and `value`. */
 export function appendPut(chunks: BatchChunk[], key: Uint8Array, value: Uint8Array): void {
   requireKey(key);
   const sealedBytes = sealBytes + value.length;
@@ -67,14 +67,14 @@ export function appendPut(chunks: BatchChunk[], key: Uint8Array, value: Uint8Arr
   chunk.used = at + sealedBytes;
 }
 
-/** Appends the removal of `key`. */
+/** Appends a removal. */
 export function appendRemoval(chunks: BatchChunk[], key: Uint8Array): void {
   requireKey(key);
   const chunk = roomFor(chunks, headerBytes + key.length);
   chunk.used = appendHeader(chunk, key, removal);
 }
 
-/** The changes of a chunk, in order. */
+/** Iterates over a chunk's changes, in order. */
 export function* changesOf({ bytes, used }: BatchChunk): Generator<Change> {
   const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength);
   for (let at = 0; at < used; ) {

@@ -1,4 +1,4 @@
-/** `node lmdb-probe-process.js <path>`: lets LMDB write to the empty file at <path> and prints the result. */
+/** `node lmdb-probe-process.js <path>` writes to the empty LMDB file at <path> and prints the result. */
 
 import { runProbe } from "./lmdb-write.ts";
 

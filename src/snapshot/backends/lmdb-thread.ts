@@ -1,11 +1,12 @@
 /**
- * The thread in which LMDB writes one transaction and then ends.
+ * A short-lived worker thread that performs one LMDB write.
  *
- * A thread, because loading lmdb takes 40 ms and a transaction of 100 MB half a second; because the synchronous transaction of lmdb leaves
- * no promises without handlers when a commit fails; and because the file is unmapped when the thread ends, which frees the memory.
+ * We use a thread for three reasons. Loading lmdb takes 40 ms, and a 100 MB transaction takes half a second. It lets us use lmdb's
+ * synchronous transactions, which don't leave unhandled rejections behind when a commit fails. And the file is unmapped when the thread
+ * exits, which frees the memory.
  *
- * The thread's event loop does not turn while a transaction is open: if a thread is ended in the middle of one, the cleanup of lmdb hangs
- * for ever, and the process with it. See lmdb-write.ts for how the exit of the process waits for it.
+ * The thread never yields to its event loop while a transaction is open. If it were terminated mid-transaction, lmdb's cleanup would hang
+ * forever, and so would the process. See lmdb-write.ts for how process exit waits for it.
  */
 
 import { parentPort, workerData } from "node:worker_threads";
@@ -13,17 +14,17 @@ import { messageOf } from "../../primitives/errors.ts";
 import { type Database, type Lmdb, loadLmdb, openDatabase } from "./lmdb-database.ts";
 import { changesOf, gateBusy, gateOpen, gateOver, type LmdbJob, type LmdbResult } from "./lmdb-job.ts";
 
-/** LMDB holds a transaction in memory, so a large file is copied in several. */
+/** LMDB buffers a whole transaction in memory, so a large file is copied in batches. */
 const copyBatchBytes = 16 * 1024 * 1024;
 
 const { path, source, chunks, gate } = workerData as LmdbJob;
 let result: LmdbResult | undefined;
-// From here on the process must not exit: ending a thread that loads lmdb would abort it.
+// From here on, the process must not exit. Terminating a thread while it loads lmdb aborts the process.
 if (Atomics.compareExchange(gate, 0, gateOpen, gateBusy) === gateOpen) {
   try {
     const lmdb = loadLmdb(import.meta.url);
     if (typeof lmdb === "string") result = { kind: "unavailable", reason: lmdb };
-    // If the process is ending, no write may begin.
+    // Don't start a write if the process is exiting.
     else if (Atomics.load(gate, 0) === gateBusy) result = writeAll(lmdb);
   } finally {
     Atomics.store(gate, 0, gateOver);
@@ -50,7 +51,7 @@ function writeAll(lmdb: Lmdb): LmdbResult {
     }
     return { kind: "done" };
   } catch (error) {
-    // LMDB's errors have a number as `code`, those of Node have one in `errno`.
+    // LMDB errors have a numeric `code`. Node's have `errno` instead.
     const { code, errno } = error as { readonly code?: unknown; readonly errno?: number };
     const message = messageOf(error);
     return { kind: "failed", message, code: typeof code === "number" ? code : errno === undefined ? errno : -errno };

@@ -37,7 +37,7 @@ export async function verifyLmdb(disk: Disk, path: string, originalPath = path):
   if (report?.kind === "damaged") throw corruptError(originalPath, `Damaged data (${report.reason})`);
   if (report?.kind === "unavailable") throw unavailableError(originalPath, report.reason);
   if (report === undefined || externalSignals.includes(exit)) {
-    throw unavailableError(originalPath, `the process that verifies it ended with ${exit}`);
+    throw unavailableError(originalPath, `the verifier process exited with ${exit}`);
   }
   throw corruptError(originalPath, `Damaged data (LMDB crashed with ${exit})`);
 }

@@ -1,4 +1,4 @@
-/** Starts the thread in which LMDB writes, and delays the exit of the process until LMDB has finished. */
+/** Runs LMDB writes in a worker thread, and keeps the process from exiting in the middle of one. */
 
 import { execFile } from "node:child_process";
 import { Worker } from "node:worker_threads";
@@ -21,7 +21,7 @@ import {
 } from "./lmdb-job.ts";
 import { lmdbLockPath, nextPath, snapshotPath } from "./snapshot-files.ts";
 
-/** The longest time that an exiting process waits for a transaction. */
+/** How long an exiting process waits for a transaction to finish. */
 const exitWaitMsMax = 30_000;
 
 /** Enough for LMDB's lock file on every platform. */
@@ -64,7 +64,7 @@ export function createLockFile(disk: Disk, path: string): () => void {
   return remove;
 }
 
-/** Creates an empty LMDB file, as LMDB itself would. If LMDB fails to create one, it ends the process. */
+/** Creates an empty LMDB file ourselves, because LMDB crashes the process if it fails to create one. */
 export function makeEmptyFile(disk: Disk, path: string): void {
   writeFile(disk, path, emptyLmdbFile());
 }
@@ -74,7 +74,7 @@ function writeFile(disk: Disk, path: string, bytes: Uint8Array): void {
   createFile(disk, path, bytes);
 }
 
-/** As `writeLmdb`, if the lock file already exists. Never rejects. */
+/** Like `writeLmdb`, but the lock file must already exist. Never rejects. */
 async function runLmdb(write: LmdbWrite): Promise<LmdbResult> {
   const gate = new Int32Array(new SharedArrayBuffer(4));
   const job: LmdbJob = { ...write, gate };
@@ -92,7 +92,7 @@ async function runLmdb(write: LmdbWrite): Promise<LmdbResult> {
 }
 
 /** Why LMDB is unavailable when the entry points of our threads and processes are missing. */
-export const bundledReason = "this application was bundled with Kron";
+export const bundledReason = "Kron is bundled into this application";
 const bundled: LmdbResult = { kind: "unavailable", reason: bundledReason };
 
 async function resultOf(job: LmdbJob): Promise<LmdbResult> {
@@ -100,12 +100,12 @@ async function resultOf(job: LmdbJob): Promise<LmdbResult> {
   if (entry === undefined) return bundled;
   leaveDeletedFolder();
   return new Promise((resolve) => {
-    let result: LmdbResult = { kind: "failed", message: "The thread ended without a result", code: undefined };
+    let result: LmdbResult = { kind: "failed", message: "The writer thread exited without a result", code: undefined };
     const worker = new Worker(entry, {
       name: "kron-snapshot",
       workerData: job,
       transferList: job.chunks.map(({ bytes }) => bytes.buffer as ArrayBuffer),
-      // Without the application's `--import` and `--require` options.
+      // Don't inherit the application's `--import` and `--require` flags.
       execArgv: [],
     });
     worker.on("message", (message: LmdbResult) => {
@@ -114,24 +114,23 @@ async function resultOf(job: LmdbJob): Promise<LmdbResult> {
     worker.on("error", (error) => {
       result = { kind: "failed", message: error.message, code: undefined };
     });
-    // The memory and map of the thread are released only after it has ended.
+    // Wait for the exit, which is when the thread's memory and mapping are released.
     worker.on("exit", () => resolve(result));
   });
 }
 
-// Finds out whether LMDB works here, by writing a small file with it. The platform's name is not enough.
+// Whether LMDB works can't be inferred from the platform, so we probe by writing a small file.
 
-/** Maximum time of a probe. On the slowest machines a process takes a few seconds to start. */
+/** Generous, because starting a process takes several seconds on the slowest machines. */
 const probeMsMax = 60_000;
 
 /**
- * Why LMDB does not work in `directory`; undefined if it does. Its binary must load, the file system must let it map a
- * file, and it must accept our header. 32-bit builds don't, because they use another layout.
+ * Resolves to the reason LMDB doesn't work in `directory`, or undefined if it does. Its binary has to load, the file system has to support
+ * mmap, and it has to accept our header. 32-bit builds don't, because they use a different layout.
  *
- * If LMDB cannot map a file, it ends the process with a segmentation fault. So the first trial in a directory has a
- * process of its own.
+ * LMDB segfaults if it can't map a file, so the probe runs in a child process unless the directory already has an LMDB snapshot.
  *
- * Rejects with `KRON_DISK_FULL` or `KRON_SNAPSHOT_FAILED` if the disk prevents the trial.
+ * Rejects with `KRON_DISK_FULL` or `KRON_SNAPSHOT_FAILED` if a disk error prevents the probe.
  */
 export async function probeLmdb(directory: string, disk: Disk): Promise<string | undefined> {
   const target = snapshotPath(directory, "lmdb");
@@ -150,21 +149,21 @@ export async function probeLmdb(directory: string, disk: Disk): Promise<string |
   }
 }
 
-/** Writes one value to the empty LMDB file at `path`, whose lock file is there. */
+/** Writes one value to the empty LMDB file at `path`. The lock file must already exist. */
 export function runProbe(path: string): Promise<LmdbResult> {
   const chunks: BatchChunk[] = [];
   appendPut(chunks, Uint8Array.of(1), Uint8Array.of(1));
   return runLmdb({ path, chunks });
 }
 
-/** Runs the probe in a process of its own. If that crashes, LMDB does not work. */
+/** Runs the probe in a child process. A crash means LMDB is unavailable. */
 async function spawnProbe(path: string): Promise<LmdbResult> {
   const script = ownFile("./lmdb-probe-process.js", () => import.meta.url);
   if (script === undefined) return bundled;
   const { report, exit } = await runChild<LmdbResult>(script, path, probeMsMax);
   return report !== undefined && exit === 0
     ? report
-    : { kind: "unavailable", reason: `a trial of it ended with ${exit || "no result"}` };
+    : { kind: "unavailable", reason: `the probe process exited with ${exit || "no result"}` };
 }
 
 interface ChildResult<Report> {

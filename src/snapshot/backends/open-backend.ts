@@ -1,13 +1,12 @@
 /**
- * Finds the snapshot of a directory, and chooses the kind of file for later writes.
+ * Opens a directory's snapshot, and chooses the backend for later writes.
  *
- * While the snapshot is small, it is a plain file: writing it takes milliseconds, while LMDB needs a thread and its
- * binary for each checkpoint, a quarter of a second of processor time. A larger one uses LMDB where that works,
- * otherwise the plain file.
+ * A small snapshot is a plain file, which takes milliseconds to write. LMDB has to start a thread and load its binary for every checkpoint,
+ * which costs about 250 ms of CPU. A larger snapshot uses LMDB if it works here, and otherwise stays a plain file.
  *
- * Whether LMDB works is found out by trying it before the first write, as a runtime that never writes a snapshot should
- * not pay for it. Until then the existing file is read as it is. If the first write uses the other kind, it copies
- * everything, and the old file is removed when the new one is durable.
+ * We don't probe LMDB until a write needs it, so a process that never gets there doesn't pay for it. Until then, the existing file is read
+ * in whichever format it has. A write that switches backends copies everything across, and deletes the old file once the new one is
+ * durable.
  */
 
 import { quietly, removeIfThere } from "../../journal/fs/files.ts";
@@ -24,30 +23,30 @@ const fileStoreCode = lazily(() => import("./file-backend.ts"));
 const lmdbStoreCode = lazily(() => import("./lmdb-backend.ts"));
 const probeCode = lazily(() => import("./lmdb-write.ts"));
 
-/** Up to this size, the snapshot is a plain file, unless LMDB is requested. */
+/** In `auto` mode, snapshots smaller than this are plain files. */
 export const plainBytesMax = 4 * 1024 * 1024;
 
-/** The requested kind of store; `auto` is a plain file while that is small, then LMDB where it works. */
+/** The requested backend. `auto` uses a plain file while the snapshot is small, then switches to LMDB if it's available. */
 export type StoreWish = "auto" | "lmdb" | "file";
 
-/** How to open a directory's snapshot. */
+/** Options for `openStore`. */
 export interface OpenStoreOptions extends FileStoreOptions {
   readonly wish: StoreWish;
-  /** A number that grows with a store's content, such as its applied index. Used if both kinds exist. */
+  /** Returns a number that's higher for newer content, such as the applied index. Breaks the tie if both kinds of file exist. */
   readonly age: (store: SnapshotStore) => number;
-  /** Called once if LMDB does not work, so that the plain file takes its place. */
+  /** Called once if LMDB doesn't work and we fall back to the plain file. */
   readonly onPlainFile?: (reason: string) => void;
-  /** For tests; default `plainBytesMax`. */
+  /** For tests. Defaults to `plainBytesMax`. */
   readonly plainBytesMax?: number;
-  /** For tests; default `probeLmdb`. */
+  /** For tests. Defaults to `probeLmdb`. */
   readonly probe?: (directory: string, disk: Disk) => Promise<string | undefined>;
 }
 
 /**
- * Opens the snapshot in `directory`, which the caller has locked. Removes what interrupted writes have left.
+ * Opens the snapshot in `directory`, which the caller must have locked, and cleans up after interrupted writes.
  *
- * Rejects with `KRON_SNAPSHOT_CORRUPT` (`details.path` is the file), `KRON_DATA_VERSION`, or
- * `KRON_SNAPSHOT_FAILED`, also if LMDB is requested and does not work.
+ * Rejects with `KRON_SNAPSHOT_CORRUPT` (`details.path` names the file), `KRON_DATA_VERSION`, or `KRON_SNAPSHOT_FAILED`, which includes LMDB
+ * being requested but unavailable.
  */
 export async function openStore(directory: string, options: OpenStoreOptions): Promise<SnapshotStore> {
   const { disk, wish } = options;
@@ -59,23 +58,22 @@ export async function openStore(directory: string, options: OpenStoreOptions): P
   return store;
 }
 
-/** Opens the file of a kind at `path`. Rejects as `openLmdbStore` and `openFileStore` do. */
+/** Opens the file at `path` with the given backend. See `openLmdbStore` and `openFileStore` for errors. */
 export async function openKind(
   path: string,
   kind: SnapshotStore["kind"],
   options: FileStoreOptions & LmdbStoreOptions,
 ): Promise<SnapshotStore> {
-  // A directory needs one of the two.
+  // Loaded lazily, since a directory usually needs only one of them.
   if (kind === "lmdb") return (await lmdbStoreCode()).openLmdbStore(path, options);
   return (await fileStoreCode()).openFileStore(path, options);
 }
 
-/** How `openNewest` opens and compares stores. */
 interface NewestOptions extends Pick<OpenStoreOptions, "disk" | "age"> {
   readonly open: (path: string, kind: SnapshotStore["kind"]) => Promise<SnapshotStore>;
 }
 
-/** Opens the store with the newest content. There are two if a change of the kind was interrupted. */
+/** Opens the snapshot with the newest content. Both kinds exist only if a switch between backends was interrupted. */
 export async function openNewest(
   directory: string,
   { disk, age, open }: NewestOptions,
@@ -102,11 +100,11 @@ class SwitchingStore implements SnapshotStore {
   readonly #options: OpenStoreOptions;
   readonly #turn: OneAtATime;
   #store: SnapshotStore | undefined;
-  /** The kind for a snapshot that is not small; undefined until LMDB was tried. */
+  /** The backend for large snapshots. Undefined until LMDB has been probed. */
   #choice: SnapshotStore["kind"] | undefined;
-  /** The kind of the last write. The file of the other kind no longer exists. */
+  /** The backend that the last write used. The other backend's file has been deleted. */
   #settled: SnapshotStore["kind"] | undefined;
-  /** The store of the other kind while everything is copied to it. */
+  /** The new backend, while a switch is in progress. */
   #target: SnapshotStore | undefined;
 
   constructor(directory: string, options: OpenStoreOptions, found: SnapshotStore | undefined) {
@@ -145,7 +143,7 @@ class SwitchingStore implements SnapshotStore {
       if (old?.kind === kind) await old.write(fill);
       else await this.#carryOver(old, kind, fill);
       if (this.#settled === kind) return;
-      // A file of the other kind is older than this write.
+      // Any file from the other backend is now stale.
       const other = snapshotPath(this.#directory, kind === "lmdb" ? "file" : "lmdb");
       quietly(() => removeIfThere(this.#options.disk, other));
       this.#settled = kind;
@@ -155,25 +153,25 @@ class SwitchingStore implements SnapshotStore {
   copyTo(path: string): Promise<void> {
     return this.#turn.run(async () => {
       if (this.#store !== undefined) return this.#store.copyTo(path);
-      throw new KronError("KRON_SNAPSHOT_FAILED", `Expected a snapshot to copy, got none in ${this.#directory}`);
+      throw new KronError("KRON_SNAPSHOT_FAILED", `There is no snapshot to copy in ${this.#directory}`);
     });
   }
 
   async close(): Promise<void> {
     const isOver = this.#turn.close();
-    // The running work ends at its next step.
+    // Closing the backends aborts the running work at its next step.
     await this.#target?.close();
     await this.#store?.close();
     await isOver;
   }
 
-  /** Finds out whether LMDB works, once. */
+  /** Probes LMDB on the first call, and resolves to the backend for large snapshots. */
   async decide(): Promise<SnapshotStore["kind"]> {
     if (this.#choice !== undefined) return this.#choice;
     const { wish, disk, probe = (await probeCode()).probeLmdb } = this.#options;
     const trouble = await probe(this.#directory, disk);
     if (trouble !== undefined && wish === "lmdb") {
-      throw new KronError("KRON_SNAPSHOT_FAILED", `Expected LMDB to work, got: ${trouble}`, {
+      throw new KronError("KRON_SNAPSHOT_FAILED", `LMDB was requested but doesn't work here: ${trouble}`, {
         hint: 'Use `snapshot: "auto"` or `snapshot: "file"`, or install lmdb for this platform',
       });
     }
@@ -182,7 +180,7 @@ class SwitchingStore implements SnapshotStore {
     return this.#choice;
   }
 
-  /** Writes the content of `old`, and then the changes, to a store of the other kind. */
+  /** Switches backends, by writing the contents of `old` and then the changes to a new file. */
   async #carryOver(
     old: SnapshotStore | undefined,
     kind: "lmdb" | "file",
@@ -207,7 +205,7 @@ class SwitchingStore implements SnapshotStore {
   }
 }
 
-/** Copies all pairs of `from`, a slice at a time, after removing what an interrupted write left in `target`. */
+/** Clears anything that an interrupted switch left in `target`, then copies every entry in `from`, in time slices. */
 async function copyAll(
   from: SnapshotStore,
   target: SnapshotStore,

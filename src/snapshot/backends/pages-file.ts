@@ -1,12 +1,12 @@
 /**
- * The plain file: all values, an index of them, and a SHA-256 over everything. docs/internals/snapshot-format.md shows it.
+ * The plain snapshot file format: the values, an index, and a SHA-256 of the whole file. See docs/internals/snapshot-format.md.
  *
  *     header   8 bytes "KRONPAGE", u32 version, u32 zero
- *     values   sealed values, one after another, in any order
+ *     values   sealed values, back to back, in any order
  *     index    for each key, in order: u8 key size, key, u64 position and u32 size of its sealed value
- *     footer   u64 position of the index, u64 number of entries, 32 bytes SHA-256 of all before it
+ *     footer   u64 position of the index, u64 number of entries, 32-byte SHA-256 of everything before it
  *
- * All numbers are little-endian. Any version begins with the magic and its number and ends with the SHA-256.
+ * All numbers are little-endian. Every version of the format starts with the magic and version number, and ends with the SHA-256.
  */
 
 import { createHash, type Hash } from "node:crypto";
@@ -19,45 +19,44 @@ import { keyBytesMax, openSealed, requireKey, sealBytes, sealValue } from "../co
 import { corruptError, readError, writeError } from "../errors.ts";
 import { discard, nextPath, openToRead, ReadWindow, readUpTo } from "./snapshot-files.ts";
 
-/** Bytes of the header. */
 const headerBytes = 16;
-/** Bytes of the SHA-256. */
+/** Size of the SHA-256 digest. */
 export const hashBytes = 32;
-/** Bytes of the footer. */
+/** Size of the footer, including the digest. */
 export const footerBytes = 16 + hashBytes;
 
 const magic = Buffer.from("KRONPAGE", "latin1");
 const version = 1;
 const entryBytes = 13;
 
-/** The place of a sealed value. */
+/** A sealed value's location in the file. */
 interface ValuePlace {
   readonly position: number;
   readonly bytes: number;
 }
 
-/** The index in memory: keys in order, as texts of one character a byte, which compare as the bytes do. */
+/** The in-memory index. Keys are sorted Latin-1 strings, which compare the same way as their bytes. */
 interface PagesIndex {
   readonly keys: readonly string[];
   readonly places: readonly ValuePlace[];
 }
 
-/** The end of a range may be longer than any key. One byte more than the longest key is enough to compare it. */
+/** A range bound can be longer than any key, but one extra byte is enough to compare it correctly. */
 const keyBuffer = Buffer.alloc(keyBytesMax + 1);
 
-/** The key as a string of one character a byte. */
+/** Converts a key to a Latin-1 string. */
 export function textOfKey(key: Uint8Array): string {
-  // Faster than a new `Buffer` for each key.
+  // Faster than creating a `Buffer` for each key.
   for (let at = 0; at < key.length; at += 1) keyBuffer[at] = key[at] as number;
   return keyBuffer.toString("latin1", 0, key.length);
 }
 
-/** The key that `textOfKey` was given. */
+/** The inverse of `textOfKey`. */
 function keyOfText(text: string): Uint8Array {
   return Buffer.from(text, "latin1");
 }
 
-/** The bytes a file begins with. */
+/** Encodes the file header. */
 export function packHeader(): Uint8Array {
   const bytes = Buffer.alloc(headerBytes);
   magic.copy(bytes);
@@ -65,12 +64,12 @@ export function packHeader(): Uint8Array {
   return bytes;
 }
 
-/** The size of the entry of a key in the index. */
+/** Returns the size of a key's index entry. */
 export function entryBytesOf(text: string): number {
   return entryBytes + text.length;
 }
 
-/** Writes one entry of the index into `into` from `at` on. */
+/** Writes an index entry to `into` at `at`. */
 export function writeEntry(into: Buffer, at: number, text: string, { position, bytes }: ValuePlace): void {
   into[at] = text.length;
   for (let i = 0; i < text.length; i += 1) into[at + 1 + i] = text.charCodeAt(i);
@@ -78,7 +77,7 @@ export function writeEntry(into: Buffer, at: number, text: string, { position, b
   into.writeUInt32LE(bytes, at + 9 + text.length);
 }
 
-/** The footer, without its SHA-256. */
+/** Encodes the footer, except for the digest. */
 export function packFooter(indexAt: number, entries: number): Uint8Array {
   const bytes = Buffer.alloc(footerBytes - hashBytes);
   writeU64(bytes, 0, indexAt);
@@ -86,7 +85,7 @@ export function packFooter(indexAt: number, entries: number): Uint8Array {
   return bytes;
 }
 
-/** The result of reading a header: "ours", another version, or "foreign" if it is no such file. */
+/** Classifies a header as this version ("ours"), another version, or not a snapshot file at all ("foreign"). */
 function judgeHeader(bytes: Uint8Array): "ours" | { readonly version: number } | "foreign" {
   const header = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength);
   if (header.length < headerBytes || !header.subarray(0, 8).equals(magic)) return "foreign";
@@ -94,13 +93,13 @@ function judgeHeader(bytes: Uint8Array): "ours" | { readonly version: number } |
   return found === version ? "ours" : { version: found };
 }
 
-/** The position of the index and the number of entries, from the footer; NaN if they are not valid. */
+/** Decodes the index position and entry count. Out-of-range values become NaN. */
 function readFooter(bytes: Uint8Array): { readonly indexAt: number; readonly entries: number } {
   const footer = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength);
   return { indexAt: readU64(footer, 0), entries: readU64(footer, 8) };
 }
 
-/** The index in `bytes`, which was at `indexAt`; or its fault. */
+/** Decodes the index that was read from offset `indexAt`, or returns a description of its fault. */
 export function readIndex(bytes: Buffer, indexAt: number, entries: number): PagesIndex | string {
   const keys: string[] = [];
   const places: ValuePlace[] = [];
@@ -108,21 +107,21 @@ export function readIndex(bytes: Buffer, indexAt: number, entries: number): Page
   for (let left = entries; left > 0; left -= 1) {
     const keyBytes = bytes[at] ?? 0;
     const end = at + entryBytes + keyBytes;
-    if (keyBytes === 0 || keyBytes > keyBytesMax || end > bytes.length) return "an entry of a wrong size";
+    if (keyBytes === 0 || keyBytes > keyBytesMax || end > bytes.length) return "invalid entry size";
     const text = bytes.toString("latin1", at + 1, at + 1 + keyBytes);
     const last = keys.at(-1);
     if (last !== undefined && last >= text) return "keys out of order";
     const position = readU64(bytes, at + 1 + keyBytes);
     const size = bytes.readUInt32LE(at + 9 + keyBytes);
-    if (!(position >= headerBytes && size >= sealBytes && position + size <= indexAt)) return "a value out of place";
+    if (!(position >= headerBytes && size >= sealBytes && position + size <= indexAt)) return "value out of bounds";
     keys.push(text);
     places.push({ position, bytes: size });
     at = end;
   }
-  return at === bytes.length ? { keys, places } : "bytes behind the last entry";
+  return at === bytes.length ? { keys, places } : "trailing bytes";
 }
 
-/** The first index in `keys` that is not below `text`. */
+/** Binary search for the first key that's greater than or equal to `text`. */
 function firstNotBelow(keys: readonly string[], text: string): number {
   let low = 0;
   let high = keys.length;
@@ -144,7 +143,7 @@ function readU64(from: Buffer, at: number): number {
   return high < 0x20_0000 ? high * 0x1_0000_0000 + from.readUInt32LE(at) : Number.NaN;
 }
 
-// Reads and writes a plain file. It is checked as a whole when it is opened, and then read value by value.
+// A plain file is verified in full when it's opened. After that, values are read on demand.
 
 const sliceBytes = 256 * 1024;
 
@@ -152,13 +151,13 @@ const sliceBytes = 256 * 1024;
 export class PagesFile {
   readonly path: string;
   readonly bytes: number;
-  /** The keys in order, as texts of one character a byte. */
+  /** Sorted Latin-1 strings. */
   readonly keys: readonly string[];
   readonly #places: readonly ValuePlace[];
   readonly #disk: Disk;
   #file: FileHandle;
 
-  /** `index` must come from a file that was checked, or was just written. */
+  /** `index` must come from a file that has been verified or was just written. */
   constructor(disk: Disk, path: string, file: FileHandle, bytes: number, index: PagesIndex) {
     this.#disk = disk;
     this.path = path;
@@ -168,7 +167,7 @@ export class PagesFile {
     this.#places = index.places;
   }
 
-  /** A copy of the value at `key`, or undefined. Throws `KRON_SNAPSHOT_CORRUPT`. */
+  /** Returns the value at `key`, or undefined. Throws `KRON_SNAPSHOT_CORRUPT`. */
   get(key: Uint8Array): Uint8Array | undefined {
     const text = textOfKey(key);
     const index = firstNotBelow(this.keys, text);
@@ -178,7 +177,7 @@ export class PagesFile {
     return value;
   }
 
-  /** As `SnapshotStore.visit`. */
+  /** See `SnapshotStore.visit`. */
   visit(range: SnapshotRange, visit: (key: Uint8Array, value: Uint8Array) => boolean): void {
     const first = firstNotBelow(this.keys, textOfKey(range.from));
     const end = firstNotBelow(this.keys, textOfKey(range.to));
@@ -191,7 +190,7 @@ export class PagesFile {
     }
   }
 
-  /** Returns a function that reads the sealed value at an index of `keys`, not checked, and valid until the next call. */
+  /** Returns a function that reads the sealed value for `keys[index]`. Its result is unverified, and valid only until the next call. */
   reader(): (index: number) => Uint8Array {
     const window = new ReadWindow((into, position) => readUpTo(this.#disk, this.path, this.#file, into, position));
     return (index) => {
@@ -202,12 +201,12 @@ export class PagesFile {
     };
   }
 
-  /** Calls `take` with all bytes of the file, in order. */
+  /** Passes the entire file to `take`, in chunks. */
   async stream(slice: TimeSlice, take: (bytes: Uint8Array) => void): Promise<void> {
     await streamBytes(this.#disk, this.path, this.#file, this.bytes, slice, take);
   }
 
-  /** Runs `work` while the file is closed, and opens it again if that fails. */
+  /** Closes the file and runs `work`. Reopens the file if `work` throws. */
   whileClosed(work: () => void): void {
     this.close();
     try {
@@ -223,15 +222,11 @@ export class PagesFile {
   }
 
   #fault(): KronError {
-    return corruptError(this.path, "Bad checksum of a value");
+    return corruptError(this.path, "Checksum mismatch");
   }
 }
 
-/**
- * Opens the plain file at `path` after checking all of it.
- *
- * Rejects with `KRON_SNAPSHOT_CORRUPT`, `KRON_DATA_VERSION`, or `KRON_SNAPSHOT_FAILED`.
- */
+/** Verifies and opens the plain file at `path`. Rejects with `KRON_SNAPSHOT_CORRUPT`, `KRON_DATA_VERSION`, or `KRON_SNAPSHOT_FAILED`. */
 export async function openPagesFile(disk: Disk, clock: Clock, path: string): Promise<PagesFile> {
   const file = openToRead(disk, path);
   try {
@@ -244,27 +239,27 @@ export async function openPagesFile(disk: Disk, clock: Clock, path: string): Pro
 }
 
 async function judgeFile(disk: Disk, clock: Clock, path: string, file: FileHandle, bytes: number): Promise<PagesIndex> {
-  if (bytes < headerBytes + footerBytes) throw corruptError(path, `Expected a whole file, got ${bytes} bytes`);
+  if (bytes < headerBytes + footerBytes) throw corruptError(path, `Truncated data (file size: ${bytes})`);
   const hash = createHash("sha256");
   await streamBytes(disk, path, file, bytes - hashBytes, new TimeSlice(clock), (slice) => hash.update(slice));
   const footer = Buffer.alloc(footerBytes);
   readExactly(disk, path, file, footer, bytes - footerBytes);
   const isWhole = hash.digest().equals(footer.subarray(footerBytes - hashBytes));
-  if (!isWhole) throw corruptError(path, "Bad SHA-256");
+  if (!isWhole) throw corruptError(path, "SHA-256 mismatch");
   const header = new Uint8Array(headerBytes);
   readExactly(disk, path, file, header, 0);
   const judgement = judgeHeader(header);
-  if (judgement === "foreign") throw corruptError(path, "Expected a snapshot, got another file");
+  if (judgement === "foreign") throw corruptError(path, "Invalid snapshot header");
   if (judgement !== "ours") {
-    throw laterVersionError(`a file of version ${judgement.version} at ${path}`);
+    throw laterVersionError(`a version ${judgement.version} snapshot file at ${path}`);
   }
   const { indexAt, entries } = readFooter(footer);
   const indexBytes = bytes - footerBytes - indexAt;
-  if (!(indexAt >= headerBytes && indexBytes >= 0)) throw corruptError(path, "Expected an index");
+  if (!(indexAt >= headerBytes && indexBytes >= 0)) throw corruptError(path, "Invalid index position");
   const packed = Buffer.alloc(indexBytes);
   readExactly(disk, path, file, packed, indexAt);
   const index = readIndex(packed, indexAt, entries);
-  if (typeof index === "string") throw corruptError(path, `Expected an index, got ${index}`);
+  if (typeof index === "string") throw corruptError(path, `Invalid index (${index})`);
   return index;
 }
 
@@ -291,29 +286,28 @@ function readExactly(disk: Disk, path: string, file: FileHandle, into: Uint8Arra
 }
 
 function endsEarly(path: string, position: number, bytes: number): KronError {
-  return corruptError(path, `Expected ${bytes} bytes at ${position}, got the end of the file`);
+  return corruptError(path, `Unexpected end of file (offset ${position}, length ${bytes})`);
 }
 
-// Writes a plain file from its beginning to its end, beside its final path. Values are written as they come, in any order, so only the
-// index is in memory.
+// A plain file is written sequentially under a temporary name. Values are streamed out as they arrive, so only the index is held in memory.
 
 const bufferBytes = 256 * 1024;
 
-/** A file being written under `nextPath(path)`. */
+/** Writes a new plain file at `nextPath(path)`. */
 export class PagesWriter {
   readonly #disk: Disk;
   readonly #path: string;
   readonly #file: FileHandle;
   readonly #hash: Hash = createHash("sha256");
   readonly #buffer = Buffer.alloc(bufferBytes);
-  /** By key; undefined where a value was removed. */
+  /** By key. Undefined marks a removed value. */
   readonly #places = new Map<string, ValuePlace | undefined>();
   #buffered = 0;
   #written = 0;
-  /** The error of a failed write. The caller of `put` may have continued after it. */
+  /** Remembered so that `finish` fails even if the caller of `put` swallowed the error. */
   #failure: Error | undefined;
 
-  /** Begins the file. Throws `KRON_DISK_FULL` or `KRON_SNAPSHOT_FAILED`, as all methods do. */
+  /** Creates the file. This and every other method can throw `KRON_DISK_FULL` or `KRON_SNAPSHOT_FAILED`. */
   constructor(disk: Disk, path: string) {
     this.#disk = disk;
     this.#path = path;
@@ -326,7 +320,6 @@ export class PagesWriter {
     this.#append(packHeader());
   }
 
-  /** Sets `key` to `value`, and replaces an earlier value. */
   put(key: Uint8Array, value: Uint8Array): void {
     requireKey(key);
     const bytes = sealBytes + value.length;
@@ -340,24 +333,23 @@ export class PagesWriter {
     this.#places.set(textOfKey(key), { position: this.#position - bytes, bytes });
   }
 
-  /** Adds the sealed value of the key with this text, unchanged. */
+  /** Adds a value that's already sealed. */
   putSealed(text: string, sealed: Uint8Array): void {
     this.#append(sealed);
     this.#places.set(text, { position: this.#position - sealed.length, bytes: sealed.length });
   }
 
-  /** Removes `key` and its value. */
   remove(key: Uint8Array): void {
     requireKey(key);
     this.#places.set(textOfKey(key), undefined);
   }
 
-  /** Whether `put` or `remove` was called for the key with this text. */
+  /** Whether this key has already been written or removed. */
   decides(text: string): boolean {
     return this.#places.has(text);
   }
 
-  /** Completes and syncs the file, which keeps its temporary name. Returns it for reading. */
+  /** Writes the index and footer, syncs the file, and returns it open for reading. It still has its temporary name. */
   async finish(slice: TimeSlice): Promise<PagesFile> {
     if (this.#failure !== undefined) throw this.#failure;
     try {
@@ -383,7 +375,7 @@ export class PagesWriter {
     }
   }
 
-  /** Removes the unfinished file. */
+  /** Deletes the unfinished file. */
   discard(): void {
     discard(this.#disk, this.#file, nextPath(this.#path));
   }
@@ -392,7 +384,7 @@ export class PagesWriter {
     return this.#written + this.#buffered;
   }
 
-  /** Reserves `bytes` bytes in the buffer and returns their position; undefined if they are too many. */
+  /** Reserves `bytes` bytes in the buffer and returns their offset, or undefined if they could never fit. */
   #reserve(bytes: number): number | undefined {
     if (bytes > bufferBytes) return undefined;
     if (this.#buffered + bytes > bufferBytes) this.#flush();

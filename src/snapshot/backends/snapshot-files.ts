@@ -1,11 +1,11 @@
 /**
- * What both kinds of store share: the names of their files, how these are read, and the order of writes.
+ * File names, buffered reads, and write exclusion, shared by both snapshot backends.
  *
- *     kron.snapshot             LMDB, one file (with kron.snapshot-lock while it is being opened or written)
- *     kron.snapshot.pages       the plain file, if LMDB does not work
+ *     kron.snapshot             the LMDB file (plus kron.snapshot-lock while it's being opened or written)
+ *     kron.snapshot.pages       the plain file, for small snapshots or when LMDB is unavailable
  *     <name>.1                  the older generation
- *     <name>.next               a new file that is being written; never read
- *     <name>.damaged-<time>     a damaged file that was renamed; Kron never reads it again
+ *     <name>.next               a new file that's still being written, never read
+ *     <name>.damaged-<time>     a quarantined file, never read again
  */
 
 import { dirname, join } from "node:path";
@@ -14,28 +14,25 @@ import type { Disk, FileHandle, SnapshotBatch, SnapshotStore } from "../../ports
 import { KronError } from "../../primitives/errors.ts";
 import { readError, writeError } from "../errors.ts";
 
-/** The kinds of stores, the preferred one first. */
+/** The backend kinds, in order of preference. */
 export const storeKinds = ["lmdb", "file"] as const;
 
-/** The path of the newest snapshot of a kind in `directory`. */
+/** Returns the path of the newest snapshot for a backend kind. */
 export function snapshotPath(directory: string, kind: SnapshotStore["kind"]): string {
   return join(directory, kind === "lmdb" ? "kron.snapshot" : "kron.snapshot.pages");
 }
 
-/** The path of the older generation of a kind in `directory`. */
+/** Returns the path of the older generation for a backend kind. */
 export function olderSnapshotPath(directory: string, kind: SnapshotStore["kind"]): string {
   return `${snapshotPath(directory, kind)}.1`;
 }
 
-/** The path of a new file until it replaces the one at `path`. */
+/** Returns the temporary path for a file that will replace `path`. */
 export function nextPath(path: string): string {
   return `${path}.next`;
 }
 
-/**
- * Renames the bad file at `path` to `<path>.damaged-<time>`, durably, and returns the new path. Throws errors of the
- * disk.
- */
+/** Durably renames an unusable file to `<path>.damaged-<time>`, and returns the new path. Throws on a disk error. */
 export function setAside(disk: Disk, path: string, nowMs: number): string {
   const aside = unusedPath(disk, `${path}.damaged-${nowMs}`);
   disk.rename(path, aside);
@@ -43,7 +40,7 @@ export function setAside(disk: Disk, path: string, nowMs: number): string {
   return aside;
 }
 
-/** Moves the finished file to its final path, durably. */
+/** Durably renames `nextPath(path)` to `path`. */
 export function placeFile(disk: Disk, path: string): void {
   try {
     disk.rename(nextPath(path), path);
@@ -53,7 +50,7 @@ export function placeFile(disk: Disk, path: string): void {
   }
 }
 
-/** Removes what an interrupted write left in `directory`. */
+/** Deletes temporary files left in `directory` by interrupted writes. */
 export function removeLeftovers(disk: Disk, directory: string): void {
   for (const kind of storeKinds) {
     const next = nextPath(snapshotPath(directory, kind));
@@ -63,39 +60,42 @@ export function removeLeftovers(disk: Disk, directory: string): void {
   }
 }
 
-/** The lock file that LMDB keeps beside the file at `path`. */
+/** Returns the path of the lock file that LMDB uses for `path`. */
 export function lmdbLockPath(path: string): string {
   return `${path}-lock`;
 }
 
-/** Closes and removes an unfinished file, as far as possible. */
+/** Closes and deletes an unfinished file, ignoring errors. */
 export function discard(disk: Disk, file: FileHandle | undefined, path: string): void {
   if (file !== undefined) quietly(() => disk.close(file));
   quietly(() => removeIfThere(disk, path));
 }
 
-// Reads snapshot files. A file has many small values, and a read of its own for each would take most of the time.
+// A snapshot has many small values, so one system call per value would dominate the load time.
 
 const windowBytes = 2 ** 15;
 /** A read that skips less than this still counts as sequential. */
 const gapBytesMax = 2 ** 12;
 
-/** Reads parts of a file. Consecutive parts are read many at a time, others one by one. All use the same buffer, to avoid garbage. */
+/** Reads ranges of a file, reading ahead when access is sequential. Reuses one buffer to avoid garbage. */
 export class ReadWindow {
   readonly #read: (into: Uint8Array, position: number) => number;
   #buffer = new Uint8Array(0);
-  /** The part of the buffer that was filled last, and its position in the file. */
+  /** The valid part of the buffer, and its offset in the file. */
   #filled = this.#buffer;
   #from = 0;
-  /** Where the last requested part ends; NaN if there was none. */
+  /** Where the previous read ended, or NaN before the first one. */
   #end = Number.NaN;
 
-  /** `read` fills `into` from `position` on, and returns how many bytes there were. */
+  /** `read` fills `into` starting at `position`, and returns the number of bytes read. */
   constructor(read: (into: Uint8Array, position: number) => number) {
     this.#read = read;
   }
 
-  /** `count` bytes from `position` on, valid until the next call; undefined if the file ends before. Throws errors of `read`. */
+  /**
+   * Returns `count` bytes at `position`, or undefined if the file is too short. The result is valid until the next call. Errors from `read`
+   * propagate.
+   */
   bytes(position: number, count: number): Uint8Array | undefined {
     if (!this.#holds(position, count)) this.#fill(position, count);
     this.#end = position + count;
@@ -111,7 +111,7 @@ export class ReadWindow {
         this.#load(position, windowBytes);
         return;
       } catch {
-        // The disk may be damaged behind the requested part.
+        // The bad sector may be in the read-ahead, so retry with just the requested range.
       }
     }
     this.#load(position, count);
@@ -129,7 +129,7 @@ export class ReadWindow {
   }
 }
 
-/** Fills `into` from `position` on, and returns how many bytes there were. Throws a `readError`. */
+/** Fills `into` starting at `position`, and returns the number of bytes read. Throws a `readError`. */
 export function readUpTo(disk: Disk, path: string, file: FileHandle, into: Uint8Array, position: number): number {
   try {
     return readFully(disk, file, into, position);
@@ -147,9 +147,7 @@ export function openToRead(disk: Disk, path: string): FileHandle {
   }
 }
 
-// Rules for all stores: one write or copy at a time, and none after `close`.
-
-/** Runs changes of a store one at a time. */
+/** Enforces the rules for every backend: one write or copy at a time, and none after `close`. */
 export class OneAtATime {
   readonly #path: string;
   #running: Promise<void> | undefined;
@@ -159,13 +157,13 @@ export class OneAtATime {
     this.#path = path;
   }
 
-  /** Runs `work` unless other work is running; then rejects with `KRON_SNAPSHOT_FAILED`. */
+  /** Runs `work`. Doesn't queue: rejects with `KRON_SNAPSHOT_FAILED` if something is already running. */
   async run(work: () => Promise<void>): Promise<void> {
     this.requireOpen();
     if (this.#running !== undefined) {
-      throw new KronError("KRON_SNAPSHOT_FAILED", `Expected one write at a time, got another one of ${this.#path}`);
+      throw new KronError("KRON_SNAPSHOT_FAILED", `Cannot write ${this.#path}: another write is in progress`);
     }
-    // Deferred, so that a call from within `work` finds it running.
+    // Start asynchronously, so that a reentrant call from `work` sees `#running` set.
     const running = Promise.resolve().then(work);
     this.#running = running;
     try {
@@ -175,12 +173,12 @@ export class OneAtATime {
     }
   }
 
-  /** Throws `KRON_STOPPED` once the store is closed, or about to be. */
+  /** Throws `KRON_STOPPED` once `close` has been called. */
   requireOpen(): void {
-    if (this.#isClosed) throw new KronError("KRON_STOPPED", `The store ${this.#path} has been closed`);
+    if (this.#isClosed) throw new KronError("KRON_STOPPED", `The snapshot ${this.#path} has been closed`);
   }
 
-  /** `batch`, which takes no more changes once the store is closed. */
+  /** Wraps `batch` so that it throws once `close` has been called. */
   guard(batch: SnapshotBatch): SnapshotBatch {
     return {
       put: (key, value) => {
@@ -194,10 +192,10 @@ export class OneAtATime {
     };
   }
 
-  /** Stops the running work at its next step, and waits for it. */
+  /** Aborts the running work at its next step, and waits for it. */
   async close(): Promise<void> {
     this.#isClosed = true;
-    // The caller of `run` gets the error.
+    // The error goes to the caller of `run`.
     await this.#running?.catch(() => undefined);
   }
 }

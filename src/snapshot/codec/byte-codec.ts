@@ -1,4 +1,4 @@
-/** Writes numbers and blocks to bytes, in a buffer that grows and is reused. Reads them again, and checks every length. */
+/** Writes varints and length-prefixed blocks to a reusable, growing buffer, and reads them back with bounds checks. */
 
 import { unpackValue } from "../../journal/format/codec.ts";
 import { viewOf } from "../../primitives/bytes.ts";
@@ -8,7 +8,7 @@ const firstBytes = 16 * 1024;
 const two28 = 2 ** 28;
 const numberBytesMax = 8;
 
-/** Appends values. `bytes()` returns everything since `clear()`. */
+/** An append-only byte buffer. */
 export class ByteWriter {
   #buffer = Buffer.alloc(firstBytes);
   #view = viewOf(this.#buffer);
@@ -18,7 +18,7 @@ export class ByteWriter {
     return this.#length;
   }
 
-  /** The appended bytes, valid until the next call of any method. */
+  /** Returns everything written since `clear`. The view is valid until the next method call. */
   bytes(): Uint8Array {
     return this.#buffer.subarray(0, this.#length);
   }
@@ -33,13 +33,13 @@ export class ByteWriter {
     this.#length += 1;
   }
 
-  /** A whole number from 0 to 2^53 - 1: seven bits a byte, the lowest first, the top bit set on all but the last. */
+  /** Writes an integer from 0 to 2^53 - 1 as an unsigned LEB128 varint. */
   number(value: number): void {
     if (this.#length + numberBytesMax > this.#buffer.length) this.#reserve(numberBytesMax);
     const buffer = this.#buffer;
     let at = this.#length;
     let rest = value;
-    // Bit operators are fast, but limited to 32 bits.
+    // Bitwise operators are fast, but only work on 32 bits.
     if (value >= two28) {
       rest = Math.floor(value / two28);
       const low = value - rest * two28;
@@ -58,19 +58,19 @@ export class ByteWriter {
     this.#length = at + 1;
   }
 
-  /** A whole number of either sign: the sign in the lowest bit. At most 2^52 in size. */
+  /** Writes a signed integer as a zigzag varint. Its magnitude must not exceed 2^52. */
   signed(value: number): void {
     this.number(value < 0 ? -2 * value - 1 : 2 * value);
   }
 
-  /** As `signed` for each step from one whole number of `numbers[from, to)` to the next. */
+  /** Writes the deltas between consecutive integers in `numbers[from, to)`, each encoded like `signed`. */
   steps(numbers: Float64Array, from: number, to: number): void {
     this.#reserve(numberBytesMax * (to - from));
     const buffer = this.#buffer;
     let end = this.#length;
     for (let at = from + 1; at < to; at++) {
       const step = (numbers[at] as number) - (numbers[at - 1] as number);
-      // Most steps take one byte, which needs no call.
+      // Inline the common case of a one-byte delta.
       if (step >= -64 && step < 64) buffer[end++] = (step << 1) ^ (step >> 31);
       else {
         this.#length = end;
@@ -81,7 +81,7 @@ export class ByteWriter {
     this.#length = end;
   }
 
-  /** Appends `length` and that many bytes, which `fill` writes to the given buffer at the given position. */
+  /** Writes a length-prefixed block, whose bytes `fill` writes in place. */
   filled(length: number, fill: (target: DataView, at: number) => void): void {
     this.number(length);
     this.#reserve(length);
@@ -89,7 +89,7 @@ export class ByteWriter {
     this.#length += length;
   }
 
-  /** The length, then the bytes. */
+  /** Writes a length-prefixed block. */
   block(bytes: Uint8Array, start = 0, end = bytes.length): void {
     this.number(end - start);
     this.raw(bytes, start, end);
@@ -110,22 +110,22 @@ export class ByteWriter {
   }
 }
 
-/** How many bits of a number are in its first four bytes. */
+/** The number of value bits in a varint's first four bytes. */
 const halfBits = 28;
 const halfUnit = 2 ** halfBits;
 const highMax = 2 ** (53 - halfBits);
-/** The top bit of each byte of a word. Only the last byte of a number has it clear. */
+/** The continuation bit of each byte in a word. It's clear only in a varint's last byte. */
 const topBits = 0x80808080;
 const topBit = 1 << 31;
 
-/** Reads a value from its beginning. Every method throws `KRON_SNAPSHOT_CORRUPT` for wrong bytes. */
+/** Reads what `ByteWriter` wrote. Every method throws `KRON_SNAPSHOT_CORRUPT` on invalid input. */
 export class ByteReader {
   readonly bytes: Uint8Array;
   readonly view: DataView;
   readonly #what: string;
   #at = 0;
 
-  /** `what` names the value in errors. */
+  /** `what` describes the value in error messages. */
   constructor(bytes: Uint8Array, what: string) {
     this.bytes = bytes;
     this.view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength);
@@ -138,17 +138,17 @@ export class ByteReader {
 
   byte(): number {
     const byte = this.bytes[this.#at];
-    if (byte === undefined) throw this.corrupt("is cut short");
+    if (byte === undefined) throw this.corrupt("is truncated");
     this.#at += 1;
     return byte;
   }
 
-  /** Four bytes as bits, the lowest first. */
+  /** Reads a 32-bit little-endian bit field. */
   bits(): number {
     return this.view.getInt32(this.skip(4), true);
   }
 
-  /** A number as `ByteWriter.number` writes it. Four bytes are read at a time, as a start reads millions of numbers. */
+  /** Reads a varint. Works on four bytes at a time, because startup reads millions of them. */
   number(): number {
     const first = this.bytes[this.#at];
     if (first !== undefined && first < 0x80) {
@@ -168,11 +168,11 @@ export class ByteReader {
     const highEnd = lastByteOf(high);
     const value = sevenBits(high, highEnd);
     this.#pass(4 + bytesTo(highEnd));
-    if (highEnd === 0 || value >= highMax) throw this.corrupt("holds a number beyond 53 bits");
+    if (highEnd === 0 || value >= highMax) throw this.corrupt("contains a number larger than 53 bits");
     return value * halfUnit + sevenBits(low, topBit);
   }
 
-  /** The last bytes, followed by zeros. */
+  /** Returns the remaining bytes, zero-padded to the size of the longest varint. */
   #rest(): DataView {
     const rest = new Uint8Array(numberBytesMax);
     rest.set(this.bytes.subarray(this.#at));
@@ -181,7 +181,7 @@ export class ByteReader {
 
   #pass(count: number): void {
     this.#at += count;
-    if (this.#at > this.bytes.length) throw this.corrupt("is cut short");
+    if (this.#at > this.bytes.length) throw this.corrupt("is truncated");
   }
 
   signed(): number {
@@ -189,49 +189,49 @@ export class ByteReader {
     return value % 2 === 1 ? -(value + 1) / 2 : value / 2;
   }
 
-  /** Passes over the next `length` bytes. Returns where in `bytes` they start. */
+  /** Skips `length` bytes, and returns where they start in `bytes`. */
   skip(length: number): number {
     const start = this.#at;
-    if (length > this.bytes.length - start) throw this.corrupt("is cut short");
+    if (length > this.bytes.length - start) throw this.corrupt("is truncated");
     this.#at += length;
     return start;
   }
 
-  /** A block that holds one value of msgpack. */
+  /** Reads a length-prefixed msgpack value. */
   packed(): unknown {
     const length = this.number();
     return this.unpack(this.skip(length), length);
   }
 
-  /** The value of msgpack in the `length` bytes from `start` on. */
+  /** Decodes the msgpack value in the `length` bytes at `start`. */
   unpack(start: number, length: number): unknown {
     try {
       return unpackValue(this.bytes, start, start + length);
     } catch (cause) {
-      throw this.corrupt("holds msgpack that cannot be read", cause);
+      throw this.corrupt("contains invalid msgpack", cause);
     }
   }
 
   corrupt(fault: string, cause?: unknown): KronError {
-    return new KronError("KRON_SNAPSHOT_CORRUPT", `Expected to read ${this.#what} of the snapshot, it ${fault}`, {
+    return new KronError("KRON_SNAPSHOT_CORRUPT", `The snapshot is damaged: ${this.#what} ${fault}`, {
       cause,
-      hint: "Run `kron doctor`; restore the newest backup with `kron restore`",
+      hint: "Run `kron doctor`, or restore the latest backup with `kron restore`",
     });
   }
 }
 
-/** The top bit of the byte in `word` that is the last of a number; 0 if none is. */
+/** Returns a mask for the top bit of the varint's last byte in `word`, or 0 if the varint continues past it. */
 function lastByteOf(word: number): number {
   const ends = ~word & topBits;
   return ends & -ends;
 }
 
-/** Bytes up to the one with this top bit; 4 without one. */
+/** Returns the number of bytes up to and including the one marked by `end`, or 4 if `end` is 0. */
 function bytesTo(end: number): number {
   return end === 0 ? 4 : (32 - Math.clz32(end)) >>> 3;
 }
 
-/** The seven low bits of each byte up to the one with the top bit `end`. */
+/** Concatenates the low seven bits of each byte, up to the one marked by `end`. */
 function sevenBits(word: number, end: number): number {
   const bits = word & (end | (end - 1));
   return (bits & 0x7f) | ((bits >>> 1) & 0x3f80) | ((bits >>> 2) & 0x1fc000) | ((bits >>> 3) & 0xfe00000);

@@ -1,15 +1,15 @@
 /**
- * The keys of a snapshot. They sort by kind, then by number, big-endian.
+ * A snapshot's key space. Keys sort by kind, then by big-endian number.
  *
- *     01                                                  meta: the index and time of the snapshot
- *     02                                                  workers and handled requests
- *     10 number:6                                         a definition
- *     20 page:4                                           the timers of 32 slots
- *     30 slot:4                                           a payload too large for its page
- *     40 series:1 last row:7                              only in backups: a block of history
- *     41                                                  only in backups: what history has dropped
- *     60                                                  ended ids: the key of their hashes, their limits and their number
- *     61 group:5                                          those whose last row is one of 4,096
+ *     01                        metadata
+ *     02                        workers, handled requests, and other state besides timers and runs
+ *     10 number:6               a definition
+ *     20 page:4                 a page of 32 timers
+ *     30 timer index:4          a payload too large for its page
+ *     40 series:1 last row:7    backups only: a history block
+ *     41                        backups only: the record of pruned history
+ *     60                        the tombstone header: hash key, limits, and count
+ *     61 group:5                the tombstones for a range of 4,096 history rows
  */
 
 import { crc32, crc32OfShort, getU32 } from "../../journal/format/frame.ts";
@@ -27,72 +27,72 @@ const kind = {
   idsHead: 0x60,
   idsGroup: 0x61,
 } as const;
-/** Kinds of keys that form a range. */
+/** The kinds that have a range of keys rather than just one. */
 export type KeyKind = Exclude<keyof typeof kind, "meta" | "work" | "idsHead" | "dropped">;
 
-/** The key of the meta value. */
+/** The key for `SnapshotMeta`. */
 export const metaKey: Uint8Array = Uint8Array.of(kind.meta);
 
-/** The key of workers and requests. */
+/** The key for workers, handled requests, and other state besides timers and runs. */
 export const workKey: Uint8Array = Uint8Array.of(kind.work);
 
-/** The key of what history has dropped, in a backup. */
+/** The key for a backup's record of pruned history. */
 export const droppedKey: Uint8Array = Uint8Array.of(kind.dropped);
 
-/** Whether a key belongs to the history of a backup. */
+/** Whether a key is part of a backup's history. */
 export function isHistoryKey(key: Uint8Array): boolean {
   return key[0] === kind.history || key[0] === kind.dropped;
 }
 
-/** The key of the head of the ended ids. */
+/** The key for the tombstone header. */
 export const idsHeadKey: Uint8Array = Uint8Array.of(kind.idsHead);
 
-/** The key of a group of ended ids. */
+/** Returns the key for a group of tombstones. */
 export function idsGroupKeyOf(group: number): Uint8Array {
   return keyOf(kind.idsGroup, group, 5);
 }
 
-/** The key of a definition by its number. */
+/** Returns the key for a definition. */
 export function definitionKeyOf(number: number): Uint8Array {
   return keyOf(kind.definition, number, 6);
 }
 
-/** The key of a page. */
+/** Returns the key for a page of timers. */
 export function pageKeyOf(page: number): Uint8Array {
   return keyOf(kind.page, page, 4);
 }
 
-/** The key of the payload of the timer in `slot`. */
+/** Returns the key for a timer's large payload. */
 export function payloadKeyOf(slot: number): Uint8Array {
   return keyOf(kind.payload, slot, 4);
 }
 
-/** The key of the block of history that ends with the row `lastN`, in the series with this number. */
+/** Returns the key for the history block in `series` whose last row is `lastN`. */
 export function blockKeyOf(series: number, lastN: number): Uint8Array {
   const key = Uint8Array.of(kind.history, series, ...new Uint8Array(7));
   writeNumber(key, 2, 7, lastN);
   return key;
 }
 
-/** The number in a key of one number: a definition's, a page's or a payload's slot. */
+/** Extracts the number from a definition, page, payload, or tombstone group key. */
 export function numberOfKey(key: Uint8Array): number {
   return readNumber(key, 1, key.length - 1);
 }
 
-/** All keys of a kind. */
+/** Returns the range that covers every key of a kind. */
 export function allOf(name: KeyKind): SnapshotRange {
   return { from: Uint8Array.of(kind[name]), to: Uint8Array.of(kind[name] + 1) };
 }
 
-/** All definitions, and then all pages. */
+/** The range that covers all definitions, followed by all pages. */
 export const definitionsAndPages: SnapshotRange = { from: allOf("definition").from, to: allOf("page").to };
 
-/** Whether a key is a definition's. */
+/** Whether a key holds a definition. */
 export function isDefinitionKey(key: Uint8Array): boolean {
   return key[0] === kind.definition;
 }
 
-/** All keys. */
+/** The range that covers every key. */
 export const everything: SnapshotRange = { from: Uint8Array.of(0), to: Uint8Array.of(0xff) };
 
 function keyOf(first: number, number: number, bytes: number): Uint8Array {
@@ -102,9 +102,9 @@ function keyOf(first: number, number: number, bytes: number): Uint8Array {
   return key;
 }
 
-/** Big-endian, so that keys sort as their numbers do; exact to 2^53. */
+/** Big-endian, so that keys sort numerically. Exact up to 2^53. */
 function writeNumber(key: Uint8Array, at: number, bytes: number, number: number): void {
-  // Bit operators only use the lowest 32 bits.
+  // Bitwise operators only see the low 32 bits.
   const high = Math.floor(number / 2 ** 32);
   const last = at + bytes - 1;
   for (let i = 0; i < bytes; i++) key[last - i] = i < 4 ? number >>> (8 * i) : high >>> (8 * (i - 4));
@@ -116,43 +116,43 @@ function readNumber(key: Uint8Array, at: number, bytes: number): number {
   return number;
 }
 
-/** The longest key, in bytes. */
+/** Maximum key size. */
 export const keyBytesMax = 64;
 
-/** Throws `KRON_SNAPSHOT_FAILED` for a key that stores do not accept. */
+/** Throws `KRON_SNAPSHOT_FAILED` if a key is empty or too long. */
 export function requireKey(key: Uint8Array): void {
   if (key.length > 0 && key.length <= keyBytesMax) return;
   throw new KronError("KRON_SNAPSHOT_FAILED", `Expected a key of 1 to ${keyBytesMax} bytes, got ${key.length}`);
 }
 
-// The stored form of a value, with checksums of its key and of itself, as neither LMDB nor a disk has any.
+// Values are stored "sealed" with checksums, because neither LMDB nor the disk provides any.
 //
 //     0         4           8
 //     ├─────────┼───────────┼──────── … ─┤
 //     │ key CRC │ value CRC │ value      │
 //     └─────────┴───────────┴──────── … ─┘
 //
-// Both are CRC-32 of zlib, little-endian. The key has its own checksum, which catches a damaged key, or a value under the wrong key.
+// Both are zlib's CRC-32, little-endian. The key's checksum catches a damaged key, or a value stored under the wrong key.
 
-/** Bytes in front of each value. */
+/** Size of the checksums that precede each value. */
 export const sealBytes = 8;
 
-/** Writes the checksums and `value` into `into` from `at` on: `sealBytes + value.length` bytes. */
+/** Writes the checksums and `value` to `into` at `at`. Needs `sealBytes + value.length` bytes. */
 export function sealValue(into: Uint8Array, at: number, key: Uint8Array, value: Uint8Array): void {
   const start = at + sealBytes;
   into.set(value, start);
   putU32(into, at, crc32OfShort(key));
-  // Reading `into` is faster, as many values share it.
+  // Checksumming the copy is faster, because many values share `into` and its cached view.
   putU32(into, at + 4, crc32(into, start, start + value.length));
 }
 
-/** The value in `sealed`, not copied; undefined if it or its key is damaged. */
+/** Returns a view of the value in `sealed`, or undefined if either checksum doesn't match. */
 export function openSealed(key: Uint8Array, sealed: Uint8Array): Uint8Array | undefined {
   if (sealed.length < sealBytes || getU32(sealed, 0) !== crc32OfShort(key)) return undefined;
   return getU32(sealed, 4) === crc32(sealed, sealBytes, sealed.length) ? sealed.subarray(sealBytes) : undefined;
 }
 
-// Faster than a view for each value.
+// Faster than creating a `DataView` for each value.
 function putU32(bytes: Uint8Array, at: number, value: number): void {
   for (let i = 0; i < 4; i += 1) bytes[at + i] = value >>> (8 * i);
 }

@@ -1,20 +1,20 @@
-/** The meta value of a snapshot: its index and time, and the number of its parts. */
+/** Snapshot metadata: the snapshot's position in the log, and the counts used to check that it's complete. */
 
 import { refuseUnreleased, requireFormat } from "../../core/model/format.ts";
 import { isWhole } from "../../core/options/option-parser.ts";
 import { packCopy, unpackValue, uuidBytes } from "../../journal/format/codec.ts";
 import { KronError } from "../../primitives/errors.ts";
 
-/** The meta value of a snapshot. */
+/** The value stored under `metaKey`. */
 export interface SnapshotMeta {
-  /** That of the state, see `format.ts`. It is the second field in every format. */
+  /** The state's format version (see `format.ts`). It's the second field in every format. */
   readonly format: number;
-  /** The journal it belongs to, 16 bytes. */
+  /** The 16-byte ID of the journal that the snapshot belongs to. */
   readonly uuid: Uint8Array;
   readonly appliedIndex: number;
   readonly appliedTerm: number;
   readonly recordCount: number;
-  /** The time of the latest entry. */
+  /** Timestamp of the last applied entry. */
   readonly atMs: number;
   readonly boot: string;
   readonly process: string;
@@ -24,16 +24,16 @@ export interface SnapshotMeta {
   readonly slotCount: number;
   readonly timerCount: number;
   readonly runCount: number;
-  /** Rows of history so far. */
+  /** Total history rows produced so far. */
   readonly historyCount: number;
-  /** Number of checkpoints so far. */
+  /** Incremented on every checkpoint. */
   readonly serial: number;
   /** Wall-clock time of the checkpoint. */
   readonly writtenAtMs: number;
-  /** Workers, and requests that were carried out, under their one key. */
+  /** The number of workers and of handled requests stored under `workKey`. */
   readonly workerCount: number;
   readonly requestCount: number;
-  /** In a cluster: its members at that time, as `encodeMembers` packs them. */
+  /** In a cluster, the membership as of `appliedIndex`, encoded by `encodeMembers`. */
   readonly members?: Uint8Array | undefined;
 }
 
@@ -59,13 +59,13 @@ const names = [
   "requestCount",
 ] as const;
 
-/** The fields in the order of their declaration, the last one in clusters only. */
+/** Encodes the fields as an array, in the order of `names`. `members` is appended only in a cluster. */
 export function encodeMeta(meta: SnapshotMeta): Uint8Array {
   const { members } = meta;
   return packCopy([...names.map((name) => meta[name]), ...(members === undefined ? [] : [members])]);
 }
 
-/** Throws `KRON_DATA_VERSION` for another format and `KRON_SNAPSHOT_CORRUPT` for an invalid value. */
+/** Throws `KRON_DATA_VERSION` for an unsupported format, or `KRON_SNAPSHOT_CORRUPT` for an invalid value. */
 export function decodeMeta(bytes: Uint8Array): SnapshotMeta {
   const fields = unpackValue(bytes, 0, bytes.length);
   refuseUnreleased(fields);
@@ -88,8 +88,8 @@ function isRight(name: string, value: unknown): boolean {
 }
 
 function corruptMeta(): KronError {
-  const message = "Expected a snapshot to say what it is as of, its first value is damaged";
+  const message = "The snapshot's metadata is damaged";
   return new KronError("KRON_SNAPSHOT_CORRUPT", message, {
-    hint: "Run `kron doctor`; restore the newest backup with `kron restore`",
+    hint: "Run `kron doctor`, or restore the latest backup with `kron restore`",
   });
 }

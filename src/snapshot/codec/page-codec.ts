@@ -1,12 +1,12 @@
 /**
- * A page: the timers of 32 neighbouring slots as one value. docs/internals/snapshot-format.md has the bytes.
+ * A page stores the timers at 32 consecutive indexes as a single value. See docs/internals/snapshot-format.md for the encoding.
  *
- *     page   version, then a row per slot up to the last one in use
- *     row    0, generation, position in the free list                     an empty slot
- *            1, bits:4, id, a number per bit set, [retiredBy], [tags], [extras]   a timer
+ *     page   version, then one row per timer index, up to the last one in use
+ *     row    0, generation, position in the free list                                a free index
+ *            1, bits:4, id, a number per bit set, [retiredBy], [tags], [extras]      a timer
  *     extras [payload or null, retries or null, last error?], count of live runs, each run as a block
  *
- * Most numbers of most timers are 0 and cost a bit; times take six bytes.
+ * Most numeric fields are 0 and cost a single bit. Timestamps take six bytes.
  */
 
 import { attemptOutcomeCode, attemptOutcomeOf, isEnding } from "../../core/model/outcome.ts";
@@ -24,20 +24,22 @@ import type { ByteReader, ByteWriter } from "./byte-codec.ts";
 
 const pageVersion = 1;
 
-/** Bits of a row above those of its numbers. */
+/** Row flags. The lower bits say which numeric fields are present. */
 const bit = { retired: 1 << 28, extras: 1 << 29, payload: 1 << 30, tags: 1 << 31 } as const;
 const numbersMax = 28;
 const msgpack = { twoItems: 0x92, none: 0xc0 } as const;
 const payloadView = new DataView(new ArrayBuffer(copiedBytesMax));
 const runStates: readonly RunState[] = ["waiting", "running", "retrying"];
 
-/** Receives the live runs of timers that have more than `runsMax`. They are missing in the page at `at`. */
+/**
+ * Receives the live runs of any timer that has more than `runsMax`. The encoder leaves them out, to be spliced into the page at `at` later.
+ */
 export interface BacklogTaker {
   readonly runsMax: number;
   add(slot: number, runs: readonly Run[], at: number): void;
 }
 
-/** Writes pages of a state. */
+/** Encodes a state's timers as pages. */
 export class PageEncoder {
   readonly #state: State;
   readonly #writer: ByteWriter;
@@ -49,12 +51,12 @@ export class PageEncoder {
     this.#writer = writer;
     this.#backlogs = backlogs;
     this.#numbers = new Float64Array(state.timers.numberCount);
-    assert(this.#numbers.length <= numbersMax, "every number has a bit");
+    assert(this.#numbers.length <= numbersMax, "every numeric field has a presence bit");
   }
 
   /**
-   * Appends a page. `onLargePayload` is called with payloads that need a key of their own, so that they are not written each time their
-   * timer runs.
+   * Appends a page to the writer. Large payloads go to `onLargePayload` to be stored under their own keys, so they aren't rewritten every
+   * time their timer runs.
    */
   encode(page: number, onLargePayload: (slot: number, bytes: Uint8Array) => void): void {
     const { timers } = this.#state;
@@ -109,7 +111,10 @@ export class PageEncoder {
     else for (const run of live) writer.block(packRun(run));
   }
 
-  /** The extras of most jobs, `[payload, null]`. The payload is copied, as reading and packing it would take most of the time of a page. */
+  /**
+   * Fast path for `[payload, null]`, the extras of most jobs. Copies the payload's bytes, because decoding and re-encoding it would
+   * dominate the cost of a page.
+   */
   #onlyPayload(slot: number): void {
     const size = this.#state.timers.payloads.copyInto(slot, payloadView);
     this.#writer.filled(size + 2, (target, at) => {
@@ -126,7 +131,7 @@ export class PageEncoder {
 }
 
 interface PageTaker {
-  /** The timer in `slot` has a payload under a key of its own. */
+  /** Called if the timer's payload is stored under its own key. */
   largePayload(slot: number): void;
   retired(slot: number, retiredBy: number): void;
   run(run: Run): void;
@@ -136,7 +141,7 @@ interface PageTaker {
 export class PageDecoder {
   readonly #state: State;
   readonly #taker: PageTaker;
-  /** The numbers of a page's slots, grouped by column. */
+  /** The page's numeric fields, in column-major order. */
   readonly #numbers: Float64Array;
   readonly #numberBits: number;
 
@@ -148,9 +153,9 @@ export class PageDecoder {
     this.#numberBits = 2 ** numberCount - 1;
   }
 
-  /** Decodes a page into the state, which has all slots before it. Throws `KRON_SNAPSHOT_CORRUPT`. */
+  /** Restores a page. Pages must be decoded in order. Throws `KRON_SNAPSHOT_CORRUPT`. */
   decode(page: number, reader: ByteReader): void {
-    if (reader.byte() !== pageVersion) throw reader.corrupt("is of an unknown version");
+    if (reader.byte() !== pageVersion) throw reader.corrupt("has an unknown version");
     const { timers } = this.#state;
     const first = page * slotsPerPage;
     this.#numbers.fill(0);
@@ -161,7 +166,7 @@ export class PageDecoder {
       const form = reader.byte();
       if (form === 0) timers.restoreEmpty(first + row, reader.number(), reader.number());
       else if (form === 1) seen |= this.#decodeTimer(first + row, row, reader);
-      else throw reader.corrupt("has a row of an unknown form");
+      else throw reader.corrupt("has an unknown row type");
     }
     for (let left = seen & this.#numberBits & ~1; left !== 0; left &= left - 1) {
       const place = lowestBit(left);
@@ -169,14 +174,14 @@ export class PageDecoder {
     }
   }
 
-  /** Decodes a timer. Its numbers are collected for the whole page. Returns the bits of its row. */
+  /** Decodes a timer and returns its row's bits. Numeric fields are buffered, then restored for the whole page at once. */
   #decodeTimer(slot: number, row: number, reader: ByteReader): number {
     const { timers } = this.#state;
     const numbers = this.#numbers;
     const bits = reader.bits();
     const idBytes = reader.number();
     const idAt = reader.skip(idBytes);
-    if (idBytes === 0 || idBytes > slabEntryBytesMax) throw reader.corrupt("has an id of an impossible length");
+    if (idBytes === 0 || idBytes > slabEntryBytesMax) throw reader.corrupt("has a timer ID with an invalid length");
     const generation = (bits & 1) === 0 ? 0 : reader.number();
     timers.restore(slot, generation, reader.view, idAt, idAt + idBytes);
     for (let left = bits & this.#numberBits & ~1; left !== 0; left &= left - 1) {
@@ -203,7 +208,7 @@ export class PageDecoder {
     const length = reader.number();
     const start = reader.skip(length);
     const end = start + length;
-    // A small payload of a timer without retries is stored without decoding it.
+    // Fast path: if the extras are just a small payload, store it without decoding it.
     const mayBePlain = bytes[start] === msgpack.twoItems && bytes[end - 1] === msgpack.none;
     if (!mayBePlain || !timers.payloads.restore(slot, reader.view, start + 1, end - 1)) {
       const [payload, retries, error = null, traceparent] = asArray(reader.unpack(start, length), 2, reader, 4);
@@ -220,8 +225,8 @@ export class PageDecoder {
 }
 
 /**
- * Restores a payload. Its size depends on the names that its process knows, so it may belong in the other place now; then the next
- * checkpoint moves it.
+ * Restores a payload. Its in-memory size depends on which property names this process has interned, so it may now be on the other side of
+ * the large-payload threshold. If so, we mark it dirty and the next checkpoint moves it.
  */
 export function restorePayload(state: State, slot: number, payload: unknown, hasOwnKey: boolean): void {
   state.timers.payloads.set(slot, payload);
@@ -231,10 +236,10 @@ export function restorePayload(state: State, slot: number, payload: unknown, has
 }
 
 const runFields = 12;
-/** A run of a worker has its number as a 13th field, and an interrupted run the number of interruptions as a 14th. Process, wait and notes follow. */
+/** The optional fields are the worker number (13th), the interruption count (14th), and then `process`, `waitedFor`, and `notes`. */
 const runFieldsMax = 17;
 
-/** The bytes of a live run, valid until the next one. */
+/** Encodes a live run. The result is valid until the next call. */
 export function packRun(run: Run): Uint8Array {
   const { bytes, start, end } = packValue(encodeRun(run));
   return bytes.subarray(start, end);
@@ -290,7 +295,7 @@ function decodeRun(slot: number, timer: number, fields: readonly unknown[], read
   };
 }
 
-/** Attempts that ended badly, as arrays for msgpack. */
+/** Encodes a run's failed attempts as positional arrays. */
 function encodeFailures(failures: readonly AttemptRecord[]): unknown[] {
   return failures.map(({ attempt, outcome, endedAtMs, tookUs, error, worker, ending, token, process }) => {
     const fields = [attempt, attemptOutcomeCode(outcome), endedAtMs, tookUs, error];
@@ -301,7 +306,7 @@ function encodeFailures(failures: readonly AttemptRecord[]): unknown[] {
   });
 }
 
-/** Reverses `encodeFailures`. Throws `KRON_SNAPSHOT_CORRUPT`. */
+/** The inverse of `encodeFailures`. Throws `KRON_SNAPSHOT_CORRUPT`. */
 function decodeFailures(value: unknown, reader: ByteReader): AttemptRecord[] {
   return asArray(value, undefined, reader).map((failure) => {
     const [attempt, code, endedAtMs, tookUs, error, ending = null, worker = null, token = 0, process] = asArray(
@@ -311,8 +316,8 @@ function decodeFailures(value: unknown, reader: ByteReader): AttemptRecord[] {
       9,
     );
     const outcome = attemptOutcomeOf(code as number);
-    if (outcome === undefined) throw reader.corrupt("has an attempt of an unknown outcome");
-    if (ending !== null && !isEnding(ending)) throw reader.corrupt("has an attempt of an unknown ending");
+    if (outcome === undefined) throw reader.corrupt("has an attempt with an unknown outcome");
+    if (ending !== null && !isEnding(ending)) throw reader.corrupt("has an attempt with an unknown termination reason");
     return {
       attempt: attempt as number,
       outcome,
@@ -327,15 +332,15 @@ function decodeFailures(value: unknown, reader: ByteReader): AttemptRecord[] {
   });
 }
 
-/** `value` if it is an array (of `length` to `lengthMax` elements). Throws `KRON_SNAPSHOT_CORRUPT`. */
+/** Returns `value` if it's an array, with `length` to `lengthMax` elements if given. Otherwise throws `KRON_SNAPSHOT_CORRUPT`. */
 function asArray(
   value: unknown,
   length: number | undefined,
   reader: ByteReader,
   lengthMax: number | undefined = length,
 ): readonly unknown[] {
-  if (!Array.isArray(value)) throw reader.corrupt("has fields of another shape");
+  if (!Array.isArray(value)) throw reader.corrupt("has malformed fields");
   const count = value.length;
-  if (count < (length ?? count) || count > (lengthMax ?? count)) throw reader.corrupt("has fields of another shape");
+  if (count < (length ?? count) || count > (lengthMax ?? count)) throw reader.corrupt("has malformed fields");
   return value;
 }

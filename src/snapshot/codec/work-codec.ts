@@ -1,15 +1,15 @@
 /**
- * The data of a snapshot besides timers and runs, as one value of msgpack:
+ * Encodes the state other than timers and runs, as a single msgpack value:
  *
  *     [worker, …]   [number, id, tasks, leaseMs, registeredAtMs, seenAtMs, isLost (0 or 1), limits or null?, process or null?, tags?]
  *     [request, …]  [id, atMs, [run, token, …]]
- *     [span, …]     [fromMs, toMs], the wall time in which the log was written
- *     [starts, …]   [task, withinMs, [atMs, …]], when runs of tasks with a rate have begun
+ *     [span, …]     [fromMs, toMs], the wall-clock ranges during which the log was written
+ *     [starts, …]   [task, withinMs, [atMs, …]], recent start times of rate-limited tasks
  *     [pause, …]    [tenant, sinceMs, untilMs, reason], as in `ALL_PAUSED`
- *     alerts        what `Alerts.lists` gives, or null
+ *     alerts        the result of `Alerts.lists`, or null
  *     [stoppedAtMs, restart, …]   see `Restarts`
  *
- * The order of each list decides which item is forgotten next. The value is missing if all lists are empty.
+ * List order matters, because it determines what's evicted next. The value is omitted if there's nothing to store.
  */
 
 import type { TaskTags } from "../../core/model/tags.ts";
@@ -28,7 +28,7 @@ import { missing } from "../errors.ts";
 import { allOf, idsGroupKeyOf, idsHeadKey, numberOfKey } from "./keys.ts";
 import type { SnapshotMeta } from "./meta.ts";
 
-/** Workers, requests and limits at one instant. */
+/** A point-in-time copy of the state other than timers and runs. */
 export interface FrozenWork {
   readonly workers: readonly Readonly<Worker>[];
   readonly requests: readonly (readonly [id: string, request: NotedRequest])[];
@@ -40,7 +40,7 @@ export interface FrozenWork {
   readonly distrust: DistrustFields | undefined;
 }
 
-/** The current lists, which may be encoded later. */
+/** Copies that state, so it can be encoded later while the engine keeps running. */
 export function freezeWork(state: State): FrozenWork {
   const { workers, requests, lived, taskStarts, pauses, alerts, restarts, distrust } = state;
   return {
@@ -57,7 +57,7 @@ export function freezeWork(state: State): FrozenWork {
   };
 }
 
-/** The value, or undefined if all lists are empty. */
+/** Returns the encoded value, or undefined if there's nothing to store. */
 export function encodeWork({
   workers,
   requests,
@@ -101,9 +101,9 @@ type WorkerFields = [
 ];
 type RequestFields = [string, number, readonly number[]];
 
-/** Restores the result of `encodeWork`. Throws `KRON_SNAPSHOT_CORRUPT` if it is not complete. */
+/** The inverse of `encodeWork`. Throws `KRON_SNAPSHOT_CORRUPT` if the counts don't match `meta`. */
 export function restoreWork(state: State, meta: SnapshotMeta, bytes: Uint8Array | undefined): void {
-  // The checksum was good, so the value is as it was written.
+  // The checksum matched, so we can trust the value's shape.
   const [workers, requests, spans = [], starts = [], pauses = [], alerts, restarts = [0], distrust] = (
     bytes === undefined ? [[], []] : unpackValue(bytes, 0, bytes.length)
   ) as [
@@ -116,7 +116,8 @@ export function restoreWork(state: State, meta: SnapshotMeta, bytes: Uint8Array 
     [number, ...Restart[]]?,
     DistrustFields?,
   ];
-  if (workers.length !== meta.workerCount || requests.length !== meta.requestCount) throw missing("its workers");
+  if (workers.length !== meta.workerCount || requests.length !== meta.requestCount)
+    throw missing("some workers or requests");
   state.workers.restore(
     workers.map(([number, id, tasks, leaseMs, registeredAtMs, seenAtMs, isLost, limits, process, tags]) => {
       return {
@@ -145,14 +146,14 @@ export function restoreWork(state: State, meta: SnapshotMeta, bytes: Uint8Array 
   state.distrust = { untilMs, shiftMs, timers: new Set(timers), runs: new Set(runs) };
 }
 
-// Ended ids in a snapshot: their head as msgpack, and their groups (`core/state/tombstones.ts`).
+// Tombstones (see `core/state/tombstones.ts`) are stored as a msgpack header plus one value per group.
 
-/** The head at one instant, and the changes until then. */
+/** A point-in-time copy of the tombstone header, and the changes since the last checkpoint. */
 export interface FrozenIds extends IdChanges {
   readonly head: EndedIdsHead;
 }
 
-/** Writes the changes. A snapshot that never had an ended id gets no value. */
+/** Writes the changed tombstones. Writes nothing if there has never been one. */
 export async function writeEndedIds(batch: SnapshotBatch, ids: FrozenIds, slice: TimeSlice): Promise<void> {
   if (ids.head.some((value) => value !== 0)) batch.put(idsHeadKey, packCopy(ids.head));
   const gathering = gatherGroups(ids);
@@ -165,10 +166,10 @@ export async function writeEndedIds(batch: SnapshotBatch, ids: FrozenIds, slice:
   }
 }
 
-/** Fills the empty `ids`. Throws `KRON_SNAPSHOT_CORRUPT` if some are missing. */
+/** Loads the tombstones into `ids`, which must be empty. Throws `KRON_SNAPSHOT_CORRUPT` if any are missing. */
 export function loadEndedIds(store: SnapshotStore, ids: EndedIds): void {
   const bytes = store.get(idsHeadKey);
-  // The checksum was good, so the value is as it was written.
+  // The checksum matched, so we can trust the value's shape.
   const head = bytes === undefined ? ids.head : (unpackValue(bytes, 0, bytes.length) as EndedIdsHead);
   ids.restore(head, (take) =>
     store.visit(allOf("idsGroup"), (key, value) => {
@@ -177,5 +178,5 @@ export function loadEndedIds(store: SnapshotStore, ids: EndedIds): void {
     }),
   );
   const { 4: size } = head;
-  if (ids.size !== size) throw missing("an ended id");
+  if (ids.size !== size) throw missing("a tombstone");
 }

@@ -149,7 +149,7 @@ test("journal verify finds a damaged snapshot, and a journal that lacks its snap
     for (const name of [snapshotName(copy), `${snapshotName(copy)}.1`]) rmSync(join(copy, name));
     const missing = kron(["journal", "verify", "--data-dir", copy]);
     assert.is(missing.exitCode, 6);
-    assert.match(missing.stdout, /\nstart: {5}WILL FAIL: Expected a snapshot that holds entries 1 to/);
+    assert.match(missing.stdout, /\nstart: {5}WILL FAIL: The journal .*snapshot of entries 1 to/);
   }
 });
 

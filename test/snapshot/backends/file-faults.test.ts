@@ -187,13 +187,13 @@ test("a file of a later version is refused as such, one with a good hash and bad
   disk.put(path, fileOf(packHeader(), packFooter(16, 0)));
   deepEqual(contentOf(await open(disk)), {});
   const of = (...entries: Uint8Array[]): unknown => readIndex(Buffer.concat(entries), 24, entries.length);
-  equal(of(packEntry("", { position: 16, bytes: 8 })), "an entry of a wrong size");
-  equal(of(packEntry("k".repeat(65), { position: 16, bytes: 8 })), "an entry of a wrong size");
+  equal(of(packEntry("", { position: 16, bytes: 8 })), "invalid entry size");
+  equal(of(packEntry("k".repeat(65), { position: 16, bytes: 8 })), "invalid entry size");
   equal(of(entry, entry), "keys out of order");
-  equal(of(packEntry("a", { position: 15, bytes: 8 })), "a value out of place");
-  equal(of(packEntry("a", { position: 16, bytes: 7 })), "a value out of place");
-  equal(of(packEntry("a", { position: 17, bytes: 8 })), "a value out of place");
-  equal(of(packEntry("a", { position: 2 ** 53, bytes: 8 })), "a value out of place");
+  equal(of(packEntry("a", { position: 15, bytes: 8 })), "value out of bounds");
+  equal(of(packEntry("a", { position: 16, bytes: 7 })), "value out of bounds");
+  equal(of(packEntry("a", { position: 17, bytes: 8 })), "value out of bounds");
+  equal(of(packEntry("a", { position: 2 ** 53, bytes: 8 })), "value out of bounds");
 });
 
 test("a value that rots after the file was opened is reported by itself, and not carried into a copy", async () => {

@@ -209,9 +209,9 @@ test("where a trial of LMDB ends badly, the plain file is taken", () =>
     const { execPath } = process;
     try {
       process.execPath = "/bin/false";
-      equal(await probeLmdb(directory, nodeDisk), "a trial of it ended with 1");
+      equal(await probeLmdb(directory, nodeDisk), "the probe process exited with 1");
       process.execPath = "/bin/true";
-      equal(await probeLmdb(directory, nodeDisk), "a trial of it ended with no result");
+      equal(await probeLmdb(directory, nodeDisk), "the probe process exited with no result");
     } finally {
       process.execPath = execPath;
     }
