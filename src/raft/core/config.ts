@@ -1,37 +1,34 @@
 import { assert } from "../../primitives/assert.ts";
 import type { ConfState, Entry, HardState, Snapshot } from "./entry.ts";
 
-/** The options of a node; `configOf` has the defaults. */
+/** A Raft node's configuration. See `defaults` for the optional fields. */
 export interface Config {
-  /** This node's id, from 1. Another node, or this one on an empty disk, must never use it again. */
+  /** The node ID, starting at 1. It must never be reused, not even by the same machine with an empty disk. */
   readonly id: number;
-  /**
-   * Ticks without a message from a leader before a follower campaigns. The actual value is random, from one to two
-   * times this.
-   */
+  /** How many ticks a follower waits for the leader before campaigning. The actual timeout is randomized between one and two times this. */
   readonly electionTick: number;
-  /** Ticks between heartbeats of a leader; well below `electionTick`. */
+  /** Ticks between the leader's heartbeats. Should be well below `electionTick`. */
   readonly heartbeatTick: number;
   readonly storage: Storage;
-  /** Returns a random number from 0 to below 1 for each election timeout. Nodes must have different random numbers. */
+  /** Returns a random number in [0, 1) for each election timeout. Each node must get a different sequence. */
   readonly random: () => number;
-  /** The last applied entry after a restart. Later ones are returned again. Default: that of the snapshot. */
+  /** When restarting, the last applied index. Later entries are handed out again. Defaults to the snapshot's index. */
   readonly applied?: number;
-  /** Most bytes of entries in one `MsgApp`; one entry may be larger. */
+  /** Maximum size in bytes of the entries in one `MsgApp`. A single entry may exceed it. */
   readonly maxSizePerMsg?: number;
-  /** Most bytes of entries that were returned to be applied and are not applied yet; one entry may be larger. */
+  /** Maximum size in bytes of the entries handed out but not yet applied. A single entry may exceed it. */
   readonly maxCommittedSizePerReady?: number;
-  /** Most bytes of data in a leader's entries that are not committed. Proposals beyond it are dropped. */
+  /** Maximum size in bytes of a leader's uncommitted entry data. Proposals over the limit are dropped. */
   readonly maxUncommittedEntriesSize?: number;
-  /** Most unanswered `MsgApp` to one follower. */
+  /** Maximum number of unacknowledged `MsgApp` messages per follower. */
   readonly maxInflightMsgs?: number;
-  /** Most unanswered bytes of entries to one follower; at least `maxSizePerMsg`. */
+  /** Maximum size in bytes of the unacknowledged entries per follower. Must be at least `maxSizePerMsg`. */
   readonly maxInflightBytes?: number;
-  /** Ask whether an election could be won before the term is raised (dissertation, 9.6). */
+  /** Check whether an election is winnable before incrementing the term (dissertation, 9.6). */
   readonly preVote?: boolean;
   /**
-   * A leader that hears from no majority for an election timeout steps down. Nodes that hear from a leader do not vote
-   * for another.
+   * Make a leader step down if it hasn't heard from a majority within an election timeout. Also stops nodes that have a live leader from
+   * voting for another.
    */
   readonly checkQuorum?: boolean;
 }
@@ -47,46 +44,46 @@ const defaults = {
   checkQuorum: true,
 } as const satisfies Omit<Config, "id" | "electionTick" | "heartbeatTick" | "storage" | "random">;
 
-/** `config` with all defaults. Options that cannot work end the process. */
+/** Fills in the defaults. An invalid configuration fails an assertion. */
 export function configOf(config: Config): Required<Config> {
   const whole: Required<Config> = { ...defaults, ...config };
   const { id, electionTick, heartbeatTick, maxInflightMsgs, maxInflightBytes, maxSizePerMsg } = whole;
-  assert(Number.isSafeInteger(id) && id > 0, "The id of a node is a whole number from 1");
+  assert(Number.isSafeInteger(id) && id > 0, "A node ID is a positive integer");
   assert(
     heartbeatTick >= 1 && electionTick > heartbeatTick,
-    "electionTick is above heartbeatTick, which is at least 1",
+    "heartbeatTick is at least 1, and electionTick is greater",
   );
-  assert(maxInflightMsgs >= 1 && maxInflightBytes >= maxSizePerMsg, "At least one message may be unanswered");
+  assert(maxInflightMsgs >= 1 && maxInflightBytes >= maxSizePerMsg, "The inflight limits allow at least one message");
   return whole;
 }
 
-/** The initial state of a node: empty (all 0), or as it was when it stopped. */
+/** A node's persisted state at startup. It's all zeros for a new node. */
 export interface InitialState {
   readonly hardState: HardState;
-  /** The members as of the last applied entry (`Config.applied`), or as of the snapshot if there is none. */
+  /** The membership as of `Config.applied`, or as of the snapshot if that isn't set. */
   readonly confState: ConfState;
 }
 
 /**
- * The stable part of a node's log. The core reads it; only the application writes, as `Ready` says.
+ * The stable part of a node's log. The core only reads it. The application writes it, as described in `Ready`.
  *
- * The core asks only for entries from `firstIndex()` to `lastIndex()`, and terms from `firstIndex() - 1` to
- * `lastIndex()`. Errors pass through the core: the node must stop.
+ * The core only requests entries from `firstIndex()` to `lastIndex()`, and terms from `firstIndex() - 1` to `lastIndex()`. Errors propagate
+ * through the core, and the node must then stop.
  */
 export interface Storage {
-  /** Called once, when the node is created. */
+  /** Called only while the node is being created. */
   initialState(): InitialState;
   /**
-   * Entries from `lo` to before `hi`, up to `maxBytes` (`limitBytes`) but at least one. Neither the caller nor the
-   * storage may change the array later.
+   * Returns the entries in `[lo, hi)`, limited to `maxBytes` (see `limitBytes`) but always at least one. Neither side may modify the array
+   * afterward.
    */
   entries(lo: number, hi: number, maxBytes: number): readonly Entry[];
-  /** The term of the entry at `index`. The term of the entry before the first one is kept too, 0 for entry 0. */
+  /** Returns the term of the entry at `index`. Also works for `firstIndex() - 1`, and returns 0 for index 0. */
   term(index: number): number;
-  /** The index of the first entry, 1 in a new log. Only entries in the snapshot may be removed. */
+  /** Returns the first index, which is 1 in a new log. Only entries covered by the snapshot may be compacted. */
   firstIndex(): number;
-  /** The index of the last entry, `firstIndex() - 1` if there is none. */
+  /** Returns the last index, or `firstIndex() - 1` if the log is empty. */
   lastIndex(): number;
-  /** The latest snapshot; undefined while none is available. The core asks again later. */
+  /** Returns the latest snapshot, or undefined if none is available yet. The core retries later. */
   snapshot(): Snapshot | undefined;
 }

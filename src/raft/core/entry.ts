@@ -1,11 +1,11 @@
 /**
- * What a Raft log is made of. Names and fields are those of the field's most used core (etcd-io/raft), in camel
- * case. Ids, terms and indexes are whole numbers from 1; 0 stands for none.
+ * The Raft log's data types. Names and fields follow etcd-io/raft, in camel case. IDs, terms, and indexes are integers starting at 1, and 0
+ * means none.
  */
 
 type EntryType = "EntryNormal" | "EntryConfChange";
 
-/** One entry of the log. `data` has any content; the core reads it only in changes of membership. */
+/** A log entry. `data` is opaque to the core, except in membership changes. */
 export interface Entry {
   readonly term: number;
   readonly index: number;
@@ -13,44 +13,44 @@ export interface Entry {
   readonly data: Uint8Array;
 }
 
-/** What a node must store besides its log. It must be on disk before a message that depends on it is sent. */
+/** The state that a node persists along with its log. It must be on disk before any message that depends on it is sent. */
 export interface HardState {
   readonly term: number;
-  /** The candidate that this node voted for in `term`, 0 for none. */
+  /** The candidate this node voted for in `term`, or 0. */
   readonly vote: number;
-  /** The highest index known to be committed. Losing it is harmless: it is learned again. */
+  /** The highest index known to be committed. It's safe to lose, because it can be relearned. */
   readonly commit: number;
 }
 
-/** Who belongs to a group. Learners receive all entries, and have no vote. */
+/** A group's membership. Learners receive every entry but don't vote. */
 export interface ConfState {
   readonly voters: readonly number[];
   readonly learners: readonly number[];
 }
 
-/** The state as of an entry, which replaces all entries up to it. */
+/** The state as of some entry. It replaces all entries up to and including that one. */
 export interface Snapshot {
-  /** What the application needs to fetch or restore the state. The core does not read it. */
+  /** Whatever the application needs to fetch or restore the state. Opaque to the core. */
   readonly data: Uint8Array;
   readonly metadata: SnapshotMetadata;
 }
 
-/** The last entry in a snapshot, and the members as of that entry. */
+/** A snapshot's last entry, and the membership as of that entry. */
 export interface SnapshotMetadata {
   readonly index: number;
   readonly term: number;
   readonly confState: ConfState;
 }
 
-/** The size of an entry without data in limits, about that of its header on the wire. */
+/** Per-entry overhead that counts toward size limits. Roughly the size of an entry's header on the wire. */
 export const ENTRY_HEADER_BYTES = 24;
 
-/** The size of `entry` in limits of messages and batches. */
+/** Returns how much `entry` counts toward message and batch size limits. */
 export function entryBytes(entry: Entry): number {
   return ENTRY_HEADER_BYTES + entry.data.length;
 }
 
-/** The size of all `entries` in limits. */
+/** Returns the total `entryBytes` of `entries`. */
 export function bytesOf(entries: readonly Entry[]): number {
   let bytes = 0;
   for (const entry of entries) bytes += entryBytes(entry);
@@ -58,8 +58,8 @@ export function bytesOf(entries: readonly Entry[]): number {
 }
 
 /**
- * The longest beginning of `entries` that takes no more than `bytesMax`, but at least one entry, so that one large
- * entry never stops the log.
+ * Returns the longest prefix of `entries` that fits in `bytesMax`. It always includes the first entry, so one large entry can't stall the
+ * log.
  */
 export function limitBytes(entries: readonly Entry[], bytesMax: number): readonly Entry[] {
   if (bytesMax === Number.POSITIVE_INFINITY) return entries;

@@ -2,7 +2,9 @@ import type { ConfState } from "./entry.ts";
 import { memberIds, NO_MEMBERS } from "./membership.ts";
 import { Inflights, Progress } from "./progress.ts";
 
-/** The members of the group as of the last applied change, with the progress of each. */
+/**
+ * Tracks the membership as of the last applied change, along with each member's progress and vote. Corresponds to etcd's `ProgressTracker`.
+ */
 export class Group {
   readonly #inflightMsgsMax: number;
   readonly #inflightBytesMax: number;
@@ -21,7 +23,7 @@ export class Group {
     return this.#members;
   }
 
-  /** All members, including learners, ordered by id. Messages are sent in this order, so that runs are repeatable. */
+  /** All members, including learners, sorted by ID. Messages are sent in this order to keep the core deterministic. */
   get ids(): readonly number[] {
     return this.#ids;
   }
@@ -34,7 +36,7 @@ export class Group {
     return this.#members.voters.includes(id);
   }
 
-  /** Applies a new membership. For new members, `next` is the next entry to send. */
+  /** Switches to a new membership. New members start with `next` as their next index. */
   change(members: ConfState, next: number): void {
     this.#members = members;
     this.#ids = memberIds(members);
@@ -42,25 +44,25 @@ export class Group {
     for (const id of this.#ids) {
       if (this.#progress.has(id)) continue;
       const progress = new Progress(next, new Inflights(this.#inflightMsgsMax, this.#inflightBytesMax));
-      // It had no chance to answer yet, and must not count as lost at the next check of the quorum.
+      // A new member hasn't had a chance to respond, so the next quorum check must not count it as inactive.
       progress.recentActive = true;
       this.#progress.set(id, progress);
     }
   }
 
-  /** Resets the progress of all members, and all votes. */
+  /** Resets all progress and votes. */
   reset(next: number): void {
     this.#votes.clear();
     for (const progress of this.#progress.values()) progress.reset(next);
   }
 
-  /** Begins an election that must be won in each of `electorates`. */
+  /** Starts an election that has to win a majority in every one of `electorates`. */
   callElection(electorates: readonly ConfState[]): void {
     this.#votes.clear();
     this.#electorates = electorates;
   }
 
-  /** Records the first vote of `id`. Returns the state of the election. */
+  /** Records a vote, ignoring repeats, and returns the election's result so far. */
   vote(id: number, isGranted: boolean): VoteResult {
     if (!this.#votes.has(id)) this.#votes.set(id, isGranted);
     const results = this.#electorates.map(({ voters }) => voteResult(voters, this.#votes));
@@ -68,19 +70,19 @@ export class Group {
     return results.includes("pending") ? "pending" : "won";
   }
 
-  /** The last index that a quorum has on disk. */
+  /** Returns the highest index that a quorum has on disk. */
   committed(): number {
     return reachedByQuorum(this.#members.voters, (id) => this.#progress.get(id)?.match ?? 0);
   }
 
-  /** The last round of heartbeats that a quorum has answered. The leader `self` counts if it is a voter. */
+  /** Returns the latest heartbeat round that a quorum has acknowledged. The leader `self` counts if it's a voter. */
   confirmedRound(self: number): number {
     return reachedByQuorum(this.#members.voters, (id) =>
       id === self ? Number.POSITIVE_INFINITY : (this.#progress.get(id)?.round ?? 0),
     );
   }
 
-  /** Whether a quorum was active since the last call. The leader `self` always is. */
+  /** Returns whether a quorum has been active since the last call. The leader `self` always counts as active. */
   checkActive(self: number): boolean {
     const isActive = isQuorum(
       this.#members.voters,
@@ -91,13 +93,13 @@ export class Group {
   }
 }
 
-/** The state of a vote. */
+/** An election's result so far. */
 export type VoteResult = "won" | "lost" | "pending";
 
-/** The highest value that a quorum has reached; Infinity without voters. `reachedBy` gives the value of a member. */
+/** Returns the highest value that a quorum has reached, or Infinity if there are no voters. `reachedBy` returns a voter's value. */
 export function reachedByQuorum(voters: readonly number[], reachedBy: (id: number) => number): number {
   if (voters.length === 0) return Number.POSITIVE_INFINITY;
-  // Insertion sort: this runs for each answer of a follower, and there are few.
+  // Use insertion sort, since this runs on every follower response and there are only a few voters.
   const descending: number[] = [];
   for (const id of voters) {
     const reached = reachedBy(id);
@@ -107,7 +109,7 @@ export function reachedByQuorum(voters: readonly number[], reachedBy: (id: numbe
     }
     descending[position] = reached;
   }
-  // With 4 or 5 voters this is the third highest value: a majority has at least that.
+  // For example, with 4 or 5 voters, a majority has reached the third highest value.
   return descending[voters.length >> 1] ?? 0;
 }
 
@@ -116,7 +118,7 @@ export function isQuorum(voters: readonly number[], isActive: (id: number) => bo
   return reachedByQuorum(voters, (id) => (isActive(id) ? 1 : 0)) > 0;
 }
 
-/** The state of a vote; won without voters. Members without an entry in `votes` have not answered. */
+/** Tallies an election. Voters missing from `votes` haven't responded yet. With no voters, the election is won. */
 export function voteResult(voters: readonly number[], votes: ReadonlyMap<number, boolean>): VoteResult {
   if (voters.length === 0) return "won";
   const majority = (voters.length >> 1) + 1;

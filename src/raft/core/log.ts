@@ -6,8 +6,8 @@ import { type Entry, limitBytes, type Snapshot } from "./entry.ts";
 const noEntries: readonly Entry[] = [];
 
 /**
- * The whole log of a node: the stable part in storage, the entries that are not there yet, and the commit index.
- * `applied ≤ committed ≤ lastIndex` always holds, and committed entries never change.
+ * A node's complete log: the stable entries in storage, the unstable ones that aren't there yet, and the commit index. Invariants: `applied
+ * ≤ committed ≤ lastIndex`, and committed entries never change.
  */
 export class RaftLog {
   readonly unstable: Unstable;
@@ -15,10 +15,7 @@ export class RaftLog {
   #committed: number;
   #committedBeforeSnapshot = 0;
 
-  /**
-   * `committed` and `applied` are the values from before a restart. Throws `KRON_JOURNAL_CORRUPT` if entries are
-   * missing.
-   */
+  /** `committed` is the commit index from before a restart. Throws `KRON_JOURNAL_CORRUPT` if storage ends before it. */
   constructor(storage: Storage, committed: number) {
     this.#storage = storage;
     const last = storage.lastIndex();
@@ -45,58 +42,54 @@ export class RaftLog {
     return this.term(this.lastIndex) ?? 0;
   }
 
-  /**
-   * The highest index that is committed and known to be on this node's disk. The hard state may contain no higher one.
-   */
+  /** The highest index that's both committed and known to be on the local disk. The hard state's `commit` must not exceed it. */
   get committedStable(): number {
     if (this.unstable.snapshot !== undefined) return this.#committedBeforeSnapshot;
     return Math.min(this.#committed, this.unstable.offset - 1);
   }
 
-  /** The term of the entry at `index`; undefined if it was compacted or does not exist. */
+  /** Returns the term of the entry at `index`, or undefined if it's been compacted or doesn't exist. */
   term(index: number): number | undefined {
     if (index < this.firstIndex - 1 || index > this.lastIndex) return undefined;
     return this.unstable.term(index) ?? this.#storage.term(index);
   }
 
-  /**
-   * Whether the log has an entry of `term` at `index`. Then all entries before it are the same too (Log Matching, 5.3).
-   */
+  /** Whether the entry at `index` has this `term`. If so, all earlier entries match too (Log Matching, 5.3). */
   matches(index: number, term: number): boolean {
     return this.term(index) === term;
   }
 
-  /** Whether a log with this end has everything that this one could have committed: the term counts first (5.4.1). */
+  /** Whether a log with this last entry is at least as up to date as ours, comparing terms first and then indexes (5.4.1). */
   isUpToDate(lastIndex: number, lastTerm: number): boolean {
     const ownTerm = this.lastTerm;
     return lastTerm > ownTerm || (lastTerm === ownTerm && lastIndex >= this.lastIndex);
   }
 
-  /** Adds a leader's own entries: a leader never replaces any (Leader Append-Only, 5.3). */
+  /** Appends the leader's own entries. A leader never overwrites its log (Leader Append-Only, 5.3). */
   append(entries: readonly Entry[]): void {
     assert(entries[0]?.index === this.lastIndex + 1, "A leader only appends");
     this.unstable.append(entries);
   }
 
   /**
-   * Appends a leader's entries after the one at `index`. Returns the last index up to which this log is then known to
-   * equal the leader's, or undefined if the entry at `index` differs or is missing. Entries that are already here stay,
-   * and so do those after them, as the message may be an old one (bug 29).
+   * Appends the leader's entries after `index`. Returns the last index known to match the leader's log, or undefined if the entry at
+   * `index` is missing or has a different term. The log is truncated only at an actual conflict, because the message may be an old one (bug
+   * 29).
    */
   accept(index: number, term: number, entries: readonly Entry[]): number | undefined {
     if (!this.matches(index, term)) return undefined;
     const position = entries.findIndex((entry) => !this.matches(entry.index, entry.term));
     if (position >= 0) {
       const from = index + 1 + position;
-      assert(from > this.#committed, `Entry ${from} is committed and cannot be replaced`);
+      assert(from > this.#committed, `Entry ${from} is committed and can't be replaced`);
       this.unstable.append(position === 0 ? entries : entries.slice(position));
     }
     return index + entries.length;
   }
 
   /**
-   * The last index up to `index` whose term is at most `term`. Logs that differ agree no later than there, so one
-   * message skips a whole term (end of 5.3). Binary search, as terms never decrease along a log. Of term 0 if unknown.
+   * Finds the last entry at or before `index` whose term is at most `term`. Diverged logs can't match beyond that point, so one round trip
+   * skips a whole term (end of 5.3). Uses binary search, since terms never decrease along the log. The returned term is 0 if it's unknown.
    */
   lastNotAbove(index: number, term: number): { readonly index: number; readonly term: number } {
     let low = this.firstIndex - 1;
@@ -111,39 +104,39 @@ export class RaftLog {
     return { index: high, term: this.term(high) ?? 0 };
   }
 
-  /** Commits everything up to `index`. Throws `KRON_JOURNAL_CORRUPT` if the log ends before it. */
+  /** Advances the commit index. Throws `KRON_JOURNAL_CORRUPT` if the log ends before `index`. */
   commitTo(index: number): void {
     if (index <= this.#committed) return;
     if (index > this.lastIndex) throw lostEntries(index, this.lastIndex);
     this.#committed = index;
   }
 
-  /** Entries from `lo` on, up to `bytesMax` but at least one; undefined if `lo` was compacted. */
+  /** Returns the entries from `lo` on, limited like `slice`, or undefined if `lo` has been compacted. */
   entriesFrom(lo: number, bytesMax: number): readonly Entry[] | undefined {
     if (lo < this.firstIndex) return undefined;
     return lo > this.lastIndex ? noEntries : this.slice(lo, this.lastIndex + 1, bytesMax);
   }
 
-  /** Entries from `lo` to before `hi`, up to `bytesMax` but at least one. */
+  /** Returns the entries in `[lo, hi)`, limited to `bytesMax` but always at least one. */
   slice(lo: number, hi: number, bytesMax: number): readonly Entry[] {
-    assert(lo >= this.firstIndex && lo < hi && hi <= this.lastIndex + 1, `No entries from ${lo} to ${hi}`);
+    assert(lo >= this.firstIndex && lo < hi && hi <= this.lastIndex + 1, `Entries ${lo} to ${hi} are out of bounds`);
     const { offset } = this.unstable;
     if (lo >= offset) return limitBytes(this.unstable.slice(lo, hi), bytesMax);
     const stable = this.#storage.entries(lo, Math.min(hi, offset), bytesMax);
-    assert(stable.length > 0 && stable[0]?.index === lo, `Storage gave no entry ${lo}`);
-    // If storage returned fewer, the limit is reached.
+    assert(stable.length > 0 && stable[0]?.index === lo, `Storage didn't return entry ${lo}`);
+    // If storage returned fewer entries than requested, we've hit the size limit.
     if (hi <= offset || stable.length < offset - lo) return stable;
     return limitBytes([...stable, ...this.unstable.slice(offset, hi)], bytesMax);
   }
 
-  /** The latest snapshot; undefined while none is available. */
+  /** Returns the latest snapshot, or undefined if none is available yet. */
   snapshot(): Snapshot | undefined {
     return this.unstable.snapshot ?? this.#storage.snapshot();
   }
 
-  /** Replaces the whole log by a snapshot from a leader. */
+  /** Replaces the whole log with a snapshot from the leader. */
   restore(snapshot: Snapshot): void {
-    assert(snapshot.metadata.index > this.#committed, "A snapshot must be ahead of what is committed");
+    assert(snapshot.metadata.index > this.#committed, "A restored snapshot must be ahead of the commit index");
     this.#committedBeforeSnapshot = this.committedStable;
     this.#committed = snapshot.metadata.index;
     this.unstable.restore(snapshot);
@@ -151,24 +144,28 @@ export class RaftLog {
 }
 
 function lostEntries(committed: number, last: number): KronError {
-  return new KronError("KRON_JOURNAL_CORRUPT", `Entry ${committed} is committed, but the log ends with ${last}`, {
-    hint: "Acknowledged entries are gone from this node's disk: remove the node, and let it join again with an empty directory",
-  });
+  return new KronError(
+    "KRON_JOURNAL_CORRUPT",
+    `Entry ${committed} is committed, but this node's log ends at entry ${last}`,
+    {
+      hint: "This node's disk has lost acknowledged entries. Remove the node from the cluster, then rejoin with an empty data directory",
+    },
+  );
 }
 
 /**
- * The end of a log that is not in storage yet: a received snapshot, and entries after it.
+ * The tail of the log that isn't in storage yet: possibly a received snapshot, and then entries.
  *
- * Parts of it may have been returned to be written and are not confirmed yet. If they are replaced meanwhile, the new
- * ones must be returned too, and the old confirmation must not count for them (bug 28).
+ * Some of it may be in progress, meaning that it was handed out in a `Ready` but the write hasn't been acknowledged. If those entries are
+ * replaced in the meantime, the new ones must be handed out too, and the old acknowledgment must not apply to them (bug 28).
  */
 class Unstable {
   #snapshot: Snapshot | undefined;
   #snapshotHandedOut = false;
-  /** The index of the first entry here; all before it are stable. */
+  /** The index of the first unstable entry. Everything before it is stable. */
   #offset: number;
   #entries: Entry[] = [];
-  /** Entries below this index were returned. */
+  /** Entries below this index have been handed out. */
   #handedOutTo: number;
 
   constructor(offset: number) {
@@ -176,17 +173,17 @@ class Unstable {
     this.#handedOutTo = offset;
   }
 
-  /** The index of the first entry that is not stable, or of the next one. */
+  /** The index of the first unstable entry, or of the next entry if there are none. */
   get offset(): number {
     return this.#offset;
   }
 
-  /** The snapshot until it is stable. */
+  /** The pending snapshot, until it's stable. */
   get snapshot(): Snapshot | undefined {
     return this.#snapshot;
   }
 
-  /** The snapshot until it was returned. */
+  /** The pending snapshot, until it has been handed out. */
   get nextSnapshot(): Snapshot | undefined {
     return this.#snapshotHandedOut ? undefined : this.#snapshot;
   }
@@ -195,21 +192,24 @@ class Unstable {
     return this.#entries.length === 0;
   }
 
-  /** The last index here; undefined if only storage has entries. */
+  /** The last unstable index, or undefined if everything is in storage. */
   get lastIndex(): number | undefined {
     if (this.#entries.length > 0) return this.#offset + this.#entries.length - 1;
     return this.#snapshot?.metadata.index;
   }
 
-  /** The term of the entry at `index`; undefined if it is in storage. */
+  /** Returns the term of the entry at `index`, or undefined if it isn't unstable. */
   term(index: number): number | undefined {
     if (index >= this.#offset) return this.#entries[index - this.#offset]?.term;
     return this.#snapshot?.metadata.index === index ? this.#snapshot.metadata.term : undefined;
   }
 
-  /** Entries from `lo` to before `hi`, all of them here. */
+  /** Returns the entries in `[lo, hi)`, which must all be unstable. */
   slice(lo: number, hi: number): readonly Entry[] {
-    assert(lo >= this.#offset && hi <= this.#offset + this.#entries.length, `Entries ${lo} to ${hi} are not unstable`);
+    assert(
+      lo >= this.#offset && hi <= this.#offset + this.#entries.length,
+      `Entries ${lo} to ${hi} aren't all unstable`,
+    );
     return this.#entries.slice(lo - this.#offset, hi - this.#offset);
   }
 
@@ -217,18 +217,18 @@ class Unstable {
     return this.#handedOutTo < this.#offset + this.#entries.length;
   }
 
-  /** The entries that were not returned yet. */
+  /** Returns the entries that haven't been handed out yet. */
   next(): readonly Entry[] {
     return this.#entries.slice(this.#handedOutTo - this.#offset);
   }
 
-  /** Marks everything as returned. */
+  /** Marks everything as handed out. */
   handOut(): void {
     this.#handedOutTo = this.#offset + this.#entries.length;
     this.#snapshotHandedOut = true;
   }
 
-  /** Replaces everything from the first index of `entries` on. */
+  /** Appends `entries`, replacing any existing ones from their first index on. */
   append(entries: readonly Entry[]): void {
     const from = entries[0]?.index;
     if (from === undefined) return;
@@ -244,7 +244,7 @@ class Unstable {
     for (const entry of entries) this.#entries.push(entry);
   }
 
-  /** Replaces everything by a snapshot. */
+  /** Replaces everything with a snapshot. */
   restore(snapshot: Snapshot): void {
     this.#snapshot = snapshot;
     this.#snapshotHandedOut = false;
@@ -253,7 +253,7 @@ class Unstable {
     this.#entries = [];
   }
 
-  /** Storage has the log up to the entry at `index` of `term`. No effect if another entry is there now. */
+  /** Marks the entries up to `index` as stable. Does nothing if the entry there no longer has this `term`. */
   stableTo(index: number, term: number): void {
     if (index < this.#offset || this.term(index) !== term) return;
     this.#entries.splice(0, index + 1 - this.#offset);
@@ -261,7 +261,7 @@ class Unstable {
     this.#handedOutTo = Math.max(this.#handedOutTo, this.#offset);
   }
 
-  /** Storage has the snapshot of `index`. No effect if there is a newer one. */
+  /** Marks the snapshot at `index` as stable. Does nothing if a newer one has replaced it. */
   snapshotStableTo(index: number): void {
     if (this.#snapshot?.metadata.index !== index) return;
     this.#snapshot = undefined;

@@ -1,24 +1,24 @@
-/** The members of a group, and changes of them. Lists of members are sorted. No id is in both. */
+/** Group membership and membership changes. The voter and learner lists are sorted and disjoint. */
 
 import { assert, unreachable } from "../../primitives/assert.ts";
 import { KronError } from "../../primitives/errors.ts";
 import type { ConfState } from "./entry.ts";
 import { NO_BYTES } from "./message.ts";
 
-/** The members of a group before its foundation. */
+/** The membership before a group is bootstrapped. */
 export const NO_MEMBERS: ConfState = { voters: [], learners: [] };
 
-/** All members, sorted. */
+/** Returns all voters and learners, sorted. */
 export function memberIds({ voters, learners }: ConfState): readonly number[] {
   return sorted([...voters, ...learners]);
 }
 
-/** All voters in any of these memberships, sorted. */
+/** Returns the sorted union of these memberships' voters. */
 export function votersOf(states: readonly ConfState[]): readonly number[] {
   return sorted(states.flatMap(({ voters }) => voters));
 }
 
-/** The members after `change`. Throws `KRON_CONFLICT` if no voter would be left. */
+/** Returns the membership after a change. Throws `KRON_CONFLICT` if it would leave no voters. */
 export function changedMembers(state: ConfState, { type, nodeId }: ConfChange): ConfState {
   const voters = state.voters.filter((id) => id !== nodeId);
   const learners = state.learners.filter((id) => id !== nodeId);
@@ -29,16 +29,16 @@ export function changedMembers(state: ConfState, { type, nodeId }: ConfChange): 
       return { voters: sorted([...voters, nodeId]), learners };
     case "ConfChangeRemoveNode":
     case "ConfChangeAddLearnerNode":
-      if (voters.length === 0) throw new KronError("KRON_CONFLICT", "The last voter cannot be removed");
+      if (voters.length === 0) throw new KronError("KRON_CONFLICT", "Cannot remove the last voter");
       return { voters, learners: type === "ConfChangeRemoveNode" ? learners : sorted([...learners, nodeId]) };
     default:
       return unreachable(type);
   }
 }
 
-/** `state` with sorted lists. Throws if it cannot be the membership of a group. */
+/** Returns a sorted copy of a membership, and asserts that no node is both a voter and a learner. */
 export function checkedMembers({ voters, learners }: ConfState): ConfState {
-  for (const id of learners) assert(!voters.includes(id), `Node ${id} both votes and learns`);
+  for (const id of learners) assert(!voters.includes(id), `Node ${id} is both a voter and a learner`);
   return { voters: sorted(voters), learners: sorted(learners) };
 }
 
@@ -46,20 +46,18 @@ function sorted(ids: readonly number[]): readonly number[] {
   return [...new Set(ids)].sort((a, b) => a - b);
 }
 
-/**
- * What happens to one node. `ConfChangeUpdateNode` leaves the members as they are; its `context` may bring a new address.
- */
+/** The kind of change. `ConfChangeUpdateNode` doesn't affect the membership, but its `context` can carry a new address. */
 export type ConfChangeType =
   | "ConfChangeAddNode"
   | "ConfChangeRemoveNode"
   | "ConfChangeUpdateNode"
   | "ConfChangeAddLearnerNode";
 
-/** A change of membership: one node at a time, so that any majority before it meets any majority after it. */
+/** A membership change. It affects a single node, so any majority before the change overlaps any majority after it. */
 export interface ConfChange {
   readonly type: ConfChangeType;
   readonly nodeId: number;
-  /** Data that the members need, such as addresses. The core does not read it. */
+  /** Application data, such as addresses. Opaque to the core. */
   readonly context?: Uint8Array;
 }
 
@@ -70,19 +68,17 @@ const changeTypes: readonly ConfChangeType[] = [
   "ConfChangeAddLearnerNode",
 ];
 const headerBytes = 10;
-/** Node ids take 53 bits at most: 32 low ones, then 21 high ones. */
+/** A node ID has up to 53 bits, encoded as 21 high bits and 32 low bits. */
 const lowIds = 2 ** 32;
 
 /**
- * A change as the data of an `EntryConfChange`.
+ * Encodes a change as the data of an `EntryConfChange`.
  *
- * ```
- * 0  always 0   1  always 1   2  type (u8)   3..5  high bits of the id   6..9  low bits   10  context
- * ```
+ *   0  always 0   1  always 1   2  type (u8)   3..5  high bits of the ID   6..9  low bits   10  context
  */
 export function encodeConfChange({ type, nodeId, context = NO_BYTES }: ConfChange): Uint8Array {
   if (!Number.isSafeInteger(nodeId) || nodeId <= 0)
-    throw invalid(`A node's id is a whole number from 1, not ${nodeId}`);
+    throw invalid(`Expected a node ID to be a positive integer, got ${nodeId}`);
   const bytes = new Uint8Array(headerBytes + context.length);
   const view = new DataView(bytes.buffer);
   view.setUint8(1, 1);
@@ -93,13 +89,13 @@ export function encodeConfChange({ type, nodeId, context = NO_BYTES }: ConfChang
   return bytes;
 }
 
-/** Decodes the change in an `EntryConfChange`. Throws `KRON_FRAME_INVALID`. */
+/** Decodes the data of an `EntryConfChange`. Throws `KRON_FRAME_INVALID`. */
 export function decodeConfChange(data: Uint8Array): Required<ConfChange> {
   const view = new DataView(data.buffer, data.byteOffset, data.byteLength);
   const isOne = data.length >= headerBytes && data[0] === 0 && data[1] === 1;
   const type = isOne ? changeTypes[view.getUint8(2)] : undefined;
   const nodeId = isOne ? (view.getUint32(2) % 2 ** 24) * lowIds + view.getUint32(6) : 0;
-  if (type === undefined || nodeId === 0) throw invalid("These bytes hold no change of membership");
+  if (type === undefined || nodeId === 0) throw invalid("Invalid membership change data");
   return { type, nodeId, context: data.subarray(headerBytes) };
 }
 

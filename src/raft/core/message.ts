@@ -1,10 +1,10 @@
-/** The messages of Raft: between nodes, from a node to itself, and to the threads that write and apply. */
+/** Raft messages: between nodes, from a node to itself, and to and from its storage threads. */
 
 import type { Entry, HardState, Snapshot } from "./entry.ts";
 
 /**
- * `MsgHup`, `MsgBeat`, `MsgCheckQuorum`, `MsgUnreachable`, `MsgSnapStatus` and `MsgForgetLeader` are what a node tells
- * itself and never travel. The four of `MsgStorage…` go between a node and its own storage, as `Ready` says.
+ * `MsgHup`, `MsgBeat`, `MsgCheckQuorum`, `MsgUnreachable`, `MsgSnapStatus`, and `MsgForgetLeader` are local, and never go over the network.
+ * The four `MsgStorage…` types pass between a node and its own storage (see `Ready`).
  */
 export type MessageType =
   | "MsgHup"
@@ -32,54 +32,53 @@ export type MessageType =
   | "MsgStorageApply"
   | "MsgStorageApplyResp";
 
-/** One message. All types have the same fields; unused ones are 0, empty or false. */
+/** A Raft message. Every type has the same fields, and unused ones are 0, empty, or false. */
 export interface Message {
   readonly type: MessageType;
   readonly to: number;
   readonly from: number;
   readonly term: number;
-  /** `MsgApp`: the term of the entry at `index`. Votes: the last term of the candidate's log. */
+  /** In `MsgApp`, the term of the entry at `index`. In vote requests, the term of the candidate's last entry. */
   readonly logTerm: number;
-  /** `MsgApp`: the entry before `entries`. Responses: the last entry accepted, or the one refused. */
+  /**
+   * In `MsgApp`, the index just before `entries`. In `MsgAppResp`, the last accepted index or the rejected one. In heartbeats, the round.
+   */
   readonly index: number;
   readonly entries: readonly Entry[];
   readonly commit: number;
-  /** Votes: the term of the entry at `commit`. A voter that has this entry learns that it is committed. */
+  /** In vote messages, the term of the entry at `commit`. A recipient that has that entry learns that it's committed. */
   readonly commitTerm: number;
-  /** `MsgStorageAppend`: the vote to be stored. */
+  /** In `MsgStorageAppend`, the vote to persist. */
   readonly vote: number;
   readonly snapshot: Snapshot | undefined;
   readonly reject: boolean;
   /**
-   * `MsgAppResp` that rejects: where the logs may agree; `logTerm` is the term there. `MsgHeartbeatResp`: the time of
-   * the sender's clock, which is added outside of the core.
+   * In a rejecting `MsgAppResp`, the highest index at which the logs might match, with `logTerm` as its term. In `MsgHeartbeatResp`, the
+   * sender's wall time, which is filled in outside the core.
    */
   readonly rejectHint: number;
-  /**
-   * `MsgReadIndex` and heartbeats: identifies the request. Votes: `TRANSFER_CONTEXT` if a leader asked for the
-   * election.
-   */
+  /** In `MsgReadIndex` and its response, identifies the request. In vote requests, `TRANSFER_CONTEXT` for a leadership transfer. */
   readonly context: Uint8Array;
-  /** `MsgStorageAppend` and `MsgStorageApply`: messages to deliver when that is done. */
+  /** In `MsgStorageAppend` and `MsgStorageApply`, the messages to deliver once the operation completes. */
   readonly responses: readonly Message[];
 }
 
-/** A message as callers give it. Missing fields are 0, empty or false. */
+/** A partial message. Omitted fields default to 0, empty, or false. */
 export type MessageFields = Partial<Message> & Pick<Message, "type">;
 
-/** The receiver of `MsgStorageAppend`: the thread that writes this node's log and hard state. */
+/** The recipient of `MsgStorageAppend`: the logical thread that writes this node's log and hard state. */
 export const LOCAL_APPEND_THREAD = Number.MAX_SAFE_INTEGER;
 
-/** The receiver of `MsgStorageApply`: the thread that applies committed entries on this node. */
+/** The recipient of `MsgStorageApply`: the logical thread that applies this node's committed entries. */
 export const LOCAL_APPLY_THREAD = Number.MAX_SAFE_INTEGER - 1;
 
-/** Shared by all empty fields. */
+/** Shared by all empty byte fields. */
 export const NO_BYTES = new Uint8Array(0);
 
 const noEntries: readonly Entry[] = [];
 const noResponses: readonly Message[] = [];
 
-/** Completes a message. */
+/** Fills in the defaults for a partial message. */
 export function messageOf(fields: MessageFields): Message {
   return {
     type: fields.type,
@@ -100,43 +99,44 @@ export function messageOf(fields: MessageFields): Message {
   };
 }
 
-/** Whether `id` is one of this node's own threads. */
+/** Whether `id` is one of the local storage threads. */
 export function isLocalThread(id: number): boolean {
   return id === LOCAL_APPEND_THREAD || id === LOCAL_APPLY_THREAD;
 }
 
-/** The role of a node. */
+/** A node's role. */
 export type RaftState = "follower" | "preCandidate" | "candidate" | "leader";
 
-/** State that need not be stored. */
+/** Volatile state, which doesn't need to be persisted. */
 export interface SoftState {
-  /** The known leader, 0 for none. */
+  /** The leader's ID, or 0 if it's unknown. */
   readonly lead: number;
   readonly raftState: RaftState;
 }
 
-/** The answer to `readIndex`: a read is linearizable when the state has applied `index`. */
+/** The result of `readIndex`. The read is linearizable once `index` has been applied. */
 export interface ReadState {
   readonly index: number;
   readonly requestCtx: Uint8Array;
 }
 
 /**
- * What a node asks for. Send `messages`. Those to this node's own threads are requests, which each thread handles in
- * order. It then delivers their `responses`, those for this node with `step`. So the node continues while its disk works.
+ * The work that a node needs its caller to do, which is to send `messages`. Those addressed to a local thread are storage requests. Each
+ * thread handles its requests in order and then delivers their `responses`, using `step` for the ones addressed to this node. That lets the
+ * node keep running during disk I/O.
  *
- * - `LOCAL_APPEND_THREAD` writes the hard state, unless `term` is 0, then `snapshot` or `entries`. A snapshot replaces
- *   the whole log and state; entries replace what the log had from the first of them on. If the term, the vote, entries
- *   or a snapshot are new, all of it must survive a loss of power before the responses are delivered.
- * - `LOCAL_APPLY_THREAD` applies committed `entries`, and calls `applyConfChange` for each change of membership.
+ * - `LOCAL_APPEND_THREAD` writes the hard state (unless `term` is 0), then `snapshot` or `entries`. A snapshot replaces the whole log and
+ *   state. Entries replace the log from their first index on. A new term, vote, entry, or snapshot must be durable before the responses are
+ *   delivered.
+ * - `LOCAL_APPLY_THREAD` applies the committed `entries`, and calls `applyConfChange` for each membership change.
  */
 export interface Ready {
-  /** Undefined if it has not changed. */
+  /** Undefined if it hasn't changed. */
   readonly softState: SoftState | undefined;
-  /** The hard state to be written; undefined if it has not changed. */
+  /** The hard state being written, or undefined if it hasn't changed. */
   readonly hardState: HardState | undefined;
   readonly readStates: readonly ReadState[];
-  /** The entries to be written. */
+  /** The entries being written. */
   readonly entries: readonly Entry[];
   readonly messages: readonly Message[];
 }

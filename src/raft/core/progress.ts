@@ -1,30 +1,33 @@
-/** What a leader knows about each member, and what it has sent to it without an answer. */
+/** The leader's view of each member: how much of the log it has, and which messages to it are in flight. */
 
 import { assert } from "../../primitives/assert.ts";
 
 /**
- * How a leader sends to a follower. `probe`: one `MsgApp` at a time, to find where the logs agree. `replicate`: as much
- * as the window allows. `snapshot`: nothing, until the snapshot has arrived or failed.
+ * How the leader replicates to a follower.
+ *
+ * - `probe` sends one `MsgApp` at a time, to find where the logs match.
+ * - `replicate` sends as much as the inflight window allows.
+ * - `snapshot` sends nothing until the snapshot transfer succeeds or fails.
  */
 export type ProgressState = "probe" | "replicate" | "snapshot";
 
-/** The progress of one member. `match < next` always holds. */
+/** One member's replication progress. Invariant: `match < next`. */
 export class Progress {
   readonly inflights: Inflights;
   state: ProgressState = "probe";
-  /** The last entry known to be on the member's disk. */
+  /** The last index known to be on the member's disk. */
   match = 0;
-  /** The next entry to send. */
+  /** The next index to send. */
   next: number;
-  /** The highest commit index sent to it, unless the message is known to be lost. */
+  /** The highest commit index sent to the member, unless that message is known to be lost. */
   sentCommit = 0;
-  /** In state `snapshot`: the index of the snapshot that is being sent. */
+  /** In the `snapshot` state, the index of the snapshot being sent. */
   pendingSnapshot = 0;
-  /** Whether a message has come from it since the last check of the quorum. */
+  /** Whether the member has responded since the last quorum check. */
   recentActive = false;
-  /** The last round of heartbeats it has answered. */
+  /** The latest heartbeat round the member has acknowledged. */
   round = 0;
-  /** Whether to wait for an answer, or for the next answer to a heartbeat, before sending more. */
+  /** Whether we're waiting for an append or heartbeat response before sending more. */
   #awaits = false;
 
   constructor(next: number, inflights: Inflights) {
@@ -32,12 +35,12 @@ export class Progress {
     this.inflights = inflights;
   }
 
-  /** Whether nothing may be sent now. */
+  /** Whether sending is currently throttled. */
   get isPaused(): boolean {
     return this.state === "snapshot" || this.#awaits;
   }
 
-  /** Starts again, for a leader whose log ends before `next`. */
+  /** Resets the progress for a new term or role. `next` is the index after our last entry. */
   reset(next: number): void {
     this.match = 0;
     this.next = next;
@@ -48,7 +51,7 @@ export class Progress {
   }
 
   becomeProbe(): void {
-    // After a snapshot that has arrived, the next entry is known before the member answers.
+    // After a successful snapshot, we know the next index without waiting for a response.
     const next = this.state === "snapshot" ? Math.max(this.match, this.pendingSnapshot) + 1 : this.match + 1;
     this.#enter("probe");
     this.#rewindTo(next);
@@ -66,9 +69,9 @@ export class Progress {
     this.sentCommit = index;
   }
 
-  /** Records a `MsgApp` with `count` entries from `next` on. */
+  /** Records a `MsgApp` with `count` entries, starting at `next`. */
   sent(count: number, bytes: number, commit: number): void {
-    assert(this.state !== "snapshot", "No entries are sent beside a snapshot");
+    assert(this.state !== "snapshot", "No entries are sent during a snapshot transfer");
     if (count > 0 && this.state === "replicate") {
       this.next += count;
       this.inflights.add(this.next - 1, bytes);
@@ -77,17 +80,17 @@ export class Progress {
     this.sentCommit = Math.max(this.sentCommit, commit);
   }
 
-  /** Sends again: the member has answered a heartbeat, so an unanswered `MsgApp` may be lost. */
+  /** Resumes sending. Call this on a heartbeat response, since an unacknowledged `MsgApp` may have been lost. */
   resume(): void {
     this.#awaits = false;
   }
 
-  /** Sends nothing until the next answer to a heartbeat. */
+  /** Pauses sending until the member's next response. */
   pause(): void {
     this.#awaits = true;
   }
 
-  /** Records that the member has everything up to `index`. Returns whether that is new. */
+  /** Records that the member has everything up to `index`. Returns whether `match` advanced. */
   advanceTo(index: number): boolean {
     if (index <= this.match) return false;
     this.match = index;
@@ -97,8 +100,8 @@ export class Progress {
   }
 
   /**
-   * It refused entries after `rejected`, and may agree at `hint`. Returns whether `next` was moved back. It is not for
-   * an old refusal that a later answer has overtaken (bug 33).
+   * Handles a rejection of the entries after `rejected`, with a `hint` about where the logs might match. Returns whether `next` moved back.
+   * It doesn't for a stale rejection that a later response has superseded (bug 33).
    */
   retreat(rejected: number, hint: number): boolean {
     if (this.state === "replicate") {
@@ -125,7 +128,7 @@ export class Progress {
   }
 }
 
-/** The unanswered `MsgApp` to one follower: for each, its last index and its bytes of entries, oldest first. */
+/** The sliding window of unacknowledged `MsgApp` messages to one follower. Stores each one's last index and size, oldest first. */
 export class Inflights {
   readonly #countMax: number;
   readonly #bytesMax: number;
@@ -141,7 +144,7 @@ export class Inflights {
     return this.#messages.length;
   }
 
-  /** Whether nothing more may be sent now. The last message may exceed the limit of bytes. */
+  /** Whether the window is full. The last message is allowed to overshoot the byte limit. */
   get isFull(): boolean {
     return this.count >= this.#countMax || this.#bytes >= this.#bytesMax;
   }
@@ -151,7 +154,7 @@ export class Inflights {
     this.#bytes += bytes;
   }
 
-  /** Removes the messages whose entries have arrived, as the follower has all up to `index`. */
+  /** Frees the messages whose entries are all at or below the acknowledged `index`. */
   freeTo(index: number): void {
     for (
       let oldest = this.#messages[0];

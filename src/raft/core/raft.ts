@@ -7,10 +7,7 @@ import { changedMembers, checkedMembers, decodeConfChange, votersOf } from "./me
 import { type Message, type MessageFields, messageOf, type RaftState, type ReadState } from "./message.ts";
 import { Reads } from "./reads.ts";
 
-/**
- * The state of a node, and its outgoing messages. Its behaviour is in `step.ts`, which handles each message by the current role, and in
- * `election.ts`.
- */
+/** A node's Raft state and outgoing messages. The logic that acts on it is in `step.ts`, `election.ts`, and `replication.ts`. */
 export class Raft {
   readonly config: Required<Config>;
   readonly id: number;
@@ -21,36 +18,34 @@ export class Raft {
 
   state: RaftState = "follower";
   term = 0;
-  /** The candidate that this node voted for in `term`, 0 for none. */
+  /** The candidate this node voted for in `term`, or 0. */
   vote = 0;
-  /** The known leader of `term`, 0 for none. */
+  /** The leader of `term`, or 0 if it's unknown. */
   lead = 0;
-  /** As a leader: the node that the leadership is being transferred to, 0 for none. */
+  /** Leader only: the target of a leadership transfer in progress, or 0. */
   transferee = 0;
-  /** As a leader: no change of membership may be proposed before this entry is applied. */
+  /** Leader only: no membership change may be proposed until this index has been applied. */
   pendingConfIndex = 0;
-  /** The last change of membership that has taken effect. Entries applied with it may not be finished yet. */
+  /** The index of the last membership change that took effect. It can be ahead of `applying.applied` while its batch is being applied. */
   membersIndex = 0;
-  /** As a leader: bytes of data in entries of this term that are not applied. */
+  /** Leader only: the size of the data in this term's entries that haven't been applied. */
   uncommittedBytes = 0;
 
-  /** Ticks since the last message from a leader, vote or election; as a leader: since the last check of the quorum. */
+  /** Ticks since we last heard from the leader, voted, or started an election. On the leader, ticks since the last quorum check. */
   electionElapsed = 0;
   heartbeatElapsed = 0;
-  /**
-   * Ticks after which this node campaigns, without the extension in `raw-node.ts`. Chosen again with each term and role.
-   */
+  /** The randomized election timeout in ticks, before the backoff in `raw-node.ts`. It's redrawn on every change of term or role. */
   electionTimeout = 0;
-  /** The last term with a leader, as far as this node knows, or the term in which the node was created. */
+  /** The last term known to have had a leader, or else the term this node started in. */
   ledTerm = 0;
 
-  /** Messages that may be sent at once. */
+  /** Messages that can be sent immediately. */
   messages: Message[] = [];
-  /** Messages that may be sent only when everything before them is on disk; also those to this node itself. */
+  /** Messages that have to wait until all earlier state is on disk. Includes the ones addressed to this node. */
   promises: Message[] = [];
   readStates: ReadState[] = [];
 
-  /** Reads the storage. Throws `KRON_OPTION_INVALID` and `KRON_JOURNAL_CORRUPT`. */
+  /** Restores the state from storage. Throws `KRON_JOURNAL_CORRUPT` if committed entries are missing. */
   constructor(config: Config) {
     this.config = configOf(config);
     const { storage, applied, maxCommittedSizePerReady, maxInflightMsgs, maxInflightBytes } = this.config;
@@ -62,9 +57,8 @@ export class Raft {
     this.group.change(checkedMembers(confState), this.log.lastIndex + 1);
     this.term = hardState.term;
     this.vote = hardState.vote;
-    // A crash may have kept entries of a term and lost the hard state that was written with them. No vote of that term
-    // was ever sent then, so there is none to restore. The term itself is stored with the first `Ready`, before any
-    // answer.
+    // A crash may have preserved a term's entries but lost the hard state written with them. In that case we never sent a vote in that
+    // term, so there's none to restore. The term itself is persisted by the first `Ready`, before any response goes out.
     if (this.log.lastTerm > this.term) {
       this.term = this.log.lastTerm;
       this.vote = 0;
@@ -77,29 +71,26 @@ export class Raft {
     return { term: this.term, vote: this.vote, commit: this.log.committedStable };
   }
 
-  /**
-   * Whether an entry of this leader's own term is committed. Before that, the leader cannot know the commit index
-   * (5.4.2, 8).
-   */
+  /** Whether an entry from this leader's own term has committed. Until then, it can't know the true commit index (5.4.2, 8). */
   get hasCommittedInTerm(): boolean {
     return this.log.term(this.log.committed) === this.term;
   }
 
-  /** Sends a message, by default with the node's term. */
+  /** Queues a message to send immediately. Its term defaults to ours. */
   send(fields: MessageFields): void {
-    assert(fields.to !== undefined && fields.to !== this.id, "Only promises are sent to oneself");
+    assert(fields.to !== undefined && fields.to !== this.id, "Messages to this node must wait for the append");
     this.messages.push(messageOf({ from: this.id, term: this.term, ...fields }));
   }
 
-  /** Sends a message when everything before it is on this node's disk. */
+  /** Queues a message to send once all earlier state is on disk. */
   promise(fields: MessageFields): void {
-    assert(fields.to !== undefined && fields.to !== 0, "A promise needs somebody to give it to");
+    assert(fields.to !== undefined && fields.to !== 0, "A message needs a recipient");
     this.promises.push(messageOf({ from: this.id, term: this.term, ...fields }));
   }
 
-  /** Enters `term`, or begins it again in another role. A vote given in the same term stays (5.2). */
+  /** Resets the volatile state for a new term or role. The vote is cleared only if the term changes (5.2). */
   reset(term: number): void {
-    assert(term >= this.term, `The term never falls, from ${this.term} to ${term}`);
+    assert(term >= this.term, `The term can't decrease from ${this.term} to ${term}`);
     if (term !== this.term) {
       this.term = term;
       this.vote = 0;
@@ -115,7 +106,7 @@ export class Raft {
     this.reads.clear();
   }
 
-  /** Chooses a random election timeout, so that elections rarely collide (5.2). */
+  /** Randomizes the election timeout, so that split votes are rare (5.2). */
   drawElectionTimeout(): void {
     const { electionTick, random } = this.config;
     this.electionTimeout = electionTick + Math.floor(random() * electionTick);
@@ -124,14 +115,17 @@ export class Raft {
 
 const noEntries: readonly Entry[] = [];
 
-/** Returns committed entries in pages, each once and in order, and only those that are stable on this node (bug 18). */
+/**
+ * Hands out committed entries to be applied, in batches, in order, and exactly once. Only entries that are stable on this node qualify (bug
+ * 18).
+ */
 class Applying {
   readonly #log: RaftLog;
   readonly #bytesMax: number;
   #applied: number;
-  /** Entries up to this one were returned. */
+  /** The last index handed out. */
   #handedOut: number;
-  /** Bytes that were returned and are not applied yet. */
+  /** Size of the entries handed out but not yet applied. */
   #bytes = 0;
 
   constructor(log: RaftLog, applied: number, bytesMax: number) {
@@ -142,7 +136,7 @@ class Applying {
     this.#bytesMax = bytesMax;
   }
 
-  /** The last applied entry, or the last one in a restored snapshot. */
+  /** The last index that has been applied or restored from a snapshot. */
   get applied(): number {
     return this.#applied;
   }
@@ -151,47 +145,47 @@ class Applying {
     return this.#handedOut < this.#readyTo() && (this.#bytes === 0 || this.#bytes < this.#bytesMax);
   }
 
-  /** The next page. Empty if there is nothing to apply, or enough was returned and is not applied yet. */
+  /** Returns the next batch. It's empty if there's nothing to apply, or if too much is already being applied. */
   next(): readonly Entry[] {
     if (!this.hasNext) return noEntries;
     return this.#log.slice(this.#handedOut + 1, this.#readyTo() + 1, this.#bytesMax - this.#bytes);
   }
 
-  /** Records that a page was returned. */
+  /** Marks a batch as handed out. */
   handOut(entries: readonly Entry[]): void {
     const last = entries.at(-1);
     if (last === undefined) return;
-    assert(entries[0]?.index === this.#handedOut + 1, "Entries are applied in order and once");
+    assert(entries[0]?.index === this.#handedOut + 1, "Entries are applied in order, exactly once");
     this.#handedOut = last.index;
     this.#bytes += bytesOf(entries);
   }
 
-  /** Records that a page was applied. */
+  /** Marks a batch as applied. */
   done(entries: readonly Entry[]): void {
     const last = entries.at(-1);
     if (last === undefined) return;
     this.#bytes = Math.max(0, this.#bytes - bytesOf(entries));
-    // A newer snapshot may have been restored while a page was applied.
+    // A newer snapshot may have been restored while the batch was being applied.
     this.#applied = Math.max(this.#applied, last.index);
   }
 
-  /** Records that a snapshot was restored. Nothing up to it remains to be applied. */
+  /** Skips everything that a restored snapshot covers. */
   restored(index: number): void {
     this.#applied = Math.max(this.#applied, index);
     this.#handedOut = Math.max(this.#handedOut, index);
   }
 
-  /** Entries after a snapshot wait until the snapshot is on disk. */
+  /** Returns the last index that can be applied. Nothing can be while a snapshot is waiting to be written. */
   #readyTo(): number {
     return this.#log.unstable.snapshot === undefined ? this.#log.committedStable : 0;
   }
 }
 
-// Finds changes of membership in a node's log that are not applied yet.
+// Helpers for finding unapplied membership changes in the log.
 
 const pageBytes = 1024 * 1024;
 
-/** The first change of membership from entry `from` to `last`, if there is one. */
+/** Returns the first membership change between `from` and `last`, inclusive, if any. */
 export function nextConfChange(log: RaftLog, from: number, last: number): Entry | undefined {
   for (let next = from; next <= last; ) {
     const entries = log.slice(next, last + 1, pageBytes);
@@ -203,9 +197,9 @@ export function nextConfChange(log: RaftLog, from: number, last: number): Entry 
 }
 
 /**
- * The applied members, and the members after each later change in the log. After a crash, a node may not know that
- * these changes are committed. It must then win an election in all of these memberships. Otherwise it could lead while
- * another leader, elected by the new members, exists.
+ * Returns the applied membership, followed by the membership after each later change in the log. After a crash, a node may not know that
+ * those changes committed, so it has to win an election in every one of them. Otherwise it could become leader alongside one elected by the
+ * new members.
  */
 export function membersAhead({ log, applying, membersIndex, group }: Raft): readonly ConfState[] {
   const all = [group.members];
@@ -220,11 +214,11 @@ export function membersAhead({ log, applying, membersIndex, group }: Raft): read
 }
 
 /**
- * Whether this node may campaign and lead: it has a vote in the applied membership or in a later one in its log, and no
- * snapshot is being written.
+ * Whether this node is eligible to campaign and lead: it's a voter in the applied membership or a later one in its log, and it has no
+ * pending snapshot.
  *
- * The later one counts because it may be committed without this node knowing. Its vote can then be needed for a
- * majority, while it refuses candidates with shorter logs. So only this node can win.
+ * A later membership counts because it may have committed without our knowing. A majority could then need our vote, which we'd deny to
+ * candidates with shorter logs, so we'd be the only node that can win.
  */
 export function mayLead(raft: Raft): boolean {
   const { group, id, log } = raft;
@@ -232,7 +226,7 @@ export function mayLead(raft: Raft): boolean {
   return group.isVoter(id) || votersOf(membersAhead(raft)).includes(id);
 }
 
-/** Whether a committed change of membership is not applied yet. */
+/** Whether there's a committed membership change that hasn't been applied yet. */
 export function isChangeDecided({ log, applying }: Raft): boolean {
   return nextConfChange(log, applying.applied + 1, log.committed) !== undefined;
 }

@@ -1,11 +1,10 @@
 /**
- * A node of a Raft group, driven from outside: it never waits, reads no clock, draws no random number and uses no disk
- * or network. The caller calls `tick` at regular times and `step` for each received message, and executes what `ready`
- * returns.
+ * A Raft node as a pure state machine: it has no I/O, timers, clock, or randomness of its own. The caller invokes `tick` at regular
+ * intervals and `step` for each incoming message, and then does whatever `ready` returns.
  *
- * The interface follows etcd-io/raft. The paper is "In Search of an Understandable Consensus Algorithm" (comments give
- * only its section numbers), the dissertation "Consensus: Bridging Theory and Practice". "bug 5" is a bug that other
- * implementations had, listed in test/raft/core/known-bugs.ts.
+ * The interface follows etcd-io/raft. In this directory's comments, bare section numbers refer to the paper "In Search of an Understandable
+ * Consensus Algorithm", and "dissertation" means "Consensus: Bridging Theory and Practice". References like "bug 5" are to bugs found in
+ * other implementations, which are listed in test/raft/core/known-bugs.ts.
  */
 
 import { assert } from "../../primitives/assert.ts";
@@ -31,7 +30,7 @@ import { mayLead, nextConfChange, Raft } from "./raft.ts";
 import { broadcastAppend, commitByQuorum, sendAppend } from "./replication.ts";
 import { step } from "./step.ts";
 
-/** The result of sending a snapshot. */
+/** The outcome of sending a snapshot. */
 export type SnapshotStatus = "SnapshotFinish" | "SnapshotFailure";
 
 const localTypes: ReadonlySet<MessageType> = new Set<MessageType>([
@@ -47,25 +46,22 @@ const localTypes: ReadonlySet<MessageType> = new Set<MessageType>([
   "MsgStorageApplyResp",
 ]);
 
-/** One node. `Ready` documents what to do. */
+/** The Raft core's public interface. See `Ready` for the caller's responsibilities. */
 export class RawNode {
   readonly #raft: Raft;
-  /** The values that were returned last, to find changes. */
+  /** The values from the last `Ready`, for detecting changes. */
   #softState: SoftState;
   #hardState: HardState;
 
-  /** Reads `config.storage`. Throws `KRON_OPTION_INVALID`, and `KRON_JOURNAL_CORRUPT` if entries are missing. */
+  /** Restores the node from `config.storage`. Throws `KRON_JOURNAL_CORRUPT` if committed entries are missing. */
   constructor(config: Config) {
     this.#raft = new Raft(config);
     this.#softState = softStateOf(this.#raft);
-    // The stored values. If the node has changed them, the first `Ready` contains the difference.
+    // Start from the stored hard state, so the first `Ready` includes any changes made during construction.
     this.#hardState = config.storage.initialState().hardState;
   }
 
-  /**
-   * One tick has passed; options count in ticks. After a pause of the process, call it for all missed ticks before
-   * anything else.
-   */
+  /** Advances the logical clock by one tick. After the process has been suspended, call this for every missed tick before anything else. */
   tick(): void {
     tick(this.#raft);
   }
@@ -81,30 +77,25 @@ export class RawNode {
   }
 
   /**
-   * Handles a message from another node or from this node's own threads. Outdated ones are ignored. Throws
-   * `KRON_FRAME_INVALID` for a type that is never sent, and `KRON_JOURNAL_CORRUPT` if entries are missing that this
-   * node had confirmed: it must stop.
+   * Handles a message from a peer or from one of this node's storage threads. Stale messages are ignored. Throws `KRON_FRAME_INVALID` if a
+   * peer sent a local-only type. Throws `KRON_JOURNAL_CORRUPT` if this node has lost entries it acknowledged, in which case it must stop.
    */
   step(message: MessageFields): void {
     const whole = messageOf(message);
     if (localTypes.has(whole.type) && !isLocalThread(whole.from)) {
-      throw new KronError("KRON_FRAME_INVALID", `${whole.type} never comes from another node`);
+      throw new KronError("KRON_FRAME_INVALID", `Received local-only message type ${whole.type} from another node`);
     }
     step(this.#raft, whole);
   }
 
-  /**
-   * Proposes `data` for the log of a leader. Several pieces become consecutive entries. Throws `KRON_PROPOSAL_DROPPED`,
-   * also on a follower.
-   */
+  /** Proposes `data` on the leader. An array becomes consecutive entries. Throws `KRON_PROPOSAL_DROPPED`, including on a follower. */
   propose(data: Uint8Array | readonly Uint8Array[]): void {
     const pieces = data instanceof Uint8Array ? [data] : data;
     this.#propose(pieces.map((piece) => ({ term: 0, index: 0, type: "EntryNormal", data: piece })));
   }
 
   /**
-   * Proposes a change of membership. If it is impossible now, an empty entry is committed instead. Throws
-   * `KRON_PROPOSAL_DROPPED`.
+   * Proposes a membership change. If it isn't allowed right now, an empty entry is committed in its place. Throws `KRON_PROPOSAL_DROPPED`.
    */
   proposeConfChange(change: ConfChange): void {
     const data = encodeConfChange(change);
@@ -112,14 +103,14 @@ export class RawNode {
   }
 
   /**
-   * Applies the change in a committed `EntryConfChange`, and returns the membership to store with the state. Throws
-   * `KRON_CONFLICT` if the change is impossible; no leader commits such a change.
+   * Applies the change in a committed `EntryConfChange`, and returns the membership to store with the state. Throws `KRON_CONFLICT` for an
+   * invalid change, which no leader would commit.
    */
   applyConfChange(change: ConfChange): ConfState {
     return applyConfChange(this.#raft, change);
   }
 
-  /** Whether `ready` would return anything. */
+  /** Whether `ready` has any work to return. */
   hasReady(): boolean {
     const { messages, promises, readStates, log, applying } = this.#raft;
     return (
@@ -134,7 +125,7 @@ export class RawNode {
     );
   }
 
-  /** What to do now. Everything is returned once. */
+  /** Returns the pending work. Each item is returned only once. */
   ready(): Ready {
     const raft = this.#raft;
     const { log, applying, readStates, messages, promises } = raft;
@@ -143,7 +134,7 @@ export class RawNode {
     const snapshot = log.unstable.nextSnapshot;
     const entries = log.unstable.next();
     const committed = applying.next();
-    assert(snapshot === undefined || entries.length + committed.length === 0, "A snapshot comes alone");
+    assert(snapshot === undefined || entries.length + committed.length === 0, "A Ready with a snapshot has no entries");
     if (hardState !== undefined || entries.length > 0 || snapshot !== undefined || promises.length > 0) {
       messages.push(appendRequest(raft, hardState, entries, snapshot));
     }
@@ -157,36 +148,34 @@ export class RawNode {
     return { softState, hardState, readStates, entries, messages };
   }
 
-  /** The state of the node and, on a leader, of the members. */
+  /** Returns this node's status. On the leader, that includes each member's progress. */
   status(): Status {
     return statusOf(this.#raft);
   }
 
-  /** Transfers the leadership to `transferee`, a voter. Ends without success after an election timeout. */
+  /** Starts transferring leadership to `transferee`, which must be a voter. The transfer is abandoned after an election timeout. */
   transferLeader(transferee: number): void {
     this.#stepLocal({ type: "MsgTransferLeader", from: transferee });
   }
 
-  /** Forgets the leader, so that this follower may vote at once when the leader is known to be gone. */
+  /** Makes a follower forget its leader, so it can vote immediately. Use this when the leader is known to be dead. */
   forgetLeader(): void {
     this.#stepLocal({ type: "MsgForgetLeader" });
   }
 
-  /** Reports that the last message to `id` was not delivered. */
+  /** Reports that the last message to `id` wasn't delivered. */
   reportUnreachable(id: number): void {
     this.#stepLocal({ type: "MsgUnreachable", from: id });
   }
 
-  /**
-   * Reports the result of sending a snapshot to `id`. Until then, or until `id` answers, nothing else is sent to it.
-   */
+  /** Reports the outcome of sending a snapshot to `id`. Replication to that node is paused until this is called or the node responds. */
   reportSnapshot(id: number, status: SnapshotStatus): void {
     this.#stepLocal({ type: "MsgSnapStatus", from: id, reject: status === "SnapshotFailure" });
   }
 
   /**
-   * Asks for an index to read at. `readStates` will contain it with `requestCtx`, which identifies the request. A read
-   * of a state that has applied that index is linearizable. There may be no answer; then ask again.
+   * Requests a read index, which later appears in `readStates` along with `requestCtx`. A read is linearizable once that index has been
+   * applied. The request can be lost silently, so the caller has to retry.
    */
   readIndex(requestCtx: Uint8Array): void {
     this.#stepLocal({ type: "MsgReadIndex", context: requestCtx });
@@ -199,8 +188,8 @@ export class RawNode {
   #propose(entries: readonly Entry[]): void {
     const raft = this.#raft;
     if (entries.length === 0 || !step(raft, messageOf({ type: "MsgProp", from: raft.id, entries }))) return;
-    throw new KronError("KRON_PROPOSAL_DROPPED", `Node ${raft.id} cannot take a proposal now`, {
-      hint: "Propose again when there is a leader, and less is waiting to be committed",
+    throw new KronError("KRON_PROPOSAL_DROPPED", `Node ${raft.id} can't accept proposals right now`, {
+      hint: "Retry once there's a leader and the backlog of uncommitted entries has shrunk",
       details: { lead: raft.lead, state: raft.state, uncommittedBytes: raft.uncommittedBytes },
     });
   }
@@ -222,8 +211,8 @@ function softStateOf({ lead, state }: Raft): SoftState {
 }
 
 /**
- * What to write, with the messages that may be sent after it. The last one confirms the end of the log in the current
- * term, because in a later term the entries may have changed (bug 28).
+ * Builds a `MsgStorageAppend`, with the responses to deliver once it's durable. The last response acknowledges the end of the log. It's
+ * tied to the current term, because the entries may be replaced in a later one (bug 28).
  */
 function appendRequest(
   { id, term, log, promises }: Raft,
@@ -246,20 +235,20 @@ function applyRequest({ id }: Raft, entries: readonly Entry[]): Message {
   return messageOf({ type: "MsgStorageApply", from: id, to: LOCAL_APPLY_THREAD, entries, responses: [response] });
 }
 
-/** Applies a committed change. Throws `KRON_CONFLICT` when it does not fit the current membership. */
+/** Applies a committed change. Throws `KRON_CONFLICT` if it's invalid for the current membership. */
 function applyConfChange(raft: Raft, change: ConfChange): ConfState {
   const { group, log, applying, membersIndex } = raft;
-  // A snapshot that is being written has replaced the entries, and has its own members.
+  // A pending snapshot has replaced the entries, and brings its own membership.
   if (log.unstable.snapshot === undefined) {
     const from = Math.max(applying.applied, membersIndex) + 1;
     raft.membersIndex = nextConfChange(log, from, log.committed)?.index ?? membersIndex;
   }
   const members = changedMembers(group.members, change);
   const wasMember = group.progressOf(raft.id) !== undefined;
-  // Replication to a new member begins with the last entry.
+  // Start probing a new member at the last entry.
   group.change(members, Math.max(1, log.lastIndex));
   if (raft.state !== "leader") return members;
-  // A leader that has just become a member must count itself.
+  // A leader that has just become a member needs to count its own log toward the quorum.
   if (!wasMember && group.progressOf(raft.id) !== undefined) {
     raft.promise({ type: "MsgAppResp", to: raft.id, index: log.lastIndex });
   }
@@ -268,24 +257,23 @@ function applyConfChange(raft: Raft, change: ConfChange): ConfState {
     return members;
   }
   if (!group.isVoter(raft.transferee)) raft.transferee = 0;
-  // The quorum may be smaller now.
+  // The quorum may have shrunk.
   if (commitByQuorum(raft)) broadcastAppend(raft);
   else for (const id of group.ids) if (id !== raft.id) sendAppend(raft, id, false);
   return members;
 }
 
-/** Consecutive terms without a leader before election timeouts become longer. Fewer may be split votes. */
+/** How many leaderless terms in a row we tolerate before backing off. The first few may just be split votes. */
 const hastyTerms = 2;
-/** The largest factor for election timeouts. */
+/** Cap on the election timeout's backoff factor. */
 const timeoutFactorMax = 4;
 
-/** One tick has passed. */
 function tick(raft: Raft): void {
   raft.electionElapsed += 1;
   if (raft.lead !== 0) raft.ledTerm = raft.term;
   if (raft.state === "leader") tickLeader(raft);
   else if (raft.electionElapsed >= raft.electionTimeout * timeoutFactor(raft)) {
-    // A node that cannot campaign must not protect a leader that is gone either (bug 12).
+    // Even a node that can't campaign must stop protecting a leader that's gone (bug 12).
     raft.lead = 0;
     if (mayLead(raft)) stepLocal(raft, "MsgHup");
     else tellCommitted(raft);
@@ -294,8 +282,8 @@ function tick(raft: Raft): void {
 }
 
 /**
- * The factor for election timeouts: it doubles with each term without a leader. If disks or the network take longer
- * than an election timeout, votes arrive after their candidate has given up, and the next term would fail too.
+ * Returns the election timeout's backoff factor, which doubles with each leaderless term. If disks or the network are slower than the
+ * timeout, votes arrive after the candidate has given up, and every term would fail the same way.
  */
 function timeoutFactor({ term, ledTerm }: Raft): number {
   return Math.min(timeoutFactorMax, 2 ** Math.max(0, term - ledTerm - hastyTerms));
@@ -307,7 +295,7 @@ function tickLeader(raft: Raft): void {
   if (raft.electionElapsed >= electionTick) {
     raft.electionElapsed = 0;
     if (checkQuorum) stepLocal(raft, "MsgCheckQuorum");
-    // The transfer of leadership has timed out.
+    // Abandon any leadership transfer, since it has timed out.
     raft.transferee = 0;
   }
   if (raft.state === "leader" && raft.heartbeatElapsed >= heartbeatTick) {
@@ -320,40 +308,39 @@ function stepLocal(raft: Raft, type: "MsgHup" | "MsgCheckQuorum" | "MsgBeat"): v
   step(raft, messageOf({ type, from: raft.id }));
 }
 
-/** The progress of one member. */
+/** The leader's view of one member's replication progress. */
 export interface ProgressStatus {
   readonly state: ProgressState;
-  /** The last entry known to be on its disk. */
+  /** The last index known to be on the member's disk. */
   readonly match: number;
-  /** The next entry to send to it. */
+  /** The next index to send. */
   readonly next: number;
-  /** The index of the snapshot that is being sent to it, 0 for none. */
+  /** The index of the snapshot being sent, or 0. */
   readonly pendingSnapshot: number;
-  /** Whether a message has come from it since the last check of the quorum. */
+  /** Whether the member has responded since the last quorum check. */
   readonly recentActive: boolean;
-  /** Unanswered `MsgApp` with entries. */
+  /** The number of unacknowledged `MsgApp` messages that carry entries. */
   readonly inflights: number;
 }
 
-/** The state of a node and its group. */
+/** A point-in-time copy of a node's Raft state. */
 export interface Status {
   readonly id: number;
   readonly term: number;
   readonly vote: number;
   readonly commit: number;
   readonly applied: number;
-  /** The end of its log, on disk or not. */
+  /** The last index in the log, including unstable entries. */
   readonly lastIndex: number;
   readonly lead: number;
   readonly state: RaftState;
-  /** The node that the leadership is being transferred to, 0 for none. */
+  /** The target of a leadership transfer in progress, or 0. */
   readonly leadTransferee: number;
   readonly config: ConfState;
-  /** By node id, including this one; empty unless this node leads. */
+  /** Keyed by node ID, including this node's. Empty except on the leader. */
   readonly progress: ReadonlyMap<number, ProgressStatus>;
 }
 
-/** Copies the state of `raft`. */
 function statusOf(raft: Raft): Status {
   const { id, term, vote, lead, state, log, applying, group } = raft;
   const progress = new Map<number, ProgressStatus>();

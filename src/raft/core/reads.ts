@@ -1,27 +1,26 @@
-/** A linearizable read that a leader was asked for. */
+/** A linearizable read request, as seen by the leader. */
 export interface Read {
-  /** The node that asked. */
+  /** The requesting node. */
   readonly from: number;
   readonly context: Uint8Array;
 }
 
 interface WaitingRead extends Read {
-  /** The commit index when it was asked. */
+  /** The commit index when the request arrived. */
   readonly index: number;
-  /** The round of heartbeats that began after it was asked. */
+  /** The first heartbeat round sent after the request arrived. */
   readonly round: number;
 }
 
-/** Further reads get no answer, like lost requests. */
+/** Reads beyond this limit are dropped, as if the request had been lost. */
 const waitingMax = 10_000;
 
 /**
- * The pending reads of a leader (dissertation, 6.4). A read may be answered when a quorum has answered a round of
- * heartbeats that began after it: no other node was leader then. Rounds are numbered from 1 in each term. Many reads
- * share one.
+ * A leader's pending reads (dissertation, 6.4). A read can proceed once a quorum acknowledges a heartbeat round that was sent after it
+ * arrived, which proves there was no newer leader at the time. Rounds are numbered from 1 in each term, and many reads can share one.
  */
 export class Reads {
-  /** Reads that came before the leader knew the commit index. */
+  /** Reads that arrived before the leader knew the commit index. */
   #early: Read[] = [];
   #waiting: WaitingRead[] = [];
   #round = 0;
@@ -34,43 +33,41 @@ export class Reads {
     this.#hasLeft = true;
   }
 
-  /** Keeps a read until the first entry of the term is committed. */
+  /** Defers a read until an entry from this term has committed. */
   keepEarly(read: Read): void {
     if (this.#early.length < waitingMax) this.#early.push(read);
   }
 
-  /** Removes and returns the reads kept by `keepEarly`. */
+  /** Removes and returns the reads deferred by `keepEarly`. */
   takeEarly(): readonly Read[] {
     const reads = this.#early;
     this.#early = [];
     return reads;
   }
 
-  /**
-   * Whether a read that comes now needs a new round, as the heartbeats of the last one may have been answered already.
-   */
+  /** Whether a new read needs a new round. Once a round's heartbeats have been sent, later reads can't join it. */
   get needsRound(): boolean {
     return this.#hasLeft;
   }
 
-  /** Begins a round; its heartbeats must be sent next. Returns its number. */
+  /** Starts a round and returns its number. The caller must send the heartbeats. */
   beginRound(): number {
     this.#round += 1;
     this.#hasLeft = false;
     return this.#round;
   }
 
-  /** The heartbeats of the last round were returned to be sent. */
+  /** Call when the current round's heartbeats have been handed out in a `Ready`. */
   roundHasLeft(): void {
     this.#hasLeft = true;
   }
 
-  /** Adds a read to the last round. */
+  /** Adds a read to the current round. */
   await(read: Read, index: number): void {
     if (this.#waiting.length < waitingMax) this.#waiting.push({ ...read, index, round: this.#round });
   }
 
-  /** A quorum has answered `round`. Returns the reads that may be answered now, in order. */
+  /** Call when a quorum has acknowledged `round`. Removes and returns the reads that this confirms, in order. */
   confirm(round: number): readonly (Read & { readonly index: number })[] {
     const count = this.#waiting.findIndex((read) => read.round > round);
     return this.#waiting.splice(0, count < 0 ? this.#waiting.length : count);

@@ -1,4 +1,4 @@
-/** What a leader appends to its log, and sends to its followers: entries, snapshots and heartbeats (5.3, 7). */
+/** The leader's side of replication: appending to its own log, and sending entries, snapshots, and heartbeats to followers (5.3, 7). */
 
 import { bytesOf, type Entry } from "./entry.ts";
 import type { Message } from "./message.ts";
@@ -6,21 +6,21 @@ import type { Progress } from "./progress.ts";
 import { nextConfChange, type Raft } from "./raft.ts";
 import type { Read } from "./reads.ts";
 
-/** Sends each member its next entries, or the commit index. */
+/** Sends every peer its next entries, or just the commit index if it's up to date. */
 export function broadcastAppend(raft: Raft): void {
   for (const id of raft.group.ids) if (id !== raft.id && sendAppend(raft, id, true)) sendAllowed(raft, id);
 }
 
-/** Sends `to` as much as its window allows. */
+/** Sends `to` as many entries as its inflight window allows. */
 function sendAllowed(raft: Raft, to: number): void {
   while (sendAppend(raft, to, false)) {
-    // Each call sends one message, until there is nothing left to send or the window is full.
+    // Each call sends one message, until the follower is up to date or the window is full.
   }
 }
 
 /**
- * Sends `to` its next entries, or a snapshot if they were compacted. If there are none, a message with only the commit
- * index is sent if `evenEmpty`. Returns whether anything was sent.
+ * Sends `to` its next entries, or a snapshot if they've been compacted. If there are no entries to send and `evenEmpty` is set, sends just
+ * the commit index. Returns whether it sent anything.
  */
 export function sendAppend(raft: Raft, to: number, evenEmpty: boolean): boolean {
   const progress = raft.group.progressOf(to);
@@ -38,13 +38,13 @@ export function sendAppend(raft: Raft, to: number, evenEmpty: boolean): boolean 
   return true;
 }
 
-/** Begins a round of heartbeats, by which the leader shows that it still leads, and learns who follows. */
+/** Starts a heartbeat round, which both asserts our leadership and tells us who's still following. */
 export function broadcastHeartbeat(raft: Raft): void {
   const round = raft.reads.beginRound();
   for (const id of raft.group.ids) {
     const progress = raft.group.progressOf(id);
     if (id === raft.id || progress === undefined) continue;
-    // Only up to `match` are the follower's entries known to equal the leader's (bug 34).
+    // Don't let a follower commit past `match`, since its later entries may differ from ours (bug 34).
     const commit = Math.min(progress.match, raft.log.committed);
     raft.send({ type: "MsgHeartbeat", to: id, index: round, commit });
     progress.sentCommit = Math.max(progress.sentCommit, commit);
@@ -52,7 +52,7 @@ export function broadcastHeartbeat(raft: Raft): void {
 }
 
 function sendSnapshot(raft: Raft, to: number, progress: Progress): boolean {
-  // A member that does not answer would not receive the snapshot, and nothing else could be sent to it meanwhile.
+  // Don't send a snapshot to an inactive member. It wouldn't arrive, and replication would be paused in the meantime.
   if (!progress.recentActive) return false;
   const snapshot = raft.log.snapshot();
   if (snapshot === undefined || snapshot.metadata.index === 0) return false;
@@ -61,12 +61,12 @@ function sendSnapshot(raft: Raft, to: number, progress: Progress): boolean {
   return true;
 }
 
-/** A proposal without an index in the log. */
+/** An entry that hasn't been assigned a term or index yet. */
 export type Proposal = Pick<Entry, "type" | "data">;
 
 /**
- * Appends proposals to a leader's log. Returns false, and appends nothing, if they would exceed
- * `maxUncommittedEntriesSize`. A proposal always fits if nothing is uncommitted.
+ * Appends proposals to the leader's log. Returns false, appending nothing, if they would exceed `maxUncommittedEntriesSize`. Proposals
+ * always fit if nothing is uncommitted.
  */
 export function appendOwn(raft: Raft, proposals: readonly Proposal[]): boolean {
   const { log, term, id } = raft;
@@ -81,27 +81,27 @@ export function appendOwn(raft: Raft, proposals: readonly Proposal[]): boolean {
     return { term, index, type, data };
   });
   log.append(entries);
-  // The leader counts itself only when its own disk has the entries (dissertation, 10.2.1).
+  // The leader counts toward the quorum only once the entries are on its own disk (dissertation, 10.2.1).
   raft.promise({ type: "MsgAppResp", to: id, index });
   return true;
 }
 
-/** Subtracts applied entries from the size of uncommitted data. */
+/** Subtracts applied entries from the leader's uncommitted size. */
 export function releaseOwn(raft: Raft, entries: readonly Entry[]): void {
   if (raft.state !== "leader") return;
   for (const { term, data } of entries) if (term === raft.term) raft.uncommittedBytes -= data.length;
 }
 
-// How a leader handles the answers of its followers and of its own disk, and requests to read (6.4 of the dissertation).
+// How the leader handles responses from its followers and its own disk, and read requests (dissertation, 6.4).
 
-/** A member has entries on disk, or refuses some. */
+/** Handles a member's acknowledgment or rejection of entries. */
 export function hearAppendResponse(raft: Raft, progress: Progress, message: Message): void {
   progress.recentActive = true;
   if (message.reject) hearRejection(raft, progress, message);
   else hearAcceptance(raft, progress, message);
 }
 
-/** A follower has answered a heartbeat. Earlier messages to it may be lost. */
+/** Handles a heartbeat response. Resumes replication, in case earlier messages to the follower were lost. */
 export function hearHeartbeatResponse(raft: Raft, progress: Progress, { from, index }: Message): void {
   progress.recentActive = true;
   progress.round = Math.max(progress.round, index);
@@ -111,8 +111,8 @@ export function hearHeartbeatResponse(raft: Raft, progress: Progress, { from, in
 }
 
 /**
- * Commits what a quorum has, if it is of this term (5.3, 5.4.2; figure 8). Returns whether the commit index has
- * changed.
+ * Commits the highest index that a quorum has, provided it's from the current term (5.3, 5.4.2; figure 8). Returns whether the commit index
+ * advanced.
  */
 export function commitByQuorum(raft: Raft): boolean {
   const { log } = raft;
@@ -121,22 +121,20 @@ export function commitByQuorum(raft: Raft): boolean {
   const allowed = decidedByMembers(raft, index);
   if (allowed <= log.committed) return false;
   log.commitTo(allowed);
-  // If a change of membership is pending, earlier leaders may have committed more than this one knows.
+  // With a membership change pending, the commit may have stopped short of this term, so earlier leaders may have committed more than we
+  // know.
   if (raft.hasCommittedInTerm) askEarlyReads(raft);
   return true;
 }
 
-/**
- * The highest index up to `index` that the current members may commit: that of the first change of membership that is
- * not applied. Its new voters count for everything after it.
- */
+/** Caps `index` at the first unapplied membership change, because later entries need a quorum of the new voters. */
 function decidedByMembers({ log, applying, pendingConfIndex }: Raft, index: number): number {
   const last = Math.min(index, pendingConfIndex);
   return nextConfChange(log, applying.applied + 1, last)?.index ?? index;
 }
 
 function hearRejection(raft: Raft, progress: Progress, { from, index, rejectHint, logTerm }: Message): void {
-  // The follower reports where the logs may agree, and its term there. The leader skips its entries of later terms.
+  // The follower reports where the logs might match, and its term at that index. We skip back over our entries from later terms.
   const hint = logTerm > 0 ? raft.log.lastNotAbove(rejectHint, logTerm).index : rejectHint;
   if (!progress.retreat(index, hint)) return;
   if (progress.state === "replicate") progress.becomeProbe();
@@ -145,7 +143,7 @@ function hearRejection(raft: Raft, progress: Progress, { from, index, rejectHint
 
 function hearAcceptance(raft: Raft, progress: Progress, { from, index }: Message): void {
   const isNews = progress.advanceTo(index);
-  // An answered probe ends the search, even if it brought nothing new.
+  // A successful probe ends probing, even if it didn't advance `match`.
   if (!isNews && !(progress.state === "probe" && progress.match === index)) return;
   if (progress.state === "replicate") progress.inflights.freeTo(index);
   else if (progress.state === "probe" || progress.match + 1 >= raft.log.firstIndex) progress.becomeReplicate();
@@ -156,25 +154,25 @@ function hearAcceptance(raft: Raft, progress: Progress, { from, index }: Message
   if (from === raft.transferee && progress.match === raft.log.lastIndex) raft.send({ type: "MsgTimeoutNow", to: from });
 }
 
-/** Whether a follower could commit more than it has been told, with what has been sent to it. */
+/** Whether a newer commit index would let the follower commit more of the entries it has been sent. */
 function isBehindOnCommit(raft: Raft, { next, sentCommit }: Progress): boolean {
   return raft.log.committed > sentCommit && sentCommit < next - 1;
 }
 
-/** Handles a read request of this node or a follower. */
+/** Handles a read request from this node or a follower. */
 export function askRead(raft: Raft, { from, context }: Message): void {
-  // The commit index is unknown before an entry of this term is committed, even in a group of one (bug 45).
+  // The commit index is unknown until an entry from this term commits, even in a single-node group (bug 45).
   if (raft.hasCommittedInTerm) confirmLater(raft, [{ from, context }]);
   else raft.reads.keepEarly({ from, context });
 }
 
-/** Handles the reads that came before an entry of the term was committed. */
+/** Handles the reads that arrived before an entry from this term had committed. */
 function askEarlyReads(raft: Raft): void {
   const reads = raft.reads.takeEarly();
   if (reads.length > 0) confirmLater(raft, reads);
 }
 
-/** Answers the reads that a quorum has confirmed. */
+/** Responds to the reads that a quorum has confirmed. */
 function answerConfirmedReads(raft: Raft): void {
   for (const { from, context, index } of raft.reads.confirm(raft.group.confirmedRound(raft.id))) {
     if (from === raft.id) raft.readStates.push({ index, requestCtx: context });

@@ -1,4 +1,4 @@
-/** Handles every incoming message. Its term decides whether it is accepted at all (5.1). */
+/** Dispatches every incoming message, first by term (5.1) and then by role. */
 
 import { assert } from "../../primitives/assert.ts";
 import { isKronError } from "../../primitives/errors.ts";
@@ -28,7 +28,7 @@ import {
   sendAppend,
 } from "./replication.ts";
 
-/** Handles a message. Returns whether a proposal was dropped. */
+/** Handles a message. Returns true if it was a proposal that was dropped. */
 export function step(raft: Raft, message: Message): boolean {
   if (message.commitTerm > 0) learnCommitted(raft, message);
   if (message.term > raft.term && !enterTerm(raft, message)) return false;
@@ -51,7 +51,7 @@ export function step(raft: Raft, message: Message): boolean {
     case "MsgStorageApplyResp":
       raft.applying.done(message.entries);
       releaseOwn(raft, message.entries);
-      // Entries after a change of membership had to wait for it.
+      // Entries after a membership change couldn't commit until it was applied.
       if (raft.state === "leader" && commitByQuorum(raft)) broadcastAppend(raft);
       return false;
     default:
@@ -62,24 +62,24 @@ export function step(raft: Raft, message: Message): boolean {
 function stepRole(raft: Raft, message: Message): boolean {
   const { type, from, term } = message;
   if (type === "MsgApp" || type === "MsgHeartbeat" || type === "MsgSnap") {
-    assert(raft.lead === 0 || raft.lead === from, `Nodes ${raft.lead} and ${from} both lead term ${term}`);
+    assert(raft.lead === 0 || raft.lead === from, `Nodes ${raft.lead} and ${from} are both leaders in term ${term}`);
   }
   if (raft.state === "leader") return stepLeader(raft, message);
   return raft.state === "follower" ? stepFollower(raft, message) : stepCandidate(raft, message);
 }
 
-/** Enters a later term. Returns false when the message must be ignored. */
+/** Handles a message from a later term, usually by moving to that term. Returns false if the message must be ignored. */
 function enterTerm(raft: Raft, message: Message): boolean {
   const { type, from, term, reject, context } = message;
   switch (type) {
     case "MsgPreVote":
-      // A pre-vote is about a term that no node has entered.
+      // A pre-vote is for a term that no node has entered yet, so it never changes ours.
       return !isLeaderProtected(raft);
     case "MsgVote":
       if (isLeaderProtected(raft) && !isTransfer(context)) return false;
       break;
     case "MsgPreVoteResp":
-      // A grant is for the term that this node would enter.
+      // A granted pre-vote carries the term we'd enter if we won.
       if (!reject) return term === raft.term + 1;
       break;
     default:
@@ -90,25 +90,25 @@ function enterTerm(raft: Raft, message: Message): boolean {
   return true;
 }
 
-/** A message of an earlier term changes nothing, but its sender may need to learn the current term (bug 12). */
+/** A message from an earlier term changes nothing, but its sender may need to learn the current term (bug 12). */
 function answerStale(raft: Raft, message: Message): void {
   const { type, from } = message;
   const { checkQuorum, preVote } = raft.config;
   if ((type === "MsgApp" || type === "MsgHeartbeat") && (checkQuorum || preVote || !mayLead(raft))) {
-    // A node in a later term than its leader can neither follow it nor, with pre-votes or as a learner, depose it. So
-    // it answers with its term.
+    // We can't follow a leader from an earlier term, and with pre-vote or as a learner we can't depose it by campaigning either. Responding
+    // with our term makes it step down.
     raft.promise({ type: "MsgAppResp", to: from });
   } else if (type === "MsgPreVote") {
     raft.promise({ type: "MsgPreVoteResp", to: from, reject: true });
   } else if (type === "MsgStorageAppendResp") {
-    // The entries may have been replaced since. A snapshot stays valid.
+    // The entries may have been replaced since then, but a snapshot is still valid.
     noteSnapshotStable(raft, message);
   }
 }
 
 /**
- * A snapshot was restored. Its members take effect only now, because changes of membership from earlier entries may
- * have been about to be applied when it came (bug 39).
+ * Handles a snapshot becoming stable. Its membership takes effect only now, because earlier membership changes may have been about to be
+ * applied when it arrived (bug 39).
  */
 function noteSnapshotStable(raft: Raft, { snapshot }: Message): void {
   if (snapshot === undefined) return;
@@ -122,9 +122,9 @@ function isTransfer(context: Uint8Array): boolean {
   return context.length === TRANSFER_CONTEXT.length && context.every((byte, index) => byte === TRANSFER_CONTEXT[index]);
 }
 
-// How a leader handles messages of its own term.
+// How the leader handles messages from the current term.
 
-/** Returns whether a proposal was dropped. */
+/** Returns true if a proposal was dropped. */
 function stepLeader(raft: Raft, message: Message): boolean {
   const progress = raft.group.progressOf(message.from);
   switch (message.type) {
@@ -149,7 +149,7 @@ function stepLeader(raft: Raft, message: Message): boolean {
       if (progress?.state === "snapshot") {
         if (message.reject) progress.pendingSnapshot = 0;
         progress.becomeProbe();
-        // It was told to begin with the snapshot, and will answer. Otherwise some time passes until the next attempt.
+        // On success, wait for the follower's `MsgAppResp`. On failure, wait for a heartbeat before retrying.
         progress.pause();
       }
       return false;
@@ -164,7 +164,7 @@ function stepLeader(raft: Raft, message: Message): boolean {
   }
 }
 
-/** Starts to transfer the leadership (dissertation, 3.10). Gives up if `to` does not lead within an election timeout. */
+/** Starts a leadership transfer (dissertation, 3.10). It's abandoned if `to` isn't elected within an election timeout. */
 function beginTransfer(raft: Raft, to: number): void {
   const progress = raft.group.progressOf(to);
   if (progress === undefined || !raft.group.isVoter(to) || raft.transferee === to) return;
@@ -178,11 +178,11 @@ function beginTransfer(raft: Raft, to: number): void {
 
 function propose(raft: Raft, message: Message): boolean {
   if (message.entries.length === 0) return false;
-  // A leader that was removed, or that hands over the leadership, accepts no proposals (bug 36).
+  // A leader that has been removed or is transferring leadership drops proposals (bug 36).
   if (raft.group.progressOf(raft.id) === undefined || raft.transferee !== 0) return false;
   const { pendingConfIndex } = raft;
   if (!appendOwn(raft, proposalsOf(raft, message.entries))) {
-    // No change of membership is pending that was not accepted.
+    // The proposal was dropped, so any membership change in it isn't pending after all.
     raft.pendingConfIndex = pendingConfIndex;
     return false;
   }
@@ -193,8 +193,8 @@ function propose(raft: Raft, message: Message): boolean {
 const refused: Proposal = { type: "EntryNormal", data: new Uint8Array(0) };
 
 /**
- * What a leader may append of `entries`. A change of membership that must not come now is replaced by an empty entry,
- * because the entries of one message belong together.
+ * Returns the proposals to append for `entries`. A membership change that isn't allowed right now becomes an empty entry, so the rest of
+ * the message is still appended together.
  */
 function proposalsOf(raft: Raft, entries: readonly Entry[]): readonly Proposal[] {
   const first = raft.log.lastIndex + 1;
@@ -210,8 +210,8 @@ function proposalsOf(raft: Raft, entries: readonly Entry[]): readonly Proposal[]
 }
 
 /**
- * One change at a time, and none before an entry of this term is applied. Otherwise two leaders could each have a
- * majority of the members that they know (Ongaro's bug of single-server changes, bugs 47 and 48).
+ * Allows only one change at a time, and none until an entry from this term has been applied. Otherwise two leaders could each have a
+ * majority of the membership they know about (Ongaro's single-server change bug; bugs 47 and 48).
  */
 function mayChangeMembers(raft: Raft, data: Uint8Array): boolean {
   if (raft.applying.applied < raft.pendingConfIndex) return false;
@@ -224,9 +224,9 @@ function mayChangeMembers(raft: Raft, data: Uint8Array): boolean {
   }
 }
 
-// How followers and candidates handle messages of their own term.
+// How followers and candidates handle messages from the current term.
 
-/** Returns whether a proposal was dropped. */
+/** Returns true if a proposal was dropped. */
 function stepFollower(raft: Raft, message: Message): boolean {
   switch (message.type) {
     case "MsgProp":
@@ -250,7 +250,7 @@ function stepFollower(raft: Raft, message: Message): boolean {
   }
 }
 
-/** Returns whether a proposal was dropped because there is no leader. */
+/** Returns true if a proposal was dropped because there's no leader. */
 function stepCandidate(raft: Raft, message: Message): boolean {
   if (message.type === "MsgProp") return true;
   if (isAnswer(raft, message)) countVote(raft, message);
@@ -258,7 +258,7 @@ function stepCandidate(raft: Raft, message: Message): boolean {
   return false;
 }
 
-/** Whether `message` answers the current request of a candidate, and not an earlier one (bug 5). */
+/** Whether `message` responds to the candidate's current campaign rather than an earlier one (bug 5). */
 function isAnswer({ state, term }: Raft, message: Message): boolean {
   if (state === "candidate") return message.type === "MsgVoteResp";
   return message.type === "MsgPreVoteResp" && message.term === (message.reject ? term : term + 1);
@@ -275,12 +275,12 @@ function hearLeader(raft: Raft, message: Message): void {
   else hearSnapshot(raft, message);
 }
 
-/** Forwards a request to the leader, if there is one, with the original sender. */
+/** Forwards a request to the leader, if there is one, preserving the original sender. */
 function sendOn(raft: Raft, message: Message): void {
   if (raft.lead !== 0) raft.send({ ...message, to: raft.lead, term: 0 });
 }
 
-/** Accepts entries, or reports where the logs may still agree. */
+/** Appends the leader's entries, or rejects them with a hint about where the logs might match. */
 function hearAppend(raft: Raft, message: Message): void {
   const { log } = raft;
   const { from, index, logTerm, entries, commit } = message;
@@ -288,7 +288,7 @@ function hearAppend(raft: Raft, message: Message): void {
     raft.promise({ type: "MsgAppResp", to: from, index: log.committed });
     return;
   }
-  // A snapshot and entries never leave in one `Ready`. The leader sends again what gets no answer.
+  // A `Ready` never has both a snapshot and entries. We can drop the message, since the leader will resend it.
   if (log.unstable.nextSnapshot !== undefined) return;
   const last = log.accept(index, logTerm, entries);
   if (last === undefined) {
@@ -296,18 +296,17 @@ function hearAppend(raft: Raft, message: Message): void {
     raft.promise({ type: "MsgAppResp", to: from, index, reject: true, rejectHint: hint.index, logTerm: hint.term });
     return;
   }
-  // Entries after `last` may come from another leader (bug 30).
+  // Entries after `last` may be from a different leader, so don't commit past it (bug 30).
   log.commitTo(Math.min(commit, last));
   raft.promise({ type: "MsgAppResp", to: from, index: last });
 }
 
-/** Updates the commit index, and answers. */
 function hearHeartbeat(raft: Raft, { from, index, commit }: Message): void {
   raft.log.commitTo(commit);
   raft.send({ type: "MsgHeartbeatResp", to: from, index });
 }
 
-/** Replaces the log by a snapshot, unless the log reaches as far. */
+/** Restores a snapshot, unless our log already has its last entry. */
 function hearSnapshot(raft: Raft, { from, snapshot }: Message): void {
   const { log } = raft;
   if (snapshot !== undefined && snapshot.metadata.index > log.committed) {

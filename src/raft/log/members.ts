@@ -1,6 +1,6 @@
 /**
- * The members of a cluster and their addresses, as of an entry. Only committed entries change them, so all nodes agree,
- * and snapshots include them. There is no second list.
+ * Cluster membership and node addresses as of a log index. They change only through committed entries and are included in snapshots, so
+ * every node agrees on them. This is the only source of truth.
  */
 
 import { packCopy, unpackValue } from "../../journal/format/codec.ts";
@@ -9,37 +9,39 @@ import { KronError } from "../../primitives/errors.ts";
 import type { ConfState } from "../core/entry.ts";
 import { type ConfChange, changedMembers, decodeConfChange, memberIds } from "../core/membership.ts";
 
-/** A node, as the others know it. */
+/** A cluster member's identity and addresses. */
 export interface Member {
   readonly id: number;
-  /** 32 random hexadecimal digits from the creation of its directory, so another disk is another node. */
+  /** 32 random hex digits, generated with the data directory. A node with a new disk is a different node. */
   readonly incarnation: string;
-  /** `host:port` for the other nodes; may differ from where it listens. */
+  /** The `host:port` advertised to peers, which may differ from the listen address. */
   readonly address: string;
-  /** The address of its HTTP interface; empty if it has none. */
+  /** The HTTP address, or an empty string if there is none. */
   readonly http: string;
 }
 
-/** The cluster as of an entry. */
+/** The cluster's membership as of a log index. */
 export interface Members {
   readonly confState: ConfState;
-  /** By id. */
+  /** Keyed by node ID. */
   readonly nodes: ReadonlyMap<number, Member>;
-  /** The highest id that was ever given to a node. */
+  /** The highest node ID ever assigned. */
   readonly lastId: number;
 }
 
-/** The id of the founder. */
+/** The ID of the node that bootstraps a cluster. */
 export const founderId = 1;
 
-/** A cluster before its first change of membership, which adds the founder's address. */
+/** The initial membership. The first membership change adds the bootstrap node's address. */
 export const genesis: Members = {
   confState: { voters: [founderId], learners: [] },
   nodes: new Map(),
   lastId: founderId,
 };
 
-/** The members as of `journal.state.commit`. `from` has those as of `index`; the journal has all later changes. */
+/**
+ * Returns the membership as of `journal.state.commit`, by applying the journal's later changes to `members`, the membership as of `index`.
+ */
 export function membersOf(journal: ReplicaJournal, index = 0, members = genesis): Members {
   const changes = journal.membershipChanges.filter((at) => at > index && at <= journal.state.commit);
   return changes.reduce((before, at) => {
@@ -48,9 +50,7 @@ export function membersOf(journal: ReplicaJournal, index = 0, members = genesis)
   }, members);
 }
 
-/**
- * The cluster after a committed change. Throws `KRON_CONFLICT` if it is impossible; the log contains no such change.
- */
+/** Applies a committed change. Throws `KRON_CONFLICT` for an invalid one, which should never be in the log. */
 export function membersAfter(members: Members, change: Required<ConfChange>): Members {
   const confState = changedMembers(members.confState, change);
   const nodes = new Map(members.nodes);
@@ -60,7 +60,7 @@ export function membersAfter(members: Members, change: Required<ConfChange>): Me
   return { confState, nodes, lastId: Math.max(members.lastId, ...ids) };
 }
 
-/** The `context` of a change: data of the nodes that are added or have moved. */
+/** Encodes the nodes that are being added or updated, for use as a change's `context`. */
 export function packMembers(members: Iterable<Member>): Uint8Array {
   return packCopy([...members].map(({ id, incarnation, address, http }) => [id, incarnation, address, http]));
 }
@@ -80,13 +80,13 @@ function memberOf(fields: unknown): Member {
   return { id, incarnation, address, http };
 }
 
-/** Encodes everything for snapshots: `[voters, learners, [], [], false, nodes, lastId]`. */
+/** Encodes the membership for a snapshot, as `[voters, learners, [], [], false, nodes, lastId]`. */
 export function encodeMembers({ confState, nodes, lastId }: Members): Uint8Array {
   const list = [...nodes.values()].map(({ id, incarnation, address, http }) => [id, incarnation, address, http]);
   return packCopy([...fieldsOf(confState), list, lastId]);
 }
 
-/** Decodes it. Throws `KRON_FRAME_INVALID`. */
+/** The inverse of `encodeMembers`. Throws `KRON_FRAME_INVALID`. */
 export function decodeMembers(bytes: Uint8Array): Members {
   const fields = unpackValue(bytes, 0, bytes.length);
   if (!Array.isArray(fields)) throw invalid();
@@ -97,12 +97,12 @@ export function decodeMembers(bytes: Uint8Array): Members {
   return { confState, nodes: new Map(nodes.map((node) => [node.id, node])), lastId: lastId as number };
 }
 
-/** The numbers of the members, as snapshots and messages have them. The format has three more fields, which never change. */
+/** Returns the `ConfState` fields used in snapshots and messages. The format has three more fields, which are always empty. */
 export function fieldsOf({ voters, learners }: ConfState): readonly unknown[] {
   return [voters, learners, [], [], false];
 }
 
-/** Reads such fields; undefined if they are invalid. */
+/** The inverse of `fieldsOf`. Returns undefined if the fields are invalid. */
 export function confStateOf(fields: readonly unknown[]): ConfState | undefined {
   const [voters, learners] = fields;
   return isIds(voters) && isIds(learners) ? { voters, learners } : undefined;
@@ -117,5 +117,5 @@ function isId(value: unknown): value is number {
 }
 
 function invalid(): KronError {
-  return new KronError("KRON_FRAME_INVALID", "Expected the members of a cluster");
+  return new KronError("KRON_FRAME_INVALID", "Invalid cluster membership data");
 }

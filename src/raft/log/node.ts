@@ -1,9 +1,9 @@
 /**
- * A node of a cluster: the core with a clock, a journal and the other nodes.
+ * Drives the Raft core with a real clock, journal, and transport.
  *
- * Messages, proposals and ticks go to the `RawNode`. Messages to other nodes leave at once, and heartbeats never wait
- * for the disk. A message that confirms data leaves only after the sync of that data. One write is in flight at a time;
- * meanwhile the next one is collected. Committed entries go to the listener, in order.
+ * Messages, proposals, and ticks go into the `RawNode`. Outgoing messages are sent immediately, so heartbeats never wait for the disk. The
+ * exception is a message that acknowledges data, which is held until that data is synced. One write is in flight at a time, and the next
+ * one accumulates behind it. Committed entries go to the listener in order.
  */
 
 import type { CancelWait, Clock, ReplicaJournal, ReplicaState } from "../../ports.ts";
@@ -20,54 +20,54 @@ import { Peers } from "./peers.ts";
 import { PendingReads } from "./pending-reads.ts";
 import { StableLog } from "./stable-log.ts";
 
-/** How fast a cluster notices that its leader is gone. */
+/** Controls how quickly a cluster detects a failed leader. */
 export interface Timing {
-  /** One heartbeat; the unit of the others. */
+  /** The heartbeat interval, which is also the length of a Raft tick. */
   readonly heartbeatMs: number;
-  /** After one to two times this without a message from a leader, a node starts an election. */
+  /** A node starts an election after hearing nothing from a leader for one to two times this long. */
   readonly electionMs: number;
 }
 
 /**
- * For nodes in one data centre, and for small boards, which wake a quarter as often. Twice `electionMs` and the votes, which wait for
- * disks, are the longest that a cluster is without a leader: 5 s at most. Disks that take longer than an election timeout get more time.
+ * `standard` is for nodes in one data center. `edge` is for small boards, and wakes up a quarter as often. Failover takes up to twice
+ * `electionMs`, plus the time to sync the votes: 5 s at most. Election timeouts back off if disks are slower than that.
  */
 export const timings = {
   standard: { heartbeatMs: 100, electionMs: 1_000 },
   edge: { heartbeatMs: 400, electionMs: 2_000 },
 } as const satisfies Record<string, Timing>;
 
-/** Receives events one after another, in index order. */
+/** Receives a node's events, one at a time and in index order. */
 export interface NodeListener {
-  /** This node has added these entries to its log. They may not be committed. */
+  /** These entries were appended to the local log, but may not be committed. */
   appended(entries: readonly Entry[]): void;
-  /** These entries are committed, and on this disk. Changes of membership among them have taken effect. */
+  /** These entries are committed and on the local disk. Any membership changes among them have been applied. */
   committed(entries: readonly Entry[]): void;
-  /** This node leads. Everything committed before was passed to `committed`. */
+  /** This node is now the leader. All earlier entries have been passed to `committed`. */
   leading(): void;
-  /** This node does not lead any more, or the leader has changed; `leader` is 0 while none is known. */
+  /** This node has stopped leading, or the leader has changed. `leader` is 0 if it's unknown. */
   following(leader: number): void;
   /**
-   * The leader has sent a snapshot, as it no longer has the entries. The node has stopped, and its owner restores the
+   * The leader sent a snapshot because it has compacted the entries we need. The node has stopped, and the listener must restore the
    * snapshot.
    */
   replaced(snapshot: Snapshot): void;
 }
 
-/** The options of a node. */
+/** Options for a `ClusterNode`. */
 export interface NodeOptions {
   readonly id: number;
   readonly journal: ReplicaJournal;
   readonly clock: Clock;
-  /** Returns a random number from 0 to below 1, different on each node. */
+  /** Returns a random number in [0, 1). Each node must get a different sequence. */
   readonly random: () => number;
   readonly timing: Timing;
-  /** The members as of `journal.state.commit`. Everything up to that index must have been applied. */
+  /** The membership as of `journal.state.commit`. Everything up to that index must already be applied. */
   readonly members: Members;
-  /** Sends messages to other nodes. Lost messages are repeated in some form. Must not call back synchronously. */
+  /** Sends messages to peers. Delivery can be unreliable, since Raft retries. Must not call back into the node synchronously. */
   readonly send: (messages: readonly Message[]) => void;
   readonly listener: NodeListener;
-  /** The snapshot for followers that lack entries which are no longer in this log; undefined if there is none. */
+  /** Returns a snapshot for followers that need compacted entries, or undefined if there is none. */
   readonly snapshot: () => Snapshot | undefined;
   /** The wall time of the last applied entry. Settles which of two disagreeing clocks is wrong. */
   readonly logTimeMs: () => number;
@@ -76,13 +76,13 @@ export interface NodeOptions {
 /** Maximum size of uncommitted entries. The engine's own limit is lower. */
 const uncommittedBytesMax = 128 * 1024 * 1024;
 /**
- * Maximum number of bytes on the way to one follower. A follower that returns may lack any number of entries. They are
- * read, sent, written and applied in pieces of this size, so that heartbeats and other nodes are not delayed.
+ * Maximum bytes in flight to one follower. A returning follower can be arbitrarily far behind, so it catches up in chunks of this size,
+ * which keeps it from delaying heartbeats or other nodes.
  */
 const inflightBytesMax = 512 * 1024;
 const messageBytesMax = inflightBytesMax / 4;
 
-/** One node. */
+/** One running Raft node. */
 export class ClusterNode {
   readonly peers: Peers;
   readonly #options: NodeOptions;
@@ -94,7 +94,7 @@ export class ClusterNode {
   #members: Members;
   #appends: Message[] = [];
   #writing: PendingWrite | undefined;
-  /** The term, vote and commit index in the journal. */
+  /** The hard state as of the last completed write. */
   #written: ReplicaState;
   #soft: SoftState = { lead: 0, raftState: "follower" };
   #term: number;
@@ -142,7 +142,7 @@ export class ClusterNode {
     this.#tickedMs = clock.monotonicMs();
   }
 
-  /** Starts to take part. A node that is the only voter leads at once. */
+  /** Starts participating in the cluster. A sole voter campaigns immediately. */
   start(): void {
     const { voters } = this.#members.confState;
     if (voters.length === 1 && voters[0] === this.#options.id) this.#raw.campaign();
@@ -154,17 +154,17 @@ export class ClusterNode {
     return this.#members;
   }
 
-  /** The known leader, 0 for none. */
+  /** The leader's ID, or 0 if it's unknown. */
   get leader(): number {
     return this.#soft.lead;
   }
 
-  /** Whether this node leads and everything before its term is applied. */
+  /** Whether this node is the leader and has applied every entry from earlier terms. */
   get isLeading(): boolean {
     return this.#isLeadTold;
   }
 
-  /** On the leader: the voter with the longest log that may lead; undefined if there is none. */
+  /** On the leader, the best candidate for a leadership transfer: the most up-to-date voter that's active and has a good clock. */
   get heir(): number | undefined {
     const { progress, config, id } = this.status();
     const [best] = config.voters
@@ -177,12 +177,12 @@ export class ClusterNode {
     return this.#appliedIndex;
   }
 
-  /** The state of the node and, on a leader, of the members. */
+  /** Returns this node's Raft status. On the leader, that includes each member's progress. */
   status(): Status {
     return this.#raw.status();
   }
 
-  /** Handles messages of other nodes. */
+  /** Handles messages from peers. */
   receive(messages: readonly Message[]): void {
     if (this.#isStopped) return;
     this.#catchUp();
@@ -193,37 +193,35 @@ export class ClusterNode {
     if (messages.some(({ type }) => type === "MsgHeartbeatResp")) this.#tellLead();
   }
 
-  /** Proposes consecutive entries, which are sent with `goOn`. Throws `KRON_PROPOSAL_DROPPED`. */
+  /** Proposes consecutive entries. Call `goOn` to send them. Throws `KRON_PROPOSAL_DROPPED`. */
   propose(data: readonly Uint8Array[]): void {
     this.#catchUp();
     this.#raw.propose(data);
   }
 
-  /** Processes the pending work now, for callers that are already at the end of a turn. */
+  /** Processes pending work immediately, for callers that are already at the end of an event loop iteration. */
   goOn(): void {
     this.#pump();
   }
 
-  /** Proposes a change of membership. Throws `KRON_PROPOSAL_DROPPED`. */
+  /** Proposes a membership change. Throws `KRON_PROPOSAL_DROPPED`. */
   proposeConfChange(change: ConfChange): void {
     this.#catchUp();
     this.#raw.proposeConfChange(change);
     this.#pumpLater();
   }
 
-  /**
-   * Resolves when everything committed before the call is applied here. Rejects with `KRON_DEADLINE` after `timeoutMs`.
-   */
+  /** Resolves once everything committed before this call has been applied locally. Rejects with `KRON_DEADLINE` after `timeoutMs`. */
   readIndex(timeoutMs: number): Promise<void> {
     const read = this.#reads.add(timeoutMs);
     this.#pumpLater();
     return read;
   }
 
-  /** Transfers the leadership to another voter. The transfer is given up after an election timeout. */
+  /** Starts transferring leadership to another voter. The transfer is abandoned after an election timeout. */
   transferLeader(to: number): void {
     this.#raw.transferLeader(to);
-    // Proposals are dropped from now on.
+    // Raft drops proposals during a transfer, so stop acting as the leader now.
     if (this.#isLeadTold && this.status().leadTransferee !== 0) {
       this.#isLeadTold = false;
       this.#options.listener.following(0);
@@ -231,17 +229,17 @@ export class ClusterNode {
     this.#pumpLater();
   }
 
-  /** Reports that a node cannot be reached, so that less is sent to it. */
+  /** Reports that a peer is unreachable, which throttles replication to it. */
   reportUnreachable(id: number): void {
     this.#report(() => this.#raw.reportUnreachable(id));
   }
 
-  /** Reports that the process of a node has ended. */
+  /** Reports that a peer's process has exited. */
   reportGone(id: number): void {
     if (!this.#isStopped) this.#fastElection.onNodeGone(id);
   }
 
-  /** Reports how sending a snapshot ended. */
+  /** Reports the outcome of sending a snapshot. */
   reportSnapshot(id: number, status: SnapshotStatus): void {
     this.#report(() => this.#raw.reportSnapshot(id, status));
   }
@@ -252,12 +250,12 @@ export class ClusterNode {
     this.#pumpLater();
   }
 
-  /** Continues without leading. If the node is elected before it stops, it transfers the leadership. */
+  /** Stays in the cluster, but declines to lead. If this node is elected before it stops, it transfers leadership away. */
   retire(): void {
     this.#isRetiring = true;
   }
 
-  /** Stops taking part. The journal may be closed afterwards. */
+  /** Stops participating in the cluster. After this, it's safe to close the journal. */
   stop(): void {
     this.#isStopped = true;
     this.#fastElection.stop();
@@ -267,7 +265,7 @@ export class ClusterNode {
     this.#reads.rejectAll(new KronError("KRON_STOPPED", "The node has stopped"));
   }
 
-  /** Schedules the next tick at a fixed rate. Otherwise late wake-ups would add up and delay elections. */
+  /** Schedules ticks at a fixed rate, so that late wake-ups don't add up and delay elections. */
   #tickLater(): void {
     if (this.#isStopped) return;
     const { clock, timing } = this.#options;
@@ -277,7 +275,7 @@ export class ClusterNode {
       this.#tickLater();
       this.#reads.retry();
       const hasComparedClocks = this.#compareClocks();
-      // The transfer of leadership may have failed.
+      // Resume leading if a leadership transfer timed out.
       this.#tellLead();
       if (this.#options.journal.isRefused && this.#isLeadTold) this.#resign();
       else if (this.#soft.raftState === "leader" && (hasComparedClocks || this.#isRetiring) && this.#isUnfit) {
@@ -288,8 +286,8 @@ export class ClusterNode {
   }
 
   /**
-   * Processes all due ticks. A leader that was frozen or asleep processes them before anything else, and so notices
-   * that it has heard from no node. A follower would only depose its leader without a reason.
+   * Runs overdue ticks. A leader that was suspended replays its missed ticks before doing anything else, so it notices that it has lost
+   * contact with its followers. A follower runs at most one, or it would needlessly challenge a healthy leader.
    */
   #catchUp(): void {
     const { clock, timing } = this.#options;
@@ -302,15 +300,14 @@ export class ClusterNode {
   }
 
   /**
-   * Whether a vote may still be being written. Election time stands still meanwhile. Otherwise a candidate that asks
-   * again before the vote is confirmed would need another one, and two nodes whose disks finish at the same moment
-   * could split their votes for ever.
+   * Whether a vote may still be on its way to disk. We pause the election timer during that time. Otherwise a candidate could time out and
+   * need a new vote before the first was even sent, and two nodes whose syncs finish together could split the vote forever.
    */
   get #isVoting(): boolean {
     return this.#writing !== undefined && this.#soft.lead === 0;
   }
 
-  /** Processes the pending work at the end of this turn, when all messages of the turn have arrived. */
+  /** Processes pending work at the end of this event loop iteration, once all of its messages have arrived. */
   #pumpLater(): void {
     if (this.#isStopped) return;
     this.#cancelTurn ??= atEndOfTurn(() => {
@@ -350,14 +347,14 @@ export class ClusterNode {
     this.#reads.advance(readStates, this.#appliedIndex);
   }
 
-  /** Whether another node should lead: this one is about to stop, or its clock is wrong. A single node must lead. */
+  /** Whether another node should lead, because this one is shutting down or its clock is skewed. A sole voter always has to lead. */
   get #isUnfit(): boolean {
     return this.#members.confState.voters.length > 1 && (this.#isRetiring || this.peers.isOwnClockOff);
   }
 
   /**
-   * Returns whether we've heard enough to judge our own clock: a quorum agrees with it, or every voter has answered. If a voter is down, we
-   * settle for a quorum of answers after an election timeout.
+   * Returns whether we've heard enough to judge our own clock: a quorum agrees with it, or every voter has responded. If a voter is down,
+   * we settle for a quorum of responses after an election timeout.
    */
   #compareClocks(): boolean {
     const { id, timing, clock, logTimeMs } = this.#options;
@@ -369,7 +366,7 @@ export class ClusterNode {
     return agreeingCount >= quorum || comparedCount > others.length || (hasWaited && comparedCount >= quorum);
   }
 
-  /** Transfers the leadership, as this node is unfit or its disk refuses the log. */
+  /** Transfers leadership away, because this node is unfit or can't write to its journal. */
   #resign(): void {
     const best = this.heir;
     if (best !== undefined) this.transferLeader(best);
@@ -389,7 +386,7 @@ export class ClusterNode {
     this.#options.listener.following(next.lead);
   }
 
-  /** Writes everything that is waiting, unless a write is running. */
+  /** Starts writing all pending appends, unless a write is already in flight. */
   #write(): void {
     while (this.#writing === undefined && this.#appends.length > 0 && !this.#isStopped) {
       const write = mergeAppends(this.#appends, this.#written);
@@ -399,7 +396,7 @@ export class ClusterNode {
         return;
       }
       if (!write.mustSync) {
-        // A commit index alone is learned again after a crash; it goes with the next write.
+        // The commit index can be relearned after a crash, so it can wait for the next real write.
         this.#written = write.state;
         this.#deliver(write.responses);
         continue;
@@ -419,7 +416,7 @@ export class ClusterNode {
     this.#pump();
   }
 
-  /** The term is stored first, as a node must never return to an older one. The owner does the rest. */
+  /** Persists the term first, because a node must never go back to an older one. The listener restores the snapshot itself. */
   #replace({ state }: PendingWrite, snapshot: Snapshot): void {
     this.#options.journal.write({ ...state, commit: this.#written.commit }, [], () => {
       this.stop();
@@ -466,21 +463,21 @@ export class ClusterNode {
 interface PendingWrite {
   readonly state: ReplicaState;
   readonly entries: readonly Entry[];
-  /** To deliver when everything is synced. */
+  /** Delivered once the write is synced. */
   readonly responses: readonly Message[];
   readonly snapshot: Snapshot | undefined;
-  /** Whether anything here must be synced. */
+  /** False if only the commit index changed. */
   readonly mustSync: boolean;
 }
 
-/** Combines several `MsgStorageAppend` into one write. `written` is what the journal already has. */
+/** Merges several `MsgStorageAppend` messages into one write. `written` is the hard state already in the journal. */
 function mergeAppends(appends: readonly Message[], written: ReplicaState): PendingWrite {
   let state = written;
   let entries: Entry[] = [];
   let snapshot: Snapshot | undefined;
   const responses: Message[] = [];
   for (const append of appends) {
-    // Without a change of the hard state all three are 0.
+    // All three fields are 0 if the hard state didn't change.
     if (append.term !== 0) state = { term: append.term, vote: append.vote, commit: append.commit };
     if (append.snapshot !== undefined) {
       snapshot = append.snapshot;
@@ -490,7 +487,7 @@ function mergeAppends(appends: readonly Message[], written: ReplicaState): Pendi
     if (from !== undefined) {
       const kept = entries.findIndex(({ index }) => index >= from);
       if (kept >= 0) entries.length = kept;
-      // Later entries can begin before earlier ones, and then replace all of them.
+      // A later append can start before an earlier one, in which case it has replaced all of those entries.
       for (const entry of append.entries) entries.push(entry);
     }
     for (const response of append.responses) responses.push(response);
@@ -499,15 +496,12 @@ function mergeAppends(appends: readonly Message[], written: ReplicaState): Pendi
   return { state, entries, responses, snapshot, mustSync: isPromise || entries.length > 0 || snapshot !== undefined };
 }
 
-/**
- * Decodes the data of a committed entry with `read`. Any error becomes `KRON_JOURNAL_CORRUPT`, because a node cannot
- * skip a committed entry.
- */
+/** Decodes a committed entry's data with `read`. Any error becomes `KRON_JOURNAL_CORRUPT`, because a node can't skip a committed entry. */
 export function readCommitted<Value>({ index, data }: Entry, read: (data: Uint8Array) => Value): Value {
   try {
     return read(data);
   } catch (cause) {
-    throw new KronError("KRON_JOURNAL_CORRUPT", `Entry ${index} is committed, but cannot be read`, {
+    throw new KronError("KRON_JOURNAL_CORRUPT", `Committed entry ${index} can't be decoded`, {
       cause,
       hint: "Run `kron doctor`",
     });

@@ -1,18 +1,14 @@
 /**
- * Facts about the other nodes besides the log: when each was last heard, and on the leader how much their clocks
- * differ.
+ * Tracks when we last heard from each peer and, on the leader, how far each peer's clock is from ours.
  *
- * Each answer to a heartbeat has the time of its sender, which was read between the sending of the heartbeat and the
- * arrival of the answer.
+ * Every heartbeat response carries the sender's wall time. That reading was taken at some point during the round trip, which bounds the
+ * measurement error.
  */
 
 import type { Clock } from "../../ports.ts";
 import type { Message } from "../core/message.ts";
 
-/**
- * How far another clock is ahead of this one; negative if it is behind. The error is at most `errorMs` in either
- * direction.
- */
+/** How far a peer's clock is ahead of ours (negative if it's behind), to within ±`errorMs`. */
 export interface ClockOffset {
   readonly offsetMs: number;
   readonly errorMs: number;
@@ -24,24 +20,24 @@ export interface ClockComparison {
   readonly agreeingCount: number;
 }
 
-/** Rounds of heartbeats whose answers may still come. */
+/** How many heartbeat rounds we remember send times for. */
 const roundsMax = 1_000;
-/** After this time, a newer measurement replaces a more exact one, as clocks drift. */
+/** Clocks drift, so after this long a new measurement replaces the old one even if it's less precise. */
 const freshMs = 10_000;
 
-/** What this node knows about the others. */
+/** Liveness and clock measurements for the other nodes. */
 export class Peers {
   readonly #clock: Clock;
   readonly #heardMs = new Map<number, number>();
-  /** When the newest heartbeat was sent that each node has answered. */
+  /** By node: when we sent the latest heartbeat that it has responded to. */
   readonly #answeredMs = new Map<number, number>();
   readonly #offsets = new Map<number, ClockOffset & { readonly atMs: number }>();
-  /** When each round of `#term` was sent, oldest first. */
+  /** When each heartbeat round in `#term` was sent, oldest first. */
   readonly #rounds = new Map<number, number>();
   #term = 0;
-  /** The nodes with a wrong clock, as measured here. This node is 0. */
+  /** The nodes whose clocks we've measured as skewed. Key 0 stands for this node. */
   #off: ReadonlySet<number> | undefined;
-  /** Whether the leader reports that the clock of this node is wrong. */
+  /** Whether the leader has told us that our clock is skewed. */
   #isOffByLeader = false;
 
   constructor(clock: Clock) {
@@ -49,8 +45,8 @@ export class Peers {
   }
 
   /**
-   * Called before messages are sent: notes the rounds of heartbeats, and adds the time to answers. Heartbeats to nodes
-   * with a wrong clock have `reject`, so that they know it if they are elected.
+   * Call on outgoing messages. Records heartbeat rounds and timestamps heartbeat responses. Sets `reject` on heartbeats to nodes with a
+   * skewed clock, so they already know if they're elected.
    */
   leaving(messages: readonly Message[]): readonly Message[] {
     for (const { type, term, index } of messages) if (type === "MsgHeartbeat") this.#noteRound(term, index);
@@ -63,7 +59,7 @@ export class Peers {
     });
   }
 
-  /** Called with received messages. */
+  /** Call on incoming messages. */
   heard(messages: readonly Message[]): void {
     const atMs = this.#clock.monotonicMs();
     for (const message of messages) {
@@ -73,21 +69,21 @@ export class Peers {
     }
   }
 
-  /** Whether a message from a node has arrived within `withinMs`. */
+  /** Whether we've received a message from the node in the last `withinMs`. */
   isHeard(id: number, withinMs: number): boolean {
     const atMs = this.#heardMs.get(id);
     return atMs !== undefined && this.#clock.monotonicMs() - atMs <= withinMs;
   }
 
   /**
-   * Whether a node has answered a heartbeat that was sent after `sinceMs`, so it was up then. Other messages may have
-   * been sent earlier.
+   * Whether the node has responded to a heartbeat sent after `sinceMs`, which proves that it was up after that time. Any other message
+   * could have been sent earlier.
    */
   hasAnswered(id: number, sinceMs: number): boolean {
     return (this.#answeredMs.get(id) ?? Number.NEGATIVE_INFINITY) > sinceMs;
   }
 
-  /** The clock offset of a node, if it has answered in the term in which this node leads. */
+  /** Returns a node's clock offset, if it has responded to a heartbeat during our most recent term as leader. */
   clockOf(id: number): ClockOffset | undefined {
     return this.#offsets.get(id);
   }
@@ -106,14 +102,12 @@ export class Peers {
     return { comparedCount: clocks.size, agreeingCount: [...clocks.values()].filter(agreesWithOurs).length };
   }
 
-  /**
-   * Whether the clock of this node is too wrong for it to lead: by its own last measurement, otherwise by the leader's.
-   */
+  /** Whether our clock is too skewed for us to lead. Uses our own measurement if we have one, and the leader's otherwise. */
   get isOwnClockOff(): boolean {
     return this.#off?.has(0) ?? this.#isOffByLeader;
   }
 
-  /** Whether the clock of another node is, as far as this node has measured. */
+  /** Whether we've measured a peer's clock as skewed. */
   isClockOff(id: number): boolean {
     return this.#off?.has(id) ?? false;
   }
@@ -135,7 +129,7 @@ export class Peers {
     if (sentMs === undefined || term !== this.#term) return;
     this.#answeredMs.set(from, Math.max(sentMs, this.#answeredMs.get(from) ?? sentMs));
     const halfMs = (atMs - sentMs) / 2;
-    // Clocks show whole milliseconds.
+    // The extra 1 ms of error accounts for clock resolution.
     const next = {
       offsetMs: Math.round(shownMs - (this.#clock.nowMs() - halfMs)),
       errorMs: Math.ceil(halfMs) + 1,
@@ -148,7 +142,7 @@ export class Peers {
   }
 }
 
-/** A node whose clock is further off than this does not lead, as the leader's clock says what is due. */
+/** A node whose clock is off by more than this may not lead, because the leader's clock decides what's due. */
 export const clockOffMsMax = 5_000;
 
 function agreesWithOurs({ offsetMs, errorMs }: ClockOffset): boolean {

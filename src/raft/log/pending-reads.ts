@@ -34,7 +34,7 @@ export class PendingReads {
       const cancelDeadline = this.#clock.wakeAfter(timeoutMs, () => {
         this.#reads.delete(id);
         const hint =
-          "Too few nodes can be reached to confirm the latest state; over HTTP, ?consistency=stale reads the state of this node";
+          "A majority of nodes must be reachable to confirm the latest state. Over HTTP, use ?consistency=stale to read this node's local state";
         reject(new KronError("KRON_DEADLINE", `No leader confirmed a read within ${timeoutMs} ms`, { hint }));
       });
       this.#reads.set(id, { context, resolve, reject, cancelDeadline, index: undefined });

@@ -1,10 +1,9 @@
 /**
- * The log of a cluster, as a `Log` for the engine. The leader accepts entries, and every node receives the committed
- * ones in order. Proposals of one turn of the event loop are sent together.
+ * Adapts a Raft node to the engine's `Log` interface. The leader accepts entries, and every node receives the committed ones in order.
+ * Proposals made in the same event loop iteration are sent together.
  *
- * The outcome of a proposal is known when its index is committed: the entry there is the proposed one, or that of
- * another leader. A node that has lost the leadership and hears from no majority cannot know the outcome, and reports
- * that after a while (`KRON_OUTCOME_UNKNOWN`).
+ * We learn a proposal's outcome when its index commits: the entry there is either ours or another leader's. A deposed leader that can't
+ * reach a majority never finds out, and eventually reports `KRON_OUTCOME_UNKNOWN`.
  */
 
 import type { Entry } from "../../core/model/record.ts";
@@ -17,29 +16,29 @@ import type { Entry as RaftEntry, Snapshot } from "../core/entry.ts";
 import { type Member, packMembers } from "./members.ts";
 import { ClusterNode, type NodeListener, type NodeOptions, readCommitted } from "./node.ts";
 
-/** Called when the role of this node changes. */
+/** Callbacks for changes in this node's role. */
 export interface Roles {
-  /** Proposals are accepted from now on. Everything committed before has reached the sink. */
+  /** Proposals are now accepted. All earlier entries have reached the sink. */
   leading(): void;
-  /** No proposals are accepted from now on. Called each time the leader changes. */
+  /** Proposals are no longer accepted. Called on every leader change. */
   following(leader: Member | undefined): void;
-  /** A snapshot from the leader must replace the state. Nothing else follows. */
+  /** The state must be replaced with a snapshot from the leader. This is the last callback. */
   replaced(snapshot: Snapshot): void;
 }
 
 interface ReplicatedLogOptions extends Omit<NodeOptions, "listener" | "id"> {
-  /** This node, for the others. */
+  /** This node's identity and advertised addresses. */
   readonly self: Member;
   readonly sink: LogSink;
   readonly roles: Roles;
 }
 
-/** An entry without records, for the beginning of a term or a change of membership. */
+/** Stands in for a new leader's no-op entry or a membership change. */
 const blank: Entry = [0];
-/** How long proposals may have no outcome after the leadership was lost. */
+/** How long to wait for the outcome of pending proposals after losing leadership. */
 const unknownMs = 5_000;
 
-/** One node's end of the log. */
+/** One node's view of the replicated log. */
 export class ReplicatedLog implements Log, NodeListener {
   readonly node: ClusterNode;
   readonly #options: ReplicatedLogOptions;
@@ -56,7 +55,7 @@ export class ReplicatedLog implements Log, NodeListener {
     this.node = new ClusterNode({ ...options, id: options.self.id, listener: this });
   }
 
-  /** Begins to take part in the cluster. */
+  /** Starts participating in the cluster. */
   start(): void {
     this.node.start();
   }
@@ -69,9 +68,9 @@ export class ReplicatedLog implements Log, NodeListener {
     return this.#queuedBytes + this.#proposals.bytes;
   }
 
-  /** Throws `KRON_NOT_LEADER`, `KRON_STOPPED` and `KRON_PAYLOAD_INVALID`. */
+  /** Throws `KRON_NOT_LEADER`, `KRON_STOPPED`, or `KRON_PAYLOAD_INVALID`. */
   propose(entry: Entry): void {
-    if (this.#isClosed) throw new KronError("KRON_STOPPED", "The log takes no more entries");
+    if (this.#isClosed) throw new KronError("KRON_STOPPED", "The log is closed");
     if (!this.node.isLeading) throw this.notLeader();
     const data = packCopy(entry);
     this.#queue.push({ entry, data });
@@ -79,7 +78,7 @@ export class ReplicatedLog implements Log, NodeListener {
     this.#cancelFlush ??= atEndOfTurn(() => this.#flush());
   }
 
-  /** The error for changes on this node. */
+  /** Creates the error for a write sent to a node that isn't the leader. */
   notLeader(): KronError {
     return notLeader(this.node);
   }
@@ -108,19 +107,19 @@ export class ReplicatedLog implements Log, NodeListener {
     this.#cancelAddress ??= atEndOfTurn(() => this.#tellAddress());
   }
 
-  /** Makes sure that the list of members has the current address of a founder, or of a leader that has moved. */
+  /** Publishes our current addresses to the membership, in case we just bootstrapped the cluster or have moved. */
   #tellAddress(): void {
     this.#cancelAddress = undefined;
     const { self, clock, timing } = this.#options;
     const known = this.node.members.nodes.get(self.id);
     if (!this.node.isLeading || (known?.address === self.address && known.http === self.http)) return;
-    // Another change may be pending. Then this one has no effect, and is repeated.
+    // This change is ignored if another one is pending, so check again later.
     this.#cancelAddress = clock.wakeAfter(timing.electionMs, () => this.#tellAddress(), false);
     const context = packMembers([self]);
     try {
       this.node.proposeConfChange({ type: "ConfChangeUpdateNode", nodeId: self.id, context });
     } catch {
-      // The leadership was just lost or is being transferred. The next check finds out.
+      // We just lost leadership or are transferring it. The next check will notice.
     }
   }
 
@@ -137,7 +136,7 @@ export class ReplicatedLog implements Log, NodeListener {
     this.#options.roles.replaced(snapshot);
   }
 
-  /** Accepts no more proposals, and waits for open ones while their outcome can still become known. */
+  /** Stops accepting proposals, and waits for pending ones for as long as they can still commit. */
   async close(): Promise<void> {
     this.#isClosed = true;
     const { clock } = this.#options;
@@ -157,8 +156,8 @@ export class ReplicatedLog implements Log, NodeListener {
     const queue = this.#takeQueue();
     if (queue.length === 0) return;
     if (journal.isRefused) {
-      const error = new KronError("KRON_DISK_FULL", "The leader's disk refuses writes", {
-        hint: "Free some space; meanwhile another node takes the lead",
+      const error = new KronError("KRON_DISK_FULL", "The leader can't write to its disk", {
+        hint: "Free up disk space. In the meantime, another node will become the leader",
       });
       sink.refused(entriesOf(queue), error);
       return;
@@ -187,27 +186,31 @@ export class ReplicatedLog implements Log, NodeListener {
     if (entries.length === 0) return;
     const error = new KronError(
       "KRON_OUTCOME_UNKNOWN",
-      "The leader was lost before a majority of nodes confirmed the change",
-      { hint: "Check whether the change was made before you repeat it" },
+      "Leadership was lost before a majority of nodes confirmed the change",
+      { hint: "Check whether the change was applied before retrying" },
     );
     this.#options.sink.refused(entries, error);
   }
 }
 
-/** The error for what only a leader does, with the leader as far as it is known. */
+/** Creates the error for a leader-only operation, naming the leader if it's known. */
 export function notLeader({ members, leader: id }: ClusterNode): KronError {
   const leader = members.nodes.get(id);
-  const message = leader === undefined ? "No node is known to lead now" : `Node ${leader.id} leads, not this one`;
+  const message =
+    leader === undefined ? "The cluster has no known leader" : `This node isn't the leader (node ${leader.id} is)`;
   return new KronError("KRON_NOT_LEADER", message, {
-    hint: leader === undefined ? "Try again in a moment" : `Ask ${leader.http === "" ? leader.address : leader.http}`,
+    hint:
+      leader === undefined
+        ? "Try again in a moment"
+        : `Send the request to ${leader.http === "" ? leader.address : leader.http}`,
     details: { leaderId: leader?.id ?? null, leaderHttp: leader?.http ?? null },
   });
 }
 
 function backlogFull(cause: unknown): KronError {
-  return new KronError("KRON_BACKLOG_FULL", "Too many changes wait for a majority of the nodes", {
+  return new KronError("KRON_BACKLOG_FULL", "Too many changes are waiting to be replicated to a majority of nodes", {
     cause,
-    hint: "See `kron server status`: nodes are missing or slow",
+    hint: "Some nodes are down or slow. Run `kron server status` to see which",
   });
 }
 
@@ -228,9 +231,9 @@ interface Appended extends Proposal {
   readonly term: number;
 }
 
-/** Proposals of this node without an outcome, in order, with the indexes of their entries. */
+/** This node's proposals whose outcome isn't known yet, in order. */
 class Proposals {
-  /** Proposals whose index is not known yet. */
+  /** Proposals that haven't been assigned an index yet. */
   #unappended: Proposal[] = [];
   readonly #appended = new BusyMap<number, Appended>();
   #bytes = 0;
@@ -250,7 +253,7 @@ class Proposals {
     }
   }
 
-  /** Records the indexes of new entries in the log. */
+  /** Matches newly appended entries to their proposals, to learn their indexes. */
   append(entries: readonly RaftEntry[]): void {
     let next = 0;
     for (const { index, term, data } of entries) {
@@ -263,7 +266,7 @@ class Proposals {
     if (next > 0) this.#unappended = this.#unappended.slice(next);
   }
 
-  /** The entry that was proposed here and is committed at `index`; undefined when another one is. */
+  /** Returns our proposal if it's the one that committed at `index`. If another leader's entry replaced it, adds it to `lost` instead. */
   take(index: number, term: number, lost: Entry[]): Entry | undefined {
     const appended = this.#appended.get(index);
     if (appended === undefined) return undefined;
@@ -274,7 +277,7 @@ class Proposals {
     return undefined;
   }
 
-  /** Removes and returns the proposals without an index: the leadership was lost before. */
+  /** Removes and returns the proposals that weren't appended before we lost leadership. */
   takeUnappended(): Entry[] {
     return this.#empty(this.#unappended.splice(0));
   }

@@ -1,27 +1,25 @@
-/** The log on a node's disk, as the core reads it: recent entries from memory, older ones from the journal. */
+/** Implements the Raft core's `Storage`. Recent entries come from an in-memory cache, and older ones from the journal. */
 
 import type { ReplicaJournal } from "../../ports.ts";
 import type { InitialState, Storage } from "../core/config.ts";
 import { type ConfState, type Entry, limitBytes, type Snapshot } from "../core/entry.ts";
 
-/** Memory for recent entries, which followers that are nearly up to date need. */
+/** Size of the cache of recent entries, which serves followers that are nearly caught up. */
 const tailBytesMax = 4 * 1024 * 1024;
-/** Memory of an entry besides its data: four objects and an allocation. */
+/** Estimated per-entry overhead: four objects and an allocation. */
 const bytesAnEntry = 500;
 
-/** The storage of one node. */
+/** The part of a node's Raft log that's on disk. */
 export class StableLog implements Storage {
   readonly #journal: ReplicaJournal;
   readonly #confState: ConfState;
   readonly #snapshot: () => Snapshot | undefined;
   readonly #tailBytesMax: number;
   #tail: Entry[] = [];
-  /** The memory that it uses. */
+  /** Estimated memory use. */
   #tailBytes = 0;
 
-  /**
-   * `confState` is that of the last applied entry. `snapshot` returns the snapshot for followers that lack too much.
-   */
+  /** `confState` is the membership as of the last applied entry. `snapshot` provides a snapshot for followers that are too far behind. */
   constructor(
     journal: ReplicaJournal,
     confState: ConfState,
@@ -61,7 +59,7 @@ export class StableLog implements Storage {
     return this.#snapshot();
   }
 
-  /** The journal now has `entries`, which replace everything from the first of them on. */
+  /** Call after writing `entries` to the journal. They replace any existing entries from their first index on. */
   wrote(entries: readonly Entry[]): void {
     const from = entries[0]?.index;
     if (from === undefined) return;
@@ -78,7 +76,7 @@ export class StableLog implements Storage {
     if (this.#tailBytes > this.#tailBytesMax) this.#forgetHalf();
   }
 
-  /** Removes half at a time, so that each entry is moved about once. */
+  /** Evicts half of the cache at once, to amortize the cost of copying the rest. */
   #forgetHalf(): void {
     let count = 0;
     while (count < this.#tail.length - 1 && this.#tailBytes > this.#tailBytesMax / 2) {
@@ -94,8 +92,8 @@ function memoryBytes({ data }: Entry): number {
 }
 
 /**
- * Entries from before there was a cluster have term 0 in the journal, which means "no entry" in Raft. They count as
- * written in term 1, in which only the founder was leader.
+ * Entries that predate the cluster have term 0 in the journal, but in Raft that means "no entry". We treat them as term 1, which only the
+ * bootstrap node can have led.
  */
 function termOf(index: number, term: number): number {
   return index === 0 ? 0 : Math.max(1, term);

@@ -1,6 +1,6 @@
 /**
- * Frames over a socket between two nodes. Headers are checked before memory is allocated. `queuedBytes` shows what the
- * other side has not taken, so that the caller can drop messages.
+ * Sends and receives frames over a socket between two nodes. A frame's header is validated before any memory is allocated for its body.
+ * `queuedBytes` exposes backpressure, so the caller can drop messages.
  */
 
 import type { Socket } from "node:net";
@@ -16,10 +16,10 @@ import {
 } from "../../journal/format/frame.ts";
 import { KronError } from "../../primitives/errors.ts";
 
-/** The largest body before the handshake is complete. */
+/** Maximum body size until the handshake completes. */
 const handshakeBytesMax = 4 * 1024;
 
-/** A frame with valid checksums. */
+/** A received frame whose checksums have been verified. */
 export interface NodeFrame {
   readonly kind: number;
   readonly body: Uint8Array;
@@ -28,7 +28,7 @@ export interface NodeFrame {
 /** One end of a connection between two nodes. */
 export class FrameSocket {
   readonly socket: Socket;
-  /** Sets the largest body. */
+  /** Maximum size of an incoming body. */
   bytesMax = handshakeBytesMax;
   #onFrame: (frame: NodeFrame) => void = () => undefined;
   #onClose: (error: Error | undefined) => void = () => undefined;
@@ -51,7 +51,7 @@ export class FrameSocket {
     });
   }
 
-  /** Bytes that the other side has not taken. */
+  /** Bytes waiting to be written to the socket. */
   get queuedBytes(): number {
     return this.socket.writableLength;
   }
@@ -60,17 +60,17 @@ export class FrameSocket {
     return this.#isClosed;
   }
 
-  /** Sets the listener for frames. There is one at a time. */
+  /** Sets the frame listener, replacing the previous one. */
   onFrame(listener: (frame: NodeFrame) => void): void {
     this.#onFrame = listener;
   }
 
-  /** Sets the listener that is called once, when the connection has ended. */
+  /** Sets the listener that's called once when the connection closes. */
   onClose(listener: (error: Error | undefined) => void): void {
     this.#onClose = listener;
   }
 
-  /** Sends a frame; false when the other side is behind, see `socket`'s event `drain`. */
+  /** Sends a frame. Returns false if the caller should wait for the socket's `drain` event. */
   send(kind: number, body: Uint8Array): boolean {
     const bytes = Buffer.allocUnsafe(frameBytes(body.length));
     const header = emptyHeader();
@@ -79,12 +79,12 @@ export class FrameSocket {
     return this.#isClosed ? false : this.socket.write(bytes);
   }
 
-  /** Ends the connection after what was sent. */
+  /** Closes the connection after flushing what has been sent. */
   end(): void {
     this.socket.end();
   }
 
-  /** Ends the connection at once. `onClose` gets `cause`. */
+  /** Closes the connection immediately. `cause` is passed to the `onClose` listener. */
   destroy(cause?: Error): void {
     this.#error ??= cause;
     this.#onFrame = () => undefined;
@@ -107,7 +107,8 @@ export class FrameSocket {
     const header = emptyHeader();
     const fault = readHeader(first, 0, header, 0);
     if (fault !== undefined) throw invalid(fault);
-    if (header.bodyBytes > this.bytesMax) throw invalid(`${header.bodyBytes} bytes where ${this.bytesMax} may come`);
+    if (header.bodyBytes > this.bytesMax)
+      throw invalid(`the body is ${header.bodyBytes} bytes, over the limit of ${this.bytesMax}`);
     const total = frameBytes(header.bodyBytes);
     if (this.#bytes < total) return undefined;
     const whole = this.#join(total);
@@ -120,7 +121,7 @@ export class FrameSocket {
     return { kind: header.kind, body };
   }
 
-  /** The first chunk, with at least `count` bytes, which have arrived. */
+  /** Returns a contiguous buffer that starts with the next `count` bytes, which must already have arrived. */
   #join(count: number): Buffer {
     const first = this.#chunks[0];
     if (first !== undefined && first.length >= count) return first;
@@ -130,16 +131,16 @@ export class FrameSocket {
   }
 }
 
-/** The limit of bodies after the handshake: that of any frame. */
+/** Maximum body size after the handshake. */
 export const openBytesMax = bodyBytesMax;
 
 /** Decodes a body that is a msgpack array. Throws `KRON_FRAME_INVALID`. */
 export function fieldsOf({ body }: NodeFrame): readonly unknown[] {
   const value = unpackValue(body, 0, body.length);
   if (Array.isArray(value)) return value;
-  throw invalid("a body that is no list");
+  throw invalid("the body isn't an array");
 }
 
 function invalid(what: string): KronError {
-  return new KronError("KRON_FRAME_INVALID", `Expected a frame of a node, got ${what}`);
+  return new KronError("KRON_FRAME_INVALID", `Invalid frame from another node: ${what}`);
 }

@@ -1,6 +1,6 @@
 /**
- * Messages of Raft as bytes, in the fixed layout of docs/internals/raft-protocol.md. Sender and receiver are known from the
- * connection and are not included.
+ * Encodes Raft messages in the fixed layout described in docs/internals/raft-protocol.md. The sender and recipient are implied by the
+ * connection, so they're omitted.
  */
 
 import { packCopy, unpackValue } from "../../journal/format/codec.ts";
@@ -9,7 +9,7 @@ import type { Entry, Snapshot } from "../core/entry.ts";
 import { type Message, type MessageType, messageOf, NO_BYTES } from "../core/message.ts";
 import { confStateOf, fieldsOf } from "../log/members.ts";
 
-/** Message types by their number on the wire. Others are never sent. */
+/** Message types, indexed by their wire number. Other types are never sent. */
 const types: readonly MessageType[] = [
   ...(["MsgApp", "MsgAppResp", "MsgVote", "MsgVoteResp", "MsgPreVote", "MsgPreVoteResp", "MsgSnap"] as const),
   ...(["MsgHeartbeat", "MsgHeartbeatResp", "MsgTransferLeader", "MsgTimeoutNow", "MsgReadIndex"] as const),
@@ -23,14 +23,14 @@ const isReject = 1;
 const hasSnapshot = 2;
 const isConfChange = 0x8000_0000;
 
-/** The encoded size of `message`. */
+/** Returns the encoded size of `message`. */
 export function encodedBytes({ context, entries, snapshot }: Message): number {
   let bytes = headBytes + context.length;
   for (const { data } of entries) bytes += entryHeadBytes + data.length;
   return bytes + (snapshot === undefined ? 0 : 4 + packSnapshot(snapshot).length);
 }
 
-/** Writes `message` at `at`, where `encodedBytes` must be free. Returns the position after it. */
+/** Writes `message` at `at`, which must have room for `encodedBytes`. Returns the position after it. */
 export function encodeMessage(message: Message, bytes: Uint8Array, at: number): number {
   const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength);
   const { type, reject, snapshot, context, entries } = message;
@@ -62,8 +62,8 @@ export function encodeMessage(message: Message, bytes: Uint8Array, at: number): 
 }
 
 /**
- * Decodes the messages in `bytes` from `from` to `to`. Their data are views of `bytes`, which must not change
- * afterwards. Throws `KRON_FRAME_INVALID`.
+ * Decodes the messages that node `from` sent to node `to`. Their data are views into `bytes`, which must not be modified afterward. Throws
+ * `KRON_FRAME_INVALID`.
  */
 export function decodeMessages(bytes: Uint8Array, from: number, to: number): Message[] {
   const reader = new MessageReader(bytes);
@@ -89,7 +89,7 @@ class MessageReader {
   next(from: number, to: number): Message {
     const at = this.#take(headBytes);
     const type = types[this.#bytes[at] ?? 0xff];
-    if (type === undefined) throw invalid(`type ${this.#bytes[at]}`);
+    if (type === undefined) throw invalid(`unknown type ${this.#bytes[at]}`);
     const flags = this.#bytes[at + 1] ?? 0;
     const contextBytes = this.#view.getUint32(at + 4, true);
     const count = this.#view.getUint32(at + 8, true);
@@ -129,7 +129,7 @@ class MessageReader {
 
   #number(at: number): number {
     const value = this.#view.getFloat64(at, true);
-    if (!Number.isSafeInteger(value) || value < 0) throw invalid("a number that is not whole");
+    if (!Number.isSafeInteger(value) || value < 0) throw invalid("negative or non-integer field");
     return value;
   }
 
@@ -140,7 +140,7 @@ class MessageReader {
 
   #take(length: number): number {
     const at = this.#at;
-    if (at + length > this.#bytes.length) throw invalid("a length beyond the end");
+    if (at + length > this.#bytes.length) throw invalid("truncated data");
     this.#at = at + length;
     return at;
   }
@@ -153,14 +153,14 @@ function packSnapshot({ data, metadata }: Snapshot): Uint8Array {
 
 function unpackSnapshot(bytes: Uint8Array): Snapshot {
   const fields = unpackValue(bytes, 0, bytes.length);
-  if (!Array.isArray(fields)) throw invalid("no snapshot");
+  if (!Array.isArray(fields)) throw invalid("malformed snapshot");
   const [data, index, term] = fields as unknown[];
   const confState = confStateOf(fields.slice(3));
   const isGood = data instanceof Uint8Array && Number.isSafeInteger(index) && Number.isSafeInteger(term);
-  if (!isGood || confState === undefined) throw invalid("no snapshot");
+  if (!isGood || confState === undefined) throw invalid("malformed snapshot");
   return { data, metadata: { index: index as number, term: term as number, confState } };
 }
 
 function invalid(what: string): KronError {
-  return new KronError("KRON_FRAME_INVALID", `Expected messages of Raft, got ${what}`);
+  return new KronError("KRON_FRAME_INVALID", `Invalid Raft message: ${what}`);
 }

@@ -1,6 +1,6 @@
 /**
- * The connection to one other node. It is dialled again whenever it is lost, and carries messages in one direction.
- * Messages that cannot be sent are dropped and reported, as Raft repeats the important ones.
+ * The outgoing connection to one peer. It carries Raft messages in one direction, and reconnects whenever it's lost. Messages that can't be
+ * sent are dropped and reported, since Raft retries the ones that matter.
  */
 
 import { doubledMs } from "../../core/model/retry.ts";
@@ -12,18 +12,19 @@ import type { FrameSocket } from "./frame-socket.ts";
 import { dial, type HandshakeContext, isFinal, outdatedError, refusalOf, refuse, replacedError } from "./handshake.ts";
 import { encodedBytes, encodeMessage } from "./message-codec.ts";
 
-/** With more unsent bytes than this, messages are dropped: the other node is too slow, or has disconnected. */
+/** Messages are dropped once this many bytes are queued, because the peer is too slow or is gone. */
 const queuedBytesMax = 32 * 1024 * 1024;
 /**
- * After this time without a receipt, messages are sent over a new connection. After a network failure, TCP retries less
- * and less often, and could leave nodes that can reach each other without a leader for minutes (RFC 6298, 5.5).
- * Messages on the other node's own connection are no receipt: the two connections may take different paths, through
- * firewalls that drop one of them.
+ * We reconnect after this long without a receipt. After a network failure, TCP backs off exponentially (RFC 6298, 5.5), which could leave
+ * nodes without a leader for minutes after they can reach each other again.
+ *
+ * Messages on the peer's own outgoing connection don't count as receipts. The two connections can take different paths, and a firewall may
+ * drop just one of them.
  */
 const silentMsMax = 5_000;
-/** The dialled node confirms a message if the last receipt is at least this old. */
+/** The receiving node sends a receipt for a message if its previous receipt is at least this old. */
 export const receiptMs = 1_000;
-/** Time after the first dial in which a node may still be starting, or fetching the state after it has joined. */
+/** Grace period after the first dial, during which a peer may still be starting up or downloading a snapshot after joining. */
 const arrivalMs = 10_000;
 const pauseMsMin = 50;
 const pauseMsMax = 2_000;
@@ -32,19 +33,19 @@ interface PeerLinkContext extends HandshakeContext {
   readonly logger: Logger;
   readonly to: number;
   readonly address: string;
-  /** The known incarnation of the other node; undefined while it is unknown. */
+  /** Returns the peer's expected incarnation, if it's known. */
   readonly incarnation: () => string | undefined;
-  /** The format of the log. */
+  /** Returns the log's format version. */
   readonly format: () => number;
   readonly ownAddress: string;
   readonly onUnreachable: () => void;
-  /** Called when nothing listens there any more: the process of the other node has ended. */
+  /** Called when nothing is listening at the address, which means the peer's process has exited. */
   readonly onGone: () => void;
-  /** Called when the other node refuses this one, with the reason. */
+  /** Called when the peer permanently rejects this node. */
   readonly onRefused: (error: KronError) => void;
 }
 
-/** A connection that is always dialled again. */
+/** An automatically reconnecting link to one peer. */
 export class PeerLink {
   readonly address: string;
   readonly #context: PeerLinkContext;
@@ -53,12 +54,12 @@ export class PeerLink {
   #failures = 0;
   #isClosed = false;
   #isReported = false;
-  /** When the first and the last unconfirmed messages were sent. */
+  /** When the first and last unacknowledged messages were sent. */
   #unanswered: { readonly sinceMs: number; readonly lastMs: number } | undefined;
   #receiptAtMs = Number.NEGATIVE_INFINITY;
-  /** The connection errors that were logged. */
+  /** The connection errors logged since we were last connected. */
   readonly #logged = new Set<string>();
-  /** Until then, a node that does not listen is not logged. Once it was reached, it is. */
+  /** Until this time, we don't log that the peer is unreachable. Cleared on the first successful connection. */
   #expectedUntilMs: number;
   #format = 0;
 
@@ -69,17 +70,17 @@ export class PeerLink {
     void this.#connect();
   }
 
-  /** Whether messages can be sent at once. */
+  /** Whether the link is currently connected. */
   get isUp(): boolean {
     return this.#link !== undefined;
   }
 
-  /** The latest format that the other node reads; 0 without a connection. */
+  /** The newest format the peer can read, or 0 while disconnected. */
   get format(): number {
     return this.isUp ? this.#format : 0;
   }
 
-  /** Sends messages as one frame, or drops them. */
+  /** Sends the messages as one frame, or drops them. */
   send(messages: readonly Message[]): void {
     const link = this.#link;
     if (link === undefined || link.queuedBytes > queuedBytesMax) {
@@ -93,10 +94,10 @@ export class PeerLink {
     let at = 0;
     for (const message of messages) at = encodeMessage(message, body, at);
     link.send(FRAME_KIND.raft, body);
-    if (this.#isSilent()) link.destroy(new KronError("KRON_DEADLINE", "It does not answer"));
+    if (this.#isSilent()) link.destroy(new KronError("KRON_DEADLINE", "The node isn't responding"));
   }
 
-  /** Dials at once, as the other node has just connected. */
+  /** Skips the reconnect backoff. Call this when the peer has just connected to us. */
   dialNow(): void {
     if (this.#cancelRetry === undefined) return;
     this.#cancelRetry();
@@ -114,7 +115,7 @@ export class PeerLink {
     const nowMs = this.#context.clock.monotonicMs();
     if (nowMs < this.#receiptAtMs + receiptMs) return false;
     const { sinceMs, lastMs } = this.#unanswered ?? { sinceMs: nowMs, lastMs: nowMs };
-    // This process may have been frozen and have unread messages, so the time starts again after a pause.
+    // After a gap in sending, restart the timer. We may have been suspended, with receipts still unread.
     const fromMs = nowMs - lastMs > silentMsMax ? nowMs : sinceMs;
     this.#unanswered = { sinceMs: fromMs, lastMs: nowMs };
     return nowMs - fromMs > silentMsMax;
@@ -125,7 +126,7 @@ export class PeerLink {
     this.#receiptAtMs = this.#context.clock.monotonicMs();
   }
 
-  /** Reports once per loss of the connection, and not during `send`. */
+  /** Reports once per outage, and asynchronously so that `send` never calls back into its caller. */
   #tellUnreachable(): void {
     if (this.#isReported) return;
     this.#isReported = true;
@@ -140,13 +141,13 @@ export class PeerLink {
       const { link, incarnation: found, format } = await dial(address, this.#context, hello);
       const known = this.#context.incarnation();
       if (known !== undefined && found !== known) {
-        const error = replacedError(to, "is on another disk than before");
+        const error = replacedError(to, "has a different data directory than the one it joined with");
         refuse(link, error);
         throw error;
       }
       if (format < this.#context.format()) {
         refuse(link, outdatedError(this.#context.format()));
-        throw new KronError("KRON_CONFLICT", "Its version of Kron is too old for the format of the log");
+        throw new KronError("KRON_CONFLICT", "The node's version of Kron is too old to read the cluster's log");
       }
       if (this.#isClosed) {
         link.destroy();
@@ -157,7 +158,7 @@ export class PeerLink {
       this.#unanswered = undefined;
       this.#link = link;
       this.#format = format;
-      if (this.#logged.size > 0) this.#context.logger.info({ node: to, address }, "Another node is reached again");
+      if (this.#logged.size > 0) this.#context.logger.info({ node: to, address }, "Reconnected to another node");
       this.#logged.clear();
       link.onFrame((frame) => {
         if (frame.kind === FRAME_KIND.nodeReceipt) this.#noteReceipt();
@@ -188,12 +189,12 @@ export class PeerLink {
     void this.#connect();
   }
 
-  /** Logs each reason once, until the node is reached. */
+  /** Logs each distinct error once per outage. */
   #log(error: Error | undefined): void {
     if (error === undefined || this.#logged.has(error.message)) return;
     const { to, address, logger, clock } = this.#context;
     if (isKronError(error, "KRON_UNREACHABLE") && clock.monotonicMs() < this.#expectedUntilMs) return;
     this.#logged.add(error.message);
-    logger.warn({ node: to, address, reason: error.message }, "Another node cannot be reached");
+    logger.warn({ node: to, address, reason: error.message }, "Cannot reach another node");
   }
 }

@@ -1,4 +1,4 @@
-/** Sends a snapshot to another node in chunks, from any byte on and at the speed of the receiver, and fetches one. */
+/** Both sides of a snapshot transfer. Files are streamed in chunks, with backpressure, and a transfer can start at any offset. */
 
 import { createHash } from "node:crypto";
 import { packCopy, unpackValue } from "../../journal/format/codec.ts";
@@ -11,10 +11,9 @@ import { pause } from "../../system/waiting.ts";
 import type { FrameSocket } from "./frame-socket.ts";
 import { dial, type HandshakeContext } from "./handshake.ts";
 
-/** Bytes of one chunk. */
 const chunkBytes = 256 * 1024;
 
-/** SHA-256 of the first `bytes` of a file, in many turns; undefined if it is shorter. */
+/** Computes the SHA-256 of a file's first `bytes` bytes, yielding between chunks. Resolves to undefined if the file is too short. */
 export async function hashFile(disk: Disk, file: FileHandle, bytes: number): Promise<Uint8Array | undefined> {
   const hash = createHash("sha256");
   const chunk = new Uint8Array(chunkBytes);
@@ -28,21 +27,21 @@ export async function hashFile(disk: Disk, file: FileHandle, bytes: number): Pro
   return new Uint8Array(hash.digest());
 }
 
-/** A file that other nodes may fetch. */
+/** An open file that's being served to a peer. */
 export interface SnapshotFile {
   readonly bytes: number;
-  /** Reads from `position` until `into` is full or the file ends; returns the bytes read. */
+  /** Reads into `into` starting at `position`, and returns the number of bytes read. */
   read(into: Uint8Array, position: number): number;
   close(): void;
 }
 
-/** The source of snapshots. */
+/** Provides the files that peers can fetch. */
 export interface SnapshotSource {
-  /** The snapshot with this name; undefined if it was removed. */
+  /** Opens the named file, or returns undefined if it's no longer available. */
   open(name: string): SnapshotFile | undefined;
 }
 
-/** Answers requests `[name, offset]` on a connection until it ends. A chunk without bytes is the end of the file. */
+/** Serves `[name, offset]` requests until the connection closes. An empty chunk marks the end of the file. */
 export function serveSnapshot(link: FrameSocket, source: SnapshotSource): void {
   let file: SnapshotFile | undefined;
   const close = (): void => {
@@ -80,8 +79,7 @@ function sendFrom(link: FrameSocket, file: SnapshotFile, offset: number, isOver:
   sendMore();
 }
 
-// Fetches a snapshot from another node into a file. An interrupted transfer continues where it stopped. The file is
-// used only after its SHA-256 was verified.
+// The receiving side. An interrupted transfer resumes where it stopped, and a snapshot is used only after its SHA-256 has been verified.
 
 interface Peer {
   readonly id: number;
@@ -90,7 +88,7 @@ interface Peer {
 
 interface Wanted {
   readonly name: string;
-  /** Infinity for all that there are. */
+  /** Infinity to read until the end of the file. */
   readonly bytes: number;
 }
 
@@ -99,16 +97,15 @@ interface SnapshotOffer extends Wanted {
   readonly sha256: Uint8Array;
 }
 
-/** Time for the next chunk to arrive. */
+/** How long to wait for the next chunk. */
 const chunkMs = 10_000;
-/** Consecutive attempts without a byte before the transfer fails. */
+/** The transfer fails after this many consecutive attempts with no progress. */
 const attemptsMax = 10;
 const pauseMs = 200;
 
 /**
- * Fetches `offer` from the node `from` at `address` into `path`, and syncs it. A partial file of an earlier call is
- * continued. Rejects with the error that prevented it, and with `KRON_SNAPSHOT_CORRUPT` when the bytes differ from the
- * offer; the file is then removed.
+ * Downloads `offer` from a peer to `path`, and syncs it. Resumes a partial file left by an earlier call. If the hash doesn't match, empties
+ * the file and rejects with `KRON_SNAPSHOT_CORRUPT`. Network and disk errors propagate.
  */
 export async function fetchSnapshot(
   from: Peer,
@@ -127,10 +124,10 @@ export async function fetchSnapshot(
     const hash = await hashFile(disk, file, offer.bytes);
     if (hash === undefined || Buffer.compare(hash, offer.sha256) !== 0) {
       disk.truncate(file, 0);
-      // The partial file belongs to another snapshot.
+      // The partial file may have been from a different snapshot, so start over.
       if (resumedAt > 0) return await fetchSnapshot(from, context, offer, disk, path);
-      throw new KronError("KRON_SNAPSHOT_CORRUPT", `Snapshot ${offer.name} did not arrive as it was offered`, {
-        hint: "Kron fetches it again; check the network if that does not help",
+      throw new KronError("KRON_SNAPSHOT_CORRUPT", `Checksum mismatch in downloaded snapshot ${offer.name}`, {
+        hint: "Kron will download it again. If this keeps happening, check the network",
       });
     }
   } finally {
@@ -139,8 +136,8 @@ export async function fetchSnapshot(
 }
 
 /**
- * Fetches a file that may grow meanwhile and has checksums of its own, up to its end, into a new file at `path`. Returns its size. Rejects
- * with the error that prevented it.
+ * Downloads a whole file to a new file at `path`, and resolves to its size. It's for files that may still be growing and that carry their
+ * own checksums. Network and disk errors propagate.
  */
 export async function fetchFile(
   from: Peer,
@@ -160,7 +157,7 @@ export async function fetchFile(
   }
 }
 
-/** Fetches a file from `offset` on, and continues after interruptions. */
+/** Downloads a file starting at `offset`, resuming after interruptions. */
 async function fetchRest(
   from: Peer,
   context: HandshakeContext,
@@ -195,19 +192,20 @@ async function fetchFrom(
   const { cluster, id: from, incarnation } = context.credentials;
   const { link } = await dial(address, context, { purpose: "fetch", cluster, from, incarnation, to, address: "" });
   try {
-    // The other node sends chunks without further requests, so the listener stays.
+    // The peer streams every chunk in response to a single request, so we keep one listener throughout.
     await new Promise<void>((resolve, reject) => {
       let left = bytes - offset;
-      const late = (): void => reject(new KronError("KRON_DEADLINE", `No chunk came within ${chunkMs} ms`));
+      const late = (): void =>
+        reject(new KronError("KRON_DEADLINE", `The transfer stalled: no data for ${chunkMs} ms`));
       let cancel = context.clock.wakeAfter(chunkMs, late);
       link.onClose((error) => {
         cancel();
-        reject(error ?? new KronError("KRON_DISCONNECTED", `Node ${to} ended the transfer of ${name}`));
+        reject(error ?? new KronError("KRON_DISCONNECTED", `Node ${to} closed the connection while sending ${name}`));
       });
       link.onFrame(({ kind, body }) => {
         cancel();
         if (kind !== FRAME_KIND.chunk || body.length > Math.min(left, chunkBytes)) {
-          reject(new KronError("KRON_FRAME_INVALID", `Expected a chunk of ${name}`));
+          reject(new KronError("KRON_FRAME_INVALID", `Received an invalid chunk of ${name}`));
           return;
         }
         try {
@@ -218,7 +216,8 @@ async function fetchFrom(
         }
         left -= body.length;
         if (left === 0 || (body.length === 0 && !Number.isFinite(bytes))) resolve();
-        else if (body.length === 0) reject(new KronError("KRON_SNAPSHOT_CORRUPT", `${name} is shorter than offered`));
+        else if (body.length === 0)
+          reject(new KronError("KRON_SNAPSHOT_CORRUPT", `${name} is shorter than its advertised size`));
         else cancel = context.clock.wakeAfter(chunkMs, late);
       });
       link.send(FRAME_KIND.fetch, packCopy([name, offset]));

@@ -1,6 +1,6 @@
 /**
- * Connects the nodes of a cluster. Each node has one connection to each other node for messages, and further ones for
- * snapshots and for requests, such as to join. docs/internals/raft-protocol.md describes the bytes.
+ * TCP transport between cluster nodes. Each node keeps one outgoing connection per peer for Raft messages, and opens extra ones for
+ * snapshot transfers and RPCs such as joining. See docs/internals/raft-protocol.md for the wire format.
  */
 
 import { BlockList, createServer as createTcpServer, isIP, type Server, type Socket } from "node:net";
@@ -32,40 +32,40 @@ import { decodeMessages } from "./message-codec.ts";
 import { PeerLink, receiptMs } from "./peer-link.ts";
 import { type SnapshotSource, serveSnapshot } from "./snapshot-transfer.ts";
 
-/** What `Transport` needs. */
+/** Options for a `Transport`. */
 export interface TransportOptions extends HandshakeContext {
-  /** `host:port` to listen at. */
+  /** The `host:port` to listen on. */
   readonly listen: string;
-  /** The address for the other nodes, if it differs. */
+  /** The address advertised to peers, if it differs from `listen`. */
   readonly address?: string | undefined;
-  /** Logs which nodes cannot be reached or were refused, and why. */
+  /** Logs unreachable and rejected peers. */
   readonly logger: Logger;
-  /** The members as this node knows them now. */
+  /** Returns the current membership. */
   readonly members: () => Members;
-  /** The format of the log. Nodes that cannot read it are refused. */
+  /** Returns the log's format version. Nodes that can't read it are rejected. */
   readonly format: () => number;
-  /** Called with messages from another node, in order. */
+  /** Called with messages from a peer, in order. */
   readonly onMessages: (messages: readonly Message[]) => void;
-  /** Called when messages to this node were dropped. */
+  /** Called when messages to the node `id` were dropped. */
   readonly onUnreachable: (id: number) => void;
-  /** Called when the process of this node has ended. */
+  /** Called when the process of node `id` has exited. */
   readonly onGone: (id: number) => void;
-  /** Called when the other nodes report that this one is no member any more, or cannot read the log. */
+  /** Called when a peer reports that we're no longer a member, or that our version can't read the log. */
   readonly onReplaced: (error: KronError) => void;
-  /** Answers requests of other nodes. An error is sent to them. `signal` is aborted when the connection ends. */
+  /** Handles an RPC from another node. Errors are sent back to the caller. `signal` aborts when the connection closes. */
   readonly onCall: (method: string, params: unknown, signal: AbortSignal) => Promise<unknown>;
   readonly snapshots: SnapshotSource;
 }
 
-/** Maximum time of a request to another node. */
+/** Timeout for an RPC to another node. */
 const callMs = 30_000;
 const nothing = new Uint8Array(0);
 
-/** All connections of one node. */
+/** Manages all of a node's connections. */
 export class Transport {
   readonly #options: TransportOptions;
   readonly #links = new Map<number, PeerLink>();
-  /** Addresses that nodes have reported. */
+  /** The addresses that peers gave when they connected. */
   readonly #heard = new Map<number, string>();
   #acceptor: Acceptor | undefined;
 
@@ -73,7 +73,7 @@ export class Transport {
     this.#options = options;
   }
 
-  /** Listens. Rejects as `Acceptor.listen` does. */
+  /** Starts listening. See `Acceptor.listen` for errors. */
   static async listen(options: TransportOptions): Promise<Transport> {
     const transport = new Transport(options);
     transport.#acceptor = await Acceptor.listen(options.listen, {
@@ -84,35 +84,35 @@ export class Transport {
     return transport;
   }
 
-  /** Where others reach this node. */
+  /** The address advertised to peers. */
   get address(): string {
     const { address, listen } = this.#options;
     if (address !== undefined) return address;
-    const { host } = parseAddress(listen, "the address of a node");
+    const { host } = parseAddress(listen, "a node address");
     return addressText({ host, port: this.#acceptor?.port ?? 0 });
   }
 
-  /**
-   * The address of a node: the one it reported when it dialled, as it may have moved, otherwise the one in the list of
-   * members.
-   */
+  /** Returns a node's address. Prefers the one it gave when it last connected over the one in the membership, since it may have moved. */
   addressOf(id: number): string | undefined {
     return this.#heard.get(id) ?? this.#options.members().nodes.get(id)?.address;
   }
 
-  /** Whether messages to this node can be sent at once. */
+  /** Whether we have an open connection to the node. */
   isUp(id: number): boolean {
     return this.#links.get(id)?.isUp ?? false;
   }
 
-  /** The latest format that all other members read; 0 while one is not connected, as it may come back with another version. */
+  /**
+   * The newest format that every other member can read. Returns 0 while any is disconnected, since it could come back on a different
+   * version.
+   */
   readableFormat(): number {
     const { members, credentials } = this.#options;
     const others = memberIds(members().confState).filter((id) => id !== credentials.id);
     return Math.min(...others.map((id) => this.#links.get(id)?.format ?? 0));
   }
 
-  /** Sends each message to its node. Messages that cannot be sent are dropped. */
+  /** Sends each message to its recipient, dropping any that can't be sent. */
   send(messages: readonly Message[]): void {
     const byNode = new Map<number, Message[]>();
     for (const message of messages) {
@@ -123,13 +123,13 @@ export class Transport {
     for (const [id, list] of byNode) this.#linkOf(id)?.send(list);
   }
 
-  /** Dials all other nodes, which then know that this one is up. */
+  /** Connects to every peer, which also tells them that we're up. */
   dialAll(): void {
     const { members, credentials } = this.#options;
     for (const id of memberIds(members().confState)) if (id !== credentials.id) this.#linkOf(id);
   }
 
-  /** Closes links to nodes that have left or have a new address. */
+  /** Closes the links to nodes that have left or changed address. */
   refresh(): void {
     for (const [id, link] of this.#links) {
       if (this.addressOf(id) === link.address) continue;
@@ -164,12 +164,13 @@ export class Transport {
     return link;
   }
 
-  /** The reason to refuse a node that knows the key. */
+  /** Returns the error to reject an authenticated node with, or undefined to accept it. */
   #judge({ purpose, cluster, from, incarnation, to }: NodeHello, readable: number): KronError | undefined {
     const { credentials, members, format } = this.#options;
     const outdated = readable < format() ? outdatedError(format()) : undefined;
     if (purpose === "call" && from === 0) return outdated;
-    if (cluster !== credentials.cluster) return new KronError("KRON_UNAUTHORIZED", "This is another cluster");
+    if (cluster !== credentials.cluster)
+      return new KronError("KRON_UNAUTHORIZED", "This node belongs to a different cluster");
     if (to !== 0 && to !== credentials.id) {
       return new KronError("KRON_UNAUTHORIZED", `This is node ${credentials.id}, not ${to}`);
     }
@@ -177,7 +178,10 @@ export class Transport {
     const known = nodes.get(from);
     const isGone = from <= lastId && !memberIds(confState).includes(from);
     if (!isGone && (known === undefined || known.incarnation === incarnation)) return outdated;
-    return replacedError(from, isGone ? "has left the cluster" : "is on another disk than before");
+    return replacedError(
+      from,
+      isGone ? "has been removed from the cluster" : "has a different data directory than the one it joined with",
+    );
   }
 
   #onLink(link: FrameSocket, { purpose, from, address }: NodeHello): void {
@@ -191,13 +195,14 @@ export class Transport {
       const acknowledge = receiptsFor(link, this.#options.clock);
       link.onFrame((frame) => {
         const { kind, body } = frame;
-        // The dialling node found another node here than it expected.
+        // The dialing node expected to find a different incarnation or a newer version here.
         if (kind === FRAME_KIND.nodeRefusal) {
           const error = refusalOf(frame);
           if (isFinal(error)) onReplaced(error);
           return;
         }
-        if (kind !== FRAME_KIND.raft) throw new KronError("KRON_FRAME_INVALID", `Expected messages, got kind ${kind}`);
+        if (kind !== FRAME_KIND.raft)
+          throw new KronError("KRON_FRAME_INVALID", `Expected a Raft frame, got frame kind ${kind}`);
         acknowledge();
         onMessages(decodeMessages(body, from, credentials.id));
       });
@@ -208,7 +213,7 @@ export class Transport {
     try {
       const [method, params] = fieldsOf(frame);
       if (frame.kind !== FRAME_KIND.nodeCall || typeof method !== "string") {
-        throw new KronError("KRON_FRAME_INVALID", "Expected a request");
+        throw new KronError("KRON_FRAME_INVALID", "Expected an RPC request frame");
       }
       const gone = new AbortController();
       link.socket.once("close", () => gone.abort());
@@ -219,7 +224,7 @@ export class Transport {
   }
 }
 
-/** Returns a function to call with each message. It sends a receipt to the dialling node now and then. */
+/** Returns a function to call for each incoming frame. It sends the dialing node a receipt at most once per `receiptMs`. */
 function receiptsFor(link: FrameSocket, clock: Clock): () => void {
   let nextMs = 0;
   return () => {
@@ -230,10 +235,7 @@ function receiptsFor(link: FrameSocket, clock: Clock): () => void {
   };
 }
 
-/**
- * Sends one request to the node at `address`. Rejects with the error of that node, `KRON_UNREACHABLE`, `KRON_DEADLINE`
- * and `KRON_UNAUTHORIZED`.
- */
+/** Sends one RPC to the node at `address`. Rejects with that node's error, `KRON_UNREACHABLE`, `KRON_DEADLINE`, or `KRON_UNAUTHORIZED`. */
 export async function callNode(
   address: string,
   context: HandshakeContext,
@@ -252,12 +254,12 @@ export async function callNode(
 }
 
 const connectionsMax = 1_024;
-/** Refused nodes try again and again. This limits how often that is logged. */
+/** Rejected nodes keep retrying, so we rate-limit the log message. */
 const logEveryMs = 10_000;
 
 interface AcceptorContext extends HandshakeContext {
   readonly logger: Logger;
-  /** The reason to refuse a node that knows the key; undefined to accept it. */
+  /** Returns the error to reject an authenticated node with, or undefined to accept it. */
   readonly judge: (hello: NodeHello, format: number) => KronError | undefined;
   readonly onLink: (link: FrameSocket, hello: NodeHello) => void;
 }
@@ -284,34 +286,34 @@ class Acceptor {
   }
 
   /**
-   * Listens at `address`, `host:port`. Without TLS only on the machine itself or a private network. Rejects with
-   * `KRON_OPTION_INVALID`, and with `KRON_UNREACHABLE` if the address is not available.
+   * Listens on `address` (`host:port`). Without TLS, only loopback and private addresses are allowed. Rejects with `KRON_OPTION_INVALID`,
+   * or with `KRON_UNREACHABLE` if the address is unavailable.
    */
   static async listen(address: string, context: AcceptorContext): Promise<Acceptor> {
-    const { host, port } = parseAddress(address, "the address of a node");
+    const { host, port } = parseAddress(address, "a node address");
     if (context.credentials.tls === undefined && isOpenTo(host)) {
-      const message = `Nodes that listen at ${address} need TLS, as other machines can connect`;
+      const message = `TLS is required to listen on ${address}, because it may be publicly reachable`;
       throw new KronError("KRON_OPTION_INVALID", message, {
-        hint: "Listen on a private address, or give the nodes certificates: --raft-cert, --raft-key and --raft-ca",
+        hint: "Listen on a private IP address, or configure certificates with --raft-cert, --raft-key, and --raft-ca",
       });
     }
     const acceptor = new Acceptor(context);
     await new Promise<void>((resolve, reject) => {
       acceptor.#server.once("error", (cause) => {
-        reject(new KronError("KRON_UNREACHABLE", `Cannot listen at ${address}: ${cause.message}`, { cause }));
+        reject(new KronError("KRON_UNREACHABLE", `Cannot listen on ${address}: ${cause.message}`, { cause }));
       });
       acceptor.#server.listen({ host, port }, resolve);
     });
     return acceptor;
   }
 
-  /** The port, which the system chose if 0 was asked for. */
+  /** The bound port, which the OS picks if port 0 was requested. */
   get port(): number {
     const address = this.#server.address();
     return address === null || typeof address === "string" ? 0 : address.port;
   }
 
-  /** Ends all connections, and stops listening. */
+  /** Closes all connections and stops listening. */
   close(): Promise<void> {
     this.#unauthenticated.closeAll();
     for (const link of this.#links) link.destroy();
@@ -329,7 +331,7 @@ class Acceptor {
       this.#unauthenticated.markAuthenticated(socket);
       this.#context.onLink(link, hello);
     } catch (error) {
-      // A node that knows the key has received the reason. Others get none.
+      // An authenticated node has already been told why. Anyone else gets no explanation.
       this.#logRefusal(remoteAddress, messageOf(error));
       link.end();
       link.socket.destroySoon();
@@ -341,11 +343,11 @@ class Acceptor {
     const nowMs = clock.monotonicMs();
     if (nowMs < this.#silentUntilMs) return;
     this.#silentUntilMs = nowMs + logEveryMs;
-    logger.warn({ address, reason }, "A connection of another node was refused");
+    logger.warn({ address, reason }, "Rejected a connection from another node");
   }
 }
 
-/** Accepts connections without a valid certificate first, so that the reason for the refusal can be sent. */
+/** Completes the TLS handshake even for an invalid certificate, so that we can tell the peer why it's rejected. */
 function makeTlsServer(tls: NodeTls, onSocket: (socket: Socket) => void): Server {
   let current = tls();
   const options = { requestCert: true, rejectUnauthorized: false, minVersion: "TLSv1.3" } as const;
@@ -362,8 +364,8 @@ function requireAuthorized(link: FrameSocket): void {
   const { socket } = link;
   if (!(socket instanceof TLSSocket) || socket.authorized) return;
   const why = String(socket.authorizationError);
-  const error = new KronError("KRON_UNAUTHORIZED", `Expected a certificate of the nodes' authority: ${why}`, {
-    hint: "All nodes need certificates from the same authority",
+  const error = new KronError("KRON_UNAUTHORIZED", `The certificate isn't valid for the cluster's CA: ${why}`, {
+    hint: "Every node needs a certificate signed by the same CA",
   });
   refuse(link, error);
   throw error;
@@ -384,10 +386,10 @@ closed.addAddress("::1", "ipv6");
 closed.addSubnet("fc00::", 7, "ipv6");
 closed.addSubnet("fe80::", 10, "ipv6");
 
-/** Whether `host` is public: neither this machine nor a private network (RFC 1918, 4193, 6598). */
+/** Whether `host` may be public, meaning it's neither loopback nor in a private range (RFC 1918, 4193, 6598). */
 function isOpenTo(host: string): boolean {
   if (host === "localhost") return false;
   const version = isIP(host);
-  // A name may resolve to another address later.
+  // Treat host names as public, since they can resolve to a different address later.
   return version === 0 || !closed.check(host, version === 4 ? "ipv4" : "ipv6");
 }

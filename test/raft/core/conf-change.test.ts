@@ -42,10 +42,10 @@ test("bytes that hold no change are refused, and so are ids that are none", () =
     [0, 1, 9, 0, 0, 0, 0, 0, 0, 1],
     [0, 1, 0, 0, 0, 0, 0, 0, 0, 0],
   ]) {
-    assert.throws(() => decodeConfChange(Uint8Array.from(data)), /hold no change/);
+    assert.throws(() => decodeConfChange(Uint8Array.from(data)), /Invalid membership change/);
   }
   for (const nodeId of [0, -1, 1.5, Number.NaN]) {
-    assert.throws(() => encodeConfChange({ type: "ConfChangeAddNode", nodeId }), /whole number from 1/);
+    assert.throws(() => encodeConfChange({ type: "ConfChangeAddNode", nodeId }), /positive integer/);
   }
 });
 

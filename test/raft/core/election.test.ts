@@ -342,7 +342,10 @@ test("a node without members, or with a snapshot on its way, does not campaign",
 test("two leaders of one term end the node that hears both", () => {
   const { node } = new Cluster(three).of(1);
   node.step({ type: "MsgHeartbeat", from: 2, to: 1, term: 1 });
-  assert.throws(() => node.step({ type: "MsgHeartbeat", from: 3, to: 1, term: 1 }), /Nodes 2 and 3 both lead term 1/);
+  assert.throws(
+    () => node.step({ type: "MsgHeartbeat", from: 3, to: 1, term: 1 }),
+    /Nodes 2 and 3 are both leaders in term 1/,
+  );
 });
 
 test("forgetLeader() lets a follower vote at once", () => {

@@ -1,6 +1,7 @@
 /** Everything that is limited: windows, pages, and what may wait to be committed. */
 
 import * as assert from "uvu/assert";
+import { isKronError } from "../../../src/primitives/errors.ts";
 import { ENTRY_HEADER_BYTES } from "../../../src/raft/core/entry.ts";
 import { Inflights } from "../../../src/raft/core/progress.ts";
 import { suite } from "../../support/suite.ts";
@@ -77,7 +78,10 @@ test("bug 38: what waits to be committed is limited, and given back when it is a
   for (let round = 0; round < 50; round++) {
     node.propose(bytes("12345"));
     node.propose(bytes("12345"));
-    assert.throws(() => node.propose(bytes("6")), /cannot take a proposal/);
+    assert.throws(
+      () => node.propose(bytes("6")),
+      (error: unknown) => isKronError(error, "KRON_PROPOSAL_DROPPED"),
+    );
     cluster.run();
   }
   node.propose(bytes("far more than the limit, but nothing else waits"));
@@ -88,14 +92,14 @@ test("bug 38: what waits to be committed is limited, and given back when it is a
 
 test("a configuration that cannot work is refused", () => {
   for (const [config, message] of [
-    [{ electionTick: 1 }, /above heartbeatTick/],
-    [{ heartbeatTick: 0 }, /above heartbeatTick/],
-    [{ maxInflightMsgs: 0 }, /At least one message/],
-    [{ maxInflightBytes: 5, maxSizePerMsg: 6 }, /At least one message/],
+    [{ electionTick: 1 }, /electionTick is greater/],
+    [{ heartbeatTick: 0 }, /electionTick is greater/],
+    [{ maxInflightMsgs: 0 }, /at least one message/],
+    [{ maxInflightBytes: 5, maxSizePerMsg: 6 }, /at least one message/],
   ] as const) {
     assert.throws(() => new Cluster({ voters: [1] }, config), message);
   }
-  assert.throws(() => new Cluster({ voters: [0] }), /id of a node/);
+  assert.throws(() => new Cluster({ voters: [0] }), /node ID/);
 });
 
 test.run();

@@ -1,6 +1,7 @@
 /** Changes of membership in running groups. */
 
 import * as assert from "uvu/assert";
+import { isKronError } from "../../../src/primitives/errors.ts";
 import { encodeConfChange } from "../../../src/raft/core/membership.ts";
 import { suite } from "../../support/suite.ts";
 import { MemoryStorage } from "../memory-storage.ts";
@@ -99,7 +100,10 @@ test("a dropped change blocks no later one", () => {
   const { node } = cluster.of(1);
   const change = { type: "ConfChangeAddNode", nodeId: 3 } as const;
   node.propose(bytes("a"));
-  assert.throws(() => node.proposeConfChange(change), /cannot take a proposal/);
+  assert.throws(
+    () => node.proposeConfChange(change),
+    (error: unknown) => isKronError(error, "KRON_PROPOSAL_DROPPED"),
+  );
   cluster.run();
   node.proposeConfChange(change);
   cluster.run();
@@ -122,7 +126,10 @@ test("4.2.2: a leader that is removed steps down when that is committed", () => 
   cluster.of(1).node.proposeConfChange({ type: "ConfChangeRemoveNode", nodeId: 1 });
   cluster.run();
   assert.is(cluster.of(1).node.status().state, "follower");
-  assert.throws(() => cluster.of(1).node.propose(bytes("a")), /cannot take a proposal/);
+  assert.throws(
+    () => cluster.of(1).node.propose(bytes("a")),
+    (error: unknown) => isKronError(error, "KRON_PROPOSAL_DROPPED"),
+  );
   assert.equal(cluster.of(2).node.status().config.voters, [2, 3]);
 });
 

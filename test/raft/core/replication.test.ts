@@ -1,6 +1,7 @@
 /** Logs and commits: rules of the paper, by section, and what others got wrong. */
 
 import * as assert from "uvu/assert";
+import { isKronError } from "../../../src/primitives/errors.ts";
 import type { Entry } from "../../../src/raft/core/entry.ts";
 import type { RawNode } from "../../../src/raft/core/raw-node.ts";
 import { suite } from "../../support/suite.ts";
@@ -73,14 +74,14 @@ test("bug 19: a follower whose disk has lost confirmed entries stops, and gives 
   const heartbeat = { type: "MsgHeartbeat", from: 2, to: 1, term: 1, commit: 5 } as const;
   assert.throws(
     () => node.step(heartbeat),
-    (error: Error) => /Entry 5 is committed, but the log ends with 0/.test(error.message),
+    (error: Error) => /Entry 5 is committed, but this node's log ends at entry 0/.test(error.message),
   );
 });
 
 test("bug 20: a start is refused if committed entries are missing", () => {
   const storage = storageWith([1], [1, 1]);
   storage.setHardState({ term: 1, vote: 0, commit: 3 });
-  assert.throws(() => new Cluster({}).start(1, storage), /Entry 3 is committed, but the log ends with 2/);
+  assert.throws(() => new Cluster({}).start(1, storage), /Entry 3 is committed, but this node's log ends at entry 2/);
 });
 
 test("a restart continues after the applied entries, and is refused if entries in between are missing", () => {
@@ -242,12 +243,15 @@ test("3.10: a target that is behind gets the missing entries first, and then lea
 test("a follower takes no proposals", () => {
   const cluster = new Cluster(three);
   cluster.elect(1);
-  assert.throws(() => cluster.of(2).node.propose(bytes("a")), /cannot take a proposal/);
+  assert.throws(
+    () => cluster.of(2).node.propose(bytes("a")),
+    (error: unknown) => isKronError(error, "KRON_PROPOSAL_DROPPED"),
+  );
 });
 
 test("step() refuses what never travels", () => {
   const { node } = new Cluster(three).of(1);
-  assert.throws(() => node.step({ type: "MsgHup", from: 2, to: 1 }), /never comes from another node/);
+  assert.throws(() => node.step({ type: "MsgHup", from: 2, to: 1 }), /local-only message/);
 });
 
 test.run();

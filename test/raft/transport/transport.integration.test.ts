@@ -124,7 +124,7 @@ test("a node that has just joined may need a while to listen before a warning is
   equal(lines, []);
   aheadMs += 10_000;
   await until(() => lines.length > 0, "node 1 says that nobody is there");
-  equal(lines, ["Another node cannot be reached"]);
+  equal(lines, ["Cannot reach another node"]);
   await one.transport.close();
 });
 
