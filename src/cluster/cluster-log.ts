@@ -1,7 +1,4 @@
-/**
- * The log of a clustered runtime: a node over the journal of this directory, connected to the others. The engine sees a
- * `Log`.
- */
+/** Wires a Raft node to this directory's journal and to the transport, and presents the result to the engine as a `Log`. */
 
 import type { Entry } from "../core/model/record.ts";
 import type { ClusterView, NodeView } from "../core/views/cluster-view.ts";
@@ -25,9 +22,9 @@ import type { SnapshotOffers } from "./replace-state.ts";
 interface ClusterLogParts {
   readonly settings: ClusterSettings;
   readonly journal: OpenedReplica;
-  /** The members as of the journal's commit index. */
+  /** The membership as of the journal's commit index. */
   readonly members: Members;
-  /** The format of the log, as far as it is applied. */
+  /** Returns the log's format version as of the applied index. */
   readonly format: () => number;
   /** See `NodeOptions.logTimeMs`. */
   readonly logTimeMs: () => number;
@@ -36,22 +33,20 @@ interface ClusterLogParts {
   readonly sink: LogSink;
   readonly roles: Roles;
   readonly snapshots: SnapshotOffers | undefined;
-  /** The cluster has replaced this node, or has a format that it cannot read. The node must stop. */
+  /** Called if this node has been removed or replaced, or can't read the log's format. It must then stop. */
   readonly onReplaced: (error: KronError) => void;
-  /**
-   * Called when this node must stop, for example because a message shows that its log lacks entries it had confirmed.
-   */
+  /** Called on a fatal error, such as discovering that our log is missing entries we acknowledged. */
   readonly onFailed: (error: KronError) => void;
-  /** This node lacks entries that the leader has only in a snapshot, which reaches to `index`. */
+  /** Called when we need entries that the leader has compacted into a snapshot at `index`. */
   readonly onBehind: (index: number) => void;
-  /** The members or their addresses have changed. */
+  /** Called when the members or their addresses change. */
   readonly onMembers: (members: Members) => void;
 }
 
-/** How long a change waits for a leader, in election timeouts. */
+/** How many election timeouts a request waits for a leader. */
 const leaderWaitElections = 3;
 const pauseMs = 100;
-/** Errors after which a request was certainly not handled, so that it may be sent again. */
+/** Errors that prove a request wasn't handled, so it's safe to retry. */
 const unheard: readonly KronErrorCode[] = [
   "KRON_NOT_LEADER",
   "KRON_NOT_STARTED",
@@ -59,7 +54,7 @@ const unheard: readonly KronErrorCode[] = [
   "KRON_UNAUTHORIZED",
 ];
 
-/** The cluster's log on one node. */
+/** One node's handle on the cluster's log. */
 export class ClusterLog implements Log, ClusterControl {
   readonly membership: Membership;
   readonly #parts: ClusterLogParts;
@@ -95,14 +90,14 @@ export class ClusterLog implements Log, ClusterControl {
       snapshots: parts.snapshots,
       onChange: () => {
         transport.refresh();
-        // Followers need no connections to each other until their leader is lost, and then need them at once.
+        // Followers don't talk to each other until the leader fails, but then they need those connections immediately.
         transport.dialAll();
         parts.onMembers(this.membership.members);
       },
     });
   }
 
-  /** Listens for the other nodes; `start` begins to take part. Rejects as `Transport.listen` does. */
+  /** Starts listening for peers. Call `start` to begin participating. See `Transport.listen` for errors. */
   static async open(parts: ClusterLogParts): Promise<ClusterLog> {
     const { settings, journal, clock, random, onReplaced } = parts;
     checkKey(settings.key);
@@ -124,7 +119,7 @@ export class ClusterLog implements Log, ClusterControl {
       onUnreachable: (to) => node?.reportUnreachable(to),
       onGone: (id) => node?.reportGone(id),
       onCall: (method, params, signal) => {
-        if (log === undefined) return Promise.reject(new KronError("KRON_NOT_STARTED", "The node is starting"));
+        if (log === undefined) return Promise.reject(new KronError("KRON_NOT_STARTED", "The node is still starting"));
         return log.#answer(method, params, signal);
       },
     });
@@ -133,7 +128,7 @@ export class ClusterLog implements Log, ClusterControl {
     return log;
   }
 
-  /** Starts to take part in the cluster. */
+  /** Starts participating in the cluster. */
   start(): void {
     this.#transport.dialAll();
     this.#log.start();
@@ -149,12 +144,12 @@ export class ClusterLog implements Log, ClusterControl {
     return this.#log.pendingBytes;
   }
 
-  /** The address of this node for the others. */
+  /** The address advertised to peers. */
   get address(): string {
     return this.#transport.address;
   }
 
-  /** The latest format that all other members read; 0 while that is unknown. */
+  /** Returns the newest format that every other member can read, or 0 if that's unknown. */
   readableFormat(): number {
     return this.#transport.readableFormat();
   }
@@ -188,9 +183,9 @@ export class ClusterLog implements Log, ClusterControl {
     const asked = this.#askLeader("request", [method, params], leaderWaitElections, signal);
     const [, refusal, result] = await asked.catch((cause: unknown) => {
       if (isUnheard(cause)) throw this.notLeader();
-      throw new KronError("KRON_OUTCOME_UNKNOWN", `Expected an answer from the leader: ${messageOf(cause)}`, {
+      throw new KronError("KRON_OUTCOME_UNKNOWN", `The leader didn't respond: ${messageOf(cause)}`, {
         cause,
-        hint: "The request may have been carried out: check before you repeat it",
+        hint: "The request may have been applied. Check before retrying",
       });
     });
     if (Array.isArray(refusal)) throw readError(refusal);
@@ -203,7 +198,7 @@ export class ClusterLog implements Log, ClusterControl {
       const address = isUp ? this.#addressOf(id) : undefined;
       if (address !== undefined) answers.set(id, await this.#call(address, "ask", [method, params]));
     };
-    // Nodes that do not answer are left out.
+    // Nodes that fail to respond are omitted.
     await Promise.allSettled(this.view().nodes.map(ask));
     return answers;
   }
@@ -222,13 +217,13 @@ export class ClusterLog implements Log, ClusterControl {
   }
 
   async remove(id: number): Promise<void> {
-    // A leader that leaves transfers the leadership first, so that no election is needed.
+    // A leader that's removing itself transfers leadership first, so the cluster doesn't have to wait out an election timeout.
     const isOwn = id === this.#credentials.id && this.membership.status.lead === id;
     if (isOwn && this.membership.members.confState.voters.length > 1) await this.handOver();
     await this.#askLeader("leave", [id]);
   }
 
-  /** Answers another node, or this one when it leads. */
+  /** Handles an RPC from a peer or from this node itself. */
   async #answer(method: string, params: unknown, signal: AbortSignal): Promise<unknown> {
     if (this.isLeading && method === "view") return ["done", this.view()];
     const [name, given] = Array.isArray(params) ? (params as unknown[]) : [];
@@ -236,17 +231,17 @@ export class ClusterLog implements Log, ClusterControl {
       return this.membership.answer(method, params, this.#credentials.cluster);
     }
     const answer = this.#answers.get(String(name));
-    if (answer === undefined) throw new KronError("KRON_NOT_STARTED", "The node is starting");
+    if (answer === undefined) throw new KronError("KRON_NOT_STARTED", "The node is still starting");
     if (method === "ask") return answer(given, signal);
     try {
       return ["done", null, await answer(given, signal)];
     } catch (error) {
-      // The refusal of a connection would lose the hint and the details.
+      // Return the error as a result, because a rejection frame would lose its hint and details.
       return isKronError(error, "KRON_NOT_LEADER") ? ["elsewhere", null] : ["done", errorBody(toKronError(error))];
     }
   }
 
-  /** Waits for a leader for at most `elections` election timeouts. */
+  /** Sends an RPC to the leader, waiting up to `elections` election timeouts for there to be one. */
   #askLeader(
     method: string,
     params: readonly unknown[],
@@ -268,7 +263,7 @@ export class ClusterLog implements Log, ClusterControl {
     return id === this.#credentials.id ? this.address : this.#transport.addressOf(id);
   }
 
-  /** Sends a request to a node, which may be this one. */
+  /** Sends an RPC to a node, which can be this one. */
   #call(address: string, method: string, params: unknown, signal = new AbortController().signal): Promise<unknown> {
     const { clock, random } = this.#parts;
     if (address === this.address) return this.#answer(method, params, signal);
@@ -279,31 +274,31 @@ export class ClusterLog implements Log, ClusterControl {
     this.#log.propose(entry);
   }
 
-  /** Why this node takes no changes. */
+  /** Creates the error for a write sent to a node that isn't the leader. */
   notLeader(): KronError {
     return this.#log.notLeader();
   }
 
-  /** Transfers the leadership, waits for open proposals, and stops taking part. The journal stays open. */
+  /** Transfers leadership, waits for pending proposals, and disconnects from the cluster. The journal stays open. */
   async close(): Promise<void> {
     await this.membership.stop();
     await this.#log.close();
     await this.#transport.close();
   }
 
-  /** Handles messages of other nodes. Throws `KRON_FRAME_INVALID` for invalid ones. */
+  /** Handles messages from peers. Throws `KRON_FRAME_INVALID` for an invalid one. */
   receive(messages: readonly Message[]): void {
     try {
       this.#hear(messages);
     } catch (error) {
       if (isKronError(error, "KRON_FRAME_INVALID")) throw error;
-      // An error here would only end the connection, but this node has the fault.
+      // Rethrowing would only close the connection, but the fault is in this node.
       this.halt();
       this.#parts.onFailed(toKronError(error));
     }
   }
 
-  /** The core only sees snapshots that this node has no need of, and answers that it has them. */
+  /** Diverts snapshots that we need to `onBehind`. The core only sees redundant ones, which it simply acknowledges. */
   #hear(messages: readonly Message[]): void {
     const { node } = this.#log;
     const isNeeded = ({ type, snapshot }: Message): boolean =>
@@ -314,21 +309,22 @@ export class ClusterLog implements Log, ClusterControl {
       this.#parts.onBehind(offer.snapshot?.metadata.index ?? 0);
   }
 
-  /**
-   * Whether this node already has everything in a snapshot: two logs are equal up to any entry that both have (Raft, section 7).
-   */
+  /** Whether our log already covers a snapshot. Two logs are identical up to any entry that they share (Raft, section 7). */
   holds(index: number, term: number): boolean {
     const { journal } = this.#parts;
     if (index <= this.#log.node.status().commit) return true;
     return index <= journal.lastIndex && Math.max(1, journal.term(index)) === term;
   }
 
-  /** Sends nothing more from this moment on. Call `close` afterwards. */
+  /** Immediately stops sending messages. Call `close` afterward. */
   halt(): void {
     this.#log.node.stop();
   }
 
-  /** A snapshot message only announces a snapshot. The follower fetches it, and opens its directory again. */
+  /**
+   * `MsgSnap` only announces a snapshot, which the follower then downloads before reopening its directory. We report it as failed after an
+   * election timeout, so the announcement repeats until the follower catches up.
+   */
   #send(messages: readonly Message[]): void {
     this.#transport.send(messages);
     for (const { type, to } of messages) {
@@ -338,7 +334,10 @@ export class ClusterLog implements Log, ClusterControl {
     }
   }
 
-  /** The first entry that is not only in snapshots. It is kept behind the applied entries, so that a follower under load can catch up. */
+  /**
+   * Describes the compacted prefix of the log. It ends at the journal's start rather than at the applied index, so that a follower can
+   * catch up under load.
+   */
   #snapshot(): Snapshot {
     const { journal } = this.#parts;
     const index = journal.firstIndex - 1;

@@ -3,10 +3,10 @@ import { memberIds } from "../raft/core/membership.ts";
 import type { Status } from "../raft/core/raw-node.ts";
 import type { Members } from "../raft/log/members.ts";
 
-/** A node that lacks more entries than this is behind. */
+/** A node that lags by more entries than this is reported as behind. */
 const behindEntries = 1_000;
 
-/** The view of one node. `isUp`: whether it has a connection to another node; `isHeard`: whether that node answers. */
+/** Builds this node's view of the cluster. `isUp` is whether we're connected to a peer, and `isHeard` is whether it's responding. */
 export function clusterView(
   status: Status,
   members: Members,
@@ -23,10 +23,10 @@ export function clusterView(
     const isHere = node === id;
     const isHeard = isHere || peers.isHeard(node);
     const begun = progress.get(node);
-    // A leader begins with 0 for each node until it has answered.
+    // A new leader starts every `match` at 0, which is meaningless until the node responds.
     const known = begun?.match === 0 && !isHeard ? undefined : begun;
     const lag = known === undefined ? null : Math.max(0, commit - known.match);
-    // Followers hear only from their leader.
+    // A follower only hears from the leader, so it can't judge other followers.
     const isWatched = isHere || lead === id || node === lead;
     const isBehind = known?.state === "snapshot" || (lag ?? 0) > behindEntries;
     return {
@@ -36,7 +36,7 @@ export function clusterView(
       role: roleOf(node, lead, confState),
       isUp: isHere || peers.isUp(node),
       health: !isWatched ? null : !isHeard ? "silent" : isBehind ? "behind" : "ok",
-      // A node that answers the leader, or is followed, is in the same term.
+      // If two nodes are in contact as leader and follower, they're in the same term.
       term: isWatched && isHeard ? term : null,
       match: known?.match ?? null,
       lag,

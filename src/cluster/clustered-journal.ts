@@ -1,4 +1,4 @@
-/** The log of a runtime in a cluster: the journal of its directory and, after `begin`, the other nodes. */
+/** A cluster node's log. It starts out as just the local journal, and connects to the other nodes in `begin`. */
 
 import type { ClusterControl } from "../engine/cluster-control.ts";
 import type { Beginning, RuntimeJournal } from "../history/runtime-journal.ts";
@@ -13,7 +13,7 @@ import { fetchState, noteBehind, notePeers, type ReplaceContext, SnapshotOffers,
 
 const incarnationBytes = 16;
 
-/** A node's journal as a runtime uses it. */
+/** Implements `RuntimeJournal` for a cluster node. */
 export class ClusteredJournal implements RuntimeJournal {
   readonly #replica: OpenedReplica;
   readonly #settings: ClusterSettings;
@@ -31,7 +31,10 @@ export class ClusteredJournal implements RuntimeJournal {
     this.#options = options;
   }
 
-  /** Locks the directory of a node, or founds a cluster. Throws as `lockReplica` does. To join, call `prepareNode` first. */
+  /**
+   * Locks a node's directory, bootstrapping a new cluster if it doesn't belong to one. To join a cluster instead, call `prepareNode` first.
+   * See `lockReplica` for errors.
+   */
   static lock(settings: ClusterSettings, options: JournalOptions): LockedFiles<ClusteredJournal> {
     const founder = { id: founderId, incarnation: options.random.bytes(incarnationBytes) };
     let opened: ClusteredJournal | undefined;
@@ -43,7 +46,7 @@ export class ClusteredJournal implements RuntimeJournal {
     return {
       ...locked,
       recover: (base, replay) => {
-        // Entries from before there was a cluster count as those of its first term.
+        // Entries that predate the cluster count as term 1.
         const replica = locked.recover(base, (index, term, entry) => replay(index, Math.max(1, term), entry));
         opened = new ClusteredJournal(replica, settings, options);
         return opened;
@@ -71,7 +74,7 @@ export class ClusteredJournal implements RuntimeJournal {
     return this.#replica.sealedBytes;
   }
 
-  /** The cluster; undefined before `begin`. */
+  /** Undefined until `begin`. */
   get membership(): Membership | undefined {
     return this.#log?.membership;
   }
@@ -113,14 +116,15 @@ export class ClusteredJournal implements RuntimeJournal {
       roles: {
         leading: () => {
           const fields = { ...this.logFields, term: engine.data.appliedTerm, interruptedRuns: engine.ownRunCount };
-          this.#settings.logger.info(fields, "This node leads the cluster, and runs the timers");
+          this.#settings.logger.info(fields, "This node is now the cluster leader and is running the timers");
           lead();
         },
         following: () => {
-          if (engine.isInService) this.#settings.logger.info(this.logFields, "This node no longer leads the cluster");
+          if (engine.isInService)
+            this.#settings.logger.info(this.logFields, "This node is no longer the cluster leader");
           engine.step("yield");
         },
-        // Word of a snapshot never reaches the node, see `onBehind`.
+        // Never called, because `ClusterLog` diverts snapshots to `onBehind`.
         replaced: () => undefined,
       },
       snapshots: this.#control,
@@ -139,7 +143,7 @@ export class ClusteredJournal implements RuntimeJournal {
     return this.#replica.synced(index);
   }
 
-  /** Keeps entries that reachable nodes still need. */
+  /** Retains any entries that active nodes or an offered snapshot still need. */
   dropBefore(index: number): Promise<unknown> {
     const needed = this.#log?.membership.firstNeeded() ?? index;
     return this.#replica.dropBefore(Math.min(index, needed, this.#control?.firstNeeded ?? index));
@@ -161,25 +165,25 @@ export class ClusteredJournal implements RuntimeJournal {
 }
 
 function behindError(): KronError {
-  const message = "This node was away for too long, and has fetched the state of the cluster";
-  return new KronError("KRON_NODE_BEHIND", message, { hint: "Open it again: it continues with that" });
+  const message = "This node fell too far behind and has downloaded a snapshot from the leader";
+  return new KronError("KRON_NODE_BEHIND", message, { hint: "Restart it to continue from that snapshot" });
 }
 
-// Gets the state of the cluster for a node that lacks more than the journals of the others contain. The node continues to vote
-// meanwhile, as the leader may need its vote, and may be the only node with that state.
+// Downloads a snapshot for a node that's too far behind to catch up from the log. The node keeps voting in the meantime, because the leader
+// may need its vote and may be the only node that has the state.
 
 interface FetcherParts {
   readonly directory: string;
   readonly settings: ClusterSettings;
   readonly context: ReplaceContext;
   readonly identity: NodeIdentity;
-  /** Whether the log contains everything in a snapshot as of this entry. */
+  /** Whether our log already covers a snapshot at this index and term. */
   readonly holds: (index: number, term: number) => boolean;
-  /** The state has arrived, and replaces the journal at the next start. Nothing may be acknowledged from now on. */
+  /** Called once the snapshot has been downloaded. It replaces the journal on the next start, so nothing may be acknowledged after this. */
   readonly onFetched: () => void;
 }
 
-/** Fetches one state at a time. */
+/** Runs one download at a time. */
 class StateFetcher {
   readonly #parts: FetcherParts;
   readonly #abort = new AbortController();
@@ -189,14 +193,13 @@ class StateFetcher {
     this.#parts = parts;
   }
 
-  /** A leader has the entries up to `index` only in a snapshot. It repeats this until the node has them. */
+  /** Call when the leader announces a snapshot at `index`. It repeats the announcement until we've caught up. */
   offered(index: number): void {
     if (this.#fetching !== undefined || this.#abort.signal.aborted) return;
     const { logger } = this.#parts.settings;
     this.#fetching = this.#fetch(index)
       .catch((error: unknown) => {
-        if (!this.#abort.signal.aborted)
-          logger.warn({ err: error }, "The state of the cluster could not be fetched yet");
+        if (!this.#abort.signal.aborted) logger.warn({ err: error }, "Cannot fetch the cluster state yet");
       })
       .finally(() => {
         this.#fetching = undefined;
@@ -210,11 +213,11 @@ class StateFetcher {
 
   async #fetch(index: number): Promise<void> {
     const { directory, settings, context, identity, holds, onFetched } = this.#parts;
-    settings.logger.info({ index }, "This node was away for too long, and fetches the state of the cluster");
+    settings.logger.info({ index }, "This node is too far behind, so it's downloading a snapshot from the leader");
     const join = whomToAsk(directory, context.disk, settings.join);
     const tools = { ...context, signal: this.#abort.signal };
     const fetched = await fetchState(directory, { ...settings, join }, tools, identity, Math.max(1, index));
-    // Another leader may have sent the entries meanwhile. Then the entries acknowledged since must stay.
+    // Another leader may have sent us the entries during the download. If so, we must keep what we've acknowledged since.
     if (fetched === undefined || this.#abort.signal.aborted) return;
     if (holds(fetched.meta.appliedIndex, fetched.meta.appliedTerm)) return;
     noteBehind(directory, context.disk, fetched.kind);

@@ -1,6 +1,6 @@
 /**
- * Sends a request to the leader of a cluster, over the connections between nodes. Every request for the leader goes this way: from a node that
- * joins, and from a member that passes on a command or a request over HTTP.
+ * Sends RPCs to the cluster's leader over the node-to-node transport. Every request for the leader goes through here, whether it's from a
+ * joining node or from a member forwarding a CLI command or HTTP request.
  */
 
 import type { Clock } from "../ports.ts";
@@ -10,20 +10,22 @@ import { callNode } from "../raft/transport/transport.ts";
 import { pause } from "../system/waiting.ts";
 import { type ClusterSettings, credentialsOf } from "./membership.ts";
 
-/** How a node reaches the leader. */
+/** How to find, call, and retry the leader. */
 export interface WayToLeader {
   readonly clock: Clock;
-  /** The wait before another try. */
+  /** Delay between attempts. */
   readonly pauseMs: number;
-  /** The node to ask in a try, from 0 on. Undefined if none is known. */
+  /** Returns the address for an attempt (counting from 0), or undefined if none is known. */
   readonly addressOf: (tries: number) => string | undefined;
-  /** Resolves with `["done", …]`, or with `["elsewhere", address]` if that node does not lead. */
+  /** Resolves to `["done", …]`, or to `["elsewhere", address]` if that node isn't the leader. */
   readonly send: (address: string) => Promise<unknown>;
-  /** Whether to try again after `tries` tries. The last one has failed with `error`. */
+  /** Whether to retry after `tries` attempts, the last of which failed with `error`. */
   readonly mayRepeat: (error: unknown, tries: number) => boolean;
 }
 
-/** Sends a request until the leader has carried it out, and resolves with its answer. Rejects with the last error. */
+/**
+ * Sends a request, following redirects and retrying until the leader handles it, and resolves to the response. Rejects with the last error.
+ */
 export async function askLeader(way: WayToLeader): Promise<readonly unknown[]> {
   let named: string | undefined;
   for (let tries = 1; ; tries += 1) {
@@ -32,15 +34,16 @@ export async function askLeader(way: WayToLeader): Promise<readonly unknown[]> {
     named = undefined;
     try {
       const answer = address === undefined ? [] : await way.send(address);
-      if (!Array.isArray(answer)) throw new KronError("KRON_FRAME_INVALID", "Expected an answer of a node");
+      if (!Array.isArray(answer))
+        throw new KronError("KRON_FRAME_INVALID", "Received an invalid response from another node");
       const [verdict, leader] = answer;
       if (verdict === "done") return answer;
       if (typeof leader === "string") named = leader;
-      throw new KronError("KRON_NOT_LEADER", "No node is known to lead now");
+      throw new KronError("KRON_NOT_LEADER", "The cluster has no known leader");
     } catch (error) {
       if (!way.mayRepeat(error, tries)) throw error;
     }
-    // During an election two nodes may name each other.
+    // Follow one redirect immediately, but no more, since two nodes can point to each other during an election.
     if (named === undefined || wasNamed) await pause(way.clock, way.pauseMs);
   }
 }
@@ -49,7 +52,10 @@ const triesMax = 20;
 
 type Asking = Pick<ClusterSettings, "join" | "key" | "tls" | "logger">;
 
-/** Asks the leader for a node that takes no part in the cluster now. It asks the nodes of `join` in turn. Rejects with the last error. */
+/**
+ * Calls the leader from a node that isn't currently participating in the cluster, trying the `join` addresses in turn. Rejects with the
+ * last error.
+ */
 export async function askFromOutside(
   settings: Asking,
   context: Omit<HandshakeContext, "credentials">,
@@ -58,16 +64,16 @@ export async function askFromOutside(
 ): Promise<readonly unknown[]> {
   const { join, logger } = settings;
   checkKey(settings.key);
-  if (join.length === 0) throw new KronError("KRON_UNREACHABLE", "There is no node to ask");
+  if (join.length === 0) throw new KronError("KRON_UNREACHABLE", "There are no known nodes to contact");
   const credentials = credentialsOf(settings);
   let isLogged = false;
   const mayRepeat = (err: unknown, tries: number): boolean => {
     if (isKronError(err, "KRON_UNAUTHORIZED") || isKronError(err, "KRON_DATA_VERSION")) return false;
     context.signal?.throwIfAborted();
-    // The operator may know the reason before the last try. A follower that names the leader is no reason.
+    // Warn once every address has failed, since the operator may know why. A redirect doesn't count as a failure.
     if (!isLogged && tries >= join.length + (isKronError(err, "KRON_NOT_LEADER") ? 1 : 0)) {
       isLogged = true;
-      logger.warn({ addresses: join, err }, "No leader answers yet");
+      logger.warn({ addresses: join, err }, "Waiting for the cluster leader to respond");
     }
     return tries < triesMax;
   };
@@ -82,7 +88,7 @@ export async function askFromOutside(
   });
 }
 
-/** The id of the cluster, from the first node that answers, in hexadecimal digits; undefined if none does. */
+/** Resolves to the hex cluster ID from the first `join` node that responds, or undefined if none does. */
 export async function clusterAt(
   settings: Asking,
   context: Omit<HandshakeContext, "credentials">,
@@ -98,9 +104,9 @@ export async function clusterAt(
 }
 
 function unanswered(addresses: readonly string[], cause: KronError): KronError {
-  const message = `No node of a cluster answers at ${addresses.join(", ")}: ${cause.message}`;
+  const message = `Cannot reach a cluster node at ${addresses.join(", ")}: ${cause.message}`;
   return new KronError("KRON_UNREACHABLE", message, {
     cause,
-    hint: "Name a node that is up by its --raft, which is another address than its --http",
+    hint: "Pass the --raft address of a running node, not its --http address",
   });
 }

@@ -1,7 +1,4 @@
-/**
- * The members of the cluster: nodes join as learners and get a vote once they have caught up. Only the leader changes
- * them.
- */
+/** Manages cluster membership. Nodes join as learners and are promoted to voters once they've caught up. Only the leader makes changes. */
 
 import { hex } from "../journal/format/base.ts";
 import type { NodeIdentity } from "../journal/replica/vote-file.ts";
@@ -16,11 +13,11 @@ import type { Credentials, NodeTls } from "../raft/transport/handshake.ts";
 import { pause, until } from "../system/waiting.ts";
 import type { SnapshotOffers } from "./replace-state.ts";
 
-/** A learner this close to the end of the log has caught up. */
+/** A learner within this many entries of the commit index counts as caught up. */
 const caughtUpEntries = 1_000;
-/** How often a change of membership is tried while another one is in progress. */
+/** How many times to propose a membership change, which is ignored while another is in progress. */
 const attemptsMax = 20;
-/** Time for a majority to confirm that this node leads, in election timeouts. */
+/** How many election timeouts to wait for a majority to confirm our leadership. */
 const confirmedElections = 5;
 
 interface MembershipContext {
@@ -28,13 +25,13 @@ interface MembershipContext {
   readonly clock: Clock;
   readonly timing: Timing;
   readonly journal: Pick<ReplicaJournal, "firstIndex">;
-  /** Copies for nodes that need entries which are no longer in the journal; undefined if the journal has all entries. */
+  /** Snapshots for nodes that need compacted entries. Undefined if the journal is never compacted. */
   readonly snapshots: SnapshotOffers | undefined;
-  /** The members or their addresses have changed. */
+  /** Called when the members or their addresses change. */
   readonly onChange: () => void;
 }
 
-/** The members of the cluster, on one node. */
+/** Handles joins, promotions, removals, and leadership transfers on one node. */
 export class Membership {
   readonly #context: MembershipContext;
   readonly #node: ClusterNode;
@@ -59,7 +56,7 @@ export class Membership {
     return this.#node.status();
   }
 
-  /** Promotes learners while this node leads. If there are none, it only watches for changes. */
+  /** Starts polling for membership changes and, while this node is the leader, for learners to promote. */
   start(): void {
     const { heartbeatMs, electionMs } = this.#timing;
     const isAwaited = this.#node.isLeading && this.members.confState.learners.length > 0;
@@ -74,7 +71,7 @@ export class Membership {
     });
   }
 
-  /** Stops leading: transfers the leadership to another node, if possible, for at most two election timeouts. */
+  /** Stops polling and transfers leadership if possible, waiting up to two election timeouts. */
   async stop(): Promise<void> {
     this.#node.retire();
     this.#cancel?.();
@@ -82,20 +79,26 @@ export class Membership {
     if (this.#node.isLeading) await this.handOver().catch(() => undefined);
   }
 
-  /** Resolves when `to`, or else the node with the longest log, leads. Rejects with `KRON_CONFLICT` if it fails. */
+  /**
+   * Transfers leadership to `to`, which defaults to the most up-to-date voter, and resolves to its ID. Rejects with `KRON_CONFLICT` on
+   * failure.
+   */
   async handOver(to = this.#node.heir): Promise<number> {
     this.#requireLead();
     if (to === undefined || !this.members.confState.voters.includes(to)) {
-      throw new KronError("KRON_CONFLICT", to === undefined ? "No other node can lead now" : `Node ${to} has no vote`);
+      throw new KronError(
+        "KRON_CONFLICT",
+        to === undefined ? "No other node is able to become the leader right now" : `Node ${to} isn't a voter`,
+      );
     }
     this.#node.transferLeader(to);
     if (await until(this.#clock, () => this.#node.leader === to, 2 * this.#timing.electionMs)) return to;
-    throw new KronError("KRON_CONFLICT", `Node ${to} did not take the lead`);
+    throw new KronError("KRON_CONFLICT", `The leadership transfer to node ${to} timed out`);
   }
 
   /**
-   * Adds a node as a learner, once. A member with the same address has lost its disk, and is removed first, as it would
-   * count as a voter that is down.
+   * Adds a node as a learner. Idempotent. An existing member with the same address must have lost its disk, so we remove it first rather
+   * than keep counting it as a voter that's down.
    */
   async admit(node: Omit<Member, "id">): Promise<Member> {
     this.#requireLead();
@@ -109,32 +112,29 @@ export class Membership {
     }
     const member = { ...node, id: this.members.lastId + 1 };
     await this.#change("ConfChangeAddLearnerNode", member.id, member);
-    // It is promoted later, unless this node stops.
+    // Restart polling at the faster rate so the learner is promoted promptly, unless we're stopping.
     if (this.#cancel !== undefined) this.start();
     const admitted = this.members.nodes.get(member.id);
-    // Another node may have received the same number at the same time.
+    // A concurrent join may have been given the same ID, in which case we try again.
     return admitted?.incarnation === node.incarnation ? admitted : this.admit(node);
   }
 
-  /**
-   * Removes a node permanently. Rejects with `KRON_CONFLICT` if too few of the remaining voters are up to form a
-   * majority.
-   */
+  /** Permanently removes a node. Rejects with `KRON_CONFLICT` if the remaining voters that are up wouldn't form a majority. */
   async remove(id: number): Promise<void> {
     this.#requireLead();
     await this.#change("ConfChangeRemoveNode", id);
   }
 
-  /** The first entry that a reachable node still needs; Infinity if this node does not lead. */
+  /** Returns the first index that an active node still needs, or Infinity if this node isn't the leader. */
   firstNeeded(): number {
     const active = [...this.status.progress.values()].filter(({ recentActive }) => recentActive);
     return Math.min(Number.POSITIVE_INFINITY, ...active.map(({ match }) => match + 1));
   }
 
-  /** Answers another node. Rejects with the reason, or with `KRON_NOT_LEADER` if it must ask another one. */
+  /** Handles an RPC from another node. Resolves to `["done", …]`, or to `["elsewhere", leaderAddress]` if this node isn't the leader. */
   async answer(method: string, params: unknown, cluster: string): Promise<unknown> {
     const [one, address, http] = Array.isArray(params) ? (params as unknown[]) : [];
-    // A leader that cannot commit until others have its state still counts as the leader here.
+    // A new leader may be unable to commit until its followers have its snapshot, so it has to serve snapshots before then.
     const isLeading = method === "snapshot" ? this.status.state === "leader" : this.#node.isLeading;
     if (!isLeading) {
       const leader = this.members.nodes.get(this.#node.leader);
@@ -152,12 +152,12 @@ export class Membership {
       await this.remove(one as number);
       return ["done"];
     }
-    throw new KronError("KRON_FRAME_INVALID", `Expected a request of a node, got ${method}`);
+    throw new KronError("KRON_FRAME_INVALID", `Unknown or malformed cluster request: ${method}`);
   }
 
   /**
-   * The end of the leader's log, after a majority has confirmed that it leads: so it includes all that a node
-   * acknowledged before.
+   * Returns the leader's last index, once a majority has confirmed its leadership. That guarantees the log includes every committed entry
+   * the caller ever acknowledged.
    */
   async #end(): Promise<number> {
     await this.#node.readIndex(confirmedElections * this.#timing.electionMs);
@@ -165,7 +165,7 @@ export class Membership {
     return this.status.lastIndex;
   }
 
-  /** Offers a snapshot that reaches at least `leastIndex`. Empty if that is 0 and the journal has all entries. */
+  /** Offers a snapshot that covers at least `leastIndex`. Resolves to an empty array if that's 0 and the journal is still complete. */
   async #offer(leastIndex: number): Promise<readonly unknown[]> {
     const { snapshots, journal } = this.#context;
     const self = this.members.nodes.get(this.#node.leader);
@@ -181,35 +181,39 @@ export class Membership {
     return id === this.status.id || this.#node.peers.isHeard(id, this.#timing.electionMs);
   }
 
-  /** Waits until a majority of the voters, without this one, has answered, for at most an election timeout. */
+  /** Waits up to an election timeout for a majority of the voters other than `id` to respond to a heartbeat. */
   async #untilDispensable(id: number): Promise<void> {
     const startMs = this.#clock.monotonicMs();
     for (;;) {
       this.#requireLead();
       const { voters } = this.members.confState;
       const left = voters.filter((voter) => voter !== id);
-      if (left.length === 0) throw new KronError("KRON_CONFLICT", `Node ${id} is the only one with a vote`);
+      if (left.length === 0) throw new KronError("KRON_CONFLICT", `Cannot remove node ${id}: it's the only voter`);
       const silent = left.filter((voter) => voter !== this.status.id && !this.#node.peers.hasAnswered(voter, startMs));
       if (silent.length < left.length / 2) return;
       if (this.#clock.monotonicMs() - startMs > this.#timing.electionMs) {
-        const down = silent.join(", ");
-        throw new KronError("KRON_CONFLICT", `Expected a majority without node ${id}, but node ${down} is down`, {
-          hint: `Start node ${down} again, or remove it first if it will not be back`,
-        });
+        const down = silent.map((voter) => `node ${voter}`).join(" and ");
+        throw new KronError(
+          "KRON_CONFLICT",
+          `Cannot remove node ${id}: with ${down} down, there would be no majority`,
+          {
+            hint: `Restart ${down}, or first remove any node that isn't coming back`,
+          },
+        );
       }
       await pause(this.#clock, 10);
     }
   }
 
-  /** A node that has just stopped may still count as up. */
+  /** Waits for a member to count as down, which takes a while if it has only just stopped. */
   async #untilSilent({ id, address }: Member): Promise<void> {
     if (await until(this.#clock, () => !this.#isUp(id), 3 * this.#timing.electionMs)) return;
-    throw new KronError("KRON_CONFLICT", `Expected an address of its own, but node ${id} is up at ${address}`, {
-      hint: "Say with --raft where the others reach this node",
+    throw new KronError("KRON_CONFLICT", `${address} is already in use by node ${id}, which is still running`, {
+      hint: "Use --raft to give this node its own address",
     });
   }
 
-  /** Promotes learners that have nearly caught up, unless there would be no majority of voters that are up. */
+  /** Promotes a learner that has caught up, unless that would leave the cluster without a majority of live voters. */
   #promote(): void {
     const { progress, commit, config } = this.status;
     const ready = config.learners.find((id) => {
@@ -222,14 +226,15 @@ export class Membership {
     this.#propose("ConfChangeAddNode", ready);
   }
 
-  /** Proposes a change until it is applied: a change has no effect while another one is in progress. */
+  /** Keeps proposing a change until it's applied, because a proposal is ignored while another change is in progress. */
   async #change(type: "ConfChangeAddLearnerNode" | "ConfChangeRemoveNode", id: number, member?: Member): Promise<void> {
     const isWanted = type === "ConfChangeAddLearnerNode";
     const isDone = (): boolean => memberIds(this.members.confState).includes(id) === isWanted;
     for (let attempt = 1; !isDone(); attempt += 1) {
       this.#requireLead();
-      if (attempt > attemptsMax) throw new KronError("KRON_DEADLINE", "No majority has agreed to the change in time");
-      // Another node may have left since the last attempt.
+      if (attempt > attemptsMax)
+        throw new KronError("KRON_DEADLINE", "Timed out waiting for a majority to commit the membership change");
+      // Check on every attempt, since another node may have left in the meantime.
       if (this.members.confState.voters.includes(id)) await this.#untilDispensable(id);
       this.#propose(type, id, member);
       await until(this.#clock, isDone, this.#timing.electionMs);
@@ -245,7 +250,7 @@ export class Membership {
     try {
       this.#node.proposeConfChange({ type, nodeId: id, context });
     } catch {
-      // The leadership is being transferred. The caller notices it, and learners are checked again later.
+      // Leadership is being transferred. Callers will notice, and learners are checked again later.
     }
   }
 
@@ -254,26 +259,26 @@ export class Membership {
   }
 }
 
-/** How a node takes part in a cluster. */
+/** A node's cluster configuration. */
 export interface ClusterSettings {
-  /** `host:port` on which this node listens for the others. */
+  /** The `host:port` to listen on for peers. */
   readonly listen: string;
-  /** Its address for the others, if that is different. */
+  /** The address advertised to peers, if it differs from `listen`. */
   readonly address?: string | undefined;
-  /** The address of its HTTP interface, to which other nodes redirect clients; empty if it has none. */
+  /** The HTTP address that other nodes redirect clients to, or an empty string if there is none. */
   readonly http: string;
-  /** The secret that all nodes know, at least 32 bytes. */
+  /** The cluster's shared secret, at least 32 bytes. */
   readonly key: Uint8Array;
-  /** Nodes of the cluster to join, for a directory that belongs to none yet. Empty to found a cluster. */
+  /** Addresses of existing nodes, used if the directory doesn't belong to a cluster yet. Leave it empty to bootstrap a new cluster. */
   readonly join: readonly string[];
-  /** Undefined: no encryption between nodes. */
+  /** Undefined disables encryption between nodes. */
   readonly tls: NodeTls | undefined;
   readonly timing: Timing;
-  /** Logs problems between the nodes. */
+  /** Logs connection problems and leadership changes. */
   readonly logger: Logger;
 }
 
-/** The identity that a node sends to the others; without an `identity`, that of a node which has not joined yet. */
+/** Builds a node's handshake credentials. Omit `identity` for a node that hasn't joined yet. */
 export function credentialsOf(
   { key, tls }: Pick<ClusterSettings, "key" | "tls">,
   identity?: NodeIdentity,

@@ -1,6 +1,6 @@
 /**
- * Opens the directory of a node. The state of the cluster first replaces damaged files, see `replace-state.ts`: a node
- * must not vote without the entries that it has acknowledged.
+ * Opens a cluster node's data directory. If its files are damaged, they're first replaced with the leader's state (see `replace-state.ts`),
+ * because a node must not vote without the entries it has acknowledged.
  */
 
 import { join } from "node:path";
@@ -31,8 +31,8 @@ import {
 } from "./replace-state.ts";
 
 /**
- * Opens the log with `open`, once the node has joined and has its state. Rejects with errors of the other nodes and of
- * `open`, and with the reason of `context.signal`.
+ * Joins the cluster or fetches its state if necessary, then opens the log with `open`. Rejects with errors from other nodes or from `open`,
+ * or with the abort reason of `context.signal`.
  */
 export async function openNode<Opened>(
   directory: string,
@@ -46,24 +46,24 @@ export async function openNode<Opened>(
   try {
     return await open(lockJournal);
   } catch (error) {
-    // The first node of a cluster has no other node to ask. The same holds for one that was damaged before there was a
-    // cluster.
+    // With no known peers, there's no one to recover from. That's the case for a cluster's first node, and for a directory that was damaged
+    // before the cluster existed.
     const isAlone = whomToAsk(directory, disk, settings.join).length === 0;
     const vote = readVote(directory, disk);
     if (!isDamage(error) || isAlone || vote === undefined) throw error;
     settings.logger.error(
       { err: error },
-      "The files of this node are damaged: it takes no part before it has the state from the others",
+      "This node's files are damaged. It will rejoin the cluster once it has fetched the state from the leader",
     );
     await waitForState(directory, settings, context, vote.identity);
   }
   return await open(lockJournal);
 }
 
-/** Wait after a request that no node could answer. */
+/** Delay before retrying when no node could provide the state. */
 const pauseMs = 5_000;
 
-/** Asks for the state until a leader sends it. Rejects if the node is no longer a member. */
+/** Keeps requesting the state until a leader provides it. Rejects if this node is no longer a member. */
 async function waitForState(
   directory: string,
   settings: ClusterSettings,
@@ -78,7 +78,7 @@ async function waitForState(
     if (isKronError(cause) && isFinal(cause)) throw cause;
     const why = String(cause);
     if (why !== logged)
-      settings.logger.warn({ err: cause }, "No leader gives this node the state yet; it continues asking");
+      settings.logger.warn({ err: cause }, "Cannot fetch the cluster state from a leader yet. Retrying");
     logged = why;
     await pause(context.clock, pauseMs, context.signal);
     context.signal?.throwIfAborted();
@@ -93,9 +93,9 @@ const incarnationBytes = 16;
 const joiningName = "kron.joining";
 
 /**
- * Prepares `directory` for `ClusteredJournal`: a new node joins the cluster, and a node that lacks more than the other journals
- * contain gets the state. Does nothing for other nodes, or for the first node of a new cluster. Rejects with errors of the other
- * nodes and the disk.
+ * Prepares `directory` for `ClusteredJournal`. A new node joins the cluster, and a node that's too far behind to catch up from the log
+ * fetches a snapshot. Does nothing for any other node, including the first one in a new cluster. Rejects with errors from other nodes or
+ * the disk.
  */
 export async function prepareNode(
   directory: string,
@@ -111,13 +111,17 @@ export async function prepareNode(
   }
   await requireSameCluster(directory, settings, context, vote.identity);
   if (!isBehind(directory, disk)) return;
-  // Without a leader the node continues with its own state, as its vote may be needed to elect one. The leader then
-  // announces the snapshot again.
+  // If there's no leader, start with the state we have, since our vote may be needed to elect one. The new leader will then offer the
+  // snapshot again.
   const error = await takeState(directory, settings, context, vote.identity);
-  if (error !== undefined) settings.logger.warn({ err: error }, "No other node gave this one the state");
+  if (error !== undefined)
+    settings.logger.warn({ err: error }, "Could not fetch the cluster state from any other node");
 }
 
-/** Refuses the directory of a cluster other than the one to join. Needs no answer from others if the node has joined before. */
+/**
+ * Throws if the directory belongs to a different cluster than the one we're told to join. Skips the network check if a join address is
+ * already a known peer.
+ */
 async function requireSameCluster(
   directory: string,
   settings: ClusterSettings,
@@ -128,9 +132,9 @@ async function requireSameCluster(
   if (settings.join.length === 0 || settings.join.some((address) => known.includes(address))) return;
   const found = await clusterAt(settings, context);
   if (found === undefined || found === hex(uuid)) return;
-  const message = `Expected an empty directory to join the cluster at ${settings.join.join(", ")}, but ${directory} belongs to another one`;
+  const message = `Cannot join the cluster at ${settings.join.join(", ")}: ${directory} belongs to a different cluster`;
   throw new KronError("KRON_DIR_UNUSABLE", message, {
-    hint: "Give another --data-dir; without `join` the node continues in its own cluster",
+    hint: "Use an empty --data-dir to join, or start without `join` to stay in the node's current cluster",
   });
 }
 
@@ -147,9 +151,7 @@ async function joinCluster(directory: string, settings: ClusterSettings, context
   disk.remove(join(directory, joiningName));
 }
 
-/**
- * The incarnation under which the node joins; the same after an interrupted start, so that it is admitted only once.
- */
+/** Returns the incarnation to join with. It's persisted, so that retrying an interrupted join doesn't add the node twice. */
 function joiningAs(directory: string, { disk, random }: ReplaceContext): Uint8Array {
   const path = join(directory, joiningName);
   const known = Buffer.from(readSmallFile(disk, path)?.toString() ?? "", "hex");
@@ -163,9 +165,7 @@ function joiningAs(directory: string, { disk, random }: ReplaceContext): Uint8Ar
   return incarnation;
 }
 
-/**
- * Fetches the state of the cluster. If no node sends it, resolves with the reason and leaves the directory unchanged.
- */
+/** Replaces this node's state with the leader's. If no node provides it, leaves the directory unchanged and resolves to the error. */
 async function takeState(
   directory: string,
   settings: ClusterSettings,
@@ -177,7 +177,7 @@ async function takeState(
   try {
     const others = whomToAsk(directory, disk, settings.join);
     await replaceState(directory, { ...settings, join: others }, context, identity);
-    settings.logger.info({}, "This node has the state of the cluster again");
+    settings.logger.info({}, "Restored this node's state from the cluster");
     return undefined;
   } catch (error) {
     if (isBehind(directory, disk)) throw error;
@@ -190,8 +190,8 @@ async function takeState(
 function requireEmpty(directory: string, disk: Disk): void {
   const found = disk.list(directory).find((name) => name === sidecarName || name.startsWith(activeName));
   if (found === undefined) return;
-  const message = `Expected an empty directory to join a cluster with, found ${found} in ${directory}`;
+  const message = `Cannot join a cluster: ${directory} already contains data (found ${found})`;
   throw new KronError("KRON_DIR_UNUSABLE", message, {
-    hint: "Give another --data-dir; what is in this one belongs to no cluster, or to another one",
+    hint: "Use an empty --data-dir. The data in this one is from a standalone instance or a different cluster",
   });
 }

@@ -1,16 +1,16 @@
 /**
- * Replaces the files of a node by the state of the cluster: for a new node, for one that lacks more than the journals of the others
- * contain (see `clustered-journal.ts`), and for one whose files are damaged.
+ * Replaces a node's files with the leader's state. Used by new nodes, nodes too far behind to catch up from the log (see
+ * `clustered-journal.ts`), and nodes with damaged files.
  *
- *     kron.fetched      the snapshot, which may be incomplete; an interrupted transfer is continued
- *     history/….fetched the history up to the snapshot, or further
- *     kron.behind       the node needs the state. Empty until the state is fetched; then it has the kind of the store, and all
- *                       other files can be removed. After a crash the same steps are repeated
+ *     kron.fetched      the downloaded snapshot, possibly partial (an interrupted transfer resumes)
+ *     history/….fetched the downloaded history, up to the snapshot or beyond
+ *     kron.behind       marks a node that needs the state. Empty until the download completes, then holds the backend kind,
+ *                       at which point the old files can be deleted. After a crash, the same steps are repeated.
  *
- * **Why this is safe.** A damaged node must not vote until it again has all entries that it has acknowledged. So it first asks for the
- * end of the leader's log. The leader answers when a majority has confirmed that it still leads. All entries that the node had
- * acknowledged, and that may be committed, are in that log (Raft, section 5.4.3: the node has not voted since). Then the node
- * fetches a snapshot that reaches as far, and takes part only after that. Term and vote stay in `kron.vote`.
+ * **Why this is safe.** A damaged node must not vote until it has regained every entry it acknowledged. So it first requests the leader's
+ * last index, which the leader returns only after a majority confirms its leadership. Every entry that the node acknowledged and that might
+ * be committed is in that log (Raft, section 5.4.3, since the node hasn't voted in the meantime). The node then downloads a snapshot that
+ * reaches that index, and only then rejoins. Its term and vote survive in `kron.vote`.
  */
 
 import { join } from "node:path";
@@ -36,12 +36,12 @@ import { readMeta } from "../snapshot/load.ts";
 import { askFromOutside } from "./leader-rpc.ts";
 import { type ClusterSettings, credentialsOf } from "./membership.ts";
 
-/** The parts that the replacement needs. */
+/** Dependencies for replacing a node's state. */
 export interface ReplaceContext {
   readonly disk: Disk;
   readonly clock: Clock;
   readonly random: Random;
-  /** Cancels open requests. */
+  /** Cancels requests in flight. */
   readonly signal?: AbortSignal | undefined;
 }
 
@@ -50,19 +50,19 @@ type StoreKind = SnapshotStore["kind"];
 const behindName = "kron.behind";
 const fetchedName = "kron.fetched";
 
-/** Notes that this node needs the state of the cluster before it is opened again, or that it was fetched, with its `kind`. */
+/** Marks the node as needing the leader's state before it's next opened. Pass `kind` once the snapshot has been downloaded. */
 export function noteBehind(directory: string, disk: Disk, kind: StoreKind | "" = ""): void {
   replaceFile(disk, join(directory, behindName), Buffer.from(kind));
 }
 
-/** Whether the node needs the state. */
+/** Whether the node is marked as needing the leader's state. */
 export function isBehind(directory: string, disk: Disk): boolean {
   return disk.exists(join(directory, behindName));
 }
 
 /**
- * Replaces everything in the directory by the state of the cluster. The caller holds the lock. Rejects with errors of
- * other nodes, network and disk; then `isBehind` says whether files have changed.
+ * Replaces the directory's journal, snapshots, and history with the leader's state. The caller must hold the lock. Rejects with peer,
+ * network, or disk errors, after which `isBehind` tells whether the replacement is partly done.
  */
 export async function replaceState(
   directory: string,
@@ -87,29 +87,29 @@ export async function replaceState(
   }
   removeJournal(directory, disk);
   const { appliedIndex } = await placeState(directory, context, kind);
-  // This caller already holds it.
+  // The caller already holds the lock.
   const acquireNone = () => ({ release: () => undefined });
   createJournal(directory, disk, { uuid: identity.uuid, firstIndex: appliedIndex + 1, acquireLock: acquireNone });
   disk.remove(behindPath);
   disk.syncDirectory(directory);
 }
 
-/** Removes all files of a journal. */
+/** Deletes the journal's segments and sync marker. */
 export function removeJournal(directory: string, disk: Disk): void {
   for (const name of disk.list(directory)) {
     if (name === sidecarName || name.startsWith(activeName)) disk.remove(join(directory, name));
   }
 }
 
-/** A fetched snapshot without its final name. */
+/** A downloaded snapshot that still has its temporary name. */
 interface FetchedState {
   readonly kind: StoreKind;
   readonly meta: SnapshotMeta;
 }
 
 /**
- * Fetches a snapshot that reaches at least `leastIndex`; undefined if that is 0 and the leader's journal has all
- * entries.
+ * Downloads the history and a snapshot that covers at least `leastIndex`. Resolves to undefined if that's 0 and the leader's journal is
+ * still complete.
  */
 export async function fetchState(
   directory: string,
@@ -132,7 +132,7 @@ export async function fetchState(
     if (typeof one !== "string" || !isHistoryName(one)) throw noAnswer();
     const to = historyPath(directory, `${one}${fetchedEnd}`);
     disk.makeDirectory(historyPath(directory));
-    // The other node has dropped an empty one meanwhile.
+    // The leader serves a file that it has since deleted as empty.
     if ((await fetchFile({ id: from, address }, dialling, one, disk, to)) === 0) disk.remove(to);
     disk.syncDirectory(historyPath(directory));
   }
@@ -140,7 +140,7 @@ export async function fetchState(
   return { kind, meta: await metaOf(path, kind, context) };
 }
 
-/** Gives the fetched snapshot and history their final names and removes all others, unless that was done. */
+/** Installs the downloaded snapshot and history in place of the existing ones. Idempotent. */
 export async function placeState(directory: string, context: ReplaceContext, kind: StoreKind): Promise<SnapshotMeta> {
   const { disk } = context;
   const fetched = join(directory, fetchedName);
@@ -176,15 +176,15 @@ async function metaOf(path: string, kind: StoreKind, { disk, clock }: ReplaceCon
   return meta;
 }
 
-/** The error for an invalid answer of another node. */
+/** Creates the error for an invalid response from the leader. */
 export function noAnswer(): KronError {
-  return new KronError("KRON_FRAME_INVALID", "Expected an answer of the cluster's leader");
+  return new KronError("KRON_FRAME_INVALID", "Received an invalid response from the cluster leader");
 }
 
-/** The last addresses of the other nodes, one a line, in case the log cannot be read. */
+/** The peers' last known addresses, one per line, in case the log becomes unreadable. */
 const peersName = "kron.peers";
 
-/** Writes the addresses of the nodes other than `ownId`. Errors are ignored, as the file is only a help. */
+/** Saves the addresses of every node but `ownId`. Best effort, since the file is only a fallback. */
 export function notePeers(directory: string, disk: Disk, { nodes }: Members, ownId: number): void {
   const addresses = [...nodes.values()].filter(({ id }) => id !== ownId).map(({ address }) => address);
   const text = addresses.join("\n");
@@ -194,19 +194,19 @@ export function notePeers(directory: string, disk: Disk, { nodes }: Members, own
   });
 }
 
-/** Addresses to ask: those in the file, then those in `given`. */
+/** Returns the saved peer addresses, followed by `given`. */
 export function whomToAsk(directory: string, disk: Disk, given: readonly string[]): readonly string[] {
   const text = readSmallFile(disk, join(directory, peersName))?.toString() ?? "";
   return [...text.split("\n").filter((address) => address !== ""), ...given];
 }
 
-// Copies the newest snapshot for nodes that need it. The copy, and the entries after it, are kept for some time.
+// The leader's side: it copies its newest snapshot for nodes that need one, and retains the copy and the entries after it for a while.
 
 const offerName = "kron.offer";
-/** A copy is kept for this time after its last use. */
+/** How long to retain the copy after its last use. */
 const keptMs = 600_000;
 
-/** A snapshot to fetch, and the names of the files of history. */
+/** Describes a snapshot that can be downloaded, along with the names of the history files. */
 export type Offer = readonly [
   name: string,
   bytes: number,
@@ -223,7 +223,7 @@ interface SnapshotOffersContext {
   readonly snapshots: Pick<CheckpointKeeper, "checkpoint" | "snapshotIndex">;
 }
 
-/** Offers snapshots to other nodes. */
+/** Serves snapshot copies to other nodes. */
 export class SnapshotOffers implements SnapshotSource {
   readonly #context: SnapshotOffersContext;
   #offer: Promise<Offer> | undefined;
@@ -234,12 +234,12 @@ export class SnapshotOffers implements SnapshotSource {
     this.#context = context;
   }
 
-  /** The first entry that a node needs after it has fetched the copy; Infinity if there is no copy. */
+  /** The first index a node will need after downloading the copy, or Infinity if there's no copy. */
   get firstNeeded(): number {
     return this.#index + 1;
   }
 
-  /** Makes a copy, unless there is one that reaches to `leastIndex`. Rejects if no checkpoint can be written. */
+  /** Resolves to a copy that covers `leastIndex`, creating one if needed. Rejects if the checkpoint fails. */
   async offer(leastIndex: number): Promise<Offer> {
     for (;;) {
       this.#keep();
@@ -250,7 +250,7 @@ export class SnapshotOffers implements SnapshotSource {
       const making = this.#offer;
       const offer = await making;
       if (this.#index >= leastIndex) return offer;
-      // A node that is fetching the older copy continues with it while its connection lasts.
+      // A node that's still downloading the old copy can finish, as long as its connection stays open.
       if (this.#offer === making) this.#offer = undefined;
     }
   }
@@ -276,7 +276,7 @@ export class SnapshotOffers implements SnapshotSource {
   async #make(): Promise<Offer> {
     const { directory, disk, store, snapshots } = this.#context;
     await snapshots.checkpoint();
-    // Entries after this index are kept from now on; the copy may be newer.
+    // Retain the entries after this index from now on. The copy itself may turn out to be newer.
     this.#index = snapshots.snapshotIndex;
     const path = join(directory, offerName);
     await store.copyTo(path);
@@ -284,8 +284,8 @@ export class SnapshotOffers implements SnapshotSource {
     try {
       const bytes = disk.size(file);
       const hash = await hashFile(disk, file, bytes);
-      if (hash === undefined) throw new KronError("KRON_SNAPSHOT_FAILED", "The copy of the snapshot ended early");
-      // What was dropped comes last, as more may be dropped during the transfer.
+      if (hash === undefined) throw new KronError("KRON_SNAPSHOT_FAILED", "The snapshot copy is truncated");
+      // Send the record of pruned history last, since more may be pruned during the transfer.
       const segments = listHistory(directory, disk).filter((name) => isHistoryName(name) && name !== droppedName);
       return [offerName, bytes, hash, store.kind, [...segments, droppedName]];
     } finally {

@@ -65,7 +65,7 @@ test("a node that has caught up by a snapshot, and then leads, has the whole acc
     await leader.command("server", "transfer", String(cluster.nodeId)).catch(() => undefined);
     return undefined;
   }, "the node that was away leads");
-  ok(/away for too long/.test(away.process.stderr), "it has fetched the state");
+  ok(/too far behind/.test(away.process.stderr), "it has fetched the state");
   await first.kill();
 
   equal(await client.search({ task: "mail", limit: 3, cursor }), secondPage);

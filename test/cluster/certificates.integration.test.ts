@@ -49,14 +49,14 @@ test("nodes of one authority make a cluster, and all others are refused with the
     return /voter/.test(stdout) || undefined;
   }, "both have a vote");
 
-  match(await refusal("stranger", first.raft), /Expected a certificate of the nodes' authority/);
-  await first.run.said(/Expected a certificate of the nodes' authority.*of another node was refused/);
-  match(await refusal(undefined, first.raft), /certificates of one authority or none at all/);
+  match(await refusal("stranger", first.raft), /isn't valid for the cluster's CA/);
+  await first.run.said(/isn't valid for the cluster's CA.*Rejected a connection/);
+  match(await refusal(undefined, first.raft), /certificates from the same CA or none at all/);
 
   const open = await start(undefined);
   await open.run.printed(/listening on (.+)\n/);
-  match(await refusal("any", open.raft), /Expected a node with a certificate at/);
-  await open.run.said(/of another node was refused/);
+  match(await refusal("any", open.raft), /TLS handshake with \S+ failed/);
+  await open.run.said(/Rejected a connection/);
 
   for (const { run } of [second, first, open]) {
     run.child.kill("SIGTERM");

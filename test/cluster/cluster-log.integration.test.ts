@@ -63,7 +63,7 @@ test("a node that learns that it has lost entries ends, not only the connection"
   // The leader only says so of entries that this node had confirmed.
   second.log.receive([messageOf({ type: "MsgHeartbeat", from: 1, to: 2, term: term + 1, commit: 1_000_000 })]);
   is(second.failure?.code, "KRON_JOURNAL_CORRUPT");
-  throws(() => third.log.receive([messageOf({ type: "MsgHup", from: 1, to: 3 })]), /never comes from another node/);
+  throws(() => third.log.receive([messageOf({ type: "MsgHup", from: 1, to: 3 })]), /local-only message/);
   is(third.failure, undefined);
   for (const node of [first, second, third]) await node.remove();
 });
@@ -97,7 +97,7 @@ test("no change leaves the cluster without a majority, however often a node lose
     // What a node had said before it ended may arrive late.
     const { term } = membership.status;
     first.log.receive([messageOf({ type: "MsgHeartbeatResp", from: number - 1, to: 1, term })]);
-    await rejects(removal, { code: "KRON_CONFLICT", message: /node \d is down/ });
+    await rejects(removal, { code: "KRON_CONFLICT", message: /with node \d down/ });
     // A new directory at the old address is a new node in the place of the old one.
     last = await TcpNode.start({ address, join: [addressOf(first)] });
     await until(() => membership.members.confState.voters.includes(number), `node ${number} has a vote`);

@@ -144,9 +144,9 @@ test("an embedded directory can start a cluster; other nodes get its state, and 
   const third = await Node.make([second]);
   await until(() => first.journal.membership?.members.confState.voters.length === 3, "all have a vote");
   await rejects(second.schedule("refused", { every: "1h" }), { code: "KRON_NOT_LEADER" });
-  equal(told.filter((line) => /started|leads/.test(line)).sort(), [
+  equal(told.filter((line) => /started|cluster leader/.test(line)).sort(), [
     "1: The engine has started",
-    "1: This node leads the cluster, and runs the timers",
+    "1: This node is now the cluster leader and is running the timers",
     "2: The engine has started",
     "3: The engine has started",
   ]);

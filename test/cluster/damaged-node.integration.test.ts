@@ -24,7 +24,7 @@ test("a damaged node gets the state from the others when it starts", async () =>
   await damaged.kill();
   damage(damaged);
   await damaged.restart();
-  await damaged.process.said(/files of this node are damaged(.|\n)*has the state of the cluster again/);
+  await damaged.process.said(/node's files are damaged(.|\n)*Restored this node's state/);
   await waitForTimer(damaged, "before");
   const { problems } = (await damaged.command("doctor")) as { readonly problems: readonly unknown[] };
   equal(problems, []);
@@ -42,13 +42,13 @@ test("entries that only a damaged node and a lost one confirmed are not dropped"
 
   await behind.restart();
   damaged.begin();
-  await damaged.process.said(/No leader gives this node the state yet/);
+  await damaged.process.said(/Cannot fetch the cluster state from a leader yet/);
   is((await behind.status())?.role === "Leader", false, "it had no vote but its own");
   damaged.process.child.kill("SIGTERM");
   is((await damaged.process.ended()).exitCode, 0, "it waits until it is told to end");
 
   damaged.begin();
-  await damaged.process.said(/files of this node are damaged/);
+  await damaged.process.said(/node's files are damaged/);
   await leader.restart();
   await damaged.listening();
   for (const node of nodes) await waitForTimer(node, "acknowledged");

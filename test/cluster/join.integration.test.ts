@@ -46,7 +46,7 @@ test("the directory of another cluster is refused", async () => {
   const [one, other] = [await local(), await local()];
   const first = await listening(await server("first", one, "start"));
   await end(await listening(await server("other", other, "start")));
-  match(await refusal(await server("other", other, "join", one)), /Expected an empty directory.*belongs to another/);
+  match(await refusal(await server("other", other, "join", one)), /Cannot join.*belongs to a different cluster/);
   await end(first);
 });
 

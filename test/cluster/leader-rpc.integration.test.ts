@@ -37,10 +37,10 @@ test("askFromOutside() names all addresses if none answers, or another program d
   const logger = { ...silent, warn: (_: object, line: string) => void warnings.push(line) };
   await rejects(askFromOutside({ ...asking([nobody, other]), logger }, context, "join", []), {
     code: "KRON_UNREACHABLE",
-    message: new RegExp(`^No node of a cluster answers at ${nobody}, ${other}: .*another program listens there`),
-    hint: /by its --raft/,
+    message: new RegExp(`^Cannot reach a cluster node at ${nobody}, ${other}: .*something other than a Kron node`),
+    hint: /the --raft address/,
   });
-  equal(warnings, ["No leader answers yet"]);
+  equal(warnings, ["Waiting for the cluster leader to respond"]);
   web.close();
 });
 

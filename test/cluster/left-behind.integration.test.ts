@@ -27,7 +27,7 @@ test("a node that was stopped for long has the only other one lead, gets the sta
   const left = nodes.filter((node) => node !== lost);
   await addTimer(left, "again");
   // It gets the state once, and opens its directory with that.
-  await away.process.said(/away for too long(.|\n)*Server is listening again/);
+  await away.process.said(/too far behind(.|\n)*Server is listening again/);
   asked.abort();
   ok((await refusals).has("KRON_NODE_BEHIND"), "it says so while it opens its directory");
   await checkCaughtUp("stopped", away);
