@@ -182,7 +182,10 @@ export class SegmentScan {
       if (before >= this.#options.wanted) return false;
       // Entries with term 0 predate the cluster.
       const mayLackWrites = this.#header.term > 0 && this.#options.isReplica();
-      Object.assign(chain, { index: before, term: 0, prev: undefined, mayLackWrites });
+      chain.index = before;
+      chain.term = 0;
+      chain.prev = undefined;
+      chain.mayLackWrites = mayLackWrites;
       this.offset = offset;
       return true;
     }

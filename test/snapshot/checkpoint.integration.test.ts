@@ -11,7 +11,7 @@ import { type Entry, Kind, type LogRecord } from "../../src/core/model/record.ts
 import { checkEntry } from "../../src/core/model/record-shape.ts";
 import { digest } from "../../src/core/state/digest.ts";
 import { State } from "../../src/core/state/state.ts";
-import { writeCheckpoint } from "../../src/snapshot/checkpoint.ts";
+import { type CheckpointContext, writeCheckpoint } from "../../src/snapshot/checkpoint.ts";
 import { loadSnapshot, readMeta } from "../../src/snapshot/load.ts";
 import { fc } from "../support/fast-check.ts";
 import { MemorySnapshots } from "../support/memory-snapshots.ts";
@@ -64,7 +64,7 @@ class Lab {
 
   /** A checkpoint with `between` called at each of its pauses. */
   async checkpoint(between: () => void): Promise<boolean> {
-    const context = {
+    const context: CheckpointContext = {
       state: this.state,
       store: this.store,
       clock: hastyClock(),

@@ -144,7 +144,9 @@ export class RawNode {
     raft.reads.roundHasLeft();
     if (softState !== undefined) this.#softState = softState;
     if (hardState !== undefined) this.#hardState = hardState;
-    Object.assign(raft, { messages: [], promises: [], readStates: [] });
+    raft.messages = [];
+    raft.promises = [];
+    raft.readStates = [];
     return { softState, hardState, readStates, entries, messages };
   }
 
