@@ -44,7 +44,7 @@ test("read() refuses an entry with damaged bytes, and names its position", async
     ["header-checksum", flipped(entryAt + 20)],
     ["body", flipped(entryAt + 40)],
     ["body", whole.subarray(0, entryAt + 41)],
-    ["the end", whole.subarray(0, entryAt + 8)],
+    ["end of file", whole.subarray(0, entryAt + 8)],
   ];
   for (const [fault, bytes] of cases) {
     const damaged = disk.copy();
