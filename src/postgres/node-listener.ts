@@ -7,6 +7,7 @@ import { listenSecure } from "../ipc/secure-socket.ts";
 import type { IpcServer } from "../ipc/server.ts";
 import type { Database } from "./database.ts";
 
+/** Dependencies for `NodeListener`. */
 export interface NodeListenerParts {
   /** Defaults to any free port on the local address that this machine uses to reach the database. */
   readonly listen: NetworkAddress | undefined;

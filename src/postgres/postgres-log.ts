@@ -20,6 +20,7 @@ import { isPassing } from "./database.ts";
 import type { LeaderLease } from "./tables/leader-lease.ts";
 import { type LogTable, notOwner, termOf } from "./tables/log-table.ts";
 
+/** Dependencies for `PostgresLog`. */
 export interface PostgresLogParts {
   readonly table: LogTable;
   readonly lease: LeaderLease;

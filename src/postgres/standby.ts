@@ -22,6 +22,7 @@ import type { LogTable } from "./tables/log-table.ts";
 import { type LogCursor, type OnEntry, readLog } from "./tables/read-log.ts";
 import { downloadCopy, findCopy, type StateCopy } from "./tables/snapshots.ts";
 
+/** Dependencies for `ReadAhead`. */
 export interface ReadAheadParts {
   readonly table: LogTable;
   /** This process's private directory. */

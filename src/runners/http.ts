@@ -16,6 +16,7 @@ import { OutboundHttp } from "./outbound-http.ts";
 import { type PlainBytes, plainBytes } from "./plain-bytes.ts";
 import { parseRetryAfter } from "./retry-after.ts";
 
+/** Dependencies for `HttpRunner`. */
 export interface HttpRunnerParts {
   /** Returns Kron's own environment. Called for every attempt. */
   readonly environment: () => Environment;

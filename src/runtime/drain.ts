@@ -9,6 +9,7 @@ import { nextTurn, systemClock } from "../system/system.ts";
 import { pause, within, withRealTime } from "../system/waiting.ts";
 import type { Runtime } from "./runtime.ts";
 
+/** Dependencies for `drain`. */
 export interface DrainParts {
   readonly clock: Clock;
   readonly logger: Logger;

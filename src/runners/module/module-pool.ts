@@ -19,6 +19,7 @@ import {
   type ThreadOutput,
 } from "./module-protocol.ts";
 
+/** Dependencies for `ModulePool`. */
 export interface PoolParts {
   /** Always the system clock, even if timers use a virtual one, because threads run in real time. */
   readonly clock: Clock;

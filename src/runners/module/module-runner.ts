@@ -14,6 +14,7 @@ import type { ContextOrder, OutputSink } from "../callback-context.ts";
 import { ModuleFile, missingVersion } from "./module-file.ts";
 import { type PoolMessage, type TaskPool, type TaskResult, unusable } from "./module-protocol.ts";
 
+/** Dependencies for `ModuleRunner`. */
 export interface RunnerParts {
   /** Always the system clock, even if timers use a virtual one, because threads run in real time. */
   readonly clock: Clock;

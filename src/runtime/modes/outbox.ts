@@ -70,6 +70,7 @@ export interface WithinTransaction {
 
 type TaskChoice = Extract<TargetChoice, { readonly task: string }>;
 
+/** Dependencies for `Outbox`. */
 export interface OutboxParts {
   readonly outbox: OutboxSettings;
   readonly settings: KronSettings;
