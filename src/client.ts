@@ -1,5 +1,5 @@
 /**
- * `kron-scheduler/client`: timers of a server, and workers that execute their tasks, from anywhere on the network.
+ * `kron-scheduler/client`: manage a Kron server's timers and jobs over the network, and run workers that process them.
  *
  *     const client = new Client("https://kron.example.org:7379");
  *     await client.schedule("digest", { cron: "0 8 * * MON", task: "send-digest" });

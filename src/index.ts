@@ -1,5 +1,5 @@
 /**
- * Timers and cron jobs that are kept on disk, and survive crashes and restarts.
+ * Durable cron and background jobs that survive crashes and restarts.
  *
  *     await kron.schedule("report", { cron: "0 9 * * MON-FRI", timezone: "Europe/Rome" }, async ({ signal }) => {
  *       await sendReport({ signal });
@@ -107,7 +107,7 @@ export type { Task, TaskTimerOptions } from "./runtime/tasks.ts";
 
 checkNode();
 
-/** A runtime of this process, for applications that need only one. Nothing is opened before `start`. */
+/** A ready-made `Kron` with default options, for apps that need only one. It opens nothing until you call `start()`. */
 export const kron: Kron = new Kron();
 
 export { kron as default };

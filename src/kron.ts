@@ -1,6 +1,6 @@
 /**
- * The public API. `Kron` validates each call and passes it to `Lifecycle`, which routes it to the engine: in this process, or in another
- * one over a connection. Before the start, changes are queued in memory and reads use the files (`runtime/before-start.ts`).
+ * The public API. `Kron` validates each call and passes it to `Lifecycle`, which routes it to the engine, either in this process or over a
+ * connection to another. Before `start()`, changes are queued in memory and reads go to the files (`runtime/before-start.ts`).
  */
 
 import { EventEmitter } from "node:events";
@@ -80,7 +80,7 @@ import { systemZones } from "./system/zone-source.ts";
 
 export type { Callback, RunContext, RunLog } from "./runners/callback-context.ts";
 
-/** The methods whose first argument is the id of a timer. */
+/** The methods whose first argument is a timer ID. */
 const timerMethods = [
   ...timerChanges.map(({ verb }) => verb),
   ...(["update", "trigger", "retry", "finished", "status", "history", "nextRuns"] as const),
@@ -101,7 +101,7 @@ type OtherMethod =
   | "retryRun"
   | "changeSelection";
 
-/** The timers of a tenant, with these calls of `Kron`. */
+/** The subset of `Kron`'s methods that `kron.tenant()` returns, scoped to one tenant. */
 export type TenantTimers = {
   readonly [Name in keyof Kron & ((typeof timerMethods)[number] | OtherMethod)]: Kron[Name];
 };
@@ -109,28 +109,40 @@ export type TenantTimers = {
 const metricsCode = lazily(() => import("./api/telemetry/metrics.ts"));
 
 /**
- * Starts a runtime as `start()` does, but lets no run begin before `ready` of the result is called. In between `kron runtime start` brings
- * its timers in line with the configuration. `drainMs` gives the time for runs when a command asks for a shutdown.
+ * Like `start()`, but no run starts until you call the result's `ready`. `kron runtime start` uses that window to sync its timers with the
+ * config file. `drainMs` returns the drain timeout for a shutdown requested through the CLI.
  */
 export let startPaused: (kron: Kron, drainMs: () => number) => Promise<Pick<Runtime, "ready" | "ask">>;
 
-/** What the dashboard needs of a runtime: its operations, and where its timers are. */
+/** What the dashboard needs from a `Kron`: a way to call operations, and a description of where its data is stored. */
 type Watched = Pick<Runtime, "ask"> & { readonly source: string | undefined; readonly logger: Logger };
 
-/** The key of the method that gives `Watched`. It also fits a runtime of another copy of this package, as Next.js loads one. */
+/**
+ * The key of the method that returns `Watched`. It's a global symbol so that it works across copies of this package, which Next.js creates.
+ */
 const watchKey = Symbol.for("kron.watch");
 
-/** What the dashboard needs of `kron`. Throws `KRON_OPTION_INVALID` if that is no runtime. */
+/** Returns the dashboard's view of `kron`. Throws `KRON_OPTION_INVALID` if it isn't a `Kron`. */
 export function watch(kron: Kron): Watched {
   const method: unknown = Object(kron)[watchKey];
-  if (typeof method !== "function") throw optionError("kron", `Expected a Kron, got ${describe(kron)}`);
+  if (typeof method !== "function") throw optionError("kron", `Expected a Kron instance, got ${describe(kron)}`);
   return method.call(kron);
 }
 
 /**
- * A runtime: timers over one data directory, in this process. It's an `EventEmitter` for
- * [`KronEvents`](docs/reference/api.md#kronevents). The constructor validates its options and opens no files. See the
- * [lifecycle](docs/guide/api.md#lifecycle) for how calls behave before `start()` and after `shutdown()`.
+ * A durable scheduler and job queue that runs inside your app, backed by a data directory or PostgreSQL.
+ *
+ * The constructor only validates its options. Nothing is opened until you call `start()`. See the [lifecycle](docs/guide/api.md#lifecycle)
+ * for how calls behave before `start()` and after `shutdown()`. `Kron` is an `EventEmitter` for
+ * [`KronEvents`](docs/reference/api.md#kronevents).
+ *
+ * @example
+ * ```ts
+ * const kron = new Kron({ dataDir: "/var/lib/myapp/kron" });
+ * kron.task("welcome-email", ({ payload }) => sendWelcomeEmail(payload));
+ * await kron.start({ signals: true });
+ * await kron.enqueue("welcome-email", { to: "ada@example.org" });
+ * ```
  */
 export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
   static {
@@ -192,18 +204,27 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
   }
 
   /**
-   * Creates a timer or changes it, and attaches `callback`. An equal definition changes nothing. Instead of the third
-   * argument, `options` can have the callback as `fn`, or one of `module`, `command`, `http` and `task`. Resolves when
-   * the timer is durable. Rejects with a `KronError` that names a wrong option.
+   * Creates or updates a timer, and resolves once it's durable. Scheduling an identical definition again is a no-op, so it's safe to call
+   * on every boot. Pass the handler as the third argument, or set exactly one of `fn`, `module`, `command`, `http`, or `task` in `options`.
    *
-   * A call before `start()` declares the timer: an equal one-shot keeps its time, and is not repeated. A call after
-   * `start()` is a request and always counts: `after` begins again. The first call of a process with a callback also
-   * declares, within a minute of `start()` or while the one-shot waits for it. An `at` runs once for each instant and
-   * payload. Rejects with `KRON_ID_TAKEN` if a request has the id of another task. See [declarations and
+   * For a one-time timer, it matters when you call it:
+   *
+   * - Before `start()`, the call is a **declaration**. An identical timer keeps its due time, and doesn't run again.
+   * - After `start()`, it's a **request**, and `after` restarts the countdown. A request rejects with `KRON_ID_TAKEN` if the ID belongs to
+   *   another task.
+   * - A process's first call with a callback is still a declaration if it comes within a minute of `start()`, or while the timer is waiting
+   *   for that callback.
+   *
+   * Either way, `at` runs once per time and payload. See [declarations and
    * requests](docs/guide/background-jobs.md#declarations-and-requests).
    *
-   * @throws `KRON_ID_INVALID`, `KRON_OPTION_INVALID`, `KRON_DURATION_INVALID`, `KRON_CRON_INVALID`,
-   * `KRON_ZONE_INVALID`, `KRON_PAYLOAD_INVALID`, `KRON_TIMERS_FULL`
+   * @throws `KRON_ID_INVALID`, `KRON_OPTION_INVALID`, `KRON_DURATION_INVALID`, `KRON_CRON_INVALID`, `KRON_ZONE_INVALID`,
+   * `KRON_PAYLOAD_INVALID`, `KRON_TIMERS_FULL`
+   * @example
+   * ```ts
+   * await kron.schedule("daily-report", { cron: "0 8 * * *", timezone: "America/New_York" }, sendReport);
+   * await kron.schedule("remind:bob", { task: "remind", after: "2d", payload: { to: "bob" } });
+   * ```
    */
   schedule<Payload = unknown>(
     id: string,
@@ -246,10 +267,20 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
   }
 
   /**
-   * Gives a function a name. The function executes all timers and jobs with `task: name`, also those that an earlier
-   * process made. Call it at each start. With a schema as `payload`, payloads are checked, and have its types. `retry`,
-   * `maxAttempts`, `timeout` and `grace` become the defaults for the task's timers and jobs, including existing ones.
-   * See [Jobs](docs/guide/background-jobs.md).
+   * Defines a task: a named handler that runs every job and timer with `task: name`, including those created by an earlier process.
+   * Handlers aren't stored, so define your tasks every time your app starts.
+   *
+   * Pass a Standard Schema as `payload` to validate payloads and infer their type. `retry`, `maxAttempts`, `timeout`, and `grace` become
+   * the defaults for the task's jobs and timers, including existing ones. See [Background jobs](docs/guide/background-jobs.md).
+   *
+   * @example
+   * ```ts
+   * const remind = kron.task<{ to: string }>("remind", { timeout: "30s" }, async ({ payload, signal }) => {
+   *   await sendReminder(payload.to, { signal });
+   * });
+   * await kron.start();
+   * await remind.enqueue({ to: "ada" });
+   * ```
    */
   task<Schema extends StandardSchema, Result = unknown>(
     name: string,
@@ -283,10 +314,17 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
   }
 
   /**
-   * Executes a task once, as soon as a process that has it is free. Resolves when the job is durable. With an array,
-   * Kron makes all jobs or none. An array can hold up to 1,000 jobs.
+   * Enqueues a job, which runs as soon as a process with the task's handler has a free slot. Resolves once the job is durable, not when it
+   * has run. Pass an `id` to deduplicate: enqueuing the same ID again does nothing.
+   *
+   * Pass an array to enqueue up to 1,000 jobs atomically. Kron creates either all of them or none.
    *
    * @throws The same errors as `schedule`.
+   * @example
+   * ```ts
+   * const job = await kron.enqueue("ship", { order: 42 }, { id: "ship:42" });
+   * const { outcome, result } = await job.finished();
+   * ```
    */
   enqueue<Payload = unknown, Result = unknown>(
     task: string,
@@ -298,7 +336,9 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
     return this.#enqueueOf(null, first, more);
   }
 
-  /** Does what `Lifecycle.call` does, but is not async: thousands of calls may wait, and each garbage collection would copy their frames. */
+  /**
+   * Inlines `Lifecycle.call` to avoid being async. Thousands of calls may be pending, and every garbage collection would copy their frames.
+   */
   #enqueueOf(tenant: Tenant, first: string | readonly Job[], more: readonly unknown[]): Promise<Enqueued> {
     try {
       const jobs = this.#tasks.readJobs(first, more).map((job) => withActiveTrace(ofTenant(tenant, job)));
@@ -318,7 +358,7 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
     }
   }
 
-  // These end a call of `#enqueueOf`. They are fields, so that a call needs no closures for them.
+  // These complete an `#enqueueOf` call. They're fields so that each call doesn't have to allocate closures.
   readonly #endOfJob = (results: readonly ScheduleResult[]) => this.#endOfJobs(results)[0] as EnqueuedJob;
   readonly #endOfJobs = (results: readonly ScheduleResult[]): readonly EnqueuedJob[] => {
     this.#lifecycle.calls.end();
@@ -330,12 +370,17 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
   };
 
   /**
-   * The timers of a tenant, such as a customer of the application. Each tenant has names of its own. Throws
-   * `KRON_ID_INVALID`.
+   * Returns an API scoped to one tenant, such as a customer of your app. Each tenant has its own ID namespace.
+   *
+   * @throws `KRON_ID_INVALID`
+   * @example
+   * ```ts
+   * await kron.tenant("acme").schedule("digest", { cron: "0 8 * * MON", task: "send-digest" });
+   * ```
    */
   tenant(name: string): TenantTimers {
     const tenant = parseTimerId(name);
-    // In the log an id consists of the tenant and the name. No timer has the empty id.
+    // In the log, an ID combines the tenant and the name. The empty ID never matches a timer.
     const idOf = (id: unknown): string => lookupId(tenant, readId(id)) ?? "";
     const ofTimer = timerMethods.map((method) => [
       method,
@@ -361,8 +406,17 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
   }
 
   /**
-   * Makes jobs and timers in a database transaction of yours: they exist once it has committed, and never if it is rolled back. Needs the
-   * option `outbox` or `store`. Throws `KRON_OPTION_INVALID`.
+   * Enqueues jobs and schedules timers as part of your own database transaction. They're created if it commits, and never if it rolls back.
+   * Requires the `outbox` or `store` option.
+   *
+   * @throws `KRON_OPTION_INVALID`
+   * @example
+   * ```ts
+   * await client.query("BEGIN");
+   * await client.query("INSERT INTO orders (id) VALUES ($1)", [42]);
+   * await kron.within(client).enqueue("ship", { order: 42 });
+   * await client.query("COMMIT");
+   * ```
    */
   within(transaction: Transaction): WithinTransaction {
     return this.#withinOf(null, transaction);
@@ -370,8 +424,8 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
 
   #withinOf(tenant: Tenant, transaction: Transaction): WithinTransaction {
     if (this.#outbox !== undefined) return withCallerStacks(this.#outbox.within(transaction, tenant));
-    const hint = "Write new Kron({ outbox: process.env.DATABASE_URL }), with the database of the transaction";
-    throw optionError("outbox", "Expected the option outbox or store for within(), got neither", hint);
+    const hint = "Use new Kron({ outbox: process.env.DATABASE_URL }), with the same database as the transaction";
+    throw optionError("outbox", "within() requires the outbox or store option", hint);
   }
 
   #createOutbox(settings: KronSettings): Outbox | undefined {
@@ -390,11 +444,15 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
   }
 
   /**
-   * Changes only the given `options` of a timer; null removes one. The timer keeps its callback, and without a new
-   * schedule also its due time. Rejects with `KRON_TIMER_NOT_FOUND`, or with `KRON_TIMER_STATE` if the timer has ended
-   * and gets no new schedule. Secrets are preserved.
+   * Changes the given options and leaves the rest, including secrets, as they are. Pass null to remove an option. The timer keeps its
+   * callback, and it keeps its due time unless you change the schedule. Updating a finished timer rejects with `KRON_TIMER_STATE`, unless
+   * you give it a new schedule.
    *
    * @throws The same errors as `schedule` and `cancel`.
+   * @example
+   * ```ts
+   * await kron.update("daily-report", { cron: "0 9 * * *", timeout: null });
+   * ```
    */
   async update<Payload = unknown>(id: string, options: TimerChanges<Payload>): Promise<TimerView> {
     const input = { id: readId(id), options: plainOptions(options), timezone: this.#settings.timezone };
@@ -404,7 +462,7 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
     return ((await this.#lifecycle.read("timer.get", { id })) as TimerRow).timer;
   }
 
-  /** Checks the payload that a timer would have with `options`, by the schema of its task. */
+  /** Validates the payload that the timer would have after applying `options` against its task's schema. */
   async #checkPayload(id: string, options: RawOptions): Promise<void> {
     const row = await this.#lifecycle.read("timer.get", { id: readId(id), orNull: true });
     if (row === null) return;
@@ -414,16 +472,20 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
   }
 
   /**
-   * Ends a timer permanently, and cancels its waiting runs. A running one can finish, unless `abort` is true.
+   * Permanently cancels a timer or job, along with its pending runs. A running attempt is allowed to finish unless `abort` is true.
    *
    * @throws `KRON_TIMER_NOT_FOUND`, `KRON_TIMER_STATE`
+   * @example
+   * ```ts
+   * await kron.cancel("remind:bob", { abort: true });
+   * ```
    */
   async cancel(id: string, options: { readonly abort?: boolean | undefined } = {}): Promise<ChangeResult> {
     return this.#change("timer.cancel", id, options);
   }
 
   /**
-   * Pauses a timer until `resume`. Its current run continues.
+   * Pauses a timer until you call `resume`. A run that's already in progress continues.
    *
    * @throws `KRON_TIMER_NOT_FOUND`, `KRON_TIMER_STATE`
    */
@@ -432,8 +494,8 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
   }
 
   /**
-   * Resumes a paused timer. Occurrences that were due in between do not run, and are recorded as missed; with `catchUp`
-   * the misfire policy decides about them. A one-shot whose time has passed runs now.
+   * Resumes a paused timer. Occurrences that fell due during the pause are recorded as missed. Pass `catchUp` to apply the timer's misfire
+   * policy to them instead. An overdue one-time timer runs immediately.
    *
    * @throws `KRON_TIMER_NOT_FOUND`, `KRON_TIMER_STATE`
    */
@@ -442,16 +504,20 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
   }
 
   /**
-   * Pauses everything: when this resolves, no attempt begins in any process, also after a restart. Running attempts
-   * continue. New jobs and triggered runs wait. Another call replaces the end of the pause. The result says what will
-   * happen to the due times that pass. Called on `tenant(name)`, it pauses only that tenant. See [Pausing
-   * everything](docs/operations/production.md#pausing-everything).
+   * Pauses all timers and jobs. Once this resolves, no attempt starts in any process, even after a restart. Running attempts continue,
+   * while new jobs and triggered runs wait. Calling it again replaces the pause's end time. The result describes what will happen to
+   * occurrences that fall due in the meantime.
+   *
+   * To pause a single tenant, call it on `tenant(name)`. See [Pausing everything](docs/operations/production.md#pausing-everything).
    */
   async pauseAll(options: PauseAllOptions = {}): Promise<PauseResult> {
     return this.#changePause("all.pause", undefined, options);
   }
 
-  /** Ends the pause of everything. The misfire policies decide about the due times that have passed. Timers that were paused on their own stay paused. */
+  /**
+   * Undoes `pauseAll`. Each timer's misfire policy applies to the occurrences that fell due during the pause. Timers that were paused
+   * individually stay paused.
+   */
   async resumeAll(options: ResumeAllOptions = {}): Promise<PauseResult> {
     return this.#changePause("all.resume", undefined, options);
   }
@@ -461,22 +527,27 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
     return this.#lifecycle.change((runtime) => runtime.ask(name, input), { kind: "many" });
   }
 
-  /** The pauses of everything and of tenants that are in effect. */
+  /** Returns the `pauseAll` pauses that are in effect, both global and per tenant. */
   async pauses(): Promise<readonly Pause[]> {
     return this.#lifecycle.read("pause.list", {});
   }
 
   /**
-   * Runs a timer now, in addition to its schedule. Resolves when the run is durable, not when it has ended. `by` says
-   * who asks. It's recorded as the run's `startedBy`.
+   * Runs a timer now, without affecting its schedule. Resolves once the run is durable, not when it finishes. `by` identifies the caller,
+   * and is recorded as the run's `startedBy`.
    *
    * @throws `KRON_TIMER_NOT_FOUND`, `KRON_TIMER_STATE`, `KRON_QUEUE_FULL`, `KRON_PAYLOAD_INVALID`
+   * @example
+   * ```ts
+   * const run = await kron.trigger("daily-report", { by: "ada" });
+   * const { outcome } = await run.finished();
+   * ```
    */
   async trigger<Payload = unknown, Result = unknown>(
     id: string,
     options: { readonly payload?: (Payload & PlainData<Payload>) | undefined; readonly by?: string | undefined } = {},
   ): Promise<TriggeredRun<Result>> {
-    // Read now: during a start the call waits, and the caller may change the object meanwhile.
+    // Parse up front. During startup the call waits, and the caller might mutate the options in the meantime.
     const { payload, by } = readTrigger(options);
     if (payload !== undefined && this.#tasks.haveSchemas) await this.#checkPayload(id, { payload });
     const run = await this.#lifecycle.call((runtime) =>
@@ -486,30 +557,34 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
   }
 
   /**
-   * Resolves when a run has ended, with any outcome and in any process; at once if it has already ended. `id` is that
-   * of the run, or of a timer: then it is the run that is due or running, else the latest.
+   * Waits for a run to finish in any process, and resolves immediately if it already has. It doesn't reject when the run fails, so check
+   * `outcome`. `id` is a run ID or a timer ID. A timer ID refers to the run that's due or running, or else the most recent one.
    *
-   * @throws `KRON_RUN_NOT_FOUND` if the run has been pruned from the history, or the signal's reason if `signal` is
-   * aborted.
+   * @throws `KRON_RUN_NOT_FOUND` if the run has been pruned from the history, or the signal's reason if `signal` is aborted.
+   * @example
+   * ```ts
+   * const { outcome, result, error } = await kron.finished("ship:42", { signal: AbortSignal.timeout(60_000) });
+   * ```
    */
   async finished<Result = unknown>(id: string, options: FinishedOptions = {}): Promise<RunResult<Result>> {
-    // A shutdown does not wait for this call, as the run may begin only after the next start.
+    // A shutdown doesn't wait for this call, because the run might not start until after a restart.
     const end = await this.#lifecycle.call((runtime) => runtime.finished(readId(id), readFinished(options)), null);
     return end as RunResult<Result>;
   }
 
   /**
-   * Cancels one run. A run that waits, or is between two attempts, is `cancelled` when this resolves. A running attempt
-   * is asked to stop (`stopping`), and its end is recorded when it has stopped. Rejects with `KRON_RUN_NOT_FOUND` for a
-   * run that is unknown or has ended.
+   * Cancels a single run. A waiting or retrying run is `cancelled` by the time this resolves. For a running attempt, Kron aborts its signal
+   * and resolves with `stopping`, then records the result once it stops.
+   *
+   * @throws `KRON_RUN_NOT_FOUND` if the run is unknown or has finished.
    */
   async cancelRun(runId: string): Promise<RunCancelResult> {
     return this.#changeRun("run.cancel", undefined, runId);
   }
 
   /**
-   * Repeats a failed run of a timer. If the run waits for its next attempt, the attempt starts now. If the last run
-   * died, Kron makes a new one with the same payload. Rejects with `KRON_TIMER_STATE` when no run has failed.
+   * Retries a timer's or job's failed run. If the run is waiting for its next attempt, that attempt starts now. If the last run is dead,
+   * Kron creates a new run with the same payload. Rejects with `KRON_TIMER_STATE` if there's nothing to retry.
    *
    * @throws `KRON_TIMER_NOT_FOUND`, `KRON_TIMER_STATE`
    */
@@ -518,8 +593,9 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
   }
 
   /**
-   * Pauses, resumes, cancels, triggers or retries up to 10,000 timers as one change: a crash leaves all of them changed, or none. The result
-   * names timers to which the action does not apply. Rejects with `KRON_TIMER_NOT_FOUND` for one of `ids`, and changes nothing then.
+   * Pauses, resumes, cancels, triggers, or retries up to 10,000 timers atomically, so a crash leaves either all of them changed or none.
+   * The result lists any timers that the action didn't apply to. If one of `ids` doesn't exist, this rejects with `KRON_TIMER_NOT_FOUND`
+   * and changes nothing.
    */
   async changeSelection(
     action: SelectionAction,
@@ -531,14 +607,14 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
 
   async #changeSelectionOf(tenant: Tenant, action: unknown, selection: unknown, options: unknown = {}) {
     const input = { ...readSelection(action, selection, options), tenant: tenant ?? "" };
-    // As for one timer, a run can only be made after the start.
+    // As with a single timer, runs can only be created after `start()`.
     if (this.#lifecycle.state === "new" && action !== "trigger" && action !== "retry")
       return this.#lifecycle.beforeStart.changeSelection(input);
     return this.#lifecycle.call((runtime) => runtime.ask("selection.change", input));
   }
 
   /**
-   * Starts the next attempt of a run now. Rejects with `KRON_TIMER_STATE` if the run does not wait for one.
+   * Starts a retrying run's next attempt now, skipping its backoff. Rejects with `KRON_TIMER_STATE` if the run isn't waiting for a retry.
    *
    * @throws `KRON_RUN_NOT_FOUND`, `KRON_TIMER_STATE`
    */
@@ -552,7 +628,7 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
   }
 
   /**
-   * Runs that have not ended, oldest first. They are those of the timers in `list`.
+   * Lists unfinished runs, oldest first. Like `list`, it excludes tenants' timers.
    *
    * @throws `KRON_TIMER_NOT_FOUND`, `KRON_OPTION_INVALID`
    */
@@ -566,7 +642,7 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
     return this.#lifecycle.read("run.list", { timerId: id, state, tenant: tenant ?? "" });
   }
 
-  /** A run that has not ended, or undefined. */
+  /** Returns an unfinished run, or undefined if it's unknown or has finished. */
   async run(runId: string): Promise<RunView | undefined> {
     return this.#runOf(undefined, runId);
   }
@@ -575,19 +651,19 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
     return (await this.#lifecycle.read("run.status", { runId: readRunId(runId), tenant })) ?? undefined;
   }
 
-  /** A timer, or undefined if there is none with this id. */
+  /** Returns the current state of a timer or job, or undefined if the ID doesn't exist. */
   async status(id: string): Promise<TimerView | undefined> {
     const read = () => this.#lifecycle.read("timer.get", { id: readId(id), orNull: true });
     const found = await read();
     if (found !== null || this.#outbox === undefined) return found?.timer;
-    // The timer may be in the outbox, as in `Lifecycle.call`.
+    // The timer may still be in the outbox. See `Lifecycle.call`.
     const failure = await this.#outbox.takeOver();
     const row = await read();
     if (row === null && isKronError(failure)) throw failure;
     return row?.timer;
   }
 
-  /** The timers without a tenant, sorted by id. */
+  /** Lists timers and jobs, sorted by ID. Excludes tenants' timers: use `tenant(name).list()` for those. */
   async list(filter: TimersFilter = {}): Promise<TimerView[]> {
     return this.#listOf(null, filter);
   }
@@ -601,8 +677,14 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
   }
 
   /**
-   * Finds runs and jobs of the timers without a tenant: those that have not ended, then the finished ones, newest first. A string is read as
-   * the words of `kron search`: `"dead mail since:yesterday"`. Rejects with `KRON_OPTION_INVALID`.
+   * Searches runs and jobs, excluding those of tenants. Returns unfinished ones first, then finished ones from newest to oldest. A string
+   * query uses the same syntax as `kron search`.
+   *
+   * @throws `KRON_OPTION_INVALID`
+   * @example
+   * ```ts
+   * const { items } = await kron.search("dead mail since:yesterday");
+   * ```
    */
   async search(query: string | SearchQuery = {}): Promise<SearchPage> {
     return this.#searchOf(null, query);
@@ -613,32 +695,41 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
     return fillPage((part) => this.#lifecycle.read("search", part), input);
   }
 
-  /** Finished occurrences of a timer, newest first. Rejects with `KRON_TIMER_NOT_FOUND`. */
+  /**
+   * Returns a timer's run history, newest first.
+   *
+   * @throws `KRON_TIMER_NOT_FOUND`
+   */
   async history(id: string, query: HistoryQuery = {}): Promise<HistoryEntry[]> {
     return this.#lifecycle.read("timer.history", readHistoryQuery(readId(id), query));
   }
 
   /**
-   * Writes a checkpoint now, so that the next start reads less of the journal. Kron also writes checkpoints by itself,
-   * see the option `checkpoint`. Rejects with the error that prevented it.
+   * Writes a checkpoint now, so that the next startup has less of the journal to replay. Kron also does this automatically (see the
+   * `checkpoint` option). Rejects with the underlying error if the checkpoint fails.
    */
   async checkpoint(): Promise<void> {
     await this.#lifecycle.call((runtime) => runtime.checkpoint());
   }
 
-  /** The next `count` (default 10, at most 10,000) due times. Rejects with `KRON_TIMER_NOT_FOUND`. */
+  /**
+   * Returns a timer's next `count` due times (default 10, maximum 10,000).
+   *
+   * @throws `KRON_TIMER_NOT_FOUND`
+   */
   async nextRuns(id: string, count = 10): Promise<ReturnType<ToDate>[]> {
     return (await this.#lifecycle.read("timer.next", { id: readId(id), count })).map(toDate);
   }
 
-  /** The state of the runtime. */
+  /** The scheduler's current lifecycle state. */
   get state(): RuntimeView["state"] {
     return this.#lifecycle.publicState;
   }
 
   /**
-   * Figures of the runtime, such as the number of timers and running attempts. Works in every state. Rejects with
-   * `KRON_UNREACHABLE` while the process of the runtime cannot be reached.
+   * Returns scheduler stats, such as the number of timers and running attempts. You can call it in any state.
+   *
+   * @throws `KRON_UNREACHABLE` if the scheduler runs in another process that can't be reached.
    */
   async runtime(): Promise<RuntimeView> {
     const { concurrency } = this.#settings;
@@ -655,13 +746,13 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
   }
 
   /**
-   * The metrics of all timers and tasks, as text for Prometheus. Counters of events begin with the first call. `maxTimers` (default 1,000)
-   * limits how many recurring timers have series of their own.
+   * Returns metrics for all timers and tasks in the Prometheus text format. Event counters start counting from the first call. `maxTimers`
+   * (default 1,000) limits how many recurring timers get their own series.
    */
   async metrics(options: { readonly maxTimers?: number | undefined } = {}): Promise<string> {
     const input = readInput(
       "runtime.metrics",
-      readOptions(options, "the options of metrics()", "", new Set(["maxTimers"])),
+      readOptions(options, "the metrics() options", "", new Set(["maxTimers"])),
     );
     const { metricsText, roleMetrics } = await metricsCode();
     const metrics = await this.#lifecycle.call((runtime) => runtime.ask("runtime.metrics", input));
@@ -675,23 +766,35 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
   }
 
   /**
-   * Opens the data directory and starts to run timers. With `StartOptions.attach` it joins the process that holds the
-   * directory instead. Resolves when all timers that were scheduled before are durable. After it rejected, you can call
-   * it again. While it is starting or running, another call changes nothing, so modules that share a runtime may each
-   * start it.
+   * Opens the data directory or store and starts running timers and jobs. With `attach`, it connects to the process that already holds the
+   * directory instead. Resolves once every timer scheduled so far is durable.
+   *
+   * Calling it while Kron is starting or running has no effect, so modules that share an instance can each call it. If it rejects, you can
+   * call it again.
    *
    * @throws `KRON_ALREADY_STARTED`, `KRON_DIR_LOCKED`, `KRON_DIR_UNUSABLE`, `KRON_DISK_FULL`, `KRON_JOURNAL_CORRUPT`,
    * `KRON_SNAPSHOT_CORRUPT`, `KRON_UNREACHABLE`
+   * @example
+   * ```ts
+   * await kron.start({ signals: true }); // Shut down gracefully on SIGINT and SIGTERM.
+   * ```
    */
   async start(options: StartOptions = {}): Promise<void> {
     await this.#lifecycle.start(options);
   }
 
   /**
-   * Starts no more runs. Waits for running ones, and for the requests that HTTP servers of this process are answering. All
-   * calls work meanwhile. After `drain` it aborts the signals of runs, and after the grace it abandons them. Always
-   * closes the directory. Rejects with `KRON_SHUTDOWN_TIMEOUT` when it had to abandon runs; the next start runs them
-   * again. A callback or a request must not wait for it, as it waits for them.
+   * Shuts down gracefully. Kron stops starting runs, then waits for running attempts and for in-flight requests to this process's HTTP
+   * servers. All methods keep working in the meantime. After the `drain` timeout, it aborts the remaining attempts' signals, and after
+   * their grace period it abandons them. The data directory is always closed.
+   *
+   * Don't await this from a handler or an HTTP request, because the shutdown is waiting for them.
+   *
+   * @throws `KRON_SHUTDOWN_TIMEOUT` if it had to abandon runs. They run again after the next start.
+   * @example
+   * ```ts
+   * await kron.shutdown({ drain: "30s" });
+   * ```
    */
   async shutdown(options: ShutdownOptions = {}): Promise<void> {
     await this.#lifecycle.shutdown(readShutdown(options));
@@ -702,41 +805,41 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
     await this.shutdown();
   }
 
-  /** Makes a change of one timer, also before the start. */
+  /** Changes one timer. Also works before `start()`. */
   #change(name: TimerChange, id: string, options: object = {}): Promise<ChangeResult> {
     const input = readCall(name, readId(id), options);
     return this.#lifecycle.change((runtime) => runtime.ask(name, input), { kind: "one", id: readId(id) });
   }
 
-  /** Emits an event. Errors and failures without a listener are logged; other events are not. */
+  /** Emits an event. If there's no listener, errors and failures are logged, and other events are dropped. */
   #emit<Name extends keyof KronEvents>(name: Name, event: KronEvents[Name][0]): void {
     try {
       if (this.listenerCount(name) === 0) this.#failures.unheard(name, event);
       else outsideRequests(emitFrom, this, name, withTenant(event));
     } catch (error) {
-      // An error of a listener must not reach the journal's callback, as the runtime depends on it.
-      this.#settings.logger.error({ err: error, event: name }, "A listener threw");
+      // A listener's exception must not propagate into the journal's commit callback, which the runtime depends on.
+      this.#settings.logger.error({ err: error, event: name }, "An event listener threw an error");
     }
   }
 }
 
 type Enqueued = EnqueuedJob | readonly EnqueuedJob[];
 
-/** The result of a call for a tenant, with the names of its timers. */
+/** Strips the tenant prefix from the timer IDs in a call's result. */
 function named(result: unknown): unknown {
   if (Array.isArray(result)) return result.map(named);
   const { finished } = (result ?? {}) as Partial<EnqueuedJob>;
   return finished === undefined ? withName(result) : withFinished(withName(result as object), finished);
 }
 
-/** An event of a timer that belongs to a tenant, with both names. */
+/** Splits a tenant-scoped `timerId` in an event into `tenant` and `timerId`. */
 function withTenant(event: unknown): unknown {
   const { timerId } = event as { readonly timerId?: string };
   const { tenant, name } = splitScopedId(timerId ?? "");
   return tenant === null ? event : { ...(event as object), timerId: name, tenant };
 }
 
-/** Calls the original `emit` of the class, even if the application has replaced the method. */
+/** Calls `EventEmitter`'s own `emit`, even if the application has overridden it. */
 function emitFrom(emitter: EventEmitter, name: string, event: unknown): void {
   EventEmitter.prototype.emit.call(emitter, name, event);
 }

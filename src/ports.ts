@@ -1,7 +1,7 @@
 /**
- * The interfaces between the core, the engine and the outside world, as types only.
+ * The interfaces between the core, the engine, and the outside world. Types only.
  *
- * Each has one implementation for production, and one for tests that can simulate failures.
+ * Each has a production implementation and a test implementation that can inject failures.
  */
 
 import type { NotificationFormat, TargetSpec } from "./core/model/definition.ts";
@@ -12,94 +12,94 @@ import type { KronError } from "./primitives/errors.ts";
 
 export type { Ending } from "./core/model/outcome.ts";
 
-/** Cancels a wait of a `Clock`; has no effect after the wait has ended. */
+/** Cancels a `Clock` timeout. Does nothing if it has already fired. */
 export type CancelWait = () => void;
 
-/** Time as the engine sees it. Wall time is for schedules, monotonic time for measuring. */
+/** Kron's source of time. Schedules use wall-clock time, and durations use monotonic time. */
 export interface Clock {
-  /** Wall-clock time in whole milliseconds since 1970-01-01T00:00Z; may jump forwards and backwards. */
+  /** Wall-clock time in integer milliseconds since the Unix epoch. May jump forward or backward. */
   nowMs(): number;
-  /** Milliseconds since an arbitrary start, with a fraction; never goes back. All processes of the machine share the start. */
+  /** Fractional milliseconds since an arbitrary origin, which all processes on the machine share. Never decreases. */
   monotonicMs(): number;
   /**
-   * Calls `wake` once after `delayMs` (0 to 2^31 - 1) of monotonic time. With `keepAlive: false`, the wait does not keep the process
-   * running.
+   * Calls `wake` once after `delayMs` (0 to 2^31 - 1) of monotonic time. If `keepAlive` is false, the timeout doesn't keep the process
+   * alive.
    */
   wakeAfter(delayMs: number, wake: () => void, keepAlive?: boolean): CancelWait;
   /**
-   * Virtual clocks only. The clock moves on only when `check` returns true: no work is pending that needs no virtual time, such as a write
-   * to disk. Returns a function that removes the check.
+   * Virtual clocks only. The clock advances only when `check` returns true, meaning that no real-time work, such as a disk write, is
+   * pending. Returns a function that removes the check.
    */
   onIdle?(check: () => boolean): () => void;
   /**
-   * Virtual clocks only. Calls `listener` when the wall clock was set or the machine has slept. With a real clock, callers must compare the
-   * clocks regularly. Returns a function that removes the listener.
+   * Virtual clocks only. Calls `listener` when the wall clock is set or the machine resumes from suspend. With a real clock, callers have
+   * to poll for this. Returns a function that removes the listener.
    */
   onJump?(listener: () => void): () => void;
   /**
-   * Virtual clocks only. Calls `fetch` before the clock moves on, when no work is pending. It resolves with whether it has found more work.
-   * Returns a function that removes it.
+   * Virtual clocks only. Calls `fetch` when no work is pending, just before the clock advances. `fetch` resolves to whether it found more
+   * work. Returns a function that removes it.
    */
   onQuiet?(fetch: () => Promise<boolean>): () => void;
-  /** Virtual clocks only. Calls `start`. The result tells whether something that it has begun waits for real time. */
+  /** Virtual clocks only. Calls `start`, and returns a function that reports whether anything it started is still waiting on real time. */
   watch?(start: () => void): () => boolean;
-  /** Virtual clocks only. How many real milliseconds the clock waits for an attempt that is at work. */
+  /** Virtual clocks only. How long to wait for an attempt that's doing real work, in real milliseconds. */
   readonly workMs?: number;
 }
 
-/** Makes the `Date` of an instant in epoch milliseconds, for output. */
+/** Converts epoch milliseconds to a `Date` for output. */
 export type ToDate = (ms: number) => Date;
 
-/** Randomness that cannot be reproduced, for salts, tokens and seeds. `apply` never uses it. */
+/** A source of unpredictable bytes for salts, tokens, and seeds. `apply` never uses it. */
 export interface Random {
-  /** `count` unpredictable bytes. */
+  /** Returns `count` random bytes. */
   bytes(count: number): Uint8Array;
 }
 
-/** A logger in the shape of pino's: an object of fields, then a message. */
+/** A pino-compatible logger. Each method takes an object of fields, then a message. */
 export interface Logger {
   debug(fields: object, message: string): void;
   info(fields: object, message: string): void;
   warn(fields: object, message: string): void;
   error(fields: object, message: string): void;
-  /** If it returns false, Kron does not make frequent lines of this level. */
+  /** When this returns false, Kron skips building high-volume log lines at that level. */
   isLevelEnabled?(level: "debug" | "info" | "warn" | "error"): boolean;
 }
 
-/** A file opened through a `Disk`; a small positive integer. */
+/** A file descriptor from a `Disk`: a small positive integer. */
 export type FileHandle = number;
 
 /**
- * The file system as the journal uses it. Every call throws a Node `ErrnoException` (`code`, `errno`) when it fails. Only the sync is
- * asynchronous, as it must not block the event loop.
+ * The file system operations that the journal needs. Failures throw a Node `ErrnoException` (`code`, `errno`). Only `syncData` is
+ * asynchronous, because an fsync must not block the event loop.
  */
 export interface Disk {
   /** Opens an existing file for reading. */
   openRead(path: string): FileHandle;
-  /** Opens a file for reading and writing at given positions. With `create`, creates it (mode 0600) if it does not exist. */
+  /** Opens a file for positional reads and writes. With `create`, creates it (mode 0600) if it doesn't exist. */
   openWrite(path: string, options: { readonly create: boolean; readonly exclusive?: boolean }): FileHandle;
   close(file: FileHandle): void;
-  /** Reads bytes from `position` into `into`, and returns their number; 0 at the end of the file. May read fewer than asked. */
+  /** Reads from `position` into `into`. Returns the number of bytes read, which may be short, or 0 at the end of the file. */
   read(file: FileHandle, into: Uint8Array, position: number): number;
-  /** Writes bytes of `from` at `position`, and returns their number. May write fewer than asked. */
+  /** Writes `from` at `position`. Returns the number of bytes written, which may be short. */
   write(file: FileHandle, from: Uint8Array, position: number): number;
-  /** The file's size in bytes. */
+  /** Returns the file's size in bytes. */
   size(file: FileHandle): number;
   truncate(file: FileHandle, bytes: number): void;
-  /** Syncs the data of `file`, so that it survives a power failure. Calls `done` once, never before this returns. */
+  /** Flushes the file's data so that it survives power loss. Calls `done` exactly once, and never synchronously. */
   syncData(file: FileHandle, done: (error: Error | null) => void): void;
-  /** The same, but blocks; for recovery, new segments and shutdown, when there is no other work. */
+  /** A blocking `syncData`, for recovery, segment creation, and shutdown, when there's no other work to hold up. */
   syncDataNow(file: FileHandle): void;
-  /** Syncs the entries of a directory (creations, renames, removals), so that they survive a power failure. */
+  /** Flushes a directory's entries (creations, renames, and removals) so that they survive power loss. */
   syncDirectory(path: string): void;
   rename(from: string, to: string): void;
   remove(path: string): void;
-  /** Names in a directory, unsorted. */
+  /** Returns the names in a directory, unsorted. */
   list(path: string): string[];
   exists(path: string): boolean;
-  /** Creates a directory (mode 0700) and its missing parents, if it does not exist. */
+  /** Creates a directory (mode 0700) and any missing parents. Does nothing if it exists. */
   makeDirectory(path: string): void;
-  /** The type and attributes of the file at `path`, without following symbolic links; undefined if there is none. */
+  /** Returns a file's type and attributes, or undefined if it doesn't exist. Doesn't follow symbolic links. */
   stat(path: string):
     | {
         readonly kind: "file" | "directory" | "other";
@@ -110,96 +110,96 @@ export interface Disk {
     | undefined;
 }
 
-/** Receives the progress of long work. Calls are cheap, so every small part can be reported. Must not throw. */
+/** Receives progress updates from a long-running operation. Calls are cheap, so report as often as you like. Must not throw. */
 export interface Progress {
-  /** A part of the work begins: its name, its unit (`bytes`, `pages`, `timers`), and the total if it is known. */
+  /** Starts a phase, with its name, its unit (`bytes`, `pages`, `timers`), and the total if known. */
   begin(what: string, unit: string, total?: number): void;
-  /** `count` more units are done. Has no effect if the current part has another unit. */
+  /** Reports `count` more units completed. Ignored if the current phase uses a different unit. */
   add(count: number, unit: string): void;
 }
 
-/** When a change is acknowledged: after a sync, after a sync that may wait `ms`, or before a sync that comes about every second. */
+/** When a write is acknowledged: after an fsync, after an fsync that may be delayed by `ms`, or ahead of a once-per-second fsync. */
 export type Durability =
   | { readonly kind: "always" }
   | { readonly kind: "group"; readonly ms: number }
   | { readonly kind: "everysec" };
 
-/** Receives the results of proposed entries. Calls come one after another, never during `propose`. */
+/** Receives the results of proposed entries. Calls never overlap, and never happen during `propose`. */
 export interface LogSink {
   /**
-   * `entry` is as safe as the durability policy promises. Called once for each entry, in the order of the indexes, with the same object
-   * that was proposed if this process has proposed it.
+   * `entry` is as durable as the durability policy guarantees. Called once per entry, in index order. If this process proposed the entry,
+   * it's the same object.
    */
   committed(index: number, term: number, entry: Entry): void;
-  /** A batch of `committed` calls has ended. */
+  /** Marks the end of a batch of `committed` calls. */
   settled(): void;
-  /** These entries were not written and never will be, for instance because of `KRON_DISK_FULL`. Later entries may be written. */
+  /** These entries weren't written and never will be, for example because of `KRON_DISK_FULL`. Later entries may still succeed. */
   refused(entries: readonly Entry[], error: KronError): void;
-  /** The log has failed. The outcome of all entries that are not committed is unknown. */
+  /** The log has failed. The outcome of every uncommitted entry is unknown. */
   failed(error: KronError): void;
 }
 
 /** The durable, ordered log: a local journal, a replicated log, or a database. */
 export interface Log {
-  /** Adds an entry to the queue; the sink gets its result. Throws `KRON_STOPPED` after `close` or a failure. */
+  /** Queues an entry, and reports the result to the sink. Throws `KRON_STOPPED` after `close` or a failure. */
   propose(entry: Entry): void;
-  /** Entries that are neither committed nor refused. */
+  /** The number of entries that are neither committed nor rejected. */
   readonly pendingCount: number;
-  /** The size of these entries on disk. */
+  /** Their encoded size. */
   readonly pendingBytes: number;
-  /** Waits for pending entries, syncs, closes the files and releases the lock. */
+  /** Waits for pending entries, syncs, closes the files, and releases the lock. */
   close(): Promise<void>;
 }
 
-/** An entry of a replicated log as each node stores it: a proposal, or a change of the cluster's members. */
+/** A replicated log entry as each node stores it: either a proposal or a membership change. */
 export interface ReplicaEntry {
   readonly index: number;
   readonly term: number;
   readonly type: "EntryNormal" | "EntryConfChange";
-  /** For a proposal: an `Entry` as msgpack; empty when it has no records. For a change of members: any bytes. */
+  /** For a proposal, a msgpack-encoded `Entry`, or empty if it has no records. For a membership change, opaque bytes. */
   readonly data: Uint8Array;
 }
 
-/** The state that a node must remember: its term, its vote in that term (0: none), and the last committed index. */
+/** What a node must persist (Raft's hard state): its term, its vote in that term (0 for none), and its commit index. */
 export interface ReplicaState {
   readonly term: number;
   readonly vote: number;
   readonly commit: number;
 }
 
-/** The durable log of one node of a cluster. All entries can be read, and the latest can be replaced. */
+/** A cluster node's durable log. Supports random reads, and overwriting the most recent entries. */
 export interface ReplicaJournal {
-  /** The state of the node when the journal was opened. */
+  /** The node's state when the journal was opened. */
   readonly state: ReplicaState;
-  /** The first entry that can be read; `lastIndex + 1` when there is none. */
+  /** The first readable entry, or `lastIndex + 1` if there are none. */
   readonly firstIndex: number;
   readonly lastIndex: number;
   /** The indexes of all membership changes in the journal, in order. */
   readonly membershipChanges: readonly number[];
-  /** The term of an entry from `firstIndex - 1` on; 0 for entries that were written before there was a cluster. */
+  /** Returns an entry's term, for indexes from `firstIndex - 1` on. Entries written before the cluster was formed have term 0. */
   term(index: number): number;
   /**
-   * Entries from `from` up to but without `to`: at least one, and at most `bytesMax`, where each counts for its data and 24 bytes. Throws
-   * `KRON_JOURNAL_CORRUPT`, and errors of the disk.
+   * Returns entries in `[from, to)`: at least one, and otherwise at most `bytesMax`, counting each as its data plus 24 bytes. Throws
+   * `KRON_JOURNAL_CORRUPT` or a disk error.
    */
   read(from: number, to: number, bytesMax: number): ReplicaEntry[];
   /**
-   * Writes `state`, and `entries` in place of all existing entries from the first of them on. Calls `done` after the sync, never before
-   * this returns. Only one write at a time. On a full disk it tries again until it succeeds.
+   * Writes `state` and `entries`, replacing any existing entries from the first one's index onward. Calls `done` after the fsync, never
+   * synchronously. Only one write may be in flight. If the disk is full, it retries until it succeeds.
    */
   write(state: ReplicaState, entries: readonly ReplicaEntry[], done: () => void): void;
-  /** Whether the current write waits for space on a full disk. */
+  /** Whether the current write is blocked by a full disk. */
   readonly isRefused: boolean;
 }
 
-/** The result of a statement. Integers of 64 bits are strings, and bytes are a `Buffer`. */
+/** The result of a SQL statement. 64-bit integers are strings, and binary values are `Buffer`s. */
 export interface PgResult {
   readonly rows: readonly Readonly<Record<string, unknown>>[];
-  /** The number of rows that were read or changed. */
+  /** The number of rows returned or affected. */
   readonly rowCount: number | null;
 }
 
-/** The part of a `Pool` of the package `pg` that Kron uses. */
+/** The subset of `pg.Pool` that Kron uses. */
 export interface PgPool {
   query(text: string, values?: unknown[]): Promise<PgResult>;
   connect(): Promise<{
@@ -210,69 +210,68 @@ export interface PgPool {
   }>;
 }
 
-/** Collects the changes of one atomic write to a snapshot. */
+/** Collects the changes for one atomic snapshot write. */
 export interface SnapshotBatch {
-  /** Sets `key` (1 to 64 bytes) to `value`; both are copied before this returns. */
+  /** Sets `key` (1 to 64 bytes) to `value`. Both are copied before this returns. */
   put(key: Uint8Array, value: Uint8Array): void;
   /** Removes `key`, if it exists. */
   remove(key: Uint8Array): void;
 }
 
-/** The keys from `from` on and below `to`, compared byte by byte. */
+/** The keys in `[from, to)`, compared bytewise. */
 export interface SnapshotRange {
   readonly from: Uint8Array;
   readonly to: Uint8Array;
 }
 
 /**
- * A store for the state as of an index: values under sorted keys, each with its own checksum, changed by atomic writes. Only one process at
- * a time may write.
+ * Stores the state as of a log index: a sorted key-value store with per-value checksums and atomic writes. Only one process may write at a
+ * time.
  */
 export interface SnapshotStore {
   readonly kind: "lmdb" | "file";
-  /** The size of its file on disk. */
+  /** The size of the backing file. */
   readonly bytes: number;
-  /** A copy of the value at `key`, or undefined. Throws `KRON_SNAPSHOT_CORRUPT` if its checksum is wrong. */
+  /** Returns a copy of the value at `key`, or undefined. Throws `KRON_SNAPSHOT_CORRUPT` on a checksum mismatch. */
   get(key: Uint8Array): Uint8Array | undefined;
   /**
-   * Calls `visit` with each pair of the range until it returns false. Key and value are valid only during the call. Throws
+   * Calls `visit` for each pair in the range until it returns false. The key and value are only valid during the call. Throws
    * `KRON_SNAPSHOT_CORRUPT`.
    */
   visit(range: SnapshotRange, visit: (key: Uint8Array, value: Uint8Array) => boolean): void;
   /**
-   * Makes one atomic change. `fill` may take many turns of the event loop. Resolves when everything is on disk. If `fill` or the disk
-   * fails, nothing has changed, and this rejects with the error of `fill`, `KRON_DISK_FULL` or `KRON_SNAPSHOT_FAILED`. Only one write at a
-   * time.
+   * Applies one atomic batch, and resolves once it's durable. `fill` may span many event loop iterations. If `fill` or the disk fails,
+   * nothing changes, and this rejects with `fill`'s error, `KRON_DISK_FULL`, or `KRON_SNAPSHOT_FAILED`. Only one write may be in flight.
    */
   write(fill: (batch: SnapshotBatch) => Promise<void>): Promise<void>;
-  /** Copies the latest write to a single file, without blocking the event loop. The copy is verified, and is either complete or absent. */
+  /** Copies the latest write to a single file without blocking the event loop. The copy is verified, and is either complete or absent. */
   copyTo(path: string): Promise<void>;
   close(): Promise<void>;
 }
 
-/** How much output of runs is kept: the option `output` with its defaults. */
+/** Retention limits for run output: the `output` option with defaults applied. */
 export interface OutputLimits {
   readonly runBytes: number;
   readonly runs: number;
   readonly ageMs: number;
-  /** Of all timers together, as the files take up space. */
+  /** Total disk usage across all timers. */
   readonly bytes: number;
 }
 
-/** Kron writes a checkpoint when the first of these limits is reached. */
+/** Kron writes a checkpoint as soon as any of these limits is reached. */
 export interface CheckpointTriggers {
   readonly records: number;
   readonly bytes: number;
   readonly everyMs: number;
 }
 
-/** An attempt, as a runner gets it. Times are epoch milliseconds. */
+/** Everything a runner needs to execute an attempt. Times are in epoch milliseconds. */
 export interface AttemptOrder {
-  /** The slot of the timer, which identifies its callback. */
+  /** The timer's index, which is used to look up its callback. */
   readonly slot: number;
   readonly timerId: string;
   readonly target: TargetSpec;
-  /** The id of the run, `run_…`. */
+  /** The run ID, `run_…`. */
   readonly runId: string;
   readonly attempt: number;
   readonly maxAttempts: number;
@@ -281,61 +280,62 @@ export interface AttemptOrder {
   readonly dueAtMs: number;
   readonly startedAtMs: number;
   readonly missedCount: number;
-  /** The longest the attempt may execute; 0 for no limit. The dispatcher enforces this, not the runner. */
+  /** The attempt's time limit, or 0 for none. Enforced by the dispatcher, not the runner. */
   readonly timeoutMs: number;
-  /** Set for the job of a notification. */
+  /** Set if this job delivers a notification. */
   readonly notification?: NotificationFormat | undefined;
   readonly payload: unknown;
-  /** The same for all attempts of an occurrence; unique to it. */
+  /** Unique to the occurrence, and the same for all of its attempts. */
   readonly idempotencyKey: string;
-  /** Grows with every attempt of every timer. A store that remembers the largest token can refuse late writes of old attempts. */
+  /** Increases with every attempt, across all timers. A system that tracks the highest token can reject late writes from stale attempts. */
   readonly fencingToken: number;
-  /** The span that has handed the work over, as in W3C Trace Context. */
+  /** The W3C Trace Context of the span that enqueued the work. */
   readonly traceparent?: string | undefined;
-  /** Set when the attempt begins, if the application uses OpenTelemetry. */
+  /** Set when the attempt starts, if the application uses OpenTelemetry. */
   span?: AttemptSpan | undefined;
 }
 
-/** The span of an attempt, see `src/engine/execution/tracing.ts`. */
+/** An attempt's tracing span. See `src/engine/execution/tracing.ts`. */
 export interface AttemptSpan {
-  /** For the commands and requests of the attempt. */
+  /** Propagated to the attempt's command or HTTP request. */
   readonly traceparent: string | undefined;
-  /** Calls a function with this span as the active one. */
+  /** Calls a function with this span active. */
   around<Result>(call: () => Result): Result;
-  /** Call it once. */
+  /** Must be called exactly once. */
   end(outcome: AttemptOutcome, error?: LoggedError): void;
 }
 
-/** Tells a service outside that a run has begun or ended. */
+/** A ping that notifies an external monitoring service that a run has started or finished. */
 export interface Heartbeat {
-  /** The option `heartbeat` of the timer. */
+  /** The timer's `heartbeat` option. */
   readonly url: string;
   readonly step: "start" | "success" | "failure";
   readonly timerId: string;
-  /** The same for both steps of a run. */
+  /** The same for a run's start and finish pings. */
   readonly runKey: string;
 }
 
-/** How an attempt ended. `ending` is set if it was ended by force. */
+/** The result of an attempt. `ending` is set if it was forcibly terminated. */
 export type AttemptEnd =
-  /** `note`: why there is no result although there was one. */
+  /** `note` explains why a returned value was discarded. */
   | { readonly kind: "succeeded"; readonly result: unknown; readonly note?: string }
   | { readonly kind: "failed"; readonly error: unknown; readonly ending?: Ending }
-  /** The process, thread or connection of the attempt ended. How much was done is unknown. */
+  /** The attempt's process, thread, or connection went away. There's no telling how much of the work was done. */
   | { readonly kind: "lost"; readonly error: unknown; readonly ending?: Ending };
 
 /** Controls a running attempt. */
 export interface AttemptHandle {
-  /** Asks the attempt to stop, once. It may continue. */
+  /** Signals the attempt to stop, which it may ignore. Called at most once. */
   abort(reason: Error): void;
   /**
-   * Ends the attempt by force after its grace; its end follows, with `ending`. Absent if it cannot be ended, as a callback in this process.
+   * Forcibly terminates the attempt once its grace period is over. A result with `ending` follows. Absent if the attempt can't be
+   * terminated, as with an in-process handler.
    */
   terminate?(): void;
   /**
-   * How long it has been executing, in milliseconds; undefined while it waits, for instance for a thread; Infinity if it has never waited.
-   * Absent for runners whose attempts never wait. Called when the timeout has passed since the start. The value from another process may be
-   * old by a quarter of the timeout.
+   * Returns how long the attempt has been executing, in milliseconds: undefined while it's queued (for a thread, say), or Infinity if it
+   * was never queued. Absent for runners that never queue. Called once the timeout has elapsed since the start. A value reported by another
+   * process may be stale by up to a quarter of the timeout.
    */
   executingMs?(): number | undefined;
 }
@@ -343,61 +343,61 @@ export interface AttemptHandle {
 /** Executes attempts. */
 export interface Runner {
   /**
-   * Whether it can execute the target of the timer in this slot. After a change, the engine must be informed in the same turn
+   * Whether this runner can execute the timer's target. When that changes, notify the engine in the same event loop iteration
    * (`noteCallback`, `noteRunners`).
    */
   canRun(slot: number): boolean;
-  /** The tasks that it can execute now, if any. When there is a new one, the engine must be informed (`wakeSoon`). */
+  /** The tasks it can currently execute, if any. Notify the engine (`wakeSoon`) when one is added. */
   readonly tasks?: readonly string[];
-  /** The limits of its tasks. After a change, the engine must be informed (`noteTasks`). */
+  /** Returns its tasks' limits. Notify the engine (`noteTasks`) when they change. */
   taskLimits?(): readonly TaskLimit[];
-  /** How many more runs of a task it can execute; Infinity without a limit. */
+  /** Returns how many more of a task's runs it can take, or Infinity if there's no limit. */
   roomFor?(task: string): number;
   /**
-   * Begins an attempt, whose start is already in the log. Calls `done` once, during `start` or later. An attempt that can no longer begin,
-   * because its process or thread is gone, also needs an end: `lost`.
+   * Executes an attempt whose start is already committed. Must call `done` exactly once, synchronously or later. That includes an attempt
+   * that can't start because its process or thread is gone, whose result is `lost`.
    */
   start(order: AttemptOrder, done: (end: AttemptEnd) => void): AttemptHandle;
-  /** Frees the callback of a timer that has ended. */
+  /** Releases a finished timer's callback. */
   free?(slot: number, reference: number): void;
 }
 
-/** A runner for targets that are in the definition: modules, commands, requests. */
+/** A runner for targets that the definition fully describes: modules, commands, and HTTP requests. */
 export interface TargetRunner {
   start(order: AttemptOrder, done: (end: AttemptEnd) => void): AttemptHandle;
-  /** Ends all its attempts, by force if necessary, and closes its threads and processes. */
+  /** Stops all of its attempts, forcibly if necessary, and shuts down its threads and processes. */
   close(): Promise<void>;
 }
 
-/** The file for the output of a run, see `src/logs`. */
+/** A run's output file. See `src/logs`. */
 export interface OutputFile {
-  /** The path, to be opened for appending by the process that executes the attempt. File and folder are created when first needed. */
+  /** The process that executes the attempt appends to this path. The file and its directory are created on demand. */
   readonly path: string;
-  /** The maximum size of the file. Further output is dropped, and the file says so. */
+  /** The maximum file size. Further output is dropped, and a marker in the file records that. */
   readonly bytesMax: number;
 }
 
-/** Provides the files for the output of runs. */
+/** Locates run output files. */
 export interface OutputFiles {
-  /** The file of one run, the same for all its attempts. */
+  /** Returns a run's file, which all of its attempts share. */
   fileOf(timerId: string, runId: string): OutputFile;
 }
 
-/** A channel for messages between two processes. Each message is a tuple `[type, …fields]` of plain data. */
+/** A message channel between two processes. Each message is a `[type, …fields]` tuple of plain data. */
 export interface Link {
   /**
-   * Queues a message. All messages of one turn of the event loop share as few frames as possible. Ignored after the link was closed. Throws
-   * `KRON_PAYLOAD_INVALID` if the message cannot be encoded.
+   * Queues a message. Messages sent in the same event loop iteration are batched into as few frames as possible. Does nothing once the link
+   * is closed. Throws `KRON_PAYLOAD_INVALID` if the message can't be encoded.
    */
   send(message: readonly unknown[]): void;
   /**
-   * Sets the only listener for incoming messages. It is called once for each frame, with the messages in order. Earlier messages are kept,
-   * up to a limit, and delivered first.
+   * Sets the sole listener for incoming messages. It's called once per frame, with the messages in order. Messages that arrived earlier are
+   * buffered, up to a limit, and delivered first.
    */
   onMessages(listener: (messages: readonly (readonly unknown[])[]) => void): void;
-  /** Called once when the link or its connection is closed; `undefined` if one side closed it normally. */
+  /** Calls `listener` once when the link or its connection closes. `error` is undefined if either side closed it normally. */
   onClose(listener: (error: KronError | undefined) => void): void;
-  /** Bytes in the queue that the socket has not taken yet. Senders that can wait use this as back-pressure. */
+  /** Bytes queued but not yet accepted by the socket. Senders that can wait use this for backpressure. */
   readonly queuedBytes: number;
   close(): void;
 }

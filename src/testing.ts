@@ -1,17 +1,17 @@
 /**
- * `kron-scheduler/testing`: a clock that a test controls.
+ * `kron-scheduler/testing`: a virtual clock, so that tests can skip ahead instead of sleeping.
  *
  * ```ts
  * const clock = new VirtualClock("2026-03-29T00:00:00Z");
- * // Pass it to a runtime as `clock`, or use it as a runtime does:
+ * // Pass it to Kron as the `clock` option, or use it directly:
  * clock.wakeAfter(600_000, () => console.log(new Date(clock.nowMs())));
- * await clock.advance("1h"); // everything that is due in this hour, in order, within a few milliseconds
- * await clock.advanceTo("2026-03-29T09:30:00+02:00"); // the same, until the wall clock shows this time
+ * await clock.advance("1h"); // Runs everything due in the next hour, in order, in a few milliseconds
+ * await clock.advanceTo("2026-03-29T09:30:00+02:00"); // The same, up to a wall-clock time
  * clock.jumpWall("-2m"); // NTP steps the wall clock back
- * clock.suspend("8h"); // the machine sleeps overnight
+ * clock.suspend("8h"); // The machine sleeps overnight
  * ```
  *
- * Between two calls virtual time stands still, however long the test takes.
+ * Virtual time stands still between calls, no matter how long the test takes.
  */
 
 import { AsyncResource, asyncWrapProviders, createHook, executionAsyncResource } from "node:async_hooks";
@@ -26,18 +26,18 @@ import { withCallerStacks, withStackOfCall } from "./system/caller-stack.ts";
 import { nextTurn, systemClock, waitMsMax } from "./system/system.ts";
 
 /**
- * Whether the program has finished its work: `true`; `false` to be called again in the next turn of the event loop; or a promise to wait
- * for. Only count work that needs no virtual time, such as a write to disk. Otherwise time could never move on.
+ * Reports whether the program is idle. Return `true` if it is, `false` to be polled again on the next event loop iteration, or a promise to
+ * wait for. Count only work that finishes without virtual time passing, such as a disk write. Otherwise the clock could never advance.
  */
 export type IdleCheck = () => boolean | Promise<void>;
 
-/** How long a `VirtualClock` waits for the program after each move. */
+/** Controls how long a `VirtualClock` waits for the program to settle after each step. */
 export interface VirtualClockOptions {
-  /** After this number of turns of the event loop without a new or cancelled wait, the program counts as idle; default 8. */
+  /** The program counts as idle after this many event loop iterations with no timeout added or cancelled. Default: 8. */
   readonly quietTurns?: number | undefined;
-  /** Real time after which `advance` rejects if the program still works; default 1 minute. */
+  /** `advance` rejects if the program is still busy after this much real time. Default: 1 minute. */
   readonly timeout?: DurationInput | undefined;
-  /** Real time that the clock waits for an attempt that is at work, such as a slow query; default 10 s. */
+  /** How much real time to wait for an attempt that's doing real work, such as a slow query. Default: 10 seconds. */
   readonly workTimeout?: DurationInput | undefined;
 }
 
@@ -46,18 +46,18 @@ interface Wait {
   readonly wake: () => void;
 }
 
-/** With more wakes at one instant, time can never move on. */
+/** More timeouts than this at a single instant means that the program is stuck in a loop. */
 const wakesPerInstantMax = 100_000;
-/** After this number of busy turns, the next checks are a millisecond apart, as the disk is slow. */
+/** After this many busy iterations, assume that the disk is slow and poll once per millisecond instead. */
 const busyTurnsMax = 20;
 const optionNames: ReadonlySet<string> = new Set(["quietTurns", "timeout", "workTimeout"]);
 const defaultStart = "2026-01-01T00:00:00Z";
 
 /**
- * A clock that only moves when the test moves it. It then wakes all waits in the order of their due times. In between, the program can
- * finish its work: promises, input and output, and whatever `onIdle` checks.
+ * A clock that moves only when your test advances it. Timeouts fire in order of due time, and after each one the clock lets the program
+ * settle: promises, I/O, and anything registered with `onIdle`.
  *
- * As on Linux, waits count monotonic time, which stands still while the machine is suspended.
+ * As on Linux, timeouts use monotonic time, which stops while the machine is suspended.
  */
 export class VirtualClock implements Clock {
   static {
@@ -72,20 +72,20 @@ export class VirtualClock implements Clock {
   readonly #real = systemClock();
   readonly #idleChecks = new Set<IdleCheck>();
   readonly #jumpListeners = new Set<() => void>();
-  /** By due time, then by age; the next one last, so that it can be popped. */
+  /** Sorted by due time, then by creation order, in reverse so that the next one can be popped. */
   readonly #waits: Wait[] = [];
   #monotonicMs = 0;
   /** Wall time minus monotonic time. */
   #wallAheadMs: number;
-  /** Counts new and cancelled waits, to find out whether the program is idle. */
+  /** Counts timeouts added and cancelled, to detect when the program is idle. */
   #changes = 0;
   #isAdvancing = false;
 
-  /** A clock that shows `start` (an instant as text, milliseconds or `Date`); default 2026-01-01T00:00Z. */
+  /** Creates a clock set to `start`: an ISO 8601 string, epoch milliseconds, or a `Date`. Default: 2026-01-01T00:00Z. */
   constructor(start: string | number | { getTime(): number } = defaultStart, options: VirtualClockOptions = {}) {
     try {
       this.#wallAheadMs = parseInstant(start, "start");
-      const { quietTurns, timeout, workTimeout } = readOptions(options, "the options of the clock", "", optionNames);
+      const { quietTurns, timeout, workTimeout } = readOptions(options, "the VirtualClock options", "", optionNames);
       this.#quietTurns = readCount(quietTurns ?? 8, "quietTurns", 1, 1_000_000);
       this.#timeoutMs = parseDuration(timeout ?? 60_000, "timeout", { maxMs: waitMsMax });
       this.#workMs = parseDuration(workTimeout ?? 10_000, "workTimeout", { maxMs: waitMsMax });
@@ -95,34 +95,34 @@ export class VirtualClock implements Clock {
     }
   }
 
-  /** The option `workTimeout` in milliseconds. */
+  /** The `workTimeout` option, in milliseconds. */
   get workMs(): number {
     return this.#workMs;
   }
 
-  /** Waits that have neither ended nor been cancelled. */
+  /** The number of timeouts that have neither fired nor been cancelled. */
   get pendingWaits(): number {
     return this.#waits.length;
   }
 
-  /** Virtual wall-clock time in whole milliseconds since 1970. */
+  /** Returns the virtual wall-clock time, in integer milliseconds since the Unix epoch. */
   nowMs(): number {
     return this.#wallAheadMs + this.#monotonicMs;
   }
 
-  /** Virtual milliseconds since the clock was made; starts at 0. */
+  /** Returns the virtual milliseconds elapsed since the clock was created. */
   monotonicMs(): number {
     return this.#monotonicMs;
   }
 
   /**
-   * Calls `wake` once when virtual time has advanced by `delayMs`, rounded up to whole milliseconds as Node does.
-   * Waits that are due together wake in the order in which they were made.
+   * Calls `wake` once virtual time has advanced by `delayMs`, rounded up to a whole millisecond. Timeouts that are due at the same time
+   * fire in the order they were created.
    */
   wakeAfter(delayMs: number, wake: () => void): CancelWait {
-    assert(delayMs >= 0 && delayMs <= waitMsMax, "a wait is between 0 and 2^31 - 1 ms");
+    assert(delayMs >= 0 && delayMs <= waitMsMax, "the delay is between 0 and 2^31 - 1 ms");
     const wait: Wait = { dueMs: this.#monotonicMs + Math.ceil(delayMs), wake };
-    // Before all that are due at the same time, as the array is taken from its end.
+    // Insert before any with the same due time, because the array is consumed from the end.
     const index = this.#waits.findIndex((other) => other.dueMs <= wait.dueMs);
     this.#waits.splice(index < 0 ? this.#waits.length : index, 0, wait);
     this.#changes += 1;
@@ -135,8 +135,8 @@ export class VirtualClock implements Clock {
   }
 
   /**
-   * Calls `check` after each move of the clock, to find out whether the program has finished its work. A runtime does
-   * this at its start. The returned function removes the check.
+   * Registers a check that the clock calls after each step to find out whether the program is idle. Kron registers one when it starts.
+   * Returns a function that removes the check.
    */
   onIdle(check: IdleCheck): () => void {
     this.#idleChecks.add(check);
@@ -147,8 +147,8 @@ export class VirtualClock implements Clock {
   }
 
   /**
-   * Calls `fetch` before the clock moves on, when the program has finished its work. It resolves with whether it has found more work. A
-   * runtime reads its outbox in this way. The returned function removes it.
+   * Registers a function that the clock calls when the program is idle, just before advancing. It resolves to whether it found more work.
+   * Kron uses this to poll its outbox. Returns a function that removes it.
    */
   onQuiet(fetch: () => Promise<boolean>): () => void {
     this.#fetchers.add(fetch);
@@ -157,16 +157,17 @@ export class VirtualClock implements Clock {
     };
   }
 
-  /** Calls `start`. The result tells whether something that it has begun waits for real time. A runtime starts its callbacks in this way. */
+  /**
+   * Calls `start`, and returns a function that reports whether anything it started is still waiting on real time. Kron calls handlers this
+   * way.
+   */
   watch(start: () => void): () => boolean {
     if (this.#idleChecks.size > 0) return this.#realWork.watch(start);
     start();
     return () => false;
   }
 
-  /**
-   * Calls `listener` when the wall clock was set or stepped, or the machine slept. A runtime does this at its start.
-   */
+  /** Calls `listener` whenever the wall clock is set or stepped, or a suspend is simulated. Kron registers one when it starts. */
   onJump(listener: () => void): () => void {
     this.#jumpListeners.add(listener);
     return () => {
@@ -175,16 +176,17 @@ export class VirtualClock implements Clock {
   }
 
   /**
-   * Moves the clock on by `duration` (text such as `"1h30m"`, or milliseconds). All waits that end on the way wake at
-   * their time. Resolves when the program has no more work. Rejects with an error that a `wake` threw, with
-   * `KRON_CONFLICT` during another `advance`, and with an `Error` when work does not end within `timeout` or waits
-   * of zero length never stop.
+   * Advances the clock by `duration` (a string such as `"1h30m"`, or milliseconds), firing each timeout along the way at its due time.
+   * Resolves once the program is idle.
+   *
+   * Rejects with `KRON_CONFLICT` if another `advance` is in progress, or with whatever a `wake` callback throws. Rejects with a plain
+   * `Error` if the program is still busy after `timeout`, or keeps scheduling zero-length timeouts.
    */
   async advance(duration: string | number): Promise<void> {
     const ms = parseDuration(duration, "duration");
     if (this.#isAdvancing)
-      throw new KronError("KRON_CONFLICT", "Expected one advance at a time, got another before the first ended", {
-        hint: "Await each advance; a callback that runs during one cannot move time itself",
+      throw new KronError("KRON_CONFLICT", "Cannot advance the clock while another advance() is in progress", {
+        hint: "Await each advance(). A handler that runs during one can't advance the clock itself",
       });
     this.#isAdvancing = true;
     try {
@@ -194,25 +196,29 @@ export class VirtualClock implements Clock {
     }
   }
 
-  /** Moves the clock on to `instant`, as `advance` does. Throws if `instant` has passed. */
+  /** Like `advance`, but up to `instant`. Rejects with `KRON_OPTION_INVALID` if that's in the past. */
   async advanceTo(instant: string | number | { getTime(): number }): Promise<void> {
     const ms = parseInstant(instant, "instant") - this.nowMs();
     if (ms < 0)
-      throw new KronError("KRON_OPTION_INVALID", `Expected an instant from ${formatInstant(this.nowMs())} on`, {
-        hint: "Use set() or jumpWall() to put the wall clock back",
-      });
+      throw new KronError(
+        "KRON_OPTION_INVALID",
+        `Cannot advance to a time in the past: the clock is at ${formatInstant(this.nowMs())}`,
+        {
+          hint: "Use set() or jumpWall() to move the wall clock back",
+        },
+      );
     await this.advance(ms);
   }
 
-  /** Sets the wall clock to `instant`, as an administrator might. Monotonic time and waits do not change. */
+  /** Sets the wall clock to `instant`, as an administrator might. Doesn't affect monotonic time or pending timeouts. */
   set(instant: string | number | { getTime(): number }): void {
     this.#wallAheadMs = parseInstant(instant, "instant") - this.#monotonicMs;
     for (const listener of this.#jumpListeners) listener();
   }
 
   /**
-   * Moves the wall clock, as NTP might, by milliseconds or a string such as `"2m"` or `"-2m"`. Monotonic time and waits
-   * do not change.
+   * Steps the wall clock, as NTP might, by milliseconds or a string such as `"2m"` or `"-2m"`. Doesn't affect monotonic time or pending
+   * timeouts.
    */
   jumpWall(by: string | number): void {
     const isBack = typeof by === "string" ? by.startsWith("-") : by < 0;
@@ -222,14 +228,14 @@ export class VirtualClock implements Clock {
   }
 
   /**
-   * Simulates a sleep of the machine for `duration`. The wall clock moves on, but monotonic time and waits do not. The
-   * runtime notices overdue timers at the next `advance`.
+   * Simulates the machine sleeping for `duration`. The wall clock moves forward, but monotonic time and pending timeouts don't. Kron
+   * notices overdue timers on the next `advance`.
    */
   suspend(duration: string | number): void {
     this.set(this.nowMs() + parseDuration(duration, "duration"));
   }
 
-  /** Waits until the program has no more work, without moving the clock. Rejects with an `Error` after `timeout`. */
+  /** Waits for the program to go idle, without advancing the clock. Rejects with an `Error` after `timeout`. */
   async settle(): Promise<void> {
     const startedMs = this.#real.monotonicMs();
     do await this.#untilQuiet(startedMs);
@@ -255,7 +261,9 @@ export class VirtualClock implements Clock {
     for (let wait = this.#takeDue(targetMs); wait !== undefined; wait = this.#takeDue(targetMs)) {
       wakes = wait.dueMs > this.#monotonicMs ? 1 : wakes + 1;
       if (wakes > wakesPerInstantMax)
-        throw new Error(`Time stands still at ${formatInstant(this.nowMs())}: ${wakes} waits ended at this instant`);
+        throw new Error(
+          `Virtual time is stuck at ${formatInstant(this.nowMs())}: ${wakes} timeouts fired at this instant`,
+        );
       this.#monotonicMs = Math.max(this.#monotonicMs, wait.dueMs);
       wait.wake();
       await this.settle();
@@ -278,7 +286,7 @@ export class VirtualClock implements Clock {
     return isIdle;
   }
 
-  /** Waits for `work`, until the timeout. */
+  /** Waits for `work`, or rejects when `timeout` expires. */
   async #withinTimeout(work: Promise<void>, startedMs: number): Promise<void> {
     const leftMs = Math.max(0, startedMs + this.#timeoutMs - this.#real.monotonicMs());
     let cancel: CancelWait = () => undefined;
@@ -294,38 +302,38 @@ export class VirtualClock implements Clock {
 
   #stuck(): Error {
     return new Error(
-      `Work was still under way after ${this.#timeoutMs} ms of real time, at ${formatInstant(this.nowMs())} of virtual time; does it wait for virtual time itself?`,
+      `Still busy after ${this.#timeoutMs} ms of real time (virtual time: ${formatInstant(this.nowMs())}). Is the work itself waiting on virtual time?`,
     );
   }
 }
 
-/** The members of Node's resources that show their state. */
+/** The properties of Node's async resources that reveal their state. */
 interface Resource {
   readonly bytesWritten?: number;
   readonly oncomplete?: unknown;
   readonly ondone?: unknown;
-  /** The connection below one with TLS. */
+  /** For a TLS handle, the underlying TCP handle. */
   readonly _parent?: Resource;
   readonly _destroyed?: boolean;
   readonly _idleTimeout?: number;
   hasRef?(): boolean;
 }
 
-/** The resources of one callback that may be at work, with their types. */
+/** The resources that one handler has created and that may still be active, with their types. */
 type Begun = Map<Resource, string>;
 
 /**
- * Finds out whether a callback waits for something that takes real time. A virtual clock waits for such a callback. It must not wait for
- * one that itself waits for virtual time, for its signal or for the test.
+ * Detects whether a handler is waiting on something that takes real time. The virtual clock should wait for such a handler, but not for one
+ * that's waiting on virtual time, its abort signal, or the test.
  *
- * An async hook follows everything that the callback begins: timeouts, files, child processes, hashes and native addons. A request over an
- * existing connection begins nothing that the hook sees. So a connection counts too if it has sent bytes since the callback began, and has
- * received none after them.
+ * An async hook tracks everything the handler starts: timeouts, file operations, child processes, hashing, and native addons. A request
+ * over an existing connection creates nothing that the hook can see, so a connection also counts if it has sent bytes since the handler
+ * started and hasn't received any since.
  */
 class RealWork {
   readonly #timeoutMsMax: number;
   readonly #owners = new WeakMap<object, Begun>();
-  /** How many bytes each connection had sent when it last received some. */
+  /** Each connection's `bytesWritten` as of the last time it received data. */
   readonly #answered = new WeakMap<Resource, number>();
   #starting: Begun | undefined;
   readonly #hook = createHook({
@@ -337,7 +345,7 @@ class RealWork {
     },
     before: () => {
       const resource: Resource = executionAsyncResource();
-      // A request has ended when its callback is called. Timeouts and handles tell their state themselves.
+      // A request is complete once its callback is called. Timeouts and handles expose their own state.
       if (resource.hasRef === undefined) this.#owners.get(resource)?.delete(resource);
       for (const handle of [resource, resource._parent]) {
         if (handle?.bytesWritten !== undefined) this.#answered.set(handle, handle.bytesWritten);
@@ -345,12 +353,12 @@ class RealWork {
     },
   });
 
-  /** Timeouts of `timeoutMsMax` or more do not count, as they are not meant to end in a test. */
+  /** Timeouts of `timeoutMsMax` or longer are ignored, since they aren't meant to fire during a test. */
   constructor(timeoutMsMax: number) {
     this.#timeoutMsMax = timeoutMsMax;
   }
 
-  /** Calls `start`. The result tells whether something that it has begun, now or later, waits for real time. */
+  /** Calls `start`, and returns a function that reports whether anything it started, directly or indirectly, is waiting on real time. */
   watch(start: () => void): () => boolean {
     const begun: Begun = new Map();
     const sentBefore = new Map(connections().map((connection) => [connection, connection.bytesWritten ?? 0]));
@@ -373,7 +381,7 @@ class RealWork {
     };
   }
 
-  /** Removes the hook, which slows all promises of the process, until the next `watch`. */
+  /** Disables the hook until the next `watch`, because it slows down every promise in the process. */
   stop(): void {
     this.#hook.disable();
   }
@@ -384,7 +392,7 @@ class RealWork {
       return resource._destroyed !== true && resource.hasRef?.() === true;
     }
     const isRequest = type === "FSREQPROMISE" || typeof (resource.oncomplete ?? resource.ondone) === "function";
-    // Native addons give their work a type of their own.
+    // Native addons use their own resource types.
     return isRequest || !(type in asyncWrapProviders);
   }
 }

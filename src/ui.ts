@@ -1,4 +1,4 @@
-/** `kron-scheduler/ui`: the dashboard as a part of an application. docs/operations/dashboard.md shows it with each framework. */
+/** `kron-scheduler/ui`: mount the dashboard in your own app. See docs/operations/dashboard.md for an example with each framework. */
 
 import type { IncomingMessage, ServerResponse } from "node:http";
 import { parseTimerId } from "./core/model/ids.ts";
@@ -11,48 +11,51 @@ import { systemClock } from "./system/system.ts";
 import { answerFetch, answerNode } from "./ui/adapters.ts";
 import { Handler, type Viewer } from "./ui/handler.ts";
 
-/** `reader` may look. `operator` may also pause, resume, cancel and run timers. */
+/** A `reader` has read-only access. An `operator` can also pause, resume, cancel, and trigger timers. */
 export type DashboardRole = "reader" | "operator";
 
-/** Somebody who may see the dashboard. */
+/** A user who's allowed to see the dashboard. */
 export interface DashboardUser {
-  /** Without this member, a user with a name or a tenant is a `reader`. Undefined and null are refused. */
+  /** If you omit this property, a user with a `name` or `tenant` is a `reader`. An explicit undefined or null denies access. */
   readonly role?: DashboardRole;
-  /** Is recorded with the runs that this user starts. */
+  /** Recorded with the runs that this user triggers. */
   readonly name?: string | undefined;
-  /** The only tenant that this user may see. Leave the member out for all tenants; undefined and null are refused. */
+  /** Restricts the user to one tenant. Omit the property to allow all tenants. An explicit undefined or null denies access. */
   readonly tenant?: string;
 }
 
-/** What `authorize` says. `true` is a reader; `false`, null and undefined refuse. */
+/** What `authorize` returns. `true` grants read-only access. `false`, null, and undefined deny access. */
 export type DashboardAccess = boolean | null | undefined | DashboardRole | DashboardUser;
 
-/** The options of `dashboard()`. */
+/** Options for `dashboard()`. */
 export interface DashboardOptions<FrameworkRequest> {
-  /** Decides about each call, and every 5 seconds about an open page. It gets the request as the framework has passed it. */
+  /** Decides who gets access. Called with your framework's request object on every API call, and every 5 seconds while a page is open. */
   readonly authorize: (request: FrameworkRequest) => DashboardAccess | Promise<DashboardAccess>;
-  /** The names under which the page may be opened without HTTPS, besides addresses and localhost. */
+  /** Host names that may serve the page over plain HTTP. IP addresses and localhost are always allowed. */
   readonly hostNames?: readonly string[] | undefined;
-  /** Is shown at the top of the page. */
+  /** Shown at the top of the page. */
   readonly title?: string | undefined;
 }
 
-/** A request and its response in Fastify. */
+/** Fastify's wrapper around a request or response. */
 interface Wrapped<Raw> {
   readonly raw: Raw;
 }
 
-/** A handler for `node:http`, Express, Fastify and NestJS. It answers every request that it gets, under any path, and never rejects. */
+/**
+ * A request handler for `node:http`, Express, Fastify, and NestJS. You can mount it at any path. It responds to every request it receives,
+ * and never rejects.
+ */
 export interface Dashboard {
   (
     request: IncomingMessage | Wrapped<IncomingMessage>,
     response: ServerResponse | Wrapped<ServerResponse>,
   ): Promise<void>;
-  /** The same for frameworks such as Next.js and Hono. */
+  /** A Fetch API version of the handler, for frameworks such as Next.js and Hono. */
   readonly fetch: (request: Request) => Promise<Response>;
 }
 
-/** The dashboard of `kron`. Throws `KRON_OPTION_INVALID`. */
+/** Creates a request handler that serves the dashboard for `kron`. Throws `KRON_OPTION_INVALID`. */
 export function dashboard<FrameworkRequest = IncomingMessage>(
   kron: Kron,
   options: DashboardOptions<FrameworkRequest>,
@@ -72,13 +75,13 @@ export function dashboard<FrameworkRequest = IncomingMessage>(
     about: () => ({ title, source: watch(kron).source ?? null }),
     admit: async ({ native }) => viewerOf(await authorize(native as FrameworkRequest)),
     async ask(name, input) {
-      // A shutdown waits for open requests, so the stream of an open page must end.
+      // A shutdown waits for in-flight requests, so an open page's event stream has to end.
       if (name === "pulse" && kron.state === "draining") throw new KronError("KRON_STOPPED", "Kron is shutting down");
       return watch(kron).ask(name, input as never);
     },
   });
   const handle = (...[native, reply]: Parameters<Dashboard>): Promise<void> => {
-    // Fastify must know that it does not answer itself.
+    // Tell Fastify not to send a response of its own.
     (reply as { readonly hijack?: () => unknown }).hijack?.();
     const request = "raw" in native ? native.raw : native;
     const response = "raw" in reply ? reply.raw : reply;
@@ -89,9 +92,9 @@ export function dashboard<FrameworkRequest = IncomingMessage>(
 
 function checkDashboardOptions(options: unknown): void {
   const names = new Set(["authorize", "hostNames", "title"]);
-  const { authorize, hostNames = [], title = "" } = readOptions(options ?? {}, "the options of dashboard()", "", names);
+  const { authorize, hostNames = [], title = "" } = readOptions(options ?? {}, "the dashboard() options", "", names);
   if (typeof authorize !== "function") {
-    const hint = 'Say who may enter: authorize: (request) => request.user?.isAdmin && "operator"';
+    const hint = 'Decide who gets access, for example: authorize: (request) => request.user?.isAdmin && "operator"';
     throw optionError("authorize", `Expected authorize to be a function, got ${describe(authorize)}`, hint);
   }
   if (!Array.isArray(hostNames) || hostNames.some((name) => typeof name !== "string")) {
@@ -100,16 +103,16 @@ function checkDashboardOptions(options: unknown): void {
   if (typeof title !== "string") throw optionError("title", `Expected title to be a string, got ${describe(title)}`);
 }
 
-/** Anything unexpected is refused: a mistake in `authorize` must not let somebody in, or show all tenants. */
+/** Fails closed on anything unexpected. A bug in `authorize` must not grant access or expose other tenants. */
 function viewerOf(access: DashboardAccess): Viewer {
   if (!access)
-    throw new KronError("KRON_UNAUTHORIZED", "The application does not let you see the dashboard", {
-      hint: "Log in to it",
+    throw new KronError("KRON_UNAUTHORIZED", "You don't have access to this dashboard", {
+      hint: "Log in to the application first",
     });
   try {
     const given = isPlainObject(access) ? access : { role: access === true ? "reader" : access };
     const user = readOptions(given, "the result", "", new Set(["role", "name", "tenant"]));
-    // For a stranger, `{ role: user?.role }` and `{ name: user?.name }` have no value.
+    // For an anonymous user, `{ role: user?.role }` and `{ name: user?.name }` hold undefined, and must not grant access.
     const isReader = !("role" in given) && (user.name !== undefined || "tenant" in given);
     return {
       canChange: readChoice(isReader ? "reader" : user.role, "role", ["reader", "operator"]) === "operator",
@@ -117,8 +120,8 @@ function viewerOf(access: DashboardAccess): Viewer {
       tenant: "tenant" in given ? parseTimerId(given.tenant) : null,
     };
   } catch (cause) {
-    // This is no `KronError`, so it is logged, and the viewer does not see it.
-    throw new TypeError(`Expected authorize to give a boolean, a role or { role, name, tenant }: ${messageOf(cause)}`, {
+    // Not a `KronError`, so it's logged rather than shown to the user.
+    throw new TypeError(`authorize must return a boolean, a role, or { role, name, tenant }: ${messageOf(cause)}`, {
       cause,
     });
   }

@@ -1,4 +1,4 @@
-/** Reads the timers of a configuration with the checks of `schedule`, and collects all problems. */
+/** Validates a config file's timers with the same rules as `schedule`, collecting every problem instead of stopping at the first. */
 
 import { copyPayload } from "../core/model/payload.ts";
 import { isPlainObject, type RawOptions } from "../core/options/option-parser.ts";
@@ -11,25 +11,25 @@ import { isKronError, type KronError } from "../primitives/errors.ts";
 import type { DeclaredTimerOptions } from "./kron-options.ts";
 import { withZone } from "./schedule-call.ts";
 
-/** An error in a configuration, and its place: `timers.backup.cron`. */
+/** A configuration error and its location, such as `timers.backup.cron`. */
 export interface ConfigProblem {
   readonly path: string;
   readonly message: string;
   readonly hint?: string;
 }
 
-/** A timer of a configuration, with its original options and the defaults of the configuration. */
+/** A timer from a config file, with its original options and the file's defaults applied. */
 export interface ConfiguredTimer extends DeclaredTimer {
   readonly options: DeclaredTimerOptions;
 }
 
-/** The timers of a configuration, or its errors. */
+/** A config file's valid timers, and the problems with the rest. */
 export interface ConfigTimers {
   readonly timers: readonly ConfiguredTimer[];
   readonly problems: readonly ConfigProblem[];
 }
 
-/** Valid values that replace wrong options while the other options are checked. Options without one are left out instead. */
+/** Valid placeholders that stand in for a bad option while the others are checked. Options without a placeholder are dropped instead. */
 const substitutes: Readonly<Record<string, unknown>> = {
   cron: "* * * * *",
   every: "1d",
@@ -41,17 +41,17 @@ const substitutes: Readonly<Record<string, unknown>> = {
   task: "x",
 };
 const callbackNames: ReadonlySet<string> = new Set(["fn", "callback", "func", "handler"]);
-const callbackHint = "Callbacks belong to applications: kron.schedule(id, options, callback)";
-/** A timer has no more options than this, so the checks end. */
+const callbackHint = "Callbacks can only be registered from code: kron.schedule(id, options, callback)";
+/** More than the number of options a timer has. Guarantees that the validation loop terminates. */
 const problemsPerTimerMax = 40;
 
-/** Reads the timers of a configuration; `zone` is for `cron` timers without their own. */
+/** Parses a config file's timers. `zone` is the default time zone for `cron` timers. */
 export function readConfigTimers(value: unknown, zone: string | undefined, recurrences: Recurrences): ConfigTimers {
   const timers: ConfiguredTimer[] = [];
   const problems: ConfigProblem[] = [];
   if (value === undefined) return { timers, problems };
   if (!isPlainObject(value)) {
-    const message = `Expected timers to be an object of timers by their ids, got ${describe(value)}`;
+    const message = `Expected timers to be an object keyed by timer ID, got ${describe(value)}`;
     return { timers, problems: [{ path: "timers", message }] };
   }
   for (const [id, raw] of Object.entries(value)) {
@@ -63,7 +63,7 @@ export function readConfigTimers(value: unknown, zone: string | undefined, recur
   return { timers, problems };
 }
 
-/** `timers.backup`, or `timers["my backup"]` if the id is not a plain word. */
+/** Returns `timers.backup`, or `timers["my backup"]` if the ID isn't a plain word. */
 function timerPath(id: string): string {
   return /^[A-Za-z_][\w:-]*$/.test(id) ? `timers.${id}` : `timers[${quote(id)}]`;
 }
@@ -77,7 +77,7 @@ function parse(id: string, options: unknown, recurrences: Recurrences): ReturnTy
   return parseScheduleOptions(id, options, (schedule) => recurrences.compile(id, schedule));
 }
 
-/** Collects all problems of a timer: after each error of `schedule`, it replaces the wrong option and checks again. */
+/** Collects all of a timer's problems. Parsing stops at the first error, so we replace the bad option and parse again. */
 function judge(id: string, options: unknown, recurrences: Recurrences): ConfigProblem[] {
   const path = timerPath(id);
   const problems: ConfigProblem[] = [];
@@ -101,7 +101,7 @@ function judge(id: string, options: unknown, recurrences: Recurrences): ConfigPr
     }
   }
   if (problems.length === 0 && !targetChoices.some((name) => (options as RawOptions)[name] !== undefined)) {
-    const message = "Expected one of module, command, http and task, got none";
+    const message = "Missing target: set one of module, command, http, or task";
     problems.push({ path, message, hint: callbackHint });
   }
   return problems;
@@ -110,7 +110,7 @@ function judge(id: string, options: unknown, recurrences: Recurrences): ConfigPr
 function without(raw: RawOptions, name: string): RawOptions {
   const { [name]: wrong, ...rest } = raw;
   for (const group of [scheduleChoices, targetChoices] as readonly (readonly string[])[]) {
-    // If several exclude each other, the first is checked next, and the others are left out.
+    // For mutually exclusive options, keep the first to check next, and drop the others.
     const others: readonly string[] = group.filter((one) => one !== name && raw[one] !== undefined);
     if (!group.includes(name) || others.length === 0) continue;
     const kept = Object.entries(rest).filter(([one]) => !others.includes(one));
@@ -121,7 +121,7 @@ function without(raw: RawOptions, name: string): RawOptions {
   return name in substitutes ? { ...rest, [name]: substitutes[name] } : rest;
 }
 
-/** The option with the error; empty if the error is about the timer as a whole. */
+/** Returns the option that caused the error, or an empty string if it concerns the whole timer. */
 function optionOf({ code, details }: KronError): string {
   if (code === "KRON_CRON_INVALID") return "cron";
   if (code === "KRON_ZONE_INVALID") return "timezone";

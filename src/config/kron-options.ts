@@ -1,4 +1,4 @@
-/** The options of a runtime, checked once when it is created. */
+/** The `Kron` constructor's options, and their validation. */
 
 import { availableParallelism } from "node:os";
 import { resolve } from "node:path";
@@ -40,75 +40,67 @@ import {
   type StoreSettings,
 } from "./store-options.ts";
 
-/** The options of a runtime. */
+/** Options for `new Kron()`. */
 export interface KronOptions {
-  /** The data directory, relative to the working directory; default `KRON_HOME`, else `.kron`. */
+  /** The data directory, relative to the working directory. Default: `KRON_HOME`, or `.kron` if that isn't set. */
   readonly dataDir?: string | undefined;
   /**
-   * A PostgreSQL database in place of a data directory: its URL, or `StoreOptions`. All processes with the same store
-   * run each timer once between them. See [PostgreSQL](docs/operations/postgres.md).
+   * Stores data in PostgreSQL instead of a data directory. Pass a connection URL or `StoreOptions`. Processes that share a store coordinate
+   * so that only one of them runs each occurrence. See [PostgreSQL](docs/operations/postgres.md).
    */
   readonly store?: string | StoreOptions | undefined;
   /**
-   * The PostgreSQL database of your application, if timers are kept in files: its URL, or `OutboxOptions`. Needed for
-   * `kron.within`. With `store`, it defaults to the store's database.
+   * Your app's PostgreSQL database, as a connection URL or `OutboxOptions`. Required for `kron.within` when Kron uses a data directory.
+   * With `store`, it defaults to the store's database.
    */
   readonly outbox?: string | OutboxOptions | undefined;
   /**
-   * When a change is acknowledged; default `"always"`: after a sync to disk. `"group:5ms"` (1 ms to 1 min): the same,
-   * but one sync for all changes in that time. `"everysec"`: after the write; a failure of the machine may lose up to 2
-   * s.
+   * When writes are acknowledged. `"always"` (the default) waits for an fsync. `"group:5ms"` (1 ms to 1 minute) also waits, but shares one
+   * fsync among all writes in that window. `"everysec"` doesn't wait, so a machine crash can lose up to 2 seconds of writes.
    */
   readonly durability?: string | undefined;
-  /** `"edge"` is for SD cards: smaller files, and fewer heartbeats between nodes of a cluster; default `"standard"`. */
+  /** `"edge"` tunes Kron for SD cards, with smaller files and fewer cluster heartbeats. Default: `"standard"`. */
   readonly profile?: "standard" | "edge" | undefined;
   /**
-   * The most attempts of this process at a time, from 1 to 60,000; default 64. With more than one process, a callback
-   * or task runs in the least busy one. Tasks and timers can set a lower `concurrency`.
+   * The maximum number of concurrent attempts in this process, from 1 to 60,000. Default: 64. With several processes, each handler runs in
+   * the least busy one. Tasks and timers can set their own lower `concurrency`.
    */
   readonly concurrency?: number | undefined;
   /**
-   * How many runs of one timer may wait, from 0; default as many as memory allows. Then `trigger` rejects with
-   * `KRON_QUEUE_FULL`. A waiting run uses about 400 bytes plus its payload.
+   * The maximum number of waiting runs per timer, 0 or more. Beyond that, `trigger` rejects with `KRON_QUEUE_FULL`. Default: as many as fit
+   * in memory, at about 400 bytes plus the payload each.
    */
   readonly maxWaiting?: number | undefined;
-  /** How long Kron waits after the start for the callback of a timer; default 5 s. Then the timer is orphaned. */
+  /** How long to wait after startup for a timer's callback to be registered before marking the timer orphaned. Default: 5 seconds. */
   readonly orphanAfter?: DurationInput | undefined;
-  /** Whether waiting for timers keeps the process running; default true. */
+  /** Whether pending timers keep the process alive. Default: true. */
   readonly keepAlive?: boolean | undefined;
   /**
-   * Who is told when a run is dead, missed, late or slow, and when it has recovered. The rules are kept with the
-   * timers, so they stay after a start without this option; `[]` removes them. Up to 20 rules. See
-   * [Notifications](docs/guide/notifications.md).
+   * Up to 20 rules for sending alerts when a run is dead, missed, late, or slow, and when its timer recovers. Rules are persisted, so they
+   * still apply if you later start without this option. Pass `[]` to remove them. See [Notifications](docs/guide/notifications.md).
    */
   readonly notify?: readonly NotifyOptions[] | undefined;
-  /** When Kron writes a checkpoint by itself. */
+  /** When Kron writes checkpoints automatically. */
   readonly checkpoint?: CheckpointOptions | undefined;
-  /** How much history is kept, unless a timer says otherwise. */
+  /** How much run history to retain. Individual timers can override this. */
   readonly history?: HistoryOptions | undefined;
-  /** How much output of modules and commands is kept. */
+  /** How much module and command output to retain. */
   readonly output?: OutputOptions | undefined;
-  /** Threads in which modules run at a time, from 1 to 256; default the number of cores, at most 4. */
+  /** The number of worker threads for running modules, from 1 to 256. Default: the number of cores, up to 4. */
   readonly threads?: number | undefined;
-  /** With `"process"` no module runs in this process, so that its crash does not end it; default `"thread"`. */
+  /** `"process"` keeps all modules out of this process, so that a crashing module can't take it down. Default: `"thread"`. */
   readonly isolate?: "thread" | "process" | undefined;
-  /** The directory from which relative paths of `module`, `command` and `cwd` start; default the working directory. */
+  /** The directory that relative `module`, `command`, and `cwd` paths are resolved against. Default: the working directory. */
   readonly baseDir?: string | undefined;
-  /** The time zone of `cron` timers without their own; default `KRON_TZ`, else `"UTC"`. */
+  /** The time zone for `cron` timers that don't set one. Default: `KRON_TZ`, or `"UTC"` if that isn't set. */
   readonly timezone?: string | undefined;
-  /**
-   * The format of snapshots: `"lmdb"`, a plain `"file"`, or `"auto"` (the default), which uses LMDB from 4 MiB on if it
-   * works.
-   */
+  /** The snapshot format: `"lmdb"`, a plain `"file"`, or `"auto"` (the default), which switches to LMDB at 4 MiB where it's available. */
   readonly snapshot?: "auto" | "lmdb" | "file" | undefined;
-  /** The largest segment of the journal, from 64 KiB to 1 GiB; default 64 MiB, with profile `"edge"` 8 MiB. */
+  /** The maximum journal segment size, from 64 KiB to 1 GiB. Default: 64 MiB, or 8 MiB with the `"edge"` profile. */
   readonly segmentSize?: SizeInput | undefined;
-  /**
-   * Whether the `kron` command and other programs of the same user can connect to the runtime; default true, but false
-   * with the option `disk`.
-   */
+  /** Whether the `kron` CLI and other programs run by the same user can connect to this process. Default: true, unless `disk` is set. */
   readonly ipc?: boolean | undefined;
-  /** An address such as `"127.0.0.1:9464"` at which `GET /metrics` gives the metrics for Prometheus, without a token; default none. */
+  /** Serves Prometheus metrics at `GET /metrics` on this address, such as `"127.0.0.1:9464"`, without authentication. Off by default. */
   readonly metrics?: string | undefined;
   /** Functions that wrap every attempt of a task or callback in this process, outermost first. Default: none. */
   readonly middleware?: readonly Middleware[] | undefined;
@@ -117,39 +109,39 @@ export interface KronOptions {
    * JSON otherwise.
    */
   readonly logger?: Logger | false | undefined;
-  /** The clock; a virtual one in tests (`kron-scheduler/testing`). */
+  /** Replaces the system clock. In tests, pass a `VirtualClock` from `kron-scheduler/testing`. */
   readonly clock?: Clock | undefined;
-  /** The file system; another one in tests of Kron itself. Setting it changes the default of `ipc` to false. */
+  /** Replaces the file system, for Kron's own tests. Setting it makes `ipc` default to false. */
   readonly disk?: Disk | undefined;
 }
 
-/** Kron writes a checkpoint when the first of these limits is reached. */
+/** Kron writes a checkpoint as soon as any of these limits is reached. */
 export interface CheckpointOptions {
-  /** Changes, from 1; default 3,000,000. */
+  /** Records written since the last checkpoint, at least 1. Default: 3,000,000. */
   readonly records?: number | undefined;
-  /** Growth of the journal, from 64 KiB; default 64 MiB, with profile `"edge"` 8 MiB. */
+  /** Journal growth since the last checkpoint, at least 64 KiB. Default: 64 MiB, or 8 MiB with the `"edge"` profile. */
   readonly size?: SizeInput | undefined;
-  /** Time since the first change, from 1 ms; default 10 minutes. */
+  /** Time since the first change after the last checkpoint, at least 1 ms. Default: 10 minutes. */
   readonly every?: DurationInput | undefined;
 }
 
-/** How much output of modules and commands is kept. Each run has a file. */
+/** Retention limits for module and command output. Each run's output is stored in its own file. */
 export interface OutputOptions {
-  /** Output of one run; the rest is dropped. From 4 KiB to 1 GiB; default 1 MiB. */
+  /** The maximum output per run, from 4 KiB to 1 GiB. Anything beyond that is dropped. Default: 1 MiB. */
   readonly runSize?: SizeInput | undefined;
-  /** Runs of one timer whose output is kept, from 1 to 1,000; default 20. */
+  /** How many runs' output to keep per timer, from 1 to 1,000. Default: 20. */
   readonly runs?: number | undefined;
-  /** Older output is removed; default 7 days. */
+  /** How long to keep output. Default: 7 days. */
   readonly age?: DurationInput | undefined;
-  /** Output of all timers together, from 4 KiB; default 64 MiB. The oldest goes first. */
+  /** The maximum total across all timers, at least 4 KiB. The oldest output is deleted first. Default: 64 MiB. */
   readonly size?: SizeInput | undefined;
 }
 
-/** The options of a runtime with all defaults. Without `disk` the real file system is loaded when the runtime opens. */
+/** Validated options with defaults applied. If `disk` is undefined, the real file system is loaded when the runtime opens. */
 export interface KronSettings {
   readonly dataDir: string | undefined;
   readonly store: StoreSettings | undefined;
-  /** With `store`, the same database. */
+  /** Defaults to the `store` database. */
   readonly outbox: OutboxSettings | undefined;
   readonly durability: Durability;
   readonly profile: "standard" | "edge";
@@ -177,7 +169,7 @@ export interface KronSettings {
   readonly disk: Disk | undefined;
 }
 
-/** The names of all options of a runtime. */
+/** The names of all `KronOptions`. */
 export const kronOptionNames: ReadonlySet<string> = new Set([
   "dataDir",
   "store",
@@ -217,9 +209,9 @@ const outputBytesMin = 4_096;
 const journalBytesMin = 64 * 1024;
 const segmentBytesMax = 1024 * mebi;
 
-/** Checks the options. Throws `KRON_OPTION_INVALID` or `KRON_DURATION_INVALID` with the name of the wrong option. */
+/** Validates the options and applies defaults. Throws `KRON_OPTION_INVALID` or `KRON_DURATION_INVALID`, naming the bad option. */
 export function checkKronOptions(options: KronOptions, named = asInCode): KronSettings {
-  const raw: RawOptions = readOptions(options, "the runtime options", "", kronOptionNames);
+  const raw: RawOptions = readOptions(options, "the Kron options", "", kronOptionNames);
   const profile = readChoice(raw.profile ?? "standard", named("profile"), ["standard", "edge"]);
   const store = "store" in raw ? readStoreAlone(raw) : undefined;
   return {
@@ -256,29 +248,32 @@ export function checkKronOptions(options: KronOptions, named = asInCode): KronSe
   };
 }
 
-/** The same settings, for a process that has them from a configuration. Its rules for notifications then stay beside those of applications. */
+/**
+ * Marks settings as coming from a config file, so that its notification rules are stored alongside the application's instead of replacing
+ * them.
+ */
 export function ofConfiguration(settings: KronSettings): KronSettings {
   return { ...settings, notify: { ...settings.notify, source: "configuration" } };
 }
 
-/** An undefined `store` is an error: after a missing variable, each machine would run all timers from files of its own. */
+/** `store: undefined` is an error. Otherwise, an unset environment variable would make every machine run all timers from its own files. */
 function readStoreAlone({ store, dataDir }: RawOptions): StoreSettings {
   const settings = readStore(store);
   if (dataDir === undefined) return settings;
-  const hint = "Write new Kron(url ? { store: url } : { dataDir })";
-  throw optionError("store", "Expected dataDir or store, got both", hint);
+  const hint = "Use new Kron(url ? { store: url } : { dataDir })";
+  throw optionError("store", "Pass either dataDir or store, not both", hint);
 }
 
 function readMetricsAddress(value: unknown, what: string): NetworkAddress {
   const text = typeof value === "string" ? value : describe(value);
-  return parseAddress(text, what, "Write 127.0.0.1:9464, or 0.0.0.0:9464 for other machines");
+  return parseAddress(text, what, "Use 127.0.0.1:9464, or 0.0.0.0:9464 to allow access from other machines");
 }
 
 function parseClock(value: unknown): Clock {
   const missing = clockMethods.find((name) => typeof Object(value)[name] !== "function");
   if (missing === undefined) return value as Clock;
-  const hint = "Pass new VirtualClock(), from kron-scheduler/testing";
-  throw optionError("clock", `Expected clock to have a method ${missing}(), got none`, hint);
+  const hint = "Pass a VirtualClock from kron-scheduler/testing";
+  throw optionError("clock", `clock must be a Clock, but it has no ${missing}() method`, hint);
 }
 
 function readCheckpoint(value: unknown, profile: "standard" | "edge"): CheckpointTriggers {
@@ -309,7 +304,7 @@ function readDurability(value: unknown, what: string): Durability {
     return { kind: "group", ms };
   }
   const expected = `Expected ${what} to be "always", "group:<duration>" or "everysec", got ${describe(value)}`;
-  throw optionError(what, expected, 'Write "group:5ms", for instance');
+  throw optionError(what, expected, 'For example, "group:5ms"');
 }
 
 function readZone(given: unknown): string | undefined {
@@ -317,10 +312,9 @@ function readZone(given: unknown): string | undefined {
   return process.env.KRON_TZ ? systemZones().get(process.env.KRON_TZ, "KRON_TZ").name : undefined;
 }
 
-// What `kron.config.{ts,js,mjs,json}` exports. `docs/guide/config.md` describes it for users; how it is found, loaded and
-// checked is in `read-config.ts`.
+// The types for `kron.config.{ts,js,mjs,json}`. See `docs/guide/config.md` for usage, and `read-config.ts` for loading and validation.
 
-/** Options of a runtime that a configuration may set, by the same names. */
+/** The `KronOptions` that a config file can set. */
 export type RuntimeOptions = Pick<
   KronOptions,
   | "dataDir"
@@ -339,24 +333,24 @@ export type RuntimeOptions = Pick<
   | "metrics"
 >;
 
-/** A timer with a target in its definition: exactly one of `module`, `command`, `http` and `task`. */
+/** A timer in a config file. It must have exactly one of `module`, `command`, `http`, or `task`. */
 export type DeclaredTimerOptions = ScheduleOptions & TargetChoice;
 
-/** A configuration: options of the runtime, and timers. */
+/** The contents of a config file: Kron's options, plus timers. */
 export interface KronConfig extends RuntimeOptions {
-  /** The name of this configuration, if several declare timers in one data directory; default the path of its file. */
+  /** Identifies this config when several declare timers in the same data directory. Default: the file's path. */
   readonly name?: string | undefined;
-  /** The time zone of declared `cron` timers without their own; default `KRON_TZ`, else `"UTC"`. */
+  /** The time zone for this file's `cron` timers that don't set one. Default: `KRON_TZ`, or `"UTC"` if that isn't set. */
   readonly timezone?: string | undefined;
-  /** The lowest level that is logged; default `"info"` for `kron runtime start`. */
+  /** The minimum log level. Default for `kron runtime start`: `"info"`. */
   readonly logLevel?: LogLevel | undefined;
-  /** How long running attempts may take to finish at a shutdown; default 10 s. */
+  /** How long a graceful shutdown waits for running attempts to finish. Default: 10 seconds. */
   readonly drain?: DurationInput | undefined;
-  /** Timers by their ids. */
+  /** Timers, keyed by ID. */
   readonly timers?: Readonly<Record<string, DeclaredTimerOptions>> | undefined;
 }
 
-/** Returns `config`. It gives editors the types of a configuration. */
+/** Returns `config` unchanged. Wrap your config in it to get type checking and editor completion. */
 export function defineConfig(config: KronConfig): KronConfig {
   return config;
 }

@@ -1,4 +1,4 @@
-/** Finds, loads and checks the configuration of a runtime or command, from flags, environment and file. */
+/** Loads and validates the configuration, merging flags, environment variables, and the config file. */
 
 import { readFileSync, realpathSync, statSync } from "node:fs";
 import { createRequire } from "node:module";
@@ -27,10 +27,10 @@ import { systemZones } from "../system/zone-source.ts";
 import { type ConfigProblem, type ConfiguredTimer, readConfigTimers } from "./config-timers.ts";
 import { checkKronOptions, type KronOptions, kronOptionNames, type RuntimeOptions } from "./kron-options.ts";
 
-/** The source of a value. */
+/** Where a value came from. */
 type ConfigOrigin = "flag" | "environment" | "file" | "default";
 
-/** An option that also has a flag or a variable. */
+/** An option that can also be set with a flag or an environment variable. */
 interface AmbientOption {
   readonly option: string;
   readonly flag: string;
@@ -38,10 +38,10 @@ interface AmbientOption {
   readonly isCount?: boolean;
 }
 
-/** The values of flags, by the names of their options. */
+/** Flag values, keyed by option name. */
 export type ConfigFlags = Readonly<Record<string, string | undefined>>;
 
-/** Every option that has a flag and a variable. */
+/** The options that have a flag and an environment variable. */
 export const ambientOptions: readonly AmbientOption[] = [
   { option: "dataDir", flag: "--data-dir", variable: "KRON_HOME" },
   { option: "timezone", flag: "--tz", variable: "KRON_TZ" },
@@ -53,15 +53,15 @@ export const ambientOptions: readonly AmbientOption[] = [
   { option: "drain", flag: "--drain", variable: "KRON_DRAIN" },
 ];
 
-/** The value of an option, and where it was set. */
+/** An option's value, and where it was set. */
 export interface LayeredValue {
   readonly value: unknown;
   readonly origin: ConfigOrigin;
-  /** `--drain`, `KRON_DRAIN`, or the option's own name. */
+  /** The name to show in errors: `--drain`, `KRON_DRAIN`, or the option's own name. */
   readonly place: string;
 }
 
-/** The sources of a configuration. */
+/** The inputs to `readConfig`. */
 export interface ConfigRequest {
   /** The value of `--config`. */
   readonly path: string | undefined;
@@ -71,17 +71,17 @@ export interface ConfigRequest {
   readonly clock: Clock;
 }
 
-/** A configuration ready for use. */
+/** A validated configuration with its paths resolved. */
 export interface Config extends CheckedConfig {
-  /** Absolute. One in the file is relative to the file. */
+  /** An absolute path. A relative path in the config file is resolved against that file's directory. */
   readonly dataDir: string;
-  /** Absolute; default the directory of the file, or the working directory without one. */
+  /** An absolute path. Defaults to the config file's directory, or the working directory if there's no file. */
   readonly baseDir: string;
-  /** The owner of its declared timers: its name, else the path of its file. */
+  /** Identifies who owns the declared timers: the config's `name`, or else its file path. */
   readonly source: string;
 }
 
-/** Reads the configuration. Rejects with `KRON_CONFIG_INVALID`, whose details have all errors. */
+/** Loads and validates the configuration. Rejects with `KRON_CONFIG_INVALID`, whose details list every problem. */
 export async function readConfig(request: ConfigRequest): Promise<Config> {
   const { path, flags, environment, directory, clock } = request;
   const loaded = await loadConfigFile({ path, directory, clock });
@@ -98,23 +98,23 @@ export async function readConfig(request: ConfigRequest): Promise<Config> {
   };
 }
 
-/** The parts of a configuration. */
+/** The raw layers of a configuration. */
 interface ConfigLayers {
-  /** The path of the file; undefined when there is none. */
+  /** The config file's path, if there is one. */
   readonly file: string | undefined;
-  /** What the file exports; undefined when there is none. */
+  /** The config file's export, if there is one. */
   readonly exported: unknown;
   readonly flags: ConfigFlags;
   readonly environment: Environment;
 }
 
-/** A configuration without errors. */
+/** A validated configuration. */
 export interface CheckedConfig {
   readonly file: string | undefined;
   readonly name: string | undefined;
   /** Every option that is set, except the timers. */
   readonly layers: ReadonlyMap<string, LayeredValue>;
-  /** Options for `new Kron()`, with paths as they were given. */
+  /** Options for `new Kron()`, with paths still unresolved. */
   readonly runtime: RuntimeOptions;
   readonly timezone: string | undefined;
   readonly logLevel: LogLevel | undefined;
@@ -129,7 +129,7 @@ const runtimeNames: readonly (keyof RuntimeOptions)[] = [
 const ownNames = ["name", "timezone", "logLevel", "drain", "timers"] as const;
 const names: ReadonlySet<string> = new Set([...runtimeNames, ...ownNames]);
 
-/** Checks a configuration. Throws `KRON_CONFIG_INVALID` with `details: { file, problems: [{ path, message, hint? }] }`. */
+/** Validates a configuration. Throws `KRON_CONFIG_INVALID` with `details: { file, problems: [{ path, message, hint? }] }`. */
 export function checkConfig({ file, exported, flags, environment }: ConfigLayers, zones: Zones): CheckedConfig {
   const problems: ConfigProblem[] = [];
   const attempt = <Value>(path: string, read: () => Value): Value | undefined => {
@@ -144,7 +144,7 @@ export function checkConfig({ file, exported, flags, environment }: ConfigLayers
   const given = exported ?? {};
   if (!isPlainObject(given)) {
     const message = `Expected the configuration to be a plain object, got ${describe(given)}`;
-    const hint = "Write export default defineConfig({ … }), or module.exports = { … }";
+    const hint = "Use export default defineConfig({ … }) or module.exports = { … }";
     throw invalid(file, [{ path: "default", message, hint }]);
   }
   problems.push(...unknownNames(given));
@@ -178,7 +178,7 @@ export function checkConfig({ file, exported, flags, environment }: ConfigLayers
   return { ...config, layers: new Map([...layers].filter(([name]) => name !== "timers")), timers };
 }
 
-/** All options that are set: a flag overrides a variable, and that overrides the file. An empty variable counts as not set. */
+/** Merges the layers. Flags override environment variables, which override the file. An empty variable counts as unset. */
 function layeredOptions(
   flags: ConfigFlags,
   environment: Environment,
@@ -204,13 +204,13 @@ function unknownNames(given: Readonly<Record<string, unknown>>): ConfigProblem[]
     .filter((name) => !names.has(name))
     .map((name) => {
       const hint = kronOptionNames.has(name)
-        ? "It is an option of new Kron(), not of a configuration file"
+        ? "This option can only be passed to new Kron(), not set in a config file"
         : optionHint(name, names);
-      return { path: name, message: `Expected an option of a configuration, got ${quote(name)}`, hint };
+      return { path: name, message: `Unknown config option: ${quote(name)}`, hint };
     });
 }
 
-/** The exact place in a file: `checkpoint.every` rather than `checkpoint`. Places of flags and variables do not change. */
+/** Narrows a location in the file, such as `checkpoint` to `checkpoint.every`. Flag and variable names are returned unchanged. */
 function pathIn(place: string, { details }: KronError): string {
   const option = details?.option;
   return typeof option === "string" && (option.startsWith(`${place}.`) || option.startsWith(`${place}[`))
@@ -233,20 +233,20 @@ function invalid(file: string | undefined, problems: readonly ConfigProblem[]): 
 }
 
 interface LoadedFile {
-  /** Its real path. */
+  /** With symbolic links resolved. */
   readonly file: string;
   readonly exported: unknown;
 }
 
-/** Where to search for a configuration, and how long it may take to load. */
+/** Where to look for a config file, and the clock for its load timeout. */
 interface ConfigPlace {
-  /** The requested file; undefined to search the directory. */
+  /** An explicit file, or undefined to search `directory`. */
   readonly path: string | undefined;
   readonly directory: string;
   readonly clock: Clock;
 }
 
-/** The possible names of a configuration, in the order of messages. */
+/** Config file names, in the order that error messages list them. */
 const configNames: readonly string[] = ["kron.config.ts", "kron.config.js", "kron.config.mjs", "kron.config.json"];
 
 const loadMsMax = 30_000;
@@ -254,8 +254,7 @@ const worldWritable = 0o002;
 let loads = 0;
 
 /**
- * Finds and loads `kron.config.{ts,js,mjs,json}`, if there is one. Refuses a file that every user can write to, as it says what Kron
- * executes.
+ * Finds and loads `kron.config.{ts,js,mjs,json}`, if there is one. Rejects a world-writable file, because it controls what Kron executes.
  */
 export async function loadConfigFile({ path, directory, clock }: ConfigPlace): Promise<LoadedFile | undefined> {
   const found = path === undefined ? findIn(directory) : resolve(directory, path);
@@ -267,27 +266,23 @@ export async function loadConfigFile({ path, directory, clock }: ConfigPlace): P
 function findIn(directory: string): string | undefined {
   const [first, second] = configNames.filter((name) => statSync(join(directory, name), { throwIfNoEntry: false }));
   if (second === undefined) return first === undefined ? undefined : join(directory, first);
-  throw badFile(directory, `Expected one configuration in ${directory}, got ${first} and ${second}`, {
+  throw badFile(directory, `Found more than one config file in ${directory}: ${first} and ${second}`, {
     hint: "Choose one with --config",
   });
 }
 
 function checked(path: string): string {
   const found = statSync(path, { throwIfNoEntry: false });
-  if (found === undefined) throw badFile(path, `Expected a configuration at ${path}, but there is no file`);
-  if (!found.isFile()) throw badFile(path, `Expected a file at ${path}, got something else`);
+  if (found === undefined) throw badFile(path, `Config file not found: ${path}`);
+  if (!found.isFile()) throw badFile(path, `${path} is not a regular file`);
   if (process.platform !== "win32" && (found.mode & worldWritable) !== 0) {
-    throw badFile(
-      path,
-      `Expected a configuration that only its owner and group can write, but every user can write ${path}`,
-      {
-        hint: `chmod o-w ${path}`,
-      },
-    );
+    throw badFile(path, `Cannot load ${path} because it's world-writable`, {
+      hint: `chmod o-w ${path}`,
+    });
   }
   const extension = extname(path);
   if (![".ts", ".js", ".mjs", ".cjs", ".json", ".mts"].includes(extension)) {
-    throw badFile(path, `Expected a configuration in .ts, .js, .mjs or .json, got ${extension || "no extension"}`);
+    throw badFile(path, `Expected a .ts, .js, .mjs, or .json config file, got ${extension || "no extension"}`);
   }
   return realpathSync(path);
 }
@@ -295,11 +290,11 @@ function checked(path: string): string {
 async function exportedBy(file: string, clock: Clock): Promise<unknown> {
   if (file.endsWith(".json")) return parsedJson(file);
   if (/\.m?ts$/.test(file) && !stripsTypes()) {
-    throw badFile(file, `Expected a Node that strips types to load ${file}, got ${process.version}`, {
-      hint: "Use Node 22.18, 24 or later, or write the configuration as kron.config.mjs or kron.config.json",
+    throw badFile(file, `Cannot load ${file}: Node.js ${process.version} doesn't support TypeScript type stripping`, {
+      hint: "Use Node.js 22.18+ or 24+, or write the config as kron.config.mjs or kron.config.json",
     });
   }
-  // A CommonJS module is cached by its path, others by their URL.
+  // Bust both module caches: CommonJS caches by path, and ESM by URL.
   delete createRequire(import.meta.url).cache[file];
   loads += 1;
   const url = `${pathToFileURL(file).href}?load=${loads}`;
@@ -317,11 +312,11 @@ function parsedJson(file: string): unknown {
   try {
     return parseExactJson(text.replace(/^\uFEFF/, ""));
   } catch (cause) {
-    throw badFile(file, `Expected JSON in ${file}: ${(cause as Error).message}`, { cause });
+    throw badFile(file, `Invalid JSON in ${file}: ${(cause as Error).message}`, { cause });
   }
 }
 
-/** Only versions of Node that can strip types have this feature. */
+/** `process.features.typescript` is only set on Node versions that can strip types. */
 function stripsTypes(): boolean {
   return Boolean((process.features as { readonly typescript?: unknown }).typescript);
 }
@@ -330,8 +325,8 @@ function exportOf(loaded: unknown, file: string): unknown {
   const { default: exported, config } = loaded as { readonly default?: unknown; readonly config?: unknown };
   const found = exported ?? config;
   if (found !== undefined) return found;
-  throw badFile(file, `Expected ${file} to export a configuration as default, but it has no such export`, {
-    hint: "Write export default defineConfig({ … })",
+  throw badFile(file, `${file} has no default export`, {
+    hint: "Use export default defineConfig({ … })",
   });
 }
 
@@ -339,7 +334,7 @@ function notLoaded(file: string, cause: unknown): KronError {
   const message = messageOf(cause);
   const { code } = cause as { readonly code?: unknown };
   const isPackage = code === "ERR_MODULE_NOT_FOUND" && message.includes("'kron-scheduler'");
-  return badFile(file, `Expected ${file} to load: ${message}`, {
+  return badFile(file, `Cannot load ${file}: ${message}`, {
     cause,
     ...(isPackage && {
       hint: `Run \`npm install ${installable()}\` in ${dirname(file)}, or export the object without defineConfig()`,
@@ -350,7 +345,7 @@ function notLoaded(file: string, cause: unknown): KronError {
 function within<Value>(clock: Clock, promise: Promise<Value>, file: string): Promise<Value> {
   return new Promise((resolvePromise, reject) => {
     const cancelWait = clock.wakeAfter(loadMsMax, () =>
-      reject(badFile(file, `Expected ${file} to load within ${loadMsMax / 1_000} s`)),
+      reject(badFile(file, `Timed out loading ${file} after ${loadMsMax / 1_000} s`)),
     );
     promise.then(resolvePromise, reject).finally(cancelWait);
   });

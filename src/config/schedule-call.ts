@@ -1,4 +1,4 @@
-/** The forms of a `kron.schedule` call, as types, so that the compiler finds mistakes. */
+/** Types and argument handling for the overloads of `kron.schedule`. */
 
 import { isPlainObject, optionError } from "../core/options/option-parser.ts";
 import type { OneOf } from "../core/options/options.ts";
@@ -9,39 +9,39 @@ import { takeRetryWhen } from "../runners/retry-when.ts";
 
 type Targets = Pick<TargetOptions, "module" | "command" | "http" | "task">;
 
-/** Exactly one of `module`, `command`, `http` and `task`. */
+/** Exactly one of `module`, `command`, `http`, or `task`. */
 export type TargetChoice = OneOf<Targets>;
 
-/** Exactly one of `fn`, `module`, `command`, `http` and `task`. */
+/** Exactly one of `fn`, `module`, `command`, `http`, or `task`. */
 export type WorkChoice<Payload> = OneOf<Targets & { readonly fn: Callback<Payload> }>;
 
-/** Names of `fn` in other schedulers. */
+/** What other schedulers call `fn`. */
 const otherNames = ["callback", "func", "handler"] as const;
 
-/** The options, with `zone` for a `cron` without a time zone. A value that is no object is returned unchanged. */
+/** Applies the default `zone` to a `cron` timer that has no time zone. Non-objects are returned unchanged. */
 export function withZone(options: unknown, zone: string | undefined): unknown {
   const isWithout = isPlainObject(options) && options.cron !== undefined && options.timezone === undefined;
   return isWithout && zone !== undefined ? { ...options, timezone: zone } : options;
 }
 
 /**
- * Removes `fn` and `retry.when` from the options. The callback may be given as `fn` or as the third argument, and is returned
- * wrapped in `middleware`. Throws `KRON_OPTION_INVALID`.
+ * Extracts `fn` and `retry.when` from the options. The callback, passed either as `fn` or as the third argument, is returned wrapped in
+ * `middleware`. Throws `KRON_OPTION_INVALID`.
  */
 export function takeCallback(
   options: object,
   callback: Callback | undefined,
   middleware: readonly Middleware[],
 ): { readonly options: object; readonly callback: Callback | undefined } {
-  // `parseScheduleOptions` refuses a value that is no object.
+  // `parseScheduleOptions` rejects non-objects later.
   if (typeof options !== "object" || options === null) return { options, callback };
   const other = otherNames.find((name) => name in options);
-  if (other !== undefined) throw optionError(other, `Expected a known option, got "${other}"`, "Did you mean fn?");
+  if (other !== undefined) throw optionError(other, `Unknown option: "${other}"`, "Did you mean fn?");
   const wrap = (rest: object, handler: Callback | undefined) =>
     takeRetryWhen(rest, typeof handler === "function" ? withMiddleware(middleware, null, handler) : handler);
   if (!("fn" in options)) return wrap(options, callback);
   const { fn, ...others } = options;
   if (fn === undefined) return wrap(others, callback);
   if (callback === undefined) return wrap(others, fn as Callback);
-  throw optionError("fn", "Expected one function, got fn and a third argument", "Leave one of them out");
+  throw optionError("fn", "Pass the callback either as fn or as the third argument, not both", "Remove one of them");
 }

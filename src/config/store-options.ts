@@ -1,4 +1,4 @@
-/** The option `store`: a database that several processes share, in place of files. */
+/** The `store` and `outbox` options, which point Kron at a PostgreSQL database. */
 
 import {
   isPlainObject,
@@ -14,38 +14,41 @@ import { parseDuration } from "../core/time/duration.ts";
 import type { PgPool } from "../ports.ts";
 import { describe } from "../primitives/describe.ts";
 
-/** The database of a store. */
+/** Connection settings for a PostgreSQL store. */
 export interface StoreOptions {
-  /** The URL of a PostgreSQL database, such as `postgres://user:password@host/database`. */
+  /** A PostgreSQL connection URL, such as `postgres://user:password@host/database`. */
   readonly url?: string | undefined;
-  /** A `Pool` of the package `pg`, in place of `url`. Kron opens its own connections with the options of that pool. */
+  /** A `pg.Pool` to use instead of `url`. Kron opens its own connections with the pool's options. */
   readonly pool?: PgPool | undefined;
   /**
-   * The schema with Kron's tables; default that of `?kron_schema=` or `?schema=` in the URL, else `"kron"`. Prisma's `?schema=public` does
-   * not count. Applications with different schemas share nothing.
+   * The schema for Kron's tables. Default: the URL's `?kron_schema=` or `?schema=` parameter, or else `"kron"`. Prisma's `?schema=public`
+   * is ignored. Apps that use different schemas are fully isolated.
    */
   readonly schema?: string | undefined;
-  /** After this time without a sign of life, another process runs the timers; default 10 s, from 1 s. */
+  /** How long the leader can go without a heartbeat before another process replaces it, from 1 second to 1 hour. Default: 10 seconds. */
   readonly lease?: DurationInput | undefined;
-  /** Where this process listens for the others; default: any free port at the address from which it reaches the database. */
+  /** The address to listen on for the other processes. Default: a free port on the interface that reaches the database. */
   readonly listen?: string | undefined;
-  /** Where the others reach this process, if that is not where it listens. */
+  /** The address that other processes should connect to, if it differs from `listen`. */
   readonly advertise?: string | undefined;
-  /** A name that all processes of the application have; default that in `package.json`. Kron warns if two share the schema. */
+  /**
+   * A name shared by all of your app's processes. Kron warns if two different apps use the same schema. Default: the name in
+   * `package.json`.
+   */
   readonly application?: string | undefined;
 }
 
-/** The database with the outbox, in which applications enqueue jobs in their own transactions. */
+/** The database that holds the outbox, where your app enqueues jobs in its own transactions. */
 export type OutboxOptions = Pick<StoreOptions, "url" | "pool" | "schema">;
 
-/** The database and schema of an outbox. */
+/** A validated `outbox` option. */
 export type OutboxSettings = Pick<StoreSettings, "place" | "schema" | "mayShareSchema">;
 
-/** The store of a runtime, checked. */
+/** A validated `store` option. */
 export interface StoreSettings {
   readonly place: string | PgPool;
   readonly schema: string;
-  /** Whether Kron may create its tables beside others. False if `?schema=` names the schema, as that may be meant for Prisma. */
+  /** Whether Kron may create its tables alongside others. False if the schema came from `?schema=`, which may be meant for Prisma. */
   readonly mayShareSchema: boolean;
   readonly leaseMs: number;
   readonly listen: NetworkAddress | undefined;
@@ -53,13 +56,13 @@ export interface StoreSettings {
   readonly application: string | undefined;
 }
 
-/** For a schema that may belong to the application. */
-export const ownSchemaHint = "Give Kron a schema of its own: add kron_schema=kron to the parameters of the URL";
+/** The hint for a schema that may belong to the application. */
+export const ownSchemaHint = "Give Kron its own schema by adding kron_schema=kron to the URL's query string";
 
 const names: ReadonlySet<string> = new Set(["url", "pool", "schema", "lease", "listen", "advertise", "application"]);
 const outboxNames: ReadonlySet<string> = new Set(["url", "pool", "schema"]);
 
-/** Reads the option. Throws `KRON_OPTION_INVALID` and `KRON_DURATION_INVALID`. */
+/** Parses the `store` option. Throws `KRON_OPTION_INVALID` or `KRON_DURATION_INVALID`. */
 export function readStore(value: unknown): StoreSettings {
   const given = isPlainObject(value) ? value : { url: value };
   const { lease = "10s", listen, advertise, application, ...database } = readOptions(given, "store", "store.", names);
@@ -72,7 +75,7 @@ export function readStore(value: unknown): StoreSettings {
   };
 }
 
-/** Reads the option `outbox`. Throws `KRON_OPTION_INVALID`. */
+/** Parses the `outbox` option. Throws `KRON_OPTION_INVALID`. */
 export function readOutbox(value: unknown): OutboxSettings {
   const given = isPlainObject(value) ? value : { url: value };
   return readDatabase("outbox", readOptions(given, "outbox", "outbox.", outboxNames));
@@ -83,7 +86,7 @@ function readDatabase(option: string, { url, pool, schema }: RawOptions): Outbox
   const parameters = new URLSearchParams(typeof place === "string" ? /\?([^#]*)/.exec(place)?.[1] : undefined);
   const own = schema ?? parameters.get("kron_schema") ?? undefined;
   if (own !== undefined) return { place, schema: readSchema(option, own), mayShareSchema: true };
-  // Prisma writes `?schema=public` into each URL. The tables of the application are there, and Prisma drops those that it does not know.
+  // Prisma puts `?schema=public` in every URL. That schema holds the app's tables, and Prisma drops any table it doesn't recognize.
   const named = parameters.get("schema") || "public";
   if (named === "public") return { place, schema: "kron", mayShareSchema: true };
   return { place, schema: readSchema(option, named, ownSchemaHint), mayShareSchema: false };
@@ -91,29 +94,33 @@ function readDatabase(option: string, { url, pool, schema }: RawOptions): Outbox
 
 function readPlace(option: string, url: unknown, pool: unknown): string | PgPool {
   if (pool === undefined) return readUrl(option, url);
-  if (url !== undefined) throw optionError(`${option}.pool`, `Expected ${option}.url or ${option}.pool, got both`);
+  if (url !== undefined) throw optionError(`${option}.pool`, `Pass either ${option}.url or ${option}.pool, not both`);
   const { query, connect } = (pool ?? {}) as Partial<PgPool>;
   if (typeof query === "function" && typeof connect === "function") return pool as PgPool;
-  const expected = `Expected ${option}.pool to be a Pool of the package pg, got ${describe(pool)}`;
+  const expected = `Expected ${option}.pool to be a pg.Pool, got ${describe(pool)}`;
   throw optionError(`${option}.pool`, expected);
 }
 
 function readUrl(option: string, url: unknown): string {
-  // An undefined store is an error too: each machine would use its own files, and run all timers.
+  // Undefined is an error too. Otherwise, every machine would run all timers from its own files.
   if (typeof url === "string" && /^postgres(ql)?:\/\//.test(url)) return url;
-  // A URL may contain a password.
-  const found = typeof url === "string" ? "another string" : describe(url);
+  // Don't echo the string, since it may contain a password.
+  const found = typeof url === "string" ? "a string with a different scheme" : describe(url);
   const hint = String(url).startsWith("prisma")
-    ? "Only Prisma can use this URL; give the direct one, such as postgres://user:password@host/database"
-    : `Write ${option}: process.env.DATABASE_URL, with a value such as postgres://user:password@host/database`;
-  throw optionError(option, `Expected ${option} to be the URL of a PostgreSQL database, got ${found}`, hint);
+    ? "This URL only works with Prisma. Use the direct one, such as postgres://user:password@host/database"
+    : `Use ${option}: process.env.DATABASE_URL, with a value such as postgres://user:password@host/database`;
+  throw optionError(option, `Expected ${option} to be a PostgreSQL URL, got ${found}`, hint);
 }
 
-/** A name that means the same with and without quotes in SQL, unless it is a keyword. */
+/** Accepts only names that mean the same in SQL whether quoted or not (keywords aside). */
 function readSchema(option: string, value: unknown, hint?: string): string {
   const schema = readText(value, `${option}.schema`, 63);
   if (/^[a-z_][a-z0-9_]*$/.test(schema) && !schema.startsWith("pg_")) return schema;
-  throw optionError(`${option}.schema`, `Expected ${option}.schema to have only a-z, 0-9 and _, got "${schema}"`, hint);
+  throw optionError(
+    `${option}.schema`,
+    `Expected ${option}.schema to contain only a-z, 0-9, and _, got "${schema}"`,
+    hint,
+  );
 }
 
 function readAddress(value: unknown, option: string): NetworkAddress {

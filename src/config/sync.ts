@@ -1,4 +1,4 @@
-/** Makes the recorded timers match a configuration: read the marks, make a plan, make the changes, write the marks. */
+/** Reconciles the stored timers with a config file: read the marks, plan, apply the changes, and write the marks back. */
 
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
@@ -11,40 +11,40 @@ import { codeOf, KronError, messageOf } from "../primitives/errors.ts";
 import type { ConfiguredTimer } from "./config-timers.ts";
 import type { DeclaredTimerOptions } from "./kron-options.ts";
 
-/** A place with timers that can be read and changed: a runtime in this or another process, or a directory without a runtime. */
+/** Somewhere timers can be read and changed: a runtime in this or another process, or an offline data directory. */
 export interface TimerStore {
-  /** The recorded timers with these ids that are not cancelled. */
+  /** Returns the stored timers with these IDs, excluding cancelled ones. */
   recorded(ids: ReadonlySet<string>): Promise<ReadonlyMap<string, RecordedTimer>>;
-  /** Creates, updates and prunes timers, durably. Returns the ids of updated ones. */
+  /** Durably creates, updates, and prunes timers. Returns the IDs of the ones it updated. */
   apply(changes: readonly TimerChange[]): Promise<ReadonlySet<string>>;
 }
 
-/** One change of a plan. */
+/** One change in a sync plan. */
 export type TimerChange =
   | { readonly kind: "schedule"; readonly timer: ConfiguredTimer; readonly options: DeclaredTimerOptions }
   | { readonly kind: "cancel"; readonly id: string };
 
-/** The input of a sync. */
+/** The input to `syncTimers`. */
 export interface SyncRequest {
   readonly markStore: MarkStore;
-  /** The configuration that declares the timers. */
+  /** Identifies the config that declares the timers. */
   readonly source: string;
   readonly timers: readonly ConfiguredTimer[];
   readonly prune: boolean;
   readonly adopt: boolean;
-  /** Whether to make only the plan. */
+  /** Plan only, without changing anything. */
   readonly isDryRun: boolean;
-  /** What to do with the other timers if some are refused. */
+  /** What to do with the remaining timers if some are rejected. */
   readonly onRefused: "stop" | "skip";
 }
 
-/** The result; `isDone` is false for a dry run, and if refused timers prevented all changes. */
+/** `isDone` is false for a dry run, or if rejected timers prevented any changes. */
 export interface SyncResult {
   readonly steps: readonly SyncStep[];
   readonly isDone: boolean;
 }
 
-/** Makes the plan and carries it out. Rejects with errors of `store`; earlier changes stay. */
+/** Plans and executes a sync. If `store` fails, this rejects, and the changes made so far stay in place. */
 export async function syncTimers(request: SyncRequest, store: TimerStore): Promise<SyncResult> {
   const { markStore, source, timers, prune, adopt } = request;
   const all = await markStore.read();
@@ -62,7 +62,7 @@ export async function syncTimers(request: SyncRequest, store: TimerStore): Promi
   return { steps: steps.map((step) => afterwards(step, updated)), isDone: true };
 }
 
-/** For a timer whose secrets could not be compared, the change itself shows whether it was different. */
+/** If a timer's secrets couldn't be compared up front, the result of the update reveals whether they differed. */
 function afterwards(step: SyncStep, updated: ReadonlySet<string>): SyncStep {
   if (step.kind !== "unchanged" || !step.isUnsure) return step;
   if (!updated.has(step.id)) return { ...step, isUnsure: false };
@@ -88,7 +88,7 @@ function othersOf(all: Marks, source: string): ReadonlyMap<string, string> {
   );
 }
 
-/** The marks that may be true if the changes are interrupted. */
+/** Returns marks that stay valid even if the sync is interrupted partway. */
 function pendingMarks(steps: readonly SyncStep[], before: ReadonlyMap<string, Mark>): Map<string, Mark> {
   const marks = new Map(before);
   for (const step of steps) {
@@ -99,7 +99,7 @@ function pendingMarks(steps: readonly SyncStep[], before: ReadonlyMap<string, Ma
   return marks;
 }
 
-/** The marks after the changes. Timers that somebody else has changed are no longer marked. */
+/** Returns the marks after a completed sync. Timers that someone else has changed lose their mark. */
 function settledMarks(steps: readonly SyncStep[], before: ReadonlyMap<string, Mark>): Map<string, Mark> {
   const marks = new Map<string, Mark>();
   for (const step of steps) {
@@ -110,7 +110,7 @@ function settledMarks(steps: readonly SyncStep[], before: ReadonlyMap<string, Ma
   return marks;
 }
 
-/** All marks, with those of `source` replaced. A timer is marked by one source only. */
+/** Replaces the marks for `source`. A timer can only be marked by one source. */
 function withMarks(all: Marks, source: string, own: ReadonlyMap<string, Mark>): Marks {
   const marks = new Map([...all].map(([name, ids]) => [name, new Map([...ids].filter(([id]) => !own.has(id)))]));
   marks.set(source, new Map(own));
@@ -125,46 +125,45 @@ function textOf(marks: Marks): string {
   return JSON.stringify([...marks].map(([source, ids]) => [source, [...ids]]));
 }
 
-// Records which timers each configuration or crontab has declared, in `kron.declared.json` in the data directory. So
-// pruning removes only timers that were declared before. The fingerprints of such a timer are its mark.
+// `kron.declared.json`, in the data directory, tracks which timers each config file or crontab has declared, so that pruning only removes
+// timers that were previously declared. A timer's fingerprints in this file are its "mark".
 //
 //     { "version": 1, "sources": { "/etc/kron.config.mjs": { "backup": { "settled": "872d…" } } } }
 //
-// The file is not part of the journal. It is written and synced before timers are changed (`pending`), and again
-// afterwards (`settled`). After a crash it may name too many timers. A mark counts only if its fingerprint is that of
-// the recorded timer. Without the file, as in a restored backup, nothing is pruned until the next sync has written it.
-// Two syncs at the same moment may lose marks of one of them, never timers.
+// The file isn't part of the journal. It's written and synced before timers change (`pending`), and again afterward (`settled`). After a
+// crash it may list too many timers, but a mark only counts if its fingerprint matches the stored timer. If the file is missing, as in a
+// restored backup, nothing is pruned until the next sync has written it. Concurrent syncs can lose marks, but never timers.
 
-/** Marks of all sources: by source, then by timer. */
+/** All marks, keyed by source and then by timer ID. */
 export type Marks = ReadonlyMap<string, ReadonlyMap<string, Mark>>;
 
-/** Where marks are stored: in that file, or with the same content in the database of a store. */
+/** Persists marks, either in `kron.declared.json` or as the same JSON in PostgreSQL. */
 export interface MarkStore {
   read(): Promise<Marks>;
-  /** Replaces the marks, durably. */
+  /** Durably replaces all marks. */
   write(marks: Marks): Promise<void>;
 }
 
-/** The name of the file. */
+/** The name of the marks file. */
 export const marksName = "kron.declared.json";
 
 const version = 1;
 
-/** The marks of a data directory; none where there is no file. Throws `KRON_DIR_UNUSABLE` for one that cannot be read. */
+/** Reads a data directory's marks, which are empty if the file doesn't exist. Throws `KRON_DIR_UNUSABLE` if it's unreadable. */
 export function readMarks(dataDir: string): Marks {
   const path = join(dataDir, marksName);
   try {
     return parseMarks(readFileSync(path, "utf8"));
   } catch (cause) {
     if (codeOf(cause) === "ENOENT") return new Map();
-    throw new KronError("KRON_DIR_UNUSABLE", `Expected to read ${path}: ${messageOf(cause)}`, {
+    throw new KronError("KRON_DIR_UNUSABLE", `Cannot read ${path}: ${messageOf(cause)}`, {
       cause,
-      hint: "Remove the file: timers stay as they are, and are pruned again once the next sync has written it",
+      hint: "Delete the file. Your timers won't be affected, and pruning resumes once the next sync has recreated it",
     });
   }
 }
 
-/** The marks in a data directory. */
+/** Returns a `MarkStore` backed by a data directory. */
 export function fileMarks(dataDir: string): MarkStore {
   return {
     read: async () => readMarks(dataDir),
@@ -178,16 +177,16 @@ export function formatMarks(marks: Marks): string {
   return `${JSON.stringify({ version, sources }, undefined, 1)}\n`;
 }
 
-/** Reverses `formatMarks`; undefined means that there are none. Throws if `text` is malformed. */
+/** The inverse of `formatMarks`. Undefined yields no marks. Throws if `text` is malformed. */
 export function parseMarks(text: string | undefined): Marks {
   if (text === undefined) return new Map();
   const value: unknown = JSON.parse(text);
   if (!isPlainObject(value) || value.version !== version || !isPlainObject(value.sources)) {
-    throw new TypeError(`Expected version ${version} of the file`);
+    throw new TypeError(`Expected file format version ${version}`);
   }
   const marks = new Map<string, ReadonlyMap<string, Mark>>();
   for (const [source, timers] of Object.entries(value.sources)) {
-    if (!isPlainObject(timers)) throw new TypeError("Expected the timers of a source");
+    if (!isPlainObject(timers)) throw new TypeError("Expected each source to be an object of timers");
     marks.set(source, new Map(Object.entries(timers).map(([id, mark]) => [id, parseMark(mark)])));
   }
   return marks;
@@ -196,7 +195,7 @@ export function parseMarks(text: string | undefined): Marks {
 function parseMark(value: unknown): Mark {
   const { settled, pending } = isPlainObject(value) ? value : { settled: 0 };
   for (const one of [settled, pending]) {
-    if (one !== undefined && typeof one !== "string") throw new TypeError("Expected fingerprints");
+    if (one !== undefined && typeof one !== "string") throw new TypeError("Expected fingerprints to be strings");
   }
   return { ...(typeof settled === "string" && { settled }), ...(typeof pending === "string" && { pending }) };
 }

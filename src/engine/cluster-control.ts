@@ -2,29 +2,29 @@
 
 import type { ClusterView } from "../core/views/cluster-view.ts";
 
-/** The cluster, as each of its nodes offers it. */
+/** The cluster, as seen from one of its nodes. */
 export interface ClusterControl {
-  /** Whether this node accepts changes. */
+  /** Whether this node accepts writes. */
   readonly isLeading: boolean;
   view(): ClusterView;
-  /** The leader's view, which alone knows how far each node is; this node's own if the leader does not answer. */
+  /** Returns the leader's view, the only one with every node's progress. Falls back to this node's view if the leader doesn't respond. */
   wholeView(): Promise<ClusterView>;
-  /** Resolves when this node has applied everything that was committed at the call. Rejects with `KRON_DEADLINE`. */
+  /** Resolves once this node has applied everything that was committed at the time of the call. Rejects with `KRON_DEADLINE`. */
   catchUp(timeoutMs: number): Promise<void>;
-  /** Transfers the leadership to `to`, or to the node with the longest log. Returns its number. */
+  /** Transfers leadership to `to`, or to the node with the longest log. Returns the new leader's ID. */
   handOver(to?: number): Promise<number>;
   /** Removes a node permanently. */
   remove(id: number): Promise<void>;
   /**
-   * Calls a method on the leader, and waits for one to be elected if necessary. `signal` ends the call there, too. Rejects like the method,
-   * with `KRON_NOT_LEADER` if no leader got the call, or with `KRON_OUTCOME_UNKNOWN`.
+   * Calls a method on the leader, waiting for an election if necessary. `signal` also cancels the call on the leader. Rejects with the
+   * method's error, with `KRON_NOT_LEADER` if no leader received the call, or with `KRON_OUTCOME_UNKNOWN`.
    */
   request(method: string, params: unknown, signal?: AbortSignal): Promise<unknown>;
-  /** Calls a method on all reachable nodes; answers by node number. */
+  /** Calls a method on every reachable node. Returns the responses by node ID. */
   askNodes(method: string, params: unknown): Promise<ReadonlyMap<number, unknown>>;
-  /** Sets the function that answers other nodes when they call `method`. */
+  /** Registers the handler for calls to `method` from other nodes. */
   answerRequests(method: string, answer: RequestAnswer): void;
 }
 
-/** Answers a call of another node. `signal` is aborted when that node no longer waits. */
+/** Handles a call from another node. `signal` is aborted when the caller stops waiting. */
 export type RequestAnswer = (params: unknown, signal: AbortSignal) => Promise<unknown>;

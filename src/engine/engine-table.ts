@@ -1,6 +1,6 @@
 /**
- * The life of an engine: states × events with every cell filled, as pure values. A cell has the next state, and then the actions that
- * `Engine.step` takes in their order.
+ * The engine's lifecycle as a pure, exhaustive state × event table. Each cell holds the next state, followed by the actions that
+ * `Engine.step` performs in order.
  *
  * ```
  *          open               lead             drain              stop
@@ -8,40 +8,40 @@
  *                  ▲     │                 ▲
  *            yield │     │ leadPaused      │ resume
  *                  │     │                 │
- *    each state that leads └─────────▶ paused
+ *     any leading state  └─────────▶ paused
  * ```
  *
- * `stop` and `fail` can come in each state.
+ * `stop` and `fail` can occur in any state.
  */
 
-/** The states of an engine. */
+/** The engine's lifecycle states. */
 export type EngineState =
-  /** It was not opened: it replays entries, or changes files while no runtime runs. */
+  /** Not opened yet. Used for replaying entries, and for offline changes. */
   | "new"
-  /** It applies and reports the entries that another engine writes, and decides nothing. */
+  /** Applies and reports the entries that another engine writes, without making decisions. */
   | "following"
-  /** It leads, but no run begins: the application makes its first changes. */
+  /** Leading, but not starting runs yet, while the application makes its initial changes. */
   | "paused"
-  /** It leads, and runs begin. */
+  /** Leading and starting runs. */
   | "running"
-  /** It leads, and runs begin only in applications and workers. */
+  /** Leading, but starting runs only in attached apps and workers. */
   | "retiring"
-  /** It shuts down: no run begins, and changes are still made. */
+  /** Shutting down. Starts no runs, but still accepts changes. */
   | "draining"
-  /** It has written its last record. */
+  /** Has written its last record. */
   | "stopped"
-  /** Its log can confirm nothing any more. */
+  /** The log can no longer commit anything. */
   | "failed";
 
-/** What can happen to an engine. */
+/** The events that drive the engine's lifecycle. */
 export type EngineEvent =
-  /** It has received its log. */
+  /** The engine was given its log. */
   | "open"
-  /** It is the only writer of the log now, and has applied all entries. */
+  /** The engine is now the log's only writer, and has applied every entry. */
   | "lead"
-  /** As `lead`, but no run begins before `resume`. */
+  /** Like `lead`, but no run starts until `resume`. */
   | "leadPaused"
-  /** The log accepts no more proposals, as another engine leads. */
+  /** Another engine is the leader, so the log no longer accepts proposals. */
   | "yield"
   | "resume"
   | "retire"
@@ -50,32 +50,32 @@ export type EngineEvent =
   | "stop"
   | "fail";
 
-/** What an engine does when its state changes. */
+/** The side effects of a state transition. */
 export type EngineAction =
-  /** Writes the first record, builds the queues from the state, and records the attempts of the previous engine as lost. */
+  /** Writes the first record, rebuilds the queues from the state, and records the previous leader's attempts as lost. */
   | "takeOver"
   | "openScheduler"
-  /** Also gives back the jobs that were started ahead. */
+  /** Also releases prefetched jobs. */
   | "closeScheduler"
-  /** No attempt begins, even if the state says that its run is running. */
+  /** Stops starting attempts, even for runs that the state shows as running. */
   | "closeDispatcher"
-  /** Disconnects applications. Their attempts continue under the next engine. */
+  /** Disconnects attached apps. Their attempts continue under the next leader. */
   | "closeApps"
-  /** Treats all timers as if this process could not execute them. */
+  /** Treats every timer as if this process couldn't execute it. */
   | "dropOwnWork"
-  /** Workers ask the next engine, and `EngineOptions.heir` gets the attempts of functions. */
+  /** Redirects workers to the next leader, and hands in-process attempts to `EngineOptions.heir`. */
   | "leaveToNext"
   | "abortAttempts"
   | "recordStop"
   | "closeLedger"
   | "cancelWakeUp";
 
-/** The next state, and the actions on the way to it. */
+/** The next state, and the actions to perform on entering it. */
 export type EngineStep = readonly [state: EngineState, ...actions: EngineAction[]];
 
 type Row = Readonly<Record<EngineEvent, EngineStep>>;
 
-/** The dispatcher closes first, so that it proposes nothing for the jobs that were started ahead. */
+/** The dispatcher closes first, so that it doesn't propose releases for prefetched jobs. */
 const follow: EngineStep = [
   "following",
   "closeDispatcher",
@@ -87,11 +87,11 @@ const follow: EngineStep = [
 const retire: EngineStep = ["retiring", "dropOwnWork"];
 const drain: EngineStep = ["draining", "closeScheduler"];
 const stop: EngineStep = ["stopped", "recordStop", "closeDispatcher", "closeApps", "closeLedger", "cancelWakeUp"];
-/** Only an engine that leads may write a record. */
+/** Only a leader may write a record. */
 const stopSilently: EngineStep = ["stopped", "closeDispatcher", "closeApps", "closeLedger", "cancelWakeUp"];
 const fail: EngineStep = ["failed", "closeScheduler", "cancelWakeUp", "abortAttempts"];
 
-/** What each event does in each state. */
+/** The transition for every state and event. */
 export const engineTable: Readonly<Record<EngineState, Row>> = {
   new: {
     open: ["following"],
@@ -161,7 +161,7 @@ export const engineTable: Readonly<Record<EngineState, Row>> = {
   },
   stopped: {
     open: ["stopped"],
-    // A node takes part in elections until its log is closed, which comes after the engine.
+    // A node takes part in elections until its log closes, which happens after the engine stops.
     lead: ["stopped"],
     leadPaused: ["stopped"],
     yield: ["stopped"],
@@ -169,7 +169,7 @@ export const engineTable: Readonly<Record<EngineState, Row>> = {
     retire: ["stopped"],
     drain: ["stopped"],
     stop: ["stopped"],
-    // The last entries can still fail. Then no snapshot may be written.
+    // The final entries can still fail, in which case no snapshot may be written.
     fail,
   },
   failed: {
@@ -185,7 +185,7 @@ export const engineTable: Readonly<Record<EngineState, Row>> = {
   },
 };
 
-/** Whether an engine in this state leads, and does not drain yet. */
+/** Whether an engine in this state is leading and hasn't started draining. */
 export function isInService(state: EngineState): boolean {
   return state === "running" || state === "paused" || state === "retiring";
 }

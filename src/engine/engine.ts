@@ -1,8 +1,8 @@
 /**
- * The engine: ledger, scheduler and dispatcher around one state, with one wake-up.
+ * The engine ties the log writer, scheduler, and dispatcher together around one state and a single wake-up timeout.
  *
- * It acts when an entry was applied, when an attempt ended, and when a deadline has come. A start, a recovery and a change of leader are
- * the same: check every timer and run once, then only what changes. `engine-table.ts` has the states of its life.
+ * It reacts to three things: an applied entry, a finished attempt, and a deadline. Startup, crash recovery, and failover all take the same
+ * path: check every timer and run once, and from then on only those that change. `engine-table.ts` defines the lifecycle.
  */
 
 import type { Applied, Outcome } from "../core/apply/applied.ts";
@@ -42,17 +42,19 @@ import { Scheduler } from "./scheduling/scheduler.ts";
 import { TaskLimits } from "./scheduling/task-limits.ts";
 import { TaskOffers, TaskSignals } from "./scheduling/task-router.ts";
 
-/** The longest wait, so that a changed clock is noticed within this time. */
+/** The longest the engine sleeps, which bounds how long a clock step can go unnoticed. */
 export const wakeMsMax = 30_000;
-/** The longest wait if the clock itself reports changes. */
+/** The longest it sleeps if the clock reports steps itself. */
 const jumpAwareWakeMsMax = 2 ** 31 - 1;
 
-/** How long an engine leads before it raises the format. Meanwhile the other processes connect, and say which format they read. */
+/**
+ * How long a new leader waits before upgrading the data format, so that other processes can connect and report which formats they can read.
+ */
 const raiseAfterMs = 60_000;
 const invalidRetryMs = 1_000;
 const invalidLogIntervalMs = 60_000;
 
-/** The parts that an engine needs. */
+/** The engine's dependencies and settings. */
 export interface EngineOptions
   extends Pick<AlertWatchParts, "notify" | "origin" | "sendHeartbeat" | "missingVariables"> {
   readonly state: State;
@@ -63,45 +65,45 @@ export interface EngineOptions
   readonly runner: Runner;
   readonly events: EventSink;
   readonly logger: Logger;
-  /** The most attempts at a time in this process, and in the applications that it has started. */
+  /** The maximum number of concurrent attempts in this process and the apps it has spawned. */
   readonly concurrency: number;
-  /** How long a timer may be without a callback before it is orphaned. */
+  /** How long a timer can go without a callback before it's orphaned. */
   readonly orphanAfterMs: number;
-  /** Gives the history, which has the timers that were forgotten. It is first called when the engine has its log. */
+  /** Returns the history, where evicted timers are looked up. Not called until the engine has its log. */
   readonly history: () => HistorySource;
-  /** Whether waiting for the next due time keeps the process running. */
+  /** Whether the wake-up timeout keeps the process alive. */
   readonly keepAlive: boolean;
-  /** The name of this process, see `processText`; by default the log has none. */
+  /** This process's name for the log (see `processText`). Omitted by default. */
   readonly process?: string;
-  /** By default nothing is known of applications without a connection. */
+  /** Probes disconnected apps' processes. By default, their condition is unknown. */
   readonly surroundings?: AppSurroundings;
-  /** Continues the attempts of callbacks and tasks when another engine leads, see `RuntimeStarted`. Without it they are stopped. */
+  /** Adopts running handler attempts when another engine becomes leader (see `RuntimeStarted`). If omitted, they're aborted. */
   readonly heir?: ((attempts: readonly Attempt[]) => void) | undefined;
 }
 
-/** What an engine knows about its log. */
+/** The engine's log, with its metadata. */
 export interface EngineLog {
   readonly log: Log;
-  /** Identifies this runtime in the record of each start. */
+  /** Identifies this runtime in each `RUNTIME_STARTED` record. */
   readonly boot: string;
-  /** See `RuntimeStarted`; default 0. */
+  /** See `RuntimeStarted`. Default: 0. */
   readonly skipped?: number;
-  /** The error for changes while another engine leads. */
+  /** Returns the error to reject changes with while another engine is leader. */
   readonly whyNotHere?: () => KronError;
 }
 
-/** Runs timers. */
+/** Schedules and executes timers. */
 export class Engine implements LedgerListener {
   readonly ledger: Ledger;
   readonly dispatcher: Dispatcher;
   readonly apps: Apps;
-  /** Receives events about workers. */
+  /** Notifies the worker API of events. */
   readonly signals = new TaskSignals();
-  /** Each gives the latest format that some other readers of the log can read; 0 while that is unknown. */
+  /** Each returns the newest format that some group of the log's readers supports, or 0 while that's unknown. */
   readonly readerFormats: (() => number)[] = [];
   readonly recurrences: Recurrences;
   readonly taskDefaults: TaskDefaults;
-  /** Creates the records that end attempts. */
+  /** Builds the records for attempt results. */
   readonly ends: RunEnds;
   readonly output: RunOutput;
   readonly graces: Graces;
@@ -163,7 +165,7 @@ export class Engine implements LedgerListener {
       ...options,
       ledger: this.ledger,
       ends: this.ends,
-      // With limits or other processes, each job needs a slot of its own.
+      // Prefetching is only safe when there are no task limits and no other executors.
       mayPrefetch: () => this.#state === "running" && this.scheduler.tasks.isUnrestricted,
       onLateEnd: () => this.wakeSoon(),
     });
@@ -200,12 +202,12 @@ export class Engine implements LedgerListener {
     });
   }
 
-  /** Decides when runs begin. Replaced each time this engine begins to lead. */
+  /** Decides when runs start. Recreated each time this engine becomes leader. */
   get scheduler(): Scheduler {
     return this.#scheduler;
   }
 
-  /** The workers and their leases. Replaced each time this engine begins to lead. */
+  /** Tracks workers and their leases. Recreated each time this engine becomes leader. */
   get workforce(): Workforce {
     return this.#workforce;
   }
@@ -214,17 +216,17 @@ export class Engine implements LedgerListener {
     return this.#state;
   }
 
-  /** Whether it leads, and does not drain yet. */
+  /** Whether the engine is leading and hasn't started draining. */
   get isInService(): boolean {
     return isInService(this.#state);
   }
 
-  /** Whether this process begins no more runs, after `drain` or `retire`. */
+  /** Whether this process has stopped starting runs, after `drain` or `retire`. */
   get isEnding(): boolean {
     return this.#state === "draining" || this.#state === "retiring";
   }
 
-  /** Running runs that no other process has under a lease. A start, or a change of leader, finds them interrupted. */
+  /** The number of running runs that aren't leased to another process. A restart or failover would interrupt them. */
   get ownRunCount(): number {
     return this.data.runningCount - this.data.leasedCount;
   }
@@ -241,17 +243,17 @@ export class Engine implements LedgerListener {
     return this.#options.clock;
   }
 
-  /** The slots of this process and of its applications. */
+  /** The total slots in this process and its attached apps. */
   get concurrency(): number {
     return this.#options.concurrency + this.apps.concurrency;
   }
 
-  /** The attempts there, including those whose end is not durable yet. */
+  /** The attempts in this process and its attached apps, including those whose result isn't durable yet. */
   get runningCount(): number {
     return this.dispatcher.activeCount + this.apps.runCount;
   }
 
-  /** Gives the engine its log, which it follows until it leads. */
+  /** Attaches the log. The engine follows it until it becomes leader. */
   open(given: EngineLog): void {
     this.ledger.open(given.log, this);
     this.#log = given;
@@ -259,8 +261,8 @@ export class Engine implements LedgerListener {
   }
 
   /**
-   * Changes the state as `engineTable` says. `whenIdle` is called once, when no attempt is left that the state waits for (see `#isIdle`). It
-   * replaces an earlier one.
+   * Performs a transition from `engineTable`. `whenIdle` is called once, when the new state has no more attempts to wait for (see
+   * `#isIdle`). It replaces any earlier callback.
    */
   step(event: EngineEvent, whenIdle?: () => void): void {
     const [state, ...actions] = engineTable[this.#state][event];
@@ -326,7 +328,7 @@ export class Engine implements LedgerListener {
     const { process } = this.#options;
     if (process !== undefined) this.ledger.propose([Kind.RUNTIME_STARTED, boot, skipped, process]);
     else this.ledger.propose(skipped === 0 ? [Kind.RUNTIME_STARTED, boot] : [Kind.RUNTIME_STARTED, boot, skipped]);
-    // The rules come before the runs that this start finds lost.
+    // Declare the notification rules first, so that they apply to the runs that we're about to record as lost.
     this.#alerts = new AlertWatch(this.ledger, this.#options);
     const { data } = this;
     this.clockMonitor.begin(this.scheduler);
@@ -344,18 +346,18 @@ export class Engine implements LedgerListener {
   }
 
   #declareLost(run: Run): void {
-    const error: LoggedError = ["Error", "The process ended before the attempt did", "", null];
+    const error: LoggedError = ["Error", "The process exited before the attempt finished", "", null];
     const failure = this.ends.failure(run, { kind: Kind.RUN_LOST, token: run.token, tookUs: 0, error });
     this.ledger.propose(failure, undefined, 512);
   }
 
-  /** Asks the attempts of this process and of its own applications to stop, as the runtime shuts down. */
+  /** Aborts the attempts in this process and in the apps it owns, for a shutdown. */
   abortAll(): void {
     this.dispatcher.abortAll();
     for (const { run } of this.apps.ownOrders) this.apps.abort(run, "shutdown");
   }
 
-  /** The same when the time of a shutdown is over. It notes the runs for `cutRuns`. */
+  /** Like `abortAll`, for when the drain timeout expires. Also records the runs for `cutRuns`. */
   cutAll(): void {
     for (const { runNumber, timerId, runId } of [
       ...this.dispatcher.executing.map(({ order }) => order),
@@ -366,17 +368,17 @@ export class Engine implements LedgerListener {
     this.abortAll();
   }
 
-  /** The runs that `cutAll` has found executing. */
+  /** The runs that were still executing when `cutAll` was called. */
   get cutRuns(): CutRun[] {
     return [...this.#cutRuns.values()];
   }
 
-  /** Ends the remaining attempts by force after `cutAll`, or abandons them. Returns the names of the abandoned runs. */
+  /** After `cutAll`, terminates the remaining attempts, or abandons those that can't be terminated. Returns the abandoned runs' names. */
   terminateAll(): string[] {
     return [...this.dispatcher.terminateAll(), ...this.apps.abandonOwn()];
   }
 
-  /** Asks the attempt of a run to stop. */
+  /** Aborts a run's current attempt. */
   abort(run: Run, reason: StopReason): void {
     this.#stop(run, reason);
     this.rearm();
@@ -389,37 +391,37 @@ export class Engine implements LedgerListener {
     else this.workforce.stop(run, reason);
   }
 
-  /** Whether this process or an application can execute the target of the timer in this slot. */
+  /** Whether this process or an attached app can execute the timer's target. */
   canRun(slot: number): boolean {
     return this.#options.runner.canRun(slot) || this.apps.groupOf(slot) !== undefined;
   }
 
-  /** Why a change would be refused now; undefined if it would not. An engine that drains accepts changes. */
+  /** Returns the error that a change would be rejected with right now, if any. A draining engine still accepts changes. */
   whyNoChange(): KronError | undefined {
     return this.#state === "following" ? this.#log.whyNotHere?.() : this.ledger.whyNot();
   }
 
-  /** Throws the error of `whyNoChange`, if there is one. Call it before anything is proposed or reserved. */
+  /** Throws the error from `whyNoChange`, if any. Call it before proposing or reserving anything. */
   requireOpen(): void {
     const obstacle = this.whyNoChange();
     if (obstacle !== undefined) throw obstacle;
   }
 
-  /** Call it when a timer has received a callback. */
+  /** Call when a timer's callback has been registered. */
   noteCallback(slot: number): void {
     if (this.#state === "following") return;
     this.scheduler.noteCallback(slot);
     this.wakeSoon();
   }
 
-  /** Call it when processes have gained or lost the callbacks of these timers. Those that none has get a grace. */
+  /** Call when processes gain or lose these timers' callbacks. A timer left with none starts its orphan countdown. */
   noteRunners(slots: Iterable<number>): void {
     if (this.#state === "following") return;
     for (const slot of slots) this.scheduler.noteRunners(slot);
     this.rearm();
   }
 
-  /** As `Graces.awaitProcess`. */
+  /** See `Graces.awaitProcess`. */
   awaitProcess(isAwaited: boolean): void {
     this.graces.awaitProcess(isAwaited);
     this.rearm();
@@ -429,14 +431,14 @@ export class Engine implements LedgerListener {
     const { events } = this.#options;
     const isFollowing = this.#state === "following";
     this.dispatcher.prefetch.pause();
-    // 1. Free the slots of attempts whose end is durable, so that step 4 can use them.
-    //    The log may name a worker for them: a `RUNTIME_STARTED` that it had refused at first gives them to the process before.
+    // 1. Free the slots of attempts whose result is now durable, so that step 4 can reuse them. Don't filter by worker: a `RUNTIME_STARTED`
+    //    that the log initially rejected assigns these runs to the previous process.
     for (const run of applied.runs) {
       if (run.state === "running") continue;
       this.dispatcher.reconcile(run);
       this.output.forget(run);
     }
-    // 2. Tell scheduler, workers and listeners what each record has done.
+    // 2. Notify the scheduler, workers, and listeners of each record's outcome.
     for (let i = 0; i < applied.outcomes.length; i++) {
       const record = entry[i + 1] as LogRecord;
       const outcome = applied.outcomes[i];
@@ -451,9 +453,9 @@ export class Engine implements LedgerListener {
       if (record[0] === Kind.RUN_LOST || record[0] === Kind.RUN_LEASE_EXPIRED) this.#logLost(record, outcome);
       emitRecord(events, this.data, entry[0], record, outcome);
     }
-    // 3. Forget old timers. This must be in the log before the ends of the runs that step 4 begins, see `TimersForgotten`.
+    // 3. Evict old timers. This must reach the log before the results of the runs that step 4 starts. See `TimersForgotten`.
     this.ended.applied(applied, this.isInService);
-    // 4. Begin and stop attempts.
+    // 4. Start and stop attempts.
     for (const run of applied.runs) {
       const reason = this.#stops.take(run);
       if (!isFollowing) {
@@ -471,7 +473,7 @@ export class Engine implements LedgerListener {
       this.clockMonitor.onFollowed();
       return;
     }
-    // 5. Queue the timers that have changed.
+    // 5. Requeue the timers that changed.
     for (const slot of applied.slots) this.scheduler.arm(slot);
     this.#alerts?.applied(entry, applied);
     this.clockMonitor.onApplied();
@@ -485,10 +487,10 @@ export class Engine implements LedgerListener {
       runId: formatRunId(outcome.id),
       attempt: outcome.attempt,
     };
-    this.logger.debug({ ...fields, reason, isRepeated: retryAtMs !== 0 }, "An attempt was lost");
+    this.logger.debug({ ...fields, reason, isRepeated: retryAtMs !== 0 }, "Attempt interrupted");
   }
 
-  /** Begins a run whose task has a rate, and calls `confirm` with the time at which it has begun. */
+  /** Starts a rate-limited run, and calls `confirm` with the time it actually started. */
   #beginCounted(run: Run, confirm: (atMs: number) => void): void {
     const atMs = this.clock.monotonicMs();
     if (run.state === "running" && run.worker === 0) this.dispatcher.reconcile(run);
@@ -501,7 +503,7 @@ export class Engine implements LedgerListener {
     }
   }
 
-  /** Calls `note` after each batch of entries. */
+  /** Sets a listener that's called after each batch of entries. */
   onSettled(note: () => void): void {
     this.#onSettled = note;
   }
@@ -513,7 +515,7 @@ export class Engine implements LedgerListener {
     this.#checkIdle();
   }
 
-  /** New runs take the slots of those that have just ended. So one entry, and one sync, has both the ends and the next starts. */
+  /** Refills the slots of attempts that just finished, so that their results and the next starts share one entry and one fsync. */
   gathered(): void {
     if (this.isInService && this.dispatcher.slotlessCount + this.apps.endingCount > 0) this.#pump();
   }
@@ -523,9 +525,9 @@ export class Engine implements LedgerListener {
   }
 
   refused(entry: Entry): void {
-    // This proposal is from before another engine took over, so its scheduler no longer exists.
+    // The proposal predates a failover, so its scheduler no longer exists.
     if (this.#state === "following") return;
-    // This needs no wake-up: a log that refuses entries has others that will be settled, or becomes writable again.
+    // No wake-up is needed. A log that rejects entries will either settle others or become writable again, and both wake the engine.
     for (let i = 1; i < entry.length; i++) this.scheduler.noteSettled(entry[i] as LogRecord, undefined);
     this.#checkIdle();
   }
@@ -536,7 +538,7 @@ export class Engine implements LedgerListener {
     const monotonicMs = this.clock.monotonicMs();
     if (monotonicMs < this.#invalidLoggedAtMs + invalidLogIntervalMs) return;
     this.#invalidLoggedAtMs = monotonicMs;
-    this.logger.error({ err: error }, "An invalid record was kept out of the log");
+    this.logger.error({ err: error }, "Discarded an invalid record instead of writing it to the log");
   }
 
   writable(isWritable: boolean): void {
@@ -549,14 +551,14 @@ export class Engine implements LedgerListener {
     this.#options.events.emit("error", error);
   }
 
-  /** Call it when the runner has received or lost a task, or when its limits have changed. */
+  /** Call when the runner gains or loses a task, or when its limits change. */
   noteTasks(): void {
     this.scheduler.tasks.limits.changed();
     this.dispatcher.prefetch.giveAllBack();
     this.wakeSoon();
   }
 
-  /** Wakes up after the current work. Call it when a task is below its limit again. */
+  /** Schedules an immediate wake-up, such as when a task drops back below its limit. */
   wakeSoon(): void {
     if (this.isInService) this.#wakeIn(0);
   }
@@ -574,7 +576,7 @@ export class Engine implements LedgerListener {
     if (this.isInService) this.#stalls.check(this.scheduler, this.clock.nowMs());
   }
 
-  /** Raises the format of the log as far as all its readers can read. */
+  /** Upgrades the log to the newest format that all of its readers support. */
   #raiseFormat(monotonicMs: number): void {
     if (monotonicMs < this.#raiseFromMonotonicMs) return;
     const format = Math.min(formatMax, ...this.readerFormats.map((formatOf) => formatOf()));
@@ -582,7 +584,7 @@ export class Engine implements LedgerListener {
     this.#raiseFromMonotonicMs = monotonicMs + raiseAfterMs;
     this.ledger.propose([Kind.FORMAT_RAISED, format], (outcome) => {
       if (outcome !== undefined)
-        this.logger.info({ format }, "The data has a new format now, which older versions of Kron refuse");
+        this.logger.info({ format }, "Upgraded the data format; older versions of Kron can no longer open it");
     });
   }
 
@@ -600,10 +602,10 @@ export class Engine implements LedgerListener {
     return this.isInService && this.clockMonitor.isInSync ? this.#alerts : undefined;
   }
 
-  /** Sets the only wake-up to the earliest deadline. Call it when another component has an earlier one. */
+  /** Sets the wake-up to the earliest deadline. Call it whenever a component's deadline moves earlier. */
   rearm(): void {
     if (this.#state === "following") {
-      // Attempts from before another engine took over still have their graces.
+      // Attempts from before the failover still have grace periods to enforce.
       const endInMs = this.dispatcher.nextDeadlineMs() - this.clock.monotonicMs();
       if (endInMs !== Number.POSITIVE_INFINITY) this.#wakeIn(Math.max(0, Math.min(endInMs, this.#wakeMsMax)));
       return;
@@ -617,20 +619,23 @@ export class Engine implements LedgerListener {
     this.#wakeIn(Math.max(0, Math.min(dueInMs, deadlineInMs, this.#reportInMs(), this.#wakeMsMax)));
   }
 
-  /** When work that waits must be reported. Only a clock that reports changes needs to know: with others, the engine wakes up often enough. */
+  /**
+   * Returns the delay until the next stall warning. Only needed with a clock that reports steps, since otherwise we wake often enough
+   * anyway.
+   */
   #reportInMs(): number {
     if (this.#forgetJumps === undefined || !this.isInService) return Number.POSITIVE_INFINITY;
     return this.#stalls.nextReportMs(this.scheduler) - this.clock.nowMs();
   }
 
-  /** When a waiting task may begin another run by its rate, on the monotonic clock. */
+  /** Returns the monotonic time at which a rate-limited task can next start a run. */
   #taskFreeMs(): number {
     return this.isInService ? this.scheduler.tasks.nextFreeMs(this.clock.monotonicMs()) : Number.POSITIVE_INFINITY;
   }
 
   #wakeIn(delayMs: number): void {
     const atMs = this.clock.monotonicMs() + delayMs;
-    // The wake-up is early enough, and will set the next one.
+    // The existing wake-up is early enough, and it will schedule the next one.
     if (this.#cancelWake !== undefined && this.#wakeAtMonotonicMs <= atMs + 0.5) return;
     this.#cancelWake?.();
     this.#wakeAtMonotonicMs = atMs;
@@ -644,7 +649,7 @@ export class Engine implements LedgerListener {
     onIdle();
   }
 
-  /** Whether nothing is executed here, about to begin, or waiting for the disk. The last counts only while the log accepts entries. */
+  /** Whether nothing is executing here, about to start, or waiting to be committed. The last only counts while the log accepts entries. */
   #isIdle(): boolean {
     const { dispatcher } = this;
     const isWriting = this.ledger.failure === undefined && this.#state !== "following";
@@ -654,17 +659,18 @@ export class Engine implements LedgerListener {
 }
 
 /**
- * Runs whose current attempt is the last, because it was asked to stop. If the attempt then fails or is given back, no other one follows.
+ * Tracks runs that were asked to stop, which makes their current attempt the last. If it then fails or is released, the run is cancelled
+ * instead of retried.
  */
 class RunStops {
   readonly #reasons = new Map<number, CancelReason>();
 
-  /** Notes that the attempt of a run was asked to stop. After a timeout, the run may be tried again. */
+  /** Records a stop request. Timeouts are excluded, because a timed-out run may be retried. */
   note(run: Run, reason: StopReason): void {
     if (reason !== "timeout") this.#reasons.set(run.id, reason);
   }
 
-  /** Why a run must be cancelled after a change; undefined if it must not. Call it after each change of a run. */
+  /** Call after every change to a run. Returns the reason if the run must now be cancelled. */
   take(run: Run): CancelReason | undefined {
     if (this.#reasons.size === 0 || run.state === "running") return undefined;
     const reason = this.#reasons.get(run.id);

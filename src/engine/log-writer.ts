@@ -1,9 +1,9 @@
 /**
- * The ledger: the only writer. Proposals of one turn of the event loop become one entry of the log. When the entry is committed, it is
- * applied to the state, and the callers get the outcomes. So nothing is acknowledged too early.
+ * The only writer to the log. Records proposed in the same event loop iteration are batched into one entry. Once the entry commits, it's
+ * applied to the state and the callers get their outcomes, so nothing is acknowledged before it's durable.
  *
- * An invalid record must not take the rest of its entry with it. When an entry can't be written, it's split into groups (the records of
- * one `together` call, or a single record), and only the invalid group is rejected.
+ * An invalid record must not take the rest of its entry with it. When an entry can't be written, it's split into groups (the records of one
+ * `together` call, or a single record), and only the invalid group is rejected.
  */
 
 import type { Applied, Outcome } from "../core/apply/applied.ts";
@@ -17,44 +17,44 @@ import { isKronError, KronError, messageOf } from "../primitives/errors.ts";
 import { fallbackResult } from "./execution/fallback-result.ts";
 
 /**
- * Called once with the outcome of a record, or with the error because of which it is not in the log. Facts without a callback, such as ends
- * of attempts, are proposed again when the log accepts them.
+ * Called once, with either a record's outcome or the error that kept it out of the log. Records that must not be lost, such as attempt
+ * results, are proposed without a callback and retried until the log accepts them.
  */
 export type Settle = (outcome: Outcome | undefined, error: KronError | undefined) => void;
 
-/** Acts on applied records. */
+/** Reacts to log activity. */
 export interface LedgerListener {
   /** One entry was applied. */
   applied(entry: Entry, applied: Applied): void;
-  /** A batch of entries was applied. This is the time to start runs. */
+  /** A batch of entries was applied. This is the point at which to start runs. */
   settled(): void;
-  /** The proposals of this turn are about to be written. Records that are proposed now are written with them. */
+  /** The current batch is about to be written. Records proposed during this call are included in it. */
   gathered(): void;
   /** Returns a record to put at the start of the entry that is about to be written. It must be safe to lose or repeat. */
   leadingRecord(): LogRecord | undefined;
-  /** An entry was not written. Its proposed starts will not happen. */
+  /** An entry wasn't written, so the starts in it won't happen. */
   refused(entry: Entry): void;
   /** Some records were invalid, which means that a check is missing further up. They're either replaced by a fallback or `refused`. */
   invalid(error: KronError): void;
-  /** The disk is full (false), or accepts writes again (true). */
+  /** The disk filled up (false), or is accepting writes again (true). */
   writable(isWritable: boolean): void;
-  /** The log has failed for good. */
+  /** The log has failed permanently. */
   failed(error: KronError): void;
 }
 
 const recordsPerEntryMax = 4_096;
 const entryWeightMax = 1 << 20;
 const plainWeight = 64;
-/** The largest record of an attempt's end, with its error or result. */
+/** An upper bound on the size of a result record, including its error or return value. */
 const owedWeight = 64 << 10;
 const backlogBytesMax = 64 << 20;
-/** The position of `count` in `RequestNoted`. */
+/** The index of `count` in a `RequestNoted` record. */
 const countAt = 2;
 const retryWriteMs = 1_000;
 
 type Batch = [atMs: number, ...records: LogRecord[]];
 
-/** Gathers proposals, writes entries to the log, and applies committed ones. */
+/** Batches proposals into entries, writes them to the log, and applies them once they commit. */
 export class Ledger implements LogSink {
   readonly state: State;
   readonly #clock: Clock;
@@ -69,11 +69,11 @@ export class Ledger implements LogSink {
   /** `open`: inside `together`, before its first record. `joining`: further records join that record's group. */
   #group: "none" | "open" | "joining" = "none";
   #inLog = new BusyMap<Entry, (Settle | undefined)[]>();
-  /** How long the latest measured entry took from its proposal until it was durable. */
+  /** The most recently sampled commit latency, from proposal to durability. */
   writeMs = 0;
   #measured: Entry | undefined;
   #measuredSinceMs = 0;
-  /** Facts that the disk refused. They are proposed again when there is space. */
+  /** Records that the disk rejected but that must not be lost. They're proposed again once there's space. */
   #owed: LogRecord[] = [];
   #isWritable = true;
   #cancelRetry: CancelWait | undefined;
@@ -89,7 +89,7 @@ export class Ledger implements LogSink {
     this.#listener = listener;
   }
 
-  /** Set when the log has failed, and nothing can be confirmed any more. */
+  /** Set once the log has failed or closed, and can no longer commit anything. */
   get failure(): KronError | undefined {
     return this.#failure;
   }
@@ -99,22 +99,26 @@ export class Ledger implements LogSink {
     return this.#isWritable;
   }
 
-  /** Proposals that are neither committed nor refused. */
+  /** Entries that are neither committed nor rejected yet. */
   get pending(): { readonly entries: number; readonly bytes: number } {
     return { entries: this.#log?.pendingCount ?? 0, bytes: this.#log?.pendingBytes ?? 0 };
   }
 
-  /** Why a new change would be refused now; undefined if it would not. */
+  /** Returns the error that a new change would be rejected with right now, if any. */
   whyNot(): KronError | undefined {
     if (this.#failure !== undefined) return this.#failure;
-    if (this.#log === undefined) return new KronError("KRON_NOT_STARTED", "The runtime is not running");
+    if (this.#log === undefined) return new KronError("KRON_NOT_STARTED", "Kron is not running");
     if (this.#log.pendingBytes < backlogBytesMax) return undefined;
-    return new KronError("KRON_BACKLOG_FULL", `More than ${backlogBytesMax} bytes of changes wait for the disk`, {
-      hint: "Await the promises of earlier calls before making more",
-    });
+    return new KronError(
+      "KRON_BACKLOG_FULL",
+      `More than ${backlogBytesMax} bytes of changes are waiting to be written`,
+      {
+        hint: "Await earlier calls before making more",
+      },
+    );
   }
 
-  /** Adds a record to the entry of this turn. `weight` is its approximate size, which matters for large records. */
+  /** Adds a record to the current batch. `weight` is its approximate size in bytes, which only matters for large records. */
   propose(record: LogRecord, settle?: Settle, weight: number = plainWeight): void {
     const isFull = this.#batch.length > recordsPerEntryMax || this.#weight + weight > entryWeightMax;
     if (isFull && this.#group === "none") this.#flush();
@@ -132,7 +136,7 @@ export class Ledger implements LogSink {
     });
   }
 
-  /** Proposes a record, and resolves with its outcome. Rejects if the log does not get it. `requestId`: see `together`. */
+  /** Proposes a record and resolves to its outcome. Rejects if it isn't written. See `together` for `requestId`. */
   ask(record: LogRecord, weight?: number, requestId?: string): Promise<Outcome> {
     return new Promise((resolve, reject) => {
       const settle: Settle = (outcome, error) => {
@@ -145,8 +149,8 @@ export class Ledger implements LogSink {
   }
 
   /**
-   * Puts all proposals of `propose` into one entry. With a `requestId`, a request that was carried out before is refused with its result,
-   * see `Refusal.earlier`. Calls can be nested.
+   * Guarantees that everything `propose` proposes lands in one entry. If `requestId` has been seen before, the records are rejected with
+   * the earlier result (see `Refusal.earlier`). Calls can be nested.
    */
   together<Result>(requestId: string | undefined, propose: () => Result): Result {
     const isOutermost = this.#group === "none";
@@ -167,8 +171,8 @@ export class Ledger implements LogSink {
   }
 
   /**
-   * Writes the proposals of `propose` as an entry of their own, with the time that `propose` gets. So no timer becomes due between a long
-   * plan and its entry. `requestId`: see `together`.
+   * Writes everything `propose` proposes as a separate entry, stamped with the time passed to `propose`. That way, no timer can fall due
+   * between a slow plan and its entry. See `together` for `requestId`.
    */
   atOnce(requestId: string | undefined, propose: (nowMs: number) => void): void {
     this.#flush();
@@ -177,11 +181,11 @@ export class Ledger implements LogSink {
     this.#flush(nowMs);
   }
 
-  /** Resolves when all proposals so far are applied or refused. */
+  /** Resolves once every proposal so far has been applied or rejected. */
   caughtUp(): Promise<void> {
     this.#flush();
     const last = [...this.#inLog.values()].at(-1);
-    // A callback without a record is called after the others of the entry.
+    // An extra callback with no record runs after all the others for that entry.
     return last === undefined ? Promise.resolve() : new Promise((resolve) => last.push(() => resolve()));
   }
 
@@ -222,12 +226,14 @@ export class Ledger implements LogSink {
     });
   }
 
-  /** Sends an entry to the log, or refuses it if the log is unavailable. If the entry itself is invalid, does neither and returns the error. */
+  /**
+   * Sends an entry to the log, or rejects it if the log is unavailable. If the entry itself is invalid, does neither and returns the error.
+   */
   #write(entry: Entry, settles: (Settle | undefined)[]): KronError | undefined {
     let obstacle: KronError | undefined;
     try {
-      // The log must never get an entry that a start would refuse, also not the start of an older member.
-      checkEntry(entry, "a proposal of this process", this.state.format);
+      // Never write an entry that replay would reject, including replay by an older cluster member.
+      checkEntry(entry, "an entry proposed by this process", this.state.format);
       obstacle = this.#failure ?? this.#offer(entry);
     } catch (cause) {
       if (isKronError(cause, "KRON_DATA_VERSION")) return cause;
@@ -237,7 +243,7 @@ export class Ledger implements LogSink {
     }
     if (obstacle !== undefined) {
       const error = obstacle;
-      // Later, as the callback may propose again, even during this call.
+      // Defer, because the callback may propose again and reenter this method.
       queueMicrotask(() => this.#refuse(entry, settles, error));
       return undefined;
     }
@@ -249,10 +255,10 @@ export class Ledger implements LogSink {
     return undefined;
   }
 
-  /** Returns the reason why the log is unavailable, if it is. Throws if the log can't encode the entry. */
+  /** Returns an error if the log is unavailable. Throws if the log can't encode the entry. */
   #offer(entry: Entry): KronError | undefined {
     try {
-      if (this.#log === undefined) return new KronError("KRON_NOT_STARTED", "The runtime is not running");
+      if (this.#log === undefined) return new KronError("KRON_NOT_STARTED", "Kron is not running");
       this.#log.propose(entry);
       return undefined;
     } catch (error) {
@@ -261,7 +267,7 @@ export class Ledger implements LogSink {
     }
   }
 
-  /** Applies an entry of an earlier runtime, without callbacks. Throws `KRON_JOURNAL_CORRUPT` or `KRON_DATA_VERSION`. */
+  /** Applies an entry during replay, without notifying anyone. Throws `KRON_JOURNAL_CORRUPT` or `KRON_DATA_VERSION`. */
   replay(index: number, term: number, entry: Entry): Applied {
     return apply(this.state, index, term, checkEntry(entry, `index ${index}`));
   }
@@ -274,7 +280,7 @@ export class Ledger implements LogSink {
       this.#measured = undefined;
     }
     const applied = apply(this.state, index, term, entry);
-    // The caller comes first: a timer must have its callback when the scheduler checks it.
+    // Settle callers first, so that a timer has its callback by the time the scheduler looks at it.
     if (settles !== undefined) {
       for (let i = 0; i < settles.length; i++) settles[i]?.(applied.outcomes[i], undefined);
     }
@@ -326,10 +332,7 @@ export class Ledger implements LogSink {
     for (const record of owed) this.propose(record, undefined, owedWeight);
   }
 
-  /**
-   * Proposes owed records again, once a second, until the disk accepts them. If there are none, a small record tests
-   * the disk.
-   */
+  /** Proposes the backlog again once a second until the disk accepts it. If there's no backlog, a no-op record probes the disk. */
   #retryLater(): void {
     this.#cancelRetry ??= this.#clock.wakeAfter(retryWriteMs, () => {
       this.#cancelRetry = undefined;
@@ -349,12 +352,12 @@ export class Ledger implements LogSink {
     this.#listener?.failed(error);
   }
 
-  /** Accepts no more proposals. Entries in the log are settled when it closes. */
+  /** Stops accepting proposals. Entries already handed to the log are settled when it closes. */
   close(): void {
     this.#tellOwed();
     this.#flush();
     this.#stopRetrying();
-    this.#failure ??= new KronError("KRON_STOPPED", "The runtime has been shut down");
+    this.#failure ??= new KronError("KRON_STOPPED", "Kron has been shut down");
   }
 
   #stopRetrying(): void {
@@ -363,12 +366,12 @@ export class Ledger implements LogSink {
   }
 }
 
-/** Whether another process writes the log. It records the attempts of this one as lost, so nothing must be proposed again. */
+/** Whether another process is now the leader. It records our attempts as lost, so nothing should be proposed again. */
 function isElsewhere(error: KronError): boolean {
   return error.code === "KRON_NOT_LEADER" || error.code === "KRON_OUTCOME_UNKNOWN";
 }
 
-/** Facts are kept until the log has them: ends of attempts, rules for notifications, and the start of the runtime, for `@reboot` timers. */
+/** Records that are retried until they're written: attempt results, notification rules, and the runtime's start (for `@reboot` timers). */
 function mustBeLogged(record: LogRecord): boolean {
   switch (record[0]) {
     case Kind.RUNTIME_STARTED:

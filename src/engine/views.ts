@@ -1,4 +1,4 @@
-/** The state as users see it: timers, runs, history and next due times, as plain objects. */
+/** Converts internal state to the plain objects that users see: timers, runs, and history entries. */
 
 import type { TimerDefinition } from "../core/model/definition.ts";
 import type { HistoryRow } from "../core/model/history.ts";
@@ -27,10 +27,10 @@ import type {
 import type { Engine } from "./engine.ts";
 import { errorInfo } from "./events/events.ts";
 
-/** Why the runs of a timer do not begin: no process can execute it, or no worker or slot is free for a due run. */
+/** Why a timer's runs aren't starting: no process can execute it, or a due run has no free worker or slot. */
 export type Prospect = "orphaned" | "unclaimed" | undefined;
 
-/** Returns a function that gives the timer in a slot. It is for one answer: timers with the same definition share its parts. */
+/** Returns a function that builds timer views. Create one per request, since views of timers with the same definition share objects. */
 export function timerViewer(state: State): (slot: number, prospect: Prospect) => TimerRow {
   const { timers } = state;
   const shown = new Map<TimerDefinition, TimerDefinition>();
@@ -76,7 +76,7 @@ export function timerViewer(state: State): (slot: number, prospect: Prospect) =>
   };
 }
 
-/** A run that has not ended. */
+/** Builds the view of an unfinished run. */
 export function viewRun({ data, workforce, clock, output }: Engine, run: Run): RunView {
   const { retry, target } = data.definitionOf(run.slot);
   const { name, tenant } = splitScopedId(data.timers.idOf(run.slot) ?? "");
@@ -123,25 +123,25 @@ function viewFacts(run: Run | HistoryRow, notes: RunNotes | undefined): RunFacts
   };
 }
 
-/** When the timer in `slot` is due next, without jitter; undefined if it is not due, for instance while it is paused. */
+/** Returns the timer's next due time without jitter, or undefined if it has none, such as while it's paused. */
 export function nextDueMs({ timers }: State, slot: number): number | undefined {
   return timers.status.get(slot) === Status.PAUSED ? undefined : timers.nextAtMs.get(slot) || undefined;
 }
 
 /**
- * Whether the one-shot in `slot` died, and its latest run has not succeeded. That run may have had another payload, which the state does
- * not tell. So a payload that never succeeded may have to be triggered, but no `retry` repeats a payment.
+ * Whether a one-time timer is dead and its latest run didn't succeed. That run may have had a different payload, which the state doesn't
+ * record. We err on the safe side: a payload that never succeeded may need a `trigger`, but `retry` never repeats a payment.
  */
 export function hasDied(timers: TimerTable, slot: number): boolean {
   return timers.status.get(slot) === Status.DEAD && outcomeOf(timers.lastOutcome.get(slot)) !== "SUCCEEDED";
 }
 
-/** The state of the timer in `slot`. */
+/** Returns the timer's public state. */
 export function stateOf(state: State, slot: number, prospect: Prospect): TimerState {
   const { timers } = state;
   const status = timers.status.get(slot);
   const waiting = timers.waitingRuns.get(slot);
-  // Also while its last run continues: otherwise nothing would tell that it has to be resumed.
+  // Even while its last run is still going. Otherwise nothing would show that it needs to be resumed.
   if (status === Status.PAUSED) return "paused";
   if (timers.runningRuns.get(slot) > 0) return "running";
   if (status === Status.CANCELLED) return "cancelled";
@@ -151,7 +151,7 @@ export function stateOf(state: State, slot: number, prospect: Prospect): TimerSt
   return waiting > 0 || prospect === "unclaimed" ? "waiting" : "scheduled";
 }
 
-/** Whether the schedule has no more due times, and no run is left that could set one. */
+/** Whether the schedule has no more due times, and no remaining run could set one. */
 function isOver(state: State, slot: number): boolean {
   const { timers } = state;
   return timers.nextAtMs.get(slot) === 0 && timers.liveRuns.get(slot) === 0 && !isReboot(state.definitionOf(slot));
@@ -178,7 +178,7 @@ function lastErrorOf({ timers }: State, slot: number): ErrorInfo | undefined {
   return error === undefined ? undefined : errorInfo(error);
 }
 
-/** A row of a timer's history as users see it. */
+/** Converts a history row to its public view. */
 export function viewRow(timerId: string, row: HistoryRow): HistoryEntry {
   const { detail } = row;
   return {
@@ -207,7 +207,7 @@ export function viewRow(timerId: string, row: HistoryRow): HistoryEntry {
   };
 }
 
-/** An attempt that did not succeed, as users see it. */
+/** Converts a failed attempt to its public view. */
 function viewFailure(failure: AttemptRecord): AttemptView {
   const process = parseProcess(failure.process ?? "");
   return {

@@ -1,10 +1,10 @@
-/** Where blocks are kept for long: files in a directory (`segment-files.ts`), or rows of a database. */
+/** Long-term storage for history blocks: either files in a directory (`segment-files.ts`) or rows in PostgreSQL. */
 
 import { type Block, checkBlock, rowFinder, rowsOf } from "./block.ts";
 import { type DropNote, goneRowsOf, isDropped, readDropNote } from "./pruning.ts";
 import { type BlockFilter, blockFilterOf, type Series, type Summary, seriesNames } from "./summary.ts";
 
-/** Rows that a search has passed. `bytes` is their block if they may match; it is not checked yet. */
+/** A range of rows that a search has scanned past. If they might match, `bytes` is their block, not yet verified. */
 export interface Passed {
   readonly firstN: number;
   readonly minMs: number;
@@ -12,35 +12,35 @@ export interface Passed {
 }
 
 /**
- * The blocks of one log. Within a series each block ends with a later row than the one before. It may begin with rows of the one before, if
- * two processes have closed blocks at different rows. All methods throw or reject with errors of the disk or the database.
+ * Stores one log's history blocks. Within a series, each block ends with a later row than the previous one. Blocks can overlap if two
+ * processes sealed them at different rows. Any method can throw or reject with a disk or database error.
  */
 export interface Archive {
-  /** The blocks of a series that may match, newest first. Each step is short. */
+  /** Yields a series' blocks that might match, newest first. Each step is short. */
   find(series: Series, filter: BlockFilter): AsyncIterable<Passed>;
-  /** Adds a block, unless its series has its last row already. One call at a time. */
+  /** Appends a block, unless the series already has its last row. Calls must not overlap. */
   append(block: Block): Promise<void>;
-  /** Resolves when all blocks that were added survive a power failure. */
+  /** Resolves once every appended block is durable. */
   sync(): Promise<void>;
-  /** The groups of blocks that can be dropped; those of a series oldest first. */
+  /** Lists the segments, which are the units of pruning. Within a series, the oldest comes first. */
   segments(): Promise<readonly Summary[]>;
-  /** Removes one of `segments`. Does nothing if the segment has grown since. */
+  /** Deletes one of `segments`. Does nothing if it has grown since it was listed. */
   drop(segment: Summary): void | Promise<void>;
-  /** The text that says what was dropped; undefined if nothing was. */
+  /** Reads the serialized record of what has been pruned, or undefined if nothing has. */
   readDropped(): string | undefined | Promise<string | undefined>;
   writeDropped(text: string): void | Promise<void>;
   close(): void;
 }
 
-// Reads all blocks of an archive, for `kron doctor` and for copies.
+// Full scans of an archive, for `kron doctor` and for copying.
 
-/** A block that cannot be read. */
+/** An unreadable block. */
 export interface DamagedBlock {
   readonly series: Series;
   readonly firstN: number;
 }
 
-/** The blocks that begin with one of the first `count` rows; those of a series newest first. Rejects as the archive does. */
+/** Yields the blocks that start within the first `count` rows, newest first within each series. Propagates the archive's errors. */
 export async function* blocksOf(archive: Archive, count: number): AsyncGenerator<Block | DamagedBlock, void> {
   for (const series of seriesNames) {
     for await (const { firstN, bytes } of archive.find(series, blockFilterOf({ below: count + 1 }))) {
@@ -49,25 +49,25 @@ export async function* blocksOf(archive: Archive, count: number): AsyncGenerator
   }
 }
 
-/** The rows of a series that can be read. */
+/** Totals for a series' readable rows. */
 export interface KeptRows {
   readonly series: Series;
   rows: number;
   bytes: number;
-  /** When the earliest of them has finished. */
+  /** When the earliest of them finished. */
   sinceMs: number;
 }
 
-/** The account of the first `count` rows. */
+/** Accounts for each of the first `count` rows. */
 export interface ExaminedHistory extends DropNote {
   readonly count: number;
   readonly kept: readonly KeptRows[];
   readonly damaged: readonly DamagedBlock[];
-  /** Rows that are neither kept nor dropped, those of damaged blocks included. */
+  /** Rows that are neither stored nor pruned, including those in damaged blocks. */
   readonly missingRows: number;
 }
 
-/** Checks each block, and counts its rows. Rejects as the archive does. */
+/** Verifies every block and counts its rows. Propagates the archive's errors. */
 export async function examineHistory(archive: Archive, count: number): Promise<ExaminedHistory> {
   const kept: KeptRows[] = [];
   const damaged: DamagedBlock[] = [];

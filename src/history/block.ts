@@ -1,12 +1,13 @@
 /**
- * A block: some rows of one series. It is the unit that is compressed, checked, written and read. docs/internals/history-format.md has the bytes.
+ * A block holds a batch of rows from one series. It's the unit of compression, checksumming, writing, and reading. See
+ * docs/internals/history-format.md for the byte layout.
  *
  *     header   see summary.ts
- *     terms    a hash for each id, tenant, task and tag in the block, sorted
- *     head     the numbers of the rows, column by column; their texts: ids, tasks, tags, processes
- *     body     their values in msgpack: payloads, details, definitions
+ *     terms    a sorted hash of each ID, tenant, task, and tag in the block
+ *     head     the rows' numbers, column by column, then their strings: IDs, tasks, tags, and processes
+ *     body     the rows' msgpack values: payloads, details, and definitions
  *
- * Head and body are compressed apart, so a search reads the body only for rows whose values are wanted.
+ * The head and body are compressed separately, so a search only inflates the body when it needs a row's values.
  */
 
 import { inflateRawSync } from "node:zlib";
@@ -38,22 +39,22 @@ import {
 } from "./summary.ts";
 
 const rowsMax = 1_024;
-/** The distance between columns. With a power of two, all numbers of a row would compete for the same few lines of the processor's cache. */
+/** The distance between columns. With a power of two, all of a row's fields would compete for the same few CPU cache lines. */
 const stride = rowsMax + 8;
-/** A block takes no further row when its texts and values have this size. */
+/** A block is full once its strings and values reach this size. */
 const fullBytes = 32 * 1024;
 const firstBytes = 4_096;
-/** Smaller blocks are not compressed. */
+/** Smaller blocks aren't compressed. */
 const deflatedBytesMin = 512;
 
-/** Where each column begins among the numbers of a block. The last seven hold the numbers of pieces; 0 is for none. */
+/** Each column's offset in a block's number array. The last seven hold `Pieces` item numbers, with 0 meaning none. */
 const column = {
   n: 0,
   run: stride,
   flags: 2 * stride,
   attempts: 3 * stride,
   finishedAtMs: 4 * stride,
-  /** The other times are stored as their distance to a later one. */
+  /** The remaining times are stored as deltas from a later time. */
   dueAgo: 5 * stride,
   startedAgo: 6 * stride,
   scheduledAgo: 7 * stride,
@@ -74,18 +75,18 @@ const column = {
 } as const;
 const numberCount = 22 * stride;
 
-/** The bits of `flags` above the code of the outcome. `waitedFor` follows them. */
+/** The bits of `flags` above the outcome code. `waitedFor` sits above these. */
 const flag = { isManual: 8, hasStarted: 16, isOneShot: 32, hasOwnPayload: 64 } as const;
 const outcomeBits = 7;
 const waitedShift = 7;
 const tagSeparator = "\n";
 const noTags: readonly string[] = Object.freeze([]);
 
-/** Pieces of bytes, one after another, numbered from 1. */
+/** Variable-length byte strings packed into one buffer, numbered from 1. */
 class Pieces {
   bytes: Buffer;
   view: DataView;
-  /** Where each piece ends. */
+  /** Each item's end offset. */
   readonly ends: number[];
   readonly #texts: (string | undefined)[] = [];
 
@@ -103,12 +104,12 @@ class Pieces {
     return this.bytes.subarray(0, this.length);
   }
 
-  /** Empty pieces for the next block, which is usually much like this one. */
+  /** Returns an empty pool sized for the next block, which is usually similar to this one. */
   next(): Pieces {
     return new Pieces(Buffer.allocUnsafeSlow(Math.min(this.length, fullBytes) + firstBytes));
   }
 
-  /** Makes room for a piece of up to `count` bytes, and returns where it begins. */
+  /** Reserves space for an item of up to `count` bytes, and returns its offset. */
   reserve(count: number): number {
     const { length } = this;
     if (length + count <= this.bytes.length) return length;
@@ -119,12 +120,12 @@ class Pieces {
     return length;
   }
 
-  /** Adds the piece that was written up to `end`, and returns its number. */
+  /** Commits the item that was written up to `end`, and returns its number. */
   add(end: number): number {
     return this.ends.push(end) - 1;
   }
 
-  /** Adds the first `count` bytes of `source`. For a few bytes this is faster than `set`, which needs a new array. */
+  /** Adds the first `count` bytes of `source`. For short items this beats `set`, which needs a new typed array. */
   addShort(source: DataView, count: number): number {
     const at = this.reserve(count);
     copyBytes(source, 0, this.view, at, count);
@@ -148,14 +149,14 @@ class Pieces {
   }
 }
 
-/** The numbers of pieces that many rows share. Most rows have the same as the row before. */
+/** Interns items that many rows share. Most rows repeat the previous row's value, so that's the fast path. */
 class Shared<Key> {
   readonly #add: (key: Key) => number;
   readonly #numbers = new Map<Key, number>();
   #lastKey: Key | undefined;
   #lastNumber = 0;
 
-  /** `add` makes the piece, and returns its number. */
+  /** `add` stores a new item and returns its number. */
   constructor(add: (key: Key) => number) {
     this.#add = add;
   }
@@ -174,10 +175,10 @@ class Shared<Key> {
   }
 }
 
-/** The rows of a block, to be searched. */
+/** A block's rows, ready to search. */
 export interface BlockRows {
   readonly count: number;
-  /** Valid only until the next block is read, or a row is added. */
+  /** Only valid until the next block is read or a row is added. */
   readonly numbers: Float64Array;
   readonly texts: Pieces;
   readonly values: () => Pieces;
@@ -187,7 +188,7 @@ const payloadView = new DataView(new ArrayBuffer(copiedBytesMax));
 const [separator0, separator1, separator2] = Buffer.from(tenantSeparator);
 let headWriter: ByteWriter | undefined;
 
-/** The block of a series that takes new rows. */
+/** The block that a series is currently appending to. */
 export class OpenBlock {
   readonly #series: Series;
   readonly #numbers = new Float64Array(numberCount);
@@ -212,7 +213,7 @@ export class OpenBlock {
     return { count: this.#count, numbers: this.#numbers, texts: this.#texts, values: () => values };
   }
 
-  /** Adds the newest row of `state`, as in `HistorySink`. */
+  /** Adds the newest row of `state`. See `HistorySink`. */
   add(state: State, slot: number, row: HistoryRow, ownPayload: unknown): void {
     const { timers } = state;
     const definition = state.definitionOf(slot);
@@ -250,7 +251,7 @@ export class OpenBlock {
     numbers[column.definition + at] = isOnce ? this.#definitions.numberOf(definition) : 0;
   }
 
-  /** Returns the bytes of the block, not compressed, and begins the next one. Undefined if it has no rows. */
+  /** Returns the block's uncompressed bytes and starts a new one. Returns undefined if it has no rows. */
   close(): Buffer | undefined {
     if (this.#count === 0) return undefined;
     headWriter ??= new ByteWriter();
@@ -261,7 +262,7 @@ export class OpenBlock {
     headWriter.raw(this.#texts.used);
     const block = assemble(this.#summary(), "plain", packTerms(this.#terms), headWriter.bytes(), this.#values.used);
     this.#count = 0;
-    // Rows that were read still use the pieces.
+    // Allocate new pools, because rows that were already read still point into the old ones.
     this.#texts = this.#texts.next();
     this.#values = this.#values.next();
     this.#terms = [];
@@ -330,7 +331,7 @@ export class OpenBlock {
     return texts.add(at - 1);
   }
 
-  /** The large payload of a recurring timer would be most of each row, so it is kept only if `isWhole`. */
+  /** A recurring timer's large payload would dominate every row, so it's only stored if `isWhole`. */
   #addPayload({ timers: { payloads } }: State, slot: number, own: unknown, isWhole: boolean): number {
     if (own !== null) return own === noPayload ? 0 : this.#values.addValue(own);
     if (payloads.hasLarge(slot)) return isWhole ? this.#values.addValue(payloads.get(slot)) : 0;
@@ -339,7 +340,7 @@ export class OpenBlock {
   }
 }
 
-/** A column is its first number, and then the steps from row to row, unless all of them are 0. */
+/** Encodes a column as its first value followed by row-to-row deltas, which are omitted if they're all 0. */
 function writeColumn(writer: ByteWriter, numbers: Float64Array, from: number, count: number): void {
   const first = numbers[from] as number;
   let at = from + 1;
@@ -387,7 +388,7 @@ function packTerms(terms: readonly number[]): Uint8Array {
   return new Uint8Array(view.buffer, 0, end);
 }
 
-/** The terms of the block that `bytes` begins with. */
+/** Reads the terms of the block at the start of `bytes`. */
 export function termsOf(bytes: Buffer, { count }: Header): Int32Array {
   const terms = new Int32Array(count);
   const view = viewOf(bytes);
@@ -417,20 +418,20 @@ function partsOf(block: Buffer, { count, offset }: Header): readonly [terms: Buf
   return [block.subarray(headerBytes, headAt), block.subarray(headAt, offset), block.subarray(offset)];
 }
 
-/** A block whose checksums are right. */
+/** A block with valid checksums. */
 export interface Block {
   readonly header: Header;
   readonly bytes: Buffer;
 }
 
-/** The block in `bytes`; undefined if it is damaged. */
+/** Verifies and returns the block in `bytes`, or undefined if it's corrupt. */
 export function checkBlock(bytes: Buffer): Block | undefined {
   const header = readHeader(bytes);
   const isWhole = header?.bytes === bytes.length && header.checksum === crc32(bytes, headerBytes, bytes.length);
   return isWhole && header.kind !== "segment" ? { header, bytes } : undefined;
 }
 
-/** The block in `bytes`, which this process has just made. */
+/** Wraps a block that this process has just built, without verifying it. */
 export function madeBlock(bytes: Buffer): Block {
   return { header: readHeader(bytes) as Header, bytes };
 }
@@ -439,14 +440,14 @@ function isToDeflate({ header }: Block): boolean {
   return header.kind === "plain" && header.bytes >= deflatedBytesMin;
 }
 
-/** The block in the form in which it is stored. It is compressed in another thread. */
+/** Compresses a block for storage, on the thread pool. */
 export async function deflated(block: Block): Promise<Block> {
   if (!isToDeflate(block)) return block;
   const [terms, head, body] = partsOf(block.bytes, block.header);
   return madeBlock(assemble(block.header, "deflated", terms, ...(await Promise.all([deflate(head), deflate(body)]))));
 }
 
-/** As `deflated`, in this thread. */
+/** A synchronous `deflated`. */
 export function deflatedNow(block: Block): Block {
   if (!isToDeflate(block)) return block;
   const [terms, head, body] = partsOf(block.bytes, block.header);
@@ -455,13 +456,13 @@ export function deflatedNow(block: Block): Block {
 
 let readNumbers: Float64Array | undefined;
 
-/** Reads the head of a block. The body is read when it is first needed. */
+/** Decodes a block's head. The body is inflated on first use. */
 export function rowsOf({ header, bytes }: Block): BlockRows {
   const [, storedHead, storedBody] = partsOf(bytes, header);
   const inflate = (stored: Buffer): Buffer =>
     header.kind === "plain" || stored.length === 0 ? stored : inflateRawSync(stored);
   const head = inflate(storedHead);
-  const reader = new ByteReader(head, "a block of history");
+  const reader = new ByteReader(head, "a history block");
   readNumbers ??= new Float64Array(numberCount);
   for (let from = 0; from < numberCount; from += stride) readColumn(reader, readNumbers, from, header.rows);
   const valueEnds = readEnds(reader);
@@ -478,13 +479,13 @@ export function rowsOf({ header, bytes }: Block): BlockRows {
   };
 }
 
-/** Rows are too old if they have finished more than `ageMs` before `nowMs`, unless their timer has an age of its own. */
+/** A row has expired if it finished more than `ageMs` before `nowMs`, unless its timer sets its own `history.age`. */
 export interface RowAge {
   readonly nowMs: number;
   readonly ageMs: number;
 }
 
-/** Returns a function that gives the rows of a block that match and whose `n` is less than `below`, oldest first. */
+/** Returns a function that finds a block's matching rows with a sequence number under `below`, oldest first. */
 export function rowFinder(
   { timerId, tenant, task, tags, mayHold }: HistoryFilter,
   { outcomes, run, sinceMs, beforeMs, above }: BlockFilter,
@@ -522,7 +523,7 @@ export function rowFinder(
   };
 }
 
-/** A row of a block. Its texts and values are read when they are asked for. */
+/** A row in a block. Its strings and values are decoded lazily. */
 class Row implements FinishedRun {
   readonly n: number;
   readonly outcome: RunOutcome;

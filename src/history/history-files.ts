@@ -1,36 +1,36 @@
 /**
- * The names of the files of history, in the folder `history` of a data directory.
+ * File names in a data directory's `history` subdirectory.
  *
- *     <series>-<n>.seg    a segment; n is that of its first row, in 16 digits
- *     dropped.json        what was dropped, and why
- *     <name>.fetched      a file from another node that is not in use yet
+ *     <series>-<n>.seg    a segment, where n is its first row's sequence number in 16 digits
+ *     dropped.json        what has been pruned, and why
+ *     <name>.fetched      a file from another node that isn't in use yet
  */
 
 import { join } from "node:path";
 import type { Disk } from "../ports.ts";
 
-/** The name of the file that says what was dropped. */
+/** The file that records what has been pruned. */
 export const droppedName = "dropped.json";
 
-/** The end of the name of a file from another node. */
+/** The suffix of a file fetched from another node. */
 export const fetchedEnd = ".fetched";
 
-/** The folder, or a file in it. */
+/** Returns the path of the history directory, or of a file in it. */
 export function historyPath(directory: string, name = ""): string {
   return join(directory, "history", name);
 }
 
-/** The name of the segment of a series that begins with this row. */
+/** Returns the file name for a segment that starts at row `firstN`. */
 export function segmentName(series: string, firstN: number): string {
   return `${series}-${String(firstN).padStart(16, "0")}.seg`;
 }
 
-/** Whether a name is that of a segment, or `droppedName`. */
+/** Whether `name` is a segment or `droppedName`. */
 export function isHistoryName(name: string): boolean {
   return name === droppedName || /^[a-z]+-\d{16}\.seg$/.test(name);
 }
 
-/** All names in the folder, sorted; none if it does not exist. */
+/** Lists the history directory, sorted. Returns an empty array if it doesn't exist. */
 export function listHistory(directory: string, disk: Disk): string[] {
   const folder = historyPath(directory);
   return disk.exists(folder) ? disk.list(folder).sort() : [];

@@ -1,4 +1,4 @@
-/** Moves closed blocks from memory to the archive, and drops old ones there. Blocks are compressed, and synced only for a checkpoint. */
+/** Moves closed blocks from memory to the archive, and prunes old ones. Blocks are compressed, and only synced at a checkpoint. */
 
 import { assert } from "../primitives/assert.ts";
 import { codeOf, KronError } from "../primitives/errors.ts";
@@ -10,18 +10,18 @@ import type { History } from "./history.ts";
 import { bytesOf, chooseDropped, type DropReason, expiryOf, withDropped } from "./pruning.ts";
 import type { Series, Summary } from "./summary.ts";
 
-/** Blocks that are compressed at one time. The syncs of the journal need the same threads. */
+/** How many blocks to compress concurrently. The journal's fsyncs share the same thread pool. */
 const blocksAtOnce = 4;
-/** If the archive fails for so long, rows are given up, dead runs last. */
+/** If the archive keeps failing until this much is buffered, we discard rows, with dead runs going last. */
 const waitingBytesMax = 128 << 20;
 
-/** Writes the history of the process that owns a log. */
+/** Writes the history for the process that holds the log. */
 export class HistoryWriter implements CheckpointedHistory {
   onFull: () => void = () => undefined;
   readonly #history: History;
   readonly #archive: Archive;
   readonly #report: ReportSnapshot;
-  /** Writes some of the blocks that wait. */
+  /** The write in progress, if any. */
   #writing: Promise<void> | undefined;
   /** False while the archive's drop note is behind `History.note`. */
   #isNoteSaved = true;
@@ -32,7 +32,7 @@ export class HistoryWriter implements CheckpointedHistory {
 
   constructor(history: History, report: ReportSnapshot) {
     this.#history = history;
-    assert(history.archive !== undefined, "written history has an archive");
+    assert(history.archive !== undefined, "a history that is being written has an archive");
     this.#archive = history.archive;
     this.#report = report;
     history.recent.onClosed = () => this.#wake();
@@ -60,7 +60,7 @@ export class HistoryWriter implements CheckpointedHistory {
     const retained = segments.filter((segment) => !chosen.some(([one]) => one === segment));
     this.#storedBytes = bytesOf(retained);
     if (chosen.length > 0) {
-      // If a power failure took these rows' entries, their numbers would be reused for rows that the note claims to have counted.
+      // If a power failure lost these rows' entries, their numbers would be reused for rows that the note claims to have counted.
       await syncLog();
       await this.#countDropped(segments, chosen);
     }
@@ -118,7 +118,7 @@ export class HistoryWriter implements CheckpointedHistory {
     this.#archive.close();
   }
 
-  /** After an error, the next block tries again. The next checkpoint reports it. */
+  /** After an error, the next block triggers a retry, and the next checkpoint reports the failure. */
   #wake(): void {
     if (this.#writing !== undefined || this.#isClosed) return;
     const goOn = (): void => {
@@ -136,12 +136,12 @@ export class HistoryWriter implements CheckpointedHistory {
 
   async #write(): Promise<void> {
     const { recent } = this.#history;
-    // `apply` is under way.
+    // Yield, because we may have been called from inside `apply`.
     await Promise.resolve();
     const blocks = recent.waiting.slice(0, blocksAtOnce);
     const stored = await Promise.all(blocks.map(deflated));
     for (const [at, block] of stored.entries()) {
-      if (this.#isClosed) throw new KronError("KRON_STOPPED", "The runtime has been shut down");
+      if (this.#isClosed) throw new KronError("KRON_STOPPED", "Kron has been shut down");
       await this.#archive.append(block);
       recent.remove((one) => one === blocks[at]);
       this.#storedBytes += block.bytes.length;

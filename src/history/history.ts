@@ -1,6 +1,6 @@
 /**
- * Reads history: the rows in memory, then those of the archive. The four series are merged by `n`. A series is read only when it may have
- * the next row, so a question about a run that has just ended touches no file.
+ * Reads the run history, first from memory and then from the archive. The four series are merged by sequence number. A series is only read
+ * when it might hold the next row, so a query for a run that just finished never touches a file.
  */
 
 import type {
@@ -32,11 +32,11 @@ import {
   seriesNames,
 } from "./summary.ts";
 
-/** The parts that `History` needs. */
+/** The dependencies of `History`. */
 export interface HistoryParts {
-  /** Its new rows are kept from now on, or since an earlier `RecentBlocks.of`. */
+  /** Its rows are recorded from now on, or from an earlier call to `RecentBlocks.of`. */
   readonly state: State;
-  /** Without one, all rows stay in memory. */
+  /** Without an archive, all rows stay in memory. */
   readonly archive?: Archive | undefined;
   readonly retention: Retention;
   readonly clock: Pick<Clock, "nowMs">;
@@ -44,26 +44,26 @@ export interface HistoryParts {
   readonly report?: ReportSnapshot;
 }
 
-/** The result of one step in a series. */
+/** One step of a scan through a series. */
 interface Step {
   /** Oldest first. */
   readonly rows: FinishedRun[];
-  /** The series has no further rows from this `n` on. */
+  /** The series has no more rows at or above this sequence number. */
   readonly below: number;
   readonly reachedMs?: number | undefined;
 }
 
-/** How far a search has come in one series. */
+/** A scan's position in one series. */
 interface Position {
   readonly steps: AsyncGenerator<Step, void>;
   below: number;
-  /** Rows that wait for newer ones of other series, oldest first. */
+  /** Rows held back until newer rows from other series have been yielded, oldest first. */
   rows: FinishedRun[];
 }
 
 const deadBit = 1 << outcomeCode("DEAD");
 
-/** The history of one state. */
+/** The run history for one state. */
 export class History implements HistorySource {
   readonly recent: RecentBlocks;
   readonly archive: Archive | undefined;
@@ -97,7 +97,7 @@ export class History implements HistorySource {
 
   /**
    * Checks that every row is either stored or accounted for in the drop note, and sets `missingRows`. It runs once, and relies on segment
-   * summaries where it can, so it doesn't notice damage inside a block. Rejects as the archive does.
+   * summaries where it can, so it doesn't notice damage inside a block. Propagates the archive's errors.
    */
   verify(): Promise<void> {
     this.#verifying ??= this.#verify().catch((error: unknown) => {
@@ -195,7 +195,7 @@ export class History implements HistorySource {
     find: (rows: BlockRows, below: number) => FinishedRun[],
   ): AsyncGenerator<Step, void> {
     const { recent, archive } = this;
-    // Both are taken at one instant. Blocks that are closed later have no other rows, and are in the archive before they leave the list.
+    // Snapshot both lists together. Blocks that close later contain no other rows, and reach the archive before they leave the list.
     const { waiting } = recent;
     const open = recent.openOf(series);
     let below = Math.min(filter.below, recent.closedCountOf(series) + 1);
@@ -230,7 +230,7 @@ function hasOutcomes(series: Series, { outcomes }: BlockFilter): boolean {
   return (outcomes & (series === "dead" ? deadBit : ~deadBit)) !== 0;
 }
 
-/** Removes the rows from `n` on, and returns them newest first. */
+/** Removes the rows at or above sequence number `n`, and returns them newest first. */
 function takeFrom(positions: readonly Position[], n: number): FinishedRun[] {
   const taken: FinishedRun[] = [];
   let isMixed = false;

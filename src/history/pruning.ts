@@ -1,8 +1,8 @@
 /**
  * Decides which segments to drop, and records what was dropped.
  *
- * A segment is dropped once all of its rows are older than `history.age`. Above `history.size`, the oldest segment of one series goes: busy
- * timers while they take more than an eighth of the space, then the largest series, and dead runs last.
+ * A segment is dropped once all of its rows are older than `history.age`. Above `history.size`, we drop the oldest segment of one series at
+ * a time: high-frequency timers while they use more than an eighth of the space, then the largest series, and dead runs last.
  *
  * Dropped rows can come back, because replaying the log recreates every row after the snapshot. The drop note therefore records which row
  * numbers it has counted, and a row in one of those ranges is never counted again, either as dropped or as retained.
@@ -12,16 +12,16 @@ import type { Retention } from "../core/model/history.ts";
 import type { Archive } from "./archive.ts";
 import { type Series, type Summary, seriesNames } from "./summary.ts";
 
-/** The option that a segment was dropped for. */
+/** The retention limit that caused a segment to be dropped. */
 export type DropReason = "age" | "size";
 
-/** All rows of a series that were dropped for one reason. */
+/** Totals for the rows that were dropped from one series for one reason. */
 export interface Dropped {
   readonly series: Series;
   readonly reason: DropReason;
   readonly rows: number;
   readonly bytes: number;
-  /** When the latest of them had finished. */
+  /** When the most recent of them finished. */
   readonly untilMs: number;
 }
 
@@ -37,12 +37,12 @@ export interface DropNote {
   readonly lostRows: number;
 }
 
-/** The note of an archive that has never dropped anything. */
+/** The note for an archive that has never dropped anything. */
 export const emptyDropNote: DropNote = { dropped: [], ranges: [], lostRows: 0 };
 
 const busyShare = 1 / 8;
 
-/** The segments to drop, with the reason. Those of a series are given, and returned, oldest first. */
+/** Chooses the segments to drop, and why. Within a series, both the input and the output are oldest first. */
 export function chooseDropped(
   segments: readonly Summary[],
   retention: Retention,
@@ -70,7 +70,7 @@ export function expiryOf({ maxMs, ageMs }: Summary, retention: Retention): numbe
   return maxMs + Math.max(ageMs, retention.ageMs);
 }
 
-/** The total size of these segments. */
+/** Returns the total size of these segments. */
 export function bytesOf(segments: readonly Summary[]): number {
   return segments.reduce((sum, { bytes }) => sum + bytes, 0);
 }
@@ -108,12 +108,12 @@ export function isDropped({ ranges }: DropNote, series: Series, firstN: number, 
   return ranges.some((one) => one.series === series && one.firstN <= lastN && firstN <= one.lastN);
 }
 
-/** The number of rows that were dropped or written off. */
+/** Returns the number of rows that were dropped or written off. */
 export function goneRowsOf({ dropped, lostRows }: DropNote): number {
   return dropped.reduce((sum, { rows }) => sum + rows, lostRows);
 }
 
-/** Reads the note of an archive. A damaged note counts as empty, so its rows are reported as missing. Rejects as the archive does. */
+/** Reads an archive's note. A corrupt note counts as empty, so its rows are reported as missing. Propagates the archive's errors. */
 export async function readDropNote(archive: Archive): Promise<DropNote> {
   const text = await archive.readDropped();
   if (text === undefined) return emptyDropNote;

@@ -1,4 +1,4 @@
-/** The rows that are only in memory: an open block for each series, and the closed blocks that wait to be written. */
+/** The history rows that exist only in memory: an open block per series, and the closed blocks that are waiting to be written. */
 
 import type { HistoryRow, HistorySink } from "../core/model/history.ts";
 import { isOneShot } from "../core/plan/recurrence.ts";
@@ -6,22 +6,22 @@ import type { State } from "../core/state/state.ts";
 import { type Block, deflatedNow, madeBlock, OpenBlock } from "./block.ts";
 import { type Series, seriesNames } from "./summary.ts";
 
-/** A timer is busy if its due times are closer to each other than this. */
+/** A timer that runs more often than this belongs to the `busy` series. */
 const busyMs = 30 * 60_000;
-/** Above this, new blocks are compressed at once. A replay makes them faster than another thread would compress them. */
+/** Above this backlog, new blocks are compressed synchronously. Replay produces them faster than the thread pool can compress them. */
 const plainBytesMax = 8 << 20;
 
-/** Takes the new rows of one state. */
+/** Receives a state's new history rows. */
 export class RecentBlocks implements HistorySink {
   readonly state: State;
-  /** Rows up to this `n` were added before. They are in the archive. */
+  /** Rows up to this sequence number predate this sink, and are in the archive. */
   readonly baseCount: number;
-  /** Called when a block begins to wait, during `apply`. Must not throw. */
+  /** Called during `apply` when a block closes. Must not throw. */
   onClosed: () => void = () => undefined;
   /** The earliest finish time of any row added so far. */
   oldestMs = Number.POSITIVE_INFINITY;
   readonly #open: { [Name in Series]?: OpenBlock } = {};
-  /** The `n` of the last row in a closed block. */
+  /** The sequence number of the last row in a closed block, per series. */
   readonly #closedCounts: { [Name in Series]?: number } = {};
   #waiting: readonly Block[] = [];
   #waitingBytes = 0;
@@ -31,14 +31,14 @@ export class RecentBlocks implements HistorySink {
     this.baseCount = state.historyCount;
   }
 
-  /** The sink of `state`. The first call makes it, so call it before entries are applied whose rows are wanted. */
+  /** Returns the sink for `state`, installing it on the first call. Call it before applying any entries whose rows you need. */
   static of(state: State): RecentBlocks {
     const recent = state.historySink instanceof RecentBlocks ? state.historySink : new RecentBlocks(state);
     state.historySink = recent;
     return recent;
   }
 
-  /** Oldest first. The list is replaced when it changes. */
+  /** Oldest first. The array is replaced, not mutated, on every change. */
   get waiting(): readonly Block[] {
     return this.#waiting;
   }
@@ -51,7 +51,7 @@ export class RecentBlocks implements HistorySink {
     return this.#open[series];
   }
 
-  /** No row in a closed block of the series has a greater `n`. */
+  /** Returns an upper bound on the sequence numbers in a series' closed blocks. */
   closedCountOf(series: Series): number {
     return this.#closedCounts[series] ?? this.baseCount;
   }
@@ -64,12 +64,12 @@ export class RecentBlocks implements HistorySink {
     if (open.isFull) this.#close(series);
   }
 
-  /** Closes the open blocks, so that no block has rows from before and after this call. */
+  /** Closes the open blocks, so that no block straddles this point. */
   closeAll(): void {
     for (const series of seriesNames) this.#close(series);
   }
 
-  /** Removes waiting blocks, as they are written or no longer wanted. */
+  /** Removes waiting blocks that have been written or discarded. */
   remove(isGone: (block: Block) => boolean): void {
     this.#waiting = this.#waiting.filter((block) => !isGone(block));
     this.#waitingBytes = this.#waiting.reduce((sum, { bytes }) => sum + bytes.length, 0);
@@ -92,7 +92,7 @@ export class RecentBlocks implements HistorySink {
   }
 }
 
-/** It follows from the state alone, so a row has the same series on each node and after each replay. */
+/** Depends only on the state, so a row lands in the same series on every node and in every replay. */
 function seriesOf(state: State, slot: number, row: HistoryRow): Series {
   if (row.outcome === "DEAD") return "dead";
   const definition = state.definitionOf(slot);

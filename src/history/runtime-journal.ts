@@ -10,42 +10,39 @@ import type { CheckpointedJournal, CheckpointKeeper } from "../snapshot/checkpoi
 import type { OpenedSnapshot } from "../snapshot/open-snapshot.ts";
 import type { Archive } from "./archive.ts";
 
-/** The parts that a log needs from its runtime. */
+/** What a log needs from its runtime in order to start. */
 export interface Beginning {
   readonly engine: Engine;
   /** Identifies this runtime. */
   readonly boot: string;
-  /** Makes the engine lead. Call it when all entries are applied. */
+  /** Makes the engine the leader. Call it once all entries have been applied. */
   readonly lead: () => void;
   readonly snapshot: OpenedSnapshot;
   readonly snapshots: CheckpointKeeper;
 }
 
-/** The log, as a runtime uses it. */
+/** The log, as seen by a runtime. */
 export interface RuntimeJournal extends CheckpointedJournal {
-  /** Entries without an outcome. */
+  /** The number of entries that haven't settled yet. */
   readonly pendingCount: number;
-  /** Whether the log is in a database, and its directory is removed at the end; default no. */
+  /** Whether the log is in a database, in which case its local directory is deleted on close. Default: false. */
   readonly isRemote?: boolean;
-  /** Where its history is kept; default its directory. */
+  /** Where the history is stored. Default: the log's directory. */
   readonly archive?: Archive;
-  /** Names the log in the lines of the logger; default its directory. */
+  /** Identifies the log in logger output. Default: its directory. */
   readonly logFields?: object;
-  /** The members of the cluster, for snapshots; undefined without a cluster. */
+  /** Returns the encoded cluster membership, for snapshots. Absent without a cluster. */
   members?(): Uint8Array;
-  /** The cluster, for its operations; undefined without one. */
+  /** Returns the cluster, if there is one. */
   cluster?(): ClusterControl | undefined;
-  /** Starts to accept entries from the engine, which schedules when this node leads. */
+  /** Starts accepting entries from the engine, which schedules work whenever this node is the leader. */
   begin(beginning: Beginning): Promise<void>;
-  /**
-   * Transfers the leadership before this runtime waits for its runs, so that another node can start new ones. Undefined
-   * without a cluster.
-   */
+  /** Transfers leadership before this runtime drains, so that another node can start new runs. Absent without a cluster. */
   retire?(): Promise<void>;
-  /** Resolves when all proposals are synced or refused. No more are accepted. */
+  /** Stops accepting proposals, and resolves once all of them are synced or rejected. */
   drain(): Promise<void>;
   close(): Promise<void>;
 }
 
-/** Locks the log of a runtime. */
+/** Acquires the lock on a runtime's log. */
 export type LockRuntimeJournal = LockLog<RuntimeJournal>;

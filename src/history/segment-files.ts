@@ -1,8 +1,8 @@
 /**
- * The archive of a data directory: segments in its folder `history`.
+ * The file-based archive: segments in a data directory's `history` subdirectory.
  *
- * A checkpoint syncs the files, and its snapshot has the number of the last row. Later rows may be incomplete after a crash, or of entries
- * that the journal has lost. So they are cut off, and the replay of the journal makes them again.
+ * A checkpoint syncs the files, and its snapshot records the last row's sequence number. After a crash, later rows may be torn, or may come
+ * from entries that the journal lost. We truncate them, and replaying the journal recreates them.
  *
  * The constructor only lists the directory. Files are opened on first use.
  */
@@ -20,44 +20,44 @@ import { droppedName, historyPath, isHistoryName, listHistory, segmentName } fro
 import { blocksMax, SegmentReader, type StoredBlock } from "./segment.ts";
 import { type BlockFilter, type Header, joined, mayMatch, type Series, type Summary } from "./summary.ts";
 
-/** How to open the files. */
+/** Options for `SegmentFiles`. */
 export interface SegmentFilesParts {
   readonly directory: string;
   readonly disk: Disk;
-  /** The number of rows as of the snapshot. Later blocks are not used. */
+  /** The number of rows as of the snapshot. Later blocks are ignored. */
   readonly count: number;
-  /** Only for the process that has the lock of the directory. Segments are small enough to follow these limits. */
+  /** Set only by the process that holds the directory lock. Segments are kept small enough to enforce these limits. */
   readonly retention?: Retention | undefined;
 }
 
 interface Segment {
   readonly path: string;
   summary: Summary;
-  /** Its trailer once it is sealed, and its blocks before that. */
+  /** Its trailer once it's sealed, and its list of blocks until then. */
   index: Header | StoredBlock[];
 }
 
-/** A file that is open for writing. */
+/** A file that's open for writing. */
 interface Written {
   readonly file: FileHandle;
-  /** Bytes from here on are not synced; undefined if all are. */
+  /** The offset of the first unsynced byte, or undefined if everything is synced. */
   unsyncedAt: number | undefined;
   hasSyncFailed: boolean;
 }
 
 const bytesMax = 8 << 20;
-/** Sealing sorts them in one step, in some 3 ms. */
+/** Sealing sorts all terms in one step, which takes about 3 ms at this limit. */
 const termsMax = 1 << 17;
-/** A segment takes at most this share of `history.size`, and of `history.age`. */
+/** A segment covers at most these fractions of `history.size` and `history.age`. */
 const sizeShare = 1 / 32;
 const ageShare = 1 / 8;
 
-/** The segments of one directory. */
+/** The segments in one data directory. */
 export class SegmentFiles implements Archive {
   readonly #parts: SegmentFilesParts;
   readonly #names: readonly string[];
   #loading: Promise<void> | undefined;
-  /** Those of a series oldest first. The list is replaced when it changes, as searches keep it. */
+  /** Oldest first within each series. The array is replaced on every change, because scans in progress hold on to it. */
   #segments: readonly Segment[] = [];
   readonly #written = new Map<Segment, Written>();
   #isFolderChanged = false;
@@ -128,7 +128,7 @@ export class SegmentFiles implements Archive {
   }
 
   drop(summary: Summary): void {
-    // A segment that has got a block meanwhile has another summary.
+    // If the segment has gained a block in the meantime, its summary is a different object.
     const segment = this.#segments.find((one) => one.summary === summary);
     if (segment === undefined) return;
     this.#release(segment);
@@ -175,7 +175,7 @@ export class SegmentFiles implements Archive {
     this.#segments = segments;
   }
 
-  /** Reads what a file has up to the snapshot, and cuts off the rest. Undefined if that is nothing. */
+  /** Loads a file's blocks up to the snapshot, and truncates the rest. Returns undefined if nothing is left. */
   #open(path: string): Segment | undefined {
     const { disk, count } = this.#parts;
     const found = this.#read(path, (reader) => {
@@ -199,7 +199,7 @@ export class SegmentFiles implements Archive {
     return segment;
   }
 
-  /** Undefined if the file was dropped. */
+  /** Returns undefined if the file has been deleted. */
   #read<Result>(path: string, read: (reader: SegmentReader) => Result): Result | undefined {
     const { disk } = this.#parts;
     let file: FileHandle | undefined;
@@ -245,7 +245,7 @@ export class SegmentFiles implements Archive {
     const file = this.#writtenOf(segment, at);
     const { index, trailer } = new SegmentReader(disk, file).seal(blocks, segment.summary);
     writeFully(disk, file, index, at);
-    // A failed write may have left more.
+    // An earlier failed write may have left extra bytes.
     disk.truncate(file, trailer.bytes);
     segment.summary = trailer;
     segment.index = trailer;
@@ -255,7 +255,7 @@ export class SegmentFiles implements Archive {
     writeFully(this.#parts.disk, this.#writtenOf(segment, at), bytes, at);
   }
 
-  /** The file of a segment, which is about to change from `at` on. */
+  /** Opens a segment for writing, and marks it dirty from `at` on. */
   #writtenOf(segment: Segment, at: number): FileHandle {
     const open = (): FileHandle => this.#parts.disk.openWrite(segment.path, { create: true });
     const written = this.#written.get(segment) ?? { file: open(), unsyncedAt: at, hasSyncFailed: false };
@@ -268,7 +268,7 @@ export class SegmentFiles implements Archive {
     const { disk } = this.#parts;
     const { file, unsyncedAt: at } = written;
     if (at === undefined) return;
-    // After a failed sync the system may count the bytes as written, although they are not.
+    // After a failed fsync, the kernel may mark the pages clean even though they never reached the disk, so write them again.
     if (written.hasSyncFailed) {
       writeFully(disk, file, new SegmentReader(disk, file).read(at, segment.summary.bytes - at), at);
     }

@@ -1,10 +1,10 @@
 /**
- * A segment: a file with blocks of one series. Blocks are only appended. A full segment is sealed with an index, so that a search reads a
- * few bytes of it for each term. docs/internals/history-format.md has the bytes.
+ * A segment is an append-only file of blocks from one series. When it's full, it's sealed with an index, so that a search only has to read
+ * a few bytes per term. See docs/internals/history-format.md for the byte layout.
  *
- *     blocks ┼ entries: term and number of its block ┼ buckets of entries ┼ table: header and position of each block ┼ trailer
+ *     blocks ┼ entries: term and block number ┼ buckets of entries ┼ table: each block's header and offset ┼ trailer
  *
- * The index only repeats what the blocks say. If it is missing or damaged, the blocks are read instead.
+ * The index is redundant. If it's missing or corrupt, we scan the blocks instead.
  */
 
 import { crc32 } from "../journal/format/frame.ts";
@@ -23,23 +23,25 @@ import {
   writeHeader,
 } from "./summary.ts";
 
-/** An entry has this many bits for its block, and the lowest bits of its term in the rest. The highest bits of a term choose its bucket. */
+/**
+ * An index entry uses this many bits for its block number, and the rest for its term's low bits. The term's high bits select the bucket.
+ */
 const blockBits = 12;
-/** The most blocks of a segment. */
+/** The maximum number of blocks in a segment. */
 export const blocksMax = 1 << blockBits;
 const entriesPerBucket = 64;
 const bucketBytes = 12;
 const tableRowBytes = headerBytes + 4;
 
-/** A block in its file. */
+/** A block's location in its file. */
 export interface StoredBlock {
   readonly header: Header;
   readonly at: number;
-  /** Undefined until they are needed. */
+  /** Loaded lazily. */
   terms?: Int32Array;
 }
 
-/** An open file of a segment. */
+/** Reads an open segment file. */
 export class SegmentReader {
   readonly #disk: Disk;
   readonly #file: FileHandle;
@@ -53,7 +55,7 @@ export class SegmentReader {
     return this.#disk.size(this.#file);
   }
 
-  /** Fewer bytes at the end of the file, and none if the medium cannot be read. */
+  /** Returns a short read at the end of the file, and an empty buffer on an I/O error. */
   read(at: number, count: number): Buffer {
     const bytes = Buffer.allocUnsafe(count);
     try {
@@ -64,21 +66,21 @@ export class SegmentReader {
     }
   }
 
-  /** The trailer; undefined if the segment is not sealed. */
+  /** Returns the trailer, or undefined if the segment isn't sealed. */
   trailer(): Header | undefined {
     const { size } = this;
     const trailer = readHeader(this.read(Math.max(0, size - headerBytes), headerBytes));
     return trailer?.kind === "segment" && trailer.bytes === size ? trailer : undefined;
   }
 
-  /** The blocks, by their own headers. After a damaged header it continues with the next good one. */
+  /** Finds the blocks by following their headers. After a corrupt header, it resynchronizes at the next valid one. */
   scan(): StoredBlock[] {
     const { size } = this;
     const blocks: StoredBlock[] = [];
     let whole: Buffer | undefined;
     for (let at = 0; at >= 0 && at < size; ) {
       const header = whole === undefined ? readHeader(this.read(at, headerBytes)) : readHeader(whole, at);
-      // The table repeats the headers, but these are not later than the last block.
+      // The index table repeats the headers, but those never come after the last block in row order.
       const isNext = header !== undefined && header.lastN > (blocks.at(-1)?.header.lastN ?? 0);
       if (isNext && header.kind !== "segment" && at + header.bytes <= size) {
         blocks.push({ header, at });
@@ -97,13 +99,13 @@ export class SegmentReader {
     return block.terms;
   }
 
-  /** Those of `blocks` that may match. */
+  /** Filters `blocks` to those that might match. */
   choose(blocks: readonly StoredBlock[], filter: BlockFilter): StoredBlock[] {
     const hasTerms = (block: StoredBlock): boolean => filter.terms.every((term) => this.termsOf(block).includes(term));
     return blocks.filter((block) => mayMatch(block.header, filter) && hasTerms(block));
   }
 
-  /** The blocks of a sealed segment that may match, oldest first. */
+  /** Uses a sealed segment's index to find the blocks that might match, oldest first. */
   find(trailer: Header, filter: BlockFilter): StoredBlock[] {
     let numbers: readonly number[] | undefined;
     for (const term of filter.terms) {
@@ -121,7 +123,7 @@ export class SegmentReader {
       .filter(({ header }) => mayMatch(header, filter));
   }
 
-  /** The numbers of the blocks that may have a term, in order; undefined if the index is damaged. */
+  /** Returns the numbers of the blocks that might contain a term, in order, or undefined if the index is corrupt. */
   #blocksWith({ offset, count }: Header, term: number): ReadonlySet<number> | undefined {
     const bucket = this.read(offset - (count - bucketOf(term, count)) * bucketBytes, bucketBytes);
     if (bucket.length < bucketBytes || bucket.readUInt32LE(4) > offset) return undefined;
@@ -135,7 +137,7 @@ export class SegmentReader {
     return numbers;
   }
 
-  /** The bytes that seal a segment with these blocks, whose summary is `summary`. They belong at `summary.bytes`. */
+  /** Builds the index and trailer that seal a segment. Write them at offset `summary.bytes`. */
   seal(blocks: readonly StoredBlock[], summary: Summary): { readonly index: Buffer; readonly trailer: Header } {
     const terms = blocks.map((block) => this.termsOf(block));
     const termCount = terms.reduce((sum, { length }) => sum + length, 0);
@@ -168,12 +170,12 @@ function bucketOf(term: number, count: number): number {
   return Math.floor(((term >>> 0) * count) / 2 ** 32);
 }
 
-/** Inverted, so that zeros are no empty bucket. */
+/** Inverted, so that zeroed bytes don't pass for an empty bucket. */
 function checksumOf(entries: Buffer): number {
   return ~crc32(entries, 0, entries.length);
 }
 
-/** Writes the terms of each block to their buckets, by a counting sort. Returns where each bucket ends. */
+/** Distributes each block's terms into their buckets with a counting sort. Returns each bucket's end offset. */
 function writeEntries(terms: readonly Int32Array[], count: number, entries: DataView): Uint32Array {
   const sizes = new Uint32Array(count);
   for (const ofBlock of terms) for (const term of ofBlock) (sizes[bucketOf(term, count)] as number) += 4;

@@ -1,4 +1,6 @@
-/** What a block or a segment says about its rows, so that a search can skip it. docs/internals/history-format.md has the bytes. */
+/**
+ * Block and segment summaries, which let a search skip rows without reading them. See docs/internals/history-format.md for the byte layout.
+ */
 
 import type { HistoryFilter } from "../core/model/history.ts";
 import { outcomeCode } from "../core/model/outcome.ts";
@@ -6,37 +8,37 @@ import { crc32 } from "../journal/format/frame.ts";
 import { viewOf, writeUtf8 } from "../primitives/bytes.ts";
 
 /**
- * Rows are kept in four series, so that they can be dropped at different times: dead runs; other rows of one-shots; of recurring timers;
- * and of timers that are due more often than twice an hour.
+ * Rows are split into four series that can be pruned independently: dead runs, other one-time runs, recurring timers, and timers that run
+ * more often than every 30 minutes.
  */
 export const seriesNames = ["dead", "jobs", "timers", "busy"] as const;
 
 /** One of `seriesNames`. */
 export type Series = (typeof seriesNames)[number];
 
-/** Facts about some rows of one series. */
+/** Summary statistics for a range of rows in one series. */
 export interface Summary {
   readonly series: Series;
   readonly rows: number;
-  /** A bit for the code of each outcome, and `overlapBit`. */
+  /** A bit for each outcome code that's present, plus `overlapBit`. */
   readonly outcomes: number;
   readonly firstN: number;
   readonly lastN: number;
-  /** The least and the greatest `finishedAtMs`. The clock may have been set back, so they can be of any row. */
+  /** The minimum and maximum `finishedAtMs`. These aren't necessarily the first and last rows, since the clock can be set back. */
   readonly minMs: number;
   readonly maxMs: number;
   readonly minRun: number;
   readonly maxRun: number;
-  /** The longest `history.age` that their timers have themselves; 0 for none. */
+  /** The longest per-timer `history.age` among the rows, or 0 if none is set. */
   readonly ageMs: number;
-  /** Of the block or the segment. */
+  /** The size of the block or segment. */
   readonly bytes: number;
 }
 
 /** Set in `Summary.outcomes` if some rows are in two blocks, which makes `Summary.rows` too high. See `Archive`. */
 export const overlapBit = 1 << 8;
 
-/** The summary of the rows of both. `one` has the older rows. */
+/** Merges two summaries. `one` must have the older rows. */
 export function joined(one: Summary, other: Summary): Summary {
   return {
     series: one.series,
@@ -53,20 +55,20 @@ export function joined(one: Summary, other: Summary): Summary {
   };
 }
 
-/** The first bytes of a block, or the last of a sealed segment. */
+/** A block's header, or a sealed segment's trailer. */
 export interface Header extends Summary {
   readonly kind: keyof typeof marks;
-  /** The checksum of the rest of a block, or of the table of a segment. */
+  /** The checksum of the rest of the block, or of the segment's table. */
   readonly checksum: number;
-  /** Of a block: the number of its terms. Of a segment: the number of its buckets. */
+  /** The number of terms in a block, or of buckets in a segment. */
   readonly count: number;
-  /** Of a block: where its body begins. Of a segment: where its table begins. */
+  /** The offset of a block's body, or of a segment's table. */
   readonly offset: number;
 }
 
 const marks = { plain: "KHBp", deflated: "KHBd", segment: "KHS1" } as const;
 const kinds = new Map(Object.entries(marks).map(([kind, mark]) => [mark as string, kind as Header["kind"]]));
-/** The beginning of the header of each block. */
+/** The magic bytes that every block header starts with. */
 export const blockMark = "KHB";
 const words = ["checksum", "count", "offset", "bytes", "rows"] as const;
 const floats = ["firstN", "lastN", "minMs", "maxMs", "minRun", "maxRun", "ageMs"] as const;
@@ -76,7 +78,7 @@ const floatsAt = wordsAt + 4 * words.length;
 /** The size of a header. */
 export const headerBytes = floatsAt + 8 * floats.length + 4;
 
-/** Writes `header` into `target`, from `at` on. */
+/** Writes `header` into `target` at offset `at`. */
 export function writeHeader(header: Header, target: Buffer, at: number): void {
   target.write(marks[header.kind], at, "latin1");
   target.writeUInt16LE(seriesNames.indexOf(header.series), at + 4);
@@ -86,7 +88,7 @@ export function writeHeader(header: Header, target: Buffer, at: number): void {
   target.writeUInt32LE(crc32(target, at, at + headerBytes - 4), at + headerBytes - 4);
 }
 
-/** The header at `at`; undefined if there is none, or it is damaged. */
+/** Reads the header at `at`. Returns undefined if it's missing or corrupt. */
 export function readHeader(bytes: Buffer, at = 0): Header | undefined {
   if (at < 0 || at + headerBytes > bytes.length) return undefined;
   const view = viewOf(bytes);
@@ -115,10 +117,10 @@ export function readHeader(bytes: Buffer, at = 0): Header | undefined {
   };
 }
 
-/** What a term is the hash of. */
+/** The kinds of strings that are hashed into terms. */
 export const TermKind = { id: 1, tenant: 2, task: 3, tag: 4 } as const;
 
-/** The term of the text in `bytes[from, to)`: its FNV-1a hash, mixed once more, as a signed number of 32 bits. */
+/** Hashes `bytes[from, to)` into a term: FNV-1a with a final mixing step, as a signed 32-bit integer. */
 export function termOfBytes(kind: number, bytes: DataView, from: number, to: number): number {
   let hash = Math.imul(0x811c9dc5 ^ kind, 0x01000193);
   for (let at = from; at < to; at++) hash = Math.imul(hash ^ bytes.getUint8(at), 0x01000193);
@@ -130,11 +132,11 @@ function termOf(kind: number, text: string): number {
   return termOfBytes(kind, bytes, 0, writeUtf8(text, bytes, 0));
 }
 
-/** The part of a filter by which whole blocks are chosen. */
+/** The part of a filter that can rule out whole blocks. */
 export interface BlockFilter {
-  /** A block needs all of them. */
+  /** A block must contain all of these. */
   readonly terms: readonly number[];
-  /** As in `Summary`. */
+  /** A bit mask, as in `Summary`. */
   readonly outcomes: number;
   readonly run: number | undefined;
   readonly sinceMs: number;
@@ -143,7 +145,7 @@ export interface BlockFilter {
   readonly above: number;
 }
 
-/** The filter for the blocks that may have rows of `filter`. */
+/** Derives the block-level filter from a row filter. */
 export function blockFilterOf(filter: HistoryFilter): BlockFilter {
   const { timerId, tenant, task, tags = [], outcomes, run } = filter;
   const { sinceMs = 0, beforeMs = Number.MAX_SAFE_INTEGER, below = Number.MAX_SAFE_INTEGER, above = 0 } = filter;
@@ -155,7 +157,7 @@ export function blockFilterOf(filter: HistoryFilter): BlockFilter {
   return { terms, outcomes: mask, run, sinceMs, beforeMs, below, above };
 }
 
-/** Whether rows with this summary may match, without regard to the terms. */
+/** Whether rows with this summary might match, ignoring terms. */
 export function mayMatch(summary: Summary, filter: BlockFilter): boolean {
   const { run } = filter;
   return (

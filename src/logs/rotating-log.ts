@@ -1,9 +1,9 @@
 /**
- * A text log of limited size, such as `logs/app.log`. A full file becomes `app.log.1`, that one `app.log.2`, and so on,
- * and the oldest is removed. Writes are synchronous. A full disk loses output, and has no other effect.
+ * A size-limited text log, such as `logs/app.log`. A full file becomes `app.log.1`, which becomes `app.log.2`, and so on, and the oldest is
+ * deleted. Writes are synchronous. A full disk loses output but has no other effect.
  *
- * If the file was removed or moved, later output goes to a new one. It first waits in memory for a moment: a program that is deleting the
- * folder would fail if a file appeared in it.
+ * If the file is deleted or moved, later output goes to a new one. It's buffered briefly first, because a program that's deleting the
+ * directory would fail if a file appeared in it.
  */
 
 import { closeSync, fstatSync, lstatSync, renameSync, rmSync, writeSync } from "node:fs";
@@ -13,24 +13,24 @@ import { appendFiles } from "./run-log-writer.ts";
 
 interface RotatingLogOptions {
   readonly path: string;
-  /** The maximum size of a file. A single write is never split, so a larger one gets a file of its own. */
+  /** The maximum file size. Writes are never split, so a larger one gets a file to itself. */
   readonly bytesMax: number;
-  /** The number of older files that are kept. */
+  /** How many rotated files to keep. */
   readonly olderMax: number;
   readonly clock: Clock;
-  /** Called when output cannot be written; again only after it could. */
+  /** Called when a write fails, and not again until one has succeeded. */
   readonly onTrouble?: ((error: Error) => void) | undefined;
 }
 
 const waitMs = 250;
 
-/** Appends to a file that is replaced when it is large. */
+/** Appends to a file, rotating it when it gets too large. */
 export class RotatingLog {
   readonly #options: RotatingLogOptions;
   #file: number | undefined;
   #inode = 0;
   #bytes = 0;
-  /** Output since the file was found missing. It is limited to the size of a file. */
+  /** Output buffered since the file went missing, capped at the maximum file size. */
   #waiting: Uint8Array[] | undefined;
   #waitingBytes = 0;
   #cancelWait: CancelWait | undefined;
@@ -41,7 +41,7 @@ export class RotatingLog {
     this.#options = options;
   }
 
-  /** Appends text or bytes, which should end with a line. Never throws. */
+  /** Appends text or bytes, which should end with a newline. Never throws. */
   write(output: string | Uint8Array): void {
     if (this.#isClosed || output.length === 0) return;
     const bytes = typeof output === "string" ? Buffer.from(output, "utf8") : output;
@@ -50,7 +50,7 @@ export class RotatingLog {
       if (this.#waiting === undefined) this.#append(bytes);
       else this.#hold(this.#waiting, bytes);
     } catch (error) {
-      // The data directory is gone, and may be written anew.
+      // The data directory is gone, but may be recreated.
       if (codeOf(error) === "ENOENT") this.#hold(this.#wait(), bytes);
       else this.#trouble(error);
     }
@@ -141,7 +141,7 @@ function moveIfThere(from: string, to: string): void {
   try {
     renameSync(from, to);
   } catch (error) {
-    // Fewer files exist so far.
+    // There aren't that many rotated files yet.
     if ((error as NodeJS.ErrnoException).code !== "ENOENT") throw error;
   }
 }

@@ -1,29 +1,29 @@
 /**
- * The log of a run: what its attempts printed, byte for byte, with lines of Kron's own in between. Such a line is a
- * record of RFC 7464: the byte 0x1E at the start of a line, JSON, and a line feed.
+ * A run log holds its attempts' output byte for byte, interleaved with marker lines that Kron adds. Each marker is an RFC 7464 record: the
+ * byte 0x1E at the start of a line, then JSON, then a line feed.
  *
  * ```
- * 0x1E {"attempt":1,"at":1774746000000} LF      before the first output of an attempt
- * …                                             its output
- * 0x1E {"cut":1048576} LF                       once, when the file has reached its limit: nothing follows
- * 0x1E {"lost":4096} LF                         4,096 bytes of output could not be written
+ * 0x1E {"attempt":1,"at":1774746000000} LF      precedes an attempt's first output
+ * …                                             the output
+ * 0x1E {"cut":1048576} LF                       the file reached its size limit, and nothing follows
+ * 0x1E {"lost":4096} LF                         4,096 bytes of output couldn't be written
  * ```
  *
- * A job can print such a line itself, but that only misleads the readers of its own log.
+ * A job can print a fake marker, but that only misleads readers of its own log.
  */
 
 import { isWhole } from "../core/options/option-parser.ts";
 
-/** The byte that begins a line of Kron's own. */
+/** The byte that starts a marker line. */
 export const markByte = 0x1e;
 
-/** A line of Kron's own. */
+/** A marker line. */
 export type RunLogMark =
   | { readonly kind: "attempt"; readonly attempt: number; readonly atMs: number }
   | { readonly kind: "cut"; readonly bytesMax: number }
   | { readonly kind: "lost"; readonly bytes: number };
 
-/** The maximum length of such a line. */
+/** The maximum length of a marker line. */
 export const markBytesMax = 128;
 
 /** Encodes `mark` as a line. */
@@ -31,7 +31,7 @@ export function encodeMark(mark: RunLogMark): Uint8Array {
   return Buffer.from(`\u001e${JSON.stringify(fieldsOf(mark))}\n`, "latin1");
 }
 
-/** Decodes the text between 0x1E and the line feed; undefined if Kron has not written it. */
+/** Decodes the text between 0x1E and the line feed. Returns undefined if it isn't a marker. */
 export function decodeMark(text: string): RunLogMark | undefined {
   const fields = parse(text);
   if (fields === undefined) return undefined;
@@ -51,25 +51,25 @@ function parse(text: string): Readonly<Record<string, unknown>> | undefined {
     const value: unknown = JSON.parse(text);
     return typeof value === "object" && value !== null ? { ...value } : undefined;
   } catch {
-    // The output itself has this byte.
+    // The job's own output happened to contain this byte.
     return undefined;
   }
 }
 
-/** A piece of a log. */
+/** A chunk of output, or a marker. */
 export type RunLogPiece =
   | { readonly kind: "output"; readonly bytes: Uint8Array }
   | { readonly kind: "mark"; readonly mark: RunLogMark };
 
 const lineFeed = 0x0a;
 
-/** Splits a log that comes in chunks of any size. */
+/** Splits a run log into output and markers, given chunks of any size. */
 export class RunLogSplitter {
-  /** The beginning of what may be a line of Kron. */
+  /** Buffered bytes that may be the start of a marker. */
   #pending: Buffer = Buffer.alloc(0);
   #isAtLineStart = true;
 
-  /** Returns the pieces that `chunk` completes. What may be the beginning of a mark is kept. */
+  /** Returns the pieces that `chunk` completes, and buffers a possible partial marker. */
   push(chunk: Uint8Array): RunLogPiece[] {
     const bytes = Buffer.concat([this.#pending, chunk]);
     this.#pending = Buffer.alloc(0);
@@ -98,7 +98,7 @@ export class RunLogSplitter {
     return pieces;
   }
 
-  /** Returns the rest, at the end of the log. */
+  /** Flushes whatever is still buffered at the end of the log. */
   end(): RunLogPiece[] {
     const bytes = this.#pending;
     this.#pending = Buffer.alloc(0);

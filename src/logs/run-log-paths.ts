@@ -1,26 +1,26 @@
 /**
- * The paths of the logs of runs: `logs/runs/<timer>/<run id>.log` in the data directory.
+ * Run logs live at `logs/runs/<timer>/<run ID>.log` in the data directory.
  *
- * An id of a timer is the name of its folder if that works on all file systems. Otherwise the name is the safe part of
- * the id, then `~`, which no safe id has, and a hash of the id.
+ * A timer's directory is named after its ID if that's safe on every file system. Otherwise, the name is a sanitized prefix of the ID, then
+ * `~` (which no safe ID contains), then a hash of the ID.
  */
 
 import { createHash } from "node:crypto";
 import { join } from "node:path";
 
 const safePattern = /^[a-z0-9_][a-z0-9_.-]{0,79}$/;
-// Names that Windows keeps for devices, with any extension.
+// Windows reserves these device names, with any extension.
 const devicePattern = /^(con|prn|aux|nul|com\d|lpt\d)(\.|$)/;
 const filePattern = /^(run_[0-9a-z]{1,20})\.log$/;
 const shownCharsMax = 40;
 const hashCharsMax = 32;
 
-/** The folder of all logs of runs. */
+/** Returns the directory that holds all run logs. */
 export function runLogsPath(dataDir: string): string {
   return join(dataDir, "logs", "runs");
 }
 
-/** The name of a timer's folder. */
+/** Returns the name of a timer's log directory. */
 export function timerFolder(timerId: string): string {
   if (safePattern.test(timerId) && !devicePattern.test(timerId) && !timerId.endsWith(".")) return timerId;
   const shown = timerId
@@ -31,22 +31,22 @@ export function timerFolder(timerId: string): string {
   return `${shown}~${hash}`;
 }
 
-/** The name of a run's file. */
+/** Returns the name of a run's log file. */
 export function runLogFile(runId: string): string {
   return `${runId}.log`;
 }
 
-/** The run whose log has this name; undefined for any other name. */
+/** Extracts the run ID from a log file name, or returns undefined for any other name. */
 export function runOfFile(name: string): string | undefined {
   return filePattern.exec(name)?.[1];
 }
 
-/** The log of a run. */
+/** Returns the full path of a run's log. */
 export function runLogPath(dataDir: string, timerId: string, runId: string): string {
   return join(runLogsPath(dataDir), timerFolder(timerId), runLogFile(runId));
 }
 
-/** Whether `error` says that a log or its folder is not there. */
+/** Whether `error` means that a log or its directory doesn't exist. */
 export function isMissing(error: unknown): boolean {
   const { code } = error as NodeJS.ErrnoException;
   return code === "ENOENT" || code === "ENOTDIR";

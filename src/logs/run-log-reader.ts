@@ -1,4 +1,4 @@
-/** Reads logs of runs and other files of output, also while they are written. */
+/** Reads and tails run logs and other output files. */
 
 import {
   closeSync,
@@ -28,9 +28,9 @@ interface FollowOptions {
   readonly clock: Clock;
   /** Whether the log is complete. Called each time the end of the file is reached. */
   readonly isOver: () => boolean | Promise<boolean>;
-  /** Begins with this number of the last lines, in place of the whole log. */
+  /** Start with this many trailing lines instead of the whole log. */
   readonly lines?: number;
-  /** How often the file is checked if the system sends no notifications; default 500 ms. */
+  /** The polling interval, for when the OS sends no change notifications. Default: 500 ms. */
   readonly pollMs?: number;
 }
 
@@ -39,7 +39,7 @@ const lineFeed = 0x0a;
 const pollMsDefault = 500;
 const flags = constants.O_RDONLY | constants.O_NOFOLLOW;
 
-/** The existing logs of a timer's runs, newest first. */
+/** Lists a timer's run logs, newest first. */
 export function listRunLogs(dataDir: string, timerId: string): RunLogInfo[] {
   const folder = join(runLogsPath(dataDir), timerFolder(timerId));
   return namesIn(folder)
@@ -54,7 +54,7 @@ export function listRunLogs(dataDir: string, timerId: string): RunLogInfo[] {
     });
 }
 
-/** The bytes of a log, in pieces that are valid until the next one; none if there is no log. */
+/** Yields a log's bytes, or nothing if it doesn't exist. Each chunk is only valid until the next. */
 export function* readRunLog(path: string): Generator<Uint8Array> {
   const file = openLog(path);
   if (file === undefined) return;
@@ -65,7 +65,7 @@ export function* readRunLog(path: string): Generator<Uint8Array> {
   }
 }
 
-/** The last `lines` that a run has printed, as far as they are in its last 64 KiB, without colours. None if there is no log. */
+/** Returns a run's last `lines` lines of output, from its final 64 KiB, with color codes stripped. Empty if there's no log. */
 export function lastLinesOf(path: string, lines: number): string[] {
   const file = openLog(path);
   if (file === undefined) return [];
@@ -83,8 +83,8 @@ export function lastLinesOf(path: string, lines: number): string[] {
 }
 
 /**
- * The bytes of a log, then what is added to it, until `isOver`. The log may not exist yet. If the file becomes shorter,
- * it is read from its start again. If another file gets its name, that one follows.
+ * Yields a log's bytes and then follows it, like `tail -F`, until `isOver`. The log doesn't have to exist yet. A truncated file is read
+ * again from the start, and a replaced file is followed under the same name.
  */
 export async function* followLog(path: string, options: FollowOptions): AsyncGenerator<Uint8Array> {
   const { clock, isOver, lines, pollMs = pollMsDefault } = options;
@@ -93,7 +93,7 @@ export async function* followLog(path: string, options: FollowOptions): AsyncGen
     const place = { position: file === undefined || lines === undefined ? 0 : startOfLast(file, lines) };
     for (let isLast = false; ; ) {
       file ??= openLog(path);
-      // Checked before the read, so that the rest of the old file comes first.
+      // Check before reading, so that we finish the old file first.
       const isOld = file !== undefined && isReplaced(file, path);
       if (file !== undefined) yield* readOn(file, place);
       if (file !== undefined && isOld) {
@@ -121,11 +121,11 @@ function* readOn(file: number, place: { position: number }): Generator<Uint8Arra
   }
 }
 
-/** The position of the last `lines` lines. */
+/** Returns the offset at which the last `lines` lines start. */
 function startOfLast(file: number, lines: number): number {
   const chunk = Buffer.allocUnsafe(chunkBytes);
   const { size } = fstatSync(file);
-  // The line feed at the end of the last line begins no other.
+  // The trailing newline doesn't start another line.
   let left = lines + 1;
   for (let end = size; end > 0; ) {
     const start = Math.max(0, end - chunkBytes);
@@ -163,7 +163,7 @@ function namesIn(folder: string): string[] {
   }
 }
 
-/** Resolves when the file at `path` has changed, or after `pollMs`; only the latter without a path. */
+/** Resolves when the file at `path` changes, or after `pollMs`. Without a path, it just waits. */
 export function waitForChange(path: string | undefined, clock: Clock, pollMs: number): Promise<void> {
   return new Promise((resolve) => {
     let watcher: FSWatcher | undefined;
@@ -176,10 +176,10 @@ export function waitForChange(path: string | undefined, clock: Clock, pollMs: nu
     if (path === undefined) return;
     try {
       watcher = watch(path, finish);
-      // Some file systems send no notifications, and the number of watches is limited. Polling is enough.
+      // Some file systems send no notifications, and watches are a limited resource. Polling covers both cases.
       watcher.on("error", () => undefined);
     } catch {
-      // As above.
+      // Fall back to polling.
     }
   });
 }

@@ -1,7 +1,6 @@
 /**
- * Appends the output of one attempt to the log of its run. The process or thread that executes the attempt does this
- * itself. Writes are synchronous, so nothing is lost when it dies. They append to the file, so several writers do not
- * overwrite each other. An error never fails the attempt.
+ * Appends an attempt's output to its run log, from the process or thread that's executing it. Writes are synchronous, so nothing is lost if
+ * it dies, and use append mode, so concurrent writers don't overwrite each other. A write error never fails the attempt.
  */
 
 import { closeSync, constants, existsSync, fstatSync, mkdirSync, openSync, writeSync } from "node:fs";
@@ -10,37 +9,37 @@ import type { OutputFile } from "../ports.ts";
 import { codeOf } from "../primitives/errors.ts";
 import { encodeMark, type RunLogMark } from "./run-log-format.ts";
 
-/** The calls to the file system. Tests replace them. */
+/** The file system calls that the writer makes. Tests replace them. */
 export interface AppendFiles {
-  /** Opens the file at `path` for appending. Creates it and its folder if they are missing. */
+  /** Opens `path` for appending, creating the file and its directory if needed. */
   open(path: string): number;
-  /** The current size. */
+  /** Returns the file's current size. */
   size(file: number): number;
-  /** Returns the number of appended bytes. */
+  /** Returns the number of bytes written. */
   append(file: number, from: Uint8Array): number;
   close(file: number): void;
 }
 
-/** How to write the log of an attempt. */
+/** Options for `RunLogWriter`. */
 export interface RunLogWriterOptions {
   readonly attempt: number;
   readonly startedAtMs: number;
-  /** Called once if output cannot be written, for example because the disk is full. */
+  /** Called once if output can't be written, for example because the disk is full. */
   readonly onTrouble?: ((error: Error) => void) | undefined;
   readonly files?: AppendFiles | undefined;
 }
 
-// Windows has no O_NOFOLLOW, and `|` takes the undefined there for 0. Reading is for the last byte there is.
+// O_NOFOLLOW is undefined on Windows, which `|` treats as 0.
 const flags = constants.O_WRONLY | constants.O_APPEND | constants.O_CREAT | constants.O_NOFOLLOW;
 
-/** Appends to real files. */
+/** The real file system implementation. */
 export const appendFiles: AppendFiles = {
   open(path) {
     for (let tries = 2; ; tries -= 1) {
       try {
         return openSync(path, flags, 0o600);
       } catch (error) {
-        // The folder is missing, or was removed between the two calls.
+        // The directory doesn't exist, or was deleted again between the two calls.
         if ((error as NodeJS.ErrnoException).code !== "ENOENT" || tries === 0) throw error;
         makeFolder(dirname(path));
       }
@@ -51,32 +50,32 @@ export const appendFiles: AppendFiles = {
   close: (file) => closeSync(file),
 };
 
-/** Also makes the folders above, up to `logs`. A data directory that was deleted or unmounted must not come back by a line of output. */
+/** Creates parents too, but only up to `logs`. A line of output must not resurrect a data directory that was deleted or unmounted. */
 function makeFolder(path: string): void {
   if (basename(path) !== "logs" && !existsSync(dirname(path))) makeFolder(dirname(path));
   try {
     mkdirSync(path, { mode: 0o700 });
   } catch (error) {
-    // Another writer has made it meanwhile.
+    // Another writer created it first.
     if (codeOf(error) !== "EEXIST") throw error;
   }
 }
 
 const lineFeed = 0x0a;
 
-/** The log of one attempt. The file is created when the first byte is written. */
+/** Writes one attempt's output. The file isn't created until the first byte. */
 export class RunLogWriter {
   readonly #file: OutputFile;
   readonly #options: RunLogWriterOptions;
   readonly #files: AppendFiles;
   #handle: number | undefined;
-  /** Whether the next byte is the first of a line. */
+  /** Whether the next byte starts a line. */
   #isAtLineStart = true;
   #hasBegun = false;
   #isFull = false;
   #isClosed = false;
   #hasTold = false;
-  /** Bytes that could not be written since the last successful write. */
+  /** Bytes lost since the last successful write. */
   #lostBytes = 0;
 
   constructor(file: OutputFile, options: RunLogWriterOptions) {
@@ -85,7 +84,7 @@ export class RunLogWriter {
     this.#files = options.files ?? appendFiles;
   }
 
-  /** Appends output, up to the limit of the file. Never throws. */
+  /** Appends output, up to the file's size limit. Never throws. */
   write(bytes: Uint8Array): void {
     if (bytes.length === 0 || this.#isFull || this.#isClosed) return;
     let written = 0;
@@ -123,10 +122,10 @@ export class RunLogWriter {
     this.#handle = handle;
     if (this.#hasBegun) return handle;
     const size = this.#files.size(handle);
-    // An earlier attempt has filled the file, and has written the mark for that.
+    // An earlier attempt filled the file, and has already written the marker for that.
     this.#isFull = size >= this.#file.bytesMax;
     if (this.#isFull) return handle;
-    // The earlier output may not end with a line feed, so another one is written.
+    // Earlier output may not end with a newline, so add one to be safe.
     this.#isAtLineStart = size === 0;
     const { attempt, startedAtMs } = this.#options;
     this.#note(handle, { kind: "attempt", attempt, atMs: startedAtMs });

@@ -1,8 +1,8 @@
 /**
- * Limits the logs of runs: chooses their paths, and removes the oldest.
+ * Assigns paths to run logs and enforces their retention limits.
  *
- * The folders of timers that have run are checked in small steps with pauses, about `filesPerStep` files at a time, so
- * that the scheduler never waits. At first these are all folders. So limits may be exceeded for some seconds.
+ * The directories of timers that have run are swept incrementally, about `filesPerStep` files at a time, so the scheduler is never blocked.
+ * The first sweep covers every directory. As a result, limits can be exceeded for a few seconds.
  */
 
 import { readdirSync, rmdirSync, statSync, unlinkSync } from "node:fs";
@@ -14,7 +14,7 @@ interface RunLogsParts {
   readonly dataDir: string;
   readonly limits: OutputLimits;
   readonly clock: Clock;
-  /** The wall time, once it is certain: removed logs would not return when the clock is corrected. */
+  /** Returns the trusted wall-clock time. Deleted logs wouldn't come back if a clock step turned out to be a mistake. */
   readonly settledMs: () => number;
   readonly logger: Logger;
 }
@@ -23,10 +23,10 @@ const filesPerStep = 64;
 const stepPauseMs = 100;
 const sweepPauseMs = 5_000;
 const agePauseMs = 60 * 60 * 1_000;
-/** The number of folder names that are kept, as most of them need a hash. */
+/** How many directory names to cache, since most of them need a hash. */
 const foldersMax = 10_000;
 
-/** The logs of the runs of one data directory. */
+/** Manages the run logs in one data directory. */
 export class RunLogs implements OutputFiles {
   readonly #path: string;
   readonly #limits: OutputLimits;
@@ -54,20 +54,20 @@ export class RunLogs implements OutputFiles {
 
   fileOf(timerId: string, runId: string): OutputFile {
     const folder = this.#folderOf(timerId);
-    // With too many folders, all existing ones are checked instead: most runs print nothing.
+    // If there are too many to track, sweep the directories that exist instead. Most runs print nothing.
     if (this.#touched.size < foldersMax) this.#touched.add(folder);
     else this.#isListed = false;
     this.#wakeWithin(sweepPauseMs);
-    // Faster than `join`. Each attempt needs a path, and few print anything.
+    // Faster than `join`. Every attempt needs a path, though few print anything.
     return { path: `${this.#path}${sep}${folder}${sep}${runLogFile(runId)}`, bytesMax: this.#limits.runBytes };
   }
 
-  /** Bytes of all known logs, in whole blocks. */
+  /** The total size of all known logs, rounded up to whole disk blocks. */
   get bytes(): number {
     return this.#index.bytes;
   }
 
-  /** Ends the removal of old logs. */
+  /** Stops pruning old logs. */
   close(): void {
     this.#isClosed = true;
     this.#cancelWait?.();
@@ -102,7 +102,7 @@ export class RunLogs implements OutputFiles {
     for (const folder of this.#touched) {
       if (files >= filesPerStep) break;
       this.#touched.delete(folder);
-      // An empty or missing folder counts as one.
+      // An empty or missing directory counts as one file.
       files += 1 + this.#index.sweep(folder, nowMs);
     }
     if (files < filesPerStep && this.#index.isOverfull) this.#index.trim(filesPerStep - files);
@@ -110,7 +110,7 @@ export class RunLogs implements OutputFiles {
     this.#wakeWithin(isDone ? agePauseMs : stepPauseMs);
   }
 
-  /** Logs become too old even if their timer does not run. */
+  /** Logs expire even if their timer never runs again. */
   #touchAged(nowMs: number): void {
     const monotonicMs = this.#clock.monotonicMs();
     if (monotonicMs < this.#nextAgeMs) return;
@@ -119,7 +119,7 @@ export class RunLogs implements OutputFiles {
   }
 
   #trouble(err: unknown): void {
-    if (!this.#hasToldTrouble) this.#logger.warn({ err }, "Logs of runs cannot be kept within their limits");
+    if (!this.#hasToldTrouble) this.#logger.warn({ err }, "Cannot enforce the retention limits for run logs");
     this.#hasToldTrouble = true;
   }
 }
@@ -130,20 +130,20 @@ interface RunLogEntry {
   readonly modifiedMs: number;
 }
 
-/** A file takes whole blocks of the disk, so a small log counts as one block. */
+/** Files occupy whole disk blocks, so even a tiny log counts as one. */
 const blockBytes = 4_096;
-/** When the total limit is exceeded, logs are removed down to this part of it. */
+/** Once the total limit is exceeded, prune down to this fraction of it. */
 const keptShare = 0.9;
 
-/** The known logs of all timers. */
+/** An in-memory index of all timers' logs. */
 class RunLogIndex {
   readonly #path: string;
   readonly #limits: OutputLimits;
   readonly #onTrouble: (error: unknown) => void;
-  /** Logs by folder, the oldest first. */
+  /** Logs by directory, oldest first. */
   readonly #folders = new Map<string, RunLogEntry[]>();
   #bytes = 0;
-  /** Logs that exceed the total limit, the oldest last. */
+  /** Logs to delete in order to get under the total limit, oldest last. */
   #surplus: { readonly folder: string; readonly entry: RunLogEntry }[] = [];
 
   constructor(path: string, limits: OutputLimits, onTrouble: (error: unknown) => void) {
@@ -160,22 +160,22 @@ class RunLogIndex {
     return this.#surplus.length > 0 || this.#bytes > this.#limits.bytes;
   }
 
-  /** The names of all folders. */
+  /** Lists all timer directories. */
   list(): string[] {
     return this.#namesIn(this.#path);
   }
 
-  /** Folders with logs that are too old at `nowMs`. */
+  /** Returns the directories that have expired logs at `nowMs`. */
   aged(nowMs: number): string[] {
     const isAged = ([, logs]: [string, RunLogEntry[]]) => logs.some((log) => this.#isTooOld(log, nowMs));
     return [...this.#folders].filter(isAged).map(([folder]) => folder);
   }
 
-  /** Reads a folder again and removes logs that are too old or too many. Returns the number of files it checked. */
+  /** Rescans a directory and deletes logs over the age or count limit. Returns the number of files it checked. */
   sweep(folder: string, nowMs: number): number {
     const found = this.#namesIn(join(this.#path, folder))
       .filter((name) => runOfFile(name) !== undefined)
-      // As run ids grow, the names sort by age.
+      // Run IDs increase, so the names sort by age.
       .sort()
       .flatMap((name) => this.#entryOf(folder, name));
     const surplus = found.length - this.#limits.runs;
@@ -188,7 +188,7 @@ class RunLogIndex {
     return found.length;
   }
 
-  /** Removes up to `filesMax` logs, oldest first, while the total limit is exceeded. Returns their number. */
+  /** Deletes up to `filesMax` logs, oldest first, to get under the total limit. Returns how many it deleted. */
   trim(filesMax: number): number {
     if (this.#surplus.length === 0) this.#surplus = this.#findSurplus();
     let removed = 0;
@@ -197,7 +197,7 @@ class RunLogIndex {
       if (next === undefined) break;
       const { folder, entry } = next;
       const kept = (this.#folders.get(folder) ?? []).filter(({ name }) => name !== entry.name);
-      // A failure is reported. The removal is repeated when the timer runs again.
+      // A failure is reported, and the deletion is retried the next time the timer runs.
       this.#remove(folder, entry.name);
       this.#set(folder, kept);
       if (kept.length === 0) this.#removeFolder(folder);
@@ -232,7 +232,7 @@ class RunLogIndex {
     try {
       return readdirSync(path);
     } catch (error) {
-      // Nothing was printed yet, or the folder was removed.
+      // Nothing has been printed yet, or the directory was deleted.
       if (!isMissing(error)) this.#onTrouble(error);
       return [];
     }
@@ -263,7 +263,7 @@ class RunLogIndex {
     try {
       rmdirSync(join(this.#path, folder));
     } catch {
-      // The folder is not empty: a run has started to print, or a user has added a file.
+      // The directory isn't empty: a run has started printing, or someone added a file.
     }
   }
 }

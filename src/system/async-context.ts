@@ -1,20 +1,20 @@
 /**
- * Runs functions of users outside of any request. Otherwise a write to disk or a wait would end in the
- * `AsyncLocalStorage` context of the request that started it, which may belong to another user, tenant or transaction.
+ * Runs user code outside any request's async context. Otherwise, a disk write or timeout would complete in the `AsyncLocalStorage` context
+ * of the request that started it, which may belong to a different user, tenant, or transaction.
  */
 
 import { AsyncResource } from "node:async_hooks";
 
-/** Keeps the context in which Kron was loaded. `AsyncLocalStorage.snapshot()` does the same in twice the time. */
+/** Captures the context that Kron was loaded in. `AsyncLocalStorage.snapshot()` does the same but is twice as slow. */
 const loading = new AsyncResource("Kron");
-/** Resources with that context, each for one call. They are made together, as entering the context takes as long as the call. */
+/** Single-use resources in that context. They're created in batches, because entering the context costs as much as the call itself. */
 const unused: AsyncResource[] = [];
 const madeTogether = 32;
 
 /**
- * Calls a function in the context in which Kron was loaded, which belongs to no request.
+ * Calls a function in the context that Kron was loaded in, which belongs to no request.
  *
- * The function may call `AsyncLocalStorage.enterWith`. Before Node.js 24 that changes the current resource, so each call gets one of its own.
+ * The function may call `AsyncLocalStorage.enterWith`. Before Node.js 24, that mutates the current resource, so each call gets a fresh one.
  */
 export function outsideRequests<Args extends unknown[], Result>(
   call: (...args: Args) => Result,

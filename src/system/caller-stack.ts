@@ -1,18 +1,18 @@
 /**
- * Makes the stack of a `KronError` begin with the line of the application that called Kron.
+ * Makes a `KronError`'s stack trace start at the line of application code that called Kron.
  *
- * An error that is made during the call gets the stack of the call. A later one gets the functions that await the call; if there are
- * none, it keeps Kron's own stack. A call that succeeds captures no stack, as that would take longer than most calls. `KRON_INTERNAL`
- * always keeps Kron's stack, because the fault is there.
+ * An error created synchronously gets the call's stack. One created later gets the async frames that await the call, or keeps Kron's own
+ * stack if there are none. Successful calls capture nothing, since that would take longer than most calls do. `KRON_INTERNAL` always keeps
+ * Kron's stack, because that's where the bug is.
  */
 
 import { isKronError, KronError, watchNewErrors } from "../primitives/errors.ts";
 
 type Callable = ((...given: never[]) => unknown) | (abstract new (...given: never[]) => unknown);
 
-/** The outermost function of Kron that the application is calling at this moment. */
+/** The outermost Kron function that the application is currently calling. */
 let called: Callable | undefined;
-/** Errors whose stack begins in the application. */
+/** Errors whose stack already starts in the application. */
 const attributed = new WeakSet<KronError>();
 
 watchNewErrors((error) => {
@@ -21,7 +21,7 @@ watchNewErrors((error) => {
   attributed.add(error);
 });
 
-/** Gives the errors of the methods of `target` the stack of their caller, and returns it. `names`: default all its own methods. */
+/** Wraps the methods of `target` so that their errors carry the caller's stack, and returns it. `names` defaults to all its own methods. */
 export function withCallerStacks<Target extends object>(
   target: Target,
   names: readonly PropertyKey[] = Reflect.ownKeys(target),
@@ -44,7 +44,7 @@ export function withCallerStacks<Target extends object>(
   return target;
 }
 
-/** For a constructor or a function, `type`: gives an error that it has caught the stack of its caller, and returns it. */
+/** For constructors and plain functions: gives a caught error the stack of whoever called `type`, and returns it. */
 export function withStackOfCall(error: unknown, type: Callable): unknown {
   if (called === undefined && isKronError(error) && error.code !== "KRON_INTERNAL")
     Error.captureStackTrace(error, type);
@@ -53,10 +53,10 @@ export function withStackOfCall(error: unknown, type: Callable): unknown {
 
 function throwToAwaiter(error: unknown): never {
   if (!isKronError(error) || error.code === "KRON_INTERNAL" || attributed.has(error)) throw error;
-  // A copy, as one error can reject many calls, and can be logged too.
+  // Copy it, because one error can reject many calls and may also be logged.
   const copy = new KronError(error.code, error.message, error);
   Error.captureStackTrace(copy, throwToAwaiter);
-  // After a failure of the network, Node's own queue of callbacks is on the stack.
+  // After a network failure, Node's internal task queue is on the stack.
   copy.stack = String(copy.stack).replaceAll(/\n {4}at (?!async ).*node:internal\/.*/g, "");
   throw copy.stack.includes("\n    at ") ? copy : error;
 }

@@ -1,23 +1,23 @@
-/** The space on a disk. */
+/** Free disk space. */
 
 import { accessSync, constants, statfsSync } from "node:fs";
 import { codeOf } from "../primitives/errors.ts";
 
-/** The size of a disk, in bytes. */
+/** A file system's capacity, in bytes. */
 export interface DiskSpace {
-  /** What is left for this user. */
+  /** The space available to this user. */
   readonly freeBytes: number;
   readonly totalBytes: number;
 }
 
-/** Measures the disk of `directory`. Undefined if that fails, or if the file system is read-only or has no size. */
+/** Measures the file system that holds `directory`. Returns undefined on failure, or if it's read-only or reports no size. */
 export function diskSpace(directory: string): DiskSpace | undefined {
   try {
     const { bavail, blocks, bsize } = statfsSync(directory);
     if (blocks === 0 || isReadOnly(directory)) return undefined;
     return { freeBytes: bavail * bsize, totalBytes: blocks * bsize };
   } catch {
-    // Some network file systems do not say it.
+    // Some network file systems don't support this.
     return undefined;
   }
 }
@@ -27,7 +27,7 @@ function isReadOnly(directory: string): boolean {
     accessSync(directory, constants.W_OK);
     return false;
   } catch (error) {
-    // Other errors are about the rights of this user.
+    // Any other error is about this user's permissions.
     return codeOf(error) === "EROFS";
   }
 }

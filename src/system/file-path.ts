@@ -1,6 +1,6 @@
 import { fileURLToPath } from "node:url";
 
-/** The path of a `file:` URL. Any other text is returned as it is. */
+/** Converts a `file:` URL to a path. Any other string is returned unchanged. */
 export function pathOf(url: string): string {
   try {
     return fileURLToPath(url);

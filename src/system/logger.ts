@@ -1,6 +1,6 @@
 /**
- * The default logger. It writes to stderr: text on a terminal and in the systemd journal, otherwise lines of JSON with
- * the fields and levels of pino, which log collectors know.
+ * The default logger. It writes to stderr: text on a terminal or in the systemd journal, and otherwise JSON lines with pino's fields and
+ * levels, which log collectors already understand.
  */
 
 import { fstatSync } from "node:fs";
@@ -21,16 +21,16 @@ export interface LogLine {
   readonly level: "debug" | "info" | "warn" | "error";
   readonly fields: object;
   readonly message: string;
-  /** Wall-clock time at which it was logged. */
+  /** The wall-clock time at which it was logged. */
   readonly atMs: number;
 }
 
-/** The format of lines: JSON, text, or text for the systemd journal. */
+/** The output format: JSON, text, or text for the systemd journal. */
 export type LogFormat = (typeof logFormats)[number];
 
 const logFormats = ["json", "text", "journal"] as const;
 
-/** Formats a line, without the line feed at its end. */
+/** Formats a line, without the trailing newline. */
 export type LineFormat = (line: LogLine) => string;
 
 const stderr = 2;
@@ -49,23 +49,23 @@ export function parseLogger(option: unknown): Logger {
 }
 
 /**
- * A logger that writes to stderr. `KRON_LOG_LEVEL` sets the lowest level: `trace`, `debug`, `info`, `warn` (the default), `error`, `fatal`
- * or `silent`. An unknown level is reported, and counts as `warn`. `KRON_LOG_FORMAT` sets the `LogFormat`, which is otherwise chosen by
- * `logFormat`.
+ * Creates a logger that writes to stderr. `KRON_LOG_LEVEL` sets the minimum level: `trace`, `debug`, `info`, `warn` (the default), `error`,
+ * `fatal`, or `silent`. An unknown level logs a warning and falls back to `warn`. `KRON_LOG_FORMAT` overrides the format that `logFormat`
+ * would detect.
  */
 export function defaultLogger(environment: Readonly<Record<string, string | undefined>> = process.env): Logger {
   const wanted = environment.KRON_LOG_LEVEL || "warn";
   const level = logLevels.find((one) => one === wanted.toLowerCase());
   const logger = stderrLogger(level ?? "warn", lineFormat(environment));
   if (level === undefined)
-    logger.warn({ expected: logLevels }, `KRON_LOG_LEVEL is ${quote(wanted)}, which is not a level; using "warn"`);
+    logger.warn({ expected: logLevels }, `Unknown KRON_LOG_LEVEL ${quote(wanted)}; using "warn"`);
   const { KRON_LOG_FORMAT: format } = environment;
   if (format && givenFormat(format) === undefined)
-    logger.warn({ expected: logFormats }, `KRON_LOG_FORMAT is ${quote(format)}, which is not a format`);
+    logger.warn({ expected: logFormats }, `Unknown KRON_LOG_FORMAT ${quote(format)}; ignoring it`);
   return logger;
 }
 
-/** The format in `KRON_LOG_FORMAT`, or otherwise the one that suits the destination of stderr. */
+/** Returns the format from `KRON_LOG_FORMAT`, or else the one that suits wherever stderr is going. */
 export function logFormat(environment: Readonly<Record<string, string | undefined>>): LogFormat {
   const format = givenFormat(environment.KRON_LOG_FORMAT);
   if (format !== undefined) return format;
@@ -77,7 +77,7 @@ function givenFormat(name: string | undefined): LogFormat | undefined {
   return logFormats.find((one) => one === name?.toLowerCase());
 }
 
-/** A logger that writes lines of at least `level` to stderr. */
+/** Creates a logger that writes lines at `level` or above to stderr. */
 export function stderrLogger(level: LogLevel, format: LineFormat): Logger {
   const clock = systemClock();
   const isLevelEnabled = (lineLevel: LogLine["level"]): boolean => logRanks[lineLevel] >= logRanks[level];
@@ -89,22 +89,22 @@ export function stderrLogger(level: LogLevel, format: LineFormat): Logger {
 }
 
 /**
- * `logger`, but it never throws. Many lines are logged where an error would end the runtime, such as in the journal's callback, only
- * because the output was closed.
+ * Wraps `logger` so that it never throws. We often log from places, such as the journal's commit callback, where an exception would take
+ * the runtime down just because the output was closed.
  */
 export function unfailing(logger: Logger): Logger {
   const log = (level: LogLine["level"]) => (fields: object, message: string) => {
     try {
       outsideRequests(() => logger[level](fields, message));
     } catch {
-      // The logger itself has failed, so the error cannot be logged.
+      // The logger itself failed, so there's nowhere to report this.
     }
   };
   const isLevelEnabled = (level: LogLine["level"]): boolean => {
     try {
       return logger.isLevelEnabled?.(level) !== false;
     } catch {
-      // As above.
+      // Treat a broken logger as disabled.
       return false;
     }
   };
@@ -115,11 +115,11 @@ function writeNow(text: string): void {
   try {
     writeStandard(stderr, Buffer.from(text));
   } catch {
-    // The reader of stderr has closed it.
+    // Whatever was reading stderr has closed it.
   }
 }
 
-/** The prefix of each level for the journal of systemd: sd-daemon(3). */
+/** The systemd journal's prefix for each level. See sd-daemon(3). */
 export const journalPriorities: Readonly<Record<LogLine["level"], string>> = {
   debug: "<7>",
   info: "<6>",
@@ -144,14 +144,14 @@ function lineFormat(environment: Readonly<Record<string, string | undefined>>): 
   };
 }
 
-/** Whether stderr is the stream that systemd has named by device and inode: systemd.exec(5). */
+/** Whether stderr is the journal stream that systemd identified by device and inode. See systemd.exec(5). */
 function isJournalStream(stream: string | undefined): boolean {
   if (stream === undefined) return false;
   try {
     const { dev, ino } = fstatSync(stderr, { bigint: true });
     return stream === `${dev}:${ino}`;
   } catch {
-    // stderr was closed.
+    // stderr is closed.
     return false;
   }
 }
@@ -163,7 +163,7 @@ function jsonLine({ level, fields, message, atMs }: LogLine, kron: string): stri
   try {
     return JSON.stringify({ ...line, ...fields, ...own, msg: message }, jsonValue);
   } catch {
-    // JSON has no cycles.
+    // The fields contain a cycle.
     return JSON.stringify({ ...line, fields: inspect(fields), msg: message });
   }
 }
@@ -175,25 +175,22 @@ function jsonValue(_key: string, value: unknown): unknown {
   return Object.assign({ type: value.constructor.name, message, stack, cause }, value);
 }
 
-/**
- * The directories for paths in messages: the working directory, to which they are relative, and that of Kron's own files, whose frames are
- * left out.
- */
+/** The directories used to tidy stack traces. Paths are shown relative to `directory`, and frames under `kron` are omitted. */
 interface LogPlaces {
   readonly directory: string;
   readonly kron: string;
 }
 
-/** Fields that the message or the error already contains, or that only programs need. */
+/** Fields that the message or error already covers, or that only machines need. */
 const shownMembers: ReadonlySet<string> = new Set(["error", "err", "type", "timerId", "runId", "attempt", "hint"]);
-/** Codes of errors that may be faults of Kron: wrong calls of Node.js, and errors without a code of their own. */
+/** Error codes that may indicate a bug in Kron: misuse of a Node.js API, or an internal error. */
 const faultCode = /^(ERR_|KRON_INTERNAL$)/;
 const framePattern = /^\s+at /;
 const framePlace = /([^/\\():\s]+:\d+):\d+\)?$/;
 
 /**
- * The text of `line`, as lines. The first has the message, the error and its place in the application:
- * `charge: attempt 1 of 3 failed, next in 30s: Error: payment gateway down (app.mjs:12)`. The frames follow, then a hint.
+ * Formats `line` as text. The first line has the message, the error, and its location in the application: `charge: attempt 1 of 3 failed,
+ * next in 30s: Error: payment gateway down (app.mjs:12)`. Stack frames follow, then any hint.
  */
 export function logText({ fields, message }: LogLine, places: LogPlaces): string[] {
   const { error, err = error, hint, timerId } = fields as Readonly<Record<string, unknown>>;
@@ -215,7 +212,7 @@ export function logText({ fields, message }: LogLine, places: LogPlaces): string
   return [first, ...frames, ...hints].map((text) => text.replace(unsafeOnTerminal, "·"));
 }
 
-/** The fields of a line as `name=value`, without those that its message or error contains. */
+/** Formats a line's fields as `name=value`, omitting those that the message or error already covers. */
 export function fieldsText(fields: object): string {
   const shown = Object.entries(fields).filter(([name, value]) => !shownMembers.has(name) && value !== undefined);
   return shown.map(([name, value]) => `${name}=${valueText(value)}`).join(" ");
@@ -227,8 +224,8 @@ function errorText(error: unknown): string {
 }
 
 /**
- * The stack of the error without the frames of Kron and Node.js. If there are no others, the error may be a fault of Kron, and they are
- * kept. But most errors with a code, such as that of a full disk, are none.
+ * Strips Kron's and Node's frames from a stack. If no others remain, the error may be a bug in Kron, so they're kept. That doesn't apply to
+ * most errors with a code, such as a full disk.
  */
 function appFrames(stack: readonly string[], kron: string, mayBeFault: boolean): readonly string[] {
   const isOwn = (frame: string): boolean =>

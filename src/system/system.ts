@@ -1,51 +1,51 @@
 /**
- * The real clock, randomness, and turns of the event loop. This is the only file of `src` that uses `Date`, `performance`, `setTimeout` and
- * `setImmediate`. All others are given a `Clock` and a `Random`.
+ * The real clock, randomness, and event loop helpers. This is the only file in `src` that uses `Date`, `performance`, `setTimeout`, or
+ * `setImmediate`. Everything else is handed a `Clock` and a `Random`.
  */
 
 import { randomBytes } from "node:crypto";
 import type { CancelWait, Clock, Random } from "../ports.ts";
 import { assert } from "../primitives/assert.ts";
 
-// Read when Kron is loaded, so that fake timers of a test do not stop the disk and the event loop.
+// Captured at load time, so that a test's fake timers can't stall disk I/O or event loop yields.
 const { clearImmediate, clearTimeout, setImmediate, setTimeout } = globalThis;
 const sinceStartMs = performance.now.bind(performance);
 
-/** The longest wait of a clock. Node would end a longer one at once. */
+/** The longest delay `wakeAfter` accepts. Node fires longer timeouts immediately. */
 export const waitMsMax = 2 ** 31 - 1;
 
-/** Requests for up to this many bytes are for ids; secrets are longer. */
+/** Requests up to this size are for IDs and are served from a pool. Secrets are longer. */
 const fewBytesMax = 12;
 const drawnBytes = 6_000;
 
-/** The machine's monotonic time minus `performance.now()`, which starts again in each thread. */
+/** The machine's monotonic time minus `performance.now()`, whose origin differs per thread. */
 const originMs = readOriginMs();
 
 /**
- * The clock of this machine.
+ * Returns the system clock.
  *
- * Monotonic time is the same in all threads and processes of the machine, to within microseconds. It does not pass while the machine is
- * suspended (Linux, macOS). A wait may end up to a millisecond early by `monotonicMs`, as Node counts whole milliseconds, so check the
- * clock again.
+ * Monotonic time agrees across all threads and processes on the machine to within microseconds. On Linux and macOS, it stops while the
+ * machine is suspended. Node counts whole milliseconds, so a timeout may fire up to 1 ms early by `monotonicMs`. Check the clock again on
+ * waking.
  */
 export function systemClock(): Clock {
   return { nowMs: () => Date.now(), monotonicMs: () => sinceStartMs() + originMs, wakeAfter: waitFor };
 }
 
-/** Randomness of the operating system, suitable for tokens. */
+/** Returns a cryptographically secure source of randomness. */
 export function systemRandom(): Random {
-  // A system call takes microseconds, and each job has a random id, so short ids share one call.
+  // Every job needs a random ID and a system call takes microseconds, so short IDs are drawn from a pool.
   let drawn = new Uint8Array(0);
   let at = 0;
   const draw = (count: number): Uint8Array => {
-    // A copy, as a small Buffer would be part of a pool that other code can read.
+    // Copy it, because a small Buffer may share a pool that other code can read.
     if (count > fewBytesMax) return new Uint8Array(randomBytes(count));
     if (at + count > drawn.length) {
       drawn = new Uint8Array(randomBytes(drawnBytes));
       at = 0;
     }
     const bytes = new Uint8Array(count);
-    // For so few bytes, `slice` and `fill` take several times as long.
+    // For this few bytes, a loop is several times faster than `slice` and `fill`.
     for (let i = 0; i < count; i++, at++) {
       bytes[i] = drawn[at] as number;
       drawn[at] = 0;
@@ -55,30 +55,27 @@ export function systemRandom(): Random {
   return { bytes: draw };
 }
 
-/** An id or secret that nothing else has, as hexadecimal digits: two for each of the random `bytes`. */
+/** Returns a unique ID or secret: `bytes` random bytes, hex-encoded. */
 export function randomId(random: Random, bytes = fewBytesMax): string {
   return Buffer.from(random.bytes(bytes)).toString("hex");
 }
 
-/** Microseconds of the clock that systemd calls monotonic, from the start of the machine. */
+/** Returns microseconds since boot, on the clock that systemd calls monotonic. */
 export function machineMonotonicUs(): bigint {
   return process.hrtime.bigint() / 1_000n;
 }
 
-/** The `Date` of an instant in epoch milliseconds. */
+/** Converts epoch milliseconds to a `Date`. */
 export function toDate(ms: number): Date {
   return new Date(ms);
 }
 
-/** The epoch milliseconds of a date in a header of HTTP, such as `Sun, 06 Nov 1994 08:49:37 GMT`; NaN for other text. */
+/** Parses an HTTP date such as `Sun, 06 Nov 1994 08:49:37 GMT` into epoch milliseconds. Returns NaN for anything else. */
 export function httpDateMs(text: string): number {
   return text.endsWith(" GMT") ? Date.parse(text) : Number.NaN;
 }
 
-/**
- * Resolves in a later turn of the event loop: after all promises that can already settle, and after the callbacks of completed input and
- * output.
- */
+/** Yields to the event loop. Resolves after pending microtasks and the callbacks of completed I/O have run. */
 export function nextTurn(): Promise<void> {
   return new Promise((resolve) => {
     setImmediate(resolve);
@@ -86,8 +83,8 @@ export function nextTurn(): Promise<void> {
 }
 
 /**
- * Calls `run` after the callbacks and promises of this turn. A microtask would be too early, as callers that continue after promises have
- * not acted yet. A timer of 0 ms would be a millisecond late.
+ * Calls `run` at the end of this event loop iteration. A microtask would be too early, because callers that are resuming from an `await`
+ * haven't run yet. A 0 ms timeout would be a millisecond late.
  */
 export function atEndOfTurn(run: () => void): CancelWait {
   const immediate = setImmediate(run);
@@ -97,7 +94,7 @@ export function atEndOfTurn(run: () => void): CancelWait {
 function readOriginMs(): number {
   let origin = 0;
   let narrowestMs = Number.POSITIVE_INFINITY;
-  // Another thread may run between the two reads, so the best of several counts.
+  // We may be preempted between the two reads, so take the tightest of several samples.
   for (let look = 0; look < 8; look++) {
     const beforeMs = performance.now();
     const machineMs = Number(process.hrtime.bigint()) / 1e6;
@@ -110,8 +107,8 @@ function readOriginMs(): number {
 }
 
 function waitFor(delayMs: number, wake: () => void, keepAlive = true): CancelWait {
-  assert(delayMs >= 0 && delayMs <= waitMsMax, "a wait is between 0 and 2^31 - 1 ms");
-  // Node ignores fractions, which would end a wait too early.
+  assert(delayMs >= 0 && delayMs <= waitMsMax, "the delay is between 0 and 2^31 - 1 ms");
+  // Node truncates fractions, which would fire the timeout early.
   const timer = setTimeout(wake, Math.ceil(delayMs));
   if (!keepAlive) timer.unref();
   return () => clearTimeout(timer);

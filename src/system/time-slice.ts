@@ -1,13 +1,13 @@
-/** Splits long work into slices, with a turn of the event loop between them, so that timers are not late. */
+/** Splits long-running work into slices and yields to the event loop between them, so that timers still fire on time. */
 
 import type { Clock } from "../ports.ts";
 import { nextTurn } from "./system.ts";
 
 const sliceMs = 2;
-/** Also ends a slice after this many bytes, as a virtual clock stands still. */
+/** A slice also ends after this many bytes, because a virtual clock doesn't advance on its own. */
 const sliceBytesMax = 1024 * 1024;
 
-/** The slices of one long piece of work. */
+/** Tracks the current slice of one long-running operation. */
 export class TimeSlice {
   readonly #clock: Clock;
   #endMs: number;
@@ -18,18 +18,18 @@ export class TimeSlice {
     this.#endMs = clock.monotonicMs() + sliceMs;
   }
 
-  /** Whether `next` should be called. */
+  /** True when it's time to call `next`. */
   get isOver(): boolean {
     return this.#bytes >= sliceBytesMax || this.#clock.monotonicMs() >= this.#endMs;
   }
 
-  /** Counts work on `bytes`. Returns whether `next` should be called. */
+  /** Records that `bytes` were processed, and returns `isOver`. */
   spend(bytes: number): boolean {
     this.#bytes += bytes;
     return this.isOver;
   }
 
-  /** Lets other work run, then begins the next slice. */
+  /** Yields to the event loop, then starts a new slice. */
   async next(): Promise<void> {
     await nextTurn();
     this.#endMs = this.#clock.monotonicMs() + sliceMs;

@@ -1,4 +1,4 @@
-/** The version of Kron, and the versions of Node that it needs. */
+/** Kron's own version, and the Node.js version check. */
 
 import { readFileSync } from "node:fs";
 import { dirname } from "node:path";
@@ -8,29 +8,28 @@ import { KronError } from "../primitives/errors.ts";
 
 let found: { readonly version: string; readonly folder: string | undefined } | undefined;
 
-/** The version in the manifest of the package; `unknown` if a bundler has left the manifest out. */
+/** Returns the version from `package.json`, or `unknown` if a bundler left that file out. */
 export function packageVersion(): string {
   found ??= findPackage();
   return found.version;
 }
 
-/** The argument for `npm install` that installs this package: its folder, in a clone and in `node_modules`. */
+/** Returns the `npm install` argument for this package: its directory, whether that's a clone or inside `node_modules`. */
 export function installable(): string {
   found ??= findPackage();
   return found.folder ?? "kron-scheduler";
 }
 
 /**
- * Throws `KRON_PLATFORM_UNSUPPORTED` when Node is too old, as package managers only warn. `crc32` is the newest
- * function that Kron needs.
+ * Throws `KRON_PLATFORM_UNSUPPORTED` if Node.js is too old, since package managers only warn. `crc32` is the newest API that Kron needs.
  */
 export function checkNode(crc32: unknown = zlib.crc32, nodeVersion: string = process.version): void {
   if (typeof crc32 === "function") return;
-  const message = `Expected Node.js 20.19, 22.13, 24 or later, this is ${nodeVersion}`;
+  const message = `Kron requires Node.js 20.19+, 22.13+, or 24+, but this is ${nodeVersion}`;
   throw new KronError("KRON_PLATFORM_UNSUPPORTED", message);
 }
 
-/** From dist/lib/ or dist/src/system/ to the manifest of the package. */
+/** Finds `package.json` relative to dist/lib/ or dist/src/system/. */
 function findPackage(): NonNullable<typeof found> {
   for (const path of ["../../package.json", "../../../package.json"]) {
     try {
@@ -40,7 +39,7 @@ function findPackage(): NonNullable<typeof found> {
         return { version, folder: dirname(fileURLToPath(url)) };
       }
     } catch {
-      // Not there: look in the next place.
+      // Try the next location.
     }
   }
   return { version: "unknown", folder: undefined };

@@ -1,10 +1,10 @@
-/** Promises, and waits that end early. */
+/** Helpers for sleeping, polling, and timeouts. */
 
 import type { CancelWait, Clock } from "../ports.ts";
 import { readingMs } from "../primitives/event-loop-stall.ts";
 import { systemClock } from "./system.ts";
 
-/** Resolves after `ms`, or when `signal` is aborted. */
+/** Resolves after `ms`, or as soon as `signal` is aborted. */
 export function pause(clock: Clock, ms: number, signal?: AbortSignal): Promise<void> {
   return new Promise((resolve) => {
     if (signal?.aborted === true) {
@@ -21,7 +21,7 @@ export function pause(clock: Clock, ms: number, signal?: AbortSignal): Promise<v
   });
 }
 
-/** Whether `promise`, which must not reject, settles within `ms`. */
+/** Resolves to whether `promise` resolves within `ms`. The promise must not reject. */
 export function within(clock: Clock, promise: Promise<unknown>, ms: number): Promise<boolean> {
   return new Promise((resolve) => {
     const endMs = clock.monotonicMs() + ms;
@@ -35,7 +35,7 @@ export function within(clock: Clock, promise: Promise<unknown>, ms: number): Pro
   });
 }
 
-/** Whether `isDone`, which is called every 10 ms, returns true within `ms`. */
+/** Polls `isDone` every 10 ms, and resolves to whether it returned true within `ms`. */
 export async function until(clock: Clock, isDone: () => boolean, ms: number): Promise<boolean> {
   const endMs = clock.monotonicMs() + ms;
   while (!isDone()) {
@@ -49,11 +49,11 @@ export async function until(clock: Clock, isDone: () => boolean, ms: number): Pr
   return true;
 }
 
-/** Waits for conditions on the state of its owner. The owner calls `check` when that state has changed. */
+/** A condition variable. Its owner must call `check` after every state change. */
 export class Conditions {
   readonly #waiting = new Map<() => void, () => boolean>();
 
-  /** Resolves when `isMet` returns true: now, or in a `check`. */
+  /** Resolves once `isMet` returns true, either now or during a later `check`. */
   when(isMet: () => boolean): Promise<void> {
     return isMet() ? Promise.resolve() : new Promise((resolve) => this.#waiting.set(resolve, isMet));
   }
@@ -67,14 +67,15 @@ export class Conditions {
 const checksPerSilence = 10;
 
 /**
- * Tells when another thread or process has been silent for too long. It counts checks, not time: if the machine slept or this thread was
- * blocked, that is one check, and messages that arrived meanwhile are read before the next one. It keeps no process alive.
+ * Detects when another thread or process has gone quiet for too long. It counts checks rather than time, so a machine suspend or a blocked
+ * event loop counts as a single check, and messages that arrived in the meantime are read before the next one. Doesn't keep the process
+ * alive.
  */
 export class Silence {
   #checkCount = 0;
   #cancelWait: CancelWait | undefined;
 
-  /** `onSilent` is called once, after `ms` or a tenth more without `noteMessage`. */
+  /** Calls `onSilent` once if `noteMessage` isn't called for `ms` (or up to 10% longer). */
   constructor(clock: Clock, ms: number, onSilent: () => void) {
     const check = (): void => {
       this.#checkCount += 1;
@@ -94,8 +95,8 @@ export class Silence {
 }
 
 /**
- * The clock for the deadlines of a shutdown. A virtual clock may never move again, so real time counts too: a wait ends when either
- * clock has moved far enough.
+ * Returns a clock for shutdown deadlines. A virtual clock may never advance again, so real time counts too: a timeout fires as soon as
+ * either clock has advanced far enough.
  */
 export function withRealTime(clock: Clock): Clock {
   if (clock.onIdle === undefined) return clock;
@@ -117,7 +118,7 @@ export function withRealTime(clock: Clock): Clock {
   };
 }
 
-/** Whether a function of the user returned a promise, of any kind. */
+/** Whether `value` is a promise of any implementation, such as one returned by user code. */
 export function isThenable(value: unknown): value is PromiseLike<unknown> {
   if (value === null || (typeof value !== "object" && typeof value !== "function")) return false;
   return typeof (value as { then?: unknown }).then === "function";

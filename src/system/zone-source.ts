@@ -1,35 +1,35 @@
 /**
- * UTC offsets from the time zone data in Node (ICU, through `Intl`).
+ * UTC offsets from Node's time zone data (ICU, via `Intl`).
  *
- * A formatter takes some 80 KB and 0.07 ms to create. Only the latest is kept, as `core/time/zone.ts` asks for one zone many times in
- * a row, and then never again.
+ * A formatter costs about 80 KB and 0.07 ms to create. We cache only the latest, because `core/time/zone.ts` queries one zone many times in
+ * a row and then never again.
  */
 
 import { type OffsetSource, Zones } from "../core/time/zone.ts";
 import { KronError } from "../primitives/errors.ts";
 import { didYouMean } from "../primitives/suggest.ts";
 
-/** IANA names are far shorter; longer text is refused before `Intl` sees it. */
+/** IANA names are far shorter than this. Longer strings are rejected before they reach `Intl`. */
 const zoneNameCharactersMax = 64;
 
-/** The time zones that this Node knows. */
+/** Returns the time zones that this Node.js build supports. */
 export function systemZones(): Zones {
   return new Zones(intlOffsetSource());
 }
 
-/** The time zone of this machine. */
+/** Returns the machine's time zone. */
 export function localZoneName(): string {
-  // Node returns none, or "Etc/Unknown", if TZ is empty or has an unknown name.
+  // Node returns undefined or "Etc/Unknown" if TZ is empty or unrecognized.
   const { timeZone = "UTC" } = Intl.DateTimeFormat().resolvedOptions() as { readonly timeZone?: string };
   return timeZone === "Etc/Unknown" ? "UTC" : timeZone;
 }
 
-/** Whether it matters in which zone a cron expression is read: it names hours or days. */
+/** Whether a cron expression restricts hours or days, so that its time zone matters. */
 export function dependsOnZone(expression: string): boolean {
   return !/^\s*@(every|reboot|hourly)|(\s+[*?]){4}\s*$/.test(expression);
 }
 
-/** An offset source over `Intl`. The known zones depend on the ICU data of this Node. */
+/** Returns an `OffsetSource` backed by `Intl`. Which zones it knows depends on Node's ICU data. */
 export function intlOffsetSource(): OffsetSource {
   let latestName: string | undefined;
   let latest: Intl.DateTimeFormat | undefined;
@@ -49,14 +49,14 @@ export function intlOffsetSource(): OffsetSource {
 }
 
 function makeFormatter(zone: string, what: string): Intl.DateTimeFormat {
-  // Only some versions of Node accept "+02:00", and a schedule must mean the same on all.
+  // Only some Node versions accept "+02:00", and a schedule must mean the same thing on all of them.
   const plausible = zone.length > 0 && zone.length <= zoneNameCharactersMax && !/^[+-]/.test(zone);
   if (plausible) {
     try {
-      // With the second alone, formatting takes two thirds of the time that it takes with the date.
+      // Formatting only the seconds is a third faster than formatting the default date.
       return new Intl.DateTimeFormat("en-US", { timeZone: zone, timeZoneName: "longOffset", second: "numeric" });
     } catch {
-      // Not a zone: the error below is clearer than the RangeError.
+      // Unknown zone. The error below is clearer than the RangeError.
     }
   }
   throw new KronError("KRON_ZONE_INVALID", `Expected ${what} to be an IANA time zone, got ${quoted(zone)}`, {
@@ -77,7 +77,7 @@ function hintFor(zone: string): string {
   return didYouMean(zone, names, JSON.stringify) ?? 'Use a name such as "Europe/Riga" or "UTC"';
 }
 
-/** Reads the end of `30 GMT-00:44:30`; a plain `GMT` is zero. */
+/** Parses the offset in a string like `30 GMT-00:44:30`. A bare `GMT` means zero. */
 function readOffsetMs(text: string): number {
   const at = text.lastIndexOf("GMT") + 3;
   if (at >= text.length) return 0;

@@ -1,4 +1,4 @@
-/** Turns requests of users into records: schedule, pause, resume, cancel, trigger. */
+/** Turns API calls (schedule, pause, resume, cancel, trigger) into log records. */
 
 import { type Outcome, type Refusal, refused } from "../../core/apply/applied.ts";
 import { wouldCarryPayload } from "../../core/apply/apply-timer.ts";
@@ -36,26 +36,29 @@ import {
   withCurrentClock,
 } from "./registration.ts";
 
-/** The result of `schedule`. `queued`: kept in memory until `start`. `replaced`: a later call for the timer took its place. */
+/**
+ * The result of `schedule`. `queued` means that the call is held in memory until `start()`. `replaced` means that a later call for the same
+ * timer superseded it.
+ */
 export interface ScheduleResult {
   readonly timerId: string;
   readonly action: "created" | "updated" | "unchanged" | "queued" | "replaced";
 }
 
-/** The result of `trigger`: the new run, and whether its first attempt began at once or waits. */
+/** The result of `trigger`: the new run, and whether it started immediately or is waiting. */
 export interface TriggerResult {
   readonly timerId: string;
   readonly runId: string;
   readonly state: "running" | "waiting";
 }
 
-/** The result of `pause`, `resume` and `cancel`; `changed` is false if there was nothing to change. */
+/** The result of `pause`, `resume`, or `cancel`. `changed` is false if the call was a no-op. */
 export interface ChangeResult {
   readonly timerId: string;
   readonly changed: boolean;
 }
 
-/** A `ChangePlan` for one timer, which it finds itself. */
+/** A `ChangePlan` that looks up its own timer. */
 export type TimerPlan = (planning: Planning) => readonly LogRecord[];
 
 /** The arguments of `schedule`. */
@@ -65,23 +68,23 @@ interface ScheduleCall {
   readonly caller: GivenCallbacks | undefined;
 }
 
-/** A `schedule` call that waits. A later one replaces it. */
+/** A `schedule` call that's waiting for the timer's lock. A later call can replace it. */
 interface NextSchedule {
   call: ScheduleCall;
   readonly result: Promise<ScheduleResult>;
 }
 
-/** How often a change is tried if others come first. */
+/** How many times to retry a change that loses a race with another. */
 const conflictsMax = 16;
 
-/** With fewer waiting runs, a new one is never refused for lack of memory. */
+/** Below this many waiting runs, a trigger is never rejected for lack of memory. */
 const freeRuns = 10_000;
 const triggersPerCheck = 100;
 
-/** For records that are refused only together with their change, whose caller gets the error. */
+/** The callback for records that are only ever rejected along with their main change, whose caller gets the error. */
 const goesWithChange = (): void => undefined;
 
-/** Changes to timers. Each promise resolves when the change is durable. */
+/** Executes changes to timers. Each promise resolves once the change is durable. */
 export class Commands {
   readonly #engine: Engine;
   readonly #maxWaiting: number;
@@ -89,13 +92,13 @@ export class Commands {
   #isFull = false;
   #triggerCount = 0;
   readonly #locks = new KeyedMutex();
-  /** The waiting `schedule` call of each timer, if no other call for the timer came after it. */
+  /** Each timer's waiting `schedule` call, as long as it's the last call in line for that timer. */
   readonly #next = new BusyMap<string, NextSchedule>();
 
-  /** Slots of scheduled timers that do not run yet, because another change of them comes first. */
+  /** Indexes of newly scheduled timers that are held back because another change to them is waiting. */
   readonly #beforeChange = new Map<string, number>();
 
-  /** `maxWaiting`: how many runs of one timer may wait. `isHeapFull`: whether memory is nearly used up. */
+  /** `maxWaiting` limits the waiting runs per timer. `isHeapFull` reports whether memory is nearly exhausted. */
   constructor(engine: Engine, maxWaiting: number, isHeapFull = () => false) {
     this.#engine = engine;
     this.#maxWaiting = maxWaiting;
@@ -103,9 +106,9 @@ export class Commands {
   }
 
   /**
-   * Creates or updates the timer, if its definition is new. `attach` gets its slot before any run can start. Of several waiting calls, only
-   * the last is carried out, as a timer may be postponed with each request. `caller`: the callbacks that the calling process has given
-   * before. Rejects with `KRON_ID_TAKEN`.
+   * Creates the timer, or updates it if its definition has changed. `attach` receives the timer's index before any run can start. Waiting
+   * calls are coalesced so that only the last one executes, because an app may postpone a timer on every request. `caller` tracks the
+   * callbacks that the calling process has already registered. Rejects with `KRON_ID_TAKEN`.
    */
   schedule(
     registration: Registration,
@@ -124,14 +127,14 @@ export class Commands {
     const result = new Promise<ScheduleResult>((resolve, reject) => {
       isChange = this.#schedule(call, resolve, reject);
     });
-    // After a start most timers are unchanged, and their calls are settled by now.
+    // At startup, most timers are unchanged, so their calls have already settled and need no lock.
     if (isChange) this.#locks.hold(id, result);
     return result;
   }
 
   /**
-   * As `schedule`, for a registration that depends on the timer. `read` gets its slot when the earlier changes of the timer are made, and may
-   * throw. No later call replaces this one.
+   * Like `schedule`, for a registration that depends on the timer's current state. `read` is called with the timer's index once earlier
+   * changes have completed, and may throw. This call is never coalesced.
    */
   async scheduleInTurn(id: string, read: (slot: number | undefined) => Registration): Promise<ScheduleResult> {
     const change = (): Promise<ScheduleResult> =>
@@ -155,7 +158,7 @@ export class Commands {
     return resultOf(next, call.registration);
   }
 
-  /** Whether a change was proposed; otherwise the call is settled. `tries`: how many times another change came first. */
+  /** Returns whether the call is still in flight, as opposed to already settled. `tries` counts the conflicts so far. */
   #schedule(
     call: ScheduleCall,
     resolve: (result: ScheduleResult) => void,
@@ -170,7 +173,7 @@ export class Commands {
     return true;
   }
 
-  /** The same for a timer that is in the state, or new. */
+  /** Like `#schedule`, for a timer that doesn't need to be restored from the history. */
   #scheduleNow(
     call: ScheduleCall,
     resolve: (result: ScheduleResult) => void,
@@ -199,11 +202,11 @@ export class Commands {
     }
     const filled = taskDefaults.fill(registration, tenantOf(id));
     const number = data.definitions.numberOf(filled.key);
-    // A shared definition's number is shorter than the definition.
+    // Refer to a shared definition by number, which is shorter.
     const definition = number === 0 ? encodeDefinition(filled.definition) : number;
     const plan = isRepeated ? undefined : planSchedule(this.#planning(), asked, definition);
     if (plan === undefined) {
-      // The timer of a repeated request may have been cancelled since.
+      // For a duplicate request, the timer may have been cancelled in the meantime.
       if (!isNew) {
         attach(slot);
         this.#engine.noteCallback(slot);
@@ -227,14 +230,14 @@ export class Commands {
     const settle = (outcome: Outcome | undefined, error: KronError | undefined): void => {
       if (!isNew) this.#engine.scheduler.endChange(slot);
       if (outcome === undefined) {
-        // A due occurrence is still due.
+        // The change failed, so any occurrence that was due still is.
         if (!isNew) this.#engine.noteCallback(slot);
         reject(error);
       } else if (outcome.kind === "timer") {
         attach(outcome.slot);
-        // The timer itself is checked next in any case, but not the runs of an earlier process.
+        // The timer itself is about to be rechecked anyway, but runs left over from an earlier process aren't.
         if (this.#timers.liveRuns.get(outcome.slot) > 0) this.#engine.noteCallback(outcome.slot);
-        // A pause that was requested right after this call must take effect before the first run.
+        // A pause requested right after this call must take effect before the first run.
         if (this.#locks.hasWaiters(id) && !this.#beforeChange.has(id)) {
           this.#beforeChange.set(id, outcome.slot);
           this.#engine.scheduler.beginChange(outcome.slot);
@@ -254,14 +257,17 @@ export class Commands {
       if (startsPaused) ledger.propose([Kind.TIMER_PAUSED, timerBefore], goesWithChange);
     };
     ledger.together(undefined, () => {
-      // Occurrences that are already due are recorded before their schedule changes. If more become due meanwhile, the change is retried.
+      // Record occurrences that are already due before their schedule changes. If more fall due in the meantime, the change is retried.
       if (missed !== undefined) ledger.propose(missed);
       ledger.together(requestId, propose);
     });
     return true;
   }
 
-  /** Whether the process only gives a one-shot its callback: it does so for the first time, and is starting or the one-shot waits for it. */
+  /**
+   * Whether this call merely registers a one-time timer's callback: it's the process's first call for the timer, and either the process is
+   * starting up or the timer is waiting for a callback.
+   */
   #givesCallback({ registration: { definition }, caller }: ScheduleCall, slot: number | undefined): boolean {
     if (caller === undefined || definition.target.kind !== "callback" || !isOneShot(definition)) return false;
     if (slot !== undefined && caller.has(slot, this.#timers.reference(slot))) return false;
@@ -269,23 +275,28 @@ export class Commands {
     return slot !== undefined && !isDone(this.#timers.status.get(slot)) && !this.#engine.canRun(slot);
   }
 
-  /** Warns about a timer that will never run. `nextAtMs` is 0 if it is not due again. */
+  /** Warns about a timer that will never run. `nextAtMs` is 0 if it has no further occurrences. */
   #warnIfOver({ id, definition }: Registration, nextAtMs: number): void {
     const { schedule } = definition;
     if (nextAtMs !== 0 || schedule.kind !== "cron" || isReboot(definition)) return;
-    this.#engine.logger.warn({ timerId: id, schedule }, "All times of this schedule have passed; it never runs");
+    this.#engine.logger.warn(
+      { timerId: id, schedule },
+      "This schedule has no future occurrences, so the timer will never run",
+    );
   }
 
   async pause(id: string): Promise<ChangeResult> {
     return this.#withLock(id, () => this.#changeStatus(id, planPause));
   }
 
-  /** Occurrences of the pause are recorded as missed, or with `catchUp` left to the misfire policy. A one-shot runs in any case. */
+  /**
+   * Occurrences during the pause are recorded as missed or, with `catchUp`, left to the misfire policy. A one-time timer runs either way.
+   */
   async resume(id: string, catchUp = false): Promise<ChangeResult> {
     return this.#withLock(id, () => this.#changeStatus(id, planResume(catchUp)));
   }
 
-  /** Ends a timer for good. Waiting and retrying runs are cancelled. A running one can finish, unless `abort` is true. */
+  /** Cancels a timer permanently, along with its waiting and retrying runs. A running attempt may finish unless `abort` is true. */
   async cancel(id: string, abort: boolean): Promise<ChangeResult> {
     return this.#withLock(id, async () => {
       const timer = this.#timers.reference(findTimer(this.#engine.data, id));
@@ -296,9 +307,9 @@ export class Commands {
   }
 
   /**
-   * Changes the due times of a timer with the records of `plan`, after its earlier changes. No occurrence begins meanwhile. If one came
-   * first, `plan` is called again. Callers repeat a request that got no answer, so a change that must not be made twice needs a
-   * `requestId`. Rejects with `KRON_TIMER_NOT_FOUND`, and with what `plan` throws.
+   * Changes a timer's due times by proposing the records from `plan`, once earlier changes have completed. No occurrence starts in the
+   * meantime, and if one was already in flight, `plan` is called again. Clients retry requests that get no response, so a change that isn't
+   * idempotent needs a `requestId`. Rejects with `KRON_TIMER_NOT_FOUND`, or with whatever `plan` throws.
    */
   async change(id: string, plan: ChangePlan, requestId: string | undefined): Promise<ChangeResult> {
     return this.#withLock(id, () => this.#change(id, plan, requestId));
@@ -313,26 +324,28 @@ export class Commands {
       if (records.length === 0) return { timerId: id, changed: false };
       this.#engine.requireOpen();
       const settled = this.#propose(records, requestId);
-      // Otherwise a timer with a backlog would always begin its next occurrence first.
+      // Without this, a timer with a backlog would always start its next occurrence first.
       this.#engine.scheduler.beginChange(slot);
       const outcome = await settled.finally(() => {
         this.#engine.scheduler.endChange(slot);
         this.#engine.rearm();
       });
       if (outcome.kind === "timer") return { timerId: id, changed: true };
-      // Another occurrence became due, or another call came first.
+      // We lost a race with an occurrence or another call.
       if (tries === conflictsMax) throw refusal(id, outcome);
     }
   }
 
-  /** Asks the running attempts of a cancelled timer to stop. `timer` is its reference. */
+  /** Aborts a cancelled timer's running attempts. `timer` is its reference. */
   abortRuns(timer: number): void {
     const slot = this.#timers.resolve(timer);
     if (slot === undefined) return;
     for (const run of this.#engine.data.runs.ofSlot(slot)) this.#engine.abort(run, "timer-cancelled");
   }
 
-  /** Makes a run now, within the overlap policy. It uses no occurrence. The same `requestId` gives the same run again. */
+  /**
+   * Creates an extra run now, subject to the overlap policy. Doesn't consume an occurrence. Repeating a `requestId` returns the same run.
+   */
   async trigger(
     id: string,
     payload: unknown,
@@ -353,8 +366,8 @@ export class Commands {
   }
 
   /**
-   * As `trigger`, if `isWanted` holds after the earlier changes of the timer; otherwise it resolves with undefined. Later changes wait for
-   * it, so they see its run.
+   * Like `trigger`, but resolves to undefined unless `isWanted` still holds once earlier changes have completed. Later changes wait for
+   * this one, so they see its run.
    */
   async triggerIf(
     id: string,
@@ -395,13 +408,13 @@ export class Commands {
       if (outcome.kind === "run") {
         return { timerId: id, runId: formatRunId(outcome.id), state: startsNow ? "running" : "waiting" };
       }
-      // Another run began in the meantime, but this one may still wait.
+      // Another run started in the meantime, but this one can still be queued.
       const mayWait = outcome.kind === "refused" && outcome.code === "KRON_CONFLICT" && tries < conflictsMax;
       if (!mayWait) throw refusal(id, outcome);
     }
   }
 
-  /** The answer for a request that was carried out before. */
+  /** Builds the response to a duplicate request. */
   #triggered(timerId: string, run: number): TriggerResult {
     const state = this.#engine.data.runs.get(run)?.state === "waiting" ? "waiting" : "running";
     return { timerId, runId: formatRunId(run), state };
@@ -410,22 +423,26 @@ export class Commands {
   #refuseTrigger(id: string, slot: number): void {
     const { data } = this.#engine;
     if (data.definitionOf(slot).overlap === "skip" && this.#timers.liveRuns.get(slot) > 0) {
-      throw new KronError("KRON_TIMER_STATE", `A run of timer "${id}" has not ended, and its overlap policy is skip`);
+      throw new KronError("KRON_TIMER_STATE", `Timer "${id}" has an unfinished run, and its overlap policy is skip`);
     }
     if (this.#timers.liveRuns.get(slot) - this.#timers.runningRuns.get(slot) >= this.#maxWaiting) {
-      throw new KronError("KRON_QUEUE_FULL", `${this.#maxWaiting} runs of timer "${id}" are waiting already`, {
+      throw new KronError("KRON_QUEUE_FULL", `Timer "${id}" has too many waiting runs (limit: ${this.#maxWaiting})`, {
         hint: "Raise maxWaiting or concurrency, or trigger fewer runs",
       });
     }
     const waitingCount = data.runs.size - data.runningCount;
     if (waitingCount >= freeRuns && this.#hasNoMemory()) {
-      throw new KronError("KRON_QUEUE_FULL", `${waitingCount} runs are waiting, and memory is nearly used up`, {
-        hint: "Trigger fewer runs, raise concurrency, or give Node more memory with --max-old-space-size",
-      });
+      throw new KronError(
+        "KRON_QUEUE_FULL",
+        `${waitingCount} runs are waiting, and the process is almost out of memory`,
+        {
+          hint: "Trigger fewer runs, raise concurrency, or give Node more memory with --max-old-space-size",
+        },
+      );
     }
   }
 
-  /** Checked once for many calls while enough memory is free. */
+  /** While memory is plentiful, this only checks the heap every `triggersPerCheck` calls. */
   #hasNoMemory(): boolean {
     this.#triggerCount += 1;
     if (this.#isFull || this.#triggerCount % triggersPerCheck === 0) this.#isFull = this.#isHeapFull();
@@ -439,12 +456,12 @@ export class Commands {
     this.#engine.requireOpen();
     const outcome = await this.#propose(records);
     if (outcome.kind === "timer") return { timerId: id, changed: true };
-    // Another call has made the same change, which is no error.
+    // A concurrent call made the same change, which isn't an error.
     if (this.#timers.has(slot) && plan(this.#planning(), slot).length === 0) return { timerId: id, changed: false };
     throw refusal(id, outcome);
   }
 
-  /** Proposes the records of a `ChangePlan`, and resolves with the outcome of its change. */
+  /** Proposes a `ChangePlan`'s records, and resolves to the outcome of its main change. */
   #propose(records: readonly LogRecord[], requestId?: string): Promise<Outcome> {
     const { ledger } = this.#engine;
     const at = records.findLastIndex(([kind]) => kind !== Kind.RUN_DUE);
@@ -457,8 +474,8 @@ export class Commands {
   }
 
   /**
-   * Changes many timers with one entry of the log, after their earlier changes. `plans` has the plan for each id. A plan may throw a
-   * `KronError`; then its timer stays as it is. Resolves with the outcome for each id, in their order; undefined where nothing had to change.
+   * Changes many timers in one log entry, once their earlier changes have completed. `plans` is keyed by timer ID. If a plan throws a
+   * `KronError`, its timer is left unchanged. Resolves to the outcomes in the same order, with undefined for each no-op.
    */
   async changeMany(plans: ReadonlyMap<string, TimerPlan>, requestId?: string): Promise<(Outcome | undefined)[]> {
     const ids = [...plans.keys()];
@@ -478,7 +495,7 @@ export class Commands {
     const slots = [...plans.keys()].flatMap((id) => this.#timers.slotOf(id) ?? []);
     for (const slot of slots) scheduler.beginChange(slot);
     try {
-      // No occurrence begins from now on. Those that are on their way to the disk would make plans out of date.
+      // No new occurrence can start now. Wait for the ones in flight, which would otherwise invalidate the plans.
       await ledger.caughtUp();
       this.#engine.requireOpen();
       const outcomes: (Promise<Outcome> | Outcome | undefined)[] = [];
@@ -502,7 +519,7 @@ export class Commands {
     return first === undefined ? undefined : this.#propose(records);
   }
 
-  /** The records that `plan` would write now, or why it is refused. Changes nothing. */
+  /** A dry run: returns the records that `plan` would write now, or the reason it would be rejected. */
   tryPlan(plan: TimerPlan, nowMs = this.#engine.clock.nowMs()): readonly LogRecord[] | Refusal {
     try {
       return plan({ ...this.#planning(), nowMs });
@@ -512,7 +529,7 @@ export class Commands {
     }
   }
 
-  /** The plan of a trigger whose run begins with a later entry. Throws as `trigger` does. */
+  /** Returns a plan that triggers a run without starting it in the same entry. The plan throws the same errors as `trigger`. */
   planTrigger(payload: unknown, by?: string): ChangePlan {
     return ({ state }, slot) => {
       const id = this.#timers.idOf(slot) ?? "";
@@ -522,20 +539,20 @@ export class Commands {
         throw new KronError("KRON_TIMER_STATE", `Timer "${id}" is cancelled`);
       }
       if (overlap !== "allow" && overlap !== "replace" && this.#timers.waitingRuns.get(slot) > 0) {
-        throw new KronError("KRON_QUEUE_FULL", `A run of timer "${id}" is waiting already`);
+        throw new KronError("KRON_QUEUE_FULL", `Timer "${id}" already has a waiting run`);
       }
       return [triggerRecord(this.#timers.reference(slot), payload, undefined, by)];
     };
   }
 
-  /** Resolves when the changes that were requested so far are made or refused, including those that wait for others. */
+  /** Resolves once every change requested so far has been applied or rejected, including those still waiting for a lock. */
   settled(): Promise<void> {
     return this.#locks.settled();
   }
 
-  /** Calls `change` once the changes of the timer before it are settled: now, if there are none. */
+  /** Calls `change` once the timer's earlier changes have settled, or synchronously if there are none. */
   #withLock<Result>(id: string, change: () => Promise<Result>): Promise<Result> {
-    // Later changes must not overtake earlier ones.
+    // A later `schedule` must not overtake this change by replacing an earlier one.
     this.#next.delete(id);
     return this.#locks.run(id, () => {
       const slot = this.#beforeChange.get(id);
@@ -557,7 +574,7 @@ export class Commands {
   }
 }
 
-/** `worker` begins the first attempt at once; undefined: the run waits. */
+/** If `worker` is set, it starts the first attempt immediately. Otherwise the run waits. */
 function triggerRecord(
   timer: number,
   payload: unknown,
@@ -571,22 +588,22 @@ function triggerRecord(
   return worker ? [...record, worker] : record;
 }
 
-/** The id of the request in the log; undefined if a repetition does no harm. It includes the id of the timer, and with it the tenant. */
+/** Returns the request's deduplication key, or undefined if repeating it is harmless. The key includes the timer ID, and so the tenant. */
 function requestOf(registration: Registration): string | undefined {
   const { id, requestId } = registration;
   return requestId !== undefined && asksForRun(registration) ? `schedule ${id}\n${requestId}` : undefined;
 }
 
 /**
- * Whether a later call makes an earlier one needless. Declarations are all carried out, in their order. A row of the outbox, or a call
- * for another task, may be refused.
+ * Whether a later call makes an earlier one redundant. Declarations always execute, in order. An outbox row or a call for a different task
+ * might be rejected, so it can't replace anything.
  */
 function mayReplace(later: Registration, earlier: Registration): boolean {
   if (later.isRow === true || later.isDeclared === true || earlier.isDeclared === true) return false;
   return earlier.requestId === undefined && taskOf(later.definition) === taskOf(earlier.definition);
 }
 
-/** The result for the call that made `registration`. */
+/** Returns the result for the call that passed `registration`. */
 async function resultOf(next: NextSchedule, registration: Registration): Promise<ScheduleResult> {
   const result = await next.result;
   return next.call.registration === registration ? result : { timerId: registration.id, action: "replaced" };
@@ -600,7 +617,7 @@ function payloadInUse({ id, definition: { target } }: Registration): KronError {
 }
 
 function tooManyConflicts(id: string): KronError {
-  return new KronError("KRON_CONFLICT", `Timer "${id}" kept changing while it was to be scheduled`);
+  return new KronError("KRON_CONFLICT", `Cannot schedule timer "${id}": too many concurrent changes`);
 }
 
 function refusal(id: string, outcome: Outcome): KronError {

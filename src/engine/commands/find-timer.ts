@@ -4,27 +4,31 @@ import { quote } from "../../primitives/describe.ts";
 import { KronError } from "../../primitives/errors.ts";
 import { didYouMean } from "../../primitives/suggest.ts";
 
-/** With more timers, no similar name is searched, as that would delay timers. */
+/** With more timers than this, we skip the "did you mean" search, which would block the scheduler. */
 const comparedMax = 1_000;
 
-/** The slot of the timer. Throws `KRON_TIMER_NOT_FOUND`, which suggests the most similar id. */
+/** Returns the timer's index. Throws `KRON_TIMER_NOT_FOUND`, with a suggestion if there's a similar ID. */
 export function findTimer(state: State, id: string): number {
   const slot = state.timers.slotOf(id);
   if (slot !== undefined) return slot;
   if (state.endedIds.get(id) !== undefined) {
-    throw new KronError("KRON_TIMER_NOT_FOUND", `Timer ${quote(id)} has ended, and its history is no longer kept`, {
-      hint: "Its id is free for a new job when the file with this history is removed, see the option history",
-    });
+    throw new KronError(
+      "KRON_TIMER_NOT_FOUND",
+      `Timer ${quote(id)} has finished, and its history is no longer available`,
+      {
+        hint: "The ID can be reused once the history file that holds it is pruned (see the history option)",
+      },
+    );
   }
   const ids = state.timers.size <= comparedMax ? [...idsOf(state, tenantOf(id))] : [];
-  // Timers of a crontab have ids such as `cron:backup.sh`, and people type `backup.sh`.
+  // Crontab timers have IDs like `cron:backup.sh`, but people type `backup.sh`.
   const prefixed = ids.find((known) => known.endsWith(`:${id}`));
-  throw new KronError("KRON_TIMER_NOT_FOUND", `Timer ${quote(id)} is not known`, {
-    hint: didYouMean(prefixed ?? id, ids, quote) ?? "`kron timer list` shows the ids of all timers",
+  throw new KronError("KRON_TIMER_NOT_FOUND", `Timer ${quote(id)} not found`, {
+    hint: didYouMean(prefixed ?? id, ids, quote) ?? "Run `kron timer list` to see all timer IDs",
   });
 }
 
-/** Whether the id is that of a one-shot that has ended, and is only in history. */
+/** Whether `id` belongs to a finished one-time timer that was evicted from the state and now exists only in the history. */
 export function isForgotten({ timers, endedIds }: State, id: string): boolean {
   return timers.slotOf(id) === undefined && endedIds.get(id) !== undefined;
 }

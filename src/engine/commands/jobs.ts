@@ -1,4 +1,4 @@
-/** Jobs: one-shots of tasks that are due at once. */
+/** Enqueues jobs. A job is stored as a one-time timer that targets a task and is due immediately. */
 
 import type { TimerDefinition } from "../../core/model/definition.ts";
 import { encodeDefinition } from "../../core/model/definition-codec.ts";
@@ -17,10 +17,10 @@ import type { Recurrences } from "../scheduling/recurrences.ts";
 import type { ScheduleResult } from "./commands.ts";
 import { type Registration, readRegistration, refuseTakenIds, weightOf, whyEndedIdTaken } from "./registration.ts";
 
-/** The most bytes of payloads in one call; they must fit into one entry of the log. */
+/** The limit on total payload size per call, since the whole batch must fit in one log entry. */
 const payloadBytesMax = 8 * 1024 * 1024;
 
-/** Reads the timer for a job. Throws as `readRegistration` does. */
+/** Parses a job into a timer registration. Throws the same errors as `readRegistration`. */
 export function readJobTimer(id: unknown, options: object, recurrences: Recurrences, nowMs: number): Registration {
   const { task, payload, tags } = options as RawOptions;
   const others = textOf(options);
@@ -52,10 +52,10 @@ export function readJobTimer(id: unknown, options: object, recurrences: Recurren
 
 const definitionsMax = 1_000;
 const simpleTypes: ReadonlySet<string> = new Set(["number", "string", "boolean", "undefined"]);
-/** The definitions of earlier jobs by their options. Reading options is slow, and most jobs differ only in id and payload. */
+/** Caches parsed definitions by their options. Parsing is slow, and most jobs differ only in ID and payload. */
 const definitions = new Map<string, Pick<Registration, "definition" | "key">>();
 
-/** The options besides task, payload and tags as a text that no others have; undefined if they are not simple values, or objects of these. */
+/** Builds a cache key from every option except task, payload, and tags. Returns undefined unless they're all primitives or flat objects. */
 function textOf(options: object, isInner = false): string | undefined {
   let text = "";
   for (const name of Object.keys(options)) {
@@ -63,7 +63,7 @@ function textOf(options: object, isInner = false): string | undefined {
     const value = (options as RawOptions)[name];
     const members = isInner || !isPlainObject(value) ? undefined : textOf(value, true);
     if (members === undefined && !simpleTypes.has(typeof value)) return undefined;
-    // Unlike JSON, this tells NaN from Infinity.
+    // Unlike JSON, this distinguishes NaN from Infinity.
     const simple = typeof value === "string" ? JSON.stringify(value) : String(value);
     text += `\n${JSON.stringify(name)}: ${members === undefined ? simple : `{${members}}`}`;
   }
@@ -77,7 +77,7 @@ interface PlannedJob {
   readonly weight: number;
 }
 
-/** Makes jobs. */
+/** Creates jobs. */
 export class Jobs {
   readonly #engine: Engine;
 
@@ -86,8 +86,9 @@ export class Jobs {
   }
 
   /**
-   * Makes jobs with one entry of the log. Resolves when they are durable. A job whose id exists is `unchanged`. Rejects with
-   * `KRON_ID_TAKEN`, and `KRON_PAYLOAD_INVALID` if the payloads are too large together. `areIdsNew`: see `Runtime.enqueue`.
+   * Creates jobs in a single log entry, and resolves once they're durable. A job whose ID already exists is reported as `unchanged`.
+   * Rejects with `KRON_ID_TAKEN`, or with `KRON_PAYLOAD_INVALID` if the payloads are too large in total. See `Runtime.enqueue` for
+   * `areIdsNew`.
    */
   enqueue(jobs: readonly Registration[], areIdsNew = false): Promise<ScheduleResult[]> {
     return new Promise((resolve, reject) => this.#enqueue(jobs, areIdsNew, resolve, reject));
@@ -103,8 +104,8 @@ export class Jobs {
     if (bytes > payloadBytesMax) {
       throw new KronError(
         "KRON_PAYLOAD_INVALID",
-        `Expected payloads of at most ${payloadBytesMax} bytes in one call, got ${bytes}`,
-        { hint: "Make several calls; each creates all of its jobs or none" },
+        `Expected at most ${payloadBytesMax} bytes of payloads in one call, got ${bytes}`,
+        { hint: "Split the batch across several calls. Each call is atomic on its own" },
       );
     }
     this.#engine.requireOpen();
@@ -146,7 +147,7 @@ export class Jobs {
     return { record, definition, nowMs, weight: weightOf(job) };
   }
 
-  /** The jobs are either all created or all refused, so `settle` is only called for the first. */
+  /** The batch is created or rejected as a whole, so `settle` is only attached to the first job. */
   #propose(jobs: readonly PlannedJob[], settle: Settle): void {
     const { ledger, scheduler } = this.#engine;
     ledger.together(jobs.length > 1 ? atomicBatch : undefined, () => {
@@ -157,7 +158,7 @@ export class Jobs {
     });
   }
 
-  /** Whether a forgotten timer has done this job. Throws `KRON_ID_TAKEN` if that was of another task. */
+  /** Whether this job already ran and has since been evicted. Throws `KRON_ID_TAKEN` if the tombstone belongs to another task. */
   #hasEnded(job: Registration): boolean {
     const { endedIds, timers } = this.#engine.data;
     const ended = endedIds.get(job.id);
@@ -167,7 +168,7 @@ export class Jobs {
     return true;
   }
 
-  /** The definition of the timer with this id; undefined if the id is free. */
+  /** Returns the definition of the timer with this ID, or undefined if the ID is free. */
   #definitionOf(id: string): TimerDefinition | undefined {
     const { data } = this.#engine;
     const slot = data.timers.slotOf(id);

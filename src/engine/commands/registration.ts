@@ -1,4 +1,4 @@
-/** Checks the arguments of `schedule`, converts them for the engine, and says which timers a call may not change. */
+/** Converts `schedule` arguments into a `Registration`, and decides which existing timers a call isn't allowed to change. */
 
 import type { TimerDefinition } from "../../core/model/definition.ts";
 import { definitionKey } from "../../core/model/definition-codec.ts";
@@ -18,19 +18,19 @@ import { KronError } from "../../primitives/errors.ts";
 import { taskCheckOf } from "../../primitives/hash.ts";
 import type { Recurrences } from "../scheduling/recurrences.ts";
 
-/** A timer as `schedule` asks for it, read and checked. */
+/** A parsed and validated `schedule` call. */
 export interface Registration extends TimerRequest {
-  /** The bytes of the payload. */
+  /** The payload's encoded size. */
   readonly payloadBytes: number;
-  /** Names a call that may be sent twice because its answer was lost. It then takes effect once. */
+  /** Deduplicates a call that may be resent because its response was lost. */
   readonly requestId?: string | undefined;
-  /** Whether it is a row of the outbox, which may change only a job: see `whyRowMayNotChange`. */
+  /** Whether this came from an outbox row, which may only change jobs. See `whyRowMayNotChange`. */
   readonly isRow?: boolean | undefined;
   /** `askedAtMs` on this machine's monotonic clock. Set for calls that may be queued. */
   readonly askedMonotonicMs?: number | undefined;
 }
 
-/** Corrects `askedAtMs` if the clock has stepped since the call, such as when NTP answers between `schedule()` and `start()`. */
+/** Corrects `askedAtMs` if the clock has stepped since the call, such as when NTP syncs between `schedule()` and `start()`. */
 export function withCurrentClock(registration: Registration, clock: Clock): Registration {
   const { askedAtMs, askedMonotonicMs, definition } = registration;
   if (askedMonotonicMs === undefined || definition.schedule.kind !== "after") return registration;
@@ -39,8 +39,8 @@ export function withCurrentClock(registration: Registration, clock: Clock): Regi
 }
 
 /**
- * `KRON_FORBIDDEN` if a row of the outbox may not give the timer `id` the definition `asked`, as it has `existing`. A row may change only a
- * one-shot of the task that it names, because other programs than the application can write rows.
+ * Returns `KRON_FORBIDDEN` if an outbox row isn't allowed to replace the `existing` definition with `asked`. A row may only change a
+ * one-time timer for the same task, because programs other than the application can insert rows.
  */
 export function whyRowMayNotChange(
   id: string,
@@ -50,23 +50,25 @@ export function whyRowMayNotChange(
   const { target } = existing;
   const isSameTask = target.kind === "task" && asked.target.kind === "task" && target.task === asked.target.task;
   if (isSameTask && isOneShot(existing)) return undefined;
-  const message = `Timer "${splitScopedId(id).name}" exists and is no one-shot of this task, so a transaction cannot change it`;
-  return new KronError("KRON_FORBIDDEN", message, { hint: "Use another id, or call kron.schedule() after the commit" });
+  const message = `Timer "${splitScopedId(id).name}" already exists and isn't a one-time job for this task, so a transaction can't change it`;
+  return new KronError("KRON_FORBIDDEN", message, {
+    hint: "Use a different ID, or call kron.schedule() after the commit",
+  });
 }
 
-/** How long after `start()` a process may still give its callbacks, as it may wait for a database first. */
+/** How long after `start()` a process still counts as starting up. It may be waiting for a database before it registers its callbacks. */
 const startingMs = 60_000;
 
 /**
- * The timers that one process has given a callback. Each process has to give its callbacks again, and may do so after `start()`. Such a call
- * is a declaration, too.
+ * Tracks the timers that one process has registered callbacks for. Every process has to register its callbacks again, and may do so after
+ * `start()`. Such a call counts as a declaration.
  */
 export class GivenCallbacks {
-  /** The reference of the timer in each slot at that time, plus 1. It shows whether the slot belongs to another timer now. */
+  /** For each timer index, the timer's reference at registration time, plus 1. A mismatch means that the index has been reused. */
   readonly #references = floatColumn();
   #startEndsMonotonicMs = Number.POSITIVE_INFINITY;
 
-  /** `start()` has ended. */
+  /** Call when `start()` has completed. */
   endStart(monotonicMs: number): void {
     this.#startEndsMonotonicMs = monotonicMs + startingMs;
   }
@@ -84,7 +86,7 @@ export class GivenCallbacks {
   }
 }
 
-/** Reads `id` and `options`. The payload is not copied. Throws as `parseScheduleOptions` does. */
+/** Parses `id` and `options`, without copying the payload. Throws the same errors as `parseScheduleOptions`. */
 export function readRegistration(
   id: unknown,
   options: unknown,
@@ -94,13 +96,16 @@ export function readRegistration(
   askedMonotonicMs?: number,
 ): Registration {
   const request = parseScheduleOptions(id, options, (schedule) =>
-    // The id is checked before the schedule.
+    // The ID has been validated by now.
     recurrences.compile(id as string, schedule),
   );
   const { definition, atMs, payload, payloadBytes, tags } = request;
-  refuseRedacted(definition.target, "A timer is shown without its secrets: give the target with them");
+  refuseRedacted(
+    definition.target,
+    "Timers are displayed with their secrets redacted. Pass the target with the real values",
+  );
   if (atMs !== undefined) refuseSeconds(atMs, askedAtMs);
-  // One literal: copying members would take half of the time when an application schedules 100,000 timers.
+  // A single literal, because spreading would double the time it takes to schedule 100,000 timers.
   return {
     id: request.id,
     definition,
@@ -115,10 +120,10 @@ export function readRegistration(
   };
 }
 
-/** Seconds in place of milliseconds give an instant before 1974. The one-shot would run at once, long before the time that was meant. */
+/** Catches Unix seconds passed as milliseconds. That's a time before 1974, so the timer would run immediately instead of when intended. */
 function refuseSeconds(atMs: number, nowMs: number): void {
   if (atMs < 1e9 || atMs >= 1e11 || nowMs < 1e12) return;
-  const hint = `If ${atMs} are seconds since 1970, multiply them by 1000`;
+  const hint = `If ${atMs} is a Unix time in seconds, multiply it by 1000`;
   throw optionError("at", `Expected at to be a recent or future time, got ${formatInstant(atMs)}`, hint);
 }
 
@@ -127,18 +132,18 @@ export function isLikeEnqueuedJob({ target, schedule }: TimerDefinition): boolea
   return target.kind === "task" && schedule.kind === "after" && schedule.afterMs === 0;
 }
 
-// An id belongs to one task. A job of another task is refused, as one of the two would not run, and would get the result of the other.
+// An ID belongs to one task. If two tasks could share it, one of the jobs would never run, and its caller would get the other's result.
 
-/** The task of a definition; undefined for other targets. */
+/** Returns a definition's task name, or undefined for other targets. */
 export function taskOf({ target }: TimerDefinition): string | undefined {
   return target.kind === "task" ? target.task : undefined;
 }
 
 /**
- * The error `KRON_ID_TAKEN` if `call` cannot have the id of a timer with the definition `existing`; undefined if it can.
+ * Returns `KRON_ID_TAKEN` if `call` can't use the ID of a timer whose definition is `existing`.
  *
- * `enqueue` changes no timer, so the timer must be a job of the same task. `schedule` may change a recurring timer, or what an application
- * declares, or give a task to a timer that had none.
+ * `enqueue` never changes a timer, so the existing one must be a job for the same task. `schedule` may also switch a recurring timer's
+ * task, apply a declaration, or assign a task to a timer that had none.
  */
 export function whyTaken(
   existing: TimerDefinition,
@@ -151,26 +156,28 @@ export function whyTaken(
   const mayChange =
     isDeclared === true || existingTask === undefined || !(isOneShot(existing) || isOneShot(definition));
   if (call === "schedule" && mayChange) return undefined;
-  const kind = isOneShot(existing) ? "a one-shot" : "a recurring timer";
-  const whose = existingTask === undefined ? "without a task" : `of the task "${existingTask}"`;
+  const kind = isOneShot(existing) ? "a one-time timer" : "a recurring timer";
+  const whose = existingTask === undefined ? "without a task" : `for task "${existingTask}"`;
   return idTaken(id, `${kind} ${whose}`, task);
 }
 
-/** The same for a job with the id of a forgotten timer. Its task is known only by `taskCheckOf`, so the answer needs no history. */
+/** Like `whyTaken`, for an evicted timer. It compares the tombstone's `taskCheckOf` hash, so it doesn't need to read the history. */
 export function whyEndedIdTaken(ended: EndedId, { id, definition }: Registration): KronError | undefined {
   const task = taskOf(definition);
   if (ended.taskCheck === taskCheckOf(task)) return undefined;
-  return idTaken(id, "an ended one-shot of another task", task);
+  return idTaken(id, "a finished one-time timer for another task", task);
 }
 
 function idTaken(id: string, owner: string, task: string | undefined): KronError {
   const { name } = splitScopedId(id);
-  return new KronError("KRON_ID_TAKEN", `The id "${name}" belongs to ${owner}, so "${task}" cannot have it`, {
-    hint: `Give the job another id, such as "${task}:${name}", or cancel the timer first`,
+  return new KronError("KRON_ID_TAKEN", `The ID "${name}" belongs to ${owner}, so task "${task}" can't use it`, {
+    hint: `Use a different ID, such as "${task}:${name}", or cancel the existing timer first`,
   });
 }
 
-/** Throws `KRON_ID_TAKEN` for a job whose id belongs to another timer, or to an earlier job of the list. `definitionOf` finds the timer of an id. */
+/**
+ * Throws `KRON_ID_TAKEN` if a job's ID conflicts with an existing timer, as found by `definitionOf`, or with an earlier job in the batch.
+ */
 export function refuseTakenIds(
   jobs: readonly Registration[],
   definitionOf: (id: string) => TimerDefinition | undefined,
@@ -184,7 +191,7 @@ export function refuseTakenIds(
   }
 }
 
-/** The approximate size of a registration's record. With a target, the length of `key` shows the size of the definition. */
+/** Estimates the size of a registration's record. For definitions with a large target, the length of `key` approximates their size. */
 export function weightOf({ key, payloadBytes, tags }: Registration): number {
   return 256 + payloadBytes + 3 * (tags?.join().length ?? 0) + (key.length > 256 ? 3 * key.length : 0);
 }

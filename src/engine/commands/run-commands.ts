@@ -1,4 +1,4 @@
-/** Requests of users for single runs: to cancel one, or to repeat a failed one. */
+/** Cancels and retries individual runs. */
 
 import type { Outcome } from "../../core/apply/applied.ts";
 import { type HistorySource, newestRun } from "../../core/model/history.ts";
@@ -17,10 +17,10 @@ import { hasDied } from "../views.ts";
 import type { Commands } from "./commands.ts";
 import { findTimer } from "./find-timer.ts";
 
-/** With more runs, no similar name is searched. */
+/** The "did you mean" search looks at no more than this many runs. */
 const comparedMax = 1_000;
 
-/** The result of cancelling a run: it has ended, or its attempt was asked to stop and its end will be recorded. */
+/** The result of `cancelRun`. `stopping` means that the attempt's signal was aborted, and its result will be recorded once it stops. */
 export interface RunCancelResult {
   readonly timerId: string;
   readonly runId: string;
@@ -28,8 +28,8 @@ export interface RunCancelResult {
 }
 
 /**
- * The result of `retry`: the next attempt of a run began early, or there is a new run because the last one died. The new run has the same
- * payload.
+ * The result of `retry`. Either a retrying run's next attempt was brought forward, or a dead run was replaced by a new run (`isNewRun`)
+ * with the same payload.
  */
 export interface RetryResult {
   readonly timerId: string;
@@ -44,12 +44,12 @@ interface DeadPayload {
   readonly task: string | undefined;
 }
 
-/** Changes to runs. Each promise resolves when the change is durable. */
+/** Executes changes to runs. Each promise resolves once the change is durable. */
 export class RunCommands {
   readonly #engine: Engine;
   readonly #commands: Commands;
   readonly #history: HistorySource;
-  /** The rows of history that `planRetry` has read, by their numbers. */
+  /** The range of history rows that `planRetry` has scanned, and the sequence numbers of those with their own payload. */
   #deadRuns: { first: number; readonly last: number; readonly withOwnPayload: Set<number> } | undefined;
 
   constructor(engine: Engine, commands: Commands, history: HistorySource) {
@@ -58,19 +58,19 @@ export class RunCommands {
     this.#history = history;
   }
 
-  /** The live run with this name. Throws `KRON_RUN_NOT_FOUND`. */
+  /** Returns the unfinished run with this ID. Throws `KRON_RUN_NOT_FOUND`. */
   find(runId: string): Run {
     const id = parseRunId(runId);
     const run = id === undefined ? undefined : this.#engine.data.runs.get(id);
     if (run !== undefined) return run;
-    throw new KronError("KRON_RUN_NOT_FOUND", `Run "${runId}" is not known, or has ended`, {
+    throw new KronError("KRON_RUN_NOT_FOUND", `Run "${runId}" doesn't exist or has already finished`, {
       hint:
         didYouMeanRun(runId, this.#liveIds()) ??
-        "`kron run list` shows the runs that have not ended, `kron timer history` those that have",
+        "Use `kron run list` for unfinished runs, or `kron timer history` for finished ones",
     });
   }
 
-  /** The runs among which a similar name is searched. */
+  /** Yields the candidates for a "did you mean" suggestion. */
   *#liveIds(): Generator<string> {
     let count = 0;
     for (const { id } of this.#engine.data.runs.values()) {
@@ -80,7 +80,7 @@ export class RunCommands {
     }
   }
 
-  /** Ends a run that waits or is between two attempts. Asks a running attempt to stop. */
+  /** Cancels a waiting or retrying run, or aborts a running attempt. */
   async cancel(runId: string): Promise<RunCancelResult> {
     const run = this.find(runId);
     const timerId = this.#engine.data.timers.idOf(run.slot) ?? "";
@@ -95,8 +95,8 @@ export class RunCommands {
   }
 
   /**
-   * Begins the next attempt of the timer's run now or, if its last run died, makes a new run. Throws `KRON_TIMER_STATE`
-   * when there is nothing to retry. The same `requestId` has an effect only once.
+   * Starts the next attempt of the timer's retrying run now or, if its last run is dead, creates a new run. Throws `KRON_TIMER_STATE` if
+   * there's nothing to retry. Idempotent for a given `requestId`.
    */
   retry(timerId: string, requestId?: string, by?: string): Promise<RetryResult> {
     const { ended } = this.#engine;
@@ -118,7 +118,7 @@ export class RunCommands {
     const lastRow = data.timers.lastRow.get(slot);
     const dead = await this.#payloadThatDied(timerId);
     const isStillDead = (): boolean => {
-      // Another retry may have come first.
+      // A concurrent retry may have won the race.
       if (data.timers.lastRow.get(slot) !== lastRow || data.timers.liveRuns.get(slot) > 0) return false;
       this.#checkTarget(timerId, slot, dead);
       return true;
@@ -127,7 +127,10 @@ export class RunCommands {
     return triggered === undefined ? this.#retry(timerId, requestId, by) : { ...triggered, isNewRun: true };
   }
 
-  /** The plan of `retry` for the timer in `slot`. It reads the history now, so that the plan itself is quick. Both fail as `retry` does. */
+  /**
+   * Returns a plan equivalent to `retry`. The history is read up front so that the plan itself is fast. Both steps can throw `retry`'s
+   * errors.
+   */
   async planRetry(timerId: string, slot: number, by?: string): Promise<ChangePlan> {
     const { runs } = this.#engine.data;
     if (runs.ofSlot(slot).some(({ state }) => state === "retrying")) {
@@ -145,8 +148,8 @@ export class RunCommands {
   }
 
   /**
-   * False if the last run of the timer died with the payload of the timer, as nearly all jobs do. It reads each dead run only once for all
-   * timers, which is much faster than a search for each.
+   * Returns false if the timer's last run died with the timer's own payload, as nearly all jobs do. Dead runs are scanned once for all
+   * timers, which is much faster than a search per timer.
    */
   async #mayHaveOwnPayload(slot: number): Promise<boolean> {
     const { timers } = this.#engine.data;
@@ -164,7 +167,7 @@ export class RunCommands {
     return read.withOwnPayload.has(n) || (await this.#history.gaps()).isDamaged === true;
   }
 
-  /** Whether a one-shot has work that has not begun. Its payload belongs to that work, which a retry must not do as well. */
+  /** Whether a one-time timer has been rescheduled. If so, its payload belongs to the upcoming run, and a retry must not use it. */
   #isDueAgain(slot: number): boolean {
     const { data } = this.#engine;
     return data.timers.nextAtMs.get(slot) !== 0 && isOneShot(data.definitionOf(slot));
@@ -182,14 +185,14 @@ export class RunCommands {
     const { timers } = this.#engine.data;
     const isDead = hasDied(timers, slot) || outcomeOf(timers.lastOutcome.get(slot)) === "DEAD";
     if (isDead && timers.liveRuns.get(slot) === 0) return;
-    throw new KronError("KRON_TIMER_STATE", `Timer "${timerId}" has no dead run and none that waits for a retry`, {
-      hint: "Use `kron timer trigger` to run it besides its schedule",
+    throw new KronError("KRON_TIMER_STATE", `Timer "${timerId}" has no dead or retrying run`, {
+      hint: "Use `kron timer trigger` to run it outside its schedule",
     });
   }
 
   /**
-   * The payload of the last run that died; undefined if it was that of the timer, or the run is no longer in the history. Throws
-   * `KRON_SNAPSHOT_CORRUPT`, as another payload would be worse than no run.
+   * Returns the payload of the last dead run, or undefined if it used the timer's payload or has been pruned. Throws
+   * `KRON_SNAPSHOT_CORRUPT` if the history is damaged, because running with the wrong payload is worse than not running.
    */
   async #payloadThatDied(timerId: string): Promise<DeadPayload | undefined> {
     const history = this.#history;
@@ -200,9 +203,9 @@ export class RunCommands {
     if (row?.finishedAtMs !== finishedAtMs && (await history.gaps()).isDamaged) {
       throw new KronError(
         "KRON_SNAPSHOT_CORRUPT",
-        `The history of timer "${timerId}" is damaged, so the payload is unknown`,
+        `Cannot recover the payload for timer "${timerId}" because its history is damaged`,
         {
-          hint: "Run the timer with `kron timer trigger --payload …`, or `kron.trigger(id, { payload })`",
+          hint: "Run it with `kron timer trigger --payload …` or `kron.trigger(id, { payload })`",
         },
       );
     }
@@ -210,16 +213,16 @@ export class RunCommands {
     return { payload: row.payload ?? noPayload, task: row.task };
   }
 
-  /** Begins the next attempt of a run now. Throws `KRON_TIMER_STATE` for one that is not between two attempts. */
+  /** Starts a run's next attempt now. Throws `KRON_TIMER_STATE` unless the run is retrying. */
   async retryRun(runId: string, requestId?: string): Promise<RetryResult> {
     const earlier = this.#retried("", requestId);
     if (earlier !== undefined) return earlier;
     const run = this.find(runId);
     if (run.state === "retrying") return this.#hasten(this.#engine.data.timers.idOf(run.slot) ?? "", run, requestId);
-    throw new KronError("KRON_TIMER_STATE", `Run "${runId}" does not wait for a retry`);
+    throw new KronError("KRON_TIMER_STATE", `Run "${runId}" isn't waiting for a retry`);
   }
 
-  /** The result of a request that was carried out before; undefined when it was not. */
+  /** Returns the result for a duplicate request, or undefined if the request is new. */
   #retried(timerId: string, requestId: string | undefined): RetryResult | undefined {
     const { runs, timers, requests } = this.#engine.data;
     const earlier = requestId === undefined ? undefined : requests.get(requestId);
@@ -228,12 +231,12 @@ export class RunCommands {
     const run = runs.get(id);
     const now = run?.state;
     const state = now === "waiting" || now === "retrying" ? "waiting" : "running";
-    // If a run and its first attempt began together, the attempt has the number of the run.
+    // If a run was created and started by the same record, its first attempt's token equals the run's number.
     const ownId = (run && timers.idOf(run.slot)) ?? timerId;
     return { timerId: ownId, runId: formatRunId(id), state, isNewRun: token === 0 || token === id };
   }
 
-  /** Begins the next attempt of a run now. During a shutdown or a pause, and for a task, the run waits until a process can begin it. */
+  /** Skips a run's backoff. For a task, or during a shutdown or pause, the run becomes due and waits until a process can start it. */
   async #hasten(timerId: string, run: Run, requestId?: string): Promise<RetryResult> {
     const { scheduler, isEnding } = this.#engine;
     if (!isEnding && !scheduler.isInPause(run.slot) && scheduler.tasks.taskOf(run.slot) === undefined)
@@ -241,7 +244,7 @@ export class RunCommands {
     const runId = formatRunId(run.id);
     const outcome = await this.#propose([Kind.RUN_HASTENED, run.id], requestId);
     if (outcome.kind === "refused" && outcome.earlier === undefined) {
-      throw new KronError("KRON_TIMER_STATE", `Run "${runId}" was not tried again: ${outcome.reason}`);
+      throw new KronError("KRON_TIMER_STATE", `Run "${runId}" was not retried: ${outcome.reason}`);
     }
     return { timerId, runId, state: "waiting", isNewRun: false };
   }
@@ -249,15 +252,15 @@ export class RunCommands {
   async #startNow(timerId: string, run: Run, requestId: string | undefined): Promise<RetryResult> {
     const { scheduler, data } = this.#engine;
     const runId = formatRunId(run.id);
-    // Checked before a slot is reserved, as the slot would not be released.
+    // Check before reserving a slot, which would otherwise leak.
     this.#engine.requireOpen();
     if (!this.#engine.canRun(run.slot)) {
       throw new KronError("KRON_TIMER_STATE", `No running process can execute timer "${timerId}"`);
     }
     const worker = scheduler.takerOf(run.slot)?.worker;
     if (worker === undefined || !mayBegin(data, run, 0)) {
-      throw new KronError("KRON_TIMER_STATE", `Run "${runId}" has to wait, as other runs use all slots`, {
-        hint: "It starts when it is due and a slot is free",
+      throw new KronError("KRON_TIMER_STATE", `Run "${runId}" can't start now because all slots are busy`, {
+        hint: "It will start once it's due and a slot is free",
       });
     }
     const attempt = run.attempt + 1;

@@ -1,7 +1,8 @@
 /**
- * The options of tasks. A timer or job without an option of its own uses that of its task at the start of each attempt. The option is then
- * written to the definition of the timer, so that it also decides what follows the attempt, even after a restart.
- * Of the tasks of workers only the tags count. They are in the log, so the next leader has them too.
+ * Applies task options to timers and jobs. Any option that a timer doesn't set is inherited from its task at the start of each attempt. The
+ * inherited value is written to the timer's definition, so it also governs what happens after the attempt, even across a restart.
+ *
+ * Remote workers' tasks contribute only their tags. Those are in the log, so the next leader has them too.
  */
 
 import type { CronSpec, TimerDefinition } from "../../core/model/definition.ts";
@@ -21,20 +22,20 @@ export interface KeyedDefinition {
 
 interface Defaults {
   readonly options: RawOptions;
-  /** Completed definitions, by the keys of the original ones. */
+  /** Definitions with the options applied, keyed by the original definition's key. */
   readonly made: Map<string, KeyedDefinition>;
 }
 
 const madeMax = 1_000;
 
-/** Options by task. */
+/** Each task's default options. */
 export class TaskDefaults {
   readonly #state: State;
   readonly #recurrences: Recurrences;
   readonly #byTask = new Map<string, Defaults>();
-  /** Definitions with the tags of workers, by tenant and the key of the original one. */
+  /** Definitions with workers' tags applied, keyed by tenant and the original definition's key. */
   readonly #tagged = new Map<string, KeyedDefinition>();
-  /** The last result of `of` while there were no workers, and the number of the original. Neighbouring jobs mostly have the same. */
+  /** Memoizes the last `of` call by definition number, while there are no workers. Consecutive jobs usually share a definition. */
   #latest: { readonly number: number; readonly filled: KeyedDefinition } | undefined;
 
   constructor(state: State, recurrences: Recurrences) {
@@ -42,18 +43,18 @@ export class TaskDefaults {
     this.#recurrences = recurrences;
   }
 
-  /** Sets the options of a task, which were checked. If several processes have the task, the last one counts. */
+  /** Sets a task's validated options. If several processes define the task, the last one wins. */
   set(task: string, options: RawOptions): void {
     this.#byTask.set(task, { options, made: new Map() });
     this.#latest = undefined;
   }
 
-  /** Call it when a worker has registered or is lost. */
+  /** Call when a worker registers or is lost. */
   noteWorker(): void {
     this.#tagged.clear();
   }
 
-  /** The definition of the timer in a slot with the current options of its task. */
+  /** Returns a timer's definition with its task's current options applied. */
   of(slot: number): KeyedDefinition {
     const { timers, definitions, workers } = this.#state;
     const number = timers.definition.get(slot);
@@ -64,10 +65,10 @@ export class TaskDefaults {
     return filled;
   }
 
-  /** Completes the definition of a timer of `tenant` with the options of its task; returns `asked` itself if nothing is missing. */
+  /** Applies the task's options to a definition. Returns `asked` itself if there are none to apply. */
   fill(asked: KeyedDefinition, tenant: Tenant): KeyedDefinition {
     const { target, notification } = asked.definition;
-    // A notification gathers in its payload, which the record of new options would set back.
+    // A notification accumulates items in its payload, which an update record would roll back.
     if (target.kind !== "task" || notification !== undefined) return asked;
     const defaults = this.#byTask.get(target.task);
     const filled = defaults === undefined ? asked : this.#withOptions(asked, target.task, defaults);
@@ -84,8 +85,8 @@ export class TaskDefaults {
   }
 
   /**
-   * The newest worker with the task counts. If all are lost, the one that was lost last counts. A worker of a tenant gives no tags to the
-   * timers of others.
+   * Uses the tags of the newest live worker with the task or, if all are lost, of the one lost most recently. A tenant's worker never
+   * affects other tenants' timers.
    */
   #withTags(definition: TimerDefinition, task: string, tenant: Tenant): TimerDefinition {
     let newest: Worker | undefined;

@@ -1,12 +1,12 @@
-/** Passes events to the owner of a runtime and to other listeners, such as clients. Events without a listener are not created. */
+/** Fans events out to the runtime's owner and to other subscribers, such as clients. Events with no listener are never built. */
 
 import type { EventType, eventTypes } from "./event-types.ts";
 import type { EventSink, KronEvents, RecordTap } from "./events.ts";
 
-/** The name of an event. */
+/** An event name for `kron.on()`. */
 export type EventName = (typeof eventTypes)[EventType];
 
-/** Receives events; must not throw. */
+/** Receives events. Must not throw. */
 export type EventListener = <Name extends EventName>(name: Name, event: KronEvents[Name][0]) => void;
 
 interface Subscription {
@@ -14,13 +14,13 @@ interface Subscription {
   readonly listener: EventListener;
 }
 
-/** Passes events on. */
+/** An `EventSink` that forwards to its owner and to any subscribers. */
 export class EventHub implements EventSink {
-  /** Gets events without the other listeners. */
+  /** Emit here to bypass the subscribers. */
   readonly owner: EventSink;
   readonly #subscriptions = new Set<Subscription>();
   readonly #taps = new Set<RecordTap>();
-  /** The listeners for records; undefined when there are none, which costs nothing. */
+  /** The combined record listener, or undefined if there are none, so that the common case costs nothing. */
   tap: RecordTap | undefined;
 
   constructor(owner: EventSink) {
@@ -41,7 +41,7 @@ export class EventHub implements EventSink {
     this.owner.emit(name, event);
   }
 
-  /** Calls `listener` for events with these names from now on. Returns a function that ends this. */
+  /** Subscribes `listener` to future events with these names. Returns a function that unsubscribes. */
   subscribe(names: ReadonlySet<EventName>, listener: EventListener): () => void {
     const subscription = { names, listener };
     this.#subscriptions.add(subscription);
@@ -50,7 +50,7 @@ export class EventHub implements EventSink {
     };
   }
 
-  /** Calls `tap` with every applied record from now on, before any event. Returns a function that ends this. */
+  /** Calls `tap` with every record applied from now on, before its events are emitted. Returns a function that unsubscribes. */
   tapRecords(tap: RecordTap): () => void {
     this.#taps.add(tap);
     this.#connect();
@@ -60,7 +60,7 @@ export class EventHub implements EventSink {
     };
   }
 
-  /** A single listener is called directly, as there is usually only one. */
+  /** There's usually just one tap, so call it directly in that case. */
   #connect(): void {
     const taps = [...this.#taps];
     const tellAll: RecordTap = (...applied) => {
@@ -70,7 +70,7 @@ export class EventHub implements EventSink {
   }
 }
 
-/** The type of an event with this `name`. */
+/** Returns an event's `EventType`. */
 export function typeOfEvent(name: keyof KronEvents, event: KronEvents[EventName][0]): EventType {
   switch (name) {
     case "run":

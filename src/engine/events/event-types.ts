@@ -1,9 +1,9 @@
-/** The types of events, which are in capitals, with the names for `kron.on()`. */
+/** Maps uppercase event types to the event names used with `kron.on()`. */
 
 import { describe } from "../../primitives/describe.ts";
 import { KronError } from "../../primitives/errors.ts";
 import { didYouMean } from "../../primitives/suggest.ts";
-/** Every type of event, with its name for `kron.on()`. CONTRIBUTING.md lists the steps to add one. */
+/** Every event type, with its name for `kron.on()`. See CONTRIBUTING.md for how to add one. */
 export const eventTypes = {
   RUN_DUE: "run",
   RUN_STARTED: "run",
@@ -38,30 +38,30 @@ export const eventTypes = {
   SHUTDOWN: "shutdown",
 } as const;
 
-/** The type of an event, in capitals. */
+/** An uppercase event type, such as `RUN_DEAD`. */
 export type EventType = keyof typeof eventTypes;
 
-/** The types of the events with these names. */
+/** The event types that are emitted under these names. */
 export type TypesOf<Name> = { [Type in EventType]: (typeof eventTypes)[Type] extends Name ? Type : never }[EventType];
 
 /** All event types. */
 export const eventTypeNames = Object.keys(eventTypes) as EventType[];
 
-// Checks names of events for `kron.on()`. Node accepts any name, and the listener would never be called.
+// We validate `kron.on()` names because Node accepts any name, and a misspelled listener would silently never fire.
 
 const names: readonly string[] = [...new Set(Object.values(eventTypes))];
-/** Events of Node itself, which every emitter has. */
+/** Events that every Node emitter has. */
 const ownNames: ReadonlySet<string> = new Set(["newListener", "removeListener"]);
 
-/** Throws `KRON_OPTION_INVALID` for an unknown name, and suggests the right one. */
+/** Throws `KRON_OPTION_INVALID` for an unknown event name, with a suggestion. */
 export function checkEventName(name: string | symbol): void {
-  // A symbol is only known to the code that emits it.
+  // Symbols are private to the code that emits them.
   if (typeof name === "symbol" || names.includes(name) || ownNames.has(name)) return;
   const group = Object.entries(eventTypes).find(([type]) => type === name.toUpperCase())?.[1];
   throw new KronError("KRON_OPTION_INVALID", `Expected one of the events ${names.join(", ")}, got ${describe(name)}`, {
     hint:
       group === undefined
-        ? (didYouMean(name, names) ?? "docs/guide/events.md describes them")
-        : `Listen to "${group}" and check the type of each event`,
+        ? (didYouMean(name, names) ?? "See docs/guide/events.md")
+        : `Listen for "${group}" and check each event's type`,
   });
 }

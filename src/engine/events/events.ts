@@ -1,4 +1,4 @@
-/** Creates events from applied records, so an event never reports something that can still be lost. */
+/** Builds events from applied records, so an event never reports something that could still be lost. */
 
 import type { Applied, Outcome } from "../../core/apply/applied.ts";
 import type { Ending } from "../../core/model/outcome.ts";
@@ -30,7 +30,7 @@ import type { TypesOf } from "./event-types.ts";
  * - `RUN_CLAIMED`: A worker started an attempt. Emitted instead of `RUN_STARTED`, with `workerId` and `fencingToken`.
  * - `RUN_RELEASED`: An attempt was released before it started. The run is waiting for a free slot or worker.
  * - `RUN_SUCCEEDED`: The attempt succeeded, and the run is finished. Has `durationMs` and `result`.
- * - `RUN_FAILED`: The attempt threw, rejected, or ended with a failing exit code or status. Has `durationMs` and
+ * - `RUN_FAILED`: The attempt threw, rejected, or returned a failing exit code or status. Has `durationMs` and
  *   `error`.
  * - `RUN_TIMED_OUT`: The attempt exceeded its `timeout`. Has `durationMs`, `error` and `ending`.
  * - `RUN_LOST`: The attempt's process or thread exited, or the runtime was killed. Has `durationMs` and `error`.
@@ -42,56 +42,56 @@ import type { TypesOf } from "./event-types.ts";
  */
 export type RunEventType = TypesOf<"run">;
 
-/** Something happened to a run. Times are epoch milliseconds. */
+/** A run changed state. Times are in epoch milliseconds. */
 export interface RunEvent {
   readonly type: RunEventType;
   readonly timerId: string;
-  /** The tenant of the timer, if it has one. */
+  /** The timer's tenant, if any. */
   readonly tenant?: string;
   readonly runId: string;
   /** The attempt number: 0 for `RUN_DUE`, and the upcoming attempt for `RUN_RETRYING`. */
   readonly attempt: number;
   /** When the event was recorded. */
   readonly atMs: number;
-  /** The scheduled time of the occurrence. */
+  /** The occurrence's scheduled time. */
   readonly scheduledAtMs: number;
   /** How many occurrences were missed just before this one. */
   readonly missedCount: number;
-  /** With RUN_SUCCEEDED and the failures. */
+  /** How long the attempt took. Set for `RUN_SUCCEEDED` and failures. */
   readonly durationMs?: number;
   /** The handler's return value, for `RUN_SUCCEEDED`. */
   readonly result?: unknown;
   /** Set for failures and `RUN_DEAD`. */
   readonly error?: ErrorInfo;
-  /** How the attempt was ended by force, with the failures and RUN_CANCELLED; absent if it ended by itself. */
+  /** How the attempt was forcibly terminated, for failures and `RUN_CANCELLED`. Absent if it finished on its own. */
   readonly ending?: Ending;
-  /** With the failures: attempts that may fail. */
+  /** The retry policy's attempt limit. Set for failures. */
   readonly maxAttempts?: number;
-  /** With RUN_RETRYING, and with the failure before it. */
+  /** When the next attempt is due. Set for `RUN_RETRYING` and the failure that precedes it. */
   readonly retryAtMs?: number;
-  /** With RUN_CANCELLED. */
+  /** Why the run was cancelled. Set for `RUN_CANCELLED`. */
   readonly reason?: string;
-  /** The worker that has, or had, the attempt, and its fencing token; only of timers with `task`. */
+  /** The remote worker that ran the attempt. Set, along with `fencingToken`, only for tasks that run on a worker. */
   readonly workerId?: string;
   readonly fencingToken?: number;
 }
 
-/** Occurrences that did not run: missed for `reason`, or skipped because the run before had not ended (`overlap`). */
+/** One or more occurrences didn't run. They were either missed, or skipped because the previous run hadn't finished. */
 export interface MissedEvent {
   readonly type: TypesOf<"missed">;
   readonly timerId: string;
-  /** The tenant of the timer, if it has one. */
+  /** The timer's tenant, if any. */
   readonly tenant?: string;
   readonly atMs: number;
-  /** The scheduled time of the first occurrence. */
+  /** The first occurrence's scheduled time. */
   readonly firstAtMs: number;
-  /** The scheduled time of the last one. */
+  /** The last occurrence's scheduled time. */
   readonly lastAtMs: number;
   /** The number of occurrences. */
   readonly count: number;
   /**
-   * `"overlap"` if they were skipped. Otherwise `"late"` (too late to run), `"orphaned"` (no process could run them),
-   * or `"cancelled"`, `"updated"` or `"paused"` for what happened to the timer.
+   * `"overlap"` if they were skipped. Otherwise `"late"` (too late to run), `"orphaned"` (no process could run them), or what happened to
+   * the timer: `"cancelled"`, `"updated"`, or `"paused"`.
    */
   readonly reason: string;
 }
@@ -100,7 +100,7 @@ export interface MissedEvent {
 export interface TimerEvent {
   readonly type: TypesOf<"timer">;
   readonly timerId: string;
-  /** The tenant of the timer, if it has one. */
+  /** The timer's tenant, if any. */
   readonly tenant?: string;
   readonly atMs: number;
 }
@@ -113,28 +113,28 @@ export interface WorkerEvent {
   readonly atMs: number;
 }
 
-/** Everything was paused or resumed, or everything of `tenant`. */
+/** `pauseAll` or `resumeAll` took effect, either globally or for `tenant`. */
 export interface PauseEvent {
   readonly type: TypesOf<"pause">;
   readonly tenant?: string;
   readonly atMs: number;
-  /** With ALL_PAUSED, if the pause has them. */
+  /** The pause's end time. This and `reason` are set for `ALL_PAUSED`, if the pause has them. */
   readonly untilMs?: number;
   readonly reason?: string;
 }
 
-/** The wall clock moved against the monotonic one by `deltaMs`: it was set, or the machine slept. */
+/** The wall clock jumped relative to the monotonic clock, because it was set or the machine was suspended. */
 export interface ClockEvent {
-  /** When the change was noticed, by the new clock. */
+  /** When the jump was detected, according to the new time. */
   readonly atMs: number;
-  /** How far the wall clock moved; negative if it was set back. */
+  /** The size of the jump. Negative if the clock was set back. */
   readonly deltaMs: number;
 }
 
-/** A line that a target wrote with `log`. */
+/** A line that a handler wrote with `log`. */
 export interface OutputEvent {
   readonly timerId: string;
-  /** The tenant of the timer, if it has one. */
+  /** The timer's tenant, if any. */
   readonly tenant?: string;
   readonly runId: string;
   readonly attempt: number;
@@ -144,10 +144,10 @@ export interface OutputEvent {
   readonly fields?: object;
 }
 
-/** The progress that a target reported, from 0 to 1. */
+/** Progress reported by a handler. `fraction` is from 0 to 1. */
 export interface ProgressEvent {
   readonly timerId: string;
-  /** The tenant of the timer, if it has one. */
+  /** The timer's tenant, if any. */
   readonly tenant?: string;
   readonly runId: string;
   readonly attempt: number;
@@ -156,13 +156,13 @@ export interface ProgressEvent {
   readonly note?: string;
 }
 
-/** A request to shut down; running attempts have `drainMs` to finish. */
+/** A shutdown was requested. Running attempts have `drainMs` to finish. */
 export interface ShutdownEvent {
   readonly atMs: number;
   readonly drainMs: number;
 }
 
-/** All events of a runtime, by name, with the arguments of their listeners. */
+/** The events that `Kron` emits, with their listener arguments. */
 export interface KronEvents {
   /** A run changed state. */
   run: [event: RunEvent];
@@ -172,37 +172,37 @@ export interface KronEvents {
   timer: [event: TimerEvent];
   /** A worker registered, sent a heartbeat, or was lost. */
   worker: [event: WorkerEvent];
-  /** Everything, or a whole tenant, was paused or resumed. */
+  /** All timers, or all of a tenant's timers, were paused or resumed. */
   pause: [event: PauseEvent];
-  /** The wall clock was changed, or the machine slept. */
+  /** The wall clock was set, or the machine was suspended. */
   clock: [event: ClockEvent];
-  /** A callback or module wrote a line with `log`. */
+  /** A handler or module wrote a line with `log`. */
   log: [event: OutputEvent];
-  /** A callback or module called `progress()`. */
+  /** A handler or module called `progress()`. */
   progress: [event: ProgressEvent];
-  /** The disk is full (`false`), or accepts writes again (`true`). */
+  /** The disk filled up (`false`), or is accepting writes again (`true`). */
   writable: [isWritable: boolean];
-  /** The runtime has failed and accepts no more changes. Without a listener, the error is logged rather than thrown. */
+  /** Kron hit a fatal error and no longer accepts changes. If there's no listener, the error is logged rather than thrown. */
   error: [error: KronError];
-  /** Something failed, such as the socket for commands, but the runtime continues. */
+  /** Something nonessential failed, such as the CLI socket. Kron keeps running. */
   warning: [error: KronError];
-  /** A client has requested a shutdown, which begins now. The application can close its own resources. */
+  /** A client requested a shutdown, which is now starting. Use this to close your app's own resources. */
   shutdown: [event: ShutdownEvent];
 }
 
-/** Receives each applied record and its outcome. Must not throw, and must be fast. */
+/** Receives each applied record and its outcome. Must be fast, and must not throw. */
 export type RecordTap = (atMs: number, record: LogRecord, outcome: Outcome) => void;
 
-/** Receives events. `has` is called first, so that events without a listener cost nothing. */
+/** Receives events. `has` is checked first, so events with no listener cost nothing. */
 export interface EventSink {
-  /** Receives the records themselves, without creating events. */
+  /** Receives the raw records, without the cost of building events. */
   readonly tap?: RecordTap | undefined;
-  /** `isUsual`: for events of runs without problems, of which there may be thousands a second. */
+  /** `isUsual` is true for routine run events, of which there may be thousands per second. */
   has(name: keyof KronEvents, isUsual?: boolean): boolean;
   emit<Name extends keyof KronEvents>(name: Name, event: KronEvents[Name][0]): void;
 }
 
-/** The events of a run without problems. */
+/** The records of a run that has no problems. */
 const usualKinds: ReadonlySet<number> = new Set([
   Kind.RUN_DUE,
   Kind.RUN_TRIGGERED,
@@ -211,13 +211,13 @@ const usualKinds: ReadonlySet<number> = new Set([
   Kind.RUN_SUCCEEDED,
 ]);
 
-/** Sends the events of all records in an applied entry to the sink. */
+/** Emits the events for every record in an applied entry. */
 export function emitEntry(sink: EventSink, state: State, entry: Entry, { outcomes }: Applied): void {
   for (const [at, outcome] of outcomes.entries())
     emitRecord(sink, state, entry[0], entry[at + 1] as LogRecord, outcome);
 }
 
-/** Sends the events of one applied record to the sink. */
+/** Emits the events for one applied record. */
 export function emitRecord(sink: EventSink, state: State, atMs: number, record: LogRecord, outcome: Outcome): void {
   sink.tap?.(atMs, record, outcome);
   if (outcome.kind === "refused") return;
@@ -280,7 +280,7 @@ function timerIdOf({ timers }: State, outcome: Outcome): string {
   return (outcome.kind === "timer" && timers.idOf(outcome.slot)) || "";
 }
 
-/** Records that cause no event. A correction of the clock, which rewinds timers, has its own. */
+/** Records that emit no event. Clock corrections, which rewind timers, are reported separately. */
 type WithoutEvent =
   | RecordsOf<"RUNTIME_">
   | RecordOf<
@@ -298,7 +298,7 @@ type WithoutEvent =
 
 type Writable<Item> = { -readonly [Name in keyof Item]: Item[Name] };
 
-/** An event with the members that all types have. It is one literal, as each run has three events, and joining objects is slow. */
+/** Builds the fields common to all run events. It's a single literal because every run emits three events, and merging objects is slow. */
 function runEvent(state: State, atMs: number, run: Run, type: RunEventType, attempt: number): Writable<RunEvent> {
   const timerId = state.timers.idOf(run.slot) ?? "";
   const { scheduledAtMs, missedCount } = run;
@@ -335,7 +335,7 @@ function emitRun(sink: EventSink, state: State, atMs: number, record: LogRecord,
   }
 }
 
-/** The records that `emitRun` leaves to `emitTrouble`. */
+/** The records that `emitRun` delegates to `emitTrouble`. */
 type Unusual = Exclude<
   LogRecord,
   RecordOf<"RUN_DUE" | "RUN_TRIGGERED" | "RUN_STARTED" | "RUN_RELEASED" | "RUN_CLAIMED" | "RUN_SUCCEEDED">
@@ -377,7 +377,7 @@ function emitTrouble(sink: EventSink, state: State, atMs: number, record: Unusua
   }
 }
 
-/** A logged error in the form that users see. */
+/** Converts a logged error to its public form. */
 export function errorInfo(error: LoggedError): ErrorInfo {
   const [name, message, stack, code, details] = error;
   return {

@@ -1,27 +1,28 @@
 /**
- * The messages on the link between an engine and an attached application. Each is a tuple that begins with its kind. An attempt is named
- * by the number of its run and its fencing token.
+ * The messages exchanged between an engine and an attached app. Each is a tuple that starts with its kind. An attempt is identified by its
+ * run number and fencing token.
  *
  * ```
- * engine → app   [START, run, token, timerId, task, …]     an attempt whose start is in the log, see `startMessage`
- *                [STOP, token, reason]                     asks the attempt to stop
- *                [OVER, token, token, …]                   the log has an end for these attempts: drop them, and their reports
- *                [FREE, timerId, timerId, …]               these timers have ended, and need their callbacks no more
- *                [PING]                                    asks for a PONG, after all earlier attempts have begun
- *                [CONFIRMED]                               the answer to CONFIRM
+ * engine → app   [START, run, token, timerId, task, …]     execute an attempt whose start is committed (see `startMessage`)
+ *                [STOP, token, reason]                     abort the attempt
+ *                [OVER, token, token, …]                   these attempts have a committed result: drop them and their reports
+ *                [FREE, timerId, timerId, …]               these timers have finished: release their callbacks
+ *                [PING]                                    reply with PONG once all earlier attempts have started
+ *                [CONFIRMED]                               the response to CONFIRM
  *
  * app → engine   [SUCCEEDED, run, token, tookUs, result?, note?]
- *                [FAILED, run, token, tookUs, error, reason, isAbandoned]     reason: why it was asked to stop, or null
- *                [OVERDUE, run, token]                     it continues after its timeout, and needs no slot
- *                [ABANDONED, task, isExecuting]            an abandoned function executes, or has ended; task: null for a callback
+ *                [FAILED, run, token, tookUs, error, reason, isLost, ending]     reason: why it was aborted, or null
+ *                [OVERDUE, run, token]                     still running after its timeout, and no longer needs a slot
+ *                [ABANDONED, task, isExecuting]            an abandoned handler is running, or has returned; task is null for a callback
  *                [LINE, run, token, atMs, level, text, fields]
  *                [PROGRESS, run, token, atMs, fraction, note]
  *                [PONG]
- *                [CONFIRM]                                 asks whether the lease still counts, after a long time without messages
- *                [LEAVE]                                   it has reported all attempts that it has begun, and does not come back
+ *                [CONFIRM]                                 checks that the lease is still valid after a long gap in messages
+ *                [LEAVE]                                   every started attempt has been reported, and the app won't reconnect
  * ```
  *
- * Messages about attempts that have ended are ignored, as they may have crossed. Any other fault closes the link with `KRON_IPC_PROTOCOL`.
+ * Messages about finished attempts are ignored, since they may have crossed in flight. Any other violation closes the link with
+ * `KRON_IPC_PROTOCOL`.
  */
 
 import type { TargetSpec } from "../../core/model/definition.ts";
@@ -37,10 +38,10 @@ import type { StoppableOrder } from "./attempt.ts";
 import type { AbortReason, EndReport } from "./result-recorder.ts";
 import { readTraceparent } from "./tracing.ts";
 
-/** Kinds of messages from the engine. */
+/** The kinds of messages that the engine sends. */
 export const ToApp = { START: 1, STOP: 2, OVER: 3, FREE: 4, PING: 5, CONFIRMED: 6 } as const;
 
-/** Kinds of messages from the application. */
+/** The kinds of messages that an app sends. */
 export const FromApp = {
   SUCCEEDED: 1,
   FAILED: 2,
@@ -53,7 +54,7 @@ export const FromApp = {
   LEAVE: 9,
 } as const;
 
-/** One message. */
+/** A message in either direction. */
 export type Message = readonly unknown[];
 
 const abortReasons: readonly AbortReason[] = [
@@ -66,7 +67,7 @@ const abortReasons: readonly AbortReason[] = [
 ];
 const callback: TargetSpec = { kind: "callback" };
 
-/** The message that starts an attempt. */
+/** Encodes the message that starts an attempt. */
 export function startMessage(order: StoppableOrder): Message {
   const { target } = order;
   return [
@@ -90,9 +91,9 @@ export function startMessage(order: StoppableOrder): Message {
   ];
 }
 
-/** An order, as the application reads it from `startMessage`. */
+/** An attempt spec that an app has decoded from a `startMessage`. */
 export class ReceivedOrder implements StoppableOrder {
-  /** An application finds its callbacks by the ids of their timers. */
+  /** Unused, because apps look up callbacks by timer ID. */
   readonly slot = -1;
   readonly runNumber: number;
   readonly fencingToken: number;
@@ -141,7 +142,7 @@ export class ReceivedOrder implements StoppableOrder {
   }
 }
 
-/** The message with the end of a function. It has a copy of the result. */
+/** Encodes an attempt's result. The handler's return value is copied. */
 export function endMessage({ runNumber, fencingToken }: StoppableOrder, report: EndReport): Message {
   const { tookUs } = report;
   if (report.kind !== "succeeded") {
@@ -154,7 +155,7 @@ export function endMessage({ runNumber, fencingToken }: StoppableOrder, report: 
   return [FromApp.SUCCEEDED, runNumber, fencingToken, tookUs, ...fields];
 }
 
-/** Reverses `endMessage`. Throws `KRON_IPC_PROTOCOL`. */
+/** The inverse of `endMessage`. Throws `KRON_IPC_PROTOCOL`. */
 export function readEnd(message: Message): EndReport {
   const { 0: kind, 3: took } = message;
   const tookUs = readWhole(took);
@@ -166,35 +167,35 @@ export function readEnd(message: Message): EndReport {
   const error = readError(thrown);
   const abortReason = abortedFor === null ? undefined : readAbortReason(abortedFor);
   const ending = readOptionalText(endedBy);
-  if (ending !== undefined && !isEnding(ending)) throw faultyMessage("how an attempt was ended");
+  if (ending !== undefined && !isEnding(ending)) throw faultyMessage("a termination method");
   return { kind: isLost === true ? "lost" : "failed", tookUs, error, abortReason, ending };
 }
 
-/** A whole number from 0. Throws `KRON_IPC_PROTOCOL`, as all these readers do. */
+/** Parses a non-negative integer. Like the other parsers here, it throws `KRON_IPC_PROTOCOL`. */
 export function readWhole(value: unknown): number {
   if (isWhole(value)) return value;
-  throw faultyMessage("a whole number");
+  throw faultyMessage("an integer");
 }
 
-/** A text. */
+/** Parses a string. */
 export function readText(value: unknown): string {
   if (typeof value === "string") return value;
   throw faultyMessage("a string");
 }
 
-/** A text; undefined for null or nothing. */
+/** Parses an optional string, mapping null to undefined. */
 export function readOptionalText(value: unknown): string | undefined {
   return value === null || value === undefined ? undefined : readText(value);
 }
 
-/** One of `choices`. */
+/** Parses one of `choices`. */
 export function readChoice<Choice>(value: unknown, choices: readonly Choice[]): Choice {
   const choice = choices.find((one) => one === value);
   if (choice === undefined) throw faultyMessage(`one of ${choices.join(", ")}`);
   return choice;
 }
 
-/** Why an attempt is asked to stop. */
+/** Parses an abort reason. */
 export function readAbortReason(value: unknown): AbortReason {
   return readChoice(value, abortReasons);
 }
@@ -209,13 +210,13 @@ function readError(value: unknown): LoggedError {
     readOptionalText(code) ?? null,
   ] as const;
   if (details === undefined) return error;
-  if (!isLoggedDetails(details)) throw faultyMessage("plain data as the details of an error");
+  if (!isLoggedDetails(details)) throw faultyMessage("error details that are plain data");
   return [...error, details];
 }
 
-/** The error for a message that does not have what was `expected`. */
+/** Creates the error for a message that lacks what was `expected`. */
 export function faultyMessage(expected: string): KronError {
-  return new KronError("KRON_IPC_PROTOCOL", `Expected ${expected} in a message about runs`, {
+  return new KronError("KRON_IPC_PROTOCOL", `Malformed run message: expected ${expected}`, {
     hint: "Use the same version of Kron on both sides",
   });
 }
@@ -224,8 +225,8 @@ const queuedBytesMax = 4 * 1024 * 1024;
 const lookAgainMs = 2;
 
 /**
- * Sends messages in their order, as fast as the link takes them. A connection with too much unsent data is closed, and thousands of
- * payloads or results can be due at once.
+ * Sends messages in order, with backpressure. Thousands of payloads or results can be ready at once, and a connection that buffers too much
+ * unsent data gets closed.
  */
 export class MessageSender {
   readonly #link: Link;
@@ -239,7 +240,7 @@ export class MessageSender {
     link.onClose(() => this.#cancelWait?.());
   }
 
-  /** Whether messages have to wait. */
+  /** Whether new messages would be queued rather than sent. */
   get isCongested(): boolean {
     return this.#waiting.length > 0 || this.#link.queuedBytes > queuedBytesMax;
   }

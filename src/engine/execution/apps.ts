@@ -1,18 +1,20 @@
 /**
- * Attached applications: other processes that execute callbacks and tasks for this engine. Each is a worker in the log, and the start of an
- * attempt names it. So a new engine finds in its state who has which run. What an application can execute is known in memory only.
+ * Attached apps: other processes that execute callbacks and tasks for this engine. Each app is registered as a worker in the log, and every
+ * start record names its app, so a new leader can tell from the state who has which run. What each app can execute is tracked only in
+ * memory.
  *
  * ```
  *              connect               ready             drain
  *   absent ─────────────▶ starting ─────────▶ ready ─────────▶ draining
- *     │ ▲                     └─────────────────┴──────────────────┘ the connection ends
+ *     │ ▲                     └─────────────────┴──────────────────┘ the connection closes
  *     │ └───────────────────────────────────────┘
- *     ▼ it has ended, or its lease has: its attempts are lost
+ *     ▼ the process exited or its lease expired: its attempts are lost
  * ```
  *
- * An application watches timeouts and graces itself, and keeps each end until it is told that the log has it (`app-protocol.ts`). Each
- * message renews its lease. The lease is counted in checks, one a second, so the time in which the engine is frozen or busy does not count.
- * An application that does not answer gets no new runs. It keeps its attempts beyond the lease only while it is known to compute.
+ * An app enforces timeouts and grace periods itself, and holds on to each result until it hears that the result is committed
+ * (`app-protocol.ts`). Every message renews its lease. Leases are counted in once-a-second checks, so time that the engine spends suspended
+ * or blocked doesn't count. An unresponsive app gets no new runs, and keeps its attempts past the lease only while it's known to be
+ * CPU-bound.
  */
 
 import { outlivesRuntime } from "../../core/apply/apply.ts";
@@ -42,96 +44,99 @@ import { attemptAgeMs, type Lease, LeaseTable } from "./lease-table.ts";
 import type { AbortReason, RunEnds } from "./result-recorder.ts";
 
 const checkMs = 1_000;
-/** After this many checks without a message, a ping has had no answer for a second. The application gets no new runs. */
+/** After this many checks without a message, a ping has gone unanswered for a second, and the app stops getting new runs. */
 const silentChecksMin = 2;
 const leaseChecks = appLeaseMs / checkMs;
-/** A process of this machine that lives, does not compute and does not connect may have shut its runtime down. */
+/** A local process that's alive and idle but hasn't reconnected after this many checks has probably shut its Kron instance down. */
 const absentChecksMax = 30;
-/** Time after the grace of an attempt in which its application must react. */
+/** How long an app has to respond once an attempt's grace period is over. */
 const reactMsMax = 2_000;
-/** The kernel closes the sockets of a process shortly before the process is gone. */
+/** Retry delays for the liveness probe, because the kernel closes a process's sockets shortly before the process disappears. */
 const goneAfterMs = [0, 5, 20, 100, 300];
 const freedAtATime = 100;
 
-/** What the system says about the process of an application. `unknown`: it is on another machine, or in another container. */
+/** What the OS reports about an app's process. `unknown` means that it's on another machine or in another container. */
 export type ProcessCondition = "gone" | "stopped" | "computing" | "sleeping" | "unknown";
 
-/** What an engine can learn about applications without a connection. */
+/** How an engine finds out about disconnected apps. */
 export interface AppSurroundings {
   /** Real time, even if the engine has a virtual clock. */
   readonly realClock: Clock;
   conditionOf(id: string): ProcessCondition;
-  /** The last messages of an application that found no engine for them. */
+  /** Returns the final messages that an app spooled because it had no engine to send them to. */
   leftBy(id: string): readonly Message[];
 }
 
-/** The parts that `Apps` needs. */
+/** The dependencies of `Apps`. */
 export interface AppsParts extends AppSurroundings {
   readonly ledger: Ledger;
   readonly ends: RunEnds;
   readonly clock: Clock;
-  /** Called with timers for which the first application takes runs, or the last one no longer does. */
+  /** Called with the timers that just gained their first ready app, or lost their last. */
   readonly onCallbacks: (slots: Iterable<number>) => void;
-  /** Called when applications have other tasks or limits. */
+  /** Called when the apps' tasks or limits change. */
   readonly onTasks: () => void;
-  /** Called when an application may take more runs, and no record reports that. */
+  /** Called when an app may have capacity again for a reason that no record reports. */
   readonly onRoom: () => void;
 }
 
-/** The link of one connection of an application, and what the engine needs to know about it. */
+/** One connection from an app. */
 export interface AppLink {
   readonly link: Link;
   readonly pid: number | undefined;
-  /** See `processText`; undefined if the application has not said. */
+  /** See `processText`. Undefined if the app didn't report it. */
   readonly process?: string | undefined;
-  /** Whether its attempts use the slots of this runtime, and are stopped by its shutdown: the runtime has started it, or is in its process. */
+  /**
+   * True if this runtime spawned the app or shares its process. Its attempts then use this runtime's slots, and are stopped by its
+   * shutdown.
+   */
   readonly isOwn: boolean;
-  /** Receives lines and progress. */
+  /** Receives log lines and progress. */
   output(order: Order, message: Message): void;
-  /** Closes the connection. `isBlocked`: the process is in a callback that should have ended. */
+  /** Closes the connection. `isBlocked` means that the process is stuck in a handler that should have stopped. */
   close(error: KronError | undefined, isBlocked: boolean): void;
 }
 
-/** A connection with what waits to be sent or answered. */
+/** A connection, with its outgoing batches and outstanding pings. */
 interface Session {
   readonly connection: AppLink;
   readonly sender: MessageSender;
-  /** The listeners of unanswered pings, the oldest first. */
+  /** Callbacks for outstanding pings, oldest first. */
   readonly pings: (() => void)[];
   readonly overTokens: number[];
   readonly freedIds: string[];
-  /** The tasks of abandoned functions that have not returned; undefined for a callback. */
+  /** The task of each abandoned handler that hasn't returned yet, or undefined for a callback. */
   readonly abandoned: (string | undefined)[];
 }
 
-/** An application. Only `Apps` changes it. */
+/** An attached app. Only `Apps` mutates it. */
 export class App {
-  /** Its id in the log, the same for all its connections. */
+  /** The app's ID in the log, which is stable across reconnects. */
   readonly id: string;
-  /** Its number as a worker; 0 until the log has it. */
+  /** The app's worker number, or 0 until its registration commits. */
   worker = 0;
   state: "absent" | "starting" | "ready" | "draining" = "absent";
   session: Session | undefined;
   isOwn = false;
-  /** How many slots it has of its own. */
+  /** The number of slots that the app contributes. */
   concurrency = 0;
-  /** Its tasks with their limits. */
+  /** The app's tasks and their limits. */
   readonly tasks = new Map<string, TaskLimit | undefined>();
-  /** The queues from which it takes work: its tasks, and its groups of callbacks. */
+  /** The queues that it takes work from: its tasks and its callback groups. */
   queues: readonly string[] = [];
-  /** Its attempts in the log. */
+  /** Its running attempts, according to the log. */
   runCount = 0;
-  /** Its starts that are proposed and not yet committed. */
+  /** Its starts that are proposed but not yet committed. */
   startingCount = 0;
-  /** These starts, and the attempts that need a slot. */
+  /** Those starts, plus the attempts that hold a slot. */
   busyCount = 0;
-  /** The functions that it executes, by task. */
+  /** The number of handlers executing, per task. */
   readonly executing = new Map<string, number>();
-  /** Checks since its last message. */
+  /** The number of checks since its last message. */
   silentChecks = 0;
-  /** Whether only its thread has spoken since then. */
+  /** Whether only its heartbeat thread has been heard from since then. */
   isComputing = false;
-  /** Whether the next check looks at it. An idle process of this machine is not woken by pings. */
+  /** Whether the next check includes this app. We don't wake an idle local process with pings. */
   isWatched = false;
   isRegistering = false;
 
@@ -139,18 +144,18 @@ export class App {
     this.id = id;
   }
 
-  /** For about how long it has been so silent that it gets no runs; 0 if it is not. */
+  /** Roughly how long the app has been unresponsive, or 0 if it's responsive. */
   get silentMs(): number {
     return this.silentChecks > silentChecksMin ? this.silentChecks * checkMs : 0;
   }
 
-  /** Its free slots; 0 or less for one that uses those of the runtime. */
+  /** Its free slots. Zero or negative for an app that uses the runtime's slots. */
   get freeCount(): number {
     return this.concurrency - this.busyCount;
   }
 }
 
-/** The applications of an engine, with their attempts and leases. */
+/** Tracks an engine's attached apps, with their attempts and leases. */
 export class Apps {
   readonly #parts: AppsParts;
   readonly #state: State;
@@ -186,37 +191,37 @@ export class Apps {
     });
   }
 
-  /** The applications that take runs. */
+  /** The apps that are accepting runs. */
   get ready(): readonly App[] {
     return this.#ready;
   }
 
-  /** Whether any application has functions and takes runs. Most runtimes have none, and this is asked for each run. */
+  /** Whether any app has handlers and is accepting runs. Cached because it's checked for every run, and most runtimes have no apps. */
   get isUsed(): boolean {
     return this.#isUsed;
   }
 
-  /** Their attempts, including those whose end is not durable yet. */
+  /** The number of attempts in apps, including those whose result isn't durable yet. */
   get runCount(): number {
     return this.#leases.size;
   }
 
-  /** Those that have not ended, the newest last. */
+  /** The attempts that haven't finished, oldest first. */
   get executing(): { readonly order: Order }[] {
     return this.#leases.size === 0 ? [] : [...this.#leases.values()].filter(({ phase }) => phase !== "ending");
   }
 
-  /** The attempts whose end is proposed and not yet committed. */
+  /** The number of attempts whose result is proposed but not yet committed. */
   get endingCount(): number {
     return this.#leases.endingCount;
   }
 
-  /** The slots of this runtime that applications use. */
+  /** The number of this runtime's slots that apps are using. */
   get ownBusyCount(): number {
     return this.#ownBusyCount;
   }
 
-  /** The slots that applications add to those of this runtime. */
+  /** The number of slots that apps contribute on top of this runtime's. */
   get concurrency(): number {
     let sum = 0;
     for (const { isOwn, state, queues, concurrency, busyCount } of this.#byId.values()) {
@@ -225,24 +230,24 @@ export class Apps {
     return sum;
   }
 
-  /** Abandoned functions that may still execute. */
+  /** The number of abandoned handlers that may still be executing. */
   get abandonedCount(): number {
     return [...this.#byId.values()].reduce((sum, { session }) => sum + (session?.abandoned.length ?? 0), 0);
   }
 
-  /** The queues of the groups from which this process may take work too. */
+  /** The callback group queues that this process can also take work from. */
   get sharedQueues(): readonly string[] {
     return this.#sharedQueues;
   }
 
-  /** The group of the timer in a slot, if an application with its callback takes runs. */
+  /** Returns the timer's callback group, if a ready app has its callback. */
   groupOf(slot: number): CallbackGroup<App> | undefined {
     if (!this.isUsed) return undefined;
     const group = this.#groups.of(slot);
     return group?.isServed === true && this.#state.definitionOf(slot).target.kind === "callback" ? group : undefined;
   }
 
-  /** The number of timers whose callback an application has. */
+  /** Returns how many timers the app has callbacks for. */
   callbackCountOf(app: App): number {
     return [...this.#groups.values()].reduce(
       (sum, group) => sum + (group.apps.includes(app) ? group.timerCount : 0),
@@ -254,18 +259,18 @@ export class Apps {
     return this.#byWorker.get(worker);
   }
 
-  /** The application in which the attempt of a run uses a slot. */
+  /** Returns the app in which the run's attempt holds a slot. */
   executorOf(run: Run): App | undefined {
     const lease = this.#leases.get(run.id);
     return lease?.phase === "executing" ? lease.holder : undefined;
   }
 
-  /** Whether an application has the current attempt of a run. */
+  /** Whether an app has the run's current attempt. */
   has(run: Run): boolean {
     return this.#leases.get(run.id) !== undefined;
   }
 
-  /** The runs of a task that use a slot of this runtime in an application that takes no more. */
+  /** Counts a task's runs that are executing in apps that share this runtime's slots. */
   ownExecutingCount(task: string): number {
     if (this.#ownBusyCount === 0) return 0;
     let sum = 0;
@@ -273,7 +278,7 @@ export class Apps {
     return sum;
   }
 
-  /** Whether an application may get another run now. `hasOwnSlot`: whether this runtime has a free slot. */
+  /** Whether an app can take another run now. `hasOwnSlot` is whether this runtime has a free slot. */
   hasRoom(app: App, hasOwnSlot: boolean): boolean {
     if (app.state !== "ready" || app.worker === 0 || !(app.isOwn ? hasOwnSlot : app.freeCount > 0)) return false;
     if (!app.isWatched) {
@@ -283,9 +288,9 @@ export class Apps {
     return app.silentChecks < silentChecksMin;
   }
 
-  /** Takes over the attempts that the log says applications have. Call it after `RUNTIME_STARTED` was proposed. */
+  /** Restores leases for the attempts that the log assigns to apps. Call it after proposing `RUNTIME_STARTED`. */
   lead(): void {
-    // Those that connected meanwhile connect again, and say which attempts they have.
+    // Apps that connected earlier have to reconnect and report their attempts again.
     this.close();
     this.#isLeading = true;
     const { runs, workers } = this.#state;
@@ -301,7 +306,7 @@ export class Apps {
     for (const app of [...this.#byId.values()]) this.#lookFor(app);
   }
 
-  /** Closes all connections, and decides nothing more. The attempts continue under the next engine. */
+  /** Closes all connections and stops making decisions. The attempts continue under the next leader. */
   close(): void {
     this.#isLeading = false;
     for (const app of [...this.#byId.values()]) this.#disconnect(app)?.close(undefined, false);
@@ -314,10 +319,10 @@ export class Apps {
     this.#noteIdle();
   }
 
-  /** An application has connected. It executes the attempts with these fencing tokens, or keeps their ends. */
+  /** Registers a connection. `tokens` identifies the attempts that the app is executing or holding results for. */
   connect(id: string, tokens: readonly number[], connection: AppLink): App {
     const app = this.#appOf(id);
-    // Its earlier connection is broken, although this side may not have noticed.
+    // Its previous connection is dead, even if this side hasn't noticed yet.
     this.#disconnect(app)?.close(undefined, false);
     const { link } = connection;
     const sender = new MessageSender(link, this.#parts.realClock);
@@ -345,7 +350,7 @@ export class Apps {
     return app;
   }
 
-  /** Gives back the attempts that have never arrived, and tells the application about those that have ended or must stop. */
+  /** Releases attempts that never reached the app, and tells it about the ones that have finished or must stop. */
   #compare(app: App, session: Session, tokens: Set<number>): void {
     for (const lease of this.#leases.heldBy(app)) {
       const { fencingToken } = lease.order;
@@ -356,12 +361,12 @@ export class Apps {
     this.#watch(app);
   }
 
-  /** The application has the callback of the timer in a slot. The caller informs the engine. */
+  /** Records that the app has a timer's callback. The caller must notify the engine. */
   addCallback(app: App, slot: number): void {
     if (app.state !== "absent") this.#groups.add(slot, app);
   }
 
-  /** Frees the callbacks of a timer that has ended. */
+  /** Releases a finished timer's callbacks. */
   free(slot: number, reference: number): void {
     if (this.#byId.size === 0) return;
     const { timers } = this.#state;
@@ -372,7 +377,7 @@ export class Apps {
     }
   }
 
-  /** The application can execute these tasks, within `limits`. */
+  /** Records that the app can execute these tasks, subject to `limits`. */
   addTasks(app: App, tasks: readonly string[], limits: readonly TaskLimit[]): void {
     for (const task of tasks) {
       app.tasks.set(
@@ -384,7 +389,7 @@ export class Apps {
     this.#parts.onTasks();
   }
 
-  /** The application takes runs from now on. Resolves when the log knows it, or has refused that for now. */
+  /** Starts sending runs to the app. Resolves once its registration has committed, or has been rejected and will be retried. */
   async makeReady(app: App, concurrency: number): Promise<void> {
     if (app.state !== "starting") return;
     app.concurrency = app.isOwn ? 0 : concurrency;
@@ -393,34 +398,34 @@ export class Apps {
     this.#watch(app);
   }
 
-  /** The application takes no more runs. Resolves when those that it has have ended. */
+  /** Stops sending runs to the app, and resolves once its current runs have finished. */
   drain(app: App): Promise<void> {
     if (app.state !== "absent") this.#enter(app, "draining");
     return this.whenIdle((other) => other === app);
   }
 
-  /** Whether one of the connected applications for which `isAwaited` is true has an attempt, or is about to get one. */
+  /** Whether any connected app that matches `isAwaited` has an attempt, or is about to get one. */
   isBusy(isAwaited: (app: App) => boolean): boolean {
     for (const app of this.#byId.values()) {
-      // A log that has failed records no more ends.
+      // A failed log will never record the remaining results.
       const count = this.#parts.ledger.failure === undefined ? app.runCount + app.startingCount : app.busyCount;
       if (app.state !== "absent" && count > 0 && isAwaited(app)) return true;
     }
     return false;
   }
 
-  /** Resolves when `isBusy` is false. */
+  /** Resolves once `isBusy` is false. */
   whenIdle(isAwaited: (app: App) => boolean): Promise<void> {
     if (!this.isBusy(isAwaited)) return Promise.resolve();
     return new Promise((resolve) => this.#whenIdle.push({ isAwaited, resolve }));
   }
 
-  /** Whether the system cannot say what the process of an application does. Then a thread of it must speak while it computes. */
+  /** Whether the OS can't report on the app's process. Such an app needs a thread to heartbeat for it while it's CPU-bound. */
   isRemote(app: App): boolean {
     return this.#parts.conditionOf(app.id) === "unknown";
   }
 
-  /** That thread has spoken. This renews the lease, but the application cannot begin runs now. */
+  /** Handles a heartbeat from the app's thread. It renews the lease, but the app still can't start runs. */
   noteComputing(id: string): void {
     const app = this.#byId.get(id);
     if (app === undefined) return;
@@ -428,28 +433,28 @@ export class Apps {
     app.silentChecks = Math.min(app.silentChecks, silentChecksMin);
   }
 
-  /** A start for this worker was proposed (`by` 1), or was settled (-1). */
+  /** Call when a start for this worker is proposed (`by` is 1) or settled (-1). */
   noteStart(worker: number, by: 1 | -1): void {
     const app = this.#byWorker.get(worker);
-    // The proposal may be from before the application was lost.
+    // The proposal may predate losing the app.
     if (app === undefined || app.startingCount + by < 0) return;
     app.startingCount += by;
     this.#countBusy(app, by);
   }
 
-  /** Call it for each run that has changed. Sends a new attempt to its application. */
+  /** Call for every run that changes. Sends a newly started attempt to its app. */
   reconcile(run: Run): void {
     if (!this.#leases.reconcile(run) || run.worker === 0 || !this.#isLeading || !this.#state.workers.isApp(run.worker))
       return;
     const app = this.#byWorker.get(run.worker);
     const session = app?.state === "ready" ? app.session : undefined;
-    // It began to shut down or disconnected before the start was committed.
+    // The app started draining or disconnected before the start committed.
     if (app === undefined || session === undefined) {
       this.#parts.ledger.propose([Kind.RUN_RELEASED, run.id, run.token]);
     } else session.sender.send(startMessage(this.#grant(app, run, 0).order));
   }
 
-  /** Call it after each batch of entries. */
+  /** Call after each batch of entries. */
   settled(): void {
     if (this.#byId.size === 0) return;
     for (const { session } of this.#byId.values()) {
@@ -458,14 +463,14 @@ export class Apps {
     this.#noteIdle();
   }
 
-  /** Calls `listener` once, when the application has begun the attempt of a run, or is gone. */
+  /** Calls `listener` once the app has started the run's attempt, or has disconnected. */
   whenBegun(run: Run, listener: () => void): void {
     const session = this.#leases.get(run.id)?.holder.session;
     if (session === undefined) listener();
     else ping(session, listener);
   }
 
-  /** Asks the attempt of a run to stop. */
+  /** Aborts a run's attempt. */
   abort(run: Run, reason: AbortReason): void {
     const lease = this.#leases.get(run.id);
     if (lease === undefined || lease.phase === "ending") return;
@@ -473,12 +478,12 @@ export class Apps {
     lease.holder.session?.sender.send([ToApp.STOP, run.token, reason]);
   }
 
-  /** The orders of the attempts that a shutdown of this runtime stops: those of its own applications. */
+  /** The attempts that this runtime's shutdown has to stop: those in the apps it owns. */
   get ownOrders(): Order[] {
     return this.#ownLeases().map(({ order }) => order);
   }
 
-  /** Records these attempts as lost. Returns the names of their runs. */
+  /** Records those attempts as lost, and returns their run names. */
   abandonOwn(): string[] {
     const leases = this.#ownLeases();
     for (const lease of leases) this.#leases.revoke(lease, abortError(lease.order, "shutdown"), "given-up");
@@ -489,7 +494,7 @@ export class Apps {
     return [...this.#leases.values()].filter(({ holder, phase }) => holder.isOwn && phase !== "ending");
   }
 
-  /** Records the attempts of an application as lost, and closes its connection. `why` completes "The app …". */
+  /** Records an app's attempts as lost, and closes its connection. `why` completes the sentence "The app …". */
   lose(app: App, why: string, isBlocked = false): void {
     if (this.#byId.get(app.id) !== app) return;
     const pid = app.session?.connection.pid;
@@ -550,12 +555,12 @@ export class Apps {
         session.sender.send([ToApp.CONFIRMED]);
         break;
       case FromApp.LEAVE:
-        // The application closes the connection itself, when its last calls have their answers.
+        // The app closes the connection itself, once its outstanding calls have returned.
         this.#disconnect(app);
         this.#leave(app);
         break;
       default:
-        throw faultyMessage("a known kind");
+        throw faultyMessage("a known message kind");
     }
   }
 
@@ -570,20 +575,20 @@ export class Apps {
     return typeof verdict === "string" ? undefined : verdict;
   }
 
-  /** The application has reported all attempts that it has begun. */
+  /** The app has reported every attempt that it started, so release the rest. */
   #leave(app: App): void {
     for (const lease of this.#leases.heldBy(app)) this.#leases.release(lease);
     this.lose(app, "left");
   }
 
-  /** Records the ends that an application has left. Returns whether it has left for good. */
+  /** Records the results that an app spooled. Returns whether it has left permanently. */
   #readLeft(app: App): boolean {
     const messages = app.runCount === 0 ? [] : this.#parts.leftBy(app.id);
     for (const message of messages) if (message[0] !== FromApp.LEAVE) this.#receiveEnd(app, message);
     return messages.at(-1)?.[0] === FromApp.LEAVE;
   }
 
-  /** Finds out soon whether the process of an application without a connection has ended. */
+  /** Polls briefly to find out whether a disconnected app's process has exited. */
   #lookFor(app: App, tries = 0): void {
     if (app.session !== undefined || this.#byId.get(app.id) !== app) return;
     const condition = this.#parts.conditionOf(app.id);
@@ -595,7 +600,7 @@ export class Apps {
 
   #loseIfEnded(app: App, condition: ProcessCondition): boolean {
     if (this.#readLeft(app)) this.#leave(app);
-    else if (condition === "gone" || app.runCount === 0) this.lose(app, "ended before the attempt did");
+    else if (condition === "gone" || app.runCount === 0) this.lose(app, "exited before the attempt finished");
     return this.#byId.get(app.id) !== app;
   }
 
@@ -605,7 +610,7 @@ export class Apps {
     const { realClock } = this.#parts;
     const dueMs = realClock.monotonicMs() + checkMs;
     const check = (): void => {
-      // If this process has stood still, the messages of that time are not read yet.
+      // If this process was stalled, it hasn't yet read the messages that arrived in the meantime.
       const waitMs = readingMs(realClock.monotonicMs() - dueMs);
       if (waitMs === 0) this.#checkAll();
       else this.#cancelCheck = realClock.wakeAfter(waitMs, () => this.#checkAll(), false);
@@ -628,8 +633,8 @@ export class Apps {
       return;
     }
     app.silentChecks += 1;
-    if (this.#isBlocked(app, condition)) this.lose(app, "did not react", true);
-    else if (hasLeaseEnded(app, condition)) this.lose(app, `was silent for ${app.silentChecks - 1} s`);
+    if (this.#isBlocked(app, condition)) this.lose(app, "stopped responding", true);
+    else if (hasLeaseEnded(app, condition)) this.lose(app, `was unresponsive for ${app.silentChecks - 1} s`);
     else {
       if (session?.pings.length === 0) ping(session, () => undefined);
       this.#watch(app);
@@ -637,8 +642,8 @@ export class Apps {
   }
 
   /**
-   * Whether it does not answer, although an attempt should have ended. That costs it all its attempts. So one that is only frozen or cut
-   * off has its whole lease to bring their ends.
+   * Whether the app is unresponsive even though one of its attempts should have stopped by now. That costs it all of its attempts, so an
+   * app that's merely suspended or partitioned gets its full lease to deliver their results.
    */
   #isBlocked(app: App, condition: ProcessCondition): boolean {
     const isWorking = condition === "unknown" ? app.isComputing : condition !== "stopped";
@@ -653,13 +658,13 @@ export class Apps {
   async #register(app: App): Promise<void> {
     if (!this.#isLeading || app.isRegistering) return;
     app.isRegistering = true;
-    // This is needed even if the state has the worker, as its `WORKER_LOST` may be proposed already.
+    // Register even if the state already has the worker, because a `WORKER_LOST` may be in flight.
     const record = [Kind.WORKER_REGISTERED, app.id, [], appLeaseMs] as const;
     const process = app.session?.connection.process;
     const outcome = await this.#parts.ledger
       .ask(process === undefined ? record : [...record, [], process])
       .catch(() => {
-        // The disk is full. The next check tries again.
+        // The disk is full. The next check retries.
       });
     app.isRegistering = false;
     const worker = this.#state.workers.withId(app.id);
@@ -675,7 +680,7 @@ export class Apps {
     return app;
   }
 
-  /** Forgets what the application can execute; it keeps its attempts. Returns the connection that it had. */
+  /** Forgets the app's handlers, but not its attempts. Returns the connection that it had. */
   #disconnect(app: App): AppLink | undefined {
     const { session } = app;
     if (session === undefined) return undefined;
@@ -696,7 +701,7 @@ export class Apps {
     if (changed.size > 0) this.#parts.onCallbacks(this.#groups.slotsOf(changed));
   }
 
-  /** Computes who takes work from which queue. Returns the numbers of the groups that are served now and were not, or the reverse. */
+  /** Recomputes which apps serve which queues. Returns the numbers of the groups whose `isServed` changed. */
   #update(): Set<number> {
     const groups = [...this.#groups.values()];
     const changed = new Set<number>();
@@ -741,7 +746,7 @@ export class Apps {
 
 function hasLeaseEnded({ silentChecks, session }: App, condition: ProcessCondition): boolean {
   if (silentChecks <= leaseChecks || condition === "computing") return false;
-  // A callback that waits for a child process or a lock blocks its process too.
+  // A handler that's synchronously waiting on a child process or a lock also blocks its process.
   return condition !== "sleeping" || (session === undefined && silentChecks > absentChecksMax);
 }
 

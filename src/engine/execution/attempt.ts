@@ -1,8 +1,8 @@
 /**
- * Attempts that this process executes, for its own engine or for that of another process: their timeouts, graces and ends.
+ * Supervises the attempts that this process executes, whether for its own engine or a remote one: timeouts, grace periods, and results.
  *
- * To stop an attempt, Kron aborts its signal. After the grace it ends the attempt by force, if the runner can do that, and otherwise
- * abandons it. Only a callback that would overlap with another run is waited for.
+ * To stop an attempt, Kron aborts its signal. After the grace period, it terminates the attempt if the runner can, and abandons it
+ * otherwise. The exception is a timed-out handler that would overlap with its timer's next run, which Kron keeps waiting for.
  */
 
 import {
@@ -25,87 +25,89 @@ import { ReadingTime } from "../../primitives/event-loop-stall.ts";
 import type { AbortReason, EndReport } from "./result-recorder.ts";
 import { beginSpan } from "./tracing.ts";
 
-/** How long an attempt may take to end after force; then it is abandoned. */
+/** How long a terminated attempt has to exit before it's abandoned. */
 export const killMsMax = 5_000;
 
-/** The error of a timeout does not mention shorter waits for a thread or process. */
+/** A timeout error only mentions time spent queued for a thread or process if it was at least this long. */
 const reportedWaitMsMin = 1_000;
-/** The shortest wait, as smaller fractions could be lost in rounding. */
+/** The minimum deadline extension. Anything smaller could be lost to rounding. */
 const fractionMsMin = 0.001;
 
-/** A run whose attempt was stopped by a shutdown. */
+/** A run whose attempt was interrupted by a shutdown. */
 export interface CutRun {
   readonly timerId: string;
   readonly runId: string;
 }
 
-/** An order with all that is needed to stop its attempt. */
+/** An attempt spec, plus what's needed to stop the attempt. */
 export interface StoppableOrder extends AttemptOrder {
-  /** The number of the run in the log. */
+  /** The run's number in the log. */
   readonly runNumber: number;
   readonly graceMs: number;
-  /** Whether another run of the timer may begin when the attempt has ended, but not before. */
+  /** Whether the timer's next run or attempt has to wait for this one to finish. */
   readonly wouldOverlap: boolean;
 }
 
-/** The phases of an attempt. It moves only down this list, and may skip some. */
+/** An attempt's phases. It only moves down this list, and may skip some. */
 export type AttemptPhase =
-  /** Its target executes, also after it was asked to stop. */
+  /** The target is executing, even if it has been aborted. */
   | "executing"
-  /** It did not stop within its grace, so the runner was asked to end it by force. */
+  /** It didn't stop within its grace period, so the runner is terminating it. */
   | "terminating"
-  /** It continues after its timeout and cannot be ended. It counts as running, because no other run of its timer may begin meanwhile. */
+  /**
+   * It's still running after its timeout and can't be terminated. It counts as running, so that the timer's next run doesn't overlap it.
+   */
   | "overdue"
-  /** Its end was reported. Later results of the target are ignored. */
+  /** Its result has been reported. Anything the target returns later is ignored. */
   | "ended"
-  /** As `ended`, but its target did not stop and may still execute. */
+  /** Like `ended`, but the target didn't stop and may still be executing. */
   | "abandoned";
 
-/** An attempt under way, until its end is durable or its run was ended by something else. */
+/** An attempt in progress. It's tracked until its result is durable or something else finishes its run. */
 export interface Attempt<Given extends StoppableOrder = StoppableOrder> {
   readonly order: Given;
   readonly startedMonotonicMs: number;
-  /** Changes when the engine of this process leaves the attempt to another engine. */
+  /** Changes when this process's engine hands the attempt over during a failover. */
   watch: Pick<AttemptWatch, "ended">;
   handle: AttemptHandle | undefined;
   abortReason: AbortReason | undefined;
   abortError: KronError | undefined;
-  /** The handle of its timeout, grace or last wait in the deadline set; -1 when it has none. */
+  /** The handle of its timeout, grace period, or kill deadline in the deadline set, or -1 if it has none. */
   deadline: number;
-  /** How long it had waited before it began to execute; known when it times out. */
+  /** How long it was queued before it started executing. Only set if it times out. */
   waitedMs: number;
   phase: AttemptPhase;
-  /** Its end, until the log has it. */
+  /** Its result, held until it's committed. */
   report: EndReport | undefined;
 }
 
-/** Whether the end of an attempt was reported. */
+/** Whether an attempt's result has been reported. */
 export function hasEnded({ phase }: Attempt): boolean {
   return phase === "ended" || phase === "abandoned";
 }
 
-/** The name of the run of an attempt for messages: `timer/run`. */
+/** Returns `timer/run`, for use in messages. */
 export function nameOf({ order }: Pick<Attempt, "order">): string {
   return `${order.timerId}/${order.runId}`;
 }
 
-/** What `AttemptWatch` needs from its owner. */
+/** The dependencies of `AttemptWatch`. */
 export interface AttemptWatchParts<Given extends StoppableOrder> {
   readonly clock: Clock;
   readonly logger: Logger;
-  /** Called once for each attempt that is not dropped. */
+  /** Called exactly once for each attempt, unless it's dropped. */
   readonly onEnd: (attempt: Attempt<Given>, report: EndReport) => void;
-  /** Called when an attempt has become overdue, and so needs no slot any more. */
+  /** Called when an attempt becomes overdue, which frees its slot. */
   readonly onOverdue?: (attempt: Attempt<Given>) => void;
-  /** Called when the target of an abandoned or dropped attempt ends. */
+  /** Called when the target of an abandoned or dropped attempt finally finishes. */
   readonly onLateEnd: (attempt: Attempt<Given>) => void;
 }
 
-/** Watches attempts until their end. Its owner keeps the attempts, and calls `expire` at `nextDeadlineMs`. */
+/** Enforces attempts' deadlines and reports their results. The owner stores the attempts, and must call `expire` at `nextDeadlineMs`. */
 export class AttemptWatch<Given extends StoppableOrder = StoppableOrder> {
   readonly #parts: AttemptWatchParts<Given>;
   readonly #clock: Clock;
-  /** Timeouts, graces and waits for attempts that were ended by force, on the monotonic clock. */
+  /** Timeouts, grace periods, and kill deadlines, in monotonic time. */
   readonly #deadlines = new TimedSet<Attempt<Given>>();
   readonly #reading = new ReadingTime();
   #abandonedCount = 0;
@@ -116,7 +118,7 @@ export class AttemptWatch<Given extends StoppableOrder = StoppableOrder> {
     this.#clock = parts.clock;
   }
 
-  /** Abandoned targets that may still be executing. */
+  /** The number of abandoned targets that may still be executing. */
   get abandonedCount(): number {
     return this.#abandonedCount;
   }
@@ -125,12 +127,12 @@ export class AttemptWatch<Given extends StoppableOrder = StoppableOrder> {
     return this.#overdueCount;
   }
 
-  /** The next timeout or grace, on the monotonic clock; Infinity when there is none. */
+  /** Returns the monotonic time of the next deadline, or Infinity if there's none. */
   nextDeadlineMs(): number {
     return this.#reading.nextMs(this.#deadlines.peekDueMs());
   }
 
-  /** A new attempt, whose timeout counts from now. Keep it before `execute`, as it may end during that call. */
+  /** Creates an attempt and starts its timeout. Store it before calling `execute`, because it may finish synchronously. */
   create(order: Given, startedMonotonicMs = this.#clock.monotonicMs()): Attempt<Given> {
     const attempt: Attempt<Given> = {
       order,
@@ -148,21 +150,21 @@ export class AttemptWatch<Given extends StoppableOrder = StoppableOrder> {
     return attempt;
   }
 
-  /** Has `runner` begin the attempt. */
+  /** Starts the attempt on `runner`. */
   execute(attempt: Attempt<Given>, runner: Pick<Runner, "start">): void {
     attempt.order.span = beginSpan(attempt.order);
     attempt.handle = runner.start(attempt.order, (end) => attempt.watch.ended(attempt, end));
-    // The target may have requested the abort during the call.
+    // The target may have triggered its own abort during the call.
     if (attempt.abortError !== undefined) attempt.handle.abort(attempt.abortError);
   }
 
-  /** Stops watching an attempt of a function, so that another watch can `adopt` it. */
+  /** Stops tracking a handler's attempt, so that another instance can `adopt` it. */
   giveUp(attempt: Attempt<Given>): void {
     this.#dropDeadline(attempt);
     this.#count(attempt, -1);
   }
 
-  /** Watches an attempt that another watch has given up. If it was asked to stop, it gets its grace again. */
+  /** Starts tracking an attempt that another instance gave up. If it was already aborted, its grace period starts over. */
   adopt(attempt: Attempt<Given>): void {
     const { order, phase, abortReason, startedMonotonicMs } = attempt;
     attempt.watch = this;
@@ -172,9 +174,9 @@ export class AttemptWatch<Given extends StoppableOrder = StoppableOrder> {
     else if (order.timeoutMs > 0) this.#setDeadline(attempt, startedMonotonicMs + order.timeoutMs);
   }
 
-  /** Asks an attempt to stop. Its end is reported when it has stopped, or when its grace is over. */
+  /** Aborts an attempt. Its result is reported once it stops or its grace period expires. */
   abort(attempt: Attempt<Given>, reason: AbortReason): void {
-    // It already had its signal and grace, so a further request of a user abandons it.
+    // An overdue attempt has already had its signal and grace period, so a further request from the user abandons it.
     const isLast = attempt.phase === "overdue" && reason !== "shutdown" && reason !== "lost";
     if (hasEnded(attempt) || (attempt.abortReason !== undefined && !isLast)) return;
     attempt.abortReason = reason;
@@ -187,23 +189,23 @@ export class AttemptWatch<Given extends StoppableOrder = StoppableOrder> {
     attempt.handle?.abort(attempt.abortError);
   }
 
-  /** Ends the target by force. False if that is impossible, or was tried before. */
+  /** Forcibly terminates the target. Returns false if that's impossible or has already been tried. */
   terminate(attempt: Attempt<Given>): boolean {
     if (attempt.phase !== "executing" || attempt.handle?.terminate === undefined) return false;
     attempt.phase = "terminating";
-    // Set before the call, because the attempt may end during it.
+    // Set this first, because the attempt may finish during the call.
     this.#setDeadline(attempt, this.#clock.monotonicMs() + killMsMax);
     attempt.handle.terminate();
     return true;
   }
 
-  /** Reports the end of an attempt whose target may still be executing. Returns the name of the run. */
+  /** Reports an attempt as lost even though its target may still be executing. Returns the run's name. */
   abandon(attempt: Attempt<Given>): string {
     const { order, abortReason: reason } = attempt;
     const { timerId, runId } = order;
     this.#parts.logger.warn(
       { timerId, runId, reason },
-      "An attempt did not stop when asked; Kron no longer waits for it, but it may still run",
+      "Abandoned an attempt that ignored its abort signal; it may still be running",
     );
     const error = attempt.abortError ?? abortError(order, "shutdown");
     attempt.abortReason ??= "shutdown";
@@ -211,7 +213,7 @@ export class AttemptWatch<Given extends StoppableOrder = StoppableOrder> {
     return nameOf(attempt);
   }
 
-  /** Something else has ended the run. The target is asked to stop, and its result is ignored. */
+  /** Call when something else has finished the run. Aborts the target and ignores its result. */
   drop(attempt: Attempt<Given>, reason: AbortReason): void {
     const { phase, handle, order } = attempt;
     if (!hasEnded(attempt)) order.span?.end(reason === "lost" ? "LOST" : "CANCELLED");
@@ -222,7 +224,7 @@ export class AttemptWatch<Given extends StoppableOrder = StoppableOrder> {
     if (attempt.abortReason === undefined) handle?.abort(abortError(order, reason));
   }
 
-  /** Takes the next step for attempts whose timeout, grace or last wait has passed on the monotonic clock. */
+  /** Escalates every attempt whose timeout, grace period, or kill deadline has passed. */
   expire(monotonicMs: number): void {
     const untilMs = this.#reading.dueUntilMs(this.#deadlines.peekDueMs(), monotonicMs);
     for (let attempt = this.#deadlines.takeDue(untilMs); attempt !== undefined; ) {
@@ -234,7 +236,7 @@ export class AttemptWatch<Given extends StoppableOrder = StoppableOrder> {
     }
   }
 
-  /** The target of an attempt has ended. */
+  /** Called when an attempt's target finishes. */
   ended(attempt: Attempt<Given>, end: AttemptEnd): void {
     if (!hasEnded(attempt)) {
       this.#report(attempt, this.#reportOf(attempt, end), "ended");
@@ -244,12 +246,12 @@ export class AttemptWatch<Given extends StoppableOrder = StoppableOrder> {
     this.#parts.onLateEnd(attempt);
   }
 
-  /** Handles a timeout, which counts from when the attempt began to execute. An attempt that still waits is checked again. */
+  /** Handles a timeout, which counts from when the attempt started executing. If it was or still is queued, the deadline is extended. */
   #timeOut(attempt: Attempt<Given>): void {
     const { handle, startedMonotonicMs } = attempt;
     const { timeoutMs } = attempt.order;
     const executingMs = handle?.executingMs === undefined ? Number.POSITIVE_INFINITY : handle.executingMs();
-    // Read last, so that the attempt never seems to have taken longer than it has.
+    // Read the clock last, so that we never overestimate how long the attempt has been executing.
     const nowMs = this.#clock.monotonicMs();
     const leftMs = executingMs === undefined ? timeoutMs / 2 : timeoutMs - executingMs;
     if (leftMs > 0) {
@@ -260,7 +262,7 @@ export class AttemptWatch<Given extends StoppableOrder = StoppableOrder> {
     this.abort(attempt, "timeout");
   }
 
-  /** Abandons an attempt that cannot be ended, unless another run of its timer would then overlap with it. */
+  /** Abandons an attempt that can't be terminated, unless that would let its timer's next run overlap it. */
   #abandonUnlessOverlap(attempt: Attempt<Given>): void {
     const { timerId, runId, timeoutMs, wouldOverlap } = attempt.order;
     if (attempt.abortReason !== "timeout" || !wouldOverlap) {
@@ -270,7 +272,7 @@ export class AttemptWatch<Given extends StoppableOrder = StoppableOrder> {
     this.#enter(attempt, "overdue");
     this.#parts.logger.warn(
       { timerId, runId, timeoutMs },
-      "A callback still runs after its timeout, and its timer waits for it. Pass context.signal on to what it waits for, or cancel the run",
+      "A handler is still running after its timeout, and is blocking its timer. Pass context.signal to whatever it awaits, or cancel the run",
     );
     this.#parts.onOverdue?.(attempt);
   }
@@ -285,7 +287,7 @@ export class AttemptWatch<Given extends StoppableOrder = StoppableOrder> {
 
   #failure(attempt: Attempt<Given>, kind: "failed" | "lost", thrown: unknown, ending?: Ending): EndReport {
     const { abortReason, abortError: asked } = attempt;
-    // The reason comes from the request to stop, the details from the runner that ended it.
+    // Combine the abort reason with the details from the runner that terminated the attempt.
     const isForced = ending !== undefined && asked !== undefined;
     const error = isForced ? withDetailsOf(toLoggedError(asked), toLoggedError(thrown)) : toLoggedError(thrown);
     return { kind, tookUs: this.#tookUs(attempt), error, ending, abortReason };
@@ -333,7 +335,7 @@ function outcomeOf(report: EndReport): AttemptOutcome {
   return abortReason === "shutdown" || abortReason === "lost" ? "LOST" : "CANCELLED";
 }
 
-/** The error with which an attempt is asked to stop. `waitedMs`: how long it had waited before it began to execute. */
+/** Creates an attempt's abort reason. `waitedMs` is how long it was queued before it started executing. */
 export function abortError(
   { attempt, runId, timeoutMs }: Pick<AttemptOrder, "attempt" | "runId" | "timeoutMs">,
   reason: AbortReason,
@@ -341,21 +343,21 @@ export function abortError(
 ): KronError {
   switch (reason) {
     case "timeout": {
-      const message = `Attempt ${attempt} of ${runId} took longer than ${timeoutMs} ms`;
+      const message = `Attempt ${attempt} of ${runId} timed out after ${timeoutMs} ms`;
       if (waitedMs < reportedWaitMsMin) return new KronError("KRON_RUN_TIMEOUT", message);
       const details = { waitedMs };
-      return new KronError("KRON_RUN_TIMEOUT", `${message}, after it had waited ${waitedMs} ms to begin`, { details });
+      return new KronError("KRON_RUN_TIMEOUT", `${message} (not counting ${waitedMs} ms spent queued)`, { details });
     }
     case "shutdown":
-      return new KronError("KRON_STOPPED", `The runtime shut down during attempt ${attempt} of ${runId}`);
+      return new KronError("KRON_STOPPED", `Kron shut down during attempt ${attempt} of ${runId}`);
     case "lost":
-      return new KronError("KRON_RUNNER_LOST", `The runtime counts attempt ${attempt} of ${runId} as lost`);
+      return new KronError("KRON_RUNNER_LOST", `Attempt ${attempt} of ${runId} was recorded as lost`);
     default:
       return new KronError("KRON_CONFLICT", `Run ${runId} was cancelled: ${reason}`);
   }
 }
 
-/** The order for the current attempt of a run. Most members are read from the run only when needed, as few runners need them. */
+/** The spec for a run's current attempt. Most properties are lazy getters, since few runners need them. */
 export class Order implements StoppableOrder {
   readonly timerId: string;
   readonly attempt: number;
@@ -371,7 +373,7 @@ export class Order implements StoppableOrder {
     this.run = run;
     this.definition = state.definitionOf(run.slot);
     this.timerId = state.timers.idOf(run.slot) ?? "";
-    // The run continues with its next attempt; these members keep the values of this one.
+    // The run object is reused for the next attempt, so copy the values that belong to this one.
     this.attempt = run.attempt;
     this.fencingToken = run.token;
     this.maxAttempts = lastAttemptOf(run, this.definition.retry);

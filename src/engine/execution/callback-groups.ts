@@ -1,39 +1,39 @@
 /**
- * Which applications have the callback of a timer. This is known in memory only. Timers with the same applications form a group, so a timer
- * takes two numbers here, and an application is removed in as many steps as there are groups.
+ * Tracks which attached apps have each timer's callback, in memory only. Timers with the same set of apps share a group, so each timer
+ * costs just two numbers, and removing an app is O(groups).
  */
 
 import { floatColumn, wordColumn } from "../../core/state/column.ts";
 import type { TimerTable } from "../../core/state/timer-table.ts";
 
-/** Timers whose callbacks are in the same applications. The scheduler treats it as a task, whose name no real task can have. */
+/** Timers whose callbacks are in the same set of apps. The scheduler treats a group as a task with a name that no real task can have. */
 export interface CallbackGroup<App> {
   readonly number: number;
   apps: readonly App[];
-  /** The queue for work of these timers, and the one for those whose callback the process of the engine has too. */
+  /** The queue for these timers' work. `sharedQueue` is for the timers whose callback the engine's process also has. */
   readonly queue: string;
   readonly sharedQueue: string;
   timerCount: number;
-  /** Whether one of the applications takes runs. */
+  /** Whether any of the apps is accepting runs. */
   isServed: boolean;
 }
 
-/** Whether a name of `TaskQueues` is that of a group. */
+/** Whether a `TaskQueues` name refers to a callback group. */
 export function isGroupQueue(name: string): boolean {
   return name.startsWith("\0");
 }
 
-/** The groups of all timers. */
+/** Assigns timers to callback groups. */
 export class CallbackGroups<App> {
   readonly #timers: TimerTable;
   readonly #onChange: () => void;
   readonly #groups = new Map<number, CallbackGroup<App>>();
-  /** The number of the group of each slot, 0 for none, and the reference of the timer that was in the slot then. */
+  /** For each timer index, its group number (0 for none), and the timer's reference at the time it was assigned. */
   readonly #numbers = wordColumn();
   readonly #references = floatColumn();
   #lastNumber = 0;
 
-  /** `onChange` is called when a group was made or removed. */
+  /** `onChange` is called when a group is created or removed. */
   constructor(timers: TimerTable, onChange: () => void) {
     this.#timers = timers;
     this.#onChange = onChange;
@@ -43,13 +43,13 @@ export class CallbackGroups<App> {
     return this.#groups.values();
   }
 
-  /** The group of the timer in a slot; undefined if no application has its callback. */
+  /** Returns a timer's group, or undefined if no app has its callback. */
   of(slot: number): CallbackGroup<App> | undefined {
     const group = this.#groups.get(this.#numbers.get(slot));
     return group !== undefined && this.#references.get(slot) === this.#timers.reference(slot) ? group : undefined;
   }
 
-  /** Notes that `app` has the callback of the timer in a slot. */
+  /** Records that `app` has a timer's callback. */
   add(slot: number, app: App): void {
     const before = this.of(slot)?.apps ?? [];
     if (before.includes(app)) return;
@@ -62,12 +62,12 @@ export class CallbackGroups<App> {
     if (known === undefined) this.#onChange();
   }
 
-  /** Forgets a timer that has ended. Returns the applications that had its callback. */
+  /** Removes a finished timer. Returns the apps that had its callback. */
   free(slot: number, reference: number): readonly App[] {
     return this.#references.get(slot) === reference ? this.#remove(slot) : [];
   }
 
-  /** Removes an application from its groups. */
+  /** Removes an app from all of its groups. */
   drop(app: App): void {
     for (const group of this.#groups.values()) {
       group.apps = group.apps.filter((other) => other !== app);
@@ -75,7 +75,7 @@ export class CallbackGroups<App> {
     }
   }
 
-  /** The slots of the timers of these groups. */
+  /** Yields the indexes of the timers in these groups. */
   *slotsOf(groups: ReadonlySet<number>): Generator<number> {
     for (let slot = 0; slot < this.#timers.slotCount; slot++) if (groups.has(this.#numbers.get(slot))) yield slot;
   }

@@ -1,8 +1,8 @@
 /**
- * The dispatcher: compares the runs that the state says are running in this process with those that do.
+ * The dispatcher reconciles the runs that the state shows as running in this process with the attempts that are actually executing.
  *
- * It starts runs that are missing here, and aborts attempts whose run has ended. The end of an attempt is proposed as a record, and only
- * that record ends it. `attempt.ts` says how attempts are stopped.
+ * It starts the ones that are missing, and aborts attempts whose run has finished. An attempt's result is proposed as a record, and the
+ * attempt isn't over until that record commits. See `attempt.ts` for how attempts are stopped.
  */
 
 import { isSlotless } from "../../core/model/definition.ts";
@@ -14,35 +14,35 @@ import { canStartAhead, Prefetch } from "../scheduling/prefetch.ts";
 import { type Attempt, AttemptWatch, hasEnded, Order } from "./attempt.ts";
 import type { AbortReason, EndReport, RunEnds } from "./result-recorder.ts";
 
-/** The parts that `Dispatcher` needs. */
+/** The dependencies of `Dispatcher`. */
 export interface DispatcherParts {
   readonly ledger: Ledger;
   readonly clock: Clock;
   readonly runner: Runner;
   readonly logger: Logger;
   readonly ends: RunEnds;
-  /** The most attempts that are executed at a time. */
+  /** The maximum number of concurrent attempts. */
   readonly concurrency: number;
-  /** Whether jobs may wait for a slot, see `Prefetch`. */
+  /** Whether jobs may currently be prefetched. See `Prefetch`. */
   readonly mayPrefetch: () => boolean;
-  /** Called when the target of an abandoned attempt ends. Its task may have a free slot again, and no record reports that. */
+  /** Called when an abandoned attempt's target finally finishes. That may free a slot for its task, and no record reports it. */
   readonly onLateEnd: () => void;
 }
 
-/** Executes the running runs of the state that no other process has. */
+/** Executes the running runs that aren't leased to another process. */
 export class Dispatcher {
   readonly #parts: DispatcherParts;
   readonly #attempts = new NumberMap<Attempt<Order>>();
   readonly #watch: AttemptWatch<Order>;
-  /** Jobs that have no slot yet. */
+  /** Jobs that are committed but still waiting for a slot. */
   readonly prefetch: Prefetch;
-  /** Of `#attempts`. */
+  /** How many of `#attempts` have finished and are waiting for their result to commit. */
   #endingCount = 0;
-  /** The runs that execute here, by slot, of timers with their own `concurrency`. */
+  /** The runs executing here for timers with their own `concurrency`, keyed by timer index. */
   readonly #limited = new BusyMap<number, Set<Run>>();
-  /** The runs that execute here without a slot, see `isSlotless`. */
+  /** The runs executing here without a slot. See `isSlotless`. */
   readonly #slotless = new Set<Run>();
-  /** Closed until the engine leads: a follower applies the same starts as the leader. */
+  /** Closed until the engine is leader, because a follower applies the same start records. */
   #isOpen = false;
 
   constructor(parts: DispatcherParts) {
@@ -57,42 +57,41 @@ export class Dispatcher {
     });
   }
 
-  /** Attempts that run here, including those that wait for a slot, and those whose end is not durable yet. */
+  /** The number of attempts here, including prefetched ones and those whose result isn't durable yet. */
   get activeCount(): number {
     return this.#attempts.size + this.prefetch.size;
   }
 
-  /** Of these, the attempts whose target has not ended. */
+  /** The number of attempts whose target is still executing. */
   get executingCount(): number {
     return this.#attempts.size - this.#endingCount;
   }
 
-  /** These attempts, the newest last. */
+  /** The attempts whose target is still executing, oldest first. */
   get executing(): Attempt<Order>[] {
     const executing = [...this.#attempts.values()].filter((attempt) => !hasEnded(attempt));
     return executing.sort((one, other) => one.order.fencingToken - other.order.fencingToken);
   }
 
-  /** Begins attempts from now on. */
+  /** Allows attempts to start. */
   open(): void {
     this.#isOpen = true;
   }
 
-  /** Begins no further attempts, even if the state says that their run is running. The next runtime records these runs as lost. */
+  /** Stops starting attempts, even for runs that the state shows as running. The next leader records those runs as lost. */
   close(): void {
     this.#isOpen = false;
     this.prefetch.clear();
   }
 
   /**
-   * Attempts that count as running but use no slot: those that have ended and wait for the disk, those that run
-   * beyond their timeout, and notifications.
+   * The number of attempts that count as running but don't hold a slot: finished ones waiting to commit, overdue ones, and notifications.
    */
   get slotlessCount(): number {
     return this.#endingCount + this.#watch.overdueCount + this.#slotless.size;
   }
 
-  /** Whether a running run uses a slot, see `slotlessCount`. */
+  /** Whether a running run holds a slot. See `slotlessCount`. */
   holdsSlot(run: Run): boolean {
     const attempt = this.#attempts.get(run.id);
     if (attempt === undefined) return !this.prefetch.has(run);
@@ -103,12 +102,12 @@ export class Dispatcher {
     return this.#watch.abandonedCount;
   }
 
-  /** The next timeout, grace or end of a wait for a slot, on the monotonic clock; Infinity when there is none. */
+  /** Returns the monotonic time of the next timeout, grace period, or prefetch expiry, or Infinity if there's none. */
   nextDeadlineMs(): number {
     return Math.min(this.#watch.nextDeadlineMs(), this.prefetch.nextEndMs());
   }
 
-  /** Starts or aborts attempts after `run` has changed. */
+  /** Starts or aborts an attempt to match a change to `run`. */
   reconcile(run: Run): void {
     const attempt = this.#attempts.get(run.id);
     const isCurrent = run.state === "running" && attempt?.order.fencingToken === run.token;
@@ -118,15 +117,15 @@ export class Dispatcher {
     else if (this.#isOpen && !this.prefetch.has(run)) this.#start(run);
   }
 
-  /** Asks the attempt of a run to stop. Its end is recorded when it has stopped, or when its grace is over. */
+  /** Aborts a run's attempt. Its result is recorded once it stops or its grace period expires. */
   abort(run: Run, reason: AbortReason): void {
     const attempt = this.#attempts.get(run.id);
     if (attempt !== undefined) this.#watch.abort(attempt, reason);
-    // The engine cancels it when that is in the log.
+    // The engine cancels the run once the release commits.
     else if (this.prefetch.has(run)) this.prefetch.giveBack(run);
   }
 
-  /** Removes and returns all attempts, also those whose end is not in the log. They continue without this engine. */
+  /** Removes and returns all attempts, including those whose result isn't committed yet. They continue without this engine. */
   takeAll(): Attempt[] {
     const taken = [...this.#attempts.values()];
     for (const attempt of taken) {
@@ -138,15 +137,14 @@ export class Dispatcher {
     return taken;
   }
 
-  /** Asks all attempts to stop, as the runtime shuts down. */
+  /** Aborts all attempts, for a shutdown. */
   abortAll(): void {
     this.prefetch.giveAllBack();
     for (const attempt of this.#attempts.values()) this.#watch.abort(attempt, "shutdown");
   }
 
   /**
-   * Ends the remaining attempts by force after `abortAll`, and abandons those for which that is impossible. Returns the names of the
-   * abandoned runs.
+   * After `abortAll`, terminates the remaining attempts, and abandons those that can't be terminated. Returns the abandoned runs' names.
    */
   terminateAll(): string[] {
     const names: string[] = [];
@@ -157,18 +155,18 @@ export class Dispatcher {
     return names;
   }
 
-  /** Abandons all remaining attempts and records them as lost. Returns the names of their runs. */
+  /** Abandons all remaining attempts and records them as lost. Returns their run names. */
   abandonAll(): string[] {
     return this.executing.map((attempt) => this.#watch.abandon(attempt));
   }
 
-  /** Takes the next step for attempts whose timeout, grace or last wait has passed on the monotonic clock. */
+  /** Handles every prefetch and attempt deadline that has passed. */
   expire(monotonicMs: number): void {
     this.prefetch.expire(monotonicMs);
     this.#watch.expire(monotonicMs);
   }
 
-  /** Whether the `concurrency` of its timer allows one more attempt. The log counts those that wait for a slot, too. */
+  /** Whether the timer's own `concurrency` allows another attempt. The log's count won't do, because it includes prefetched jobs. */
   #hasOwnSlot({ slot }: Run): boolean {
     const count = this.#limited.get(slot)?.size ?? 0;
     return count === 0 || count < (this.#parts.ledger.state.definitionOf(slot).concurrency || Number.POSITIVE_INFINITY);

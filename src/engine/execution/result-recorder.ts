@@ -1,4 +1,4 @@
-/** Creates the records that end attempts: with the next attempt, the next due time, and the result or error for the history. */
+/** Builds the records for attempt results, including when to retry, the next due time, and the return value or error for the history. */
 
 import { detailsBytesMax } from "../../core/model/logged-error.ts";
 import type { Ending } from "../../core/model/outcome.ts";
@@ -25,12 +25,12 @@ import type { State } from "../../core/state/state.ts";
 import type { Clock } from "../../ports.ts";
 import type { RunOutput } from "./run-output.ts";
 
-/** Why an attempt was asked to stop. `lost`: its process has no engine, or the engine counts the attempt as lost. */
+/** Why an attempt was aborted. `lost` means that its process has no engine, or that the engine has recorded the attempt as lost. */
 export type AbortReason = "timeout" | CancelReason | "shutdown" | "lost";
 
-/** How an attempt has ended, in any process. `lost`: what executed it has died, or it was abandoned. */
+/** An attempt's result, from any process. `lost` means that its executor died, or that it was abandoned. */
 export type EndReport =
-  /** `note`: why there is no result although there was one. */
+  /** `note` explains why a returned value was discarded. */
   | { readonly kind: "succeeded"; readonly tookUs: number; readonly result: unknown; readonly note: string | undefined }
   | {
       readonly kind: "failed" | "lost";
@@ -38,27 +38,27 @@ export type EndReport =
       readonly error: LoggedError;
       readonly ending?: Ending | undefined;
       readonly abortReason: AbortReason | undefined;
-      /** Another attempt cannot succeed. */
+      /** True if retrying can't help. */
       readonly isFinal?: boolean;
     };
 
-/** The records for an interrupted attempt. */
+/** The record kinds for an interrupted attempt. */
 export type LostKind = typeof Kind.RUN_LOST | typeof Kind.RUN_LEASE_EXPIRED;
 
-/** Why an attempt did not succeed. */
+/** Describes an unsuccessful attempt. */
 export interface Failure {
   readonly kind: RunFailed[0];
   readonly token: number;
   readonly tookUs: number;
   readonly error: LoggedError;
   readonly ending?: Ending | undefined;
-  /** Another attempt cannot succeed. */
+  /** True if retrying can't help. */
   readonly isFinal?: boolean | undefined;
-  /** Whether the runtime stopped it. Then it cannot have crashed its process. */
+  /** True if a shutdown stopped it, in which case it can't have crashed its process and needs no backoff. */
   readonly wasStopped?: boolean | undefined;
 }
 
-/** Creates the records that end attempts. It first proposes the last log lines of the attempt, which the end must follow. */
+/** Builds result records. Each method first proposes the attempt's remaining log lines, which must precede the result. */
 export class RunEnds {
   readonly #state: State;
   readonly #clock: Clock;
@@ -70,7 +70,7 @@ export class RunEnds {
     this.#clock = clock;
   }
 
-  /** The record for the end of the attempt with this fencing token, and its approximate size. */
+  /** Returns the result record for the attempt with this fencing token, and its approximate size. */
   of(
     run: Run,
     token: number,
@@ -96,7 +96,7 @@ export class RunEnds {
     return { record, weight: failureWeight(record) };
   }
 
-  /** `noteOfRunner`: why there is no result although there was one. Also returns the approximate size. */
+  /** Returns the record and its approximate size. `noteOfRunner` explains why the runner discarded the returned value. */
   #success(
     run: Run,
     token: number,
@@ -115,7 +115,7 @@ export class RunEnds {
     };
   }
 
-  /** Retried by the policy while attempts are left, dead otherwise. A lost attempt counts as interrupted. */
+  /** Schedules a retry if the policy allows another attempt, and otherwise marks the run dead. A lost attempt counts as an interruption. */
   failure(run: Run, failure: Failure): RunFailed {
     const { kind, token, tookUs, error, ending, isFinal } = failure;
     this.#output.write(run);
@@ -129,14 +129,14 @@ export class RunEnds {
     return [kind, run.id, token, tookUs, retryAtMs, nextAtMs, error, ending];
   }
 
-  /** How long to wait after a failure; undefined after the last attempt. */
+  /** Returns the backoff after a failure, or undefined if there are no attempts left. */
   #retryMs(run: Run, error: LoggedError): number | undefined {
     const { retry } = this.#state.definitionOf(run.slot);
     if (run.attempt >= lastAttemptOf(run, retry) || isNonRetriable(error)) return undefined;
     return retryDelayMs(error, delayMs(retry, run.attempt - run.interruptions + 1, run.id));
   }
 
-  /** The same after an interruption. */
+  /** Like `#retryMs`, after an interruption. */
   #interruptionMs(run: Run, { wasStopped }: Failure): number | undefined {
     const { retry } = this.#state.definitionOf(run.slot);
     const count = run.interruptions + 1;
@@ -151,12 +151,12 @@ export class RunEnds {
     return [Kind.RUN_CANCELLED, run.id, reason, nextAtMs, ending];
   }
 
-  /** When a fixed delay is due next; 0 for other schedules. */
+  /** Returns the next due time for a fixed-delay schedule, or 0 for any other. */
   #fixedDelayMs(run: Run): number {
     const definition = this.#state.definitionOf(run.slot);
     const { schedule } = definition;
     if (schedule.kind !== "every" || !isFixedDelay(definition)) return 0;
-    // Due times only grow, even if the wall clock was set back during the run.
+    // Due times must increase, even if the wall clock was set back during the run.
     const { distrust, timers } = this.#state;
     // Only a provisional due time follows the clock when it's corrected, so any other counts from the last trusted time.
     const earliestMs = distrust === undefined || distrust.timers.has(run.slot) ? 0 : distrust.untilMs;
@@ -165,9 +165,7 @@ export class RunEnds {
   }
 }
 
-/**
- * The approximate largest size of a failure's record: an error can have a long message, and a stack that repeats it.
- */
+/** Estimates an upper bound on a failure record's size. An error can have a long message, which its stack repeats. */
 function failureWeight({ 6: [, message, stack, , details] }: RunFailed): number {
   return 256 + 3 * (message.length + (stack?.length ?? 0)) + (details === undefined ? 0 : detailsBytesMax);
 }

@@ -1,8 +1,8 @@
 /**
- * The log lines and the progress of attempts, on their way into the log.
+ * Buffers attempts' log lines and progress on their way to the log.
  *
- * Lines are gathered for a second, so a function that writes many makes few records. Progress alone is not worth a write. Both are proposed
- * before the end of their attempt, so the history has them.
+ * Lines are batched for a second, so a chatty handler produces few records. Progress alone isn't worth a write. Both are proposed ahead of
+ * the attempt's result, so that they end up in the history.
  */
 
 import { Kind, type RunLogged } from "../../core/model/record.ts";
@@ -13,16 +13,16 @@ import { BusyMap } from "../../primitives/churn-map.ts";
 import type { Ledger } from "../log-writer.ts";
 
 const gatherMs = 1_000;
-/** The approximate largest size of a record without its lines. */
+/** An upper bound on the size of a progress value in a record. */
 const progressWeight = 4_200;
 
-/** A full disk loses these lines, and the run continues. */
+/** If the disk is full, these lines are dropped and the run continues. */
 const mayBeLost = (): void => undefined;
 
-/** What the log does not have of one run. */
+/** A run's output that hasn't been proposed yet. */
 type Unwritten = Pick<RunNotes, "log" | "progress">;
 
-/** Gathers what attempts report. */
+/** Buffers the output of running attempts. */
 export class RunOutput {
   readonly #ledger: Ledger;
   readonly #clock: Clock;
@@ -34,26 +34,26 @@ export class RunOutput {
     this.#clock = clock;
   }
 
-  /** Takes lines of the running attempt of a run. */
+  /** Buffers log lines from a run's current attempt. */
   addLines(run: Run, log: KeptLog): void {
     const before = this.#unwritten.get(run);
     this.#unwritten.set(run, { ...before, log: joinLogs(before?.log, log) });
     this.#cancelWait ??= this.#clock.wakeAfter(gatherMs, () => this.#writeLines(), false);
   }
 
-  /** Takes the progress of the running attempt of a run, which is plain data of at most 4 KiB. */
+  /** Buffers the current attempt's progress, which must be plain data of at most 4 KiB. */
   setProgress(run: Run, progress: unknown): void {
     this.#unwritten.set(run, { ...this.#unwritten.get(run), progress });
   }
 
-  /** The notes of a run, with what the log does not have yet. */
+  /** Returns a run's notes, including buffered output. */
   notesOf(run: Run): RunNotes | undefined {
     const unwritten = this.#unwritten.get(run);
     if (unwritten === undefined) return run.notes;
     return { ...run.notes, ...unwritten, ...(unwritten.log && { log: joinLogs(run.notes?.log, unwritten.log) }) };
   }
 
-  /** Proposes what the log does not have of a run. Call it before the end of its attempt is proposed. */
+  /** Proposes a run's buffered output. Call it before proposing the attempt's result. */
   write(run: Run): void {
     const unwritten = this.#unwritten.size === 0 ? undefined : this.#unwritten.get(run);
     if (unwritten === undefined) return;
@@ -65,7 +65,7 @@ export class RunOutput {
     this.forget(run);
   }
 
-  /** Drops what is left of a run whose attempt has ended. */
+  /** Discards anything still buffered for a run whose attempt has finished. */
   forget(run: Run): void {
     if (this.#unwritten.size === 0) return;
     this.#unwritten.delete(run);

@@ -1,9 +1,9 @@
 /**
- * OpenTelemetry: a span for each attempt, with a link to the span that handed its work over. The log keeps that span as a `traceparent`
- * (W3C Trace Context), so the link holds across processes and restarts.
+ * OpenTelemetry support. Each attempt gets a span, linked to the span that enqueued its work. The log stores that span as a `traceparent`
+ * (W3C Trace Context), so the link survives across processes and restarts.
  *
- * Kron does not import `@opentelemetry/api`. That package keeps the tracer of the application in a global variable, which all its copies of
- * version 1 share, and Kron reads it there. So nothing is loaded, nothing has to be installed, and it works in bundled applications.
+ * Kron doesn't import `@opentelemetry/api`. That package keeps the app's tracer in a global that all of its 1.x copies share, and we read
+ * it from there. There's nothing to install or load, and it works in bundled apps.
  */
 
 import type { Context, ContextManager, Span, SpanContext, TracerProvider } from "@opentelemetry/api";
@@ -13,7 +13,7 @@ import type { LoggedError } from "../../core/model/record.ts";
 import { redactErrorText } from "../../core/views/redact-text.ts";
 import type { AttemptOrder, AttemptSpan } from "../../ports.ts";
 
-/** What the application has registered. */
+/** The OpenTelemetry globals that the app has registered. */
 interface Registered {
   readonly trace?: TracerProvider;
   readonly context?: ContextManager;
@@ -29,12 +29,12 @@ function registered(): Registered | undefined {
   return (globalThis as { [apiKey]?: Registered })[apiKey];
 }
 
-/** `value` if it is a `traceparent`, else undefined. The standard says to ignore a wrong one. */
+/** Returns `value` if it's a valid `traceparent`, or undefined. The spec says to ignore invalid ones. */
 export function readTraceparent(value: unknown): string | undefined {
   return typeof value === "string" && traceparentPattern.test(value) ? value : undefined;
 }
 
-/** `request` with the `traceparent` of the span in which the caller runs. Without one it is `request` itself. */
+/** Adds the active span's `traceparent` to `request`. Returns `request` itself if there's no active span. */
 export function withActiveTrace<Request extends object>(request: Request): Request {
   const span = registered()?.context?.active().getValue(spanKey) as Span | undefined;
   const traceparent = span && traceparentOf(span.spanContext());
@@ -50,7 +50,9 @@ type TracedOrder = Pick<
   "timerId" | "runId" | "attempt" | "isManual" | "scheduledAtMs" | "startedAtMs" | "traceparent" | "target"
 >;
 
-/** Begins the span of an attempt; undefined if the application has no tracer. It begins a trace of its own, as its work may be days old. */
+/**
+ * Starts an attempt's span, or returns undefined if the app has no tracer. It's the root of a new trace, since the work may be days old.
+ */
 export function beginSpan(order: TracedOrder): AttemptSpan | undefined {
   const api = registered();
   if (api?.trace === undefined) return undefined;
@@ -73,7 +75,7 @@ export function beginSpan(order: TracedOrder): AttemptSpan | undefined {
     from === undefined
       ? []
       : [{ context: { traceId, spanId, traceFlags: Number.parseInt(flags, 16), isRemote: true } }];
-  // The ids of jobs are no part of the name, as tools group spans by it.
+  // Leave job IDs out of the name, because tracing tools group spans by it.
   const title = task === undefined ? "kron.run" : `kron.run ${task}`;
   const span = unfailing(() =>
     trace.getTracer("kron-scheduler").startSpan(title, { kind: consumerKind, root: true, attributes, links }),
@@ -102,7 +104,7 @@ function unfailing<Result>(call: () => Result): Result | undefined {
   try {
     return call();
   } catch {
-    // A sampler or processor of the application has thrown. That must cost the span, and not the run.
+    // The app's sampler or span processor threw. That should lose the span, not the run.
     return undefined;
   }
 }

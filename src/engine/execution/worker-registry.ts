@@ -27,7 +27,7 @@ export type StopReason = Exclude<AbortReason, "shutdown" | "lost">;
 /** The holder is the worker's number. */
 export type WorkerLease = Lease<number, StopReason>;
 
-/** The workers of an engine. */
+/** Tracks an engine's HTTP workers and their leases. */
 export class Workforce {
   readonly leases: LeaseTable<number, StopReason>;
   readonly watch: WorkerWatch;
@@ -44,7 +44,7 @@ export class Workforce {
     this.watch = new WorkerWatch(ledger, clock);
   }
 
-  /** Begins to watch all workers that the log says are alive, and gives each lease its full length. */
+  /** Starts monitoring every worker that the log shows as alive, and gives each lease its full duration. */
   start(): void {
     const { workers, runs } = this.#state;
     for (const worker of workers.values())
@@ -52,7 +52,7 @@ export class Workforce {
     for (const run of runs.values()) this.reconcile(run);
   }
 
-  /** Handles an applied record about a worker. */
+  /** Call with each applied worker record. */
   applied(record: LogRecord): void {
     if (record[0] !== Kind.WORKER_REGISTERED) return;
     const [, id] = record;
@@ -64,13 +64,13 @@ export class Workforce {
     for (const lease of this.leases.heldBy(worker.number)) this.#arm(lease);
   }
 
-  /** Handles a changed run. */
+  /** Call for every run that changes. */
   reconcile(run: Run): void {
     if (!this.leases.reconcile(run) || run.worker === 0 || this.#state.workers.isApp(run.worker)) return;
     this.#arm(this.leases.grant(run, run.worker, attemptAgeMs(this.#state, run, this.#clock.nowMs())));
   }
 
-  /** The worker has sent a message. With `runs`, it has only these attempts. */
+  /** Handles a message from a worker. If `runs` is given, only those leases are renewed. */
   hear(worker: number, runs?: ReadonlySet<number>): void {
     this.leases.renew(worker, runs);
     this.watch.hear(worker);
@@ -100,7 +100,7 @@ export class Workforce {
     return this.#reading.nextMs(this.#dueMs());
   }
 
-  /** Ends expired leases, then marks their workers as lost. */
+  /** Revokes expired leases, then marks their workers as lost. */
   expire(monotonicMs: number): void {
     const untilMs = this.#reading.dueUntilMs(this.#dueMs(), monotonicMs);
     for (let lease = this.leases.takeDue(untilMs); lease !== undefined; lease = this.leases.takeDue(untilMs)) {
@@ -145,16 +145,16 @@ export class Workforce {
   }
 }
 
-/** The shortest time between two heartbeats of a worker in the log. */
+/** The minimum interval between a worker's heartbeat records in the log. */
 const notedMsMin = 5_000;
 
 interface Watched {
   readonly number: number;
-  /** When the worker sent its last message, on the monotonic clock. */
+  /** The monotonic time of the worker's last message. */
   heardMs: number;
-  /** Open requests for work. A waiting worker counts as alive. */
+  /** Its open long polls. A worker that's polling counts as alive. */
   waits: number;
-  /** When its last heartbeat was written to the log, on the monotonic clock. */
+  /** The monotonic time at which its last heartbeat was logged. */
   notedMs: number;
   deadline: number;
 }
@@ -172,7 +172,7 @@ class WorkerWatch {
     this.#clock = clock;
   }
 
-  /** Begins to watch a worker, also after it has registered again. */
+  /** Starts monitoring a worker, or restarts if it has registered again. */
   begin(worker: Worker): void {
     const nowMs = this.#clock.monotonicMs();
     const known = this.#byNumber.get(worker.number);
@@ -184,7 +184,7 @@ class WorkerWatch {
     this.#byNumber.set(worker.number, watched);
   }
 
-  /** Handles a message of a worker. Only some heartbeats are written to the log. */
+  /** Handles a message from a worker. Only some heartbeats are written to the log. */
   hear(number: number): void {
     const watched = this.#byNumber.get(number);
     const leaseMs = this.#state.workers.get(number)?.leaseMs;
@@ -195,14 +195,14 @@ class WorkerWatch {
     this.#ledger.propose([Kind.WORKER_HEARTBEAT, number]);
   }
 
-  /** A worker begins to wait for work (`by` 1), or stops waiting (-1). */
+  /** Call when a worker starts (`by` is 1) or stops (-1) polling for work. */
   wait(number: number, by: 1 | -1): void {
     const watched = this.#byNumber.get(number);
     if (watched !== undefined) watched.waits += by;
     this.hear(number);
   }
 
-  /** When a worker sent its last message, as wall-clock time; undefined for an unknown worker. */
+  /** Returns the wall-clock time of a worker's last message, or undefined if the worker is unknown. */
   lastSeenAtMs(number: number): number | undefined {
     const watched = this.#byNumber.get(number);
     if (watched === undefined) return undefined;
@@ -213,7 +213,7 @@ class WorkerWatch {
     return (this.#byNumber.get(number)?.waits ?? 0) > 0;
   }
 
-  /** The number of workers that wait for work. */
+  /** The number of workers that are polling for work. */
   get waitingCount(): number {
     let sum = 0;
     for (const { waits } of this.#byNumber.values()) if (waits > 0) sum += 1;
@@ -224,7 +224,7 @@ class WorkerWatch {
     return this.#deadlines.peekDueMs();
   }
 
-  /** Marks workers as lost that have sent nothing for too long at `monotonicMs`. */
+  /** Marks workers as lost if their heartbeat is overdue at `monotonicMs`. */
   expire(monotonicMs: number): void {
     for (let watched = this.#deadlines.takeDue(monotonicMs); watched !== undefined; ) {
       this.#judge(watched, monotonicMs);
@@ -247,7 +247,7 @@ class WorkerWatch {
     });
   }
 
-  /** The disk was full, so the log does not say that the worker is lost. It is checked again later. */
+  /** The disk was full, so `WORKER_LOST` wasn't written. Check again later. */
   #watchAgain(watched: Watched): void {
     if (this.#byNumber.has(watched.number)) return;
     this.#byNumber.set(watched.number, watched);

@@ -1,6 +1,6 @@
 /**
- * The leader's part of notifications: it writes the rules of its process to the log, wakes up at the deadlines of `core/apply/apply-alerts.ts`, and
- * says when a heartbeat is due. It decides nothing: `apply` checks each deadline again.
+ * The leader's half of notifications. It writes this process's rules to the log, wakes at the deadlines defined in
+ * `core/apply/apply-alerts.ts`, and sends heartbeat pings. It decides nothing itself, because `apply` rechecks every deadline.
  */
 
 import type { Applied } from "../../core/apply/applied.ts";
@@ -18,13 +18,13 @@ import type { Recurrences } from "../scheduling/recurrences.ts";
 import { RunRetries } from "../scheduling/run-lists.ts";
 import { type DataOrigin, removeInheritedHooks } from "./inherited-hooks.ts";
 
-/** The option `notify` of a process. `rules` is undefined if it has none. */
+/** A process's `notify` option. `rules` is undefined if it wasn't set. */
 export interface DeclaredRules {
   readonly source: RuleSource;
   readonly rules: readonly NotifyRule[] | undefined;
 }
 
-/** The parts that `AlertWatch` needs besides the ledger. */
+/** The dependencies of `AlertWatch`, apart from the log writer. */
 export interface AlertWatchParts {
   readonly clock: Clock;
   readonly logger: Logger;
@@ -32,25 +32,25 @@ export interface AlertWatchParts {
   readonly notify?: DeclaredRules | undefined;
   /** Undefined if copies can't be detected. */
   readonly origin?: DataOrigin | undefined;
-  /** Returns the variables that a text refers to with `${env:NAME}`, but that this process lacks. */
+  /** Returns the environment variables that a string references as `${env:NAME}` but that aren't set in this process. */
   readonly missingVariables?: ((text: string) => string[]) | undefined;
-  /** Sends a heartbeat. Must not throw or wait. */
+  /** Sends a heartbeat ping. Must not throw or block. */
   readonly sendHeartbeat?: ((heartbeat: Heartbeat) => void) | undefined;
 }
 
-/** The most timers, and the most runs, in one record. */
+/** The maximum number of timers in one record, and likewise of runs. */
 const perRecordMax = 1_000;
-/** After a start no run is slow for this time: its process may be gone, which shows when its lease ends. */
+/** No run is reported as slow for this long after startup. Its process may be gone, which we won't know until its lease expires. */
 const settlingMs = 60_000;
-/** The most late timers of one entry that are logged. */
+/** The maximum number of late timers to log per entry. */
 const loggedMax = 10;
 
-/** Makes these rules those of their source, unless they are already. */
+/** Replaces a source's rules, unless they're unchanged. */
 export function declareRules(ledger: Ledger, source: RuleSource, rules: readonly NotifyRule[]): void {
   if (!isEqualPayload(ledger.state.alerts.rulesOf(source), rules)) ledger.propose([Kind.RULES_DECLARED, source, rules]);
 }
 
-/** Watches the deadlines of timers and runs. An engine makes one each time it begins to lead. */
+/** Tracks the alert deadlines of timers and runs. Recreated each time the engine becomes leader. */
 export class AlertWatch {
   readonly #ledger: Ledger;
   readonly #state: State;
@@ -98,13 +98,13 @@ export class AlertWatch {
     if (rules !== undefined) declareRules(this.#ledger, source, rules);
     else if (this.#state.alerts.rulesOf(source).length > 0 && this.#parts.origin?.isCopy() !== true) {
       this.#parts.logger.warn(
-        { hint: "Give all processes the same option; notify: [] removes the rules" },
-        "This process has no option notify, so the rules of an earlier start stay in use",
+        { hint: "Pass the same notify option in every process, or notify: [] to remove the rules" },
+        "This process has no notify option, so the previously stored rules still apply",
       );
     }
   }
 
-  /** Call it with each applied entry. */
+  /** Call with each applied entry. */
   applied(entry: Entry, applied: Applied): void {
     const state = this.#state;
     if (!hasAlerts(state)) return;
@@ -119,21 +119,18 @@ export class AlertWatch {
     for (const slot of applied.slots) this.#armTimer(slot);
     for (const run of applied.runs) this.#armRun(run);
     for (const { timerId, tenant } of applied.late?.slice(0, loggedMax) ?? []) {
-      this.#parts.logger.warn(
-        { timerId, tenant },
-        `${timerId}: it is late, and has not succeeded when it was expected to`,
-      );
+      this.#parts.logger.warn({ timerId, tenant }, `${timerId}: late; no successful run by the expected time`);
     }
   }
 
-  /** When `pump` has work next, by the wall clock. */
+  /** Returns the wall-clock time at which `pump` next has work. */
   nextWakeMs(): number {
     if (!this.#ledger.isWritable) return Number.POSITIVE_INFINITY;
     const wellMs = this.#proposedCount > 0 ? Number.POSITIVE_INFINITY : this.#state.alerts.nextWellMs;
     return Math.min(this.#late.peekDueMs(), this.#slow.peekDueMs(), wellMs);
   }
 
-  /** Proposes the deadlines that have passed. Call it before runs begin, as a run that has begun may no longer be late. */
+  /** Proposes the deadlines that have passed. Call it before starting runs, because a run that has started may no longer count as late. */
   pump(nowMs: number): void {
     while (this.nextWakeMs() <= nowMs) {
       const slots: number[] = [];
@@ -143,7 +140,7 @@ export class AlertWatch {
       const references = slots.map((slot) => this.#state.timers.reference(slot));
       const settle = (): void => {
         this.#proposedCount -= 1;
-        // The log may have refused the record, or a deadline may have moved.
+        // The log may have rejected the record, or a deadline may have moved.
         for (const slot of slots) this.#armTimer(slot);
         for (const run of runs) this.#armRun(run);
       };
@@ -170,7 +167,7 @@ export class AlertWatch {
     else this.#slow.add(run, Math.max(atMs, this.#slowFromMs));
   }
 
-  /** A run has two heartbeats, however many attempts it has. */
+  /** A run sends one start ping and one finish ping, regardless of how many attempts it takes. */
   #beat(record: LogRecord, run: Run): void {
     const url =
       this.#state.timers.resolve(run.timer) === undefined ? undefined : this.#state.definitionOf(run.slot).heartbeat;

@@ -1,4 +1,4 @@
-/** Moves timers back after the clock was ahead. Otherwise they would wait until it really is that late. */
+/** Moves timers back after the clock turns out to have been ahead. Otherwise they would wait until that time actually arrived. */
 
 import { Kind, type LogRecord } from "../../core/model/record.ts";
 import { firstToRunMs } from "../../core/plan/misfire.ts";
@@ -7,7 +7,7 @@ import { clockToleranceMs, type Span } from "../../core/state/clock-history.ts";
 import type { State } from "../../core/state/state.ts";
 import type { Recurrences } from "../scheduling/recurrences.ts";
 
-/** Where a timer continues; `aheadFromMs` as in `TimerRewound`. */
+/** Where a timer resumes. See `TimerRewound` for `aheadFromMs`. */
 interface Return {
   readonly anchorMs: number;
   readonly nextAtMs: number;
@@ -50,7 +50,7 @@ function returnOf(
   const nextMs = timers.nextAtMs.get(slot);
   const anchorMs = timers.anchorMs.get(slot);
   const lastMs = timers.lastScheduledAtMs.get(slot);
-  // The remaining wait does not depend on the clock.
+  // The remaining delay doesn't depend on the clock.
   const leftMs = Math.max(0, nextMs - mistaken.toMs);
   if (schedule.kind === "after") {
     if (nextMs === 0 || anchorMs <= nowMs + clockToleranceMs) return undefined;
@@ -59,11 +59,11 @@ function returnOf(
   }
   if (schedule.kind === "every" && isFixedDelay(recurrence.definition)) {
     if (Math.max(nextMs - schedule.everyMs, lastMs) <= nowMs + clockToleranceMs) return undefined;
-    // One millisecond off the earlier times, so that no run gets a due time that was used.
+    // Offset by 1 ms from the earlier sequence, so that no run reuses a due time.
     const nextAtMs = nextMs === 0 ? 0 : nowMs + 1 + Math.min(leftMs, schedule.everyMs - 1);
     return { anchorMs: Math.min(anchorMs, nowMs), nextAtMs, aheadFromMs: 0 };
   }
-  // Timers that existed before the correction have an outcome for all occurrences until then, or continue from there.
+  // For timers that predate the correction, every occurrence up to this point has an outcome, or the timer resumes from here.
   const { spans } = state.lived;
   const doneMs = Math.max(...[spans.at(-1)?.fromMs ?? 0, anchorMs, lastMs].filter((ms) => ms <= nowMs));
   const periodMs = schedule.kind === "every" ? schedule.everyMs : 1;
@@ -73,7 +73,7 @@ function returnOf(
   return first !== undefined && first.nextAtMs < nextMs ? { anchorMs: rule.anchorMs, ...first } : undefined;
 }
 
-/** The first occurrence after `doneMs` that the clock jumped over, and the first one after it that it did not. */
+/** Returns the first occurrence after `doneMs` that the clock skipped over, and the first later one that it didn't. */
 function firstUntaken(
   recurrence: Recurrence,
   spans: readonly Span[],
@@ -88,7 +88,7 @@ function firstUntaken(
         undefined,
       );
     if (ahead === undefined) return undefined;
-    // The start, or the first check of the clock, has already made up for the latest missed occurrence.
+    // Startup, or the first clock check, has already caught up on the latest missed occurrence.
     const aheadFromMs = ahead.fromMs <= atMs ? atMs : (firstToRunMs(recurrence, atMs, ahead.fromMs) ?? ahead.fromMs);
     if (aheadFromMs > atMs) return { nextAtMs: atMs, aheadFromMs };
     atMs = nextOccurrence(recurrence, ahead.toMs) ?? Number.POSITIVE_INFINITY;

@@ -1,7 +1,7 @@
 /**
  * Watches the wall clock, and decides whether to trust it.
  *
- * A clock that is earlier than the log has two explanations: it's behind now (a board without an RTC, before NTP answers), or it was ahead
+ * A clock that is earlier than the log has two explanations: it's behind now (a board without an RTC, before NTP syncs), or it was ahead
  * when the log was written. We assume the first, because waiting can be undone and running a job can't. While the clock is distrusted,
  * existing due times stay as they are, and new relative deadlines are provisional (see `core/apply/apply-clock.ts`).
  *
@@ -30,7 +30,7 @@ import type { Recurrences } from "../scheduling/recurrences.ts";
 import type { Scheduler } from "../scheduling/scheduler.ts";
 import { rewindRecords } from "./clock-correction.ts";
 
-/** Smaller differences are normal corrections of a clock. */
+/** Anything smaller is ordinary clock drift correction. */
 const stepMsMin = 1_000;
 
 /** One per engine, across all of its terms as leader. */
@@ -72,7 +72,7 @@ export class ClockMonitor {
     return distrust?.untilMs === this.#untilMs && (distrust === undefined || distrust.shiftMs === this.#shiftMs);
   }
 
-  /** When the next call of `check` is needed, on the monotonic clock. */
+  /** The monotonic time at which `check` next needs to be called. */
   get nextDeadlineMs(): number {
     return Math.min(this.#rewindAtMonotonicMs, (this.#untilMs ?? Number.POSITIVE_INFINITY) - this.#offsetMs);
   }
@@ -109,7 +109,7 @@ export class ClockMonitor {
   /** Returns the record that must open the next entry, so that `apply` knows which clock computed the deadlines in it. */
   leadingRecord(): LogRecord | undefined {
     this.#isWriteQueued = false;
-    // A command that changes the files without a runtime never calls `begin`.
+    // An offline command never calls `begin`.
     if (this.#hasAssessed) this.#observe();
     else this.#assess();
     if (this.isInSync) return undefined;
@@ -182,7 +182,7 @@ export class ClockMonitor {
     const nowMs = this.#clock.nowMs();
     const ahead = state.lived.latestAheadOf(nowMs);
     if (ahead === undefined) return false;
-    // The log refuses a record if its timer has changed meanwhile.
+    // The log rejects a record if its timer has changed in the meantime.
     for (const record of rewindRecords(state, this.#recurrences, ahead, nowMs)) {
       this.#ledger.propose(record, () => undefined);
     }

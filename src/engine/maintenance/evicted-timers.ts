@@ -1,6 +1,7 @@
 /**
- * One-shots that the state knows only as ended ids. Their rows in history have the rest. A read makes the record that would restore such a
- * timer, and shows its result; a change writes that record first, see `EndedTimers.restore`. So all other code sees an ordinary timer.
+ * One-time timers that have been evicted, leaving only a tombstone in the state. Everything else about them is in their history rows. A
+ * read builds the record that would restore the timer and shows the result, while a change actually writes that record first (see
+ * `EndedTimers.restore`). Either way, the rest of the code sees an ordinary timer.
  */
 
 import { restoreTimer } from "../../core/apply/apply-timer.ts";
@@ -15,15 +16,15 @@ import { quote } from "../../primitives/describe.ts";
 import { KronError } from "../../primitives/errors.ts";
 import { timerViewer } from "../views.ts";
 
-/** A forgotten timer as it was read from history. */
+/** An evicted timer, reconstructed from the history. */
 export interface Forgotten {
   readonly ended: EndedId;
   readonly record: TimerRestored;
 }
 
 /**
- * The timer with an ended id; undefined for other ids, and if its last row is too old. Rejects with `KRON_SNAPSHOT_CORRUPT` if that row
- * may be damaged, as the work could otherwise be done twice.
+ * Reconstructs an evicted timer. Returns undefined if `id` has no tombstone, or its last row has been pruned. Rejects with
+ * `KRON_SNAPSHOT_CORRUPT` if that row may be damaged, since the job could otherwise run twice.
  */
 export async function readForgotten(state: State, history: HistorySource, id: string): Promise<Forgotten | undefined> {
   const ended = state.endedIds.get(id);
@@ -36,12 +37,12 @@ export async function readForgotten(state: State, history: HistorySource, id: st
   }
   if (rows[0]?.n === lastRow) return forgottenOf(ended, rows);
   if (!(await history.gaps()).isDamaged) return undefined;
-  throw new KronError("KRON_SNAPSHOT_CORRUPT", `The history of the ended timer ${quote(id)} may be damaged`, {
-    hint: "Run `kron doctor`. To do its work again, use another id",
+  throw new KronError("KRON_SNAPSHOT_CORRUPT", `The history of finished timer ${quote(id)} may be damaged`, {
+    hint: "Run `kron doctor`. To run the job again, use a different ID",
   });
 }
 
-/** The timer that has these rows, the newest first; undefined if it was no one-shot then. */
+/** Reconstructs a timer from its rows, newest first. Returns undefined if it wasn't a one-time timer. */
 export function forgottenOf(ended: EndedId, rows: readonly FinishedRun[]): Forgotten | undefined {
   const [last] = rows;
   if (last?.definition === undefined) return undefined;
@@ -71,11 +72,11 @@ export function forgottenOf(ended: EndedId, rows: readonly FinishedRun[]): Forgo
   return { ended, record };
 }
 
-/** A state with so many timers is replaced, so that a long list takes no memory. */
+/** The scratch state is replaced after this many timers, so that a long listing uses bounded memory. */
 const viewedMax = 256;
 const sources = new WeakMap<TimerRow, Forgotten>();
 
-/** Returns a function that gives a forgotten timer as users see it. It is for one answer. */
+/** Returns a function that converts evicted timers to their public view. Create one per request. */
 export function forgottenViewer(): (forgotten: Forgotten) => TimerRow {
   let state: State | undefined;
   return (forgotten) => {
@@ -86,12 +87,15 @@ export function forgottenViewer(): (forgotten: Forgotten) => TimerRow {
   };
 }
 
-/** What `forgottenViewer` has made a timer from; undefined for other timers. The view itself lacks the secrets. */
+/** Returns the evicted timer that `forgottenViewer` built a view from, if any. The view itself has its secrets redacted. */
 export function sourceOfView(row: TimerRow): Forgotten | undefined {
   return sources.get(row);
 }
 
-/** The newest row of a timer that is not in the state. History is searched if it is no ended id, as it may have been a recurring timer. */
+/**
+ * Returns the newest row of a timer that isn't in the state. Without a tombstone, it searches the history, since the timer may have been
+ * recurring.
+ */
 export function lastRowOf(
   { endedIds }: State,
   history: HistorySource,
@@ -101,10 +105,10 @@ export function lastRowOf(
   return newestRun(history, { timerId, ...(n !== undefined && { below: n + 1, above: n - 1 }) });
 }
 
-/** The last row of a forgotten timer. */
+/** An evicted timer's last row. */
 export type LastRow = readonly [row: FinishedRun, ended: EndedId];
 
-/** The last rows of the forgotten timers in one of `states`, newest first. They come in parts, which may be empty. */
+/** Yields the last rows of evicted timers that are in one of `states`, newest first, in batches that may be empty. */
 export async function* lastRowsOf(
   { endedIds }: State,
   history: HistorySource,
@@ -112,7 +116,7 @@ export async function* lastRowsOf(
   filter: Pick<HistoryFilter, "tenant" | "task" | "tags" | "sinceMs">,
 ): AsyncGenerator<readonly LastRow[], void> {
   if (states.every((state) => endedIds.counts[state] === 0)) return;
-  // Most rows are of runs that succeeded, and history skips them quickly.
+  // Most rows are successes, and the history can skip those quickly.
   const maySucceed = states.includes("completed") || states.includes("cancelled");
   const outcomes = maySucceed ? undefined : (["DEAD", "CANCELLED", "MISSED"] as const);
   for await (const { rows } of history.read({ ...filter, outcomes })) {

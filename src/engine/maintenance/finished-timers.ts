@@ -1,7 +1,7 @@
 /**
- * Timers that have ended. The latest stay in the state, where looking at them costs nothing. The others are forgotten: of a one-shot the
- * state then keeps only its id (`core/state/tombstones.ts`), and a change restores it from history first. The callbacks of the latest are
- * kept for `trigger` and `retry`.
+ * Retention of finished timers. The most recent ones stay in the state, where reading them is free. Older ones are evicted. An evicted
+ * one-time timer leaves a tombstone (`core/state/tombstones.ts`), and is restored from the history before any change to it. We also keep
+ * the most recent timers' callbacks, for `trigger` and `retry`.
  */
 
 import type { Applied } from "../../core/apply/applied.ts";
@@ -18,66 +18,66 @@ import type { Ledger } from "../log-writer.ts";
 import { type Forgotten, readForgotten, sourceOfView } from "./evicted-timers.ts";
 
 const callbacksMax = 1_000;
-/** The most bytes of payloads that the latest timers of one group take. */
+/** The limit on total payload size for the finished timers retained in each group. */
 const bytesMax = 32 << 20;
 const checkedEvery = 1_000;
 const maxExpiredPerEntry = 2_000;
-/** While forgetting waits for due work, the state may have this multiple of its usual number of ended timers. */
+/** While eviction is deferred for due work, the state may hold this many times the usual number of finished timers. */
 const postponedFactor = 5;
-/** The approximate size of a record that restores a timer, without its payload: it may have a definition and an error. */
+/** The approximate size of a restore record without its payload. It may include a definition and an error. */
 const restoredBytes = 4_096;
 
 interface Ended {
   readonly slot: number;
   readonly reference: number;
-  /** The number of the record that ended it. It changes if the timer is scheduled again and ends again. */
+  /** The number of the record that finished it. Changes if the timer is rescheduled and finishes again. */
   readonly record: number;
 }
 
 interface EndedOptions {
   readonly history: () => HistorySource;
-  /** Frees the callbacks of a timer, in all processes. */
+  /** Releases a timer's callbacks in all processes. */
   readonly free: (slot: number, reference: number) => void;
-  /** Throws if no change can be made now. */
+  /** Throws if changes can't be made right now. */
   readonly requireOpen: () => void;
   /** See `EngineOptions.declaredIds`. */
   readonly declaredIds: ReadonlySet<string> | undefined;
   /** Whether the application may still be declaring its timers. */
   readonly isStarting: () => boolean;
-  /** Whether work begins with this entry, is due in this process, or has ended and waits for the log. */
+  /** Whether any work is starting with this entry, is due in this process, or has finished and is waiting to commit. */
   readonly hasDueWork: (applied: Applied) => boolean;
 }
 
-/** Timers that have ended. */
+/** Evicts and restores finished timers. */
 export class EndedTimers {
   readonly #ledger: Ledger;
   readonly #state: State;
   readonly #options: EndedOptions;
-  /** The latest, whose callbacks are kept. */
+  /** A ring buffer of the most recently finished timers, whose callbacks we retain. */
   readonly #latest: Ended[] = [];
   #next = 0;
-  /** The number of ended timers at which to check again. */
+  /** Check for a surplus again once this many timers have finished. */
   #checkAt: number;
-  /** How many timers have ended since the last check. */
+  /** The number of timers that have finished since the last check. */
   #newCount = 0;
-  /** How many timers the last check has left in the state. */
+  /** The number of timers that the last check left in the state. */
   #leftCount = 0;
-  /** The references of the timers that a proposed record forgets, and when the log has settled it. */
+  /** The eviction in flight: the timers' references, and a promise that resolves when the log settles it. */
   #forgetting: { readonly timers: readonly number[]; readonly settled: Promise<unknown> } | undefined;
-  /** What is left of the last result of `#surplus`, and the last record at that time. */
+  /** The unused remainder of the last `#surplus` scan, and the record count at the time. */
   #found = { slots: [] as number[], untilRecord: 0 };
-  /** Resolves when the log has settled the proposed `IDS_DROPPED`. */
+  /** Resolves once the log has settled the `IDS_DROPPED` in flight. */
   #dropping: Promise<void> | undefined;
-  /** The `prunedAtMs` of the history as of which all expired jobs have been forgotten. */
+  /** The history's `prunedAtMs` as of which every expired job has been evicted. */
   #expiredAtMs = 0;
-  /** By slot: the size of a payload, and the revision of the timer that had it. */
+  /** Caches payload sizes by timer index, along with the timer revision that each was measured at. */
   readonly #bytes = floatColumn();
   readonly #measured = floatColumn();
-  /** By slot: the reference of a timer that was declared to this engine, plus 1. */
+  /** By timer index, the reference plus 1 of each timer that was declared to this engine. */
   readonly #declared = floatColumn();
-  /** The ids of the calls of `keeping`. */
+  /** The IDs pinned by active `keeping` calls. */
   readonly #kept = new Set<ReadonlySet<string>>();
-  /** History is read for one timer at a time, as an application may schedule thousands of them at its start. */
+  /** Serializes history reads, because an app may schedule thousands of evicted timers at startup. */
   #reading: Promise<unknown> = Promise.resolve();
 
   constructor(ledger: Ledger, options: EndedOptions) {
@@ -87,20 +87,20 @@ export class EndedTimers {
     this.#checkAt = Math.min(checkedEvery, ledger.state.limits.retiredMax + 1);
   }
 
-  /** Handles an applied entry. `isLeading`: whether this runtime decides which timers are forgotten. */
+  /** Call with each applied entry. Only the leader decides which timers to evict. */
   applied(applied: Applied, isLeading: boolean): void {
     for (const slot of applied.retired) this.#keepCallback(slot);
     if (!isLeading) return;
     this.#newCount += applied.retired.length;
     if (this.#state.retired.size >= this.#checkAt && this.#forgetting === undefined) {
-      // More than have ended, so that a surplus gets smaller. All of it at once would make the turn long.
+      // Evict more than have just finished, so that any surplus shrinks. Evicting all of it at once would block the event loop.
       if (!this.#mayPostpone(applied)) this.#forget(Math.max(checkedEvery, this.#newCount) + checkedEvery);
       this.#newCount = 0;
     }
     this.followHistory();
   }
 
-  /** Work that is due or begins now comes first, as long as no new timers need memory. So a burst of jobs does not wait for the forgetting. */
+  /** Due work takes priority as long as the number of timers isn't growing, so that a burst of jobs doesn't wait for eviction. */
   #mayPostpone(applied: Applied): boolean {
     const { timers, retired, limits } = this.#state;
     const hasRoom = timers.size <= this.#leftCount && retired.size < postponedFactor * limits.retiredMax;
@@ -108,8 +108,8 @@ export class EndedTimers {
   }
 
   /**
-   * Forgets jobs that are older than `history.age`, and frees the IDs whose rows the history has dropped. Only the leader calls it, and
-   * its records keep all nodes in agreement.
+   * Evicts jobs older than `history.age`, and frees the IDs whose rows the history has pruned. Only the leader calls this, and its records
+   * keep all nodes in agreement.
    */
   followHistory(): void {
     if (!this.#ledger.isWritable) return;
@@ -149,13 +149,13 @@ export class EndedTimers {
     return this.#options.declaredIds?.has(timers.idOf(slot) as string) === true;
   }
 
-  /** Only enqueued jobs expire. Other one-shots may be declared at every startup, and would run again once their ID was free. */
+  /** Only enqueued jobs expire. Other one-time timers may be declared at every startup, and would run again once their ID was free. */
   #findExpired(nowMs: number, defaultAgeMs: number): number[] {
     const { timers, retired } = this.#state;
     const expired: number[] = [];
     for (let slot = retired.newest; slot !== undefined; slot = retired.before(slot)) {
       const definition = this.#state.definitionOf(slot);
-      // This is too early for a job that never ran, which is harmless: while history has its row, it can be restored.
+      // This is too early for a job that never ran, which is harmless: it can be restored for as long as the history has its row.
       const endedAtMs = Math.max(timers.lastFinishedAtMs.get(slot), timers.createdAtMs.get(slot));
       if (endedAtMs >= nowMs - (definition.history?.ageMs ?? defaultAgeMs)) continue;
       if (!isLikeEnqueuedJob(definition) || this.#isDeclared(slot) || this.#isKept(slot)) continue;
@@ -169,9 +169,10 @@ export class EndedTimers {
   }
 
   /**
-   * Puts a forgotten timer back into the state; call it before each change by an id. Undefined if there is nothing to do, which is usual.
-   * Resolves with false if history no longer has the timer. Rejects as `readForgotten` does, and if the log refuses changes.
-   * `viewed`: the timer as a read has just given it, which saves reading it again.
+   * Restores an evicted timer to the state. Call it before any change by ID. Returns undefined in the common case that there's nothing to
+   * do, and resolves to false if the history no longer has the timer. Rejects like `readForgotten`, or if the log isn't accepting changes.
+   *
+   * If you've just read the timer, pass it as `viewed` to avoid a second read.
    */
   restore(id: string, viewed?: TimerRow): Promise<boolean> | undefined {
     const { timers, endedIds, retired } = this.#state;
@@ -181,7 +182,7 @@ export class EndedTimers {
     return this.#forgetting.settled.then(() => this.restore(id) ?? true);
   }
 
-  /** Forgets no timer of `ids` until `work` has ended. It may add further ids. */
+  /** Pins `ids` against eviction until `work` completes. `work` may add more IDs to the set. */
   async keeping<Result>(ids: ReadonlySet<string>, work: () => Promise<Result>): Promise<Result> {
     this.#kept.add(ids);
     try {
@@ -193,7 +194,7 @@ export class EndedTimers {
 
   #read(id: string): Promise<Forgotten | undefined> {
     const read = this.#reading.then(() => readForgotten(this.#state, this.#options.history(), id));
-    // The caller gets the error.
+    // The caller handles the error.
     this.#reading = read.catch(() => undefined);
     return read;
   }
@@ -205,7 +206,7 @@ export class EndedTimers {
     const { 4: payload } = record;
     const outcome = await this.#ledger.ask(record, restoredBytes + loggedBytes(payload));
     if (outcome.kind !== "refused") return true;
-    // Another call has restored it first.
+    // A concurrent call restored it first.
     if (outcome.code === "KRON_CONFLICT") return this.restore(id) ?? true;
     throw new KronError(outcome.code, `Timer "${id}" was not changed: ${outcome.reason}`);
   }
@@ -230,11 +231,11 @@ export class EndedTimers {
     this.#forgetting = { timers, settled };
   }
 
-  /** The oldest `count` of the surplus. A burst leaves much more than that, so what one walk has found serves several calls. */
+  /** Returns the oldest `count` surplus timers. A burst leaves many more than that, so one scan serves several calls. */
   #takeSurplus(count: number): number[] {
     const { retired, recordCount } = this.#state;
     const { slots, untilRecord } = this.#found;
-    // A timer that has ended again since has a later record.
+    // A timer that has finished again since the scan has a later record number.
     const taken = slots.splice(-count).filter((slot) => (retired.get(slot) ?? Number.POSITIVE_INFINITY) <= untilRecord);
     if (taken.length === count && this.#kept.size === 0) return taken.reverse();
     this.#found = { slots: this.#surplus(), untilRecord: recordCount };
@@ -242,8 +243,8 @@ export class EndedTimers {
   }
 
   /**
-   * The slots of all but the latest timers, the oldest last. Dead and cancelled timers are groups of their own, so that jobs which
-   * succeed take no room from them.
+   * Returns the indexes of the finished timers beyond the retention limits, oldest last. Dead and cancelled timers have their own limits,
+   * so that successful jobs don't crowd them out.
    */
   #surplus(): number[] {
     const { timers, retired, limits } = this.#state;
@@ -251,7 +252,7 @@ export class EndedTimers {
     const [dead, cancelled, others] = [room(), room(), room()];
     const surplus: number[] = [];
     for (let slot = retired.newest; slot !== undefined; slot = retired.before(slot)) {
-      // Timers that were restored for a change take no room from others, which it may need next.
+      // Pinned timers don't count against the limits, or they could push out others that the same change needs next.
       if (this.#isKept(slot)) continue;
       const end = endStateOf(timers.status.get(slot), timers.lastOutcome.get(slot));
       const left = end === "dead" ? dead : end === "cancelled" ? cancelled : others;
@@ -262,7 +263,7 @@ export class EndedTimers {
     return surplus;
   }
 
-  /** The size of the payload of a timer that has ended; 0 for a small one. It is measured once, as that takes long. */
+  /** Returns a finished timer's payload size, or 0 if it's small. Measuring is slow, so the result is cached. */
   #bytesOf(slot: number): number {
     const { payloads, revision } = this.#state.timers;
     if (!payloads.hasLarge(slot)) return 0;
@@ -274,7 +275,7 @@ export class EndedTimers {
   #keepCallback(slot: number): void {
     const { timers, retired } = this.#state;
     const record = retired.get(slot);
-    // Begun again by the same entry.
+    // The same entry rescheduled it.
     if (record === undefined) return;
     const reference = timers.reference(slot);
     if (this.#state.definitionOf(slot).target.kind !== "callback") {

@@ -1,4 +1,4 @@
-/** Reports hidden reasons why timers do not run: missing callbacks and tasks, attempts that hold all slots, and missed occurrences. */
+/** Warns about the non-obvious reasons why timers don't run: missing callbacks or tasks, attempts that hog every slot, and misfires. */
 
 import type { Outcome } from "../../core/apply/applied.ts";
 import type { Tenant } from "../../core/model/ids.ts";
@@ -17,55 +17,55 @@ import { isGroupQueue } from "../execution/callback-groups.ts";
 import type { Scheduler } from "../scheduling/scheduler.ts";
 import type { TaskOffers } from "../scheduling/task-router.ts";
 
-/** A run that waits longer for a slot is reported. */
+/** Warn when a run has waited this long for a slot. */
 const slotWaitMsMax = 60_000;
-/** The same for a task without a process. An application that restarts has its tasks back sooner. */
+/** Warn when a task has had no process for this long. A restarting app registers its tasks again sooner than this. */
 const taskWaitMsMax = 10_000;
-/** The most timers that are checked for callbacks in one turn of the event loop: about a millisecond. */
+/** How many timers to check for callbacks per event loop iteration, which takes about a millisecond. */
 const timersPerTurn = 10_000;
-/** The most timers and runs that a message names. */
+/** The maximum number of timers or runs to name in a message. */
 const namedMax = 5;
-/** The most timers whose missed occurrences are logged in a minute: one-shots, and as many others. */
+/** The maximum number of timers per minute to log misfires for. One-time and recurring timers are counted separately. */
 const missedTimersMax = 10;
 
-/** The parts that `StallWarnings` needs. */
+/** The dependencies of `StallWarnings`. */
 export interface StallWarningsDeps {
   readonly state: State;
   readonly events: EventSink;
   readonly logger: Logger;
   readonly apps: Apps;
-  /** Whether this process or an application can execute the timer in a slot. */
+  /** Whether this process or an attached app can execute the timer. */
   readonly canRun: (slot: number) => boolean;
-  /** Whether a running run of this process uses a slot. */
+  /** Whether a run executing in this process holds a slot. */
   readonly holdsSlot: (run: Run) => boolean;
 }
 
-/** Checks regularly, and reports each problem once until it is solved. */
+/** Runs periodic checks, and reports each problem once until it's resolved. */
 export class StallWarnings {
   readonly #deps: StallWarningsDeps;
   #countedFromMs = Number.NEGATIVE_INFINITY;
   #hasWarnedOfSlots = false;
-  /** The current walk over the timers, and whether another one must follow. */
+  /** The scan over all timers that's in progress, and whether another must follow. */
   #walk: Generator<void> | undefined;
   #isWalkWanted = false;
-  /** Reported tasks without a process, with the tenant for whose timers there is none; undefined if there is none at all. */
+  /** Tasks already reported as having no process. The value is the affected tenant, or undefined if no process has the task at all. */
   readonly #missing = new Map<string, Tenant | undefined>();
 
-  /** The timers whose missed occurrences were logged, in the latest minute that had any. */
+  /** The timers whose misfires have been logged, in the most recent minute that had any. */
   #missed = { minute: 0, oneShots: new Set<string>(), others: new Set<string>() };
 
   constructor(deps: StallWarningsDeps) {
     this.#deps = deps;
   }
 
-  /** Counts no wait from before `nowMs`. Call it at a start, and when the wall clock has jumped: timers may be long overdue then. */
+  /** Ignores any waiting before `nowMs`. Call it at startup and after a clock step, when timers may look long overdue. */
   countFrom(nowMs: number): void {
     this.#countedFromMs = nowMs;
   }
 
   /**
-   * Checks the next part of the timers for missing callbacks and tasks. `hasGraceEnded`: timers and processes have had time to get
-   * theirs, so a walk over all timers is due. Returns whether it must be called again soon.
+   * Checks the next batch of timers for missing callbacks and tasks. `hasGraceEnded` means that an orphan deadline has passed, which
+   * triggers a new scan. Returns whether there's more to do.
    */
   warnOfCallbacks(offers: TaskOffers, hasGraceEnded: boolean): boolean {
     this.#isWalkWanted ||= hasGraceEnded;
@@ -84,7 +84,7 @@ export class StallWarnings {
     const tasks = new Map<string, number>();
     let count = 0;
     let hasOneShot = false;
-    /** The last task of this turn that has a function. Its timers are not counted. */
+    /** The last task in this batch that's known to have a handler. Its timers aren't counted. */
     let known: string | undefined;
     for (let slot = 0; slot < timers.slotCount; slot++) {
       if (slot > 0 && slot % timersPerTurn === 0) {
@@ -102,29 +102,29 @@ export class StallWarnings {
     }
     for (const [task, timerCount] of tasks) this.#warnOfTask(task, timerCount, offers);
     if (count === 0) return;
-    const what = count === 1 ? "A timer has no callback, so it" : `${count} timers have no callback, so they`;
+    const what = count === 1 ? "1 timer has no callback, so it" : `${count} timers have no callback, so they`;
     this.#warn(
       new KronError("KRON_CALLBACK_MISSING", `${what} cannot run: ${listed(ids, count)}`, {
         hint: hasOneShot
-          ? "A callback ends with its process. For work that a request makes, define kron.task(name, callback) at each start, and write schedule(id, { task: name, after, payload })"
-          : "At each start, call schedule() for them; or use module, command or http, which need no callback; or cancel() them",
+          ? "Callbacks don't survive a restart. For work created at run time, define kron.task(name, handler) on every start, and use schedule(id, { task: name, after, payload })"
+          : "Call schedule() for them on every start, switch to module, command, or http (which need no callback), or cancel() them",
         details: { count, timers: ids },
       }),
     );
   }
 
-  /** Call it with each applied record, so that missed occurrences and a wrong name of a task are reported at once. */
+  /** Call with each applied record, so that misfires and misspelled task names are reported immediately. */
   applied(atMs: number, record: LogRecord, outcome: Outcome, offers: TaskOffers): void {
     if (outcome.kind !== "timer") return;
     if (record[0] === Kind.RUN_MISSED && !isMissedByChange(record)) this.#logMissed(atMs, record, outcome.slot);
     if (record[0] !== Kind.TIMER_CREATED) return;
     const task = offers.taskOf(outcome.slot);
-    // Names are compared only if the task is missing, as that takes long and most timers are jobs.
+    // Only look for similar names if the task is missing, because that's slow and most new timers are jobs.
     if (task === undefined || this.#missing.has(task) || offers.hasProcessFor(task)) return;
     if (didYouMean(task, offers.knownTasks()) !== undefined) this.#warnOfTask(task, 1, offers);
   }
 
-  /** Occurrences that a user has paused, changed or cancelled need no line. */
+  /** Logs a misfire. Not called for occurrences missed because a user paused, updated, or cancelled the timer. */
   #logMissed(atMs: number, [, , firstAtMs, , count, , reason]: RunMissed, slot: number): void {
     const { state, logger } = this.#deps;
     const minute = Math.floor(atMs / 60_000);
@@ -133,25 +133,25 @@ export class StallWarnings {
     const timerId = state.timers.idOf(slot) ?? "";
     if (logged.size > missedTimersMax || logged.has(timerId)) return;
     if (logged.add(timerId).size > missedTimersMax) {
-      logger.warn({}, "More timers miss their runs than are logged; see their history");
+      logger.warn({}, "More timers missed runs than can be logged; see the run history");
       return;
     }
     const first = formatInstant(firstAtMs);
-    const what = count === 1 ? `the run of ${first} was missed` : `${count} runs from ${first} on were missed`;
-    const why = reason === "late" ? "it was too late to run, see the option misfire" : "the timer has no callback";
+    const what = count === 1 ? `missed the run due at ${first}` : `missed ${count} runs starting at ${first}`;
+    const why = reason === "late" ? "too late to run (see the misfire option)" : "no callback is registered";
     logger.warn({ timerId, count, reason }, `${timerId}: ${what}; ${why}`);
   }
 
-  /** Reports a task without a process, once until a process has it. `tenant`: if only workers of other tenants have it. */
+  /** Reports a task with no process, once until it gets one. `tenant` is set if only other tenants' workers have the task. */
   #warnOfTask(task: string, count: number, offers: TaskOffers, tenant?: Tenant): void {
     if (offers.hasProcessFor(task, tenant) || this.#missing.has(task)) return;
     this.#missing.set(task, tenant);
     const whose =
-      tenant === undefined ? "" : ` for ${tenant === null ? "timers without a tenant" : `the tenant "${tenant}"`}`;
-    const what = count === 1 ? "one timer" : `${count} timers`;
-    const message = `No process has the task "${task}"${whose}, so ${what} cannot run`;
+      tenant === undefined ? "" : ` that serves ${tenant === null ? "timers without a tenant" : `tenant "${tenant}"`}`;
+    const what = count === 1 ? "1 timer" : `${count} timers`;
+    const message = `No process${whose} has a handler for task "${task}", so ${what} cannot run`;
     const similar = tenant === undefined ? didYouMean(task, offers.knownTasks(), (name) => `"${name}"`) : undefined;
-    const hint = similar ?? `Call kron.task("${task}", …) at each start, or start a process that has the task`;
+    const hint = similar ?? `Call kron.task("${task}", …) on every start, or start a process that defines the task`;
     this.#warn(new KronError("KRON_TASK_MISSING", message, { hint, details: { task, count } }));
   }
 
@@ -163,12 +163,15 @@ export class StallWarnings {
     }
   }
 
-  /** Waiting work that no process can take and that was not reported, by task, and by tenant if only workers of other tenants have it. */
+  /**
+   * Yields waiting work that no process can take and that hasn't been reported: per task, or per tenant if only other tenants' workers have
+   * it.
+   */
   *#unreported(
     offers: TaskOffers,
   ): Generator<readonly [task: string, count: number, sinceMs: number, tenant?: Tenant]> {
     for (const [task, count, sinceMs] of offers.waiting.byTask()) {
-      // What has the task for timers without a tenant has it for all.
+      // A process that serves timers with no tenant serves all tenants.
       if (isGroupQueue(task) || this.#missing.has(task) || offers.hasProcessFor(task, null)) continue;
       if (!offers.hasProcessFor(task)) {
         yield [task, count, sinceMs];
@@ -180,12 +183,12 @@ export class StallWarnings {
     }
   }
 
-  /** When work that is due at `dueMs` has waited for `waitMs`. */
+  /** Returns the time at which work due at `dueMs` will have waited `waitMs`. */
   #endOfWaitMs(dueMs: number, waitMs: number): number {
     return Math.max(dueMs, this.#countedFromMs) + waitMs;
   }
 
-  /** When `check` will have something new to report, by the wall clock; Infinity while nothing waits. */
+  /** Returns the wall-clock time at which `check` will have something new to report, or Infinity if nothing is waiting. */
   nextReportMs(scheduler: Scheduler): number {
     let atMs = this.#hasWarnedOfSlots
       ? Number.POSITIVE_INFINITY
@@ -196,7 +199,7 @@ export class StallWarnings {
     return atMs;
   }
 
-  /** Call it at least every minute, or at `nextReportMs`. */
+  /** Call at least once a minute, or at `nextReportMs`. */
   check(scheduler: Scheduler, nowMs: number): void {
     this.#checkTasks(scheduler, nowMs);
     const isStuck = this.#endOfWaitMs(scheduler.slotWantedFromMs(), slotWaitMsMax) <= nowMs;
@@ -213,7 +216,7 @@ export class StallWarnings {
       [...scheduler.tasks.waiting.byTask()].find(([name]) => name === queue)?.[1] ?? scheduler.dueCount(nowMs);
     const names: string[] = [];
     let count = 0;
-    // Runs are in the order in which they were made, so the first ones have usually run longest.
+    // Runs are in creation order, so the first ones have usually been running longest.
     for (const run of state.runs.values()) {
       const app = apps.executorOf(run);
       const isHere = app?.isOwn ?? (run.state === "running" && run.worker === 0 && holdsSlot(run));
@@ -222,20 +225,24 @@ export class StallWarnings {
       if (names.length < namedMax) names.push(`${state.timers.idOf(run.slot)}/${formatRunId(run.id)}`);
     }
     if (count === 0 && queue === undefined) {
-      const message = `No run begins, as the last starts are not durable yet, and ${waiting} timers wait`;
-      const hint = "Check the disk or the database; it takes very long to write";
+      const message = `No runs can start until earlier starts have been written to the log; ${timersWaiting(waiting)}`;
+      const hint = "Writes are very slow. Check the disk or database";
       this.#warn(new KronError("KRON_SLOTS_TAKEN", message, { hint, details: { count, runs: names, waiting } }));
       return;
     }
     const what =
       queue === undefined
-        ? `hold all slots, and ${waiting} timers wait for one`
-        : `fill process ${pids.join(", ")}, and ${waiting} timers wait for a slot there`;
+        ? `holding all slots, and ${timersWaiting(waiting)}`
+        : `holding all slots in process ${pids.join(", ")}, and ${timersWaiting(waiting)}`;
     this.#warn(
-      new KronError("KRON_SLOTS_TAKEN", `${count} runs ${what}: ${listed(names, count)}`, {
-        hint: "Cancel runs that hang, give their timers a timeout and pass context.signal on, or raise concurrency",
-        details: { count, runs: names, waiting, ...(queue !== undefined && { processes: pids }) },
-      }),
+      new KronError(
+        "KRON_SLOTS_TAKEN",
+        `${count === 1 ? "1 run is" : `${count} runs are`} ${what}: ${listed(names, count)}`,
+        {
+          hint: "Cancel any hung runs, set a timeout and pass context.signal along, or raise concurrency",
+          details: { count, runs: names, waiting, ...(queue !== undefined && { processes: pids }) },
+        },
+      ),
     );
   }
 
@@ -248,4 +255,8 @@ export class StallWarnings {
 
 function listed(names: readonly string[], count: number): string {
   return count > names.length ? `${names.join(", ")}, …` : names.join(", ");
+}
+
+function timersWaiting(count: number): string {
+  return count === 1 ? "1 timer is waiting" : `${count} timers are waiting`;
 }

@@ -1,4 +1,4 @@
-/** Decides about due occurrences: they become runs, or are recorded as missed or skipped. */
+/** Decides what happens to due occurrences: each becomes a run, or is recorded as missed or skipped. */
 
 import { hasStaleDueTime } from "../../core/apply/apply-clock.ts";
 import type { TimerDefinition } from "../../core/model/definition.ts";
@@ -13,20 +13,20 @@ import type { Recurrences } from "./recurrences.ts";
 import type { TaskOffers, TaskTaker } from "./task-router.ts";
 import type { Waits } from "./wait-reasons.ts";
 
-/** How long a due occurrence of an orphaned timer waits for a callback before it is recorded as missed. */
+/** How long an orphaned timer's due occurrence waits for a callback before it's recorded as missed. */
 export const orphanSweepMs = 60_000;
 
-/** The parts that `Occurrences` needs. */
+/** The dependencies of `Occurrences`. */
 export interface OccurrenceDeps {
   readonly ledger: Ledger;
   readonly recurrences: Recurrences;
-  /** Whether this process or an application can execute the timer in a slot. */
+  /** Whether this process or an attached app can execute the timer. */
   readonly canRun: (slot: number) => boolean;
-  /** Asks the attempt of a run to stop, because a newer occurrence replaces it. */
+  /** Aborts a run's attempt because a newer occurrence is replacing it. */
   readonly replace: (run: Run) => void;
 }
 
-/** The slots for attempts: whether one is free, those reserved for proposed starts, and tasks, which need none. */
+/** The part of the scheduler that `Occurrences` uses to check for and reserve slots, and to route tasks. */
 export interface StartSlots {
   readonly tasks: TaskOffers;
   readonly waits: Waits;
@@ -34,7 +34,7 @@ export interface StartSlots {
   noteStartProposed(worker: number): void;
 }
 
-/** Nothing to do yet; something was proposed; or it was proposed, and an attempt begins with it. */
+/** What `take` did: nothing yet, proposed a record, or proposed a record that also starts an attempt. */
 export type Taken = "nothing" | "proposed" | "started";
 
 /** Proposes the records for due occurrences. */
@@ -42,7 +42,7 @@ export class Occurrences {
   readonly #deps: OccurrenceDeps;
   readonly #state: State;
   readonly #slots: StartSlots;
-  /** 1 for timers that were due during a pause of everything. */
+  /** 1 for each timer that was due during a `pauseAll`. */
   readonly #wasPaused = byteColumn();
   readonly #rewinds = new WeakSet<LogRecord>();
 
@@ -52,18 +52,18 @@ export class Occurrences {
     this.#slots = slots;
   }
 
-  /** Notes that a pause of everything has delayed the due occurrences of a timer. It is the reason for those that are missed. */
+  /** Records that `pauseAll` delayed a timer's due occurrences, so that any misfires are attributed to the pause. */
   notePaused(slot: number): void {
     this.#wasPaused.set(slot, 1);
   }
 
-  /** Decides about occurrences of one timer that are due at `atMs`. `taker` gets the run, if it was in a queue of `TaskOffers`. */
+  /** Handles a timer's occurrences that are due at `atMs`. If the timer came from a `TaskOffers` queue, `taker` gets the run. */
   take(slot: number, atMs: number, taker: TaskTaker | undefined): Taken {
     const recurrence = this.#deps.recurrences.of(this.#state, slot);
     if (hasStaleDueTime(this.#state, slot)) return this.#replaceDueTime(slot, recurrence);
     const firstMs = this.#state.timers.nextAtMs.get(slot);
     const delayMs = jitterOf(this.#state, slot, firstMs);
-    // After the clock was set back, a due occurrence may have a later time. It counts as if that time had come.
+    // After the clock is set back, a due occurrence may appear to be in the future. Treat it as if its time had come.
     const nowMs = Math.max(atMs, firstMs + delayMs);
     const isRunnable = this.#deps.canRun(slot);
     const untilMs = isRunnable
@@ -75,7 +75,7 @@ export class Occurrences {
       this.#deps.ledger.propose(passedRecord(timer, recurrence, { firstMs, untilMs, nowMs }, reason));
       return "proposed";
     }
-    // No runner can execute it, and it is not old enough to be recorded as missed.
+    // No runner can execute it, and it isn't old enough to record as missed.
     if (!isRunnable) return "nothing";
     return this.#makeRun(slot, recurrence, { firstMs, untilMs: nowMs - delayMs, nowMs }, taker);
   }
@@ -94,7 +94,7 @@ export class Occurrences {
     return this.#rewinds.has(record);
   }
 
-  /** Under `replace`, cancels the timer's waiting runs and asks the running one to stop. Returns whether there is one. */
+  /** For `overlap: "replace"`, cancels the timer's pending runs and aborts its running one. Returns true if none was running. */
   makeRoom(slot: number): boolean {
     let isFree = true;
     for (const run of this.#state.runs.ofSlot(slot)) {
@@ -102,7 +102,7 @@ export class Occurrences {
         isFree = false;
         this.#deps.replace(run);
       } else {
-        // With a callback, as the log may refuse this, and then the newer run does not exist.
+        // Pass a callback so that this isn't retried. If the log rejects it, the newer run doesn't exist either.
         this.#deps.ledger.propose([Kind.RUN_CANCELLED, run.id, "replaced", 0], () => undefined);
       }
     }
@@ -135,12 +135,12 @@ export class Occurrences {
     ledger.propose(record, start === 0 ? undefined : taker?.settle);
     if (start === 0 && taker === undefined) return "proposed";
     this.#slots.noteStartProposed(taker?.worker ?? 0);
-    // 0 stands for the run of the record before, which has no number yet.
+    // Run 0 refers to the run created by the preceding record, which has no number yet.
     if (start === 0 && taker !== undefined) this.#slots.tasks.propose(ledger, slot, 0, 1, taker, waitedFor);
     return "started";
   }
 
-  /** Whether attempt 1 begins with the run, see `RunDue`. A start that may count for a limit of its task has a record of its own. */
+  /** Decides whether attempt 1 starts in the same record (see `RunDue`). A start that may count toward a task limit gets its own record. */
   #startOf(slot: number, definition: TimerDefinition, taker: TaskTaker | undefined): RunStart {
     const { tasks } = this.#slots;
     if (definition.overlap === "allow" || this.#state.timers.liveRuns.get(slot) === 0) {
@@ -152,11 +152,11 @@ export class Occurrences {
   }
 }
 
-// The overlap policy: how a live run of a timer affects the timer's next occurrence and other runs.
+// The overlap policy: how an unfinished run affects its timer's next occurrence and other runs.
 
 /**
- * Whether a live run delays the timer's next occurrence, due at `dueMs`. An occurrence that was due before the run
- * began does not overlap with it.
+ * Whether an unfinished run delays the timer's next occurrence, due at `dueMs`. An occurrence that was due before the run started doesn't
+ * count as overlapping it.
  */
 export function isDelayedByRun(state: State, slot: number, definition: TimerDefinition, dueMs: number): boolean {
   const { timers } = state;
@@ -166,13 +166,13 @@ export function isDelayedByRun(state: State, slot: number, definition: TimerDefi
   return !hasOwnRoom(state, slot, definition);
 }
 
-/** Due times from `dueMs` up to this time overlap with another run and are skipped; -1 if none does. */
+/** Returns the time up to which occurrences from `dueMs` on overlap another run and are skipped, or -1 if none does. */
 function coveredUntilMs(state: State, slot: number, definition: TimerDefinition, dueMs: number, nowMs: number): number {
   const { timers } = state;
   const isLive = timers.liveRuns.get(slot) > 0;
   switch (definition.overlap) {
     case "delay":
-      // A one-shot that was scheduled again during its run is due once, after that run.
+      // A one-time timer that was rescheduled during its run is due once, after that run.
       return isFixedDelay(definition) || isOneShot(definition) ? -1 : busyUntilMs(state, slot, dueMs, nowMs);
     case "skip":
       return isLive ? nowMs : busyUntilMs(state, slot, dueMs, nowMs);
@@ -183,13 +183,13 @@ function coveredUntilMs(state: State, slot: number, definition: TimerDefinition,
   }
 }
 
-/** Occurrences that became due during a run overlap with it, even if the run has ended since. */
+/** Occurrences that fell due during a run overlap it, even if the run has since finished. */
 function busyUntilMs(state: State, slot: number, dueMs: number, nowMs: number): number {
   const { timers } = state;
   return dueMs < timers.lastDueAtMs.get(slot) ? -1 : Math.min(nowMs, timers.busyUntilMs.get(slot));
 }
 
-/** Whether other runs of the timer allow a waiting or retrying run to begin. `startingCount`: how many of them are about to begin. */
+/** Whether the timer's other runs allow a waiting or retrying run to start. `startingCount` is how many of them are about to start. */
 export function mayBegin(state: State, run: Run, startingCount: number): boolean {
   const { timers } = state;
   const { slot } = run;
@@ -200,7 +200,7 @@ export function mayBegin(state: State, run: Run, startingCount: number): boolean
   return timers.liveRuns.get(slot) === timers.waitingRuns.get(slot);
 }
 
-/** Whether the timer's own `concurrency`, under `allow`, permits one more attempt. */
+/** For `overlap: "allow"`, whether the timer's own `concurrency` permits another attempt. */
 export function hasOwnRoom(state: State, slot: number, definition: TimerDefinition, startingCount = 0): boolean {
   return definition.concurrency === 0 || state.timers.runningRuns.get(slot) + startingCount < definition.concurrency;
 }

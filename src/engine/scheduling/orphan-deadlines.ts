@@ -1,19 +1,19 @@
 /**
- * Graces: the time in which a timer without a callback may still get one. All timers have one after the start, and a single timer has one
- * when its runner is gone. Timers are named by slot. Times are on the monotonic clock.
+ * How long a timer with no callback has left to get one before it's orphaned. All timers share one deadline after startup, and an
+ * individual timer gets its own when its runner goes away. Times are monotonic.
  */
 
 import { DueQueue } from "../../core/plan/due-queue.ts";
 import type { Clock } from "../../ports.ts";
 
-/** The graces of an engine. */
+/** An engine's orphan deadlines. */
 export class Graces {
   readonly #clock: Clock;
   readonly #graceMs: number;
   #ends = new DueQueue();
-  /** When the grace of all timers ends: Infinity until the engine leads, undefined once it has ended. */
+  /** The shared deadline. Infinity until the engine is leader, and undefined once it has passed. */
   #allEndMs: number | undefined = Number.POSITIVE_INFINITY;
-  /** No grace ends before this time. */
+  /** No deadline expires before this time. */
   #notBeforeMs = Number.NEGATIVE_INFINITY;
 
   constructor(clock: Clock, graceMs: number) {
@@ -25,35 +25,35 @@ export class Graces {
     return this.#allEndMs !== undefined || this.#ends.has(slot);
   }
 
-  /** Begins the grace of all timers. */
+  /** Starts the countdown for all timers. */
   beginAll(): void {
     this.#ends = new DueQueue();
     this.#allEndMs = this.#newEndMs();
   }
 
-  /** Begins or renews the grace of one timer. */
+  /** Starts or restarts the countdown for one timer. */
   begin(slot: number): void {
     this.#ends.set(slot, this.#newEndMs());
   }
 
-  /** The timer has a callback again. */
+  /** Call when the timer has a callback again. */
   end(slot: number): void {
     this.#ends.remove(slot);
   }
 
-  /** While a process that will execute the timers is awaited, no grace ends. Afterwards each lasts for its whole length again. */
+  /** Suspends all deadlines while we wait for a process that will execute the timers. Afterward, each gets its full duration again. */
   awaitProcess(isAwaited: boolean): void {
     if (isAwaited) this.#notBeforeMs = Number.POSITIVE_INFINITY;
     else if (this.#notBeforeMs === Number.POSITIVE_INFINITY) this.#notBeforeMs = this.#newEndMs();
   }
 
-  /** When the next grace ends; Infinity if there is none. */
+  /** Returns the next deadline, or Infinity if there's none. */
   nextEndMs(): number {
     const firstMs = Math.min(this.#allEndMs ?? Number.POSITIVE_INFINITY, this.#ends.peekDueMs());
     return Math.max(this.#notBeforeMs, firstMs);
   }
 
-  /** Removes and returns a grace that has ended at `monotonicMs`: that of all timers, or of one. Undefined if there is none. */
+  /** Removes and returns a deadline that has passed at `monotonicMs`: `"all"` or a timer index. Returns undefined if there's none. */
   takeEnded(monotonicMs: number): "all" | number | undefined {
     if (this.nextEndMs() > monotonicMs) return undefined;
     if (this.#allEndMs === undefined || this.#allEndMs > monotonicMs) return this.#ends.pop();

@@ -1,10 +1,14 @@
 /**
- * Prefetch: if jobs end sooner than the log can record the next starts, more of them are started in the log than can be executed at a
- * time. The others wait here for a slot, so that the slots need not wait for the disk.
- * Here, jobs are also the runs of a callback that is a one-shot, or whose runs may overlap.
+ * Prefetching keeps slots busy when jobs finish faster than the log can commit.
  *
- * A job that gets no slot soon is given back to the queue, where other processes can take it. A crash counts as an interruption for the
- * jobs that wait here, too.
+ * An attempt can't execute until its start record is durable, so a freed slot would otherwise sit idle for a full log write. The scheduler
+ * commits more starts than there are slots, and this module buffers the surplus until a slot frees up.
+ *
+ * The trade-off is that the log already shows a buffered job as running. No other process can claim it, and a crash counts as an
+ * interruption even though its handler was never called. To bound the delay, we release the whole buffer back to the queue once its oldest
+ * job has waited `prefetchWaitMs`. Releasing a job doesn't use up an attempt.
+ *
+ * In this file, "job" means any run that passes `canStartAhead`.
  */
 
 import type { TimerDefinition } from "../../core/model/definition.ts";
@@ -15,50 +19,53 @@ import type { Clock } from "../../ports.ts";
 import { BusyMap, NumberMap } from "../../primitives/churn-map.ts";
 import type { Ledger } from "../log-writer.ts";
 
-/** The most jobs that wait here. */
 const prefetchMax = 512;
-/** After this time, jobs begin in the next turn of the event loop, as other work of the process has to come between. */
+/** How long `begin` may keep starting jobs before it yields to the event loop. */
 export const turnMsMax = 5;
-/** How long a job waits here. */
+/** How long the oldest job may stay buffered before the whole buffer is released. */
 export const prefetchWaitMs = 100;
-/** Of jobs shorter than this, this share may end in one turn of the event loop. Longer ones lose little by waiting for a write. */
+/**
+ * Jobs shorter than this tend to finish in bursts, so they get a minimum prefetch depth even on a fast disk. Longer jobs lose little by
+ * waiting for a write.
+ */
 const shortJobMs = 25;
+/** That minimum depth: the fraction of slots that short jobs may free in a single event loop iteration. */
 const togetherShare = 1 / 4;
-/** The weight of the latest job in the average. */
+/** Weight of the newest sample in `#jobMs`. */
 const share = 1 / 8;
 
-/** Whether runs of such a timer can be started ahead. */
+/** Whether this kind of timer is eligible for prefetching. The scheduler applies further conditions to each run. */
 export function canStartAhead(definition: TimerDefinition): boolean {
   const { kind } = definition.target;
   return kind === "task" || (kind === "callback" && (definition.overlap === "allow" || isOneShot(definition)));
 }
 
-/** What `Prefetch` needs from its owner. */
+/** The dependencies of `Prefetch`. */
 export interface PrefetchParts {
   readonly ledger: Ledger;
   readonly clock: Clock;
-  /** Whether jobs may wait here, and not only go back. */
+  /** Checked when a start commits. If prefetching has been disabled since it was proposed, the job is released instead of buffered. */
   readonly mayWait: () => boolean;
-  /** Whether this runtime has a free slot. */
+  /** Whether the runtime is below its concurrency limit. */
   readonly hasSlot: () => boolean;
-  /** Whether the timer of the run has one. */
+  /** Whether the run's timer is below its own concurrency limit. */
   readonly hasOwnSlot: (run: Run) => boolean;
-  /** Executes a job, which takes a slot. `monotonicMs`: the current time on the monotonic clock. */
+  /** Takes a slot and executes the job. `monotonicMs` is the current time, passed along to save a clock read. */
   readonly begin: (run: Run, monotonicMs: number) => void;
 }
 
-/** Jobs whose attempt has begun in the log and waits for a slot. */
+/** Holds jobs whose start is committed until a slot is free. */
 export class Prefetch {
   readonly #parts: PrefetchParts;
-  /** By fencing token, which is their order in the log. */
+  /** Keyed by fencing token, so iteration follows log order. */
   #waiting = new NumberMap<{ readonly run: Run; readonly sinceMs: number }>();
-  /** When the jobs of the current entry were added. */
+  /** Shared by all jobs in the log entry being applied, so we read the clock once per entry. */
   #addedMs: number | undefined;
-  /** Jobs that are given back, until this is in the log. */
+  /** Jobs whose release is proposed but not yet committed, keyed by run ID. The log still shows them as running. */
   readonly #returning = new BusyMap<number, Run>();
-  /** How long jobs take, a moving average. */
+  /** Exponential moving average. Infinity means there is no sample, which makes `room` zero. */
   #jobMs = Number.POSITIVE_INFINITY;
-  /** Whether jobs are beginning, or will in the next turn. */
+  /** Stays true while `begin` is yielding to the event loop. */
   #isBeginning = false;
   #lastToken = 0;
   #isPaused = false;
@@ -75,36 +82,42 @@ export class Prefetch {
     return this.size > 0 && (this.#waiting.get(run.token) !== undefined || this.#returning.has(run.id));
   }
 
-  /** How many more jobs than slots should be started in the log: as many as `slots` slots execute during a write, or end together. */
+  /**
+   * Returns how many starts to commit on top of `slots`: enough to keep them busy for one log write, or to refill them after a burst of
+   * short jobs, whichever is more. Jobs already in the buffer are not subtracted.
+   */
   room(slots: number): number {
     const part = Math.max(this.#parts.ledger.writeMs / this.#jobMs, this.#jobMs < shortJobMs ? togetherShare : 0);
     return Math.min(prefetchMax, Math.floor(slots * part));
   }
 
-  /** Notes an attempt that begins in this runtime. */
+  /** Call for every attempt that starts in this runtime, prefetched or not, so `begin` can tell when a job has been overtaken. */
   noteBegun({ token }: Run): void {
     this.#lastToken = token;
   }
 
-  /** Notes how long a job has taken, more than 0. */
+  /** `tookMs` must be positive, because `room` divides by the average. */
   noteJob(tookMs: number): void {
     this.#jobMs = this.#jobMs === Number.POSITIVE_INFINITY ? tookMs : this.#jobMs + (tookMs - this.#jobMs) * share;
   }
 
-  /** Takes a job whose start is in the log. */
+  /** Accepts a job whose start has just committed. */
   add(run: Run): void {
     this.#addedMs ??= this.#parts.clock.monotonicMs();
     if (this.#parts.mayWait()) this.#waiting.set(run.token, { run, sinceMs: this.#addedMs });
     else this.giveBack(run);
   }
 
-  /** Removes a job that another record has ended, or that was given back. */
+  /** Call once the log no longer shows the job as running, either because its release committed or because another record ended it. */
   drop(run: Run): void {
     this.#waiting.delete(run.token);
     this.#returning.delete(run.id);
   }
 
-  /** Begins no job until `resume`. An entry may also start runs that have their slot, and these must take it first. */
+  /**
+   * Suspends dispatch while a log entry is applied. The entry may also start runs that were granted a slot, and buffered jobs must not take
+   * those slots first.
+   */
   pause(): void {
     this.#isPaused = true;
   }
@@ -115,9 +128,10 @@ export class Prefetch {
     if (this.#waiting.size > 0) this.begin();
   }
 
-  /** Executes jobs while there are free slots. */
+  /** Executes buffered jobs until none has a free slot, yielding to the event loop every `turnMsMax`. */
   begin(): void {
-    // A function may end during the call that begins it, and hundreds of such calls in each other would not fit on the stack.
+    // A synchronous handler finishes during the call that starts it, which reenters this method. Hundreds of nested calls would overflow
+    // the stack.
     if (this.#isBeginning || this.#isPaused) return;
     this.#isBeginning = true;
     const { clock, begin } = this.#parts;
@@ -129,7 +143,7 @@ export class Prefetch {
         clock.wakeAfter(0, () => this.#continue());
         return;
       }
-      // Attempts begin in the order of their fencing tokens, so one that was overtaken needs a new token.
+      // Attempts must start in fencing token order. A job that was overtaken goes back to the queue to get a new token.
       if (run.token < this.#lastToken) this.giveBack(run);
       else {
         this.#waiting.delete(run.token);
@@ -139,7 +153,7 @@ export class Prefetch {
     this.#isBeginning = false;
   }
 
-  /** The first job that has a slot. The runs of a full timer hold up no others. */
+  /** Returns the oldest job that can start now. Skips timers at their concurrency limit to avoid head-of-line blocking. */
   #next(): Run | undefined {
     const { hasSlot, hasOwnSlot } = this.#parts;
     const first = this.#waiting.first()?.run;
@@ -154,31 +168,30 @@ export class Prefetch {
     this.begin();
   }
 
-  /** When the first job has waited long enough, on the monotonic clock; Infinity if none waits. */
+  /** Returns the monotonic time at which `expire` is next due, or Infinity if the buffer is empty. */
   nextEndMs(): number {
     return (this.#waiting.first()?.sinceMs ?? Number.POSITIVE_INFINITY) + prefetchWaitMs;
   }
 
-  /** Gives all jobs back if one has waited too long. */
+  /** Releases the whole buffer if its oldest job has waited `prefetchWaitMs`. */
   expire(monotonicMs: number): void {
     if (this.nextEndMs() > monotonicMs) return;
-    // Jobs take longer now. How long is known when the next one has ended.
+    // Jobs have slowed down, so the average is stale. Discarding it turns prefetching off until the next job finishes.
     this.#jobMs = Number.POSITIVE_INFINITY;
     this.giveAllBack();
   }
 
-  /** Gives all jobs back to the queue. */
   giveAllBack(): void {
     for (const { run } of [...this.#waiting.values()]) this.giveBack(run);
   }
 
-  /** Gives back the runs of a timer that was cancelled or changed, as they may no longer begin. */
+  /** Call when a timer is cancelled or updated, since its buffered jobs may no longer be allowed to start. */
   giveBackOf(slot: number): void {
     if (this.#waiting.size === 0 || this.#parts.ledger.state.timers.runningRuns.get(slot) === 0) return;
     for (const { run } of this.#waiting.values()) if (run.slot === slot) this.giveBack(run);
   }
 
-  /** Gives a job back to the queue. */
+  /** Returns a job to the queue. Does nothing if its release is already pending. */
   giveBack(run: Run): void {
     if (this.#returning.has(run.id)) return;
     this.#waiting.delete(run.token);
@@ -186,7 +199,7 @@ export class Prefetch {
     this.#parts.ledger.propose([Kind.RUN_RELEASED, run.id, run.token]);
   }
 
-  /** Forgets all jobs: another engine decides about them. */
+  /** Discards all jobs without writing to the log. The next engine to lead recovers them. */
   clear(): void {
     this.#waiting = new NumberMap();
     this.#returning.clear();

@@ -1,4 +1,4 @@
-/** The recurrences of timers. Cron expressions are compiled once and shared. */
+/** Builds timers' recurrence rules. Each cron expression is compiled once and shared. */
 
 import type { CronSpec, TimerDefinition } from "../../core/model/definition.ts";
 import type { Recurrence } from "../../core/plan/recurrence.ts";
@@ -9,24 +9,24 @@ import { refuseOpenWeek } from "../../core/time/cron-parse.ts";
 import type { Zones } from "../../core/time/zone.ts";
 import { stableHash } from "../../primitives/hash.ts";
 
-/** Recurrences by timer. */
+/** Builds recurrences, caching their compiled cron expressions. */
 export class Recurrences {
   readonly #zones: Zones;
   readonly #crons = new Crons();
-  /** By definition object, which all timers with an equal definition share. */
+  /** Keyed by definition object, which all timers with identical definitions share. */
   readonly #byDefinition = new WeakMap<TimerDefinition, Cron>();
 
   constructor(zones: Zones) {
     this.#zones = zones;
   }
 
-  /** The recurrence of the timer in `slot`. */
+  /** Returns an existing timer's recurrence. */
   of(state: State, slot: number): Recurrence {
     const { timers } = state;
     const definition = state.definitionOf(slot);
     const anchorMs = timers.anchorMs.get(slot);
     const ahead = timers.aheadOf(slot);
-    // Only an expression with `H` needs the id, which is a new string each time.
+    // Only expressions that use `H` need the ID, and looking it up allocates a string.
     const cron = definition.schedule.kind === "cron" ? this.#byDefinition.get(definition) : undefined;
     if (cron !== undefined || definition.schedule.kind !== "cron") {
       return { definition, anchorMs, cron, ahead };
@@ -34,20 +34,20 @@ export class Recurrences {
     return { ...this.make(timers.idOf(slot) ?? "", definition, anchorMs), ahead };
   }
 
-  /** The recurrence of a timer that need not exist yet. */
+  /** Returns the recurrence for a timer that may not exist yet. */
   make(id: string, definition: TimerDefinition, anchorMs: number): Recurrence {
     const { schedule } = definition;
     if (schedule.kind !== "cron") return { definition, anchorMs, cron: undefined };
     return { definition, anchorMs, cron: this.#shared(id, definition, schedule) };
   }
 
-  /** The compiled expression of a new schedule; throws `KRON_CRON_INVALID` or `KRON_ZONE_INVALID`. */
+  /** Compiles a new schedule's expression. Throws `KRON_CRON_INVALID` or `KRON_ZONE_INVALID`. */
   compile(id: string, schedule: CronSpec): Cron {
     refuseOpenWeek(schedule.expression);
     return this.#compile(id, schedule);
   }
 
-  /** `H` depends on the timer's id. */
+  /** The ID seeds the `H` (hash) syntax. */
   #compile(id: string, schedule: CronSpec): Cron {
     const { expression, dst, dayMatch } = schedule;
     return this.#crons.get(expression, {

@@ -1,29 +1,29 @@
 /**
- * Runs that wait for other runs of their timer: those that wait for the first attempt, and those whose next attempt is due. When no other
- * run of the timer prevents it, a run becomes ready and only needs a slot.
+ * Queues runs behind the other runs of their timer, whether they're waiting for their first attempt or for a retry that's due. Once no
+ * other run blocks it, a run becomes ready, and only needs a slot.
  */
 
 import type { Run } from "../../core/model/run.ts";
 import { TimedSet } from "../../core/plan/due-queue.ts";
 import { BusyMap, BusySet } from "../../primitives/churn-map.ts";
 
-/** Receives ready runs that a worker will execute. */
+/** Offers a ready run to workers. Returns true if it was taken. */
 export type TakeReady = (run: Run) => boolean;
 
-/** Whether the timer allows a run to begin while `startingCount` others of it are about to begin. */
+/** Whether the timer lets a run start while `startingCount` of its other runs are about to. */
 export type MayStart = (run: Run, startingCount: number) => boolean;
 
-/** The runs of one timer that have not begun their next attempt. */
+/** One timer's runs that haven't started their next attempt. */
 interface Line {
-  /** Those that come first: their next attempt is due, or they were ready and could not begin. */
+  /** These go first: runs whose retry is due, and runs that were ready but couldn't start. */
   front: BusySet<Run> | undefined;
-  /** Those that wait for their first attempt. */
+  /** Runs that are waiting for their first attempt. */
   readonly rest: BusySet<Run>;
-  /** Runs that are ready, or whose start is proposed and not yet committed. */
+  /** Runs that are ready, or whose start is proposed but not yet committed. */
   readonly starting: Set<Run>;
 }
 
-/** A line of runs for each timer slot, and the ready ones in order. */
+/** A queue of runs per timer, plus a FIFO of the runs that are ready. */
 export class RunLists {
   readonly #mayStart: MayStart;
   readonly #takeAway: TakeReady;
@@ -35,17 +35,17 @@ export class RunLists {
     this.#takeAway = takeAway;
   }
 
-  /** Takes a run that waits for its first attempt. */
+  /** Adds a run that's waiting for its first attempt. */
   addWaiting(run: Run): void {
     this.drop(run);
     const { rest } = this.#lineOf(run.slot);
-    // A run that was given back is older than those in line.
+    // A released run is older than the ones already queued.
     if (run.id < (rest.first()?.id ?? 0)) this.addParked(run);
     else rest.add(run);
     this.promote(run.slot);
   }
 
-  /** Takes a run whose next attempt is due, or that was ready and could not begin. */
+  /** Adds a run whose retry is due, or that was ready but couldn't start. */
   addParked(run: Run): void {
     const line = this.#lineOf(run.slot);
     if (line.starting.delete(run)) this.#ready.delete(run);
@@ -53,7 +53,7 @@ export class RunLists {
     line.front.add(run);
   }
 
-  /** Removes a run that has begun, ended, or must wait for its next attempt. */
+  /** Removes a run that has started, has finished, or is backing off. */
   drop(run: Run): void {
     const line = this.#lines.get(run.slot);
     if (line === undefined) return;
@@ -64,7 +64,7 @@ export class RunLists {
     if (starting.size + rest.size + (front?.size ?? 0) === 0) this.#lines.delete(run.slot);
   }
 
-  /** Makes the timer's first run that may start now ready; those between two attempts go first. */
+  /** Marks the timer's first run that can start as ready. Retries go first. */
   promote(slot: number): void {
     const line = this.#lines.get(slot);
     if (line !== undefined && !this.#promoteFirst(line, line.front)) this.#promoteFirst(line, line.rest);
@@ -74,13 +74,13 @@ export class RunLists {
     return this.#ready.size > 0;
   }
 
-  /** How many other runs of its timer are ready, or about to begin. */
+  /** Returns how many of the timer's other runs are ready or about to start. */
   othersStarting(run: Run): number {
     const starting = this.#lines.get(run.slot)?.starting;
     return starting === undefined ? 0 : starting.size - Number(starting.has(run));
   }
 
-  /** The first ready run that still may start; undefined if there is none, or it is not wanted. */
+  /** Takes the first ready run that can still start. Returns undefined if there's none, or if `isWanted` rejects it. */
   takeReady(isWanted?: (run: Run) => boolean): Run | undefined {
     for (let run = this.#ready.first(); run !== undefined; run = this.#ready.first()) {
       if (isWanted?.(run) === false) return undefined;
@@ -88,7 +88,7 @@ export class RunLists {
         this.#ready.delete(run);
         return run;
       }
-      // Another run came first. This one is the first to become ready again.
+      // Another run got there first. This one is next in line to become ready.
       this.addParked(run);
     }
     return undefined;
@@ -114,12 +114,12 @@ export class RunLists {
   }
 }
 
-/** Runs by a time: by default that of their next attempt. */
+/** A priority queue of runs, ordered by retry time unless you pass another. */
 export class RunRetries {
   readonly #runs = new TimedSet<Run>();
   readonly #handles = new Map<number, number>();
 
-  /** When the next attempt of the first run is due; Infinity if there is none. */
+  /** Returns the earliest due time, or Infinity if the queue is empty. */
   peekDueMs(): number {
     return this.#runs.peekDueMs();
   }
@@ -137,7 +137,7 @@ export class RunRetries {
     this.#runs.remove(handle);
   }
 
-  /** Removes and returns the first run if its next attempt is due at `nowMs`. */
+  /** Removes and returns the first run, if it's due at `nowMs`. */
   takeDue(nowMs: number): Run | undefined {
     const run = this.#runs.takeDue(nowMs);
     if (run !== undefined) this.#handles.delete(run.id);

@@ -1,27 +1,27 @@
 /**
- * The scheduler: decides when an occurrence becomes a run, and when an attempt may begin.
+ * The scheduler decides when an occurrence becomes a run, and when an attempt can start.
  *
- * `pump` takes from the queues below and proposes records; it changes nothing itself. A due timer without a slot stays a timer, and makes
- * no run. So the backlog has at most one entry for each timer, and the misfire policy decides about it.
+ * `pump` takes work from the queues below and proposes records. It never changes the state itself. A due timer that has no slot stays a
+ * timer instead of becoming a run, so the backlog has at most one entry per timer, and the misfire policy decides what to do with it.
  *
- * Work that does not run waits in one of these:
+ * Work that isn't running waits in one of these places:
  *
- *     where          what    what brings it there                            what takes it out
- *     -------------  ------  ----------------------------------------------  ------------------------------------------------
- *     #due           timer   `arm`, after each change of the timer           its time comes: `pump`
- *     #starved       timer   it is due, and all slots are taken              a slot is free: `#startOne`
- *     #unsettled     timer   one of its records is proposed                  the log commits or refuses that record
- *     no queue       timer   it has no callback, or its last run goes on     `noteCallback`, the end of its grace or its run
- *     #retries       run     an attempt has failed (of a task: in `tasks`)   the time of the next attempt comes
- *     #slotless      run     the same of a notification, which needs no slot the same
- *     #lists, line   run     other runs of its timer come first              one of them ends or begins: `promote`
- *     #lists, ready  run     it needs only a slot                            a slot is free: `#startOne`
- *     tasks.waiting  either  a task, or a callback of applications, is due   a worker asks, or a process has a slot
- *     no queue       either  everything is paused                            the pause ends: `#notePause`
- *     no queue       timer   it's a cron timer, and the clock is distrusted  the clock is trusted again
- *     prefetch       run     its start was recorded before a slot was free   a slot is free, or it is given back after 100 ms
+ *     where           what    how it gets there                               how it leaves
+ *     --------------  ------  ----------------------------------------------  -------------------------------------------------
+ *     #due            timer   `arm`, after every change to the timer          it falls due: `pump`
+ *     #awaitingSlot   timer   it's due, but all slots are in use              a slot frees up: `#startOne`
+ *     #inFlight       timer   one of its records is proposed                  the log commits or rejects the record
+ *     no queue        timer   it has no callback, or its last run is active   `noteCallback`, its orphan deadline, or a result
+ *     #retries        run     an attempt failed (for a task, see `tasks`)     its retry falls due
+ *     #slotless       run     a notification failed, which needs no slot      its retry falls due
+ *     #lists, queued  run     other runs of its timer go first                one of them starts or finishes: `promote`
+ *     #lists, ready   run     it only needs a slot                            a slot frees up: `#startOne`
+ *     tasks.waiting   either  a task or an attached app's callback is due     a worker polls, or a process has a free slot
+ *     no queue        either  `pauseAll` is in effect                         the pause ends: `#notePause`
+ *     no queue        timer   it's a cron timer, and the clock is distrusted  the clock is trusted again
+ *     prefetch        run     its start committed before a slot was free      a slot frees up, or it's released after 100 ms
  *
- * At the level `debug`, the logger is told when a due timer begins to wait, and why.
+ * At the `debug` level, we log whenever a due timer starts waiting, and why.
  */
 
 import type { Outcome } from "../../core/apply/applied.ts";
@@ -72,35 +72,35 @@ import type { TaskOffers, TaskRequest, TaskTaker } from "./task-router.ts";
 import { Waits } from "./wait-reasons.ts";
 
 /**
- * The most due timers for which `pump` starts no attempt in one turn of the event loop: those that wait for a worker or a slot, and those that
- * were missed. The turn must be short, because runs with a slot begin only after it.
+ * How many due timers `pump` may process in one event loop iteration without starting them, because they're deferred or missed. The
+ * iteration has to stay short, since the runs that did get a slot don't start until it ends.
  */
 const notStartedMax = 500;
-/** Shorter jumps of the wall clock do no harm to one-shots. */
+/** Smaller clock steps are harmless to one-time timers. */
 const leapMsMin = 3_600_000;
 
-/** This runtime, for jobs that have a slot. */
+/** This runtime as the executor, for jobs that have a slot. */
 const thisRuntime: TaskTaker = { worker: 0 };
 
-/** The approximate size of the record of a changed definition, without its payload. */
+/** The approximate size of a definition update record, without its payload. */
 const updateBytes = 256;
 
-/** Why a timer is in `#unsettled`, as bits. */
+/** Bit flags for why a timer is in `#unsettled`. */
 const Unsettled = {
-  /** A record about its due occurrences was proposed. */
+  /** A record for its due occurrences has been proposed. */
   OCCURRENCE: 1,
-  /** A change of the timer is pending. An occurrence would be recorded with the next due time of the old schedule. */
+  /** A change to the timer is pending. An occurrence recorded now would carry the old schedule's next due time. */
   CHANGE: 2,
 } as const;
 
-/** The parts that `Scheduler` needs. */
+/** The dependencies of `Scheduler`. */
 export interface SchedulerDeps extends OccurrenceDeps {
-  /** The most attempts that run here at a time, over all timers. */
+  /** The maximum number of concurrent attempts in this process, across all timers. */
   readonly concurrency: number;
   readonly apps: Apps;
   readonly tasks: TaskOffers;
   readonly defaults: TaskDefaults;
-  /** Attempts that count as running but use no slot. */
+  /** The number of attempts that count as running but don't hold a slot. */
   readonly slotlessCount: () => number;
   readonly prefetch: Prefetch;
   readonly graces: Graces;
@@ -110,41 +110,41 @@ export interface SchedulerDeps extends OccurrenceDeps {
   readonly logger: Logger;
 }
 
-/** Queues of timers and runs, and the rules by which they begin. */
+/** The queues of timers and runs, and the rules for starting them. */
 export class Scheduler implements StartSlots {
   readonly #deps: SchedulerDeps;
   readonly #occurrences: Occurrences;
   readonly #state: State;
   #due = new DueQueue();
-  /** Timers whose occurrence is due and has no slot, by due time. */
+  /** Due timers that are waiting for a slot, ordered by due time. */
   readonly #starved = new DueLine();
   readonly #retries = new RunRetries();
   readonly #slotless = new RunRetries();
-  /** Work that waits for a process with its task, or for an application with its callback. */
+  /** Work that's waiting for a process with its task, or an app with its callback. */
   readonly tasks: TaskOffers;
   readonly waits: Waits;
   readonly #lists = new RunLists(
     (run, startingCount) => this.#mayStart(run, startingCount),
     (run) => this.tasks.offerRun(run),
   );
-  /** The bits of `Unsettled`, by slot. A timer with one of them is in no queue. */
+  /** `Unsettled` flags by timer index. A timer with any flag set is in no queue. */
   readonly #unsettled = byteColumn();
   #startsProposed = 0;
-  /** For how many due timers the current `pump` has started no attempt. */
+  /** How many due timers the current `pump` has processed without starting them. */
   #notStartedCount = 0;
-  /** This runtime, for jobs that are started ahead. */
+  /** This runtime as the executor, for prefetched jobs. */
   readonly #ahead: TaskTaker = {
     worker: 0,
     settle: (outcome) => {
       if (outcome?.kind === "run") this.#deps.prefetch.add(outcome);
     },
   };
-  /** The latest job that did not begin with its entry, until the log has it. Later jobs must not overtake it. */
+  /** The most recent job that didn't start in the entry that created it, until it commits. Later jobs must not overtake it. */
   #lastWaitingJob: LogRecord | undefined;
   #isOpen = false;
-  /** Whether the end of a pause is proposed, and not settled. */
+  /** Whether an `ALL_RESUMED` record is in flight. */
   #isResuming = false;
-  /** The latest jump of the wall clock that may be a mistake. */
+  /** The most recent forward clock step, which may turn out to be a mistake. */
   #leap: Span | undefined;
 
   constructor(deps: SchedulerDeps) {
@@ -155,24 +155,24 @@ export class Scheduler implements StartSlots {
     this.#occurrences = new Occurrences(deps, this);
   }
 
-  /** Begins to start runs. Until then the queues only fill. */
+  /** Allows runs to start. Until then, the queues only fill. */
   open(): void {
     this.#isOpen = true;
   }
 
-  /** Starts no more runs. */
+  /** Stops starting runs. */
   close(): void {
     this.#isOpen = false;
   }
 
-  /** Whether runs may begin. After a refused write, the records that the log still lacks come first, above all `RUNTIME_STARTED`. */
+  /** Whether runs can start. After a rejected write, the records still missing from the log must go first, especially `RUNTIME_STARTED`. */
   #isStarting(): boolean {
     return this.#isOpen && this.#deps.ledger.isWritable && this.#deps.isClockInSync();
   }
 
   /**
-   * The wall clock jumped from `beforeMs` to `nowMs`. One-shots that became due by this wait until the jump has lasted, as they could not
-   * run again.
+   * Call when the wall clock steps from `beforeMs` to `nowMs`. One-time timers that fall due because of a large step wait until it has
+   * persisted, since running them can't be undone.
    */
   noteLeap(beforeMs: number, nowMs: number): void {
     const stepMs = nowMs - beforeMs;
@@ -185,7 +185,10 @@ export class Scheduler implements StartSlots {
     }
   }
 
-  /** Ends expired graces: such a timer without a callback is orphaned, and its occurrences are missed. False if there were none. */
+  /**
+   * Handles expired orphan deadlines. A timer that still has no callback is orphaned, and its occurrences are missed. Returns whether any
+   * expired.
+   */
   endGraces(monotonicMs: number): boolean {
     const { graces } = this.#deps;
     const hasEnded = graces.nextEndMs() <= monotonicMs;
@@ -198,7 +201,7 @@ export class Scheduler implements StartSlots {
 
   #armOrphans(): void {
     const { definition, slotCount } = this.#state.timers;
-    // Most timers are jobs, which need no callback, and have the definition of the job before.
+    // Most timers are jobs, which need no callback and share a definition with the previous job.
     let ofJobs = 0;
     for (let slot = 0; slot < slotCount; slot++) {
       const number = definition.get(slot);
@@ -208,14 +211,14 @@ export class Scheduler implements StartSlots {
     }
   }
 
-  /** Why the next run of the timer would not begin when it is due. */
+  /** Returns why the timer's next run wouldn't start on time, if there's a reason. */
   prospectOf(slot: number): Prospect {
     if (!this.#deps.graces.has(slot) && (!this.#deps.canRun(slot) || this.tasks.isOrphaned(slot))) return "orphaned";
     const isWaiting = this.tasks.waiting.hasTimer(slot) || this.#starved.has(slot) || this.#isDueInPause(slot);
     return isWaiting ? "unclaimed" : undefined;
   }
 
-  /** Whether everything is paused, or everything of the timer's tenant. */
+  /** Whether `pauseAll` applies to the timer, globally or through its tenant. */
   isInPause(slot: number): boolean {
     return this.#state.pauseOf(slot) !== undefined;
   }
@@ -229,7 +232,7 @@ export class Scheduler implements StartSlots {
     return nextAtMs !== 0 && nextAtMs <= this.#deps.clock.nowMs();
   }
 
-  /** Takes the work of a tenant out of the queues when its pause begins, and puts it back at the end. Empty `tenant`: all work. */
+  /** Dequeues a tenant's work when its pause starts, and requeues it when the pause ends. An empty `tenant` means all work. */
   #notePause(tenant: string): void {
     const { timers, runs } = this.#state;
     const isIn = (slot: number): boolean => tenant === "" || timers.tenantOf(slot) === tenant;
@@ -247,7 +250,7 @@ export class Scheduler implements StartSlots {
     if (this.#isDue(slot) || this.#state.timers.waitingRuns.get(slot) > 0) this.waits.note(slot, "pause");
   }
 
-  /** When the next pause has to be ended; Infinity if none has. */
+  /** Returns when the next timed pause ends, or Infinity if there's none. */
   #resumeMs(): number {
     return (this.#isResuming ? undefined : this.#state.pauses.firstToEnd?.untilMs) ?? Number.POSITIVE_INFINITY;
   }
@@ -260,19 +263,19 @@ export class Scheduler implements StartSlots {
     });
   }
 
-  /** Runs that wait for a slot or for the run before them. */
+  /** The number of runs that are waiting for a slot or for an earlier run. */
   get waitingCount(): number {
     let sum = 0;
     for (const run of this.#state.runs.values()) if (run.state === "waiting") sum += 1;
     return sum;
   }
 
-  /** Timers whose occurrence is due at `nowMs` and has not become a run. */
+  /** Counts the timers that are due at `nowMs` but haven't become runs yet. */
   dueCount(nowMs: number): number {
     return this.#due.countUntil(nowMs) + this.#starved.countUntil(nowMs) + this.tasks.waiting.timerCount;
   }
 
-  /** Whether a timer, retry or job is due at `nowMs`, and waits for this process. */
+  /** Whether any timer, retry, or job is due at `nowMs` and waiting for this process. */
   hasDueWork(nowMs: number): boolean {
     return Math.min(this.#due.peekDueMs(), this.#ownDueMs(nowMs)) <= nowMs;
   }
@@ -282,7 +285,7 @@ export class Scheduler implements StartSlots {
     return this.#usedCount() < this.#deps.concurrency;
   }
 
-  /** Slots that have an attempt, or will when the log has its start. */
+  /** Counts the slots that are in use or reserved for a proposed start. */
   #usedCount(): number {
     const { runningCount, leasedCount } = this.#state;
     const { slotlessCount, apps } = this.#deps;
@@ -290,8 +293,8 @@ export class Scheduler implements StartSlots {
   }
 
   /**
-   * The process in which a run of the timer could begin now: of those with its function the one with the most free slots, and this process
-   * among equals. Undefined if all are full. Workers do not count, as they ask for work themselves.
+   * Picks the process that should start the timer's next run: of those with its handler, the one with the most free slots, preferring this
+   * one in a tie. Returns undefined if they're all full. HTTP workers aren't considered, because they poll for work.
    */
   takerOf(slot: number): TaskTaker | undefined {
     const { apps } = this.#deps;
@@ -304,7 +307,7 @@ export class Scheduler implements StartSlots {
     return this.#comesFirst(queue, app) ? thisRuntime : app;
   }
 
-  /** Of the applications that have room and are wanted, the one with the most free slots. */
+  /** Returns the app with the most free slots, among those that have capacity and match `isWanted`. */
   #freestApp(isWanted: (app: App) => boolean): App | undefined {
     const { apps } = this.#deps;
     const { hasFreeSlot } = this;
@@ -316,7 +319,7 @@ export class Scheduler implements StartSlots {
     return freest;
   }
 
-  /** Whether this process takes work of a queue, rather than `app`. */
+  /** Whether this process should take the queue's work instead of `app`. */
   #comesFirst(queue: string, app: App | undefined): boolean {
     const { concurrency } = this.#deps;
     const freeCount = concurrency - this.#usedCount();
@@ -324,38 +327,38 @@ export class Scheduler implements StartSlots {
     return this.tasks.ownQueues.includes(queue) && this.tasks.limits.obstacleOf(queue, 0) === undefined;
   }
 
-  /** When the oldest run that waits for a slot was due; Infinity if none waits, or if it can have a free one. */
+  /** Returns the due time of the oldest work that's waiting for a slot, or Infinity if there's none or a slot is available to it. */
   slotWantedFromMs(): number {
     const appsMs = Math.min(...this.#deps.apps.ready.map((app) => this.#dueMsOf(app)));
     return this.hasFreeSlot ? appsMs : Math.min(appsMs, this.#ownDueMs(Number.POSITIVE_INFINITY));
   }
 
-  /** The queue that has waited longest for applications, although this runtime has a free slot. */
+  /** Returns the queue that has waited longest for full apps, provided that this runtime has a free slot. */
   queueOfFullApps(): string | undefined {
     const dueMs = this.slotWantedFromMs();
     const app = this.hasFreeSlot ? this.#deps.apps.ready.find((one) => this.#dueMsOf(one) === dueMs) : undefined;
     return app && this.tasks.waiting.peek(this.tasks.filterOf(app))?.task;
   }
 
-  /** Since when work waits that an application may begin; Infinity if there is none. */
+  /** Returns the due time of the oldest work that an app can start, or Infinity if there's none. */
   #dueMsOf(app: App): number {
     return this.tasks.waiting.firstDueMs(this.tasks.filterOf(app).tasks);
   }
 
-  /** The same for this process. */
+  /** Like `#dueMsOf`, for this process. */
   #ownDueMs(nowMs: number): number {
     return Math.min(this.#starved.peekDueMs(), this.#retries.peekDueMs(), this.tasks.ownDueMs(nowMs));
   }
 
-  /** Starts that the log has not settled yet. */
+  /** The number of starts that the log hasn't settled yet. */
   get startsProposed(): number {
     return this.#startsProposed;
   }
 
-  /** When `pump` has work next; Infinity while it only waits for the log. */
+  /** Returns when `pump` next has work, or Infinity while it's only waiting for the log. */
   nextWakeMs(): number {
     if (!this.#isStarting()) return Number.POSITIVE_INFINITY;
-    // `pump` follows each write. Until then, a due timer could only be set aside, or propose a record that waits for this write.
+    // `pump` runs after every write. Until then, a due timer could only be deferred, or propose a record that queues behind this write.
     const isAlone = !this.#deps.apps.isUsed && this.#state.workers.aliveCount === 0;
     const awaitsWrite = isAlone && this.#usedCount() === this.#deps.concurrency && this.#startsProposed > 0;
     const lookMs = awaitsWrite ? Number.POSITIVE_INFINITY : this.#nextLookMs();
@@ -365,8 +368,8 @@ export class Scheduler implements StartSlots {
   }
 
   /**
-   * When `pump` looks at the next due timer. While jobs are started ahead, another job of this runtime can stay in the queue for a moment, as
-   * it will have a slot soon. With workers it cannot, because they may have time for it, or for those behind it.
+   * Returns when `pump` should look at the next due timer. While we're prefetching, a local job can stay queued briefly, since it will get
+   * a slot soon. That doesn't hold if there are workers, which might be free to take it or the jobs behind it.
    */
   #nextLookMs(): number {
     const dueMs = this.#due.peekDueMs();
@@ -374,14 +377,14 @@ export class Scheduler implements StartSlots {
     return isAhead && this.#due.size > 0 && this.#isOwnJob(this.#due.peek()) ? dueMs + prefetchWaitMs : dueMs;
   }
 
-  /** Updates the position of a timer in the queue; call it after each change of the timer. */
+  /** Updates a timer's position in the queue. Call it after every change to the timer. */
   arm(slot: number): void {
     if (this.#unsettled.get(slot) !== 0) return;
     this.#dropDue(slot);
     this.#queue(slot);
   }
 
-  /** Removes a timer from the queues in which it waits when it is due. */
+  /** Removes a timer from the queues that hold due timers. */
   #dropDue(slot: number): void {
     this.#starved.remove(slot);
     this.tasks.waiting.dropTimer(slot);
@@ -394,7 +397,7 @@ export class Scheduler implements StartSlots {
     if (this.#state.timers.liveRuns.get(slot) > 0) this.#lists.promote(slot);
   }
 
-  /** As `arm` for all timers, for a new scheduler: nothing waits yet. With a million timers, this takes part in how long a start takes. */
+  /** Arms every timer in a new scheduler, whose queues are empty. With a million timers, this is a significant part of startup time. */
   armAll(): void {
     const { slotCount, nextAtMs } = this.#state.timers;
     let dueCount = 1;
@@ -403,7 +406,7 @@ export class Scheduler implements StartSlots {
     for (let slot = 0; slot < slotCount; slot++) this.#queue(slot);
   }
 
-  /** Proposes nothing for a timer until `endChange`. The changes of one timer come one after another. */
+  /** Stops proposing records for a timer until `endChange`. Changes to the same timer never overlap. */
   beginChange(slot: number): void {
     this.#unsettled.set(slot, this.#unsettled.get(slot) | Unsettled.CHANGE);
     this.#due.remove(slot);
@@ -415,7 +418,7 @@ export class Scheduler implements StartSlots {
     this.arm(slot);
   }
 
-  /** Updates the position of a run; call it after each change, and for every run at the start. */
+  /** Updates a run's position in the queues. Call it after every change to the run, and for every run at startup. */
   noteRun(run: Run): void {
     if (run.state !== "running" && run.state !== "finished" && this.#statusOf(run.slot) === Status.CANCELLED) {
       this.#deps.ledger.propose([Kind.RUN_CANCELLED, run.id, "timer-cancelled", 0]);
@@ -435,13 +438,13 @@ export class Scheduler implements StartSlots {
     if (run.state !== "waiting" || isInPause) this.#lists.drop(run);
     else if (!this.tasks.offerFree(run)) {
       this.#lists.addWaiting(run);
-      if (this.#state.timers.liveRuns.get(run.slot) > 1) this.#logWait(run.slot, "other runs of it come first");
+      if (this.#state.timers.liveRuns.get(run.slot) > 1) this.#logWait(run.slot, "waiting for its other runs");
     }
   }
 
   /**
-   * Handles a timer whose callback other processes have now. If none has it, its runs wait until `noteCallback`, and its occurrences are
-   * treated like those of any timer without a callback.
+   * Call when the set of processes with the timer's callback changes. If none is left, its runs wait for `noteCallback`, and its
+   * occurrences are treated like those of any timer with no callback.
    */
   noteRunners(slot: number): void {
     if (!this.#state.timers.has(slot)) return;
@@ -449,7 +452,7 @@ export class Scheduler implements StartSlots {
     this.noteCallback(slot);
   }
 
-  /** Handles a timer that has a callback again, or soon will. */
+  /** Call when a timer has a callback again, or is about to. */
   noteCallback(slot: number): void {
     if (this.#deps.canRun(slot)) this.#deps.graces.end(slot);
     this.arm(slot);
@@ -460,7 +463,7 @@ export class Scheduler implements StartSlots {
     for (const run of this.#state.runs.ofSlot(slot)) this.noteRun(run);
   }
 
-  /** A proposed start was settled, or refused by the log: then `outcome` is undefined. */
+  /** Call for every record that the log settles. `outcome` is undefined if the record wasn't written. */
   noteSettled(record: LogRecord, outcome: Outcome | undefined): void {
     switch (record[0]) {
       case Kind.RUN_DUE:
@@ -482,7 +485,7 @@ export class Scheduler implements StartSlots {
         if (outcome?.kind === "timer") this.#noteWaitInPause(outcome.slot);
         break;
       case Kind.TIMER_UPDATED:
-        // A job of a task stays, as the entry that starts it may update its options.
+        // A task's job stays prefetched, because the entry that starts it may also update its options.
         if (outcome?.kind === "timer" && this.tasks.taskOf(outcome.slot) === undefined) {
           this.#deps.prefetch.giveBackOf(outcome.slot);
         }
@@ -490,7 +493,7 @@ export class Scheduler implements StartSlots {
       case Kind.TIMER_CANCELLED:
         if (outcome?.kind !== "timer") break;
         this.#deps.prefetch.giveBackOf(outcome.slot);
-        // A run that was made after the request to cancel is cancelled together with its timer.
+        // A run that was created after the cancellation was requested is cancelled along with its timer.
         this.#noteRunsOf(outcome.slot);
         break;
       case Kind.ALL_PAUSED:
@@ -513,7 +516,7 @@ export class Scheduler implements StartSlots {
     }
   }
 
-  /** Reserves a slot for a proposed start: in the application with this number as a worker, or in this runtime (0). */
+  /** Reserves a slot for a proposed start, in the app with this worker number, or in this runtime for 0. */
   noteStartProposed(worker: number): void {
     this.#countStart(worker, 1);
   }
@@ -524,8 +527,8 @@ export class Scheduler implements StartSlots {
   }
 
   /**
-   * Proposes everything that is due at `nowMs` and has a slot or needs none. Returns when nothing more can be done, or when it has put so
-   * much aside that other work should come first: then `nextWakeMs` is in the past.
+   * Proposes everything that's due at `nowMs` and either has a slot or doesn't need one. Returns when there's nothing left to do, or when
+   * it has deferred so much that it should yield, in which case `nextWakeMs` is in the past.
    */
   pump(nowMs: number): void {
     if (this.#isStarting()) this.waits.setTime(nowMs);
@@ -547,7 +550,7 @@ export class Scheduler implements StartSlots {
       else if (this.hasFreeSlot || !this.#needsSlot(slot)) this.#fire(slot, nowMs);
       else {
         this.#starved.set(slot, dueMs, this.#rankOf(slot));
-        this.#noteSetAside(slot, dueMs, "all slots are taken");
+        this.#noteSetAside(slot, dueMs, "all slots are busy");
       }
     }
   }
@@ -560,12 +563,12 @@ export class Scheduler implements StartSlots {
 
   #logWait(slot: number, reason: string): void {
     const { logger } = this.#deps;
-    // Before the scheduler opens, every timer waits.
+    // Until the scheduler opens, every timer is waiting.
     if (!this.#isOpen || logger.isLevelEnabled?.("debug") === false) return;
-    logger.debug({ timerId: this.#state.timers.idOf(slot), reason }, "A due timer waits");
+    logger.debug({ timerId: this.#state.timers.idOf(slot), reason }, "A due timer is waiting");
   }
 
-  /** Gives an occurrence to a process that has room. Otherwise it waits in its queue. */
+  /** Routes an occurrence to a process with a free slot, or queues it if there's none. */
   #offer(slot: number, dueMs: number, nowMs: number): void {
     const taker = this.#deps.apps.isUsed ? this.takerOf(slot) : undefined;
     if (taker !== undefined) this.#beginIn({ slot, run: undefined }, taker, nowMs);
@@ -575,19 +578,19 @@ export class Scheduler implements StartSlots {
       this.#noteSetAside(
         slot,
         dueMs,
-        isTask ? "no process has taken its task yet" : "the processes with its callback are full",
+        isTask ? "no process has claimed its task yet" : "the processes with its callback have no free slots",
       );
     }
   }
 
-  /** Gives the freest application the oldest work that waits for it. Returns false if there is none. */
+  /** Gives the least busy app the oldest work that it can run. Returns false if there's none. */
   #startInApp(nowMs: number): boolean {
     const { tasks } = this;
     if (tasks.waiting.size === 0) return false;
     const app = this.#freestApp((one) => tasks.waiting.has(tasks.filterOf(one)));
     const job = app && tasks.waiting.peek(tasks.filterOf(app));
     if (app === undefined || job === undefined) return false;
-    // An application that uses the slots of this runtime waits in line with all other work for them.
+    // An app that shares this runtime's slots competes for them with all other work, in order.
     const isOlderHere = app.isOwn && (this.#lists.hasReady || this.#ownDueMs(nowMs) < this.#dueMsOf(app));
     if ((isOlderHere || this.#comesFirst(job.task, app)) && this.#startOne(nowMs)) return true;
     tasks.waiting.drop(job);
@@ -595,7 +598,7 @@ export class Scheduler implements StartSlots {
     return true;
   }
 
-  /** Gives a slot to a ready run, otherwise to the retry, timer or task that has waited longest. */
+  /** Gives a slot to a ready run or, failing that, to the retry, timer, or task that has waited longest. */
   #startOne(nowMs: number): boolean {
     if (this.#startReady()) return true;
     const retryMs = this.#retries.peekDueMs();
@@ -609,7 +612,7 @@ export class Scheduler implements StartSlots {
     return true;
   }
 
-  /** Starts jobs in the log before they have a slot, as long as they are the next in line for one; see `Prefetch`. */
+  /** Proposes starts for the jobs that are next in line for a slot, before they have one. See `Prefetch`. */
   #startAhead(nowMs: number): boolean {
     const { concurrency: slots, prefetch } = this.#deps;
     if (!this.tasks.isUnrestricted) return false;
@@ -632,7 +635,7 @@ export class Scheduler implements StartSlots {
     return room > 0;
   }
 
-  /** The next job for this runtime if it was due before `beforeMs`: one that was set aside, or the first due timer. */
+  /** Returns this runtime's next job, whether deferred or newly due, if it was due before `beforeMs`. */
   #nextJob(nowMs: number, beforeMs: number): Job | undefined {
     const { tasks } = this;
     const asideMs = tasks.ownDueMs(nowMs);
@@ -645,7 +648,7 @@ export class Scheduler implements StartSlots {
     return dueMs <= nowMs && this.#isOwnJob(slot) ? { slot, run: undefined } : undefined;
   }
 
-  /** Whether the occurrence is of a task or a one-shot callback, and would begin at once if this runtime had a slot. */
+  /** Whether the occurrence is a task or a one-time callback that would start immediately if this runtime had a slot. */
   #isOwnJob(slot: number): boolean {
     const definition = this.#state.definitionOf(slot);
     const isCallback = definition.target.kind === "callback" && isOneShot(definition);
@@ -653,7 +656,7 @@ export class Scheduler implements StartSlots {
     return isOwn && this.#needsSlot(slot);
   }
 
-  /** Begins a job in the entry that makes it, if no other work waits for the slot. Call it directly after `created` was proposed. */
+  /** Starts a job in the same entry that creates it, if nothing else is waiting for the slot. Call it right after proposing `created`. */
   noteNewJob(definition: TimerDefinition, created: TimerCreated, nowMs: number): void {
     const { target, jitterMs } = definition;
     const { 1: id, 4: dueMs } = created;
@@ -661,7 +664,7 @@ export class Scheduler implements StartSlots {
       this.#isStarting() && this.hasFreeSlot && this.#lastWaitingJob === undefined && !this.#lists.hasReady;
     const isFirst = hasSlot && !this.hasDueWork(nowMs);
     const isInTime = dueMs <= nowMs && dueMs >= oldestToRunMs(definition, nowMs);
-    // An id that was cancelled may still have a run.
+    // A cancelled ID may still have a run.
     const isDue = isFirst && isInTime && jitterMs === 0 && this.#state.timers.slotOf(id) === undefined;
     const isFree = isDue && this.#state.pauses.of(tenantOf(id)) === undefined;
     if (isFree && target.kind === "task" && this.tasks.isOwnTask(target.task)) {
@@ -670,14 +673,14 @@ export class Scheduler implements StartSlots {
     } else this.#lastWaitingJob = created;
   }
 
-  /** Whether the run is one of a callback whose runs overlap, and may be started ahead. */
+  /** Whether the run can be prefetched, as a callback with `overlap: "allow"`. */
   #mayGoAhead(run: Run): boolean {
     if (!this.tasks.isUnrestricted) return false;
     const { overlap, target } = this.#state.definitionOf(run.slot);
     return overlap === "allow" && target.kind === "callback" && this.#outlivesCrash({ slot: run.slot, run });
   }
 
-  /** Whether a job is still executed if the process crashes after its start was recorded, and before it has begun. */
+  /** Whether the job would still run if the process crashed after its start committed but before its handler was called. */
   #outlivesCrash({ slot, run }: Job): boolean {
     const { retry } = this.#deps.defaults.of(slot).definition;
     return (run?.interruptions ?? 0) < interruptionsMaxOf(retry);
@@ -689,12 +692,12 @@ export class Scheduler implements StartSlots {
     if (job !== undefined) this.#beginIn(job, thisRuntime, nowMs);
   }
 
-  /** Begins a job in this runtime, or in an application. */
+  /** Starts a job in this runtime or an attached app. */
   #beginIn(job: Job, taker: TaskTaker, nowMs: number): void {
     this.#deps.ledger.together(undefined, () => this.#begin(job, taker, nowMs));
   }
 
-  /** Whether the occurrence would begin at once in a slot. One that overlaps is first skipped, queued, or replaces a run. */
+  /** Whether the occurrence would start immediately, given a slot. An overlapping one is skipped, queued, or replaces a run instead. */
   #needsSlot(slot: number): boolean {
     const { timers } = this.#state;
     if (!this.#deps.canRun(slot)) return false;
@@ -716,7 +719,7 @@ export class Scheduler implements StartSlots {
     else this.#lists.addParked(run);
   }
 
-  /** A run is started ahead if this runtime has no slot for it, or its timer has none. */
+  /** The run is prefetched if this runtime or its timer has no free slot. */
   #startRun(run: Run, hasNoSlot = false): void {
     const { ledger } = this.#deps;
     const isLimited = this.#state.definitionOf(run.slot).concurrency > 0;
@@ -735,8 +738,7 @@ export class Scheduler implements StartSlots {
   }
 
   /**
-   * Begins the oldest work for one of the tasks of a worker, and returns it; undefined if nothing may begin. Call it within
-   * `Ledger.together`.
+   * Starts and returns the oldest work for a worker's tasks, or returns undefined if nothing can start. Call it inside `Ledger.together`.
    */
   claim(request: TaskRequest, nowMs: number): WaitingTask | undefined {
     if (!this.#isStarting()) return undefined;
@@ -746,7 +748,7 @@ export class Scheduler implements StartSlots {
     let missedCount = 0;
     for (let next = waiting.take(open); next !== undefined; next = waiting.take(open)) {
       if (missedCount >= notStartedMax && next.run === undefined) {
-        // `pump` offers it again, and then the worker continues.
+        // `pump` will offer it again, and the worker continues from there.
         this.arm(next.slot);
         return undefined;
       }
@@ -756,20 +758,20 @@ export class Scheduler implements StartSlots {
     return undefined;
   }
 
-  /** Decides about work that was taken from the queue. Returns whether an attempt begins. */
+  /** Handles work that was taken from a queue. Returns whether an attempt is starting. */
   #begin({ slot, run }: Job, taker: TaskTaker, nowMs: number): boolean {
     this.#adopt(slot);
     return run === undefined ? this.#fire(slot, nowMs, taker) : this.#claimRun(run, taker);
   }
 
-  /** Gives the timer the current options of its task, before an attempt begins. */
+  /** Applies the task's current options to the timer before an attempt starts. */
   #adopt(slot: number): void {
     const { timers, definitions } = this.#state;
     const filled = this.#deps.defaults.of(slot);
     if (filled.key === definitions.keyOf(timers.definition.get(slot))) return;
     const field = definitions.numberOf(filled.key) || encodeDefinition(filled.definition);
     const payload = timers.payload(slot) ?? null;
-    // If the log refuses this, the attempt has the earlier options, and the next one tries again.
+    // If the log rejects this, the attempt uses the old options, and the next one tries again.
     this.#deps.ledger.propose(
       [Kind.TIMER_UPDATED, timers.reference(slot), field, 0, -1, payload],
       () => undefined,
@@ -779,7 +781,7 @@ export class Scheduler implements StartSlots {
 
   #claimRun(run: Run, taker: TaskTaker): boolean {
     if (!this.#mayStart(run)) {
-      // It is offered again when it may begin.
+      // It's offered again once it can start.
       this.#lists.addParked(run);
       return false;
     }
@@ -788,7 +790,7 @@ export class Scheduler implements StartSlots {
     return true;
   }
 
-  /** Decides about the due occurrences of a timer. Returns whether an attempt begins. */
+  /** Handles a timer's due occurrences. Returns whether an attempt is starting. */
   #fire(slot: number, nowMs: number, taker?: TaskTaker): boolean {
     const taken = this.#occurrences.take(slot, nowMs, taker);
     if (taken === "nothing") this.arm(slot);
@@ -797,7 +799,7 @@ export class Scheduler implements StartSlots {
     return taken === "started";
   }
 
-  /** The process in which a new run of the timer may begin its first attempt at once; undefined if it has to wait. */
+  /** Returns the process in which a new run of the timer can start immediately, or undefined if it has to wait. */
   takerOfNewRun(slot: number): TaskTaker | undefined {
     if (!this.#isStarting() || !this.#deps.canRun(slot) || this.tasks.taskOf(slot) !== undefined) return undefined;
     if (this.isInPause(slot)) return undefined;
@@ -809,7 +811,7 @@ export class Scheduler implements StartSlots {
     return mayStart ? this.takerOf(slot) : undefined;
   }
 
-  /** Under `replace`, cancels the timer's waiting runs and asks the one under way to stop. */
+  /** For `overlap: "replace"`, cancels the timer's pending runs and aborts its running one. */
   makeRoom(slot: number): void {
     this.#occurrences.makeRoom(slot);
   }
@@ -822,21 +824,21 @@ export class Scheduler implements StartSlots {
     const canRun = this.#deps.canRun(slot);
     const isDue = nextAtMs <= this.#state.atMs;
     if (!canRun) this.waits.note(slot, "process");
-    if (!canRun && isDue) this.#logWait(slot, "no process has its callback");
+    if (!canRun && isDue) this.#logWait(slot, "no process has registered its callback");
     if (!canRun && this.#deps.graces.has(slot)) return undefined;
     const definition = this.#state.definitionOf(slot);
     const dueMs = nextAtMs + jitterOf(this.#state, slot, nextAtMs);
     if (!canRun) return isOneShot(definition) ? undefined : dueMs + orphanSweepMs;
     if (isDelayedByRun(this.#state, slot, definition, dueMs)) {
-      if (isDue) this.#logWait(slot, "other runs of it come first");
+      if (isDue) this.#logWait(slot, "waiting for its other runs");
       return undefined;
     }
     const leap = isOneShot(definition) ? this.#leap : undefined;
     if (leap !== undefined && dueMs > leap.fromMs && dueMs <= leap.toMs) {
-      this.#logWait(slot, "the clock has jumped, which may be a mistake");
+      this.#logWait(slot, "the clock jumped forward, possibly by mistake");
       return leap.toMs + leapLastsMs;
     }
-    // A start is due when it happens. If the clock was set back, its nominal time is later.
+    // An `@reboot` timer is due as soon as Kron starts, even if the clock was set back and its nominal time is later.
     return isReboot(definition) ? Math.min(dueMs, this.#state.atMs + dueMs - nextAtMs) : dueMs;
   }
 
@@ -844,13 +846,13 @@ export class Scheduler implements StartSlots {
     if (run.state !== "waiting" && run.state !== "retrying") return false;
     if (!this.#deps.canRun(run.slot)) return false;
     if (mayBegin(this.#state, run, startingCount)) return true;
-    // Twice the room, as attempts count in the log until their end is durable.
+    // Double the depth, because the log counts attempts as running until their result is durable.
     const { concurrency } = this.#state.definitionOf(run.slot);
     const aheadCount = Math.min(concurrency, this.#deps.prefetch.room(2 * concurrency));
     return aheadCount > 0 && this.#mayGoAhead(run) && mayBegin(this.#state, run, startingCount - aheadCount);
   }
 
-  /** Of timers that are due at the same time, the one that was defined first comes first. Their slots do not tell, as they are used again. */
+  /** Breaks due time ties in definition order. Timer indexes won't do, because they're reused. */
   #rankOf(slot: number): number {
     return this.#state.timers.revision.get(slot);
   }
@@ -859,7 +861,7 @@ export class Scheduler implements StartSlots {
     return this.#state.timers.status.get(slot);
   }
 
-  /** A timer that was changed is updated with its entry; otherwise it is updated here. */
+  /** If the record was applied, the entry rearms the timer. Otherwise we have to do it here. */
   #noteOccurrenceSettled(timer: number, outcome: Outcome | undefined): void {
     const slot = this.#state.timers.resolve(timer);
     if (slot === undefined) return;

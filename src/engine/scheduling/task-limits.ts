@@ -1,12 +1,12 @@
 /**
- * Limits of tasks. Processes declare limits with their tasks. A limit applies while such a process is connected, so while two versions of
- * an application run, the lower rate counts.
+ * Per-task rate and concurrency limits. Processes declare limits along with their tasks, and a limit applies while its process is
+ * connected. If two versions of an app are running, the lower rate wins.
  *
- * Starts are counted on the monotonic clock, so a change of the wall clock has no effect. They are also in the log, so that the next
- * process or leader continues to count.
+ * Starts are counted on the monotonic clock, so wall clock changes have no effect. They're also in the log, so that the next process or
+ * leader picks up the count.
  *
- * A start counts from when its function is called. A slow disk or a busy process can make that much later than its proposal. Until then it
- * is counted with a time in the future.
+ * A start counts from when its handler is called, which on a slow disk or in a busy process can be long after it's proposed. Until then,
+ * it's counted with a provisional time in the future.
  */
 
 import { splitScopedId, type Tenant } from "../../core/model/ids.ts";
@@ -18,16 +18,16 @@ import type { Clock, Runner } from "../../ports.ts";
 import type { Apps } from "../execution/apps.ts";
 import type { Lease } from "../execution/lease-table.ts";
 
-/** The option of a task that delays a run. */
+/** The task option that's delaying a run. */
 type LimitName = "rate" | "concurrency";
 
-/** The parts that `TaskLimits` needs. */
+/** The dependencies of `TaskLimits`. */
 export interface TaskLimitsDeps {
   readonly state: State;
   readonly clock: Clock;
   readonly runner: Runner;
   readonly apps: Apps;
-  /** The attempts that a worker has. */
+  /** Returns a worker's leases. */
   readonly leasesOf: (worker: number) => Iterable<Lease<number>>;
 }
 
@@ -36,27 +36,27 @@ interface Rate {
   readonly withinMs: number;
 }
 
-/** A start that is not in the log yet. */
+/** A start that hasn't committed yet. */
 interface Start {
-  /** How long the log must remember it; 0 without a rate. */
+  /** How long the log must remember it, or 0 if there's no rate limit. */
   readonly countsMs: number;
-  /** Call it when the log has settled the start, with the run if it has begun. */
+  /** Call once the log has settled the start, passing the run if it did start. */
   readonly settled: (run: Run | undefined) => void;
 }
 
-/** A start that is not confirmed in this time counts from then, so that a frozen process does not stop a task for good. */
+/** An unconfirmed start is assumed to have happened after this long, so that a suspended process can't block a task forever. */
 const unconfirmedMs = 10_000;
 
-/** The limits of all tasks. */
+/** Enforces the limits of all tasks. */
 export class TaskLimits {
   readonly #deps: TaskLimitsDeps;
-  /** The rates of each task with a limit; undefined after a change, until they are read again. */
+  /** The rates of each task that has any limit. Reset to undefined on a change, and rebuilt lazily. */
   #rates: ReadonlyMap<string, readonly Rate[]> | undefined;
-  /** When runs have begun, on the monotonic clock, the oldest first. */
+  /** Monotonic start times by task, oldest first. */
   readonly #startsMs = new Map<string, number[]>();
-  /** Starts that are in the log and are counted with a time in the future, by run. Each function sets the real time. */
+  /** Committed starts that still have a provisional time, keyed by run. Each function sets the real time. */
   readonly #unconfirmed = new Map<number, (atMs: number) => void>();
-  /** Proposed starts, by worker and task. */
+  /** Counts of proposed starts, keyed by worker and task. */
   readonly #starting = new Map<string, number>();
   readonly #reachedAtMs = new Map<string, number>();
 
@@ -64,17 +64,17 @@ export class TaskLimits {
     this.#deps = deps;
   }
 
-  /** Whether any task has a limit. Most runtimes have none, and this is asked for each run. */
+  /** Whether any task has a limit. This is checked for every run, and most runtimes have none. */
   get isUsed(): boolean {
     return this.#limited.size > 0;
   }
 
-  /** Processes or workers have connected or disconnected, or have other tasks. */
+  /** Call when a process or worker connects, disconnects, or changes its tasks. */
   changed(): void {
     this.#rates = undefined;
   }
 
-  /** Handles an applied record about a worker. */
+  /** Call with each applied worker record. */
   applied(record: LogRecord): void {
     if (record[0] !== Kind.WORKER_REGISTERED && record[0] !== Kind.WORKER_LOST) return;
     const { 4: limits } = record;
@@ -82,12 +82,12 @@ export class TaskLimits {
     if (limits?.length || this.#rates?.size !== 0) this.changed();
   }
 
-  /** Those of the tasks of which a worker, or this runtime (0), may begin a run now. */
+  /** Filters `tasks` to those that a worker (or this runtime, for 0) can start right now. */
   open(tasks: readonly string[], worker: number): readonly string[] {
     return this.isUsed ? tasks.filter((task) => this.obstacleOf(task, worker) === undefined) : tasks;
   }
 
-  /** Which limit prevents a worker, or this runtime (0), from beginning a run of the task now. */
+  /** Returns the limit, if any, that keeps a worker (or this runtime, for 0) from starting the task right now. */
   obstacleOf(task: string, worker: number): LimitName | undefined {
     const name = this.#nameOf(task, worker);
     const rates = this.#limited.get(name);
@@ -98,12 +98,12 @@ export class TaskLimits {
     return isTooSoon ? "rate" : "concurrency";
   }
 
-  /** When a limit of the task was last found to be reached; 0 if never. */
+  /** Returns when the task last hit a limit, or 0 if it never has. */
   reachedAtMs(task: string): number {
     return this.#reachedAtMs.get(task) ?? 0;
   }
 
-  /** The limit that prevents all processes with the task from beginning its waiting runs: `rate 10/1m`, or `concurrency`. */
+  /** Describes the limit that's blocking the task in every process that has it, such as `rate 10/1m` or `concurrency`. */
   delayedBy(task: string, tenant: Tenant): string | undefined {
     if (!this.isUsed) return undefined;
     const { state, runner, apps } = this.#deps;
@@ -117,12 +117,12 @@ export class TaskLimits {
     return `rate ${rates.map(({ count, withinMs }) => formatRate(count, withinMs)).join(" and ")}`;
   }
 
-  /** The tasks that have limits, and when the next run of each may begin by its rate, on the monotonic clock. */
+  /** Yields each limited task with the monotonic time at which its rate next allows a start. */
   *tasks(): Generator<readonly [task: string, freeAtMs: number]> {
     for (const [name, rates] of this.#limited) yield [splitScopedId(name).name, this.#freeAtMs(name, rates)];
   }
 
-  /** Counts a start before it is proposed; undefined for a task without limits. */
+  /** Counts a start before it's proposed. Returns undefined if the task has no limits. */
   begin(task: string, worker: number): Start | undefined {
     const name = this.#nameOf(task, worker);
     const rates = this.#limited.get(name);
@@ -153,7 +153,7 @@ export class TaskLimits {
     };
   }
 
-  /** For a run whose start counts for a rate and was just applied: a function to call with the monotonic time at which it really begins. */
+  /** For a rate-limited run whose start was just applied, returns a function to call with the monotonic time at which it really starts. */
   takeUnconfirmed(run: Run): ((atMs: number) => void) | undefined {
     if (this.#unconfirmed.size === 0) return undefined;
     const confirm = this.#unconfirmed.get(run.id);
@@ -204,7 +204,7 @@ export class TaskLimits {
     return freeAtMs;
   }
 
-  /** Starts of an earlier process are in the log. */
+  /** Seeds the list from the log, which has earlier processes' starts. */
   #startsOf(name: string): number[] {
     const known = this.#startsMs.get(name);
     if (known !== undefined) return known;
@@ -214,7 +214,7 @@ export class TaskLimits {
     return startsMs;
   }
 
-  /** How many more runs of the task a worker, or this runtime, can execute besides those that are starting. */
+  /** Returns how many more of the task's runs a worker or this runtime can take, on top of those that are starting. */
   #roomOf(task: string, number: number): number {
     const { state, runner, apps, leasesOf } = this.#deps;
     const startingCount = this.#starting.get(`${number} ${task}`) ?? 0;

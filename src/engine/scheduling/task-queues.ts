@@ -1,8 +1,8 @@
 /**
- * Work that waits for a worker: due timers, and runs whose next attempt may begin. It is sorted by task and tenant, the oldest first, so
- * that workers only see work for them.
+ * Work that's waiting for a worker: due timers, and runs whose next attempt can start. It's partitioned by task and tenant, oldest first,
+ * so a worker only looks at work that it can run.
  *
- * A million timers may wait, so they are numbers here, not objects.
+ * A million timers may be waiting, so they're stored as indexes rather than objects.
  */
 
 import type { Tenant } from "../../core/model/ids.ts";
@@ -11,66 +11,66 @@ import { TimedSet } from "../../core/plan/due-queue.ts";
 import { wordColumn } from "../../core/state/column.ts";
 import { BusyMap } from "../../primitives/churn-map.ts";
 
-/** Due work of a task: the next attempt of a run or, without `run`, the occurrence of a timer. */
+/** A unit of due work: a run's next attempt or, if `run` is undefined, a timer's occurrence. */
 export interface Job {
   readonly slot: number;
   readonly run: Run | undefined;
 }
 
-/** A job that waits for a worker. */
+/** A queued job. */
 export interface WaitingTask extends Job {
   readonly task: string;
   readonly tenant: Tenant;
 }
 
-/** The tenants whose runs a worker takes: all (undefined), none (null), or one. */
+/** Which tenants a worker serves: all (undefined), only timers with no tenant (null), or one. */
 export type TenantScope = Tenant | undefined;
 
-/** The tasks and tenants of a worker. */
+/** The tasks and tenants that a worker serves. */
 export interface TaskFilter {
   readonly tasks: readonly string[];
   readonly scope: TenantScope;
 }
 
-/** Waiting work for one task of one tenant: slots of timers, and runs. */
+/** The queue for one task and tenant. Items are timer indexes or runs. */
 interface Queue {
   readonly task: string;
   readonly tenant: Tenant;
   readonly items: TimedSet<number | Run>;
-  /** The number of the queue, from 1. */
+  /** The queue's number, starting at 1. */
   readonly number: number;
-  /** Its position among the queues of its task, and the due time that gives it this position. */
+  /** Its handle among its task's queues, and the due time that it's ordered by there. */
   handle: number;
   firstDueMs: number;
 }
 
 interface TaskQueue {
   readonly byTenant: Map<Tenant, Queue>;
-  /** Ordered by the due time of their oldest work. */
+  /** Ordered by the due time of each queue's oldest item. */
   readonly byDueTime: TimedSet<Queue>;
 }
 
-/** Where a run waits. */
+/** A run's position in its queue. */
 interface Queued {
   readonly queue: Queue;
   readonly handle: number;
 }
 
-/** Queues by task. */
+/** The queues for all tasks. */
 export class TaskQueues {
   readonly #tasks = new Map<string, TaskQueue>();
   readonly #queues: (Queue | undefined)[] = [undefined];
   readonly #freeNumbers: number[] = [];
-  /** The queue that became empty last. It is kept, as most jobs wait in it only for a moment. */
+  /** The queue that emptied most recently. We keep it, because most jobs are only queued for a moment. */
   #emptied: Queue | undefined;
-  /** The number of the queue that a timer is in, 0 for none, and its handle there. */
+  /** By timer index, the number of the timer's queue (0 for none), and its handle there. */
   readonly #queueOfSlot = wordColumn();
   readonly #handleOfSlot = wordColumn();
   #timerCount = 0;
   readonly #runs = new BusyMap<Run, Queued>();
   readonly #whenWaiting: (waiting: WaitingTask) => void;
 
-  /** `whenWaiting` is called with each item that starts to wait. */
+  /** `whenWaiting` is called for each item that's queued. */
   constructor(whenWaiting: (waiting: WaitingTask) => void) {
     this.#whenWaiting = whenWaiting;
   }
@@ -85,17 +85,17 @@ export class TaskQueues {
     return this.#timerCount;
   }
 
-  /** Whether the occurrence of a timer waits. */
+  /** Whether the timer's occurrence is queued. */
   hasTimer(slot: number): boolean {
     return this.#queueOfSlot.get(slot) !== 0;
   }
 
-  /** Whether the next attempt of a run waits. */
+  /** Whether the run's next attempt is queued. */
   hasRun(run: Run): boolean {
     return this.#runs.has(run);
   }
 
-  /** `rank`: the order of work that is due at the same time. */
+  /** `rank` breaks ties between items with the same due time. */
   addTimer(slot: number, task: string, tenant: Tenant, dueMs: number, rank: number): void {
     if (this.hasTimer(slot)) return;
     const queue = this.#queueOf(task, tenant);
@@ -113,7 +113,7 @@ export class TaskQueues {
   }
 
   dropTimer(slot: number): void {
-    // This is called for each changed timer, and most runtimes have no tasks.
+    // This is called for every changed timer, and most runtimes have no tasks.
     if (this.#timerCount === 0) return;
     const queue = this.#queues[this.#queueOfSlot.get(slot)];
     if (queue === undefined) return;
@@ -130,17 +130,17 @@ export class TaskQueues {
     this.#remove(queued.queue, queued.handle);
   }
 
-  /** How many items wait for a task of a tenant. */
+  /** Returns how many items are queued for a task and tenant. */
   count(task: string, tenant: Tenant): number {
     return this.#tasks.get(task)?.byTenant.get(tenant)?.items.size ?? 0;
   }
 
-  /** Whether there is waiting work for a worker. */
+  /** Whether any queued work matches the filter. */
   has(filter: TaskFilter): boolean {
     return this.#first(filter) !== undefined;
   }
 
-  /** The tasks with waiting work: how much waits, and since when the oldest. */
+  /** Yields each task that has queued work, with its count and oldest due time. */
   *byTask(): Generator<readonly [task: string, count: number, sinceMs: number]> {
     for (const [task, { byTenant, byDueTime }] of this.#tasks) {
       let count = 0;
@@ -149,19 +149,19 @@ export class TaskQueues {
     }
   }
 
-  /** The same for each tenant with waiting work for the task. */
+  /** Like `byTask`, for each tenant within one task. */
   *byTenant(task: string): Generator<readonly [tenant: Tenant, count: number, sinceMs: number]> {
     for (const { tenant, items } of this.#tasks.get(task)?.byTenant.values() ?? []) {
       if (items.size > 0) yield [tenant, items.size, items.peekDueMs()];
     }
   }
 
-  /** Since when work waits for one of these tasks, of any tenant; Infinity if none does. */
+  /** Returns the oldest due time for these tasks across all tenants, or Infinity if nothing is queued. */
   firstDueMs(tasks: readonly string[]): number {
     return this.#first({ tasks, scope: undefined })?.firstDueMs ?? Number.POSITIVE_INFINITY;
   }
 
-  /** Reports the waiting work of a task again, as a limit may have ended. */
+  /** Announces a task's queued work again, since a limit may have lifted. */
   remind(task: string): void {
     for (const queue of this.#tasks.get(task)?.byTenant.values() ?? []) {
       const item = queue.items.peek();
@@ -169,14 +169,14 @@ export class TaskQueues {
     }
   }
 
-  /** The oldest work for a worker. */
+  /** Returns the oldest work that matches the filter. */
   peek(filter: TaskFilter): WaitingTask | undefined {
     const queue = this.#first(filter);
     const item = queue?.items.peek();
     return queue === undefined || item === undefined ? undefined : asWaiting(queue, item);
   }
 
-  /** Removes and returns the oldest work for a worker. */
+  /** Removes and returns the oldest work that matches the filter. */
   take(filter: TaskFilter): WaitingTask | undefined {
     const first = this.peek(filter);
     if (first !== undefined) this.drop(first);
@@ -188,7 +188,7 @@ export class TaskQueues {
     else this.dropRun(run);
   }
 
-  /** The queue with the oldest work among those for a worker. */
+  /** Returns the matching queue with the oldest work. */
   #first({ tasks, scope }: TaskFilter): Queue | undefined {
     let first: Queue | undefined;
     for (const name of tasks) {
@@ -199,7 +199,7 @@ export class TaskQueues {
     return first;
   }
 
-  /** Returns the handle of the item in the queue. */
+  /** Returns the item's handle in the queue. */
   #add(queue: Queue, item: number | Run, dueMs: number, rank: number): number {
     const handle = queue.items.add(item, dueMs, rank);
     this.#order(queue);
@@ -218,7 +218,7 @@ export class TaskQueues {
     this.#emptied = queue;
   }
 
-  /** Empty queues are removed, as there may be ever new tasks and tenants. */
+  /** Empty queues are removed, because the number of tasks and tenants is unbounded. */
   #drop({ task, tenant, number }: Queue): void {
     const byTenant = this.#tasks.get(task)?.byTenant;
     byTenant?.delete(tenant);
@@ -238,7 +238,7 @@ export class TaskQueues {
     return queue;
   }
 
-  /** Updates the position of a queue among those of its task, after its oldest work has changed. */
+  /** Repositions a queue among its task's queues after its oldest item changes. */
   #order(queue: Queue): void {
     const dueMs = queue.items.peekDueMs();
     if (dueMs === queue.firstDueMs) return;

@@ -1,6 +1,6 @@
 /**
- * Offers due work to the processes that can execute it: that of tasks to this runtime, applications and workers, and that of callbacks which
- * applications have. A group of such callbacks has a queue as a task does, see `callback-groups.ts`.
+ * Routes due work to the processes that can execute it. Tasks can go to this runtime, attached apps, or workers, and callbacks to the apps
+ * that registered them. Each group of such callbacks has a queue, just like a task (see `callback-groups.ts`).
  */
 
 import type { Tenant } from "../../core/model/ids.ts";
@@ -14,19 +14,19 @@ import { RunRetries } from "./run-lists.ts";
 import type { TaskLimits } from "./task-limits.ts";
 import { type TaskFilter, TaskQueues, type WaitingTask } from "./task-queues.ts";
 
-/** Who begins an attempt. `settle` is called with the outcome of the record that starts it. */
+/** The process that will execute an attempt. `settle` is called with the outcome of its start record. */
 export interface TaskTaker {
-  /** The worker's number; 0 for this runtime. */
+  /** The worker's number, or 0 for this runtime. */
   readonly worker: number;
   readonly settle?: Settle;
 }
 
-/** A request for one attempt. */
+/** A worker's request for one attempt. */
 export interface TaskRequest extends TaskFilter, TaskTaker {}
 
-/** Timers and runs that a worker or an application may execute. */
+/** Holds the timers and runs that a worker or attached app can execute. */
 export class TaskOffers {
-  /** The work that waits for a worker. */
+  /** The work that's waiting for a worker. */
   readonly waiting: TaskQueues;
   readonly limits: TaskLimits;
   readonly #state: State;
@@ -44,30 +44,30 @@ export class TaskOffers {
     this.waiting = new TaskQueues((waiting) => signals.waiting(waiting));
   }
 
-  /** The queues from which this process takes work: its tasks, and the groups of callbacks that it shares with applications. */
+  /** The queues that this process takes work from: its tasks, and the callback groups that it shares with apps. */
   get ownQueues(): readonly string[] {
     const tasks = this.#runner.tasks ?? [];
     return this.#apps.sharedQueues.length === 0 ? tasks : [...tasks, ...this.#apps.sharedQueues];
   }
 
-  /** The queue in which due work of the timer in a slot waits; undefined if only this process can execute it. */
+  /** Returns the queue for the timer's due work, or undefined if only this process can execute it. */
   queueOf(slot: number): string | undefined {
     const group = this.#apps.groupOf(slot);
     if (group === undefined) return this.taskOf(slot);
     return this.#runner.canRun(slot) ? group.sharedQueue : group.queue;
   }
 
-  /** Whether this process or an application has the task. */
+  /** Whether this process or an attached app has a handler for the task. */
   hasFunction(task: string): boolean {
     return this.#runner.tasks?.includes(task) === true || this.#apps.ready.some(({ tasks }) => tasks.has(task));
   }
 
-  /** The waiting work that an application may begin. */
+  /** Returns a filter for the work that an app can start right now. */
   filterOf({ queues, worker }: App): TaskFilter {
     return { tasks: this.limits.open(queues, worker), scope: undefined };
   }
 
-  /** The task of the timer in a slot; undefined for any other target. */
+  /** Returns the timer's task, or undefined for any other target. */
   taskOf(slot: number): string | undefined {
     const { definitions } = this.#state;
     if (!definitions.hasTasks) return undefined;
@@ -75,23 +75,23 @@ export class TaskOffers {
     return target.kind === "task" ? target.task : undefined;
   }
 
-  /** Whether this runtime can begin runs of the timer in a slot, and no limit or application has a say. */
+  /** Whether this runtime can start the timer's runs without consulting any limit or app. */
   isOwn(slot: number): boolean {
     const task = this.taskOf(slot);
     return task !== undefined && this.isOwnTask(task);
   }
 
-  /** The same for the runs of a task. */
+  /** Like `isOwn`, for a task. */
   isOwnTask(task: string): boolean {
     return this.isUnrestricted && this.hasFunction(task);
   }
 
-  /** Whether no task has a limit, and no application takes runs. Only then may runs be started ahead. */
+  /** Whether no task has a limit and no app is accepting runs. Prefetching requires this. */
   get isUnrestricted(): boolean {
     return !this.limits.isUsed && !this.#apps.isUsed;
   }
 
-  /** The tasks of this runtime, of applications, and of workers that are alive. */
+  /** Returns the tasks of this runtime, its apps, and all live workers. */
   knownTasks(): ReadonlySet<string> {
     const known = new Set([
       ...(this.#runner.tasks ?? []),
@@ -103,33 +103,33 @@ export class TaskOffers {
     return known;
   }
 
-  /** Whether this runtime, an application or a worker that is alive has the task. With `tenant`, workers of other tenants do not count. */
+  /** Whether this runtime, an app, or a live worker has the task. With `tenant`, other tenants' workers don't count. */
   hasProcessFor(task: string, tenant?: Tenant): boolean {
     return this.hasFunction(task) || this.#state.workers.withTask(task, tenant).next().done === false;
   }
 
-  /** Whether no process has the timer's task, and none can bring it because workers are not accepted. */
+  /** Whether no process has the timer's task, and no worker could provide it because this runtime doesn't accept workers. */
   isOrphaned(slot: number): boolean {
     if (this.#signals.hasWorkers) return false;
     const task = this.taskOf(slot);
     return task !== undefined && !this.hasFunction(task);
   }
 
-  /** Since when work waits that this runtime may begin, at most `nowMs`; Infinity if there is none. */
+  /** Returns the due time of the oldest work that this runtime can start, capped at `nowMs`, or Infinity if there's none. */
   ownDueMs(nowMs: number): number {
-    // This is called for each run, and most runtimes have no tasks.
+    // This is called for every run, and most runtimes have no tasks.
     if (this.waiting.size === 0) return Number.POSITIVE_INFINITY;
     const dueMs = this.waiting.firstDueMs(this.limits.open(this.ownQueues, 0));
-    // All of it was due once, also if the clock has been set back since.
+    // Anything queued has already fallen due, even if the clock has been set back since.
     return dueMs === Number.POSITIVE_INFINITY ? dueMs : Math.min(dueMs, nowMs);
   }
 
-  /** Whether there is waiting work that a worker may begin. */
+  /** Whether there's queued work that the worker can start. */
   hasFor({ tasks, scope, worker }: TaskRequest): boolean {
     return this.waiting.has({ tasks: this.limits.open(tasks, worker), scope });
   }
 
-  /** Proposes the start of an attempt for the timer in a slot. `run` 0: the run that the record before makes. */
+  /** Proposes the start of an attempt. `run` 0 refers to the run created by the preceding record. */
   propose(
     ledger: Ledger,
     slot: number,
@@ -153,7 +153,7 @@ export class TaskOffers {
     });
   }
 
-  /** When the next task that has waiting work may begin a run again by its rate, on the monotonic clock; Infinity if no rate delays any. */
+  /** Returns the monotonic time at which a rate limit next lifts for a task with queued work, or Infinity if none is rate-limited. */
   nextFreeMs(monotonicMs: number): number {
     let nextMs = Number.POSITIVE_INFINITY;
     if (this.waiting.size === 0 || !this.limits.isUsed) return nextMs;
@@ -165,25 +165,25 @@ export class TaskOffers {
     return nextMs;
   }
 
-  /** Offers work to workers again that limits may have delayed. */
+  /** Announces work to workers again, in case a limit was holding it back. */
   remind(monotonicMs: number): void {
     if (this.waiting.size === 0 || !this.#signals.hasWorkers || !this.limits.isUsed) return;
     for (const [task, freeAtMs] of this.limits.tasks()) if (freeAtMs <= monotonicMs) this.waiting.remind(task);
   }
 
-  /** When the next retry is due. */
+  /** Returns when the next retry is due. */
   nextRetryMs(): number {
     return this.#retries.peekDueMs();
   }
 
-  /** Offers the due occurrence of a timer. */
+  /** Queues a timer's due occurrence. */
   offerTimer(slot: number, dueMs: number): void {
     const task = this.queueOf(slot);
     const { timers } = this.#state;
     if (task !== undefined) this.waiting.addTimer(slot, task, timers.tenantOf(slot), dueMs, timers.revision.get(slot));
   }
 
-  /** Offers the next attempt of a run, which may begin; false if it is not for workers. */
+  /** Queues a run's next attempt, which must be allowed to start. Returns false if the run isn't routed through a queue. */
   offerRun(run: Run): boolean {
     const task = this.queueOf(run.slot);
     if (task === undefined) return false;
@@ -194,48 +194,48 @@ export class TaskOffers {
     return true;
   }
 
-  /** Offers a run at once that waits for its first attempt, if no other run of its timer can delay it. */
+  /** Queues a waiting run right away, if none of its timer's other runs could delay it. */
   offerFree(run: Run): boolean {
     if (!this.#state.definitions.hasTasks && !this.#apps.isUsed) return false;
     const definition = this.#state.definitionOf(run.slot);
     return definition.overlap === "allow" && definition.concurrency === 0 && this.offerRun(run);
   }
 
-  /** Takes a run between two attempts; false if it is not for workers. */
+  /** Holds a retrying run until its backoff ends. Returns false if the run isn't routed through a queue. */
   addRetry(run: Run): boolean {
     if (this.queueOf(run.slot) === undefined) return false;
     this.#retries.add(run);
     return true;
   }
 
-  /** Removes and returns a run whose next attempt is due. */
+  /** Removes and returns a run whose retry is due. */
   takeRetry(nowMs: number): Run | undefined {
     return this.#retries.takeDue(nowMs);
   }
 
-  /** The run has begun or ended, or must wait. */
+  /** Removes a run that has started, has finished, or has to wait. */
   drop(run: Run): void {
     this.#retries.drop(run);
     this.waiting.dropRun(run);
   }
 }
 
-// Passes changes in the engine to the APIs for workers and applications. It survives changes of the scheduler.
+// Relays engine changes to the worker and app APIs. It outlives any one scheduler.
 
 const nobody = (): void => undefined;
 
-/** One listener for each signal. A listener must not change anything at once, as the engine may be in the middle of its work. */
+/** Each signal has a single listener. A listener must not change anything synchronously, because the engine may be mid-update. */
 export class TaskSignals {
-  /** An item starts to wait for a worker. */
+  /** An item was queued for a worker. */
   waiting: (waiting: WaitingTask) => void = nobody;
 
-  /** Whether workers are accepted. */
+  /** Whether this runtime accepts workers. */
   get hasWorkers(): boolean {
     return this.waiting !== nobody;
   }
 
-  /** A lease of the worker has expired. The worker counts as gone, although a frozen process keeps its connections. */
+  /** One of the worker's leases expired. The worker counts as gone, even though a suspended process keeps its connections open. */
   silent: (worker: number) => void = nobody;
-  /** Another engine leads now. */
+  /** Another engine is now the leader. */
   yielding: () => void = nobody;
 }

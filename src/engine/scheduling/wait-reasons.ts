@@ -1,4 +1,4 @@
-/** What delays the first attempt of a run. The record that begins the attempt has the reason, if the attempt is late. */
+/** Tracks what's delaying a run's first attempt. If the attempt starts late, its start record includes the reason. */
 
 import { waitCode } from "../../core/model/run-details.ts";
 import { jitterOf } from "../../core/plan/recurrence.ts";
@@ -9,13 +9,13 @@ import type { TaskOffers } from "./task-router.ts";
 
 const [slotCode, processCode, pauseCode] = [waitCode("slot"), waitCode("process"), waitCode("pause")];
 
-/** The reasons by timer, as long as one engine leads. */
+/** Each timer's wait reason, for one leader's term. */
 export class Waits {
   readonly #state: State;
   readonly #tasks: TaskOffers;
   readonly #canRun: (slot: number) => boolean;
   readonly #codes = byteColumn();
-  /** The last time at which the runtime before has written, and when this one first looked for due runs. */
+  /** The downtime: from the previous runtime's last write until this one first looked for due runs. */
   readonly #offFromMs: number;
   #offUntilMs: number | undefined;
   #nowMs = 0;
@@ -27,18 +27,18 @@ export class Waits {
     this.#offFromMs = state.atMs;
   }
 
-  /** Sets the time for the following calls. Call it before runs may begin. */
+  /** Sets the current time for subsequent calls. Call it before any run can start. */
   setTime(nowMs: number): void {
     this.#nowMs = nowMs;
     this.#offUntilMs ??= nowMs;
   }
 
-  /** Notes why the timer in a slot waits, or will wait when it is due. Undefined: it is a new timer. */
+  /** Records why a timer is waiting, or will be once it's due. Pass undefined to reset the reason for a new timer. */
   note(slot: number, reason: Extract<WaitReason, "process" | "pause"> | undefined): void {
     this.#codes.set(slot, reason === undefined ? 0 : reason === "pause" ? pauseCode : processCode);
   }
 
-  /** Notes that due work of a timer is put into a queue. What has made it late before stays the reason. */
+  /** Call when a timer's due work is queued. If something has already made it late, that stays the reason. */
   noteQueued(slot: number, dueMs: number): void {
     if (this.#codes.get(slot) !== 0 && Math.max(this.#nowMs, this.#state.atMs) - dueMs >= lateMsMin) return;
     const task = this.#tasks.taskOf(slot);
@@ -49,7 +49,7 @@ export class Waits {
     this.#codes.set(slot, hasProcess ? slotCode : processCode);
   }
 
-  /** The `waitCode` for a first attempt that begins now; 0 if it is not late, or the reason is not known. */
+  /** Returns the `waitCode` for a first attempt that's starting now, or 0 if it isn't late or the reason is unknown. */
   take(slot: number, scheduledAtMs: number, isManual = false): number {
     const noted = this.#codes.get(slot);
     if (noted !== 0 && this.#state.timers.waitingRuns.get(slot) <= 1) this.#codes.set(slot, 0);
@@ -60,7 +60,7 @@ export class Waits {
     return reason === undefined ? noted : waitCode(reason);
   }
 
-  /** A reason that follows from times, if it explains at least half of the wait. */
+  /** Infers a reason from timestamps, provided that it explains at least half of the wait. */
   #mainReason(slot: number, dueMs: number, noted: number): WaitReason | undefined {
     const halfMs = (this.#nowMs - dueMs) / 2;
     if ((this.#offUntilMs ?? 0) - Math.max(dueMs, this.#offFromMs) >= halfMs) return "runtime";

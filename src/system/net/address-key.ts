@@ -1,8 +1,8 @@
 import { isIPv6 } from "node:net";
 
 /**
- * The key of a remote address for per-client limits: an IPv4 address as it is, also when mapped into IPv6, and the first 64 bits of an IPv6
- * address, since one machine has all addresses behind them.
+ * Returns the key for per-client limits. An IPv4 address, even one mapped into IPv6, is used as is. An IPv6 address is reduced to its /64,
+ * since one machine typically controls the whole prefix.
  */
 export function addressKey(remoteAddress: string): string {
   const [address = ""] = remoteAddress.split("%", 1);
@@ -11,7 +11,7 @@ export function addressKey(remoteAddress: string): string {
   if (!isIPv6(address)) return remoteAddress;
   const [front = "", back] = address.toLowerCase().split("::");
   const groups = front === "" ? [] : front.split(":");
-  // `::` fills up to eight groups. A dotted group at the end counts as two.
+  // `::` expands to make eight groups. A trailing dotted quad counts as two.
   const behind = back === undefined || back === "" ? [] : back.split(":");
   const behindCount = behind.length + (behind.at(-1)?.includes(".") === true ? 1 : 0);
   const missing = back === undefined ? 0 : 8 - groups.length - behindCount;

@@ -1,39 +1,36 @@
-/**
- * Sends HTTP requests: those of clients, those of timers, and those that a server forwards to its leader. Connections are kept for later
- * requests.
- */
+/** Sends HTTP requests over keep-alive connections, for clients, for `http` timers, and for a server that forwards to its leader. */
 
 import { Agent, type IncomingHttpHeaders, type IncomingMessage, type RequestOptions, request } from "node:http";
 import { type AgentOptions, Agent as SecureAgent, request as secureRequest } from "node:https";
 import type { Socket } from "node:net";
 
-/** Certificates for both sides: PEM as strings or bytes. */
+/** TLS settings for a connection. Certificates and keys are PEM, as strings or bytes. */
 export interface TlsOptions {
-  /** The certificate authorities to trust; default: those of Node. */
+  /** The certificate authorities to trust. Default: Node's built-in list. */
   readonly ca?: string | Uint8Array | undefined;
-  /** The certificate and key of the client, if the server requires them. */
+  /** The client certificate, if the server requires one. Pass its private key as `key`. */
   readonly cert?: string | Uint8Array | undefined;
   readonly key?: string | Uint8Array | undefined;
-  /** The expected name in the server's certificate; default: that of the address. */
+  /** The name to expect in the server's certificate. Default: the host name in the address. */
   readonly servername?: string | undefined;
 }
 
-/** A request. `path` has the query, and is encoded. */
+/** An outgoing request. `path` is already encoded, and includes the query string. */
 export interface HttpMessage extends Pick<RequestOptions, "host" | "hostname" | "port" | "path" | "method" | "auth"> {
   readonly isSecure: boolean;
   readonly headers: Readonly<Record<string, string>>;
   readonly body?: Uint8Array | undefined;
-  /** The request fails after this time without data; default never. */
+  /** The idle timeout, in milliseconds. Default: none. */
   readonly timeout?: number | undefined;
   /** Overrides the pool's own agent, to go through a proxy. */
   readonly agent?: RequestOptions["agent"];
 }
 
-/** A request without a complete response. `cause` says why. */
+/** A request that didn't get a complete response. See `cause` for the reason. */
 export class ExchangeError extends Error {
-  /** False: the server cannot have received the request. */
+  /** If false, the server definitely didn't receive the request. */
   readonly wasSent: boolean;
-  /** Whether the server closed a kept connection at the moment when it was used again. */
+  /** Whether the server closed a keep-alive connection just as we reused it. */
   readonly isStale: boolean;
 
   constructor(cause: NodeJS.ErrnoException, wasSent: boolean, isStale = false) {
@@ -43,24 +40,24 @@ export class ExchangeError extends Error {
   }
 }
 
-/** Many servers close idle connections after 5 s. The client closes earlier, unless the server names a time. */
+/** Many servers close idle connections after 5 s, so we close them sooner, unless the server advertises its own timeout. */
 export const agentOptions = { keepAlive: true, maxFreeSockets: 16, timeout: 4_000 } as const;
 
-/** Connections to any number of servers. */
+/** A connection pool for any number of servers. */
 export class HttpConnections {
   readonly #agent: Agent;
   readonly #secureAgent: SecureAgent;
   readonly #connected = new WeakSet<Socket>();
 
-  /** `maxSockets`: the most connections to one server; further requests wait. */
+  /** `maxSockets` limits the connections per server. Further requests are queued. */
   constructor(tls: TlsOptions | AgentOptions = {}, maxSockets = Number.POSITIVE_INFINITY) {
     this.#agent = new Agent({ ...agentOptions, maxSockets });
     this.#secureAgent = new SecureAgent({ ...agentOptions, maxSockets, ...(tls as AgentOptions) });
   }
 
   /**
-   * Sends a request, and resolves when the response begins. Rejects with an `ExchangeError`, or the reason of `signal`, and so does reading
-   * the response. An abort of `connecting` only has an effect while there is no connection.
+   * Sends a request, and resolves once the response headers arrive. Both this and reading the response reject with an `ExchangeError` or
+   * with the reason of `signal`. Aborting `connecting` only has an effect until a connection is established.
    */
   send(message: HttpMessage, signal: AbortSignal, connecting?: AbortSignal): Promise<IncomingMessage> {
     const { isSecure, body, timeout = 0, ...more } = message;
@@ -85,13 +82,13 @@ export class HttpConnections {
           this.#connected.add(socket);
           wasSent = true;
         };
-        // A request that waited may get a used connection, for which Node does not set `reusedSocket`.
+        // A queued request can get a reused connection without Node setting `reusedSocket`.
         if (sent.reusedSocket || this.#connected.has(socket)) note();
         else socket.once(isSecure ? "secureConnect" : "connect", note);
       });
       if (timeout > 0) {
         sent.once("timeout", () => {
-          const error = new Error(`Nothing came for ${timeout} ms`);
+          const error = new Error(`No data received for ${timeout} ms`);
           fail(new ExchangeError(Object.assign(error, { code: "ETIMEDOUT" }), wasSent));
         });
       }
@@ -126,16 +123,16 @@ export class HttpConnections {
   }
 }
 
-/** A response with its body. */
+/** A response with its body buffered. */
 export interface HttpAnswer {
   readonly status: number;
   readonly headers: IncomingHttpHeaders;
   readonly body: Buffer;
-  /** Whether the body was longer than requested. Then its connection is closed. */
+  /** Whether the body exceeded the limit, in which case the connection was closed. */
   readonly isCut: boolean;
 }
 
-/** Reads a response, and at most `bytesMax` of its body. Rejects as `send` does. */
+/** Buffers a response, up to `bytesMax` of its body. Rejects with the same errors as `send`. */
 export function readAnswer(response: IncomingMessage, bytesMax: number): Promise<HttpAnswer> {
   const { statusCode: status = 0, headers } = response;
   return new Promise((resolve, reject) => {
@@ -153,7 +150,7 @@ export function readAnswer(response: IncomingMessage, bytesMax: number): Promise
     });
     response.once("end", () => finish(false));
     response.on("error", reject);
-    // The response may have failed before anything listened.
+    // The response may have failed before we attached a listener.
     if (response.errored) reject(response.errored);
   });
 }

@@ -1,7 +1,7 @@
 /**
- * Proves to the other side that this one knows the token, without sending it: HMAC-SHA-256 (RFC 2104) with the token as key, over the role
- * and the bodies of HELLO and CHALLENGE as they were sent. These contain both nonces, so a proof is valid in one handshake only. The role
- * prevents one side from using the other's proof, and nobody in between can change versions, features or the port.
+ * Proves knowledge of a token without sending it: HMAC-SHA-256 (RFC 2104), keyed with the token, over the role and the exact bytes of HELLO
+ * and CHALLENGE. Those contain both nonces, so a proof is only valid for one handshake. The role prevents reflecting the other side's
+ * proof, and a man in the middle can't alter the versions, features, or port.
  */
 
 import { createHash, createHmac, timingSafeEqual } from "node:crypto";
@@ -9,7 +9,7 @@ import { createHash, createHmac, timingSafeEqual } from "node:crypto";
 /** The side that sends the proof. */
 export type Role = "server" | "client";
 
-/** The proof of `role` over the two bodies, 32 bytes. `protocol` makes the proof useless for another protocol. */
+/** Computes the 32-byte proof for `role`. Including `protocol` keeps it from being replayed in another protocol. */
 export function proofOf(
   token: Uint8Array,
   role: Role,
@@ -22,9 +22,9 @@ export function proofOf(
   return new Uint8Array(mac.digest());
 }
 
-/** Whether two proofs are equal. The time it takes does not show where they differ. */
+/** Compares two proofs in constant time. */
 export function isSameProof(one: Uint8Array, other: Uint8Array): boolean {
-  // `timingSafeEqual` throws for different lengths, and digests always have the same.
+  // `timingSafeEqual` throws if the lengths differ, so compare fixed-length digests.
   const digest = (bytes: Uint8Array): Buffer => createHash("sha256").update(bytes).digest();
   return timingSafeEqual(digest(one), digest(other));
 }

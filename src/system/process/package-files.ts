@@ -1,6 +1,6 @@
 /**
- * Kron's own files that are needed after the start: code that is loaded on first use, and entry points of threads and processes. A
- * deployment may delete or replace them while a supervisor or a runtime goes on.
+ * Locates the files that Kron needs after startup: lazily loaded modules, and the entry points for threads and child processes. A
+ * deployment may delete or replace them while a supervisor or runtime is still running.
  */
 
 import { existsSync, realpathSync } from "node:fs";
@@ -10,10 +10,10 @@ import { loadCronParser } from "../../core/time/load-cron-parser.cts";
 
 const installedPath = "node_modules/kron-scheduler/dist/lib";
 const loaders = new Set<() => Promise<unknown>>([async () => loadCronParser()]);
-/** The folder of the application. Its path may have a link to the latest release. */
+/** The application's directory. The path may go through a symlink to the latest release. */
 let latestFolder: string | undefined;
 
-/** The path of `name`, relative to the module at `here()`; undefined if a bundler has left that file out, or it was deleted. */
+/** Resolves `name` relative to the module at `here()`. Returns undefined if a bundler left the file out, or it has been deleted. */
 export function ownFile(name: string, here: () => string): string | undefined {
   try {
     const path = fileURLToPath(new URL(name, here()));
@@ -21,12 +21,12 @@ export function ownFile(name: string, here: () => string): string | undefined {
       (one) => one !== undefined && existsSync(one),
     );
   } catch {
-    // A bundle of CommonJS has no `import.meta.url`.
+    // A CommonJS bundle has no `import.meta.url`.
     return undefined;
   }
 }
 
-/** Calls `load` on first use, and keeps the module: a second `import()` would look for the file again. */
+/** Calls `load` on first use and caches the module, because a second `import()` would look for the file again. */
 export function lazily<Module>(load: () => Promise<Module>): () => Promise<Module> {
   let loaded: Module | undefined;
   const loader = async (): Promise<Module> => {
@@ -38,20 +38,20 @@ export function lazily<Module>(load: () => Promise<Module>): () => Promise<Modul
 }
 
 /**
- * For a process that outlives deployments: loads all that is loaded `lazily`. If Kron's folder is deleted later, threads and processes
- * begin with the Kron that is installed in `appFolder`. Never rejects.
+ * For a process that outlives deployments: preloads every `lazily` module. If Kron's directory is deleted later, new threads and processes
+ * use the copy of Kron installed in `appFolder`. Never rejects.
  */
 export async function outliveOwnFiles(appFolder: string): Promise<void> {
   latestFolder = appFolder;
-  // The first use tries again, and reports the error.
+  // The first real use retries and reports the error.
   for (const loader of loaders) await loader().catch(() => undefined);
 }
 
-/** A thread cannot start in a working directory that was deleted. After `outliveOwnFiles`, this moves the process to the latest release. */
+/** A thread can't start in a deleted working directory. If `outliveOwnFiles` was called, this moves the process to the latest release. */
 export function leaveDeletedFolder(): void {
   if (latestFolder === undefined) return;
   try {
-    // `process.cwd()` does not ask the system again.
+    // `process.cwd()` is cached, so it wouldn't notice.
     realpathSync.native(".");
   } catch {
     process.chdir(existsSync(latestFolder) ? latestFolder : "/");

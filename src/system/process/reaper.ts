@@ -1,9 +1,9 @@
 /**
- * Ends all child processes when this process ends, even by SIGKILL.
+ * Kills all child processes when this process exits, even if it's killed with SIGKILL.
  *
- * A shell in its own session learns the process groups of all children through a pipe. When the pipe closes, it sends
- * SIGTERM to the remaining groups, waits for the grace, sends SIGKILL, and exits. It starts with the first child, and
- * again if it dies. On Windows, which has no process groups, the reaper does nothing and logs that once.
+ * A shell in its own session is told each child's process group through a pipe. When the pipe closes, it sends SIGTERM to the remaining
+ * groups, waits out the grace period, sends SIGKILL, and exits. It starts with the first child, and is restarted if it dies. Windows has no
+ * process groups, so there the reaper does nothing, and logs that once.
  */
 
 import { type ChildProcess, spawn, spawnSync } from "node:child_process";
@@ -13,41 +13,41 @@ import type { Clock, Logger, Random } from "../../ports.ts";
 import { assert } from "../../primitives/assert.ts";
 import { randomId } from "../system.ts";
 
-/** What a reaper needs. */
+/** The dependencies of `Reaper`. */
 export interface ReaperParts {
   readonly clock: Clock;
   readonly random: Random;
   readonly logger: Logger;
-  /** From SIGTERM to SIGKILL, in milliseconds; default 5,000. */
+  /** The delay between SIGTERM and SIGKILL, in milliseconds. Default: 5,000. */
   readonly graceMs?: number | undefined;
 }
 
-/** A process of a supervised app, or one that executes commands or modules. */
+/** A supervised app, or a process that executes commands or modules. */
 type ChildKind = "app" | "target";
 
-/** A process about to be started. Call either `watch` or `drop`, directly after the start. */
+/** A process that's about to be spawned. Call either `watch` or `drop` immediately after spawning it. */
 export interface Expected {
-  /** A variable for the environment of the process. */
+  /** An environment variable to pass to the process. */
   readonly variable: readonly [name: string, value: string];
-  /** The process was started, as leader of the group `pgid`. Returns a function to call when the group has ended. */
+  /** Call if the process started, as the leader of group `pgid`. Returns a function to call once the group has exited. */
   watch(pgid: number): () => void;
-  /** The process could not be started. */
+  /** Call if the process failed to start. */
   drop(): void;
 }
 
-/** From SIGTERM to SIGKILL, in milliseconds. */
+/** The delay between SIGTERM and SIGKILL. */
 const graceMsDefault = 5_000;
-/** A shell that ended sooner than this is not restarted at once. */
+/** If the shell exits sooner than this, its restart is delayed. */
 const lifeMsMin = 1_000;
 
-/** Ends process groups when this process ends. */
+/** Kills process groups when this process exits. */
 export class Reaper {
   readonly #clock: Clock;
   readonly #random: Random;
   readonly #logger: Logger;
   readonly #graceMs: number;
   readonly #isPosix: boolean;
-  /** Number of watchers by group. */
+  /** The number of watchers per group. */
   readonly #groups = new Map<number, number>();
   readonly #marks = new Set<string>();
   #shell: ChildProcess | undefined;
@@ -64,14 +64,14 @@ export class Reaper {
     this.#isPosix = platform !== "win32";
   }
 
-  /** The process id of the shell; undefined when there is none now. */
+  /** The shell's PID, or undefined if it isn't running. */
   get pid(): number | undefined {
     return this.#shell?.pid;
   }
 
   /**
-   * Announces a process. It is then found even if this process is killed before it can report the group. Of an app, the reaper
-   * also ends the descendants that have left the group.
+   * Announces a process before it's spawned, so that it can be found even if this process is killed before reporting its group. For an app,
+   * the reaper also kills descendants that have left the group.
    */
   expect(kind: ChildKind = "target"): Expected {
     const mark = `${markPrefix(process.pid, kind)}${randomId(this.#random)}`;
@@ -95,12 +95,12 @@ export class Reaper {
     };
   }
 
-  /** Watches an existing process group. Returns a function to call when the group has ended. */
+  /** Watches an existing process group. Returns a function to call once the group has exited. */
   watch(pgid: number): () => void {
     return this.#watch(pgid, "");
   }
 
-  /** Ends the groups that are still watched, and the shell. This process need not wait for it. */
+  /** Kills the groups that are still watched, and then the shell exits. This process doesn't have to wait for that. */
   close(): void {
     this.#isClosed = true;
     this.#shell?.stdin?.end();
@@ -108,7 +108,7 @@ export class Reaper {
   }
 
   #watch(pgid: number, mark: string): () => void {
-    assert(Number.isSafeInteger(pgid) && pgid > 1, "a process group has a number of its own");
+    assert(Number.isSafeInteger(pgid) && pgid > 1, "the process group ID is an integer above 1");
     this.#groups.set(pgid, (this.#groups.get(pgid) ?? 0) + 1);
     this.#marks.delete(mark);
     this.#send(`+ ${pgid} ${mark}\n`);
@@ -128,7 +128,7 @@ export class Reaper {
   }
 
   #send(line: string): void {
-    // A new shell gets the content of both sets, which includes this line.
+    // A new shell is sent the contents of both sets, which already reflect this line.
     if (this.#shell === undefined) this.#start();
     else this.#shell.stdin?.write(line);
   }
@@ -138,7 +138,7 @@ export class Reaper {
     if (!this.#isPosix) {
       this.#sayOnce(
         undefined,
-        "This system has no process groups: if this process is killed, the children of its children continue",
+        "This platform has no process groups, so grandchild processes will keep running if this process is killed",
       );
       return;
     }
@@ -162,8 +162,8 @@ export class Reaper {
   #startNow(): void {
     this.#startedMs = this.#clock.monotonicMs();
     const tenths = String(Math.ceil(this.#graceMs / 100));
-    // A session of its own, so that signals to this process's group or terminal do not reach the shell.
-    // The script is in a variable, as `ps` and `systemctl status` show all arguments.
+    // Use a separate session, so that signals to this process's group or terminal don't reach the shell. Pass the script in an environment
+    // variable, because `ps` and `systemctl status` show all arguments.
     const shell = spawn("/bin/sh", ["-c", 'eval "$SCRIPT"', "kron-reaper", tenths], {
       cwd: "/",
       env: { PATH: process.env.PATH ?? "/usr/bin:/bin", SCRIPT: reaperScript },
@@ -173,10 +173,10 @@ export class Reaper {
     this.#shell = shell;
     shell.unref();
     if (shell.stdin instanceof Socket) shell.stdin.unref();
-    // A broken pipe is followed by the exit.
+    // A broken pipe is always followed by `exit`.
     shell.stdin.on("error", () => undefined);
     shell.once("error", (error) => this.#gone(shell, error));
-    shell.once("exit", (code, signal) => this.#gone(shell, new Error(`It ended with ${signal ?? code}`)));
+    shell.once("exit", (code, signal) => this.#gone(shell, new Error(`Exited with ${signal ?? code}`)));
     for (const mark of this.#marks) shell.stdin.write(`? ${mark}\n`);
     for (const [pgid, watchers] of this.#groups) shell.stdin.write(`+ ${pgid}\n`.repeat(watchers));
   }
@@ -184,7 +184,7 @@ export class Reaper {
   #gone(shell: ChildProcess, error: Error): void {
     if (this.#shell !== shell) return;
     this.#shell = undefined;
-    this.#sayOnce(error, "The reaper of child processes ended and is started again");
+    this.#sayOnce(error, "The child process reaper exited; restarting it");
     this.#start();
   }
 
@@ -194,25 +194,28 @@ export class Reaper {
   }
 }
 
-/** The variable that carries the mark of a process. Its descendants inherit it. */
+/** The environment variable that carries a process's mark. Its descendants inherit it. */
 const markVariable = "KRON_SPAWN_MARK";
 
-/** How the marks begin that the process `ownerPid` gives. */
+/** Returns the prefix of the marks that `ownerPid` assigns. */
 function markPrefix(ownerPid: number, kind: ChildKind): string {
   return `${ownerPid}-${kind}-`;
 }
 
 /**
- * The script of the reaper: a POSIX shell that stores process groups while its owner lives, and ends them when its
- * input closes, which it does however the owner ends. Its only argument is the grace in tenths of a second.
+ * The reaper itself: a POSIX shell script that tracks process groups while its owner is alive, and kills them when its stdin closes, which
+ * happens however the owner exits. Its only argument is the grace period in tenths of a second.
  *
- * Input lines: `? <mark>` a process with this mark is about to be started; `! <mark>` it could not be; `+ <pgid>
- * [<mark>]` it was, as leader of this group; `- <pgid>` the group has ended.
+ * Input lines:
  *
- * An owner that is killed between the start of a process and its `+` leaves only a mark. Where `/proc` exists, the
- * script finds the groups of all processes with the mark in their environment. Its input closes only after the new process has loaded its
- * program, as until then the process has a copy of the pipe. The second search covers a kernel that is still loading
- * it.
+ * - `? <mark>`: a process with this mark is about to be spawned.
+ * - `! <mark>`: it failed to start.
+ * - `+ <pgid> [<mark>]`: it started, as the leader of this group.
+ * - `- <pgid>`: the group has exited.
+ *
+ * If the owner is killed between spawning a process and sending its `+`, only the mark is left. Where `/proc` exists, the script then finds
+ * the groups of all processes with that mark in their environment. Its stdin doesn't close until the new process has called exec, because
+ * until then that process holds a copy of the pipe. The second search covers a kernel that's still in the middle of the exec.
  */
 const reaperScript = `
 trap '' HUP INT QUIT TERM PIPE
@@ -276,67 +279,72 @@ done
 send KILL
 `;
 
-// Finds the processes that a child process has started: those in its process group, and on Linux also those that have left the group.
-// These still have its mark (`reaper.ts`) in their environment, unless they were given a new environment.
+// Finds a child's descendants: those in its process group and, on Linux, those that have left it. The latter still have its mark in their
+// environment, unless they were given a fresh one.
 
 const checkMs = 50;
 
-/** The process group `pgid` if it has a process, and the groups of all processes with this mark. */
+/** Returns group `pgid` if it still has any processes, plus the groups of all processes with this mark. */
 export function liveGroups(pgid: number, mark: string): number[] {
   if (process.platform !== "linux") return signalGroup(pgid, 0) ? [pgid] : [];
   const found = liveProcesses().filter(({ pid, group }) => group === pgid || hasMark(pid, mark));
   return [...new Set(found.map(({ group }) => group))];
 }
 
-/** The options of `spawn` for a child that leads its own group. Windows has no groups. There it gets a hidden console, which Ctrl-C does not reach. */
+/**
+ * `spawn` options for a child that leads its own process group. Windows has no groups, so it gets a hidden console that Ctrl-C can't reach.
+ */
 export const ownGroup = { detached: process.platform !== "win32", windowsHide: true } as const;
 
-/** Signals a child of `ownGroup` with its descendants. Windows has no signals: there they all end at once. Throws as `process.kill` does. */
+/**
+ * Signals an `ownGroup` child and its descendants. Windows has no signals, so there they're all killed immediately. Throws like
+ * `process.kill`.
+ */
 export function signalTree(child: ChildProcess, signal: NodeJS.Signals): void {
   const { pid, exitCode, signalCode } = child;
   if (pid === undefined) return;
   if (ownGroup.detached) {
     process.kill(-pid, signal);
   } else if (exitCode === null && signalCode === null) {
-    // Only while the child runs: Windows soon gives its id to another process.
+    // Only while the child is running, because Windows reuses PIDs quickly.
     const taskkill = `${process.env.SystemRoot}\\System32\\taskkill.exe`;
     spawnSync(taskkill, ["/pid", String(pid), "/t", "/f"], { stdio: "ignore", windowsHide: true, timeout: 5_000 });
     child.kill(signal);
   }
 }
 
-/** Sends a signal to a process group. False when there is none. */
+/** Signals a process group. Returns false if it doesn't exist. */
 export function signalGroup(pgid: number, signal: NodeJS.Signals | 0): boolean {
   try {
     return ownGroup.detached && pgid > 1 && process.kill(-pgid, signal);
   } catch {
-    // The group has ended.
+    // The group has exited.
     return false;
   }
 }
 
-/** Resolves with true when `isOver` says so, or with false after `timeoutMs`. */
+/** Resolves to true once `isOver` returns true, or to false after `timeoutMs`. */
 export async function poll(clock: Clock, timeoutMs: number, isOver: () => boolean): Promise<boolean> {
   const beginMs = clock.monotonicMs();
   while (!isOver()) {
     const waitedMs = clock.monotonicMs() - beginMs;
     if (waitedMs >= timeoutMs) return false;
-    // A check reads a file of each process of the machine, so checks become rarer.
+    // Each check reads a file for every process on the machine, so back off.
     const delayMs = Math.min(Math.max(checkMs, waitedMs / 10), timeoutMs - waitedMs);
     await new Promise<void>((resolve) => clock.wakeAfter(delayMs, resolve));
   }
   return true;
 }
 
-/** Whether the process `ownerPid` was killed, and child processes of this kind still run. Only Linux can find them. */
+/** Whether `ownerPid` was killed and left child processes of this kind running. Only works on Linux. */
 export function hasOrphans(ownerPid: number | undefined, kind: ChildKind): boolean {
   if (ownerPid === undefined || process.platform !== "linux") return false;
-  // In a container, this process may have the id of the killed one.
+  // In a container, this process may have the same PID as the one that was killed.
   if (ownerPid !== process.pid && readProcess(ownerPid) !== undefined) return false;
   return liveProcesses().some(({ pid }) => pid !== process.pid && hasMark(pid, markPrefix(ownerPid, kind)));
 }
 
-/** How long they can run. Their reaper counts its grace in steps, which take longer on a busy machine. */
+/** How long orphans can survive. Their reaper counts its grace period in sleeps, which take longer on a busy machine. */
 export const orphansMsMax = 2 * graceMsDefault;
 
 interface LiveProcess {
@@ -348,15 +356,15 @@ function liveProcesses(): LiveProcess[] {
   try {
     return readdirSync("/proc").flatMap((name) => (/^\d/.test(name) ? (readProcess(Number(name)) ?? []) : []));
   } catch {
-    // /proc is not mounted.
+    // /proc isn't mounted.
     return [];
   }
 }
 
-/** Undefined for a process that has ended, also if no parent has noticed that yet. */
+/** Returns undefined if the process has exited, including a zombie. */
 function readProcess(pid: number): LiveProcess | undefined {
   const stat = readOrEmpty(`/proc/${pid}/stat`);
-  // See proc_pid_stat(5). The name of the program may contain spaces, and ends with the last parenthesis.
+  // See proc_pid_stat(5). The command name can contain spaces, and ends at the last closing parenthesis.
   const [, state = "Z", , group] = stat.slice(stat.lastIndexOf(")")).split(" ");
   return state === "Z" ? undefined : { pid, group: Number(group) };
 }
@@ -369,7 +377,7 @@ function readOrEmpty(path: string): string {
   try {
     return readFileSync(path, "latin1");
   } catch {
-    // The process has ended, or belongs to another user.
+    // The process has exited, or belongs to another user.
     return "";
   }
 }

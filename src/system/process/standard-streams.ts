@@ -1,8 +1,8 @@
-/** Writes to standard output and standard error, for logs and for the output of commands. */
+/** Synchronous writes to stdout and stderr, for logs and CLI output. */
 
 import { writeSync } from "node:fs";
 
-/** The file descriptor of standard output or standard error. */
+/** The file descriptor of stdout or stderr. */
 export type StandardFile = 1 | 2;
 
 type Write = (file: StandardFile, bytes: Uint8Array) => void;
@@ -11,22 +11,25 @@ const fullPipePauseMs = 5;
 
 let write: Write = writeAndWait;
 
-/** Writes all `bytes` before it returns, as later output is lost when the process ends in this turn. Throws the system's error. */
+/**
+ * Writes all of `bytes` before returning, because buffered output would be lost if the process exited right afterward. Throws system
+ * errors.
+ */
 export function writeStandard(file: StandardFile, bytes: Uint8Array): void {
   write(file, bytes);
 }
 
-/** Makes `writeStandard` call `instead`, for a process that must not wait for the reader of its output. */
+/** Redirects `writeStandard` to `instead`, for a process that must not block on whoever reads its output. */
 export function divertStandard(instead: Write): void {
   write = instead;
 }
 
-/** Stops this thread for a moment, in which the reader of a full pipe can read. */
+/** Blocks this thread briefly, to give the reader of a full pipe time to drain it. */
 export function waitForReader(): void {
   Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, fullPipePauseMs);
 }
 
-/** Writes what the file takes at once, and returns the number of bytes: 0 for a full pipe that does not block. */
+/** Writes as much as the file accepts right now, and returns the byte count. That's 0 for a full non-blocking pipe. */
 export function writeSome(file: StandardFile, bytes: Uint8Array): number {
   try {
     return writeSync(file, bytes);
@@ -37,7 +40,7 @@ export function writeSome(file: StandardFile, bytes: Uint8Array): number {
 }
 
 function writeAndWait(file: StandardFile, bytes: Uint8Array): void {
-  // A console of Windows would read the bytes in its own code page. Node's stream converts them, and also writes at once.
+  // A Windows console would interpret the bytes in its own code page. Node's stream converts them, and is also synchronous.
   const stream = process.platform === "win32" ? process[file === 1 ? "stdout" : "stderr"] : undefined;
   if (stream?.isTTY === true) {
     stream.write(bytes);

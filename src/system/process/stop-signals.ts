@@ -1,23 +1,23 @@
-/** Handles signals of processes that run until they are stopped. */
+/** Graceful shutdown on SIGTERM and SIGINT. */
 
 import { constants } from "node:os";
 import type { Logger } from "../../ports.ts";
 import { nextTurn, systemClock } from "../system.ts";
 
-/** The actions for each signal. */
+/** Callbacks for `listenToSignals`. */
 export interface SignalActions {
-  /** The first SIGTERM or SIGINT. The second one ends the process at once, with the status of a process that a signal has ended. */
+  /** Called on the first signal. A second signal exits the process immediately, with status 128 + the signal number. */
   readonly stop: (signal: StopSignal) => void;
-  /** Whether a further signal does not count. Default: all count. */
+  /** Return true to ignore a repeated signal. By default, none is ignored. */
   readonly ignores?: (signal: StopSignal) => boolean;
-  /** Called for the second one, right before the end. */
+  /** Called on the second signal, just before the process exits. */
   readonly force?: (signal: StopSignal) => void;
 }
 
-/** The signals that ask a process to stop. */
+/** The signals that trigger a graceful shutdown. */
 export type StopSignal = "SIGTERM" | "SIGINT";
 
-/** Listens to signals. Returns a function that ends this. */
+/** Installs the signal listeners, and returns a function that removes them. */
 export function listenToSignals({ stop, ignores, force }: SignalActions): () => void {
   let isStopping = false;
   const ask = (signal: StopSignal) => (): void => {
@@ -33,7 +33,7 @@ export function listenToSignals({ stop, ignores, force }: SignalActions): () => 
     ["SIGTERM", ask("SIGTERM")],
     ["SIGINT", ask("SIGINT")],
   ];
-  // First, so that it still sees listeners that are called only once.
+  // Prepend, so that we run while `once` listeners are still registered and can count them.
   for (const [signal, listener] of listeners) process.prependListener(signal, listener);
   return () => {
     for (const [signal, listener] of listeners) process.off(signal, listener);
@@ -43,22 +43,23 @@ export function listenToSignals({ stop, ignores, force }: SignalActions): () => 
 const startEndMs = 2_000;
 
 /**
- * Ends the process after 2 s, with its exit code, unless the result is called. For a stop during the start: that may wait for a database or
- * another process that does not answer. As no run has begun, the next start continues as after a crash.
+ * Exits the process with its current exit code after 2 s, unless the returned function is called first. Use it for a signal during startup,
+ * which may be stuck on an unresponsive database or process. No run has started yet, so the next start just recovers as it would from a
+ * crash.
  */
 export function exitSoon(): () => void {
   return systemClock().wakeAfter(startEndMs, () => process.exit(), false);
 }
 
-/** The part of a runtime that `endBySignals` needs. */
+/** The subset of `Kron` that `endBySignals` uses. */
 interface Stoppable {
   runtime(): Promise<{ readonly running: number }>;
   shutdown(): Promise<void>;
 }
 
-/** Turns of the event loop until a process gets a signal that it has sent to itself. */
+/** Event loop iterations to allow for a process to receive a signal that it sent to itself. */
 const turnsToSend = 5;
-/** How many runtimes of this process listen to signals. The last one to close ends the process. */
+/** The number of runtimes in this process that are handling signals. The last one to shut down exits the process. */
 let listening = 0;
 
 /** The Next.js listeners that are held back while `listening` is above zero. */
@@ -83,7 +84,7 @@ function restoreNextListeners(): void {
   heldListeners.clear();
 }
 
-/** How many listeners the application has for a signal. Those of the package signal-exit only wait for the end of the process. */
+/** Counts the application's listeners for `signal`. Excludes those from the signal-exit package, which only observe the exit. */
 function ownListeners(signal: StopSignal): number {
   const versions: unknown[] = [
     Reflect.get(globalThis, Symbol.for("signal-exit emitter")),
@@ -94,9 +95,11 @@ function ownListeners(signal: StopSignal): number {
 }
 
 /**
- * Shuts the runtime down at a signal, and then ends the process: with 0, or 1 if the shutdown failed. If the application also listens to
- * the signal, it decides when the process ends. When the shutdown has begun, `onSignal` gets a function that tells whether this is so.
- * Returns a function that waits for the end of such a shutdown, if one has begun.
+ * Shuts the runtime down on a signal, then exits with status 0, or 1 if the shutdown failed. If the application has its own listener for
+ * the signal, exiting is left to the application. Once the shutdown has started, `onSignal` receives a function that reports whether that's
+ * the case.
+ *
+ * Returns a function that waits for a signal-triggered shutdown, if one is in progress.
  */
 export function endBySignals(
   runtime: Stoppable,
@@ -106,7 +109,7 @@ export function endBySignals(
 ): () => Promise<void> {
   let isStarting = true;
   let isLeftToOthers = false;
-  /** The listeners of the application that stay after the first signal. */
+  /** The application's listeners that are still registered after the first signal. */
   let staying: { readonly signal: StopSignal; readonly count: number } | undefined;
   let stopNoting = (): void => undefined;
   const stop = async (signal: StopSignal): Promise<void> => {
@@ -114,44 +117,44 @@ export function endBySignals(
     queueMicrotask(() => {
       staying = { signal, count: ownListeners(signal) };
     });
-    // A listener that is done sends its signal at once. A later signal is from the user.
+    // A listener that has finished re-sends the signal right away. Any later signal must be from the user.
     const noteSoon = async (): Promise<void> => {
       for (let turn = 0; turn < turnsToSend; turn += 1) await nextTurn();
       noteRemovals(signal);
     };
     process.on("removeListener", noteSoon);
     stopNoting = () => void process.off("removeListener", noteSoon);
-    // Others that listen may need more time: the application, or a runtime with runs.
+    // Don't force an exit if the application or another runtime is listening too, since they may need more time.
     const stay = isStarting && !isLeftToOthers && listening === 1 ? exitSoon() : undefined;
     const warn = ({ running }: { readonly running: number }): void => {
       if (running === 0) return;
       stay?.();
       const runs = running === 1 ? "1 run" : `${running} runs`;
-      logger.warn({}, `Waiting for ${runs} to end; a second ${signal} ends the process at once`);
+      logger.warn({}, `Waiting for ${runs} to finish; send ${signal} again to exit immediately`);
     };
     try {
-      // The shutdown does not wait for this, as the process that runs the timers may be away.
+      // Don't make the shutdown wait for this, because the leader may be unreachable.
       runtime.runtime().then(warn, () => undefined);
       const closed = runtime.shutdown();
       // Next.js doesn't close its server until we're done, so there is no point in waiting for that.
       onSignal(() => isLeftToOthers && !heldListeners.has(signal));
       await closed;
     } catch (error) {
-      logger.error({ err: error }, "The runtime could not be closed properly");
+      logger.error({ err: error }, "Failed to shut down cleanly");
       process.exitCode = 1;
     }
     const exitNext = heldListeners.get(signal);
     forget();
-    // The last listener may be done just now. Its signal would then come too late to be heard.
+    // The last listener may have only just finished, in which case its re-sent signal would arrive after we've stopped listening.
     noteRemovals(signal);
     if (listening > 0) return;
     if (exitNext !== undefined) exitNext(signal);
-    // The signal itself would not end the first process of a container.
+    // Re-sending the signal wouldn't terminate PID 1 in a container.
     else if (!isLeftToOthers) process.exit();
   };
   /**
-   * Whether listeners were removed since the last look. NestJS and terminus remove theirs when they are done, and send the signal again to
-   * end the process.
+   * Returns whether any listeners were removed since the last check. NestJS and terminus remove theirs when they finish, then re-send the
+   * signal to terminate the process.
    */
   const noteRemovals = (signal: StopSignal): boolean => {
     const count = ownListeners(signal);
@@ -178,7 +181,7 @@ export function endBySignals(
   };
   holdNextListeners();
   listening += 1;
-  // Without a runtime, signals have their default effect again.
+  // If startup fails, restore the default signal behavior.
   started.then(() => {
     isStarting = false;
   }, forget);
