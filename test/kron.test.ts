@@ -307,9 +307,9 @@ test("on() refuses unknown events, with a suggestion", () => {
       return isKronError(error, "KRON_OPTION_INVALID") ? error.hint : String(error);
     }
   };
-  assert.is(hintOf(listen("RUN_SUCCEEDED")), 'Listen to "run" and check the type of each event');
+  assert.is(hintOf(listen("RUN_SUCCEEDED")), 'Listen for "run" and check each event\'s type');
   assert.is(hintOf(listen("mised")), "Did you mean missed?");
-  assert.is(hintOf(listen("nonsense")), "docs/guide/events.md describes them");
+  assert.is(hintOf(listen("nonsense")), "See docs/guide/events.md");
   for (const name of ["run", "error", "shutdown", "removeListener"]) assert.is(hintOf(listen(name)), "taken");
   assert.is(kron.listenerCount("run"), 1);
 });
@@ -322,7 +322,7 @@ test("a listener that throws affects no others, and is logged", async () => {
   });
   await kron.start();
   assert.is((await kron.schedule("t", { every: "1h" }, silent)).action, "created");
-  assert.equal(logged, ["A listener threw"]);
+  assert.equal(logged, ["An event listener threw an error"]);
   await kron.shutdown();
 });
 

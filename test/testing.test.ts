@@ -143,7 +143,7 @@ test("advance() gives up on work that does not end", async () => {
     const forget = clock.onIdle(check);
     assert.match(
       (await failureOf(clock.advance(1))).message,
-      /still under way after 20 ms of real time, at 2026-01-01T/,
+      /Still busy after 20 ms of real time \(virtual time: 2026-01-01T/,
     );
     forget();
     await clock.advance(1);
@@ -157,7 +157,7 @@ test("advance() reports that time no longer moves", async () => {
     clock.wakeAfter(0, again);
   };
   clock.wakeAfter(5, again);
-  assert.match((await failureOf(clock.advance(10))).message, /^Time stands still at 2026-01-01T00:00:00.005Z/);
+  assert.match((await failureOf(clock.advance(10))).message, /^Virtual time is stuck at 2026-01-01T00:00:00.005Z/);
 });
 
 test("advance() rejects with an error of a due function, and can continue", async () => {
@@ -192,7 +192,7 @@ test("advanceTo() goes to an instant of the wall clock, and not back", async () 
   assert.is(clock.monotonicMs(), 60 * minuteMs);
   const error = await failureOf(clock.advanceTo(startMs));
   assert.ok(isKronError(error, "KRON_OPTION_INVALID"));
-  assert.match(error.message, /^Expected an instant from 2026-01-01T01:00:00.000Z on$/);
+  assert.match(error.message, /^Cannot advance to a time in the past: the clock is at 2026-01-01T01:00:00.000Z$/);
 });
 
 test("set() and jumpWall() move the wall clock alone", async () => {

@@ -44,7 +44,7 @@ test("a follower passes changes on to the leader, and sees them at once", async 
   equal(await timersAt(other), [["report", "paused"]]);
   const refused = await kronBeside(["timer", "trigger", "raport", "--data-dir", follower.dataDir]);
   is(refused.exitCode, 3);
-  match(refused.stderr, /"raport" is not known[\s\S]*hint: .*"report"/);
+  match(refused.stderr, /"raport" not found[\s\S]*hint: .*"report"/);
 });
 
 test("the dashboard of a follower shows the cluster, and passes changes on", async () => {

@@ -139,11 +139,11 @@ test("all errors are reported at once, each with its path", () => {
 test("a timer with a callback, or timers in another form than an object, are refused", () => {
   assert.match(
     problems({ timers: { a: { every: "5s" } } })[0]?.message ?? "",
-    /module, command, http and task, got none/,
+    /^Missing target: .* module, command, http, or task/,
   );
   for (const name of ["fn", "func", "handler"]) {
     const [problem] = problems({ timers: { a: { every: "5s", command: ["true"], [name]: "x" } } });
-    assert.match(problem?.hint ?? "", /^Callbacks belong to applications/);
+    assert.match(problem?.hint ?? "", /^Callbacks can only be registered from code/);
   }
   assert.equal(paths({ timers: [] }), ["timers"]);
   assert.equal(paths("x"), ["default"]);
@@ -170,7 +170,7 @@ test("a single problem is reported in full, with its hint", () => {
     assert.unreachable();
   } catch (error) {
     assert.ok(isKronError(error, "KRON_CONFIG_INVALID"));
-    assert.match(error.message, /^\/x\/kron\.config\.js: drian: Expected an option of a configuration/);
+    assert.match(error.message, /^\/x\/kron\.config\.js: drian: Unknown config option/);
     assert.is(error.hint, "Did you mean drain?");
   }
 });

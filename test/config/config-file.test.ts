@@ -87,8 +87,8 @@ test("defineConfig() is found beside the configuration, and it is said how when 
 });
 
 test("two configurations, none where one was asked for, and other formats are refused", async () => {
-  assert.match((await refusal("absent.json")).message, /there is no file/);
-  assert.match((await refusal(".")).message, /Expected a file/);
+  assert.match((await refusal("absent.json")).message, /Config file not found/);
+  assert.match((await refusal(".")).message, /not a regular file/);
   assert.match((await refusal(write("kron.config.yaml", "a: 1"))).message, /got \.yaml/);
   write("kron.config.json", "{}");
   write("kron.config.mjs", "export default {};");
@@ -98,17 +98,17 @@ test("two configurations, none where one was asked for, and other formats are re
 });
 
 test("files that cannot be loaded are reported with the reason", async () => {
-  assert.match((await refusal(write("a.json", '{"a":}'))).message, /Expected JSON in .*a\.json/);
-  assert.match((await refusal(write("b.mjs", "throw new Error('boom');"))).message, /to load: boom/);
-  assert.match((await refusal(write("c.mjs", "export const x = 1;"))).message, /export a configuration as default/);
-  assert.match((await refusal(write("d.mjs", "export default {"))).message, /to load: /);
+  assert.match((await refusal(write("a.json", '{"a":}'))).message, /Invalid JSON in .*a\.json/);
+  assert.match((await refusal(write("b.mjs", "throw new Error('boom');"))).message, /Cannot load .*b\.mjs: boom/);
+  assert.match((await refusal(write("c.mjs", "export const x = 1;"))).message, /no default export/);
+  assert.match((await refusal(write("d.mjs", "export default {"))).message, /Cannot load .*d\.mjs: /);
 });
 
 test("a file that every user can write is refused", async () => {
   const path = write("kron.config.json", "{}");
   chmodSync(path, 0o666);
   const error = await refusal();
-  assert.match(error.message, /every user can write/);
+  assert.match(error.message, /world-writable/);
   assert.is(error.hint, `chmod o-w ${path}`);
 });
 
@@ -120,7 +120,7 @@ test("a file that never loads is given up", async () => {
     virtual.advance("31s"),
     loading.then(
       () => assert.unreachable(),
-      (error: Error) => assert.match(error.message, /within 30 s/),
+      (error: Error) => assert.match(error.message, /Timed out loading .* after 30 s/),
     ),
   ]);
 });

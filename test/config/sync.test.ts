@@ -188,7 +188,7 @@ test("marks that cannot be read stop a sync with a way out", async () => {
       () => assert.unreachable(text),
       (error: { code?: string; hint?: string }) => {
         assert.is(error.code, "KRON_DIR_UNUSABLE");
-        assert.match(error.hint ?? "", /Remove the file/);
+        assert.match(error.hint ?? "", /Delete the file/);
       },
     );
     assert.is(readFileSync(join(dataDir, marksName), "utf8"), before);

@@ -131,7 +131,7 @@ test("logs that cannot be removed are reported once, and cause no further work",
   mkdirSync(join(path, "logs/runs/t", `${runId(2)}.log`), { recursive: true });
   logs.fileOf("t", runId(3));
   await clock.advance("2h");
-  assert.equal(warnings, ["Logs of runs cannot be kept within their limits"]);
+  assert.equal(warnings, ["Cannot enforce the retention limits for run logs"]);
 });
 
 test("many timers without output take no memory, and existing folders are still cleaned", async () => {

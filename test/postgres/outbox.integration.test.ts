@@ -422,7 +422,7 @@ test("a row changes only one-shots of its task, whichever process takes it over"
     const payloadOnly = { id: "daily", every: "1d", task: "note", payload: 1 };
     const refusals = await refusalsOf(pool, schema, [...changes, payloadOnly, weekly, weekly]);
     const refused = refusals.map(
-      (text) => /^(?:Timer|The id) "(\w+)" (?:exists and is no one-shot|belongs to)/.exec(text)?.[1],
+      (text) => /^(?:Timer|The ID) "(\w+)" (?:already exists and isn't a one-time job|belongs to)/.exec(text)?.[1],
     );
     equal(refused, ["callback", "command", "daily", "other", "daily"]);
     const after = await kron.list();
@@ -465,7 +465,7 @@ test("the id of another task is refused in the transaction, and a row with it st
     { task: "invoice", id: "42" },
     { task: "note", id: "42" },
   ]);
-  equal(refusals, ['The id "42" belongs to a one-shot of the task "note", so "invoice" cannot have it']);
+  equal(refusals, ['The ID "42" belongs to a one-time timer for task "note", so task "invoice" can\'t use it']);
   await kron.shutdown();
 });
 

@@ -165,7 +165,7 @@ test("a question before the start does not repeat the warnings of changes that w
   await kron.start();
   await kron.shutdown();
   assert.equal(warnings, [
-    "t: the run of 2020-01-01T00:00:00.000Z was missed; it was too late to run, see the option misfire",
+    "t: missed the run due at 2020-01-01T00:00:00.000Z; too late to run (see the misfire option)",
   ]);
 });
 

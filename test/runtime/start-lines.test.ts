@@ -61,7 +61,7 @@ test("a start after a crash says what it has read and what was interrupted, and 
   );
   assert.deepEqual([stop?.message, stop?.entries, stop?.interruptedRuns], ["The engine has stopped", 0, 0]);
   assert.deepEqual(
-    second.all(/attempt was lost/).map((line) => [line.level, line.timerId, line.runId, line.isRepeated]),
+    second.all(/Attempt interrupted/).map((line) => [line.level, line.timerId, line.runId, line.isRepeated]),
     [["debug", "busy", runId, true]],
   );
 

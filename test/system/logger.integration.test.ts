@@ -101,7 +101,7 @@ test("defaultLogger() writes in the format that KRON_LOG_FORMAT names", async ()
   const [plain, journal, json, refusal, usual] = text.split("\n");
   assert.equal([plain, journal], ["kron: said", "<4>kron: said"]);
   for (const line of [json, usual]) assert.is((JSON.parse(line ?? "") as { msg: string }).msg, "said");
-  assert.match(refusal ?? "", /KRON_LOG_FORMAT is \\"xml\\", which is not a format/);
+  assert.match(refusal ?? "", /Unknown KRON_LOG_FORMAT \\"xml\\"/);
 });
 
 test("defaultLogger() loses no line of a process that ends at once", async () => {
@@ -117,7 +117,7 @@ test("defaultLogger() follows KRON_LOG_LEVEL", async () => {
   assert.is((await linesOf(code, "DEBUG")).length, 2);
   assert.is((await linesOf(code, "silent")).length, 0);
   const [first, second] = await linesOf(code, "lound");
-  assert.match(String(first?.msg), /^KRON_LOG_LEVEL is "lound", which is not a level; using "warn"$/);
+  assert.match(String(first?.msg), /^Unknown KRON_LOG_LEVEL "lound"; using "warn"$/);
   assert.is(second?.msg, "e");
 });
 

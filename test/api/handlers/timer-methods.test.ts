@@ -29,7 +29,7 @@ test("an unknown id has a hint with the closest existing one", async () => {
   await service.rig.add("nightly", { every: "1h" });
   for (const name of ["timer.get", "timer.pause", "timer.resume", "timer.cancel", "timer.trigger", "timer.next"]) {
     const said = await refusal(service, name, { id: "nigthly" }, "KRON_TIMER_NOT_FOUND");
-    is(said, 'Timer "nigthly" is not known; Did you mean "nightly"?', name);
+    is(said, 'Timer "nigthly" not found; Did you mean "nightly"?', name);
   }
   match(await refusal(service, "timer.get", { id: "?" }, "KRON_TIMER_NOT_FOUND"), /`kron timer list`/);
   match(await refusal(service, "timer.get", { id: 5 }, "KRON_OPTION_INVALID"), /Expected id to be a string, got 5/);

@@ -82,10 +82,10 @@ test("after an edit every overdue run uses the new configuration", async () => {
 
 test("it logs each warning once", async () => {
   const run = start(place({ timers: { print: { every: "1h", task: "print" } } }));
-  await run.said(/No process has the task/);
+  await run.said(/No process has a handler for task/);
   run.child.kill("SIGTERM");
   await run.ended();
-  assert.is(run.stderr.match(/No process has the task/g)?.length, 1);
+  assert.is(run.stderr.match(/No process has a handler for task/g)?.length, 1);
 });
 
 test("in the journal of systemd it writes short lines with priorities", async () => {

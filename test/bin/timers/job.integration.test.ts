@@ -166,13 +166,10 @@ test("an unknown id leads to exit code 3, with the closest existing one", () => 
   for (const verb of ["status", "history", "next"]) {
     const { exitCode, stdout, stderr } = kron(look("timer", verb, "nighly"));
     assert.equal([exitCode, stdout], [3, ""]);
-    assert.is(stderr, text('kron: Timer "nighly" is not known', 'hint: Did you mean "nightly"?'));
+    assert.is(stderr, text('kron: Timer "nighly" not found', 'hint: Did you mean "nightly"?'));
   }
   const far = kron(look("timer", "status", "\u001b[2J"));
-  assert.is(
-    far.stderr,
-    text('kron: Timer "\\u001b[2J" is not known', "hint: `kron timer list` shows the ids of all timers"),
-  );
+  assert.is(far.stderr, text('kron: Timer "\\u001b[2J" not found', "hint: Run `kron timer list` to see all timer IDs"));
 });
 
 test("a directory that is not there, or holds no journal, leads to 3 and stays as it is", () => {
@@ -234,7 +231,7 @@ test("timer history says how an attempt was ended that did not stop", async () =
   await clock.advance("10s");
   await runtime.shutdown();
   const { stdout } = kron(["timer", "history", "deaf", "--data-dir", dataDir]);
-  assert.match(stdout, / DEAD .* TIMED_OUT: KronError: Attempt 1 of run_\w+ took longer than 1000 ms, given-up\n$/);
+  assert.match(stdout, / DEAD .* TIMED_OUT: KronError: Attempt 1 of run_\w+ timed out after 1000 ms, given-up\n$/);
   const { entries } = kronJson(["timer", "history", "deaf", "--data-dir", dataDir]);
   const [{ failures }] = entries as [{ failures: { ending: string }[] }];
   assert.is(failures[0]?.ending, "given-up");

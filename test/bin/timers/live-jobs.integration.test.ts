@@ -216,7 +216,7 @@ test("run list shows unfinished runs, and run cancel ends them", async () => {
   assert.equal([ended, outcome, reason], [runId, "CANCELLED", "requested"]);
   const { exitCode, stderr } = kron(["run", "cancel", runId, ...at]);
   assert.is(exitCode, 3);
-  assert.match(stderr, /is not known, or has ended\nhint: /);
+  assert.match(stderr, /doesn't exist or has already finished\nhint: /);
 });
 
 test("retry begins the next attempt of a failed run", async () => {

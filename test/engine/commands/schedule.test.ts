@@ -84,7 +84,7 @@ test("a cron is completed after its last year, and the result says so if it is o
   await rig.add("last", { cron: "0 0 0 31 12 ? 2026" });
   await rig.add("typo", { cron: "0 0 0 1 6 ? 2025" });
   await rig.add("boot", { cron: "@reboot" });
-  assert.equal(rig.warnings, ["All times of this schedule have passed; it never runs"]);
+  assert.equal(rig.warnings, ["This schedule has no future occurrences, so the timer will never run"]);
   assert.is(rig.view("last").state, "scheduled");
   await rig.clock.advance("3d");
   assert.equal([rig.view("last").state, rig.view("last").succeededCount], ["completed", 1]);
@@ -266,7 +266,7 @@ test("the run in flight at a crash is lost and retried", async () => {
     "RUN_SUCCEEDED 2",
   ]);
   const failures = rig.history("t")[0]?.failures.map(({ outcome, error }) => [outcome, error.message]);
-  assert.equal(failures, [["LOST", "The process ended before the attempt did"]]);
+  assert.equal(failures, [["LOST", "The process exited before the attempt finished"]]);
 });
 
 test("@reboot is due once at each start", async () => {

@@ -286,7 +286,7 @@ for (const isRemote of [false, true]) {
     app.halt("stopped");
     await rig.clock.advance("12s");
     equal([healthy.began[0], lastEvent(rig), app.closings], [2.001, "RUN_SUCCEEDED 2", ["closed"]]);
-    match(rig.history("t")[0]?.failures[0]?.error.message ?? "", "The app (pid 7) was silent for 10 s");
+    match(rig.history("t")[0]?.failures[0]?.error.message ?? "", "The app (pid 7) was unresponsive for 10 s");
     await app.wake();
     await app.connect();
     ok(isKronError(work.contexts[0]?.signal.reason, "KRON_RUNNER_LOST"));

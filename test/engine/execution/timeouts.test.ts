@@ -91,7 +91,7 @@ test("an attempt that had to wait times out after executing for its timeout, and
   assert.is(threads.abortedAtMs.get("t1"), 5_000);
   const [failure] = rig.history("t1")[0]?.failures ?? [];
   assert.equal([failure?.outcome, failure?.durationMs], ["TIMED_OUT", 5_000]);
-  assert.match(failure?.error.message ?? "", /took longer than 2000 ms, after it had waited 3000 ms to begin$/);
+  assert.match(failure?.error.message ?? "", /timed out after 2000 ms \(not counting 3000 ms spent queued\)$/);
   assert.equal(failure?.error.details, { waitedMs: 3_000 });
 });
 
@@ -108,7 +108,7 @@ test("an attempt without a wait times out to the millisecond, and its error ment
     await rig.clock.advance("1999ms");
     assert.is(rig.targets.last.aborts.length, 0, executing);
     await rig.clock.advance("1ms");
-    assert.match(rig.targets.last.aborts[0]?.message ?? "", /took longer than 2000 ms$/, executing);
+    assert.match(rig.targets.last.aborts[0]?.message ?? "", /timed out after 2000 ms$/, executing);
   }
 });
 

@@ -340,7 +340,7 @@ test("expect tells once of a timer without a success in time, whatever the reaso
   await rig.clock.advance("5h");
   assert.equal(rig.lines, ["04:00:10 late 4 slow,dies,no-process,hangs", "04:01:10 recovered 1 slow"]);
   assert.match(rig.sent[0]?.text ?? "", "slow: due 2026-01-01 02:00:00 UTC, no success within 2h");
-  assert.ok(rig.warnings.includes("dies: it is late, and has not succeeded when it was expected to"));
+  assert.ok(rig.warnings.includes("dies: late; no successful run by the expected time"));
   await rig.clock.advance("1d");
   assert.equal(rig.lines.slice(2), ["04:00:10 late 1 slow", "04:01:10 recovered 1 slow"]);
   rig.check();
@@ -505,7 +505,7 @@ test("expect of a job counts in place of that of its task, and ends with the opt
   rig.engine.taskDefaults.set("nobody", { expect: { within: "1h" } });
   await rig.enqueue("own", { task: "nobody", expect: { within: "1m" } });
   await rig.enqueue("of-task", { task: "nobody" });
-  const lateIds = () => rig.warnings.filter((line) => line.includes("is late")).map((line) => line.split(":")[0]);
+  const lateIds = () => rig.warnings.filter((line) => line.includes(": late;")).map((line) => line.split(":")[0]);
   await rig.clock.advance("59m");
   assert.equal(lateIds(), ["own"]);
   await rig.clock.advance("2m");
@@ -529,7 +529,7 @@ test("a notification is made with its cause, and sent once by whichever engine l
   next.restart();
   await next.clock.advance("1h");
   assert.equal([rig.lines, next.lines], [[], ["00:00:10 dead 1 t"]]);
-  assert.match(next.warnings.join(), "the rules of an earlier start stay in use");
+  assert.match(next.warnings.join(), "the previously stored rules still apply");
 });
 
 test("notify: [] removes the rules, and equal rules are not written again", async () => {

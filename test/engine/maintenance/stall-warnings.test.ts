@@ -15,7 +15,7 @@ test("timers without a callback are reported soon after the start", async () => 
   const [error, ...others] = rig.eventsOf("warning");
   assert.is(error?.code, "KRON_CALLBACK_MISSING");
   assert.match(error?.message ?? "", /^6 timers have no callback, so they cannot run: remind:1, .*, remind:5, …$/);
-  assert.match(error?.hint ?? "", "kron.task(name, callback)");
+  assert.match(error?.hint ?? "", "kron.task(name, handler)");
   assert.is(rig.warnings.length, 1);
   assert.equal(others, []);
   assert.is(rig.view("remind:1").state, "orphaned");
@@ -48,15 +48,19 @@ test("a task without a process is reported: at the start, when a job has waited,
   assert.equal(told, [
     [
       "KRON_TASK_MISSING",
-      'No process has the task "digest", so one timer cannot run',
-      'Call kron.task("digest", …) at each start, or start a process that has the task',
+      'No process has a handler for task "digest", so 1 timer cannot run',
+      'Call kron.task("digest", …) on every start, or start a process that defines the task',
     ],
     [
       "KRON_TASK_MISSING",
-      'No process has the task "print", so 2 timers cannot run',
-      'Call kron.task("print", …) at each start, or start a process that has the task',
+      'No process has a handler for task "print", so 2 timers cannot run',
+      'Call kron.task("print", …) on every start, or start a process that defines the task',
     ],
-    ["KRON_TASK_MISSING", 'No process has the task "remnid", so one timer cannot run', 'Did you mean "remind"?'],
+    [
+      "KRON_TASK_MISSING",
+      'No process has a handler for task "remnid", so 1 timer cannot run',
+      'Did you mean "remind"?',
+    ],
   ]);
   assert.equal(
     ["digest", "a", "c"].map((id) => rig.view(id).state),
@@ -77,7 +81,7 @@ test("runs that hold all slots are reported after another run has waited for a m
     assert.is(errors.at(-1)?.code, "KRON_SLOTS_TAKEN");
     assert.match(
       errors.at(-1)?.message ?? "",
-      /^2 runs hold all slots, and 1 timers wait for one: hook:1\/run_\w+, hook:2/,
+      /^2 runs are holding all slots, and 1 timer is waiting: hook:1\/run_\w+, hook:2/,
     );
     assert.is(rig.view("backup").state, "waiting");
     for (const end of release.splice(0)) end();
@@ -120,7 +124,7 @@ test("a write that does not end is reported as the cause, and not runs that hold
   rig.log.isHeld = true;
   await rig.clock.advance("2m");
   const [error] = rig.eventsOf("warning");
-  assert.is(error?.message, "No run begins, as the last starts are not durable yet, and 1 timers wait");
+  assert.is(error?.message, "No runs can start until earlier starts have been written to the log; 1 timer is waiting");
 });
 
 test("a run that continues after its timeout is not reported, as it holds no slot", async () => {
@@ -131,7 +135,7 @@ test("a run that continues after its timeout is not reported, as it holds no slo
   for (const id of ["hook", "backup"]) await rig.add(id, { after: 0 }, hang);
   await rig.clock.advance("2m");
   const [error] = rig.eventsOf("warning");
-  assert.match(error?.message ?? "", /^1 runs hold all slots, and 1 timers wait for one: hook\/run_\w+$/);
+  assert.match(error?.message ?? "", /^1 run is holding all slots, and 1 timer is waiting: hook\/run_\w+$/);
 });
 
 test("runs that fill the only process with a callback are reported, too", async () => {
@@ -148,7 +152,10 @@ test("runs that fill the only process with a callback are reported, too", async 
   await rig.clock.advance("2m");
   const [error, ...others] = rig.eventsOf("warning");
   assert.is(error?.code, "KRON_SLOTS_TAKEN");
-  assert.match(error?.message ?? "", /^1 runs fill process 7, and 2 timers wait for a slot there: hook\/run_\w+$/);
+  assert.match(
+    error?.message ?? "",
+    /^1 run is holding all slots in process 7, and 2 timers are waiting: hook\/run_\w+$/,
+  );
   assert.equal(others, []);
 });
 
@@ -166,9 +173,9 @@ test("at the level debug, a due timer that waits is logged with the reason; at o
     await rig.settle(rig.commands.trigger("busy", undefined, 0));
     await rig.clock.advance("5s");
     const expected = [
-      "second: all slots are taken",
-      "busy: other runs of it come first",
-      "alone: no process has its callback",
+      "second: all slots are busy",
+      "busy: waiting for its other runs",
+      "alone: no process has registered its callback",
     ];
     assert.equal([...lines], isOn ? expected : []);
   }

@@ -180,9 +180,9 @@ test("what was missed is in the log, and its timer is not completed until a run 
   }
   await rig.clock.advance("2m");
   assert.equal(rig.warnings.toSorted(), [
-    "hourly: 47 runs from 2026-01-01T01:00:00.000Z on were missed; it was too late to run, see the option misfire",
-    "new year: the run of 2026-01-01T12:00:00.000Z was missed; it was too late to run, see the option misfire",
-    "once: the run of 2026-01-01T01:00:00.000Z was missed; it was too late to run, see the option misfire",
+    "hourly: missed 47 runs starting at 2026-01-01T01:00:00.000Z; too late to run (see the misfire option)",
+    "new year: missed the run due at 2026-01-01T12:00:00.000Z; too late to run (see the misfire option)",
+    "once: missed the run due at 2026-01-01T01:00:00.000Z; too late to run (see the misfire option)",
   ]);
   assert.equal([rig.view("once").state, rig.view("new year").state], ["missed", "missed"]);
   for (const [payload, state] of [

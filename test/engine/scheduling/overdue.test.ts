@@ -28,7 +28,7 @@ for (const overlap of ["delay", "skip", "queue"] as const) {
     const { rig, seen } = await deaf(overlap);
     await rig.clock.advance("5m");
     assert.is(rig.view("sync").state, "running");
-    assert.match(rig.warnings[0] ?? "", /still runs after its timeout/);
+    assert.match(rig.warnings[0] ?? "", /still running after its timeout/);
     await rig.clock.advance("1h");
     assert.is(seen.most, 1);
     assert.ok(seen.count >= 5, "it continues when the callback has ended");

@@ -172,7 +172,7 @@ test("the workers of a tenant do nothing for others, and their limits hold back 
   await rig.clock.advance("1s");
   assert.equal(
     rig.eventsOf("warning").map(({ message }) => message),
-    ['No process has the task "mail" for timers without a tenant, so 2 timers cannot run'],
+    ['No process that serves timers without a tenant has a handler for task "mail", so 2 timers cannot run'],
   );
   const work = new Work(rig, 100);
   rig.task("mail", work.run);

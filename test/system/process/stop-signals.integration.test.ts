@@ -34,7 +34,7 @@ test("start({ signals: true }) lets runs end at Ctrl-C, and then the process", a
   await running.line(/begun/);
   const ended = once(running.child, "close");
   running.child.kill("SIGINT");
-  await running.said(/Waiting for 1 run to end/);
+  await running.said(/Waiting for 1 run to finish/);
   running.child.stdin?.write("end");
   equal(await ended, [0, null]);
   equal(running.lines, ["begun", "done"]);
