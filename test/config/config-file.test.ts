@@ -93,7 +93,7 @@ test("two configurations, none where one was asked for, and other formats are re
   write("kron.config.json", "{}");
   write("kron.config.mjs", "export default {};");
   const error = await refusal();
-  assert.match(error.message, /got kron\.config\.mjs and kron\.config\.json/);
+  assert.match(error.message, /more than one config file in .*: kron\.config\.mjs and kron\.config\.json/);
   assert.match(error.hint ?? "", /--config/);
 });
 
