@@ -1,8 +1,8 @@
 /**
- * The dashboard: the login, the head, the banners, and the screen that the address names.
+ * The dashboard's root component: login, header, banners, and the screen selected by the URL.
  *
- * `connection.ts` hears a pulse each second. After a pulse that tells of a change, `useLive` asks for the screen again, and Preact changes
- * only what differs. The server gives facts; all sentences are made here, in the zone of the viewer.
+ * `connection.ts` receives a pulse (a status heartbeat) every second. When a pulse reports a change, `useLive` refetches the screen's data
+ * and Preact patches the DOM. The server sends only data. All text is composed here, in the user's time zone.
  */
 
 import type { VNode } from "preact";
@@ -41,7 +41,7 @@ const screens = new Map<string, (route: Route, zoneName: string) => Promise<Show
   ["search", searchScreen],
 ]);
 
-/** The whole page. */
+/** The root component. */
 export function App(): VNode | null {
   const redraw = useRedraw();
   useEvent(connection, "change", redraw);
@@ -51,7 +51,7 @@ export function App(): VNode | null {
   const { session, pulse, loss, login } = connection;
   const isLost = loss !== undefined;
   useEffect(() => {
-    // No pulse moves the times now.
+    // Pulses normally drive rendering, so tick locally while offline to keep the countdown moving.
     const ticks = isLost ? setInterval(redraw, 1_000) : undefined;
     return () => clearInterval(ticks);
   }, [isLost]);
@@ -69,7 +69,7 @@ export function App(): VNode | null {
     return loss === undefined ? <div class="loading" /> : <main>{problemScreen(loss.refusal).content}</main>;
   }
   const zone = knownZone(route.query.get("zone")) ?? knownZone(localZoneName()) ?? zones.get("UTC");
-  // Without a connection the page shows the past, so its time stands still.
+  // Use the last pulse's time, so relative times freeze along with the data while offline.
   const times = new Times(zone, pulse.nowMs);
   return (
     <ViewingContext.Provider value={{ session, pulse, times, isLost }}>
@@ -82,7 +82,7 @@ function Page({ route }: { readonly route: Route }): VNode {
   const { pulse, times } = useViewing();
   const main = useRef<HTMLElement>(null);
   const address = location.hash;
-  // The state of a screen, such as an open dialog, lasts as long as it shows the same thing.
+  // Keys the screen, so its state (such as an open dialog) survives as long as it shows the same resource.
   const thing = JSON.stringify([route.screen, route.id, route.query.get("run"), route.query.get("tenant")]);
   const live = useLive(address, async () => ({
     ...(await (screens.get(route.screen) ?? nowScreen)(route, times.zone.name)),
@@ -102,7 +102,7 @@ function Page({ route }: { readonly route: Route }): VNode {
     <>
       <header>
         <button type="button" class="skip" onClick={() => main.current?.focus()}>
-          To the content
+          Skip to content
         </button>
         <Head route={route} mayAsk={shown !== undefined || refusal !== undefined} />
         <div role="status">
@@ -110,16 +110,16 @@ function Page({ route }: { readonly route: Route }): VNode {
           {!pulse.isLive && (
             <div class="banner">
               <p>
-                <strong>Kron is not running.</strong> You see its files, as they were {times.at(pulse.lastAtMs)}.
-                Nothing can be changed until it starts.
+                <strong>Kron isn't running.</strong> Showing saved data from {times.when(pulse.lastAtMs)}. Actions are
+                disabled until Kron starts.
               </p>
             </div>
           )}
           {pulse.lacksLeader && (
             <div class="banner">
               <p>
-                <strong>This node knows no leader.</strong> What you see may be old. Without a leader, no run begins and
-                nothing can be changed.
+                <strong>This node can't reach a leader.</strong> The data may be stale. Until there's a leader, Kron
+                can't start runs or save changes.
               </p>
             </div>
           )}
@@ -127,7 +127,7 @@ function Page({ route }: { readonly route: Route }): VNode {
           {connection.loss === undefined && refusal !== undefined && !isMissing && (
             <div class="banner">
               <p>
-                <strong>This view is not up to date.</strong> {refusalWords(refusal)}
+                <strong>Couldn't refresh this page.</strong> {refusalWords(refusal)}
               </p>
             </div>
           )}
@@ -145,17 +145,17 @@ function Page({ route }: { readonly route: Route }): VNode {
 function LossBanner({ loss }: { readonly loss: Loss }): VNode {
   const { times } = useViewing();
   const nowMs = connection.nowMs();
-  const next = loss.retryAtMs > nowMs ? `Trying again in ${roughly(loss.retryAtMs - nowMs)}.` : "Trying again now.";
+  const next = loss.retryAtMs > nowMs ? `Retrying in ${roughly(loss.retryAtMs - nowMs)}.` : "Retrying now.";
   return (
     <div class="banner">
       <p>
-        <strong>No connection to Kron since {times.when(times.nowMs, true)}.</strong>{" "}
+        <strong>Offline since {times.when(times.nowMs, true)}.</strong>{" "}
         <span aria-live="off">
-          You see the state of {roughly(nowMs - times.nowMs)} ago. {next}
+          Showing data from {roughly(nowMs - times.nowMs)} ago. {next}
         </span>
       </p>
       <button type="button" onClick={() => connection.open()}>
-        Try now
+        Retry now
       </button>
     </div>
   );
@@ -166,21 +166,21 @@ function problemScreen(refusal: Refusal): Shown {
   const title = isUnknown
     ? "Not found"
     : refusal.code === undefined
-      ? "No connection to Kron"
-      : "Kron cannot show this";
+      ? "Can't connect to Kron"
+      : "Couldn't load this page";
   const content = (
     <div class="alone">
       <h1 class="lead">{title}.</h1>
       <p class="soft">{refusalWords(refusal)}</p>
       <p>
-        <a href={href("now", { tenant: connection.session === undefined ? "" : undefined })}>To the first page</a>
+        <a href={href("now", { tenant: connection.session === undefined ? "" : undefined })}>Back to dashboard</a>
       </p>
     </div>
   );
   return { title, content };
 }
 
-/** A new screen begins at its top, with the focus. Back returns to the place where the viewer was. */
+/** Scrolls to the top and moves focus on navigation. Going back restores the previous scroll position and the link that was clicked. */
 function useKeptPosition(
   main: { readonly current: HTMLElement | null },
   thing: string | undefined,
@@ -209,7 +209,7 @@ function useKeptPosition(
   }, [address, thing]);
 }
 
-/** `1` to `6` open the views, `/` goes to the search, `j` and `k` to the next and the previous row. */
+/** Keyboard shortcuts: `1` to `6` switch tabs, `/` focuses the search box, and `j` and `k` move to the next and previous row. */
 function pressKey(event: KeyboardEvent): void {
   const { key, target } = event;
   const isTyping = target instanceof Element && target.closest("input, textarea, select, dialog") !== null;

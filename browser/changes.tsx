@@ -1,4 +1,4 @@
-/** Buttons and dialogs that change something. A viewer who may only read gets none of them. */
+/** Action buttons and confirmation dialogs. Read-only users see none of them. */
 
 import type { ComponentChildren, VNode } from "preact";
 import { useId, useLayoutEffect, useRef, useState } from "preact/hooks";
@@ -14,7 +14,7 @@ interface ButtonProps extends Around {
   readonly isBusy?: boolean;
 }
 
-/** A button that changes something. It is disabled while no runtime answers, but keeps the focus. */
+/** An action button. While Kron is unreachable or stopped, it uses `aria-disabled` rather than `disabled`, so it keeps focus. */
 export function ChangeButton({
   look,
   isBusy = false,
@@ -31,7 +31,7 @@ export function ChangeButton({
   );
 }
 
-/** A button that opens a `Question`. */
+/** An action button that opens a `Question` dialog. */
 export function Asks({
   question,
   ...button
@@ -45,18 +45,18 @@ export function Asks({
   );
 }
 
-/** Props of a dialog. */
+/** Props shared by all dialogs. */
 export interface Closing {
   readonly close: () => void;
 }
 
-/** A dialog that asks before a change. It stays open and says why if the change is refused. */
+/** A confirmation dialog. If the action is rejected, the dialog stays open and shows the error. */
 export function Question(
   props: Around &
     Closing & {
       readonly title: string;
       readonly says: ComponentChildren;
-      /** The text of the button that calls `change`. */
+      /** Label for the button that calls `change`. */
       readonly yes: string;
       readonly change: () => Promise<unknown>;
     },
@@ -107,7 +107,7 @@ export function Question(
   );
 }
 
-/** "Run again" for work that has not failed. It asks first, as doing it twice may do harm. */
+/** The "Run again" button for work that didn't fail. It asks for confirmation, because a second run may repeat side effects. */
 export function AsksToRepeat({
   id,
   isBusy,
@@ -117,7 +117,7 @@ export function AsksToRepeat({
   readonly isBusy: boolean;
   readonly run: () => void;
 }): VNode {
-  const says = "Its latest run has not failed, so its work may be done a second time.";
+  const says = "The last run didn't fail, so this may repeat its side effects.";
   const question = (close: () => void): VNode => (
     <Question
       title={`Run ${shortId(id)} again?`}
@@ -134,16 +134,16 @@ export function AsksToRepeat({
   );
 }
 
-/** A run that the viewer starts. Its state appears where the click was. */
+/** Tracks a run that the user triggered, so its status can be shown inline. */
 export interface Started {
-  /** From the click until the run has ended. */
+  /** True from the click until the run finishes. */
   readonly isBusy: boolean;
   readonly hasSucceeded: boolean;
-  /** What has become of it; undefined before the click. */
+  /** The status message, or undefined before the click. */
   readonly words: VNode | undefined;
-  /** Follows a run that has begun. */
+  /** Tracks a run that has already been triggered. */
   follow(runId: string): void;
-  /** Follows the run that `call` starts. */
+  /** Calls `call` and tracks the run it triggers. */
   start(call: () => Promise<{ readonly runId: string }>): void;
 }
 
@@ -152,7 +152,7 @@ type Starting =
   | { readonly kind: "refused"; readonly why: string }
   | { readonly kind: "begun"; readonly runId: string; readonly atMs: number };
 
-/** Starts runs of the timer `id`, and follows the latest. */
+/** Triggers runs of timer `id` and tracks the most recent one. */
 export function useStarted(id: string): Started {
   const { times } = useViewing();
   const [state, setState] = useState<Starting>();
@@ -166,7 +166,7 @@ export function useStarted(id: string): Started {
     const [tone, text] = startedWords(state.atMs, explained, times);
     words = (
       <span class={tone}>
-        {text} <a href={runHref(id, runId)}>See the run</a>
+        {text} <a href={runHref(id, runId)}>View run</a>
       </span>
     );
   }
@@ -185,7 +185,7 @@ export function useStarted(id: string): Started {
   };
 }
 
-/** The result of a click in the place of `children`. Screen readers say it. */
+/** Shows an action's result instead of `children`, in a live region so that screen readers announce it. */
 export function Result({ words, children }: Around & { readonly words: ComponentChildren }): VNode {
   return (
     <>
@@ -203,21 +203,21 @@ function startedWords(
   const { entry, run, timer, usualMs } = explained ?? {};
   const error = isolated((entry ?? run)?.failures.at(-1)?.error.message.slice(0, 200) ?? "");
   if (entry?.outcome === "SUCCEEDED")
-    return ["", `Succeeded ${times.at(entry.finishedAtMs)}, after ${duration(entry.durationMs ?? 0)}.`];
+    return ["", `Succeeded ${times.at(entry.finishedAtMs)} in ${duration(entry.durationMs ?? 0)}.`];
   if (entry?.outcome === "DEAD") return ["bad", sentence(`Failed ${times.at(entry.finishedAtMs)}: ${error}`)];
   if (entry !== undefined) return ["warn", `The run was ${outcomeWords[entry.outcome]}.`];
-  const started = `Started by you ${times.at(atMs)}.`;
+  const started = `Triggered by you ${times.at(atMs)}.`;
   if (run?.retryAtMs !== undefined) {
     return [
       "warn",
       sentences(
         started,
         sentence(`Attempt ${run.attempt} failed: ${error}`),
-        `The next is ${times.away(run.retryAtMs)}.`,
+        `Next attempt ${times.away(run.retryAtMs)}.`,
       ),
     ];
   }
   if (run?.state === "waiting")
-    return ["warn", sentences(started, sentence(`It waits${timer?.delayedBy ? `: ${timer.delayedBy}` : ""}`))];
-  return ["live", sentences(started, usualMs !== undefined && `It usually takes ${duration(usualMs)}.`)];
+    return ["warn", sentences(started, sentence(`Waiting${timer?.delayedBy ? `: ${timer.delayedBy}` : ""}`))];
+  return ["live", sentences(started, usualMs !== undefined && `Usually takes ${duration(usualMs)}.`)];
 }

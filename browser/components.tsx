@@ -1,4 +1,4 @@
-/** Small parts that all screens use. Preact writes each value as text, so nothing that a user has given can become markup. */
+/** Shared components. Preact escapes every value it renders, so user data can't inject markup. */
 
 import { type ComponentChildren, Fragment, type VNode } from "preact";
 import { useRef, useState } from "preact/hooks";
@@ -8,17 +8,19 @@ import { useRedraw, useViewing } from "./live.ts";
 import { changedHref, readRoute, replaceQuery } from "./route.ts";
 import { sentence, sentences } from "./text.ts";
 
-/** What a screen shows. A screen is a function that asks the server and then gives this, so the former one stays until then. */
+/**
+ * A loaded screen. Each screen is an async function that fetches its data and returns this, so the previous screen stays up while it loads.
+ */
 export interface Shown {
   readonly title: string;
-  /** Whether it uses the whole width of the window. */
+  /** Use the full window width. */
   readonly isWide?: boolean;
-  /** False while the server still counts. */
+  /** False while the server is still aggregating, so the data may be partial. */
   readonly isWhole?: boolean;
   readonly content: VNode;
 }
 
-/** Props of a component that wraps others. */
+/** Props for a component that accepts children. */
 export interface Around {
   readonly children?: ComponentChildren;
 }
@@ -39,10 +41,13 @@ const signs = {
   none: ["", ""],
 } as const;
 
-/** The name of a sign. */
+/** The name of an icon. */
 export type SignName = keyof typeof signs;
 
-/** A sign has a shape and a colour, as colour alone says nothing to some viewers. The text beside it says the same. */
+/**
+ * A status icon. Each status has its own shape, so it doesn't rely on color. Hidden from screen readers, since the adjacent text says the
+ * same.
+ */
 export function Sign({ name }: { readonly name: SignName }): VNode {
   const [tone, path] = signs[name];
   return (
@@ -52,12 +57,12 @@ export function Sign({ name }: { readonly name: SignName }): VNode {
   );
 }
 
-/** The class with the colour of a sign. */
+/** Returns the CSS class for an icon's color. */
 export function toneOf(name: SignName): string {
   return signs[name][0];
 }
 
-/** An instant. The pointer on it shows it to the second. */
+/** A timestamp, with the exact time in a tooltip. */
 export function Time({ atMs, children }: Around & { readonly atMs: number }): VNode {
   const { times } = useViewing();
   return (
@@ -67,7 +72,7 @@ export function Time({ atMs, children }: Around & { readonly atMs: number }): VN
   );
 }
 
-/** The heading of a screen, its answer in words, and its controls. */
+/** A screen's heading, summary line, and controls. */
 export function Title({
   name,
   says,
@@ -84,10 +89,10 @@ export function Title({
   );
 }
 
-/** The way to this screen. The last step has no address. */
+/** Breadcrumbs. The last item is the current page and has no link. */
 export function Crumbs({ steps }: { readonly steps: readonly (readonly [name: string, href?: string])[] }): VNode {
   return (
-    <nav class="crumbs" aria-label="Way to this page">
+    <nav class="crumbs" aria-label="Breadcrumb">
       <ol>
         {steps.map(([name, href]) => (
           <li key={href}>{href === undefined ? name : <a href={href}>{name}</a>}</li>
@@ -97,7 +102,7 @@ export function Crumbs({ steps }: { readonly steps: readonly (readonly [name: st
   );
 }
 
-/** A part of a screen with a heading. `note` stands at the right of it. */
+/** A titled section. `note` appears to the right of the heading. */
 export function Section({
   name,
   note,
@@ -114,7 +119,7 @@ export function Section({
   );
 }
 
-/** Names with their values. Those without a value are left out. */
+/** A description list. Entries with an empty value are omitted. */
 export function Facts({ facts }: { readonly facts: readonly (readonly [string, ComponentChildren])[] }): VNode {
   return (
     <dl class="facts">
@@ -130,7 +135,7 @@ export function Facts({ facts }: { readonly facts: readonly (readonly [string, C
   );
 }
 
-/** Text with its own lines. It takes the focus, so that the keyboard can scroll it. */
+/** A preformatted block. It's focusable so that it can be scrolled with the keyboard. */
 export function Code({ wraps = false, children }: Around & { readonly wraps?: boolean }): VNode {
   return (
     <pre class={wraps ? "box wraps" : "box"} tabIndex={0}>
@@ -139,12 +144,12 @@ export function Code({ wraps = false, children }: Around & { readonly wraps?: bo
   );
 }
 
-/** A payload or a result as JSON. */
+/** Pretty-prints a payload or result as JSON. */
 export function jsonText(value: unknown): string {
   return JSON.stringify(value, undefined, 2) ?? "";
 }
 
-/** The command that does the same as the screen. `words` are quoted for a shell. */
+/** Shows the equivalent CLI command, shell-quoted, with a Copy button. */
 export function ShellCommand({ words }: { readonly words: readonly string[] }): VNode {
   const command = words
     .map((word) => (/^[\w@%+=:,./-]+$/.test(word) ? word : `'${word.replaceAll("'", "'\\''")}'`))
@@ -153,7 +158,7 @@ export function ShellCommand({ words }: { readonly words: readonly string[] }): 
   const [copied, setCopied] = useState("");
   const copy = (): void => {
     if (element.current !== null) getSelection()?.selectAllChildren(element.current);
-    // Unlike navigator.clipboard, this also works without HTTPS.
+    // Unlike `navigator.clipboard`, this works without HTTPS.
     if (document.execCommand("copy")) setCopied(command);
   };
   const button = (
@@ -162,7 +167,7 @@ export function ShellCommand({ words }: { readonly words: readonly string[] }): 
     </button>
   );
   return (
-    <Section name="The same in a shell" note={button}>
+    <Section name="CLI equivalent" note={button}>
       <Code wraps>
         <span ref={element}>{command}</span>
       </Code>
@@ -170,7 +175,7 @@ export function ShellCommand({ words }: { readonly words: readonly string[] }): 
   );
 }
 
-/** Links that each give the member `name` of the query another value. */
+/** A segmented control. Each option is a link that sets the query parameter `name`. */
 export function Choice(props: {
   readonly label: string;
   readonly name: string;
@@ -194,7 +199,7 @@ export function Choice(props: {
 
 const typingMs = 150;
 
-/** The text of a field that is kept in the member `name` of the query, and the function that changes it. */
+/** Binds a text input to the query parameter `name`. Returns the text and a setter that debounces URL updates. */
 export function useQueryText(name: string, otherwise = ""): readonly [string, (text: string) => void] {
   const [typed, setTyped] = useState<string>();
   const wait = useRef<ReturnType<typeof setTimeout> | undefined>(undefined);
@@ -211,7 +216,7 @@ export function useQueryText(name: string, otherwise = ""): readonly [string, (t
   return [typed ?? (kept === " " ? "" : kept), type];
 }
 
-/** A field that narrows a list while somebody types. */
+/** A filter-as-you-type input, bound to the `q` query parameter. */
 export function Filter({ label }: { readonly label: string }): VNode {
   const [text, type] = useQueryText("q");
   return (
@@ -227,8 +232,8 @@ export function Filter({ label }: { readonly label: string }): VNode {
 }
 
 /**
- * A list whose rows keep their places while the pointer or the focus is in it. They still show new values. New rows wait behind a button,
- * and rows that are gone stay. Give it a `key` that changes with the filters.
+ * Holds a list's rows in place while it's hovered or focused. Values still update, but removed rows stay and new rows are held behind a
+ * button. Give it a `key` that changes with the filters.
  */
 export function Steady<Row>(props: {
   readonly rows: readonly Row[];
@@ -259,7 +264,7 @@ export function Steady<Row>(props: {
   );
 }
 
-/** An error of the server with its hint. */
+/** Formats a server error and its hint. */
 export function refusalWords({ message, hint }: Pick<Refusal, "message" | "hint">): string {
   return sentences(sentence(message), sentence(hint));
 }

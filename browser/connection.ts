@@ -1,4 +1,4 @@
-/** The only way to the server: the login, calls of operations, and the stream of pulses. `src/ui/browser-protocol.ts` has the requests. */
+/** All communication with the server: login, API calls, and the pulse stream. The protocol is defined in `src/ui/browser-protocol.ts`. */
 
 import type { InputOf, MethodName, OutputOf } from "../src/api/contract/operations.ts";
 import type { Login, Pulse, Refused, Session } from "../src/ui/browser-protocol.ts";
@@ -6,7 +6,7 @@ import type { CallableName } from "../src/ui/handler.ts";
 import { readRoute } from "./route.ts";
 import { keep, kept } from "./storage.ts";
 
-/** What the server has refused, with its hint. Without a `code`, no answer of Kron has come. */
+/** A failed request. `code` is undefined if the response didn't come from Kron, or there was no response at all. */
 export class Refusal extends Error {
   readonly code: Refused["error"]["code"] | undefined;
   readonly hint: string | undefined;
@@ -15,7 +15,7 @@ export class Refusal extends Error {
   readonly proxyStatus: number | undefined;
 
   constructor({ error, login }: Partial<Refused> = {}, proxyStatus?: number) {
-    const fallback = proxyStatus ? `A proxy or middleware responded with HTTP ${proxyStatus}` : "Kron has not answered";
+    const fallback = proxyStatus ? `A proxy or middleware responded with HTTP ${proxyStatus}` : "No response from Kron";
     super(error?.message ?? fallback);
     this.code = error?.code;
     this.hint = error?.hint;
@@ -24,16 +24,16 @@ export class Refusal extends Error {
   }
 }
 
-/** The pulses have stopped. */
+/** Describes a lost connection and the next reconnection attempt. */
 export interface Loss {
   readonly retryAtMs: number;
   readonly refusal: Refusal;
 }
 
-/** Why the viewer has to log in. */
+/** Determines what the login screen shows. */
 export interface LoginPrompt {
   readonly kind: Login;
-  /** A token or link was not accepted. */
+  /** The server rejected the stored token. */
   readonly isRefused: boolean;
   /** Something in front of Kron responded with 403, which may be CSRF protection rather than a missing login. */
   readonly isBlocked: boolean;
@@ -43,7 +43,7 @@ type Answer<Name extends CallableName> =
   Name extends MethodName<"stream"> ? { readonly items: readonly OutputOf<Name>[] } : OutputOf<Name>;
 
 const callMsMax = 65_000;
-/** After this time without a pulse, the connection counts as lost. */
+/** The connection is considered lost after this long without a pulse. */
 const silenceMsMax = 8_000;
 /** If the stream's first line takes longer than this, we assume that a proxy is buffering it, and poll instead. */
 const streamTimeoutMs = 3_000;
@@ -51,13 +51,13 @@ const pollMs = 1_000;
 const retryDelaysMs = [1_000, 1_000, 2_000, 4_000, 8_000];
 const retryMsMax = 15_000;
 
-/** Sends the event `change` when one of its members has changed. `ownChange()` sends `ownchange`. */
+/** Emits `change` whenever a public field changes. `ownChange()` also dispatches `ownchange` on it. */
 class Connection extends EventTarget {
   session: Session | undefined;
-  /** The latest one. It stays when the connection is lost. */
+  /** The most recent pulse. Retained while offline. */
   pulse: Pulse | undefined;
   loss: Loss | undefined;
-  /** Set while the viewer has to log in. */
+  /** Set while the user needs to log in. */
   login: LoginPrompt | undefined;
   #clockOffsetMs = 0;
   #failureCount = 0;
@@ -66,17 +66,17 @@ class Connection extends EventTarget {
 
   constructor() {
     super();
-    // A hidden tab asks for nothing.
+    // `open` disconnects while the tab is hidden, and reconnects once it's visible.
     document.addEventListener("visibilitychange", () => this.open());
     addEventListener("online", () => this.open());
   }
 
-  /** The time of the runtime. The clock of the viewer may be wrong. */
+  /** Returns the current time on the server's clock, since the browser's may be wrong. */
   nowMs(): number {
     return Date.now() + this.#clockOffsetMs;
   }
 
-  /** Begins anew to listen to pulses, and does so again after each loss. */
+  /** Opens the pulse stream, closing any previous one. Reconnects automatically with backoff. */
   open(): void {
     clearTimeout(this.#retry);
     this.#stream.abort();
@@ -86,7 +86,7 @@ class Connection extends EventTarget {
     this.#listen(signal).catch((error: unknown) => signal.aborted || this.#fail(refusalOf(error)));
   }
 
-  /** Continues with another token, or with none. Nothing that the former one has shown stays. */
+  /** Switches to another token, or logs out if `token` is empty. Discards everything loaded with the old one. */
   useToken(token: string): void {
     keep("token", token);
     this.session = undefined;
@@ -130,7 +130,7 @@ class Connection extends EventTarget {
 
   #fail(refusal: Refusal): void {
     if (refusal.login === undefined && this.pulse !== undefined && this.#failureCount === 0) {
-      // Proxies end long requests. That is no loss if the next one works.
+      // Proxies cut off long-lived requests, so reconnect once before showing the offline banner.
       this.#failureCount = 1;
       this.#retry = setTimeout(() => this.open(), 200);
       return;
@@ -150,14 +150,14 @@ class Connection extends EventTarget {
   }
 }
 
-/** The connection of this page. */
+/** The page's single connection. */
 export const connection = new Connection();
 
 const callsUnderWay = new Map<string, Promise<unknown>>();
 
-/** Operations that count for as long as `wait` says. */
+/** Queries that aggregate incrementally, and accept a `wait` time budget. */
 const counting: ReadonlySet<CallableName> = new Set(["overview", "timeline", "timer.table", "failure.list"]);
-/** The first of them counts until the page has this age, so that the first view is drawn within a second. */
+/** The first such query's budget ends this long after page load, so the first screen renders within a second. */
 const firstCountEndMs = 400;
 let hasCounted = false;
 
@@ -167,7 +167,7 @@ function withFirstWait(name: CallableName, input: object): object {
   return { ...input, wait: Math.max(0, Math.round(firstCountEndMs - performance.now())) };
 }
 
-/** Calls an operation. Equal calls at the same time share one request. Rejects with a `Refusal`. */
+/** Calls an API operation. Concurrent identical calls share one request. Rejects with a `Refusal`. */
 export function ask<Name extends CallableName>(name: Name, input: InputOf<Name>): Promise<Answer<Name>> {
   const key = JSON.stringify([name, input, readRoute().query.get("tenant")]);
   const answer =
@@ -175,7 +175,7 @@ export function ask<Name extends CallableName>(name: Name, input: InputOf<Name>)
     post(`call=${name}`, withFirstWait(name, input), AbortSignal.timeout(callMsMax))
       .then((response) => response.json())
       .catch((error: unknown) => {
-        // An open stream may outlive its login: the application has read the session only at its start.
+        // The host app checks the session only when the stream opens, so a stream can outlive its login. Reopen it to find out.
         if (refusalOf(error).login !== undefined) connection.open();
         throw refusalOf(error);
       })
@@ -184,24 +184,24 @@ export function ask<Name extends CallableName>(name: Name, input: InputOf<Name>)
   return answer as Promise<Answer<Name>>;
 }
 
-/** An id with which a repeated change takes effect only once. `crypto.randomUUID()` would need HTTPS. */
+/** Returns a random request ID, which makes an action safe to retry. `crypto.randomUUID()` isn't available without HTTPS. */
 export function newRequestId(): string {
   return crypto.getRandomValues(new Uint32Array(4)).join("-");
 }
 
-/** Any error as a `Refusal`. */
+/** Converts any thrown value to a `Refusal`. */
 export function refusalOf(error: unknown): Refusal {
   return error instanceof Refusal ? error : new Refusal();
 }
 
-/** Exchanges the link of `kron ui` for a token, and takes it out of the address. */
+/** Exchanges the one-time link from `kron ui` for a token, and removes it from the URL. */
 async function redeemLink(signal: AbortSignal): Promise<void> {
   const [, link] = /^#link=([^&]+)/.exec(location.hash) ?? [];
   if (link === undefined) return;
   try {
     keep("token", (await (await post("login", { link }, signal)).json()).token);
   } catch (error) {
-    // The link is used up. This browser may still have its token.
+    // The link was already used, but this browser may still have the token it got then.
     if (refusalOf(error).code === undefined) throw error;
   }
   location.replace("#/now");
@@ -222,7 +222,7 @@ async function post(what: string, body: unknown, signal: AbortSignal): Promise<R
     },
   );
   if (response.ok) return response;
-  // The application in front of the dashboard may refuse in a form of its own, or redirect to its login.
+  // The host app may reject the request in its own format, or redirect to its login page.
   const refused: Partial<Refused> | null = await response.json().catch(() => null);
   if (refused?.error?.code !== undefined) throw new Refusal(refused);
   const isStranger = response.type === "opaqueredirect" || response.status === 401 || response.status === 403;

@@ -1,4 +1,4 @@
-/** The head of each screen: the views, the search, and what applies to all of them. */
+/** The header: navigation tabs, search box, and global controls. */
 
 import type { VNode } from "preact";
 import { useEffect, useState } from "preact/hooks";
@@ -13,7 +13,7 @@ import { knownZone } from "./schedule-text.ts";
 import { keep, kept, mutedKeys } from "./storage.ts";
 import { cityOf } from "./text.ts";
 
-/** The views, in the order of their keys. */
+/** The tabs, in the order of their number-key shortcuts. */
 export const tabs = [
   ["now", "Now"],
   ["timeline", "Timeline"],
@@ -23,7 +23,7 @@ export const tabs = [
   ["cron", "Cron"],
 ] as const;
 
-/** The head. It asks for its own facts only when `mayAsk`, so that it does not delay the first screen. */
+/** The header. It doesn't fetch its own data until `mayAsk` is true, to avoid delaying the first screen. */
 export function Head({ route, mayAsk }: { readonly route: Route; readonly mayAsk: boolean }): VNode {
   const { session, pulse, times, isLost } = useViewing();
   const tenant = route.query.get("tenant") ?? "";
@@ -41,7 +41,7 @@ export function Head({ route, mayAsk }: { readonly route: Route; readonly mayAsk
     "UTC",
     ...(overview?.zones ?? []).map(({ timezone }) => timezone),
   ];
-  const state = isLost ? "Lost" : pulse.isLive ? "Live" : "Files";
+  const state = isLost ? "Offline" : pulse.isLive ? "Live" : "Snapshot";
   return (
     <div class="top">
       <a class="brand" href={href("now")}>
@@ -54,7 +54,7 @@ export function Head({ route, mayAsk }: { readonly route: Route; readonly mayAsk
             {screen === "failures" && failureCount > 0 && (
               <span class="count">
                 {failureCount}
-                <span class="spoken"> for somebody</span>
+                <span class="spoken"> unresolved</span>
               </span>
             )}
           </a>
@@ -74,13 +74,7 @@ export function Head({ route, mayAsk }: { readonly route: Route; readonly mayAsk
             </option>
           ))}
         </select>
-        <button
-          type="button"
-          class="bare medium"
-          aria-label="Dark or light"
-          title="Dark or light"
-          onClick={switchTheme}
-        >
+        <button type="button" class="bare medium" aria-label="Toggle theme" title="Toggle theme" onClick={switchTheme}>
           <Sign name="theme" />
         </button>
         {!pulse.pause && (
@@ -126,7 +120,7 @@ function SearchField({ words }: { readonly words: string }): VNode {
   );
 }
 
-/** It appears only if there are tenants. */
+/** Renders nothing if there are no tenants. */
 function TenantSwitch({ tenant }: { readonly tenant: string }): VNode | null {
   const tenants = new Set([...(useLive("", () => ask("tenant.list", {}), 60_000).value ?? []), tenant]);
   tenants.delete("");
@@ -145,7 +139,7 @@ function TenantSwitch({ tenant }: { readonly tenant: string }): VNode | null {
   );
 }
 
-/** The theme follows the system again as soon as the viewer chooses the same. */
+/** Toggling back to the system's theme clears the override, so the page follows the system again. */
 function switchTheme(): void {
   const [ofSystem, other] = matchMedia("(prefers-color-scheme: dark)").matches ? ["dark", "light"] : ["light", "dark"];
   keep("theme", (kept("theme") || ofSystem) === ofSystem ? other : "");

@@ -7,7 +7,7 @@ import type { Pulse, Session } from "../src/ui/browser-protocol.ts";
 import { connection, type Refusal, refusalOf } from "./connection.ts";
 import type { Times } from "./text.ts";
 
-/** What all parts of the page know. It is made anew with each pulse. */
+/** State shared by the whole page. Recreated on every pulse. */
 export interface Viewing {
   readonly session: Session;
   readonly pulse: Pulse;
@@ -15,33 +15,36 @@ export interface Viewing {
   readonly isLost: boolean;
 }
 
-/** `App` provides it. */
+/** Provided by `App`. */
 export const ViewingContext = createContext<Viewing | undefined>(undefined);
 
-/** The present `Viewing`. */
+/** Returns the current `Viewing`. */
 export function useViewing(): Viewing {
   const viewing = useContext(ViewingContext);
-  assert(viewing !== undefined, "screens are inside of App");
+  assert(viewing !== undefined, "screens are rendered inside App");
   return viewing;
 }
 
-/** The latest answer, and the latest error if none has come since. */
+/** The last successful result, plus the latest error if there has been no success since. */
 export interface Live<Value> {
   readonly value?: Value | undefined;
-  /** The key to which `value` belongs. It is an earlier one while the first answer for a key is missing. */
+  /** The key that `value` was loaded for. It lags behind the requested key until the new key's first load succeeds. */
   readonly key?: string | undefined;
   readonly error?: { readonly key: string; readonly refusal: Refusal } | undefined;
 }
 
-/** Some answers change with the time alone. */
+/** Refetch after this long even if nothing changed, since some results depend on the current time. */
 const answerMsMax = 5_000;
-/** After an answer the page waits this many times as long as it took, so that open dashboards cannot keep a runtime busy. While Kron still counts, it waits only once as long. */
+/**
+ * After a load, wait this multiple of its duration before the next, so open dashboards can't overload the scheduler. The factor drops to 1
+ * while results are still partial.
+ */
 const restFactor = 4;
 const restMsMax = 20_000;
 
 /**
- * Calls `load` when `key` changes, after a change by the viewer, and at a pulse if something has changed, but then at most once in `restMs`.
- * Without a key it loads nothing.
+ * Calls `load` when `key` changes, after a user action, and on any pulse that finds the data stale. Pulse-driven loads are at least
+ * `restMs` apart. Loads nothing while `key` is undefined.
  */
 export function useLive<Value extends object>(
   key: string | undefined,
@@ -76,7 +79,7 @@ export function useLive<Value extends object>(
         if (isWanted) setLive((before) => ({ ...before, error: { key, refusal: refusalOf(error) } }));
       }
       isLoading = false;
-      // The first answer takes longest, as the server has counted nothing yet.
+      // Don't back off after the first load, which is slow only because the server's caches are cold.
       const factor = isFirst ? 0 : isWhole ? restFactor : 1;
       const ownRestMs = Math.min(factor * (performance.now() - beganAtMs), restMsMax);
       if (restsUntilMs > 0) restsUntilMs = Math.max(restsUntilMs, performance.now() + ownRestMs);
@@ -102,14 +105,14 @@ export function useLive<Value extends object>(
   return live;
 }
 
-/** Waits for a change that the viewer has asked for, and then renews the page at once. */
+/** Awaits a user action, then refreshes all live data immediately. */
 export async function ownChange<Value>(change: Promise<Value>): Promise<Value> {
   const value = await change;
   connection.dispatchEvent(new Event("ownchange"));
   return value;
 }
 
-/** Calls `listener` at each event `name` of `target`. */
+/** Adds an event listener for the lifetime of the component. */
 export function useEvent<Sent extends Event>(target: EventTarget, name: string, listener: (event: Sent) => void): void {
   const latest = useRef(listener);
   latest.current = listener;
@@ -120,13 +123,13 @@ export function useEvent<Sent extends Event>(target: EventTarget, name: string, 
   }, [target, name]);
 }
 
-/** A function that draws the component again. */
+/** Returns a function that forces a re-render. */
 export function useRedraw(): () => void {
   const [, dispatch] = useReducer((count: number, _: undefined) => count + 1, 0);
   return () => dispatch(undefined);
 }
 
-/** A reference for an element, and the width of that element in pixels; 0 until it is known. */
+/** Returns a ref and its element's width in pixels. The width is 0 until the first layout. */
 export function useWidth(): readonly [RefObject<HTMLDivElement | null>, number] {
   const element = useRef<HTMLDivElement>(null);
   const [width, setWidth] = useState(0);

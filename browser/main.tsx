@@ -1,4 +1,4 @@
-/** The program of the dashboard. `app.tsx` is the place to start reading. */
+/** The dashboard's entry point. Start reading at `app.tsx`. */
 
 import { render } from "preact";
 import { App } from "./app.tsx";

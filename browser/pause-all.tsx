@@ -1,10 +1,11 @@
-/** The pause of everything: its banner, and the questions before and after it. Both say the effect in numbers before the click. */
+/** The "Pause all" banner, and the pause and resume dialogs. Both dialogs preview their effect with a dry run. */
 
 import type { VNode } from "preact";
 import { useState } from "preact/hooks";
 import type { PauseResult } from "../src/api/contract/results.ts";
 import type { Pause } from "../src/core/state/pauses.ts";
 import { dayMs, hourMs, minuteMs } from "../src/core/time/units.ts";
+import { groupedNumber } from "../src/text/format.ts";
 import { Asks, type Closing, Question } from "./changes.tsx";
 import { refusalWords } from "./components.tsx";
 import { ask } from "./connection.ts";
@@ -12,16 +13,16 @@ import { type Live, useLive, useViewing } from "./live.ts";
 import { readRoute } from "./route.ts";
 import { counted, isolated, sentence, sentences, type Times } from "./text.ts";
 
-/** Stands above each screen during a pause. */
+/** Shown on every screen while everything is paused. */
 export function PauseBanner({ pause }: { readonly pause: Pause }): VNode {
   const { times, session } = useViewing();
   const { tenant, untilMs, reason, sinceMs } = pause;
-  const what = tenant === null ? "Everything" : `Everything of ${isolated(tenant)}`;
+  const what = tenant === null ? "Everything" : `Tenant ${isolated(tenant)}`;
   return (
     <div class="banner">
       <p>
         <strong>{`${what} is paused${untilMs === undefined ? "" : ` until ${times.when(untilMs)}`}.`}</strong>{" "}
-        {sentences(sentence(reason && isolated(reason)), `The pause began ${times.at(sinceMs)}.`)}
+        {sentences(sentence(reason && isolated(reason)), `Paused ${times.at(sinceMs)}.`)}
       </p>
       {tenant === (session.tenant ?? readRoute().query.get("tenant")) && (
         <Asks question={(close) => <ResumeQuestion close={close} pause={pause} />}>Resume…</Asks>
@@ -30,7 +31,7 @@ export function PauseBanner({ pause }: { readonly pause: Pause }): VNode {
   );
 }
 
-/** Asks for the reason and the end of a pause. */
+/** Prompts for a reason and an end time. */
 export function PauseQuestion({ close }: Closing): VNode {
   const { times } = useViewing();
   const [ends] = useState(() => endsOfPause(times));
@@ -40,8 +41,8 @@ export function PauseQuestion({ close }: Closing): VNode {
   const effect = useLive(String(untilMs), () => ask("all.pause", { ...end, dryRun: true }));
   const { runningCount = 0 } = effect.value ?? {};
   const says = sentences(
-    "No timer and no job starts until the end that you choose.",
-    runningCount > 0 && `${counted(runningCount, "run has begun, and goes", "runs have begun, and go")} on.`,
+    "Nothing new will start while paused.",
+    runningCount > 0 && `${counted(runningCount, "active run")} will finish.`,
   );
   return (
     <Question
@@ -52,7 +53,7 @@ export function PauseQuestion({ close }: Closing): VNode {
       change={() => ask("all.pause", { ...end, reason })}
     >
       <label class="field">
-        <span>Reason, shown to everybody</span>
+        <span>Reason (visible to everyone)</span>
         <input
           type="text"
           required
@@ -62,12 +63,12 @@ export function PauseQuestion({ close }: Closing): VNode {
         />
       </label>
       <fieldset>
-        <legend>Until</legend>
+        <legend>Duration</legend>
         <div class="options">
           {ends.map((endMs) => (
             <label key={endMs}>
               <input type="radio" name="until" checked={endMs === untilMs} onChange={() => setUntilMs(endMs)} />
-              <span>{endMs === undefined ? "I resume it" : times.when(endMs)}</span>
+              <span>{endMs === undefined ? "Until resumed" : `Until ${times.when(endMs)}`}</span>
             </label>
           ))}
         </div>
@@ -75,9 +76,8 @@ export function PauseQuestion({ close }: Closing): VNode {
       <p class="box soft" role="status">
         {effectWords(
           effect,
-          ({ asOfMs, passedCount }) =>
-            `Until ${times.when(asOfMs)}, ${counted(passedCount, "due time passes", "due times pass")}.`,
-          "Afterwards",
+          ({ asOfMs, passedCount }) => `${counted(passedCount, "run")} will come due before ${times.when(asOfMs)}.`,
+          "afterward",
         )}
       </p>
     </Question>
@@ -88,11 +88,11 @@ function ResumeQuestion({ close, pause }: Closing & { readonly pause: Pause }): 
   const { times } = useViewing();
   const effect = useLive("", () => ask("all.resume", { dryRun: true }));
   const passed = ({ passedCount }: PauseResult): string =>
-    `Since ${times.when(pause.sinceMs)}, ${counted(passedCount, "due time has", "due times have")} passed.`;
+    `${counted(passedCount, "run has", "runs have")} come due since ${times.when(pause.sinceMs)}.`;
   return (
     <Question
       title="Resume everything?"
-      says={effectWords(effect, passed, "Now")}
+      says={effectWords(effect, passed, "now")}
       yes="Resume"
       close={close}
       change={() => ask("all.resume", {})}
@@ -106,18 +106,18 @@ function effectWords(
   then: string,
 ): string {
   if (error !== undefined) return refusalWords(error.refusal);
-  if (value === undefined) return "Kron counts the due times.";
+  if (value === undefined) return "Calculating…";
   const { passedCount, runCount, missedCount, waitingCount, pausedCount } = value;
-  const missed = missedCount === 0 ? "none is missed" : counted(missedCount, "is missed", "are missed");
+  const missed = missedCount === 0 ? "none" : groupedNumber(missedCount);
   return sentences(
     passed(value),
-    passedCount > 0 && `${then} ${counted(runCount, "of them runs", "of them run")}, and ${missed}.`,
-    waitingCount > 0 && `${counted(waitingCount, "run that waits begins", "runs that wait begin")}.`,
-    pausedCount > 0 && `${counted(pausedCount, "paused timer stays", "paused timers stay")} paused.`,
+    passedCount > 0 && `${groupedNumber(runCount)} will run ${then}, and ${missed} will be missed.`,
+    waitingCount > 0 && `${counted(waitingCount, "waiting run")} will start.`,
+    pausedCount > 0 && `${counted(pausedCount, "individually paused timer")} will stay paused.`,
   );
 }
 
-/** In an hour, in two hours, the next 08:00 after these, and no end. */
+/** Returns the end times to offer: in one hour, in two hours, the first 08:00 at least three hours away, and none. */
 function endsOfPause(times: Times): readonly (number | undefined)[] {
   const minuteAtMs = Math.floor(times.nowMs / minuteMs) * minuteMs;
   const localMs = Math.ceil((times.localMs(minuteAtMs + 3 * hourMs) - 8 * hourMs) / dayMs) * dayMs + 8 * hourMs;

@@ -1,26 +1,26 @@
-/** Addresses. All that a view shows follows from the text after `#`, so it can be shared, and works under any path. */
+/** Hash-based routing. The URL fragment fully determines what a screen shows, so links are shareable and work under any mount path. */
 
 import type { Subject } from "../src/api/dashboard/responses.ts";
 
-/** `#/timer/report?zone=UTC` has the screen `timer`, the id `report`, and a query. */
+/** A parsed URL fragment. `#/timer/report?zone=UTC` has the screen `timer`, the ID `report`, and one query parameter. */
 export interface Route {
   readonly screen: string;
   readonly id: string;
   readonly query: URLSearchParams;
 }
 
-/** Members of a query. Those that are empty or undefined are left out. */
+/** Query parameters. Empty and undefined values are omitted. */
 export type Query = Readonly<Record<string, string | undefined>>;
 
-/** The present address. */
+/** Parses the current URL. */
 export function readRoute(): Route {
   const [, screen = "", id = "", query] = /^#\/([^/?]*)\/?([^?]*)\??(.*)$/.exec(location.hash) ?? [];
-  // Unlike decodeURIComponent(), this accepts an address that was cut in the middle of a character.
+  // Unlike `decodeURIComponent()`, this tolerates a URL that was truncated in the middle of an escape sequence.
   const decoded = new URLSearchParams(`id=${id.replaceAll("+", "%2B").replaceAll("&", "%26")}`).get("id") ?? "";
   return { screen: screen || "now", id: decoded, query: new URLSearchParams(query) };
 }
 
-/** The address of a screen. It keeps the zone and the tenant. */
+/** Builds a link to a screen, preserving the current time zone and tenant. */
 export function href(screen: string, query: Query = {}, id = ""): string {
   const present = readRoute().query;
   const all = { ...query, zone: query.zone ?? present.get("zone"), tenant: query.tenant ?? present.get("tenant") };
@@ -28,46 +28,46 @@ export function href(screen: string, query: Query = {}, id = ""): string {
   return `#/${screen}${id && `/${encoded(id)}`}${members.length === 0 ? "" : `?${members.join("&")}`}`;
 }
 
-/** The present address with other members in its query. */
+/** Returns the current URL with `changes` merged into its query. */
 export function changedHref(changes: Query): string {
   const { screen, id, query } = readRoute();
   return href(screen, { ...Object.fromEntries(query), ...changes }, id);
 }
 
-/** Changes the query without a new step for Back, as while somebody types. */
+/** Updates the query without adding a history entry, such as while the user is typing. */
 export function replaceQuery(changes: Query): void {
   history.replaceState(history.state, "", changedHref(changes));
   dispatchEvent(new Event("querychange"));
 }
 
-/** The address of one timer or job. */
+/** Links to a timer or job. */
 export function timerHref(id: string): string {
   return href("timer", {}, id);
 }
 
-/** The address of one run; without `runId`, of the latest. */
+/** Links to a run, or to the latest run if `runId` is omitted. */
 export function runHref(id: string, runId?: string): string {
   return href("run", { run: runId }, id);
 }
 
-/** The address of a search. */
+/** Links to the search results for the given terms. */
 export function searchHref(...words: readonly string[]): string {
   return href("search", { q: words.filter((word) => word !== "").join(" ") });
 }
 
-/** Where a click on the name of a subject leads. */
+/** Links to the best page for a timer, task, or group of timers. */
 export function subjectHref(subject: Subject): string {
   if (subject.kind === "timer") return timerHref(subject.id);
   return subject.kind === "task" ? searchHref(subjectWord(subject)) : href("timers", { q: subject.id });
 }
 
-/** The word with which a search finds only the runs of a subject. */
+/** Returns the search term that matches only this subject's runs. */
 export function subjectWord({ kind, id }: Subject): string {
   if (kind === "others") return "";
   return searchWord(kind === "task" ? "task" : "id", kind === "prefix" ? `${id}*` : id);
 }
 
-/** Such as `error:"no answer"`. A word cannot have quotes in its value. */
+/** Formats a search term, such as `error:"timed out"`. The value can't contain quotes. */
 export function searchWord(name: string, value: string): string {
   return `${name}:${/\s/.test(value) ? `"${value}"` : value}`;
 }

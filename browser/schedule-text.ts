@@ -1,4 +1,4 @@
-/** Schedules and policies in words. The browser reads cron expressions with the code of the runtime. */
+/** Describes schedules and policies in English. Cron expressions are parsed with the same code the scheduler uses. */
 
 import type { CronSpec, ScheduleSpec, TimerDefinition } from "../src/core/model/definition.ts";
 import { delayMs } from "../src/core/model/retry.ts";
@@ -13,12 +13,12 @@ import { cityOf, clockOfLocal, counted, duration, listed, zones } from "./text.t
 
 const crons = new Crons();
 
-/** The schedule of the timer `id`, which decides the value of `H`. Throws `KRON_CRON_INVALID` and `KRON_ZONE_INVALID`. */
+/** Parses a cron schedule. The timer's `id` seeds `H` fields. Throws `KRON_CRON_INVALID` or `KRON_ZONE_INVALID`. */
 export function cronOf({ expression, timezone, dst, dayMatch }: CronSpec, id: string): Cron {
   return crons.get(expression, { zone: zones.get(timezone), dst, dayMatch, hashSeed: id === "" ? 0 : stableHash(id) });
 }
 
-/** The zone of this name; undefined if the browser does not know it. */
+/** Looks up a time zone. Returns undefined if the browser doesn't support it. */
 export function knownZone(name: string | null | undefined): Zone | undefined {
   try {
     return name ? zones.get(name) : undefined;
@@ -27,7 +27,7 @@ export function knownZone(name: string | null | undefined): Zone | undefined {
   }
 }
 
-/** The sentences of `kron explain` are exact but long. These replacements shorten the usual ones. */
+/** The descriptions from `kron explain` are precise but wordy. These replacements shorten the common ones. */
 const shorter: readonly (readonly [RegExp, string])[] = [
   [/(, in time zone .*|\.)$/, ""],
   [/Monday, Tuesday, Wednesday, Thursday(?: or (Friday)|, Friday or (Saturday))/, "Monday to $1$2"],
@@ -40,7 +40,7 @@ const shorter: readonly (readonly [RegExp, string])[] = [
   [/^At (\d[^a-z]*) on (\w+day)$/, "Every $2 at $1"],
 ];
 
-/** `Every day at 02:00`. It names the zone of the schedule if that matters and is not `viewedZone`. */
+/** Returns text like `Every day at 02:00`. Appends the schedule's time zone if it matters and differs from `viewedZone`. */
 export function scheduleWords(schedule: ScheduleSpec, id: string, viewedZone = ""): string {
   if (schedule.kind === "every") return `Every ${exactDuration(schedule.everyMs).replace(/^1 /, "")}`;
   if (schedule.kind !== "cron") return "Once";
@@ -51,7 +51,7 @@ export function scheduleWords(schedule: ScheduleSpec, id: string, viewedZone = "
   return `${words}, ${timezone === "UTC" ? "UTC" : `${cityOf(timezone)} time`}`;
 }
 
-/** The clock changes in (fromMs, untilMs] that touch due times of a timer. */
+/** Returns the DST changes in (fromMs, untilMs] that affect a timer's due times. */
 export function changesOf(
   schedule: ScheduleSpec | undefined,
   id: string,
@@ -64,36 +64,36 @@ export function changesOf(
   return zoneChanges(zone, fromMs, untilMs).flatMap((change) => effectOf(change, schedule.expression, inUtc) ?? []);
 }
 
-/** `go back from 03:00 to 02:00`, in the zone that changes. */
+/** Returns text like `go back from 03:00 to 02:00`, in the affected zone's local time. */
 export function changeWords({ kind, atMs, offsetBeforeMs, offsetAfterMs }: ZoneChange): string {
   const [before, after] = [offsetBeforeMs, offsetAfterMs].map((offsetMs) => clockOfLocal(atMs + offsetMs));
   return `go ${kind === "gap" ? "forward" : "back"} from ${before} to ${after}`;
 }
 
 const overlapWords = {
-  delay: "the next one waits for its end",
-  skip: "the next one is skipped",
-  allow: "the next one starts beside it",
-  queue: "each next one waits for its turn",
-  replace: "it is stopped, and the next one starts",
+  delay: "wait for the current run to finish",
+  skip: "skip the new run",
+  allow: "run concurrently",
+  queue: "queue each new run",
+  replace: "cancel the current run and start the new one",
 } as const;
 
-/** What a timer does when something goes wrong, as answers to questions. */
+/** Returns a label and description for each of a timer's policies. The description is false if the policy doesn't apply. */
 export function policyWords(definition: TimerDefinition): (readonly [string, string | false])[] {
   const { schedule, timeoutMs, overlap } = definition;
   const isRepeated = schedule.kind === "cron" || schedule.kind === "every";
   return [
-    ["It fails", retryWords(definition)],
-    ["It hangs", timeoutMs === 0 ? "it has no time limit" : `it is stopped after ${exactDuration(timeoutMs)}`],
-    ["Kron was off", misfireWords(definition)],
-    ["Still running", isRepeated && overlapWords[overlap]],
-    ["Clocks change", schedule.kind === "cron" && clockChangeWords(schedule)],
+    ["Retries", retryWords(definition)],
+    ["Timeout", timeoutMs === 0 ? "none" : exactDuration(timeoutMs)],
+    ["After downtime", misfireWords(definition)],
+    ["On overlap", isRepeated && overlapWords[overlap]],
+    ["On DST change", schedule.kind === "cron" && clockChangeWords(schedule)],
   ];
 }
 
 function retryWords({ retry }: TimerDefinition): string {
   const { maxAttempts, jitter } = retry;
-  if (maxAttempts === 1) return "it is not tried again";
+  if (maxAttempts === 1) return "none";
   const attempts = maxAttempts <= 4 ? [2, 3, 4].slice(0, maxAttempts - 1) : [2, maxAttempts];
   const delays = [...new Set(attempts.map((attempt) => duration(delayMs({ ...retry, jitter: false }, attempt, 0))))];
   const waits = maxAttempts <= 4 ? listed(delays) : delays.join(" to ");
@@ -101,22 +101,22 @@ function retryWords({ retry }: TimerDefinition): string {
 }
 
 function misfireWords({ misfire: { mode, withinMs, max } }: TimerDefinition): string {
-  if (mode === "skip") return "what was due is missed";
-  const late = withinMs >= durationMsMax ? "even if it is very late" : `up to ${exactDuration(withinMs)} late`;
-  return mode === "once" ? `runs once, ${late}` : `runs for each due time, ${late}, at most ${counted(max, "time")}`;
+  if (mode === "skip") return "skip missed runs";
+  const late = withinMs >= durationMsMax ? "no matter how late" : `up to ${exactDuration(withinMs)} late`;
+  return mode === "once" ? `run once, ${late}` : `run each missed occurrence (at most ${max}), ${late}`;
 }
 
 const dstWords = {
-  fixed: "runs once, never twice",
-  wildcard: "follows the clock, also in a repeated hour",
-  skip: "never runs twice; a skipped time is left out",
+  fixed: "run once, never twice",
+  wildcard: "follow the clock, even in a repeated hour",
+  skip: "never run twice; skip times that don't exist",
 } as const;
 
 function clockChangeWords({ expression, timezone, dst }: CronSpec): string | false {
   return timezone !== "UTC" && dstWords[ruleOf(expression, dst)];
 }
 
-/** A length that somebody has chosen is not rounded. */
+/** Formats a configured duration without rounding it. */
 function exactDuration(ms: number): string {
   const units = [
     [24 * hourMs, "day"],

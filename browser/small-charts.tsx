@@ -1,4 +1,4 @@
-/** The charts beside texts. Each answers one question, and has that answer as its label. */
+/** Small inline charts. */
 
 import type { VNode } from "preact";
 import type { LastRun } from "../src/api/dashboard/responses.ts";
@@ -10,7 +10,7 @@ import { runHref } from "./route.ts";
 import { counted, duration, listed, outcomeWords, sentence } from "./text.ts";
 import { textWidth } from "./timeline/shapes.tsx";
 
-/** How did the last runs end, and how long did they take? */
+/** A sparkline of the last 20 runs. Color shows the outcome, and height shows a successful run's duration. */
 export function LastRuns({
   runs,
   isRunning,
@@ -37,7 +37,7 @@ export function LastRuns({
   );
 }
 
-/** When did this error come? */
+/** A histogram of when an error occurred. */
 export function FailureCounts({
   counts,
   isCalm,
@@ -67,7 +67,7 @@ export function FailureCounts({
   );
 }
 
-/** Does this timer get slower, and when did it fail? Each bar leads to its run. `entries`: the oldest first. */
+/** A bar chart of a timer's run durations and outcomes. Each bar links to its run. `entries` must be oldest first. */
 export function RunHistory({ entries }: { readonly entries: readonly HistoryEntry[] }): VNode {
   const { times } = useViewing();
   const [element, width] = useWidth();
@@ -132,7 +132,7 @@ export interface Attempt {
 
 const attemptWidthMin = 20;
 
-/** Where did the time of this run go? Attempts are to scale, but never narrower than their sign. The waits between them are hatched. */
+/** A run's attempts on a time axis, drawn to scale but with a minimum width. The backoff between attempts is hatched. */
 export function Attempts({ attempts }: { readonly attempts: readonly Attempt[] }): VNode {
   const { times } = useViewing();
   const [element, width] = useWidth();
@@ -156,7 +156,7 @@ export function Attempts({ attempts }: { readonly attempts: readonly Attempt[] }
             const isLabelled = next === undefined || (left >= freeFrom && left + 70 < Math.min(lastLeft, width - 64));
             if (isLabelled) freeFrom = left + 70;
             const at = left + 64 > width ? ({ x: width, "text-anchor": "end" } as const) : { x: left };
-            const waits = `waits ${duration((next?.fromMs ?? 0) - toMs)}`;
+            const waits = `waited ${duration((next?.fromMs ?? 0) - toMs)}`;
             const waitWidth = next === undefined ? 0 : leftOf(index + 1) - right;
             const look =
               outcome === "SUCCEEDED" || outcome === "RUNNING" || outcome === "CANCELLED"

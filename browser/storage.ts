@@ -1,11 +1,11 @@
-/** What the browser remembers for this dashboard: the token, the theme, and muted errors. */
+/** Per-dashboard settings in `localStorage`: the token, the theme, and muted errors. */
 
 type Name = "token" | "theme" | "muted";
 
-/** Some browsers refuse their storage. Then values last as long as the page. */
+/** Fallback for browsers that block `localStorage`. These values last until the page is closed. */
 const inMemory = new Map<Name, string>();
 
-/** The value of `name`; empty if there is none. */
+/** Returns the stored value, or an empty string if there is none. */
 export function kept(name: Name): string {
   try {
     return localStorage.getItem(keyOf(name)) ?? "";
@@ -14,7 +14,7 @@ export function kept(name: Name): string {
   }
 }
 
-/** Remembers `value`, or forgets `name` if it is empty. */
+/** Stores `value`, or removes the entry if `value` is empty. */
 export function keep(name: Name, value: string): void {
   try {
     if (value === "") localStorage.removeItem(keyOf(name));
@@ -22,18 +22,18 @@ export function keep(name: Name, value: string): void {
   } catch {
     inMemory.set(name, value);
   }
-  // The browser sends this event only to other tabs.
+  // The browser fires this event only in other tabs.
   dispatchEvent(new Event("storage"));
 }
 
 const mutedMax = 200;
 
-/** The keys of the failure groups that are muted. */
+/** Returns the keys of the muted failure groups. */
 export function mutedKeys(): readonly string[] {
   return kept("muted").split(" ").filter(Boolean).map(decodeURIComponent);
 }
 
-/** Mutes a failure group, or ends that. */
+/** Mutes or unmutes a failure group. */
 export function setMuted(key: string, isMuted: boolean): void {
   const keys = [...mutedKeys().filter((other) => other !== key), ...(isMuted ? [key] : [])];
   keep("muted", keys.slice(-mutedMax).map(encodeURIComponent).join(" "));

@@ -1,4 +1,4 @@
-/** Numbers, durations and times, as the dashboard writes them. */
+/** Formatting for numbers, durations, times, and sentences. */
 
 import type { Start, Subject } from "../src/api/dashboard/responses.ts";
 import type { RunOutcome } from "../src/core/model/outcome.ts";
@@ -8,60 +8,60 @@ import type { Zone } from "../src/core/time/zone.ts";
 import { systemZones } from "../src/system/zone-source.ts";
 import { groupedNumber } from "../src/text/format.ts";
 
-/** The time zones that this browser knows. */
+/** The time zones this browser supports. */
 export const zones = systemZones();
 
-/** `1 timer`, `1,284 timers`. With `several`, `one` may also be a verb: `1 is running`, `2 are running`. */
+/** Formats a count with a singular or plural noun: `1 timer`, `1,284 timers`. Also works for phrases: `1 is running`, `2 are running`. */
 export function counted(count: number, one: string, several = `${one}s`): string {
   return `${groupedNumber(count)} ${count === 1 ? one : several}`;
 }
 
-/** One unit, and two for hours: `310 ms`, `2.1 s`, `14 min`, `1 h 07`, `3 days`. */
+/** Formats a duration: `310 ms`, `2.1 s`, `14 min`, `1 h 7 min`, `3 days`. */
 export function duration(ms: number): string {
-  if (ms < 999.5) return ms > 0 && ms < 0.5 ? "under 1 ms" : `${Math.max(0, Math.round(ms))} ms`;
+  if (ms < 999.5) return ms > 0 && ms < 0.5 ? "<1 ms" : `${Math.max(0, Math.round(ms))} ms`;
   if (ms < 59_500) return `${Number((ms / 1_000).toFixed(ms < 10_000 ? 1 : 0))} s`;
   const minutes = Math.round(ms / minuteMs);
   if (minutes < 60) return `${minutes} min`;
   if (ms % dayMs === 0 || ms > 2 * dayMs) return counted(Math.round(ms / dayMs), "day");
-  return `${Math.floor(minutes / 60)} h${minutes % 60 === 0 ? "" : ` ${twoDigits(minutes % 60)}`}`;
+  return `${Math.floor(minutes / 60)} h${minutes % 60 === 0 ? "" : ` ${minutes % 60} min`}`;
 }
 
-/** A distance in time, in which smaller units would only flicker: `12 s`, `16 h`. */
+/** Formats a relative time, dropping units that would only flicker: `12 s`, `16 h`. */
 export function roughly(ms: number): string {
   const unitMs = ms > 36 * hourMs ? dayMs : ms > 5 * hourMs ? hourMs : 1_000;
   return duration(Math.max(1, Math.round(ms / unitMs)) * unitMs);
 }
 
-/** `a, b and c`. */
+/** Joins a list: `a and b`, or `a, b, and c`. */
 export function listed(words: readonly string[]): string {
-  return words.length < 2 ? words.join("") : `${words.slice(0, -1).join(", ")} and ${words.at(-1)}`;
+  return words.length < 3 ? words.join(" and ") : `${words.slice(0, -1).join(", ")}, and ${words.at(-1)}`;
 }
 
-/** A part of a text, or a value that stands for none. */
+/** A text fragment. Falsy values are skipped. */
 export type Part = string | false | undefined;
 
-/** The parts that exist, with commas between them and a full stop. Empty without any. */
+/** Joins the non-empty parts with commas and adds a period. Returns an empty string if there are none. */
 export function sentence(...parts: readonly Part[]): string {
   const text = parts.filter(Boolean).join(", ");
   return text === "" || /[.…!?]$/.test(text) ? text : `${text}.`;
 }
 
-/** The sentences that exist, as one text. */
+/** Joins the non-empty sentences with spaces. */
 export function sentences(...parts: readonly Part[]): string {
   return parts.filter(Boolean).join(" ");
 }
 
-/** `text` with a capital first letter. */
+/** Capitalizes the first letter. */
 export function capital(text: string): string {
   return text.charAt(0).toUpperCase() + text.slice(1);
 }
 
-/** A text of a user, for use within a sentence. If it is written from right to left, it does not turn the words around it. */
+/** Wraps right-to-left user text in Unicode bidi isolates, so it can't reorder the sentence around it. */
 export function isolated(text: string): string {
   return /[\u0590-\u08ff\u200e-\u202e\u2066-\u2069\ufb1d-\ufefc]/.test(text) ? `\u2068${text}\u2069` : text;
 }
 
-/** An id for a sentence. A long one loses its middle, as ids differ at their beginning or their end. */
+/** Shortens a long ID for use in a sentence. Elides the middle, since IDs usually differ at the start or the end. */
 export function shortId(id: string): string {
   const characters = [...id];
   return isolated(
@@ -69,30 +69,30 @@ export function shortId(id: string): string {
   );
 }
 
-/** `New York` for `America/New_York`. */
+/** Returns `New York` for `America/New_York`. */
 export function cityOf(zoneName: string): string {
   return zoneName.slice(zoneName.lastIndexOf("/") + 1).replaceAll("_", " ");
 }
 
-/** The name of a row: `report`, `renew:*`. */
+/** Returns a subject's display name, such as `report` or `renew:*`. */
 export function subjectName({ kind, id }: Subject): string {
   if (kind === "others") return "all others";
   return shortId(kind === "prefix" ? `${id}*` : id);
 }
 
-/** `report`, or `4 jobs of mail`. */
+/** Returns `report` for a single timer, or text like `4 mail jobs` for a group. */
 export function someOf(subject: Subject, count: number): string {
   if (subject.kind === "timer") return subjectName(subject);
   if (subject.kind === "others") return counted(count, "other timer");
-  return `${counted(count, subject.kind === "task" ? "job" : "timer")} of ${subjectName(subject)}`;
+  return counted(count, `${subjectName(subject)} ${subject.kind === "task" ? "job" : "timer"}`);
 }
 
-/** `shop-web started`. */
+/** Returns text like `shop-web started`. */
 export function startWords({ kind, name }: Start): string {
-  return `${kind === "runtime" ? "Kron" : isolated(name ?? "an application")} started`;
+  return `${kind === "runtime" ? "Kron" : isolated(name ?? "an app")} started`;
 }
 
-/** The dashboard says "failed" for what the API calls dead. */
+/** Labels for outcomes, which double as CSS classes and icon names. The dashboard says "failed" where the API says dead. */
 export const outcomeWords = {
   SUCCEEDED: "succeeded",
   DEAD: "failed",
@@ -106,7 +106,7 @@ const weekdays = ["Sunday", "Monday", "Tuesday", "Wednesday", "Thursday", "Frida
 const months = ["Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec"];
 const nearDays = ["yesterday", "today", "tomorrow"];
 
-/** Writes instants in one zone, as seen from one moment. */
+/** Formats timestamps in a given time zone, relative to a given "now". */
 export class Times {
   readonly zone: Zone;
   readonly nowMs: number;
@@ -116,33 +116,33 @@ export class Times {
     this.nowMs = nowMs;
   }
 
-  /** What the clocks of the zone show, as milliseconds since 1970. */
+  /** Returns the local wall-clock time, as milliseconds since 1970. */
   localMs(atMs: number): number {
     return atMs + this.zone.offsetMs(atMs);
   }
 
-  /** `02:00`, or `02:00:07`. */
+  /** Returns `02:00`, or `02:00:07` with seconds. */
   clock(atMs: number, hasSeconds = false): string {
     return clockOfLocal(this.localMs(atMs), hasSeconds);
   }
 
-  /** `Monday`. */
+  /** Returns the day's name, such as `Monday`. */
   weekday(atMs: number): string {
     return weekdays[weekdayOfDay(this.#day(atMs))] ?? "";
   }
 
-  /** `26 Oct`, and in another year `26 Oct 2027`. */
+  /** Returns `Oct 26`, or `Oct 26, 2027` outside the current year. */
   dayAndMonth(atMs: number): string {
     const { year, month, day } = dateOfDay(this.#day(atMs));
-    return `${day} ${months[month - 1]}${this.#isThisYear(atMs) ? "" : ` ${year}`}`;
+    return `${months[month - 1]} ${day}${this.#isThisYear(atMs) ? "" : `, ${year}`}`;
   }
 
-  /** `Mon 26 Oct`. */
+  /** Returns text like `Mon, Oct 26`. */
   date(atMs: number): string {
-    return `${this.weekday(atMs).slice(0, 3)} ${this.dayAndMonth(atMs)}`;
+    return `${this.weekday(atMs).slice(0, 3)}, ${this.dayAndMonth(atMs)}`;
   }
 
-  /** `02:00`, `tomorrow 02:00`, `Mon 26 Oct, 02:00`. */
+  /** Returns `02:00`, `tomorrow 02:00`, or `Mon, Oct 26, 02:00`. */
   when(atMs: number, hasSeconds = false): string {
     const near = this.#nearDay(atMs);
     const clock = this.clock(atMs, hasSeconds);
@@ -151,13 +151,13 @@ export class Times {
     return `${this.#isThisYear(atMs) ? this.date(atMs) : this.dayAndMonth(atMs)}, ${clock}`;
   }
 
-  /** `at 02:00`, `tomorrow at 02:00`, `on Mon 26 Oct at 02:00`. */
+  /** Returns `at 02:00`, `tomorrow at 02:00`, or `on Mon, Oct 26 at 02:00`. */
   at(atMs: number): string {
     const near = this.#nearDay(atMs);
     return `${near === "today" ? "" : `${near ?? `on ${this.date(atMs)}`} `}at ${this.clock(atMs)}`;
   }
 
-  /** As `at`, but `last night` from 22:00 to 06:00, once that night is over. */
+  /** Like `at`, but returns `last night` for 22:00 to 06:00, once that night is over. */
   recently(atMs: number): string {
     const midnightMs = this.#day(this.nowMs) * dayMs;
     const sinceMidnightMs = this.localMs(atMs) - midnightMs;
@@ -165,12 +165,12 @@ export class Times {
     return wasNight && this.localMs(this.nowMs) - midnightMs >= 6 * hourMs ? "last night" : this.at(atMs);
   }
 
-  /** `in 16 h`, `3 min ago`. */
+  /** Returns a relative time: `in 16 h`, `3 min ago`. */
   away(atMs: number): string {
     return atMs < this.nowMs ? `${roughly(this.nowMs - atMs)} ago` : `in ${roughly(atMs - this.nowMs)}`;
   }
 
-  /** `Mon 26 Oct, 02:00:07, Europe/Berlin`. */
+  /** Returns text like `Mon, Oct 26, 02:00:07, Europe/Berlin`. */
   exact(atMs: number): string {
     return `${this.date(atMs)}, ${this.clock(atMs, true)}, ${this.zone.name}`;
   }
@@ -188,11 +188,7 @@ export class Times {
   }
 }
 
-/** `02:00` for a time that includes its offset. */
+/** Formats a local time (a timestamp with its UTC offset already added) as `02:00`. */
 export function clockOfLocal(localMs: number, hasSeconds = false): string {
   return new Date(localMs).toISOString().slice(-13, hasSeconds ? -5 : -8);
-}
-
-function twoDigits(value: number): string {
-  return String(value).padStart(2, "0");
 }

@@ -1,4 +1,4 @@
-/** The cron workbench: an expression in words, its errors where they are, its next runs, and what clock changes do to it. */
+/** The cron tester: explains an expression, highlights errors, and previews its next runs and DST behavior. */
 
 import type { VNode } from "preact";
 import { type CronSpec, dstPolicies } from "../../src/core/model/definition.ts";
@@ -16,7 +16,7 @@ import { cityOf, Times, zones } from "../text.ts";
 const firstExpression = "30 2 * * *";
 const examples = ["*/15 * * * *", "0 9 * * MON-FRI", "0 0 L * *", "0 8 * * MON#1", "H 3 * * *"];
 
-/** `#/cron?cron=0 2 * * *&in=Europe/Rome&dst=skip`. It asks the server nothing. */
+/** Route: `#/cron?cron=0 2 * * *&in=Europe/Rome&dst=skip`. Makes no server requests. */
 export async function cronScreen({ query }: Route, zoneName: string): Promise<Shown> {
   const timezone = knownZone(query.get("in"))?.name ?? zoneName;
   const dst = dstPolicies.find((name) => name === query.get("dst")) ?? "vixie";
@@ -33,13 +33,13 @@ function Workbench({ timezone, dst }: Pick<CronSpec, "timezone" | "dst">): VNode
   const options = `cron: ${JSON.stringify(expression.trim())},\n  timezone: ${JSON.stringify(timezone)},${dst === "vixie" ? "" : `\n  dst: "${dst}",`}`;
   return (
     <>
-      <Title name="Cron" says="Type an expression, and see when it runs. Nothing here changes a timer." />
+      <Title name="Cron" says="Enter an expression to see when it runs. This doesn't change any timers." />
       <div class="columns">
         <div>
           <div class="try large">
             <CronField expression={expression} type={type} isWrong={tried.cron === undefined} />
             <select
-              aria-label="Zone of the expression"
+              aria-label="Time zone for the expression"
               value={timezone}
               onChange={({ currentTarget }) => replaceQuery({ in: currentTarget.value })}
             >
@@ -56,8 +56,8 @@ function Workbench({ timezone, dst }: Pick<CronSpec, "timezone" | "dst">): VNode
               <Section name="Next runs" note={`in ${cityOf(timezone)}`}>
                 <NextRuns dueMs={nextOf(tried.cron, times.nowMs, 10)} schedule={schedule} id="" times={local} />
               </Section>
-              <Section name="Clock changes in the next two years">
-                {changes.length === 0 && <p class="soft">No clock change touches its due times.</p>}
+              <Section name="DST changes in the next two years">
+                {changes.length === 0 && <p class="soft">No DST changes affect this schedule.</p>}
                 <ol class="lines next">
                   {changes.map((change) => (
                     <li key={change.atMs}>
@@ -73,19 +73,20 @@ function Workbench({ timezone, dst }: Pick<CronSpec, "timezone" | "dst">): VNode
           )}
         </div>
         <div>
-          <Section name="The five fields">
+          <Section name="Fields">
             <Facts
               facts={[
                 ["Minute", "0 to 59"],
                 ["Hour", "0 to 23"],
-                ["Day", "1 to 31; L is the last"],
+                ["Day", "1 to 31, or L for the last day"],
                 ["Month", "1 to 12, or JAN to DEC"],
                 ["Weekday", "0 to 7, or SUN to SAT"],
               ]}
             />
             <p class="soft below">
-              <code>*</code> is each, <code>1,15</code> a list, <code>9-17</code> a range, <code>*/5</code> every fifth.{" "}
-              <code>H</code> is another value for each timer. A sixth field in front is the second.
+              <code>*</code> matches any value, <code>1,15</code> is a list, <code>9-17</code> a range, and{" "}
+              <code>*/5</code> a step. <code>H</code> picks a stable value for each timer. Add a sixth field at the
+              front for seconds.
             </p>
           </Section>
           <Section name="Examples">
@@ -108,7 +109,7 @@ function Workbench({ timezone, dst }: Pick<CronSpec, "timezone" | "dst">): VNode
   );
 }
 
-/** The field for an expression. */
+/** A text input for a cron expression. */
 export function CronField({
   expression,
   type,
@@ -133,7 +134,7 @@ export function CronField({
   );
 }
 
-/** The schedule, or what is wrong with it. The wrong part is underlined. */
+/** Parses a schedule, or returns an error message with the invalid part underlined. */
 export function tryCron(schedule: CronSpec, id: string): { readonly cron?: Cron; readonly problem?: VNode } {
   const { expression } = schedule;
   try {
@@ -157,7 +158,7 @@ export function tryCron(schedule: CronSpec, id: string): { readonly cron?: Cron;
   }
 }
 
-/** The next `count` due times. */
+/** Returns up to `count` due times after `afterMs`. */
 export function nextOf(cron: Cron, afterMs: number, count: number): number[] {
   const dueMs: number[] = [];
   for (let atMs = cron.next(afterMs); atMs !== undefined && dueMs.length < count; atMs = cron.next(atMs))
@@ -166,12 +167,12 @@ export function nextOf(cron: Cron, afterMs: number, count: number): number[] {
 }
 
 const notes = {
-  "run once": "this time comes twice; it runs the first time",
-  "run twice": "this time comes twice; it runs both times",
-  "made up": "clocks skip its time; it runs right after",
+  "run once": "repeated hour (DST), runs once",
+  "run twice": "repeated hour (DST), runs twice",
+  "made up": "skipped hour (DST), runs right after the change",
 } as const;
 
-/** Due times, with a note where a clock change touches one. */
+/** Lists due times, flagging those affected by a DST change. */
 export function NextRuns(props: {
   readonly dueMs: readonly number[];
   readonly schedule: Parameters<typeof changesOf>[0];
@@ -180,7 +181,7 @@ export function NextRuns(props: {
 }): VNode {
   const { dueMs, schedule, id, times } = props;
   const [firstMs, lastMs = 0] = [dueMs[0], dueMs.at(-1)];
-  if (firstMs === undefined) return <p class="soft">It is not due again.</p>;
+  if (firstMs === undefined) return <p class="soft">No upcoming runs.</p>;
   const changes = changesOf(schedule, id, firstMs - dayMs, Math.min(lastMs, firstMs + 3_660 * dayMs) + dayMs);
   const hasSeconds = dueMs.some((atMs) => atMs % minuteMs >= 1_000);
   const noteOf = (dueAtMs: number): string | undefined => {
@@ -191,7 +192,7 @@ export function NextRuns(props: {
       }) ?? {};
     return effect === undefined || effect === "left out" ? undefined : notes[effect];
   };
-  const isLong = dueMs.some((atMs) => times.date(atMs).length > 10);
+  const isLong = dueMs.some((atMs) => times.date(atMs).length > 11);
   return (
     <ol class="lines next">
       {dueMs.map((atMs) => (

@@ -1,4 +1,4 @@
-/** Failures: the dead runs of the last 24 hours, one row for each error. */
+/** The Failures screen: dead runs from the last 24 hours, grouped by error. */
 
 import { Fragment, type VNode } from "preact";
 import { useState } from "preact/hooks";
@@ -14,7 +14,7 @@ import { FailureCounts } from "../small-charts.tsx";
 import { mutedKeys, setMuted } from "../storage.ts";
 import { counted, sentences, type Times } from "../text.ts";
 
-/** `#/failures`. */
+/** Route: `#/failures`. */
 export async function failuresScreen(): Promise<Shown> {
   const list = await ask("failure.list", {});
   return { title: "Failures", isWhole: list.isWhole, content: <Failures list={list} /> };
@@ -23,14 +23,13 @@ export async function failuresScreen(): Promise<Shown> {
 function Failures({ list: { count, groupCount, groups, isWhole } }: { readonly list: FailureList }): VNode {
   const muted = mutedKeys();
   const urgent = groups.filter(({ needsSomebody, key }) => needsSomebody && !muted.includes(key));
-  const needs =
-    groupCount === 1 ? "It needs somebody." : `${counted(urgent.length, "of them needs", "of them need")} somebody.`;
+  const needs = groupCount === 1 ? "It needs attention." : `${counted(urgent.length, "needs", "need")} attention.`;
   const says = sentences(
     count === 0
-      ? isWhole && "No run failed in the last 24 hours."
-      : `${isWhole ? "" : "At least "}${counted(count, "run")} failed in the last 24 hours, for ${counted(groupCount, "reason")}.`,
-    count > 0 && isWhole && (urgent.length === 0 ? "Nothing needs anybody." : needs),
-    !isWhole && "Kron still counts.",
+      ? isWhole && "No runs failed in the last 24 hours."
+      : `${isWhole ? "" : "At least "}${counted(count, "run")} failed in the last 24 hours (${counted(groupCount, "distinct error")}).`,
+    count > 0 && isWhole && (urgent.length === 0 ? "Nothing needs attention." : needs),
+    !isWhole && "Still checking…",
   );
   return (
     <>
@@ -53,8 +52,8 @@ function Failures({ list: { count, groupCount, groups, isWhole } }: { readonly l
       </Steady>
       <p class="faint below">
         {groupCount > groups.length &&
-          `${counted(groupCount - groups.length, "smaller group is", "smaller groups are")} left out. `}
-        A run counts here when its last attempt has failed. <a href={searchHref("is:failed")}>Search all failed runs</a>
+          `${counted(groupCount - groups.length, "less frequent error isn't", "less frequent errors aren't")} shown. `}
+        Shows runs that are out of attempts. <a href={searchHref("is:failed")}>Search all failed runs</a>
       </p>
     </>
   );
@@ -68,14 +67,14 @@ function Group({ group, isMuted }: { readonly group: FailureGroup; readonly isMu
   const [latest] = subjects
     .flatMap(({ last, lastOpen }) => (openCount === 0 ? last : (lastOpen ?? [])))
     .sort((one, other) => other.atMs - one.atMs);
-  const again = `Run ${groupedNumber(openIds.length)} again`;
+  const again = `Retry ${counted(openIds.length, "run")}`;
   const retry = async (requestId: string): Promise<void> => {
     const { changedCount, timers } = await ask("selection.change", { action: "retry", ids: [...openIds], requestId });
     const reason = timers.find(({ changed }) => !changed)?.reason;
     const left =
       changedCount < openIds.length &&
-      `${groupedNumber(openIds.length - changedCount)} could not be started${reason ? `: ${reason}` : ""}.`;
-    setResult(sentences(`You started ${counted(changedCount, "run")} ${times.at(times.nowMs)}.`, left));
+      `${groupedNumber(openIds.length - changedCount)} couldn't be retried${reason ? `: ${reason}` : ""}.`;
+    setResult(sentences(`You retried ${counted(changedCount, "run")} ${times.at(times.nowMs)}.`, left));
   };
   const [requestId] = useState(newRequestId);
   return (
@@ -108,9 +107,9 @@ function Group({ group, isMuted }: { readonly group: FailureGroup; readonly isMu
               <Question
                 title={`${again}?`}
                 says={sentences(
-                  `Each gets a new run with the payload that failed: ${namesOf(openIds.map((id) => ({ kind: "timer", id })))}.`,
+                  `Retries ${namesOf(openIds.map((id) => ({ kind: "timer", id })))} with the same payload.`,
                   openCount > openIds.length &&
-                    `The other ${groupedNumber(openCount - openIds.length)} can follow afterwards.`,
+                    `You can retry the remaining ${groupedNumber(openCount - openIds.length)} afterward.`,
                 )}
                 yes={again}
                 close={close}
@@ -129,7 +128,7 @@ function Group({ group, isMuted }: { readonly group: FailureGroup; readonly isMu
   );
 }
 
-/** The search for the runs of a group: by the longest part of the message that they share. */
+/** Links to a search for the group's runs, using the longest fragment that their error messages have in common. */
 export function groupHref({ parts, subjects, subjectCount, firstAtMs }: FailureGroup): string {
   const shared = parts.filter((_, index) => index % 2 === 0).flatMap((part) => part.split(/["\n]/));
   const [longest = ""] = shared.map((part) => part.trim().slice(0, 80)).sort((one, other) => other.length - one.length);
@@ -140,16 +139,16 @@ export function groupHref({ parts, subjects, subjectCount, firstAtMs }: FailureG
 
 function causeWords(group: FailureGroup, times: Times): string {
   const { subjects, isUsual, openCount, lastAtMs } = group;
-  if (isUsual) return "As on other days.";
+  if (isUsual) return "In line with previous days.";
   const open = subjects.filter((one) => one.openCount > 0);
   const over = subjects.filter(({ openCount, succeedsSinceMs }) => openCount === 0 && succeedsSinceMs !== undefined);
   const verb = (count: number): string => (count === 1 ? "has" : "have");
   return sentences(
     afterStartWords(group, times),
-    `${group.count === 1 ? "It" : "The last"} failed ${times.at(lastAtMs)}.`,
-    openCount === 0 && "Nothing is left to run again.",
+    `${group.count === 1 ? "Failed" : "Last failed"} ${times.at(lastAtMs)}.`,
+    openCount === 0 && "Nothing left to retry.",
     openCount > 0 &&
       over.length > 0 &&
-      `${namesOf(over)} ${verb(over.length)} succeeded since; ${namesOf(open)} ${verb(open.length)} not.`,
+      `${namesOf(over)} ${verb(over.length)} since recovered, but ${namesOf(open)} ${verb(open.length)}n't.`,
   );
 }

@@ -1,16 +1,16 @@
-/** What a stranger sees. */
+/** The screen shown to unauthenticated users. */
 
 import type { VNode } from "preact";
 import { useState } from "preact/hooks";
 import { Code } from "../components.tsx";
 import { connection, type LoginPrompt } from "../connection.ts";
 
-/** Says how to log in. The address stays, so a shared link leads to its view afterwards. */
+/** Explains how to log in. Leaves the URL alone, so a shared link opens the right screen after login. */
 export function LoginScreen({ kind, isRefused, isBlocked }: LoginPrompt): VNode {
   const [token, setToken] = useState("");
   const submit = (event: Event): void => {
     event.preventDefault();
-    // A header can have only these characters.
+    // The token goes in an HTTP header, which allows only printable ASCII.
     connection.useToken(token.trim().replace(/[^!-~]/g, "?"));
   };
   return (
@@ -32,7 +32,7 @@ export function LoginScreen({ kind, isRefused, isBlocked }: LoginPrompt): VNode 
               </label>
               {isRefused && (
                 <p class="bad" role="alert">
-                  The server does not accept this token.
+                  Invalid token.
                 </p>
               )}
               <div class="actions">
@@ -41,21 +41,19 @@ export function LoginScreen({ kind, isRefused, isBlocked }: LoginPrompt): VNode 
                 </button>
               </div>
             </form>
-            <p class="soft below">The administrator of the server makes a token with this command:</p>
+            <p class="soft below">A server admin can create a token with:</p>
             <Code wraps>kron token create ada --role reader</Code>
           </>
         )}
         {kind === "link" && (
           <>
-            <p class="soft">Open the link that this command prints. Each link works once.</p>
+            <p class="soft">Run this command and open the link it prints. Each link works only once.</p>
             <Code wraps>npx kron ui</Code>
           </>
         )}
         {kind === "application" && (
           <>
-            <p class="soft">
-              This dashboard is a part of an application, which has not let you in. Log in there first.
-            </p>
+            <p class="soft">Log in to the app that hosts this dashboard, then reload.</p>
             {isBlocked && (
               <p class="soft">
                 A proxy or middleware responded with HTTP 403. If you're already logged in, exempt this path from your
@@ -64,7 +62,7 @@ export function LoginScreen({ kind, isRefused, isBlocked }: LoginPrompt): VNode 
             )}
             <div class="actions">
               <button type="button" onClick={() => location.reload()}>
-                Try again
+                Reload
               </button>
             </div>
           </>

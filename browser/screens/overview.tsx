@@ -1,4 +1,4 @@
-/** Now: one sentence, then what needs somebody, then the rest. What is well is quiet. */
+/** The Now screen: a one-line verdict, then any issues, then current activity. */
 
 import type { ComponentChildren, VNode } from "preact";
 import type { Need, Overview, RunningSubject } from "../../src/api/dashboard/responses.ts";
@@ -30,7 +30,7 @@ import {
   type Times,
 } from "../text.ts";
 
-/** `#/now`. */
+/** Route: `#/now`. */
 export async function nowScreen(): Promise<Shown> {
   const overview = await ask("overview", {});
   return {
@@ -48,12 +48,12 @@ function Now({ overview }: { readonly overview: Overview }): VNode {
   const needCount = needs.length + unlistedCount;
   const untilMs = pulse.pause?.untilMs;
   const [first, second] = [
-    !pulse.isLive && "Kron is not running.",
+    !pulse.isLive && "Kron isn't running.",
     pulse.pause && (untilMs === undefined ? "Everything is paused." : `Paused until ${times.when(untilMs)}.`),
-    needCount > 0 && `${counted(needCount, "thing needs", "things need")} somebody.`,
+    needCount > 0 && `${counted(needCount, "issue needs", "issues need")} attention.`,
     pulse.isLive && !pulse.pause && onTimeWords(overview),
-    overview.jobCount > 0 && `${counted(overview.jobCount, "job has", "jobs have")} not ended.`,
-    !overview.isWhole && "Kron still counts.",
+    overview.jobCount > 0 && `${counted(overview.jobCount, "job is", "jobs are")} pending.`,
+    !overview.isWhole && "Checking…",
   ].filter(Boolean);
   const lacksTimers = !overview.isWhole && overview.timerCount + overview.jobCount === 0;
   const upcoming = upcomingOf(overview, times);
@@ -68,11 +68,11 @@ function Now({ overview }: { readonly overview: Overview }): VNode {
             {(shown) =>
               shown.length === 0 ? (
                 <p class="soft">
-                  {overview.isWhole ? "Nothing needs anybody." : "Nothing is found so far."} The{" "}
-                  <a href={href("timeline")}>timeline</a> shows what ran and what will run.
+                  {overview.isWhole ? "No issues." : "No issues found so far."} The{" "}
+                  <a href={href("timeline")}>timeline</a> shows past and upcoming runs.
                 </p>
               ) : (
-                <ul class="items needs" aria-label="Needs somebody">
+                <ul class="items needs" aria-label="Issues">
                   {shown.map((need) => (
                     <NeedItem key={keyOf(need)} need={need} />
                   ))}
@@ -80,16 +80,14 @@ function Now({ overview }: { readonly overview: Overview }): VNode {
               )
             }
           </Steady>
-          {!overview.isWhole && needs.length > 0 && (
-            <p class="soft below">Kron still counts, so this list may change.</p>
-          )}
+          {!overview.isWhole && needs.length > 0 && <p class="soft below">Still checking, so this list may change.</p>}
           {unlistedCount > 0 && (
             <p class="soft below">
               <a href={href("timeline")}>{groupedNumber(unlistedCount)} more in the timeline</a>
             </p>
           )}
           {upcoming.length > 0 && (
-            <Section name="In the next 24 hours">
+            <Section name="Next 24 hours">
               <ul class="lines">
                 {upcoming.map(({ atMs, text, link, address }) => (
                   <li key={text}>
@@ -147,7 +145,7 @@ function Now({ overview }: { readonly overview: Overview }): VNode {
             <Steady rows={overview.running} keyOf={({ kind, id }) => `${kind} ${id}`}>
               {(shown) =>
                 shown.length === 0 ? (
-                  <p class="soft">{lacksTimers ? "Kron still counts." : "Nothing runs at this moment."}</p>
+                  <p class="soft">{lacksTimers ? "Checking…" : "Nothing is running."}</p>
                 ) : (
                   <ul class="lines">
                     {shown.map((one) => (
@@ -191,7 +189,7 @@ function NeedItem({ need }: { readonly need: Need }): VNode {
       <Item
         sign="failed"
         name="The disk is full"
-        says="Kron cannot write, so it starts no run and accepts no change. It continues by itself when there is room."
+        says="Kron can't start runs or save changes. It will resume automatically once you free up space."
       />
     );
   }
@@ -203,7 +201,7 @@ function NeedItem({ need }: { readonly need: Need }): VNode {
         says={`The first failure was ${times.recently(need.sinceMs)}. Run "kron notify test" to check the channel.`}
       >
         <a class="button" href={searchHref("prefix:kron:notify:")}>
-          Show them
+          View deliveries
         </a>
       </Item>
     );
@@ -215,24 +213,28 @@ function NeedItem({ need }: { readonly need: Need }): VNode {
       <Item
         sign="missed"
         name={`${someOf(subject, count)} missed a run ${times.recently(need.atMs)}`}
-        says={`No run replaces it, and ${isOne ? "it has" : "they have"} not run since.`}
+        says={`It won't be made up, and ${isOne ? "the timer hasn't" : "the timers haven't"} run since.`}
       >
         <a
           class="button"
           href={subject.kind === "timer" ? subjectHref(subject) : searchHref(subjectWord(subject), "is:missed")}
         >
-          {isOne ? "Show it" : "Show them"}
+          {isOne ? "View details" : "View all"}
         </a>
       </Item>
     );
   }
   return (
-    <Item sign="waits" name={`${someOf(subject, count)} ${isOne ? "waits" : "wait"}`} says={waitingWords(need, times)}>
+    <Item
+      sign="waits"
+      name={`${someOf(subject, count)} ${isOne ? "is waiting" : "are waiting"}`}
+      says={waitingWords(need, times)}
+    >
       <a
         class="button"
         href={subject.kind === "timer" ? subjectHref(subject) : searchHref(subjectWord(subject), "is:waiting")}
       >
-        {isOne ? "Show it" : "Show them"}
+        {isOne ? "View details" : "View all"}
       </a>
     </Item>
   );
@@ -246,11 +248,11 @@ function FailedItem({ need: { subject, group } }: { readonly need: Extract<Need,
   const says = sentences(
     sentence(
       isolated(cutText(message, 160)),
-      isTimer && attempts > 1 && `after ${attempts} attempts until ${times.when(atMs)}`,
+      isTimer && attempts > 1 && `gave up ${times.at(atMs)} after ${attempts} attempts`,
     ),
     isTimer &&
       subject.count > 1 &&
-      `${counted(subject.count, "run")} failed like this since ${times.when(subject.firstAtMs)}.`,
+      `${counted(subject.count, "run has", "runs have")} failed with this error since ${times.when(subject.firstAtMs)}.`,
     afterStartWords(group, times),
     sameErrorWords(group, subject, times),
   );
@@ -261,7 +263,7 @@ function FailedItem({ need: { subject, group } }: { readonly need: Extract<Need,
       says={<Result words={started.words}>{says}</Result>}
     >
       <a class="button" href={runHref(timerId, runId)}>
-        See why
+        View error
       </a>
       {isTimer ? (
         <ChangeButton
@@ -269,11 +271,11 @@ function FailedItem({ need: { subject, group } }: { readonly need: Extract<Need,
           isBusy={started.isBusy || started.hasSucceeded}
           onClick={() => started.start(() => ask("timer.retry", { id: timerId, requestId: newRequestId() }))}
         >
-          {started.isBusy ? "Running…" : "Run again"}
+          {started.isBusy ? "Running…" : "Retry"}
         </ChangeButton>
       ) : (
         <a class="button" href={href("failures")}>
-          Show them
+          View failures
         </a>
       )}
     </Item>
@@ -288,7 +290,7 @@ function RunningLine({ running, hasEnded }: { readonly running: RunningSubject; 
   const done = count > 1 ? undefined : (fraction ?? (isLong ? tookMs / usualMs : undefined));
   let words = roughly(tookMs);
   if (count > 1) words = counted(count, kind === "task" ? "job" : "run");
-  else if (fraction !== undefined) words = `${Math.floor(fraction * 100)} %`;
+  else if (fraction !== undefined) words = `${Math.floor(fraction * 100)}%`;
   else if (isLong) words = `about ${roughly(usualMs - tookMs)} left`;
   return (
     <li>
@@ -297,7 +299,7 @@ function RunningLine({ running, hasEnded }: { readonly running: RunningSubject; 
       </a>
       <span class="end soft nowrap">
         {done !== undefined && !hasEnded && <progress value={done} aria-label={subjectName(running)} />}
-        {hasEnded ? "has ended" : words}
+        {hasEnded ? "finished" : words}
       </span>
     </li>
   );
@@ -308,15 +310,15 @@ function Empty(): VNode {
   return (
     <div class="alone">
       <h1 class="lead">
-        No timers yet. <span>The first one shows up here by itself.</span>
+        No timers yet. <span>They'll appear here as soon as you add one.</span>
       </h1>
       <Code>{`import { kron } from "kron-scheduler";\n\nawait kron.schedule("hello", { every: "10s" }, () => console.log("hello"));\nawait kron.start();`}</Code>
       <p class="soft">
-        Or in a shell: <code>kron timer add hello --every 10s -- echo hello</code>
+        Or from the CLI: <code>kron timer add hello --every 10s -- echo hello</code>
       </p>
       {source && (
         <p class="faint">
-          Kron looks at <code>{source}</code>. Is this where your application keeps its timers?
+          Reading from <code>{source}</code>. If you expected timers here, check that your app uses the same location.
         </p>
       )}
     </div>
@@ -330,11 +332,11 @@ function keyOf(need: Need): string {
 }
 
 function onTimeWords({ isWhole, timerCount, troubledCount, needCount }: Overview): string | false {
-  if (timerCount === 0) return isWhole && needCount === 0 && "All is well.";
-  if (timerCount === 1) return troubledCount === 0 && "The only timer is on time.";
-  if (troubledCount === 0) return `All ${groupedNumber(timerCount)} timers are on time.`;
+  if (timerCount === 0) return isWhole && needCount === 0 && "No issues.";
+  if (timerCount === 1) return troubledCount === 0 && "Your timer is on schedule.";
+  if (troubledCount === 0) return `All ${groupedNumber(timerCount)} timers are on schedule.`;
   const count = timerCount - troubledCount;
-  return `${groupedNumber(count)} of ${groupedNumber(timerCount)} timers ${count === 1 ? "is" : "are"} on time.`;
+  return `${groupedNumber(count)} of ${groupedNumber(timerCount)} timers ${count === 1 ? "is" : "are"} on schedule.`;
 }
 
 function waitingWords(
@@ -342,28 +344,27 @@ function waitingWords(
   times: Times,
 ): string {
   const [first] = silent;
-  const since = `Due since ${times.when(sinceMs)}.`;
+  const since = `Waiting since ${times.when(sinceMs)}`;
   if (first === undefined)
-    return sentences(
-      since,
-      isOrphaned ? "No process has its callback." : delayedBy && sentence(`The reason: ${delayedBy}`),
-    );
+    return isOrphaned
+      ? `${since}. No running process has a handler for it.`
+      : `${since}${delayedBy ? ` (${delayedBy})` : ""}.`;
   const who =
     silent.length === 1
-      ? `Only the process ${isolated(first.name)} runs this task, and it has`
-      : `All ${silent.length} processes that run this task have`;
+      ? `${isolated(first.name)}, the only process that registers this task,`
+      : `All ${silent.length} processes that register this task`;
   const lastMs = Math.max(...silent.map(({ silentSinceMs = sinceMs }) => silentSinceMs));
-  return `${who} been silent since ${times.when(lastMs)}. The jobs are kept, and run when ${silent.length === 1 ? "it" : "one"} is back.`;
+  return `${who} stopped responding ${times.at(lastMs)}. The jobs will run once ${silent.length === 1 ? "it's" : "one is"} back.`;
 }
 
 function lastHourWords({ isWhole, lastHour: { count, p50Ms, p99Ms } }: Overview): string {
-  if (!isWhole) return `${counted(count, "run")} so far. Kron still counts.`;
-  if (count === 0) return "No run has ended.";
-  const within = (ms: number): string => `within ${duration(Math.max(1, ms))}`;
+  if (!isWhole) return `${counted(count, "run")} so far. Still counting…`;
+  if (count === 0) return "No finished runs.";
+  const within = (ms: number): string => duration(Math.max(1, ms));
   if (count === 1 || p50Ms === null || p99Ms === null) return `${counted(count, "run")}.`;
   if (count < 100 || p99Ms <= 1)
-    return `${counted(count, "run")}. ${count < 100 ? "All" : "99 of 100"} began ${within(p99Ms)} of their time.`;
-  return `${counted(count, "run")}. Half began ${within(p50Ms)} of their time, 99 of 100 ${within(p99Ms)}.`;
+    return `${counted(count, "run")}. Start delay: ${count < 100 ? "max" : "p99"} ${within(p99Ms)}.`;
+  return `${counted(count, "run")}. Start delay: p50 ${within(p50Ms)}, p99 ${within(p99Ms)}.`;
 }
 
 interface Upcoming {
@@ -381,8 +382,8 @@ const effects = {
 function upcomingOf({ crowd, zones }: Overview, times: Times): Upcoming[] {
   const all: Upcoming[] = [];
   if (crowd !== undefined) {
-    const text = `${groupedNumber(crowd.count)} timers${crowd.prefix ? ` of ${isolated(crowd.prefix)}*` : ""} are due in the same minute. The option jitter would spread them.`;
-    all.push({ atMs: crowd.atMs, text, link: "Show them", address: href("timers", { q: crowd.prefix }) });
+    const text = `${groupedNumber(crowd.count)} ${crowd.prefix ? `${isolated(crowd.prefix)}* ` : ""}timers are due in the same minute. Add jitter to spread them out.`;
+    all.push({ atMs: crowd.atMs, text, link: "View timers", address: href("timers", { q: crowd.prefix }) });
   }
   for (const { timezone, timers } of zones) {
     const zone = knownZone(timezone);
@@ -392,7 +393,7 @@ function upcomingOf({ crowd, zones }: Overview, times: Times): Upcoming[] {
       id,
       effect: changesOf(schedule, id, change.atMs - 1, change.atMs)[0]?.effect,
     }));
-    // Timers that run all the time need no word.
+    // Timers that run throughout the day aren't worth mentioning.
     const words = (["run once", "made up"] as const).map((effect) => {
       const ids = touched.filter((timer) => timer.effect === effect).map(({ id }) => shortId(id));
       return (

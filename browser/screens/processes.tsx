@@ -1,4 +1,4 @@
-/** Processes and nodes: who is there, what each does, and who has gone silent. */
+/** The Processes screen: connected processes and cluster nodes, with their load and health. */
 
 import type { VNode } from "preact";
 import type { ProcessList, ProcessRow } from "../../src/api/dashboard/responses.ts";
@@ -11,27 +11,28 @@ import { useViewing } from "../live.ts";
 import { readRoute } from "../route.ts";
 import { capital, counted, duration, sentences, startWords } from "../text.ts";
 
-/** `#/processes`. */
+/** Route: `#/processes`. */
 export async function processesScreen(): Promise<Shown> {
   return { title: "Processes", content: <Processes list={await ask("process.list", {})} /> };
 }
 
-const kinds = { runtime: "runtime", application: "application", host: "host of modules", worker: "worker" } as const;
+const kinds = { runtime: "scheduler", application: "app", host: "module host", worker: "worker" } as const;
 
 function Processes({ list: { processes, processCount, cluster, starts } }: { readonly list: ProcessList }): VNode {
   const { times, session } = useViewing();
-  // The processes of applications serve all tenants, and are not shown to one.
+  // App processes serve every tenant, so they're hidden from a tenant's view.
   const isTenant = Boolean(session.tenant ?? readRoute().query.get("tenant"));
-  const none = isTenant ? "This tenant has no worker of its own." : "No process is there.";
+  const none = isTenant ? "This tenant has no workers." : "No processes are running.";
   const silentCount = processes.filter(({ state }) => state === "silent").length;
   const unwellCount = cluster?.nodes.filter((node) => nodeState(node) !== "ready").length ?? 0;
+  const health =
+    silentCount > 0 ? `${groupedNumber(silentCount)} unresponsive` : processCount === 1 ? "healthy" : "all healthy";
   const says = sentences(
-    processCount === 0 ? none : `${counted(processCount, "process is", "processes are")} known.`,
-    processCount > 0 && (silentCount === 0 ? "None is silent." : `${counted(silentCount, "is", "are")} silent.`),
+    processCount === 0 ? none : `${counted(processCount, "process", "processes")}, ${health}.`,
     cluster !== undefined &&
-      `The cluster has ${counted(cluster.nodes.length, "node")}, and ${cluster.leaderId === null ? "none leads" : `node ${cluster.leaderId} leads`}.`,
-    unwellCount > 0 && `${counted(unwellCount, "node is", "nodes are")} not ready.`,
-    processCount > processes.length && `The table has the first ${processes.length}.`,
+      `${cluster.nodes.length}-node cluster ${cluster.leaderId === null ? "with no leader" : `led by node ${cluster.leaderId}`}.`,
+    unwellCount > 0 && `${counted(unwellCount, "node isn't", "nodes aren't")} ready.`,
+    processCount > processes.length && `Showing the first ${processes.length}.`,
   );
   return (
     <>
@@ -64,7 +65,7 @@ function Processes({ list: { processes, processCount, cluster, starts } }: { rea
                     <td class="medium soft">
                       {kinds[process.kind]}
                       {process.pid !== undefined && !process.name.includes(String(process.pid)) && (
-                        <span class="faint">, pid {process.pid}</span>
+                        <span class="faint">, PID {process.pid}</span>
                       )}
                     </td>
                     <td class={process.state === "silent" ? "warn" : "soft"}>{processState(process, times)}</td>
@@ -84,7 +85,7 @@ function Processes({ list: { processes, processCount, cluster, starts } }: { rea
       </Steady>
       {cluster !== undefined && <Nodes cluster={cluster} />}
       {starts.length > 0 && (
-        <Section name="Latest starts">
+        <Section name="Recent starts">
           <ol class="lines">
             {starts.slice(0, 10).map((start) => (
               <li key={`${start.atMs} ${start.name}`}>
@@ -105,7 +106,7 @@ function Processes({ list: { processes, processCount, cluster, starts } }: { rea
 
 function Nodes({ cluster }: { readonly cluster: ClusterView }): VNode {
   return (
-    <Section name="Nodes" note={`node ${cluster.nodeId} answers`}>
+    <Section name="Nodes" note={`as seen by node ${cluster.nodeId}`}>
       <table class="fixed" aria-label="Nodes">
         <thead>
           <tr>
@@ -113,8 +114,8 @@ function Nodes({ cluster }: { readonly cluster: ClusterView }): VNode {
             <th>Role</th>
             <th>State</th>
             <th class="medium">Address</th>
-            <th class="wide">Its clock</th>
-            <th class="right slim medium">Behind by</th>
+            <th class="wide">Clock skew</th>
+            <th class="right slim medium">Lag</th>
           </tr>
         </thead>
         <tbody>
@@ -144,14 +145,12 @@ function Nodes({ cluster }: { readonly cluster: ClusterView }): VNode {
 }
 
 function nodeState({ isUp, health }: NodeView): string {
-  if (!isUp) return "not connected";
+  if (!isUp) return "disconnected";
   return health === "ok" || health === null ? "ready" : health;
 }
 
 function clockWords(offsetMs: number): string {
-  return Math.abs(offsetMs) < 1
-    ? "as the leader's"
-    : `${duration(Math.abs(offsetMs))} ${offsetMs > 0 ? "ahead" : "behind"}`;
+  return Math.abs(offsetMs) < 1 ? "none" : `${duration(Math.abs(offsetMs))} ${offsetMs > 0 ? "ahead" : "behind"}`;
 }
 
 function keyOf({ kind, name, pid }: ProcessRow): string {

@@ -1,4 +1,4 @@
-/** One run: its attempts, its error, what else happened around it, and how to run it again. */
+/** The run detail screen: attempts, errors, related events, and actions. */
 
 import type { VNode } from "preact";
 import { useState } from "preact/hooks";
@@ -47,7 +47,7 @@ import {
 } from "../text.ts";
 import { groupHref } from "./failures.tsx";
 
-/** `#/run/report?run=…`. Without a run it shows the latest. */
+/** Route: `#/run/report?run=…`. Shows the latest run if `run` is omitted. */
 export async function runScreen({ id, query }: Route): Promise<Shown> {
   const runId = query.get("run") ?? query.get("shown");
   const explained = await ask("run.explain", { id, ...(runId && { runId }) });
@@ -86,7 +86,7 @@ function Run({ explained }: { readonly explained: RunExplained }): VNode | null 
           {attempts.length > 0 && <Attempts attempts={attempts} />}
           <Errors failures={view.failures} isOver={entry?.outcome === "SUCCEEDED"} />
           {happenings.length > 0 && (
-            <Section name="What else happened">
+            <Section name="Related events">
               <ul class="lines">
                 {happenings.map(({ sign, text, link }) => (
                   <li key={text}>
@@ -105,7 +105,7 @@ function Run({ explained }: { readonly explained: RunExplained }): VNode | null 
           {log.length > 0 && (
             <Section
               name="Log"
-              note={droppedLineCount > 0 && `without ${counted(droppedLineCount, "line")} after the first 10`}
+              note={droppedLineCount > 0 && `${counted(droppedLineCount, "line")} omitted after the first 10`}
             >
               <Code wraps>
                 {log.map(({ atMs, level, message, fields }, index) => (
@@ -119,7 +119,7 @@ function Run({ explained }: { readonly explained: RunExplained }): VNode | null 
             </Section>
           )}
           {output.length > 0 && (
-            <Section name="Output" note={output.length >= 200 && "the last 200 lines"}>
+            <Section name="Output" note={output.length >= 200 && "last 200 lines"}>
               <Code wraps>{output.join("\n")}</Code>
             </Section>
           )}
@@ -130,7 +130,7 @@ function Run({ explained }: { readonly explained: RunExplained }): VNode | null 
           )}
         </div>
         <div>
-          <Section name="This run">
+          <Section name="Details">
             <Facts facts={factsOf(view, attempts, subject.kind === "task", times)} />
           </Section>
           {payload !== undefined && payload !== null && (
@@ -157,12 +157,12 @@ function Actions({
   if (run !== undefined) {
     const { runId, state } = run;
     const says =
-      state === "running" ? "Its attempt is asked to stop, and it is not tried again." : "It is not tried again.";
+      state === "running" ? "Kron signals it to stop and won't retry it." : "It won't run. This can't be undone.";
     const cancel = (close: () => void): VNode => (
       <Question
         title="Cancel this run?"
         says={says}
-        yes="Cancel the run"
+        yes="Cancel run"
         close={close}
         change={() => ask("run.cancel", { runId })}
       />
@@ -172,14 +172,14 @@ function Actions({
         <Asks question={cancel}>Cancel…</Asks>
         {state === "retrying" && (
           <ChangeButton look="main" onClick={() => started.start(() => ask("run.retry", { runId, requestId }))}>
-            Try now
+            Retry now
           </ChangeButton>
         )}
       </>
     );
   }
   if (timer?.state === "cancelled") return null;
-  // The server lets no viewer give a payload to a command, a module or a request.
+  // The server doesn't let dashboard users set the payload for command, module, or HTTP targets.
   const takesPayload = [timer?.options.command, timer?.options.module, timer?.options.http].every(
     (target) => target === undefined,
   );
@@ -199,12 +199,12 @@ function Actions({
           isBusy={started.isBusy}
           question={(close) => <ChangesQuestion explained={explained} started={started} close={close} />}
         >
-          Run with changes…
+          Edit payload and run…
         </Asks>
       )}
       {isOpen ? (
         <ChangeButton look="main" isBusy={started.isBusy} onClick={again}>
-          {started.isBusy ? "Running…" : "Run again"}
+          {started.isBusy ? "Running…" : "Retry"}
         </ChangeButton>
       ) : (
         <AsksToRepeat id={id} isBusy={started.isBusy} run={again} />
@@ -213,12 +213,18 @@ function Actions({
   );
 }
 
-/** An address without a run would show the new one. With `run` the screen would begin anew, without the result of the click. */
+/**
+ * Pins the current run in the URL, which would otherwise switch to the new run. Uses `shown` because changing `run` remounts the screen and
+ * would lose the action's result.
+ */
 function keepRunInAddress({ entry }: RunExplained): void {
   if (!readRoute().query.has("run")) replaceQuery({ shown: entry?.runId });
 }
 
-/** A retry takes the payload on the server, where it has all its types. It works only for the latest run. */
+/**
+ * Whether `timer.retry` applies. It's preferable to a trigger because it reuses the stored payload with its types intact, but works only
+ * for the latest run.
+ */
 function isRetried({ entry, latest, timer }: RunExplained): boolean {
   const isBusy = timer?.state === "running" || timer?.state === "retrying" || timer?.state === "waiting";
   return entry?.outcome === "DEAD" && latest === undefined && !isBusy;
@@ -248,14 +254,14 @@ function ChangesQuestion({
   };
   return (
     <Question
-      title="Run again with changes"
-      says="They apply to this one run. The timer stays as it is."
+      title="Edit payload and run"
+      says="Applies to this run only. The timer isn't changed."
       yes="Run"
       close={close}
       change={change}
     >
       <label class="field">
-        <span>Payload, as JSON</span>
+        <span>Payload (JSON)</span>
         <textarea
           rows={8}
           spellcheck={false}
@@ -267,7 +273,7 @@ function ChangesQuestion({
   );
 }
 
-/** The last error with its stack, and the earlier ones if they differ. */
+/** Shows the last error with its stack trace, plus any earlier errors with a different message. */
 function Errors({
   failures,
   isOver,
@@ -281,8 +287,8 @@ function Errors({
   const others = failures.filter((other) => other.error.message !== error.message);
   const where =
     others.length === 0 && failures.length > 1
-      ? `the same in ${isOver ? "" : "all "}${failures.length} attempts`
-      : `in attempt ${attempt}`;
+      ? `same error on ${isOver ? "" : "all "}${failures.length} attempts`
+      : `attempt ${attempt}`;
   return (
     <section aria-label="Error">
       <div class={`error ${isOver ? "past" : ""} ${error.message.length > 200 ? "long" : ""}`}>
@@ -317,7 +323,7 @@ function Errors({
   );
 }
 
-/** The lines of the application's own code come first. The others are behind a click. */
+/** Shows only the app's own stack frames at first, with a button to expand the rest. */
 function Stack({ error }: { readonly error: ErrorInfo }): VNode | null {
   const [isWhole, setWhole] = useState(false);
   const lines = (error.stack ?? "")
@@ -333,7 +339,7 @@ function Stack({ error }: { readonly error: ErrorInfo }): VNode | null {
         {shown.join("\n")}
         {shown.length < lines.length && (
           <button type="button" class="inline" onClick={() => setWhole(true)}>
-            {counted(lines.length - shown.length, "more line")} in Node.js and libraries
+            {counted(lines.length - shown.length, "more frame")} in Node.js and libraries
           </button>
         )}
       </Code>
@@ -344,28 +350,28 @@ function Stack({ error }: { readonly error: ErrorInfo }): VNode | null {
 function headline({ timerId, entry, run }: RunExplained, times: Times): string {
   const id = shortId(timerId);
   if (entry === undefined)
-    return `${id} ${{ running: "is running", waiting: "waits", retrying: "waits for its next attempt" }[run?.state ?? "waiting"]}`;
+    return `${id} ${{ running: "is running", waiting: "is waiting", retrying: "is waiting to retry" }[run?.state ?? "waiting"]}`;
   const verb = entry.outcome === "SUCCEEDED" || entry.outcome === "DEAD" ? "" : "was ";
   return `${id} ${verb}${outcomeWords[entry.outcome]} ${times.recently(entry.runId === undefined ? entry.dueAtMs : entry.finishedAtMs)}`;
 }
 
 function summary({ entry, run, timer, usualMs }: RunExplained, times: Times): string {
   const { isManual, dueAtMs = 0 } = entry ?? run ?? {};
-  const due = `${isManual ? "Started by hand" : "Due"} ${times.at(dueAtMs)}`;
-  const usually = usualMs !== undefined && `It usually takes ${duration(usualMs)}.`;
+  const due = `${isManual ? "Triggered manually" : "Due"} ${times.at(dueAtMs)}`;
+  const usually = usualMs !== undefined && `Usually takes ${duration(usualMs)}.`;
   if (run?.retryAtMs !== undefined)
-    return `${due}. Attempt ${run.attempt} of ${run.maxAttempts} failed, and the next is ${times.away(run.retryAtMs)}.`;
+    return `${due}. Attempt ${run.attempt} of ${run.maxAttempts} failed. Next attempt ${times.away(run.retryAtMs)}.`;
   if (run?.state === "waiting")
-    return sentences(sentence(due), timer?.delayedBy && sentence(`It waits because ${timer.delayedBy}`));
+    return sentences(sentence(due), timer?.delayedBy && sentence(`Waiting: ${timer.delayedBy}`));
   if (entry === undefined)
     return sentences(sentence(due, `running for ${duration(times.nowMs - (run?.startedAtMs ?? dueAtMs))}`), usually);
   const { outcome, finishedAtMs, attempts, reason } = entry;
   const next =
     timer?.nextRunAtMs !== undefined && timer.state !== "paused" && `Next run: ${times.when(timer.nextRunAtMs)}.`;
   if (outcome === "DEAD")
-    return sentences(sentence(due, `given up ${times.at(finishedAtMs)} after ${counted(attempts, "attempt")}`), next);
+    return sentences(`${due}. Gave up ${times.at(finishedAtMs)} after ${counted(attempts, "attempt")}.`, next);
   return sentences(
-    sentence(due, attempts > 1 && `ended after ${attempts} attempts`, reason),
+    sentence(due, attempts > 1 && `finished after ${attempts} attempts`, reason),
     outcome === "SUCCEEDED" && usually,
     next,
   );
@@ -401,29 +407,30 @@ function factsOf(
   const hasAll = attempts.length === last?.attempt;
   return [
     [
-      "Why",
+      "Trigger",
       isManual
-        ? `started by ${startedBy ? isolated(startedBy) : "hand"}`
-        : `${isJob ? "it is a job of a task" : "by its schedule"}${missedCount > 0 ? `, also for ${counted(missedCount, "earlier due time")}` : ""}`,
+        ? `manual${startedBy ? `, by ${isolated(startedBy)}` : ""}`
+        : `${isJob ? "job" : "schedule"}${missedCount > 0 ? `, also covering ${counted(missedCount, "earlier occurrence")}` : ""}`,
     ],
-    ["Began", first && `${times.when(first.fromMs, true)}, ${lateMs >= 1 ? `${duration(lateMs)} late` : "at once"}`],
+    ["Started", first && `${times.when(first.fromMs, true)}, ${lateMs >= 1 ? `${duration(lateMs)} late` : "on time"}`],
     ["Waited for", waitedFor && waitReasons[waitedFor]],
     [
-      "Took",
-      first && `${duration(wholeMs)}${hasAll && attempts.length > 1 ? `, of which ${duration(waitMs)} waiting` : ""}`,
+      "Duration",
+      first &&
+        `${duration(wholeMs)}${hasAll && attempts.length > 1 ? `, including ${duration(waitMs)} of backoff` : ""}`,
     ],
     ["Progress", progressWords(progress)],
     ["Process", process ? `${process.name}${process.host ? ` on ${process.host}` : ""}` : workerId],
-    ["Id", runId && <code>{runId}</code>],
+    ["Run ID", runId && <code>{runId}</code>],
   ];
 }
 
-/** A worker in another language may report anything. */
+/** Workers written in other languages can report progress in any shape. */
 function progressWords(progress: unknown): string {
   if (progress === undefined || progress === null) return "";
   const { fraction, note } = progress as { readonly fraction?: unknown; readonly note?: unknown };
   if (typeof fraction !== "number") return JSON.stringify(progress);
-  return `${Math.floor(fraction * 100)} %${typeof note === "string" && note !== "" ? `, ${isolated(note)}` : ""}`;
+  return `${Math.floor(fraction * 100)}%${typeof note === "string" && note !== "" ? `, ${isolated(note)}` : ""}`;
 }
 
 interface Happening {
@@ -440,10 +447,10 @@ function happeningsOf(
   if (off !== undefined)
     all.push({
       sign: "waits",
-      text: `Kron was off when it was due, from ${off.isExact ? "" : "about "}${times.when(off.fromMs)} to ${times.when(off.toMs)}`,
+      text: `Kron was down when this run was due, from ${off.isExact ? "" : "about "}${times.when(off.fromMs)} to ${times.when(off.toMs)}`,
     });
   if (group !== undefined) {
-    const link = [`All ${counted(group.count, "", "").trim()}`, groupHref(group)] as const;
+    const link = [`View all ${counted(group.count, "", "").trim()}`, groupHref(group)] as const;
     const own = group.subjects.find(({ kind, id }) => kind === subject.kind && id === subject.id);
     const between = ({ firstAtMs, last }: (typeof group.subjects)[number]): string =>
       times.when(firstAtMs) === times.when(last.atMs)
@@ -451,10 +458,10 @@ function happeningsOf(
         : `from ${times.when(firstAtMs)} to ${times.when(last.atMs)}`;
     all.push({ sign: "started", text: afterStartWords(group, times)?.slice(0, -1) });
     if (own !== undefined && own.count > 1) {
-      const what = `${counted(own.count, "run")} of ${subjectName(own)}`;
+      const what = counted(own.count, `${subjectName(own)} run`);
       all.push({
         sign: group.isUsual ? "scheduled" : "failed",
-        text: `${what} failed like this ${between(own)}${group.isUsual ? ", as on other days" : ""}`,
+        text: `${what} failed with this error ${between(own)}${group.isUsual ? ", in line with previous days" : ""}`,
         link,
       });
     }
@@ -468,7 +475,7 @@ function happeningsOf(
       if (other.succeedsSinceMs !== undefined)
         all.push({
           sign: "succeeded",
-          text: `${subjectName(other)} succeeds again since ${times.when(other.succeedsSinceMs)}`,
+          text: `${subjectName(other)} recovered ${times.at(other.succeedsSinceMs)}`,
         });
     }
   }
@@ -476,7 +483,7 @@ function happeningsOf(
     const runs = succeededBefore === 1 ? "run" : `${succeededBefore} runs`;
     all.push({
       sign: "succeeded",
-      text: `The ${runs} before this one succeeded`,
+      text: `The previous ${runs} succeeded`,
       link: ["History", timerHref(timerId)],
     });
   }
@@ -485,8 +492,8 @@ function happeningsOf(
     const verb = word === "succeeded" || word === "failed" ? word : `was ${word}`;
     all.push({
       sign: word,
-      text: `Its latest run ${verb} ${times.at(latest.finishedAtMs)}`,
-      ...(latest.runId && { link: ["See it", runHref(timerId, latest.runId)] }),
+      text: `The latest run ${verb} ${times.at(latest.finishedAtMs)}`,
+      ...(latest.runId && { link: ["View run", runHref(timerId, latest.runId)] }),
     });
   }
   return all.filter(({ text }) => text !== undefined);

@@ -1,4 +1,4 @@
-/** Search: runs and jobs of all timers, with the words of `kron search`. */
+/** The Search screen: finds runs and jobs across all timers, using the same syntax as `kron search`. */
 
 import { Fragment, type VNode } from "preact";
 import { readSearchWords } from "../../src/core/views/search-syntax.ts";
@@ -11,11 +11,11 @@ import { changedHref, type Route, runHref, searchHref, searchWord, timerHref } f
 import { capital, counted, duration, isolated, listed, outcomeWords, sentence, sentences } from "../text.ts";
 
 const pageItems = 50;
-/** The server stops after some time, and says how far it has come. The screen asks it this often to go on. */
+/** Each search call has a time budget and returns a cursor. This limits how many calls the screen makes to fill one page. */
 const callsMax = 8;
 const excerptChars = 140;
 
-/** `#/search?q=4711+is:failed&after=…`. */
+/** Route: `#/search?q=4711+is:failed&after=…`. */
 export async function searchScreen({ query }: Route, timezone: string): Promise<Shown> {
   const words = query.get("q") ?? "";
   const after = query.get("after") ?? "";
@@ -30,7 +30,7 @@ export async function searchScreen({ query }: Route, timezone: string): Promise<
     page = { ...more, items: [...page.items, ...more.items] };
   }
   return {
-    title: words === "" ? "Search" : `Search ${words}`,
+    title: words === "" ? "Search" : `Search: ${words}`,
     content: <Search key={`${words} ${after}`} words={words} page={page} isLater={after !== ""} />,
   };
 }
@@ -47,34 +47,34 @@ function Search({
   const { times } = useViewing();
   const filter = readSearchWords(words, { nowMs: times.nowMs, zone: times.zone });
   const { text: texts = [] } = filter;
-  // A job that was run again has several runs.
+  // A retried job has several runs.
   const jobIds = new Set(items.flatMap(({ task, timerId }) => (task === undefined ? [] : timerId)));
   const noun = jobIds.size === items.length ? "job" : "run";
   const amount =
-    items.length === 0 ? `No ${isLater ? "more " : ""}run` : counted(items.length, `${isLater ? "more " : ""}${noun}`);
-  const s = items.length > 1 ? "" : "s";
+    items.length === 0 ? `No ${isLater ? "more " : ""}runs` : counted(items.length, `${isLater ? "more " : ""}${noun}`);
+  const s = items.length === 1 ? "s" : "";
   const isPlain = texts.length > 0 && Object.keys(filter).length === 1;
   const name = isPlain
     ? `${amount} mention${s} ${listed(texts.map(isolated))}`
     : words === ""
-      ? "The latest runs"
+      ? "Recent runs"
       : `${amount} ${s ? "matches" : "match"}`;
   const count = (isCounted: (item: SearchItem) => boolean): number => items.filter(isCounted).length;
   const failedCount = count(({ outcome }) => outcome === "DEAD");
   const waitingCount = count(({ state }) => state === "waiting" || state === "retrying");
   const reach =
     next === undefined
-      ? "all that Kron keeps"
+      ? "all retained history"
       : searchedToMs === undefined
-        ? "what has not ended"
+        ? "unfinished runs and jobs"
         : `back to ${times.when(searchedToMs)}`;
   const says = sentences(
     sentence(
       failedCount > 0 && `${groupedNumber(failedCount)} failed`,
-      waitingCount > 0 && counted(waitingCount, "waits", "wait"),
+      waitingCount > 0 && `${groupedNumber(waitingCount)} waiting`,
     ),
-    `Searched ${texts.length > 0 ? "ids, tags, payloads, errors and log lines: " : ""}${reach}.`,
-    next !== undefined && "There may be more.",
+    `Searched ${reach}${texts.length > 0 ? " (IDs, tags, payloads, errors, and logs)" : ""}.`,
+    next !== undefined && "There may be more results.",
     prunedUntilMs !== undefined && `Runs up to ${times.when(prunedUntilMs)} may have been pruned.`,
     isDamaged === true && "Some history is damaged or missing; run kron doctor.",
   );
@@ -104,12 +104,12 @@ function Search({
       {next !== undefined && (
         <div class="actions below">
           <a class="button" href={changedHref({ after: next })}>
-            Search further back
+            Search older runs
           </a>
         </div>
       )}
       {items.length > 1 && hints.length > 0 && (
-        <Section name="Narrow it">
+        <Section name="Refine">
           <div class="actions">
             {hints.map((hint) => (
               <a key={hint} class="button" href={searchHref(words, hint)}>
@@ -121,9 +121,9 @@ function Search({
       )}
       {items.length === 0 && (
         <p class="soft">
-          A search has any text, and words such as <code>is:failed</code>, <code>task:mail</code>,{" "}
+          Search for any text, or use filters like <code>is:failed</code>, <code>task:mail</code>,{" "}
           <code>tag:billing</code>, <code>id:renew:*</code>, <code>error:timeout</code> and <code>since:yesterday</code>
-          . All of them must match.
+          . Results match every term.
         </p>
       )}
     </>
@@ -181,15 +181,15 @@ function marked(text: string, pattern: RegExp): VNode[] {
 
 function stateOf({ state, outcome, error, delayedBy, entry }: SearchItem): readonly [SignName, string] {
   const message = isolated(error?.message.slice(0, 300) ?? "");
-  if (outcome === "SUCCEEDED") return ["succeeded", `Took ${duration(entry?.durationMs ?? 0)}`];
+  if (outcome === "SUCCEEDED") return ["succeeded", `Completed in ${duration(entry?.durationMs ?? 0)}`];
   if (outcome === "DEAD") return ["failed", `Failed: ${message}`];
   if (outcome !== undefined) return [outcomeWords[outcome], capital(outcomeWords[outcome])];
-  if (state === "retrying") return ["waits", `Waits for a retry: ${message}`];
-  if (state === "waiting") return ["waits", delayedBy === undefined ? "Waits" : `Waits: ${delayedBy}`];
+  if (state === "retrying") return ["waits", `Retrying: ${message}`];
+  if (state === "waiting") return ["waits", delayedBy === undefined ? "Waiting" : `Waiting: ${delayedBy}`];
   return state === "running" || state === "paused" ? [state, capital(state)] : ["scheduled", "Due"];
 }
 
-/** A job keeps its row from its creation to its end. */
+/** Keys a row so that a job keeps it from creation to completion. */
 function keyOf({ timerId, runId, atMs, entry, run }: SearchItem): string {
   return `${timerId} ${(entry ?? run)?.isManual ? runId : ((entry ?? run)?.dueAtMs ?? atMs)} ${entry?.runId === undefined ? (entry?.outcome ?? "") : ""}`;
 }

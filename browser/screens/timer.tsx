@@ -1,4 +1,4 @@
-/** One timer or job: its schedule in words, its last and next runs, and what it does when something goes wrong. */
+/** The detail screen for a timer or job: its schedule, recent and upcoming runs, and policies. */
 
 import type { VNode } from "preact";
 import { useState } from "preact/hooks";
@@ -31,13 +31,13 @@ const nextCount = 7;
 
 interface Known {
   readonly row: TimerRow;
-  /** The newest first. */
+  /** Newest first. */
   readonly entries: readonly HistoryEntry[];
   readonly runs: readonly RunView[];
   readonly dueMs: readonly number[];
 }
 
-/** `#/timer/report?cron=…`. */
+/** Route: `#/timer/report?cron=…`. */
 export async function timerScreen({ id }: Route): Promise<Shown> {
   const [row, history, runs, dueMs] = await Promise.all([
     ask("timer.get", { id }),
@@ -45,7 +45,7 @@ export async function timerScreen({ id }: Route): Promise<Shown> {
     ask("run.list", { timerId: id, limit: 1 }),
     ask("timer.next", { id, count: nextCount }),
   ]);
-  if (row === null) throw new Refusal({ error: { code: "KRON_TIMER_NOT_FOUND", message: `There is no timer ${id}` } });
+  if (row === null) throw new Refusal({ error: { code: "KRON_TIMER_NOT_FOUND", message: `Timer not found: ${id}` } });
   return { title: id, content: <Timer row={row} entries={history.items} runs={runs.items} dueMs={dueMs} /> };
 }
 
@@ -114,7 +114,7 @@ function Timer(known: Known): VNode {
               )
             }
           >
-            {entries.length === 0 && <p class="soft">No run has ended yet.</p>}
+            {entries.length === 0 && <p class="soft">No finished runs yet.</p>}
             {entries.length > 3 && <RunHistory entries={entries.toReversed()} />}
             <ul class="lines">
               {entries.slice(0, 3).map((entry, index) => (
@@ -131,7 +131,7 @@ function Timer(known: Known): VNode {
                 note={
                   schedule.kind === "every" &&
                   definition.overlap === "delay" &&
-                  "each counts from the end of the one before"
+                  "each interval starts when the previous run finishes"
                 }
               >
                 <NextRuns dueMs={dueMs} schedule={schedule} id={id} times={times} />
@@ -140,13 +140,13 @@ function Timer(known: Known): VNode {
           )}
         </div>
         <div>
-          <Section name="When something goes wrong">
+          <Section name="Policies">
             <Facts facts={policyWords(definition)} />
           </Section>
-          <Section name="What it is">
+          <Section name="Details">
             <Facts
               facts={[
-                ["It runs", <Target key="" target={target} />],
+                ["Target", <Target key="" target={target} />],
                 ["Jitter", jitterMs > 0 && `up to ${duration(jitterMs)} later`],
                 [
                   "Tags",
@@ -159,7 +159,7 @@ function Timer(known: Known): VNode {
                     ]),
                 ],
                 ["Created", <Time key="" atMs={timer.createdAtMs} />],
-                ["In all", totalsOf(timer)],
+                ["Totals", totalsOf(timer)],
               ]}
             />
           </Section>
@@ -174,7 +174,7 @@ function Timer(known: Known): VNode {
   );
 }
 
-/** What it does now, or how its last run has ended. */
+/** Describes the timer's current state, or else its last outcome if that's notable. */
 function State({ row: { timer }, entries: [last], runs: [run] }: Known): VNode | null {
   const { times } = useViewing();
   const { id, state, delayedBy, nextRetryAtMs } = timer;
@@ -186,19 +186,19 @@ function State({ row: { timer }, entries: [last], runs: [run] }: Known): VNode |
         {text}
       </a>
     );
-  if (state === "paused") return link("warn", undefined, "It is paused.");
-  if (state === "cancelled") return link("", undefined, "It was cancelled.");
-  if (state === "orphaned") return link("warn", undefined, "No process has its callback, so it waits.");
+  if (state === "paused") return link("warn", undefined, "Paused.");
+  if (state === "cancelled") return link("", undefined, "Cancelled.");
+  if (state === "orphaned") return link("warn", undefined, "Waiting: no running process has a handler for it.");
   if (run?.state === "running")
     return link("live", run.runId, `Running since ${times.when(run.startedAtMs ?? run.dueAtMs)}.`);
   if (nextRetryAtMs !== undefined)
-    return link("warn", run?.runId, `An attempt failed. The next is ${times.away(nextRetryAtMs)}.`);
+    return link("warn", run?.runId, `An attempt failed. Next attempt ${times.away(nextRetryAtMs)}.`);
   if (state === "waiting" || delayedBy !== undefined)
-    return link("warn", run?.runId, sentence(`It waits${delayedBy ? `: ${delayedBy}` : ""}`));
+    return link("warn", run?.runId, sentence(`Waiting${delayedBy ? `: ${delayedBy}` : ""}`));
   if (last?.outcome === "DEAD") return link("bad", last.runId, `Failed ${times.recently(last.finishedAtMs)}.`);
   if (last?.outcome === "MISSED")
-    return link("warn", undefined, `It missed its run ${times.recently(last.lastScheduledAtMs)}.`);
-  return state === "completed" ? link("", undefined, "It has ended.") : null;
+    return link("warn", undefined, `Missed a run ${times.recently(last.lastScheduledAtMs)}.`);
+  return state === "completed" ? link("", undefined, "Completed.") : null;
 }
 
 function EntryLine({ entry }: { readonly entry: HistoryEntry }): VNode {
@@ -219,8 +219,8 @@ function EntryLine({ entry }: { readonly entry: HistoryEntry }): VNode {
         )}
       </span>
       <span class={`cut ${toneOf(word) || "soft"}`}>
-        {count > 1 ? `${counted(count, "due time")} ${word}` : capital(word)}
-        {isManual && ", started by hand"}
+        {count > 1 ? `${counted(count, "run")} ${word}` : capital(word)}
+        {isManual && ", triggered manually"}
         {error}
       </span>
       <span class="end faint">{durationMs !== undefined && duration(durationMs)}</span>
@@ -245,7 +245,7 @@ function OtherTime({
   return (
     <>
       <Section
-        name="Try another time"
+        name="Try another schedule"
         note={
           <a
             class="link"
@@ -255,7 +255,7 @@ function OtherTime({
               dst: schedule.dst === "vixie" ? "" : schedule.dst,
             })}
           >
-            Workbench
+            Cron tester
           </a>
         }
       >
@@ -263,7 +263,7 @@ function OtherTime({
           <CronField expression={expression} type={type} isWrong={cron === undefined && !isOwn} />
           <div role="status">{cron === undefined && !isOwn ? problem : scheduleWords(other, id, times.zone.name)}</div>
         </div>
-        <p class="faint below">Nothing changes until you edit the timer where it is declared.</p>
+        <p class="faint below">This is only a preview. To change the schedule, edit the timer's definition.</p>
       </Section>
       <Section name={isOwn || cron === undefined ? "Next runs" : "Next runs with this expression"}>
         {isOwn || cron === undefined ? (
@@ -280,7 +280,7 @@ function Target({ target }: { readonly target: TargetSpec }): VNode {
   if (target.kind === "task")
     return (
       <>
-        the task <a href={searchHref(searchWord("task", target.task))}>{target.task}</a>
+        task <a href={searchHref(searchWord("task", target.task))}>{target.task}</a>
       </>
     );
   if (target.kind === "module")
@@ -296,7 +296,7 @@ function Target({ target }: { readonly target: TargetSpec }): VNode {
       {target.method} {target.url}
     </code>
   ) : (
-    <span>a callback of the application</span>
+    <span>in-process callback</span>
   );
 }
 
@@ -311,7 +311,7 @@ function PauseQuestion({ timer: { id, state, runningCount }, close }: Closing & 
   const [isPaused] = useState(state === "paused");
   const [catchUp, setCatchUp] = useState(false);
   if (!isPaused) {
-    const says = `It does not run until somebody resumes it.${runningCount > 0 ? " The run that has begun goes on." : ""}`;
+    const says = `It won't run until it's resumed.${runningCount > 0 ? ` ${counted(runningCount, "active run")} will finish.` : ""}`;
     return (
       <Question
         title={`Pause ${shortId(id)}?`}
@@ -325,18 +325,18 @@ function PauseQuestion({ timer: { id, state, runningCount }, close }: Closing & 
   return (
     <Question
       title={`Resume ${shortId(id)}?`}
-      says="It runs by its schedule again."
+      says="It will run on its schedule again."
       yes="Resume"
       close={close}
       change={() => ask("timer.resume", { id, catchUp })}
     >
       <fieldset>
-        <legend>Due times that have passed in the pause</legend>
+        <legend>Runs missed while paused</legend>
         <div class="options">
           {[false, true].map((value) => (
             <label key={value}>
               <input type="radio" name="catch-up" checked={catchUp === value} onChange={() => setCatchUp(value)} />
-              <span>{value ? "Treat them as if Kron was off" : "Leave them"}</span>
+              <span>{value ? "Apply the misfire policy" : "Skip them"}</span>
             </label>
           ))}
         </div>
@@ -347,12 +347,12 @@ function PauseQuestion({ timer: { id, state, runningCount }, close }: Closing & 
 
 function CancelQuestion({ timer: { id }, close }: Closing & { readonly timer: TimerView }): VNode {
   const says =
-    "The timer ends for good, and its history stays. If the application declares it, it comes back at the next start.";
+    "This removes the timer but keeps its history. If it's defined in code, it returns when your app restarts.";
   return (
     <Question
       title={`Cancel ${shortId(id)}?`}
       says={says}
-      yes="Cancel the timer"
+      yes="Cancel timer"
       close={close}
       change={() => ask("timer.cancel", { id })}
     />

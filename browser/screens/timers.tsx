@@ -1,4 +1,4 @@
-/** Timers: a table, first those that failed, then those that run, then by their next due time. */
+/** The Timers screen. Failed timers come first, then running ones, then the rest by next due time. */
 
 import type { VNode } from "preact";
 import type { TableGroup, TableSummary, TableTimer, TimerTable } from "../../src/api/dashboard/responses.ts";
@@ -15,7 +15,7 @@ const shows = ["dead", "running", "paused"] as const;
 const showWords = { dead: "failed", running: "running", paused: "paused" };
 const pageRows = 100;
 
-/** `#/timers?show=dead&q=renew&after=…`. */
+/** Route: `#/timers?show=dead&q=renew&after=…`. */
 export async function timersScreen({ query }: Route): Promise<Shown> {
   const show = shows.find((name) => name === query.get("show"));
   const match = query.get("q") ?? "";
@@ -46,13 +46,13 @@ function Timers({
   const { rows, total, next } = table;
   const { counts, jobCount, groups } = table.summary as TableSummary;
   const says = sentences(
-    (counts.all > 0 || jobCount === 0) && `${groupedNumber(counts.all)} in all.`,
+    (counts.all > 0 || jobCount === 0) && `${counted(counts.all, "timer")}.`,
     sentence(
       counts.dead > 0 && `${groupedNumber(counts.dead)} failed`,
       counts.running > 0 && counted(counts.running, "is running", "are running"),
       counts.paused > 0 && counted(counts.paused, "is paused", "are paused"),
     ),
-    jobCount > 0 && `${counted(jobCount, "job is", "jobs are")} not done.`,
+    jobCount > 0 && `${counted(jobCount, "job is", "jobs are")} unfinished.`,
     match !== "" && `${counted(total, "matches", "match")} the filter.`,
   );
   const urgentCount = rows.filter(({ isDead, state }) => isDead || state === "running").length;
@@ -65,7 +65,7 @@ function Timers({
     <>
       <Title name="Timers" says={says}>
         <div class="filters">
-          <Filter label="Filter by id" />
+          <Filter label="Filter by ID" />
           <Choice
             label="Show"
             name="show"
@@ -77,9 +77,7 @@ function Timers({
       <Steady key={`${show} ${match} ${page}`} rows={all} keyOf={keyOf}>
         {(shown) =>
           shown.length === 0 ? (
-            <p class="soft">
-              {show === "" && match === "" ? "There is no timer that has not ended." : "No timer matches."}
-            </p>
+            <p class="soft">{show === "" && match === "" ? "No active timers." : "No timers match this filter."}</p>
           ) : (
             <table class="timers">
               <thead>
@@ -90,7 +88,7 @@ function Timers({
                   <th class="wide">
                     <span class="spoken">From now</span>
                   </th>
-                  <th class="wide">Usually takes</th>
+                  <th class="wide">Typical duration</th>
                   <th class="medium">Last 20 runs</th>
                 </tr>
               </thead>
@@ -123,9 +121,9 @@ function Timers({
 
 const stateSigns: Partial<Record<TableTimer["state"], readonly [SignName, string]>> = {
   running: ["running", "running"],
-  retrying: ["waits", "waits for a retry"],
-  waiting: ["waits", "waits"],
-  orphaned: ["waits", "waits for a process"],
+  retrying: ["waits", "retrying"],
+  waiting: ["waits", "waiting"],
+  orphaned: ["waits", "waiting for a process"],
   paused: ["paused", "paused"],
 };
 
@@ -164,14 +162,10 @@ function TimerRow({ row: timer }: { readonly row: TableTimer }): VNode {
 function GroupRow({ group }: { readonly group: TableGroup }): VNode {
   const { times } = useViewing();
   const { kind, counts, schedule, nextAtMs } = group;
-  // `H` has another value for each timer.
+  // `H` resolves to a different value for each timer.
   const isShared = schedule !== undefined && (schedule.kind !== "cron" || !/\bH\b/i.test(schedule.expression));
   const words =
-    kind === "task"
-      ? "Jobs of this task"
-      : isShared
-        ? scheduleWords(schedule, "", times.zone.name)
-        : "Each has its own";
+    kind === "task" ? "Task" : isShared ? scheduleWords(schedule, "", times.zone.name) : "Various schedules";
   const states = shows
     .map((name) => counts[name] > 0 && `${groupedNumber(counts[name])} ${showWords[name]}`)
     .filter(Boolean)

@@ -1,4 +1,4 @@
-/** What concerns all rows of the timeline: days and hours, all starts, times without Kron, restarts, clock changes, and now. */
+/** The parts of the timeline that span all rows: the time axis, total starts, downtime, restarts, DST changes, and the "now" line. */
 
 import type { VNode } from "preact";
 import type { TimelineView } from "../../src/api/dashboard/responses.ts";
@@ -16,7 +16,7 @@ const axisHeight = 100;
 const groundTop = 46;
 const tickChoicesMs = [1, 2, 5, 15, 30, 60, 120, 180, 360, 720].map((minutes) => minutes * minuteMs);
 
-/** The axis above the rows. It stays in sight. */
+/** The sticky axis above the rows. */
 export function Axis({ picture }: { readonly picture: Picture }): VNode {
   const { view, scale, times } = picture;
   const { succeeded, dead, usual, due } = view.all;
@@ -63,7 +63,7 @@ export function Axis({ picture }: { readonly picture: Picture }): VNode {
   );
 }
 
-/** What lies behind the marks, from `top` to the bottom of its SVG. */
+/** The background behind the marks, from `top` to the bottom of the enclosing SVG. */
 export function Ground({ picture, top = 0 }: { readonly picture: Picture; readonly top?: number }): VNode {
   const { view, scale, times } = picture;
   const column = (look: string, fromMs: number, toMs: number): VNode => (
@@ -94,7 +94,7 @@ export function Ground({ picture, top = 0 }: { readonly picture: Picture; readon
   );
 }
 
-/** The line of now. It is amber and dashed while the picture is not live. */
+/** The "now" line. It turns amber and dashed while offline. */
 export function NowLine({
   x,
   top = 0,
@@ -112,7 +112,7 @@ export function NowLine({
   );
 }
 
-/** The clock changes of the viewer's zone and of the zones of the rows, each instant once. */
+/** Returns the DST changes in the display zone and in every row's zone, deduplicated by instant. */
 export function changesIn(
   view: TimelineView,
   viewed: Zone,
@@ -125,10 +125,10 @@ export function changesIn(
     .filter(({ atMs }, index, all) => all.findIndex((other) => other.atMs === atMs) === index);
 }
 
-/** The instants in the picture at which the clocks of the viewer show a multiple of `everyMs`. */
+/** Returns the visible instants whose local time is a multiple of `everyMs`. */
 function roundTimes({ scale, times }: Picture, everyMs: number): { readonly x: number; readonly atMs: number }[] {
   const found = [];
-  // Each offset of a zone is a multiple of a quarter of an hour.
+  // Every UTC offset is a multiple of 15 minutes.
   const stepMs = Math.min(everyMs, 15 * minuteMs);
   for (let atMs = Math.ceil(scale.fromMs / stepMs) * stepMs; atMs < scale.toMs; atMs += stepMs) {
     if (times.localMs(atMs) % everyMs === 0) found.push({ x: scale.x(atMs), atMs });
@@ -155,7 +155,7 @@ function daysOf(picture: Picture): Label[] {
   return days.flatMap(({ x, atMs }, index) => {
     const room = (days[index + 1]?.x ?? scale.right) - x - 10;
     const texts = [
-      `${times.weekday(atMs)} ${times.dayAndMonth(atMs)}`,
+      `${times.weekday(atMs)}, ${times.dayAndMonth(atMs)}`,
       times.date(atMs),
       times.weekday(atMs).slice(0, 3),
     ];
@@ -164,7 +164,7 @@ function daysOf(picture: Picture): Label[] {
   });
 }
 
-/** Each note stands at the right or the left of its column, with its long or its short text. One without room is left out. */
+/** Places each annotation to the right or left of its column, falling back to the short text. Annotations that don't fit are dropped. */
 function notesOf({ view, scale, times }: Picture): Label[] {
   const wanted: { readonly fromMs: number; readonly toMs: number; readonly texts: readonly string[] }[] = [];
   for (const { kind, atMs, offsetBeforeMs, offsetAfterMs, zone } of changesIn(
@@ -176,18 +176,18 @@ function notesOf({ view, scale, times }: Picture): Label[] {
     const [before, after] = [offsetBeforeMs, offsetAfterMs].map((offsetMs) =>
       clockOfLocal(atMs + offsetMs).replace(":00", ""),
     );
-    const own = kind === "gap" ? `${before}–${after} is left out` : `${after}–${before} comes twice`;
+    const own = kind === "gap" ? `${before}–${after} skipped (DST)` : `${after}–${before} repeats (DST)`;
     const long =
       zone.name === times.zone.name ? own : `${cityOf(zone.name)}: clocks go ${kind === "gap" ? "forward" : "back"}`;
     const lengthMs = Math.max(0, offsetBeforeMs - offsetAfterMs);
-    wanted.push({ fromMs: atMs - lengthMs, toMs: atMs + lengthMs, texts: [long, kind === "gap" ? "gap" : "twice"] });
+    wanted.push({ fromMs: atMs - lengthMs, toMs: atMs + lengthMs, texts: [long, "DST"] });
   }
   const peak = peakOf(scale.steps(view, "future", view.all.due));
   if (peak !== undefined) {
     const count = groupedNumber(peak.count);
-    wanted.push({ ...peak, texts: [`${count} from ${times.clock(peak.fromMs)}`, count] });
+    wanted.push({ ...peak, texts: [`${count} due at ${times.clock(peak.fromMs)}`, count] });
   }
-  for (const off of view.off) wanted.push({ ...off, texts: ["Kron was off", "off"] });
+  for (const off of view.off) wanted.push({ ...off, texts: ["Kron was down", "down"] });
   for (const start of view.starts) {
     if (!view.off.some(({ toMs }) => Math.abs(toMs - start.atMs) < view.stepMs)) {
       wanted.push({ fromMs: start.atMs, toMs: start.atMs, texts: [startWords(start), "start"] });
@@ -199,7 +199,7 @@ function notesOf({ view, scale, times }: Picture): Label[] {
     const choices = texts.flatMap((text) =>
       [scale.x(toMs) + 5, scale.x(fromMs) - 5 - textWidth(text)].map((x) => ({ x, text, end: x + textWidth(text) })),
     );
-    // A note about the past does not stand in the future.
+    // Keep annotations about the past to the left of the "now" line.
     const rightMax = toMs <= times.nowMs ? scale.middle : scale.right;
     const note = choices.find(
       ({ x, end }) => x >= scale.left && end <= rightMax && taken.every(({ from, to }) => end < from || x > to),

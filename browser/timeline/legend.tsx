@@ -1,14 +1,14 @@
-/** What the marks of the timeline mean. */
+/** The timeline's legend and SVG fill patterns. */
 
 import type { VNode } from "preact";
 import { bar, failedBlock, rowMiddle } from "./shapes.tsx";
 
-/** The legend. */
+/** Explains each kind of mark. */
 export function Legend(): VNode {
   const entries = [
     ["succeeded", 22, bar("succeeded", 0, 22)],
     [
-      "many runs, by number",
+      "run volume",
       22,
       <g key="" class="ran">
         <path class="area" d="M1 18V10H8V7H15V12H21V18" />
@@ -17,14 +17,14 @@ export function Legend(): VNode {
     ],
     ["running", 22, bar("running", 0, 22)],
     ["failed", 16, failedBlock(0, 16, 1)],
-    ["failed, as on other days", 8, bar("usual", 0, 8, 4)],
+    ["failed, typical rate", 8, bar("usual", 0, 8, 4)],
     ["missed", 16, bar("missed", 1, 14)],
-    ["waits", 22, bar("waits", 0, 22)],
-    ["due, with its usual length", 22, [bar("length", 0, 22), bar("due", 0, 2)]],
-    ["comes twice, runs once", 8, <circle key="" class="once" cx={4} cy={rowMiddle} r={3} />],
+    ["waiting", 22, bar("waits", 0, 22)],
+    ["due, with typical duration", 22, [bar("length", 0, 22), bar("due", 0, 2)]],
+    ["repeated hour (DST), runs once", 8, <circle key="" class="once" cx={4} cy={rowMiddle} r={3} />],
   ] as const;
   return (
-    <ul class="legend" aria-label="Marks">
+    <ul class="legend" aria-label="Legend">
       {entries.map(([name, width, shape]) => (
         <li key={name}>
           <svg class="chart" width={width} height={24} aria-hidden="true">
@@ -37,7 +37,7 @@ export function Legend(): VNode {
   );
 }
 
-/** The patterns to which `charts.css` refers. The page has them once. */
+/** The hatch patterns that `charts.css` references. Render this once per page. */
 export function Hatches(): VNode {
   return (
     <svg class="hatches" width={0} height={0} aria-hidden="true">

@@ -1,4 +1,4 @@
-/** Draws one row of the timeline, and says what each of its marks means. One timer gets a mark for each run; many get an area. */
+/** Draws one timeline row and builds its tooltips. A single timer gets one mark per run, and a group gets an area chart. */
 
 import type { VNode } from "preact";
 import type { Mark, TimelineRow, TimelineView } from "../../src/api/dashboard/responses.ts";
@@ -20,27 +20,27 @@ import {
   textWidth,
 } from "./shapes.tsx";
 
-/** A mark that the pointer and the arrow keys can read. */
+/** A mark that shows a tooltip on hover or when selected with the arrow keys. */
 export interface Spot {
   readonly left: number;
   readonly right: number;
   readonly title: string;
   readonly text?: string;
-  /** Set if something went wrong. */
+  /** Set for failed, missed, and waiting runs. */
   readonly tone?: "bad" | "warn" | undefined;
   readonly href?: string | undefined;
-  /** A run whose error can be asked for. */
+  /** The failed run, so the tooltip can fetch its error. */
   readonly failed?: Mark | undefined;
 }
 
-/** What all rows share. */
+/** Drawing context shared by all rows. */
 export interface Picture {
   readonly view: TimelineView;
   readonly scale: Scale;
   readonly times: Times;
 }
 
-/** A row, drawn. Its spots go from left to right. */
+/** A rendered row. `spots` is sorted from left to right. */
 export interface DrawnRow {
   readonly row: TimelineRow;
   readonly scale: Scale;
@@ -54,18 +54,18 @@ interface Drawing extends Picture {
   readonly spots: Spot[];
 }
 
-/** A run, or all runs of a step. */
+/** A single run, or all the runs in one time bucket. */
 interface Stretch extends Omit<Step, "index"> {
   readonly mark?: Mark | undefined;
 }
 
-/** Runs that are closer than this become a line, and failures that are closer than the second become one block. */
+/** In pixels. Runs closer than `runGapMin` merge into a line, and failures closer than `failureGapMin` merge into one block. */
 const runGapMin = 8;
 const failureGapMin = 12;
-/** A step of this many timers gets its number, if it stands out. */
+/** A peak needs at least this many runs to be labeled with its count. */
 const crowdMin = 100;
 
-/** Draws `row`. */
+/** Renders a row and collects its tooltip targets. */
 export function drawRow(row: TimelineRow, picture: Picture): DrawnRow {
   const drawing: Drawing = { ...picture, row, shapes: [], spots: [] };
   if (row.kind === "timer") {
@@ -115,7 +115,7 @@ function drawRuns(drawing: Drawing): void {
     }
     const text = sentences(
       runId !== undefined && `Took ${duration(toMs - fromMs)}.`,
-      hasWaited && `It was due ${times.at(dueAtMs)}.`,
+      hasWaited && `Was due ${times.at(dueAtMs)}.`,
     );
     spots.push({
       left,
@@ -140,8 +140,8 @@ function drawMissed(drawing: Drawing): void {
     const title =
       count === 1 && missed.mark
         ? `${capital(whenOf(drawing, fromMs))}, missed`
-        : `${counted(count, "due time")} missed, ${spanWords(missed, times)}`;
-    const text = sentences(wasOff && "Kron was not running.", "No run replaces it.");
+        : `${counted(count, "run")} missed, ${spanWords(missed, times)}`;
+    const text = sentences(wasOff && "Kron wasn't running.", "Missed runs won't be made up.");
     spots.push({ left, right, title, text, tone: "warn", href: searchHref(subjectWord(drawing.row), "is:missed") });
   }
 }
@@ -165,7 +165,7 @@ function drawFailures(drawing: Drawing): void {
         title: isOne
           ? `${capital(whenOf(drawing, mark.fromMs))}, failed`
           : `${counted(count, "run")} failed, ${spanWords(failed, times)}`,
-        text: isUsual ? "As on other days." : "",
+        text: isUsual ? "In line with previous days." : "",
         tone: isUsual ? undefined : "bad",
         href: isOne ? runHref(mark.timerId, mark.runId) : foundHref(drawing, failed, "is:failed"),
         failed: mark,
@@ -179,14 +179,14 @@ function drawDueTimes(drawing: Drawing): void {
   const { id, nextAtMs, usualMs, schedule } = row;
   if (row.pausedCount > 0) shapes.push(label("", scale.middle + 8, "paused"));
   if (row.pausedCount > 0) return;
-  const usually = usualMs !== undefined && `It usually takes ${duration(usualMs)}.`;
+  const usually = usualMs !== undefined && `Usually takes ${duration(usualMs)}.`;
   const due = (atMs: number): Spot => ({
     left: Math.max(scale.middle, scale.x(atMs)),
     right: Math.max(scale.middle, scale.x(atMs + (usualMs ?? 0))),
     title: `Due ${whenOf(drawing, atMs)}`,
     text: sentences(sentence(capital(times.away(atMs))), usually),
   });
-  // A timer that counts from the end of its run has no next due time while it runs, but an estimate.
+  // A timer whose interval starts when its run finishes has no `nextAtMs` while it's running, only estimated due times.
   if (nextAtMs !== undefined && nextAtMs >= scale.toMs) {
     shapes.push(beyondLabel(nextAtMs, drawing));
     spots.push({ ...due(nextAtMs), left: scale.right - 80 });
@@ -208,7 +208,7 @@ function drawDueTimes(drawing: Drawing): void {
         left: from,
         right: to,
         title,
-        text: sentences(nextAtMs !== undefined && `Next ${times.at(nextAtMs)}.`, usually),
+        text: sentences(nextAtMs !== undefined && `Next run ${times.at(nextAtMs)}.`, usually),
       });
     }
     return;
@@ -226,8 +226,8 @@ function drawDueTimes(drawing: Drawing): void {
     spots.push({
       left: x - 3,
       right: x + 3,
-      title: "Its time comes again",
-      text: "Clocks go back. It runs the first time only.",
+      title: "Repeated hour (DST)",
+      text: "This time occurs twice. The timer runs only the first time.",
     });
   }
 }
@@ -261,7 +261,7 @@ function drawCounts(drawing: Drawing): void {
     const title = sentence(
       counted(count, "run"),
       failedCount > 0 && `${groupedNumber(failedCount)} failed`,
-      usualCount > 0 && `${groupedNumber(usualCount)} failed as on other days`,
+      usualCount > 0 && `${groupedNumber(usualCount)} failed at the typical rate`,
       missedCount > 0 && `${groupedNumber(missedCount)} missed`,
     ).slice(0, -1);
     const tone = failedCount > 0 ? "bad" : missedCount > 0 ? "warn" : undefined;
@@ -286,14 +286,14 @@ function drawCounts(drawing: Drawing): void {
   if (row.pausedCount > 0 && row.pausedCount === row.timerCount) shapes.push(label("", scale.middle + 8, "paused"));
 }
 
-/** `Mon 06:30 →`, for a due time that lies beyond the picture. */
+/** A label like `Mon 06:30 →`, for a due time past the right edge. */
 function beyondLabel(atMs: number, { scale, times }: Picture): VNode {
   const day = atMs - times.nowMs < 6 * dayMs ? times.weekday(atMs).slice(0, 3) : times.dayAndMonth(atMs);
   const clock = times.clock(atMs);
   return label("faint", scale.right - 6, `${times.when(atMs) === clock ? "" : `${day} `}${clock} →`, "end");
 }
 
-/** What runs or waits now. */
+/** Draws the runs that are running or waiting right now. */
 function drawPresent({ row, scale, times, shapes, spots }: Drawing): void {
   const { usualMs, waitingCount, waitingSinceMs = times.nowMs } = row;
   for (const { timerId, runId, fromMs } of row.kind === "timer"
@@ -301,7 +301,7 @@ function drawPresent({ row, scale, times, shapes, spots }: Drawing): void {
     : []) {
     const left = Math.min(scale.x(fromMs), scale.middle - 3);
     shapes.push(bar("rest", left, scale.x(fromMs + (usualMs ?? 0)) - left), bar("running", left, scale.middle - left));
-    const text = sentences(usualMs !== undefined && `It usually takes ${duration(usualMs)}.`);
+    const text = sentences(usualMs !== undefined && `Usually takes ${duration(usualMs)}.`);
     spots.push({
       left,
       right: scale.middle,
@@ -310,10 +310,10 @@ function drawPresent({ row, scale, times, shapes, spots }: Drawing): void {
       href: runHref(timerId, runId),
     });
   }
-  // In a busy queue some jobs always wait for a moment.
+  // A busy queue always has jobs that wait briefly, so ignore short waits.
   if (waitingCount === 0 || times.nowMs - waitingSinceMs < 5_000) return;
   const left = Math.min(scale.x(waitingSinceMs), scale.middle - 6);
-  const words = counted(waitingCount, "waits", "wait");
+  const words = `${groupedNumber(waitingCount)} waiting`;
   shapes.push(bar("waits", left, scale.middle - left, 14), label("warn halo", scale.middle + 8, words));
   spots.push({
     left,
@@ -325,7 +325,7 @@ function drawPresent({ row, scale, times, shapes, spots }: Drawing): void {
   });
 }
 
-/** The highest step, if it is large and at least twice the usual one. */
+/** Returns the tallest bucket, if it reaches `crowdMin` and is at least twice the median. */
 export function peakOf(steps: readonly Step[]): Step | undefined {
   const sorted = steps.toSorted((one, other) => other.count - one.count);
   const [peak] = sorted;
@@ -333,7 +333,7 @@ export function peakOf(steps: readonly Step[]): Step | undefined {
   return peak !== undefined && peak.count >= Math.max(crowdMin, 2 * usualCount) ? peak : undefined;
 }
 
-/** The runs of one kind: each of them if the server has sent all, and otherwise their steps. */
+/** Returns the runs with one kind of outcome: individually if the server sent them all, otherwise by bucket. */
 function stretchesOf(
   { row, view, scale }: Drawing,
   list: "succeeded" | "dead" | "usual" | "missed",
@@ -358,7 +358,7 @@ function stretchesOfMarks(marks: readonly Mark[], scale: Scale): Stretch[] {
     .sort((one, other) => one.left - other.left);
 }
 
-/** Makes one stretch of neighbours that are closer than `gap`. It has the mark of the last. */
+/** Merges neighbors that are less than `gap` pixels apart. A merged span keeps the last one's mark. */
 function joined(stretches: readonly Stretch[], gap: number): Stretch[] {
   const all: Stretch[] = [];
   for (const next of stretches) {
@@ -376,14 +376,14 @@ function joined(stretches: readonly Stretch[], gap: number): Stretch[] {
   return all;
 }
 
-/** A stretch of the past with at least `widthMin`. It does not reach into the future. */
+/** Widens a span to at least `widthMin`, without crossing the "now" line. */
 function widened({ left, right }: Stretch, widthMin: number, { scale }: Drawing): Pick<Stretch, "left" | "right"> {
   const width = Math.max(widthMin, right - left);
   const from = Math.min(left, scale.middle - width);
   return { left: from, right: from + width };
 }
 
-/** The median distance of neighbours. A few runs are always drawn one by one. */
+/** Returns the median gap between neighbors, or Infinity if there are so few that they should always be drawn individually. */
 function usualGap(positions: readonly number[]): number {
   const gaps = positions.slice(1).map((x, index) => x - (positions[index] ?? 0));
   return gaps.length < 4 ? Number.POSITIVE_INFINITY : (gaps.sort((one, other) => one - other)[gaps.length >> 1] ?? 0);
@@ -398,7 +398,7 @@ function spanWords({ fromMs, toMs }: Stretch, times: Times): string {
   return `${times.when(fromMs, hasSeconds)} to ${times.clock(toMs, hasSeconds)}`;
 }
 
-/** The search for the runs of a stretch. Steps count a run at its start, and the search at its end, so it looks a little further. */
+/** Links to a search for a span's runs. Buckets use a run's start time and search uses its finish time, so the range is extended. */
 function foundHref({ row, view }: Drawing, { fromMs, toMs }: Stretch, word = ""): string {
   const instant = (atMs: number): string => `${new Date(atMs).toISOString().slice(0, 19)}Z`;
   return searchHref(

@@ -1,25 +1,25 @@
-/** Where an instant lies in the timeline. */
+/** Maps times to x positions on the timeline. */
 
 import type { TimelineView } from "../../src/api/dashboard/responses.ts";
 import { hourMs, minuteMs } from "../../src/core/time/units.ts";
 
-/** Below this width the names stand above their marks. */
+/** Below this width, row names go above their marks instead of beside them. */
 const narrowWidth = 640;
 const namesWidth = 196;
 const stepWidthMin = 5;
-/** Steps are round, as other ones would make regular runs look irregular. */
+/** Bucket sizes are round numbers, because others would alias with regular schedules and make them look irregular. */
 const stepChoicesMs = [
   ...[2, 5, 10, 15, 30].map((seconds) => seconds * 1_000),
   ...[1, 2, 5, 10, 15, 30].map((minutes) => minutes * minuteMs),
 ];
 
-/** The time that one step of the counts covers in a picture of this width. */
+/** Returns the bucket size for a chart of the given width. */
 export function stepMsOf(spanMs: number, width: number): number {
   const pixelMs = spanMs / (Math.min(width, 1_680) - namesWidthOf(width));
   return stepChoicesMs.find((stepMs) => stepMs / pixelMs >= stepWidthMin) ?? hourMs;
 }
 
-/** A step with something in it, cut to the picture. */
+/** A non-empty time bucket, clipped to the visible area. */
 export interface Step {
   readonly index: number;
   readonly fromMs: number;
@@ -29,7 +29,7 @@ export interface Step {
   readonly count: number;
 }
 
-/** Now is always in the middle. The picture moves by whole pixels. */
+/** A linear time scale centered on now. It advances in whole pixels. */
 export class Scale {
   readonly left: number;
   readonly right: number;
@@ -49,22 +49,22 @@ export class Scale {
     this.toMs = this.fromMs + spanMs;
   }
 
-  /** The position of an instant, or the edge of the picture if it lies outside. */
+  /** Returns the x position of an instant, clamped to the visible area. */
   x(atMs: number): number {
     return Math.round(Math.min(this.right, this.left + Math.max(0, this.pixels(atMs - this.fromMs))) * 10) / 10;
   }
 
-  /** The width of a length of time. */
+  /** Converts a duration to pixels. */
   pixels(ms: number): number {
     return ms / this.#pixelMs;
   }
 
-  /** Whether any part of this time is in the picture. */
+  /** Whether any part of the range is visible. */
   shows(fromMs: number, toMs = fromMs): boolean {
     return toMs >= this.fromMs && fromMs < this.toMs;
   }
 
-  /** The steps in which the sum of `lists` is not zero, on one side of now. */
+  /** Returns the visible buckets on one side of now for which the sum of `lists` is nonzero. */
   steps(view: TimelineView, side: "past" | "future", ...lists: readonly (readonly number[] | undefined)[]): Step[] {
     const steps: Step[] = [];
     const [leftMin, rightMax] = side === "past" ? [this.left, this.middle] : [this.middle, this.right];
@@ -73,7 +73,7 @@ export class Scale {
       const fromMs = view.fromMs + index * view.stepMs;
       const toMs = fromMs + view.stepMs;
       if (count === 0 || !this.shows(fromMs, toMs)) continue;
-      // The step of now may be very thin, and what happened in it must be seen.
+      // The current bucket may be a sliver, so give it a minimum width.
       const left = Math.min(Math.max(leftMin, this.x(fromMs)), rightMax - 2);
       steps.push({ index, fromMs, toMs, left, right: Math.max(left + 2, Math.min(rightMax, this.x(toMs))), count });
     }

@@ -1,4 +1,4 @@
-/** The timeline: what ran, what will run, and what did not. Each row is a link for the keyboard, and an SVG for the eye. */
+/** The Timeline screen: past, upcoming, and missed runs. Each row pairs an SVG chart with a link that handles keyboard navigation. */
 
 import { Fragment, type TargetedPointerEvent, type VNode } from "preact";
 import { useMemo, useState } from "preact/hooks";
@@ -23,15 +23,15 @@ const spans = [
   wholeDay,
 ];
 
-/** The pointer reads a mark from this distance. */
+/** How close the pointer must be to a mark to show its tooltip, in pixels. */
 const reach = 12;
 
-/** `#/timeline?span=6h&q=mail`. */
+/** Route: `#/timeline?span=6h&q=mail`. */
 export async function timelineScreen({ query }: Route): Promise<Shown> {
   const span = spans.find(({ name }) => name === query.get("span")) ?? wholeDay;
   const match = query.get("q") ?? "";
   const stepMs = stepMsOf(2 * span.halfMs, document.body.clientWidth - 48);
-  // The picture moves on between two answers, so they reach beyond its edges.
+  // The chart keeps scrolling between fetches, so request a few buckets beyond its edges.
   const steps = (2 * span.halfMs) / stepMs + 4;
   const view = await ask("timeline", { span: steps * stepMs, steps, ...(match && { match }) });
   return {
@@ -65,7 +65,7 @@ function Timeline({
         <div class="filters">
           <Filter label="Filter rows" />
           <Choice
-            label="Span"
+            label="Time range"
             name="span"
             chosen={span.name}
             choices={spans.map(({ name, words }) => [name, `± ${words}`])}
@@ -87,23 +87,24 @@ function Timeline({
         </div>
         {view.rows.length === 0 && view.isWhole && (
           <p class="soft below">
-            {match === "" ? "Nothing ran in this time, and nothing is due." : `No row has “${match}” in its name.`}
+            {match === "" ? "No past or upcoming runs in this range." : `No rows match “${match}”.`}
           </p>
         )}
       </div>
       <Legend />
       <p class="faint below medium">
-        On a row, ← and → go from mark to mark, with Shift only to what went wrong. Enter opens the mark.
+        With a row focused, press ← and → to move between runs, hold Shift to jump between problems, and press Enter to
+        open one.
       </p>
     </>
   );
 }
 
-/** The mark that is being read. */
+/** The mark whose tooltip is showing. */
 interface Reading {
   readonly key: string;
   readonly spot: Spot;
-  /** The picture in which the spot was found. It has moved on since. */
+  /** The scale at the time the mark was selected. The chart may have scrolled since. */
   readonly scale: Scale;
   readonly isByKey: boolean;
 }
@@ -167,7 +168,7 @@ function Row(props: {
     const near = pointed(event);
     if (near !== reading?.spot) read(near && { key, scale, spot: near, isByKey: false });
   };
-  // A finger has no other way to read a mark, so its first tap only shows it.
+  // Touch screens have no hover, so the first tap only shows the tooltip.
   const open = (event: TargetedPointerEvent<HTMLElement>): void => {
     const near = pointed(event);
     if (near?.href !== undefined && isRead(near) && event.button === 0) location.assign(near.href);
@@ -231,7 +232,7 @@ function Row(props: {
   );
 }
 
-/** The timeline has no error texts, so the one of a mark is asked for when somebody reads it. */
+/** Fetches a failed run's error message on demand, since timeline data doesn't include errors. */
 function useErrorOf(spot: Spot | undefined): string | undefined {
   const { timerId = "", runId } = spot?.failed ?? {};
   const { key, value } = useLive(runId, () => ask("run.explain", { id: timerId, runId: runId ?? "" }));
@@ -239,7 +240,7 @@ function useErrorOf(spot: Spot | undefined): string | undefined {
   return message && isolated(message.slice(0, 300));
 }
 
-/** Of marks at the same distance, one that went wrong comes first. */
+/** Finds the closest mark within `reach`, with a slight bias toward problems. */
 function nearestSpot(spots: readonly Spot[], x: number): Spot | undefined {
   const distance = ({ left, right, tone }: Spot): number =>
     Math.max(0, left - x, x - right) - (tone === undefined ? 0 : 2);
@@ -251,10 +252,10 @@ function keyOf({ kind, id }: TimelineRow): string {
 }
 
 function groupOf({ needsSomebody, kind, tag }: TimelineRow, hasTags: boolean): string {
-  if (needsSomebody) return "Needs somebody";
+  if (needsSomebody) return "Needs attention";
   if (kind === "task") return "Tasks";
   if (kind === "others") return "More";
-  return tag === undefined ? (hasTags ? "Without a tag" : "Timers") : capital(tag);
+  return tag === undefined ? (hasTags ? "Untagged" : "Timers") : capital(tag);
 }
 
 function summary(view: TimelineView, scale: Scale, spanWords: string, times: Times): string {
@@ -264,17 +265,19 @@ function summary(view: TimelineView, scale: Scale, spanWords: string, times: Tim
   const [failedCount, usualCount, missedCount] = [sum(dead), sum(usual), sum(missed)];
   const wrong = [
     failedCount > 0 && `${counted(failedCount, "run")} failed`,
-    missedCount > 0 && counted(missedCount, "due time was missed", "due times were missed"),
+    missedCount > 0 && counted(missedCount, "run was missed", "runs were missed"),
   ].filter(Boolean);
   const well =
-    usualCount > 0 ? "runs failed only as on other days" : sum(succeeded) > 0 ? "no run failed" : "nothing ran";
+    usualCount > 0 ? "failures were in line with previous days" : sum(succeeded) > 0 ? "no runs failed" : "nothing ran";
   const [change] = changesIn(view, times.zone, times.nowMs, scale.toMs);
   const where = change?.zone.name === times.zone.name ? "" : ` in ${cityOf(change?.zone.name ?? "")}`;
   return sentences(
     (view.isWhole || wrong.length > 0) &&
       `In the last ${spanWords.replace(/^1 /, "")}, ${wrong.length === 0 ? well : `${view.isWhole ? "" : "at least "}${wrong.join(" and ")}`}.`,
-    failedCount > 0 && usualCount > 0 && `${groupedNumber(usualCount)} more failed as on other days.`,
+    failedCount > 0 &&
+      usualCount > 0 &&
+      `${counted(usualCount, "other failure was", "other failures were")} in line with previous days.`,
     change && `Clocks go ${change.kind === "gap" ? "forward" : "back"}${where} ${times.away(change.atMs)}.`,
-    !view.isWhole && "Kron still counts.",
+    !view.isWhole && "Still loading…",
   );
 }

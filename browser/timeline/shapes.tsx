@@ -1,14 +1,14 @@
-/** The marks of the timeline, as SVG. A row is 24 pixels high. */
+/** SVG primitives for the timeline's marks. */
 
 import type { VNode } from "preact";
 import { groupedNumber } from "../../src/text/format.ts";
 import type { Scale, Step } from "./scale.ts";
 
-/** The height of a row, and its middle. */
+/** Row height and vertical center, in pixels. */
 export const rowHeight = 24;
 export const rowMiddle = 12;
 
-/** A bar around the middle of the row. `look` is a class of `charts.css`. */
+/** A bar centered vertically in the row. `look` is a class from `charts.css`. */
 export function bar(look: string, left: number, width: number, height = 12): VNode {
   const radius = look.startsWith("wait") ? 0 : Math.min(width / 2, height / 4 + 0.5);
   return (
@@ -16,12 +16,12 @@ export function bar(look: string, left: number, width: number, height = 12): VNo
   );
 }
 
-/** The width that a red block needs for its number. */
+/** Returns the width a failure block needs to fit its count. */
 export function blockWidth(count: number): number {
   return Math.max(16, 8 + 6.5 * groupedNumber(count).length);
 }
 
-/** A red block: a cross for one run, a number for several. */
+/** A red block, showing a cross for one failed run or a count for several. */
 export function failedBlock(left: number, width: number, count: number): VNode {
   const middle = left + width / 2;
   return (
@@ -36,7 +36,7 @@ export function failedBlock(left: number, width: number, count: number): VNode {
   );
 }
 
-/** A text in the middle of the row. */
+/** A text label centered vertically in the row. */
 export function label(look: string, x: number, text: string, anchor?: "end"): VNode {
   return (
     <text class={look} x={x} y={rowMiddle + 4} text-anchor={anchor}>
@@ -45,17 +45,17 @@ export function label(look: string, x: number, text: string, anchor?: "end"): VN
   );
 }
 
-/** The area that the steps cover, as in a histogram. */
+/** A stepped area chart. */
 export interface Area {
   readonly look: "ran" | "past" | "later";
   readonly steps: readonly Step[];
-  /** The count that fills `height`. Heights follow the square root, so that small counts stay visible. */
+  /** The count that maps to `height`. Heights use a square root scale, so small counts stay visible. */
   readonly countMax: number;
   readonly bottom: number;
   readonly height: number;
 }
 
-/** Counts as a stepped line with a pale body. It has no side where the picture ends, or the past. */
+/** Draws counts as a stepped line with a light fill. The outline is left open at the chart's edges and at the "now" line. */
 export function steppedArea({ look, steps, countMax, bottom, height }: Area, scale: Scale): VNode | null {
   if (steps.length === 0) return null;
   const isCut = (x: number): boolean => [scale.left, scale.middle, scale.right].some((edge) => Math.abs(edge - x) < 1);
@@ -81,12 +81,12 @@ export function steppedArea({ look, steps, countMax, bottom, height }: Area, sca
   );
 }
 
-/** The largest count, but at least `min`. */
+/** Returns the largest count, or `min` if that's larger. */
 export function largestCount(steps: readonly Step[], min: number): number {
   return Math.max(min, ...steps.map(({ count }) => count));
 }
 
-/** About how wide a label is. */
+/** Estimates a label's width in pixels. */
 export function textWidth(text: string): number {
   return text.length * 6.6;
 }
