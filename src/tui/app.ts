@@ -1,4 +1,4 @@
-/** The main loop: input becomes events, events change the model, and the model is drawn at most ten times a second. */
+/** The terminal UI's main loop: input becomes events, events update the model, and the model is rendered at a limited frame rate. */
 
 import type { Zone } from "../core/time/zone.ts";
 import type { CancelWait, Clock } from "../ports.ts";
@@ -10,26 +10,26 @@ import { update, wantsOf } from "./model/update.ts";
 import { Feeder } from "./poller.ts";
 import type { Source } from "./source.ts";
 
-/** The parts that `Tui` needs. */
+/** Options for `Tui`. */
 export interface TuiOptions {
   readonly clock: Clock;
   readonly zone: Zone;
   readonly screen: Screen;
   readonly connect: () => Promise<Source>;
-  /** As in `FeederOptions`. */
+  /** See `FeederOptions.holder`. */
   readonly holder?: (() => number | undefined) | undefined;
-  /** The first view (default: the overview). */
+  /** The initial view. Defaults to the overview. */
   readonly view?: ViewName | undefined;
-  /** Suspends the process as Ctrl-Z does, and resolves when it continues. Absent where that is impossible. */
+  /** Suspends the process as Ctrl-Z would, and resolves when it resumes. Omit it on platforms without job control. */
   readonly suspend?: (() => Promise<void>) | undefined;
 }
 
 const frameMs = 100;
-/** Typed text is drawn after this time, other changes later. */
+/** Minimum time between frames after user input. Other changes use `frameMs`. */
 const typedMs = 30;
 const tickMs = 1_000;
 
-/** The live view. */
+/** The terminal dashboard behind `kron tui`. */
 export class Tui {
   readonly #options: TuiOptions;
   readonly #feeder: Feeder;
@@ -50,8 +50,8 @@ export class Tui {
   }
 
   /**
-   * Shows the runtime behind `source` until the user quits. `isLive` is false for a source that only has the files; then it looks for a
-   * runtime meanwhile. The terminal is restored before this resolves.
+   * Runs until the user quits, and restores the terminal before resolving. Pass `isLive: false` if `source` reads from disk; the UI then
+   * keeps trying to connect to a running scheduler.
    */
   async run(source: Source, isLive = true): Promise<void> {
     const over = new Promise<void>((resolve) => {
@@ -64,7 +64,7 @@ export class Tui {
     await this.#feeder.stop();
   }
 
-  /** Restores the terminal, and ends. */
+  /** Restores the terminal and makes `run` resolve. */
   stop(): void {
     if (this.#isOver) return;
     this.#isOver = true;
@@ -73,12 +73,12 @@ export class Tui {
     this.#whenOver();
   }
 
-  /** Applies an event to the model. */
+  /** Applies an event to the model, runs its effects, and schedules a frame. */
   dispatch(event: TuiEvent, delayMs = frameMs): void {
     if (this.#isOver) return;
     const { model, effects } = update(this.#model, event);
     const isChanged = model !== this.#model;
-    // The first figures are drawn at once.
+    // Render the first stats immediately.
     const isFirst = model.stats !== undefined && this.#model.stats === undefined;
     this.#model = model;
     for (const effect of effects) this.#do(effect);
@@ -121,7 +121,7 @@ export class Tui {
     const { clock } = this.#options;
     const nowMs = clock.nowMs();
     this.dispatch({ kind: "tick", nowMs });
-    // Aligned with the seconds of the clock, so that countdowns are even.
+    // Tick on whole seconds, so countdowns advance evenly.
     this.#cancelTick = clock.wakeAfter(tickMs - (nowMs % tickMs), () => this.#tick());
   }
 
@@ -131,7 +131,7 @@ export class Tui {
     else this.#pasted(input.text);
   }
 
-  /** Pastes only into a text field. Elsewhere each letter would act as a key. */
+  /** Pasted text is ignored outside the filter and the palette, where each character would trigger a shortcut. */
   #pasted(text: string): void {
     for (const key of text.replace(/[\r\n].*/s, "")) {
       const { kind } = this.#model.overlay;

@@ -1,9 +1,9 @@
 /**
- * The terminal of this process, through the package blessed. It reads keys and the mouse, writes changed cells, and restores the terminal,
- * also after an error.
+ * The terminal backend, built on blessed. Reads keyboard and mouse input, writes only the cells that changed, and restores the terminal on
+ * exit, even after an error.
  *
- * blessed is from 2015, so it needs some help. It does not read the terminal descriptions of the system, whose format has changed. It gets
- * keys one at a time (`TypedPieces`). Its colours are replaced by ours in the output.
+ * blessed dates from 2015 and needs three workarounds: we bypass the system's terminfo files, whose format has since changed; we feed it
+ * one key at a time (`TypedPieces`); and we rewrite its color codes on output (`Looks`).
  */
 
 import { EventEmitter } from "node:events";
@@ -22,37 +22,37 @@ import {
 } from "../text/palette.ts";
 import type { Row } from "./layout/row.ts";
 
-/** One action of the user. Columns and rows count from 0. */
+/** A key press, click, or paste. Columns and rows are zero-based. */
 export type Input =
   | { readonly kind: "key"; readonly key: string }
   | { readonly kind: "click"; readonly column: number; readonly row: number }
   | { readonly kind: "paste"; readonly text: string };
 
-/** A terminal that the app can take over and restore. */
+/** A terminal that the app can switch to full-screen mode and back. */
 export interface Screen {
   readonly columns: number;
   readonly rows: number;
-  /** Takes over the terminal. Keys and clicks go to `input`. */
+  /** Enters full-screen mode and starts reporting input and resizes. */
   enter(input: (input: Input) => void, resized: () => void): void;
   show(rows: readonly Row[]): void;
-  /** Restores the terminal. Has no effect after the first call. */
+  /** Restores the terminal. Safe to call more than once. */
   leave(): void;
 }
 
 const columnsDefault = 80;
 const rowsDefault = 24;
-/** This file does not exist, so blessed uses its own description of xterm, which suits all current terminals. */
+/** A path that doesn't exist, which makes blessed fall back to its bundled xterm terminfo. That works for all modern terminals. */
 const terminal = "/xterm-256color";
-/** The value for "no colour" in a look of blessed, which has nine bits each for foreground and background. */
+/** "Default color" in a blessed attribute, which has nine bits each for foreground and background. */
 const noColour = 0x1ff;
 const noColours = (noColour << 9) | noColour;
-/** The first colour that blessed writes as a number. */
+/** The lowest color that blessed emits as a 256-color index. */
 const firstColour = 16;
 const ESC = "\u001b";
 const BEL = "\u0007";
 const colourCodes = new RegExp(`${ESC}\\[38;5;(\\d+)m`, "g");
 
-/** How long the view stays without colours for a terminal that does not name its background. */
+/** How long to render without color while waiting for the terminal to report its background. */
 const backgroundMsMax = 200;
 
 const plainLetters: ReadonlyMap<string, string> = new Map(
@@ -61,7 +61,7 @@ const plainLetters: ReadonlyMap<string, string> = new Map(
     .map((pair) => [pair[0] ?? "", pair[1] ?? ""]),
 );
 
-/** The terminal behind `stdin` and `stdout`. */
+/** A `Screen` backed by `stdin` and `stdout`. */
 export class BlessedScreen implements Screen {
   readonly #stdin: ReadStream;
   readonly #stdout: WriteStream;
@@ -69,7 +69,7 @@ export class BlessedScreen implements Screen {
   readonly #depth: ColourDepth;
   readonly #isUnicode: boolean;
   readonly #looks = new Looks();
-  /** Undefined until the terminal has answered. */
+  /** Undefined until the terminal responds or the query times out. */
   #background: Background | undefined;
   #cancelAsking: CancelWait | undefined;
   #rows: readonly Row[] = [];
@@ -100,10 +100,11 @@ export class BlessedScreen implements Screen {
     );
     const output = new Output(this.#stdout, this, this.#looks);
     const program = blessed.program({ input: typed, output, terminal, forceUnicode: true, buffer: true });
-    // The second character set of terminals, for lines, is not needed.
+    // We don't need the alternate character set for line drawing.
     program.tput.brokenACS = true;
     const window = blessed.screen({ program });
-    // No line wrapping, as characters may be wider than we know; bracketed paste; clicks and the wheel, but no mouse movements.
+    // Disable line wrapping, since characters may be wider than we think. Enable bracketed paste, clicks, and the wheel, but not mouse
+    // motion.
     program.resetMode("?7");
     program.setMode("?2004");
     program.setMouse({ vt200Mouse: true, sgrMouse: true }, true);
@@ -128,7 +129,7 @@ export class BlessedScreen implements Screen {
     });
     this.#window = window;
     if (this.#background !== undefined) return;
-    // OSC 11 asks for the colour of the background.
+    // OSC 11 queries the background color.
     this.#stdout.write(`${ESC}]11;?${BEL}`);
     this.#cancelAsking = this.#clock.wakeAfter(backgroundMsMax, () => this.#useBackground("unknown"));
   }
@@ -154,15 +155,15 @@ export class BlessedScreen implements Screen {
     this.show(this.#rows);
   }
 
-  /** Writes a row into the cells of a line. `shown` are the cells that the terminal shows. */
+  /** Copies a row into blessed's line buffer. `shown` holds the cells currently on the terminal. */
   #fill(line: Line, shown: readonly Cell[], row: Row): void {
     const cells = this.#cellsOf(row);
     if (line.every(([look, letter], at) => look === cells[at]?.[0] && letter === cells[at]?.[1])) return;
-    // The row may be from before a resize. The line must keep its length.
+    // The row may predate a resize, and the line must keep its length.
     const fitting = cells.slice(0, line.length);
     line.splice(0, fitting.length, ...fitting);
     line.dirty = true;
-    // blessed counts one column for each character. If that is wrong, the whole line is written again.
+    // blessed assumes one column per character. When that's not true, force a redraw of the whole line.
     if (cells.some(([, letter]) => letter.length !== 1)) for (const cell of shown) cell[1] = "\0";
   }
 
@@ -176,7 +177,7 @@ export class BlessedScreen implements Screen {
         const before = cells.at(-1);
         if (width > 0) cells.push([colour, letter]);
         else if (before !== undefined) before[1] += letter;
-        // The second column of a wide character.
+        // A wide character occupies a second, empty cell.
         if (width > 1) cells.push([colour, ""]);
       }
     }
@@ -184,24 +185,24 @@ export class BlessedScreen implements Screen {
   }
 }
 
-/** Escape codes for our tones, as blessed has neither all colours nor faint text. */
+/** Maps our escape codes to placeholder colors and back, because blessed supports neither true color nor dim text. */
 class Looks {
   readonly #codes: string[] = [];
 
-  /** The look of blessed that represents these escape codes. */
+  /** Returns the blessed attribute that stands in for these escape codes. */
   numberOf(codes: string): number {
     const known = this.#codes.indexOf(codes);
     const at = known < 0 ? this.#codes.push(codes) - 1 : known;
     return codes === "" ? noColours : (noColours & ~(noColour << 9)) | ((firstColour + at) << 9);
   }
 
-  /** `text`, with the codes in place of the looks that represent them. */
+  /** Replaces the placeholder colors in blessed's output with the real escape codes. */
   putInto(text: string): string {
     return text.replace(colourCodes, (_, colour) => `${ESC}[${this.#codes[Number(colour) - firstColour]}m`);
   }
 }
 
-/** The stream that blessed writes to. */
+/** The output stream we give to blessed. */
 class Output extends EventEmitter {
   readonly isTTY = true;
   readonly writable = true;
@@ -224,7 +225,7 @@ class Output extends EventEmitter {
     return this.#size.rows;
   }
 
-  /** Terminals with synchronized output (mode 2026) show everything at once; others ignore these codes. */
+  /** Wraps each write in synchronized output (mode 2026) to avoid flicker. Terminals that don't support it ignore the codes. */
   write(text: string): boolean {
     return this.#stdout.write(`${ESC}[?2026h${this.#looks.putInto(text)}${ESC}[?2026l`);
   }
@@ -234,21 +235,21 @@ function asciiOf(text: string): string {
   return text.replace(/[^ -~]/gu, (letter) => plainLetters.get(letter) ?? "?");
 }
 
-/** The app's name for a key; empty for an unknown one. */
+/** Returns our name for a key, or an empty string if it should be ignored. */
 function keyOf(letter: string | undefined, { name, ctrl, shift }: Key): string {
   if (letter !== undefined && letter >= " " && (letter < "\u007f" || letter > "\u009f")) return letter;
   if (letter !== undefined && ctrl === true) return `ctrl-${name}`;
   if (name === "tab" && shift === true) return "shift-tab";
-  // Enter comes twice, also as "return".
+  // blessed reports Enter twice, the second time as "return".
   return name === "linefeed" ? "enter" : name === "return" ? "" : (name ?? "");
 }
 
-/** Escape counts as a key if nothing follows it in this time. */
+/** ESC counts as the Escape key if nothing follows within this time. */
 const escapeMs = 60;
 const pasteLengthMax = 10_000;
-/** The answer to OSC 11, without its end. */
+/** Matches an OSC 11 response, without its terminator. */
 const answer = `\\][^${BEL}${ESC}]{0,64}`;
-/** An incomplete sequence. */
+/** Matches an incomplete escape sequence at the end of the input. */
 const beginning = new RegExp(`${ESC}(?:\\[[<?]?[\\d;]*|O|${answer}${ESC}?)?$`);
 const pieces = new RegExp(`${ESC}(?:\\[[<?]?[\\d;]*[@-~]|O[@-~]|${answer}(?:${BEL}|${ESC}\\\\))?|[^${ESC}]`, "gu");
 const known = new RegExp(
@@ -257,9 +258,9 @@ const known = new RegExp(
 );
 
 /**
- * A stream of keys and clicks, one in each `data` event. Of several clicks that arrive together, blessed reads only one, and it takes
- * unknown or split sequences for letters. Pastes and emoji, which it does not know, go to `input`. References: ECMA-48, and the control
- * sequences of xterm (SGR mouse mode 1006, bracketed paste 2004).
+ * Splits stdin into one `data` event per key or click. blessed handles only one click per chunk, and mistakes unknown or split sequences
+ * for letters. Pastes and emoji, which it doesn't support, bypass it and go straight to `input`. See ECMA-48 and the xterm control
+ * sequences (SGR mouse mode 1006, bracketed paste 2004).
  */
 class TypedPieces extends EventEmitter {
   readonly #stdin: ReadStream;
@@ -267,7 +268,7 @@ class TypedPieces extends EventEmitter {
   readonly #input: (input: Input) => void;
   readonly #answered: (answer: string) => void;
   readonly #push = (text: string): void => this.#take(text);
-  /** The possible beginning of a sequence. */
+  /** Buffered input that may be the start of an escape sequence. */
   #begun = "";
   #paste: string | undefined;
   #cancelWait: CancelWait | undefined;
@@ -288,7 +289,7 @@ class TypedPieces extends EventEmitter {
     try {
       this.#stdin.setRawMode(isRaw);
     } catch {
-      // The terminal no longer exists.
+      // The terminal is gone.
     }
   }
 
@@ -309,7 +310,7 @@ class TypedPieces extends EventEmitter {
     if (this.#begun !== "") this.#cancelWait = this.#clock.wakeAfter(escapeMs, () => this.#end());
   }
 
-  /** The sequence is not continued. */
+  /** Called when a partial sequence times out. */
   #end(): void {
     const isEscape = this.#begun === ESC;
     this.#begun = "";

@@ -1,16 +1,16 @@
-/** The part of blessed that the live view uses, as the package has no types. Names and meaning: https://github.com/chjj/blessed#readme. */
+/** Types for the parts of blessed that we use, since the package ships none. See https://github.com/chjj/blessed#readme. */
 declare module "blessed" {
   import type { EventEmitter } from "node:events";
 
   namespace blessed {
-    /** A key. Digits, signs and characters beyond ASCII have no name. */
+    /** A key press. Digits, punctuation, and non-ASCII characters have no `name`. */
     interface Key {
       readonly name?: string;
       readonly ctrl?: boolean;
       readonly shift?: boolean;
     }
 
-    /** An event of the mouse; columns and rows count from 0. */
+    /** A mouse event. Coordinates are zero-based. */
     interface MouseEvent {
       readonly action: string;
       readonly button?: string;
@@ -18,7 +18,7 @@ declare module "blessed" {
       readonly y: number;
     }
 
-    /** The terminal: its modes, keys and mouse. */
+    /** Low-level terminal control: modes, keyboard, and mouse. */
     interface Program extends EventEmitter {
       readonly tput: { brokenACS: boolean };
       setMouse(modes: Readonly<Record<string, boolean>>, isOn: boolean): void;
@@ -27,13 +27,13 @@ declare module "blessed" {
       resetMode(mode: string): void;
     }
 
-    /** A cell: its look and its character. */
+    /** A cell's packed attributes and its character. */
     type Cell = [look: number, letter: string];
 
-    /** `dirty`: the line has changed. */
+    /** Set `dirty` to have the line redrawn. */
     type Line = Cell[] & { dirty: boolean };
 
-    /** The screen as cells: `lines` is the new content, `olines` the content that the terminal shows. */
+    /** The cell buffers. `lines` is the next frame, and `olines` is what's on the terminal now. */
     interface Screen extends EventEmitter {
       readonly lines: Line[];
       readonly olines: Cell[][];

@@ -1,4 +1,4 @@
-/** Supplies the model with data. Connects, reconnects, and requests only the data of the current view. */
+/** Fetches data for the model. Handles reconnection, and polls only what the current view needs. */
 
 import type { CancelWait, Clock } from "../ports.ts";
 import { codeOf, messageOf } from "../primitives/errors.ts";
@@ -6,18 +6,18 @@ import type { Answered, TuiEvent } from "./model/model.ts";
 import type { Wants } from "./model/update.ts";
 import type { Action, DataName, EventFacts, EventsQuery, Source } from "./source.ts";
 
-/** The parts that a feeder needs. */
+/** Options for `Feeder`. */
 export interface FeederOptions {
   readonly clock: Clock;
   readonly connect: () => Promise<Source>;
-  /** The process that uses the files although it does not answer, if there is one. */
+  /** Returns the PID of an unresponsive process that holds the data directory's lock, if any. */
   readonly holder?: (() => number | undefined) | undefined;
   readonly dispatch: (event: TuiEvent) => void;
 }
 
 const retryMsMin = 100;
 const retryMsMax = 1_000;
-/** The shortest time between two requests for each kind of data. */
+/** Minimum polling interval for each query. */
 const everyMs: Readonly<Record<DataName, number>> = {
   timers: 1_000,
   outcomes: 2_000,
@@ -26,11 +26,11 @@ const everyMs: Readonly<Record<DataName, number>> = {
   runs: 1_000,
   tasks: 1_000,
   detail: 1_000,
-  // The results must not move while they are read.
+  // Effectively never, so search results hold still while they're being read.
   search: 86_400_000,
 };
 
-/** Supplies the model with data. */
+/** Owns the connection, and turns responses into `TuiEvent`s. */
 export class Feeder {
   readonly #options: FeederOptions;
   readonly #polls: ReadonlyMap<DataName, Poll>;
@@ -51,13 +51,13 @@ export class Feeder {
     this.#polls = new Map((Object.keys(everyMs) as DataName[]).map((name) => [name, poll(name)]));
   }
 
-  /** Begins with an existing connection, or with the files until there is one. */
+  /** Starts polling `source`. If it isn't live, keeps trying to connect, and switches over on success. */
   start(source: Source, isLive = true): void {
     this.#connected(source, isLive);
     if (!isLive) this.#retryLater();
   }
 
-  /** Sets the data that the view needs. */
+  /** Sets the queries to poll. */
   want(wants: Wants): void {
     this.#wants = wants;
     if (this.#source === undefined) return;
@@ -65,11 +65,11 @@ export class Feeder {
     this.#wantEvents(wants.events);
   }
 
-  /** Runs an action, and shows its result. */
+  /** Runs an action, dispatches its result, and refreshes the affected lists. */
   async act(action: Action): Promise<void> {
     const { dispatch } = this.#options;
     try {
-      if (this.#source === undefined) throw new Error("No runtime is running");
+      if (this.#source === undefined) throw new Error("Kron isn't running");
       const result = await this.#source.act(action);
       dispatch(typeof result === "string" ? { kind: "done", text: result } : { kind: "question", ...result });
     } catch (error) {
@@ -78,7 +78,7 @@ export class Feeder {
     for (const name of ["timers", "runs", "detail"] as const) this.#polls.get(name)?.hurry();
   }
 
-  /** Ends everything; resolves when the connection is closed. */
+  /** Stops polling and closes the connection. */
   async stop(): Promise<void> {
     this.#isStopped = true;
     this.#cancelWait?.();
@@ -145,13 +145,16 @@ export class Feeder {
     try {
       for await (const stats of source.stats(signal)) this.#options.dispatch({ kind: "stats", stats });
     } catch (error) {
-      // A lost connection is reported elsewhere.
+      // `onClose` reports lost connections.
       if (!signal.aborted && this.#source === source)
         this.#options.dispatch({ kind: "failed", text: messageOf(error) });
     }
   }
 
-  /** Resolves with the time that the answer took the runtime. Shows an error, unless the data is no longer needed. */
+  /**
+   * Runs a query and resolves to the time the scheduler spent on it. Reports errors, unless the query was cancelled or the connection has
+   * changed.
+   */
   async #ask(name: DataName, query: unknown, signal: AbortSignal): Promise<number> {
     const { dispatch } = this.#options;
     const source = this.#source;
@@ -183,13 +186,13 @@ export class Feeder {
   }
 }
 
-// Reads events at the speed of a screen: they are passed on ten times a second, and only as many as can be shown. The runtime keeps a
-// limited number for a slow reader, drops further ones, and sends their number.
+// Events are delivered in limited batches, ten times a second, since the screen can't show more. That applies backpressure: the scheduler
+// buffers a bounded number, drops the rest, and reports how many it dropped.
 
 const batchMs = 100;
 const batchMax = 50;
 
-/** One stream of events, until it is stopped or ends. */
+/** Reads one event stream until it's stopped or ends. */
 class EventReader {
   readonly #clock: Clock;
   readonly #take: (items: readonly EventFacts[]) => void;
@@ -222,7 +225,7 @@ class EventReader {
         if (this.#batch.length >= batchMax) await this.#handed();
       }
     } catch {
-      // The stream was ended here, or the connection was lost, which is reported elsewhere.
+      // Either we aborted the stream or the connection was lost, which `onClose` reports.
     }
   }
 
@@ -247,23 +250,23 @@ class EventReader {
   }
 }
 
-/** The options of a poll. `ask` resolves with the cost for the runtime, in milliseconds. */
+/** `ask` resolves to the time the scheduler spent on the query, in milliseconds. */
 interface PollOptions {
   readonly clock: Clock;
   readonly everyMs: number;
   readonly ask: (want: unknown, signal: AbortSignal) => Promise<number>;
 }
 
-/** The length of a pause, as a multiple of the work: a poll takes at most 5 % of the runtime's time. */
+/** Wait this multiple of a query's cost before repeating it, so each poll uses at most 5% of the scheduler's time. */
 const pauseShare = 20;
 const pauseMsMin = 50;
 
-/** A poll. */
+/** Repeats one query, with at most one request in flight. */
 class Poll {
   readonly #options: PollOptions;
   #want: unknown;
   #key = "";
-  /** The key of the current request. */
+  /** The key of the most recently sent request. */
   #askedKey = "";
   #controller: AbortController | undefined;
   #cancelWait: CancelWait | undefined;
@@ -274,7 +277,7 @@ class Poll {
     this.#options = options;
   }
 
-  /** Sets the data to request; undefined: none. */
+  /** Sets the query, or stops polling if it's undefined. */
   want(want: unknown): void {
     const key = want === undefined ? "" : JSON.stringify(want);
     this.#want = want;
@@ -287,12 +290,12 @@ class Poll {
     this.#askAfter(this.#freeAtMs);
   }
 
-  /** Requests at once, as something may have changed. */
+  /** Polls again as soon as the cooldown allows, because something may have changed. */
   hurry(): void {
     if (this.#want !== undefined) this.#askAfter(this.#freeAtMs);
   }
 
-  /** Ends the requests. */
+  /** Stops polling and aborts any request in flight. */
   stop(): void {
     this.#controller?.abort();
     this.#controller = undefined;

@@ -1,4 +1,4 @@
-/** The data source of the screen, which also runs actions. Types only. */
+/** The interface through which the terminal UI reads data and runs actions. Types only. */
 
 import type { InputOf, TimerChange } from "../api/contract/operations.ts";
 import type { RuntimeStats, TaskView } from "../api/contract/results.ts";
@@ -6,7 +6,7 @@ import type { Peak, TimerTable } from "../api/dashboard/responses.ts";
 import type { RunOutcome } from "../core/model/outcome.ts";
 import type { RunView, TimerState, TimerView } from "../core/views/views.ts";
 
-/** The actions of users, by the name of the operation. */
+/** A user action. `kind` is the name of the API operation. */
 export type Action =
   | { readonly kind: TimerAction; readonly timerId: string }
   | { readonly kind: "selection.change"; readonly input: InputOf<"selection.change"> }
@@ -14,61 +14,61 @@ export type Action =
   | { readonly kind: "run.cancel"; readonly timerId: string; readonly runId: string }
   | { readonly kind: "journal.compact" | "supervisor.reload" };
 
-/** An action that needs a confirmation. */
+/** An action awaiting confirmation, and its prompt. */
 export interface Question {
   readonly question: string;
   readonly action: Action;
 }
 
-/** The actions on one timer. */
+/** The actions that apply to a single timer. */
 export type TimerAction = TimerChange | "timer.trigger" | "timer.retry";
 
-/** Selects events. */
+/** A filter for the event stream. */
 export interface EventsQuery {
   readonly timerId: string | undefined;
-  /** Undefined for all. */
+  /** Undefined matches every type. */
   readonly types: readonly string[] | undefined;
 }
 
-/** The data that is requested repeatedly: its query and its answer. */
+/** The polled queries. Each method's parameter is the query, and its return type is the response. */
 export interface Answers {
   timers(query: TimersQuery): TimersWindow;
   /** How each timer's last runs ended, oldest first. Reading history is slow, so this is polled separately, for visible rows only. */
   outcomes(timerIds: readonly string[]): ReadonlyMap<string, readonly RunOutcome[]>;
-  /** The timers that failed last, the newest first. */
+  /** The timers that failed most recently, newest first. */
   failures(count: number): { readonly failures: readonly FailureFacts[]; readonly scanMs: number };
   timeline(range: { readonly horizonMs: number; readonly buckets: number }): Forecast;
-  /** The first runs, and whether there are more. */
+  /** The first page of unfinished runs, and whether there are more. */
   runs(all: true): { readonly runs: readonly RunFacts[]; readonly isPart: boolean };
   tasks(all: true): { readonly tasks: readonly TaskFacts[]; readonly scanMs: number };
   detail(timerId: string): DetailFacts;
-  /** `serial` makes the same words another search. */
+  /** `serial` distinguishes repeated searches for the same text. */
   search(query: { readonly words: string; readonly serial: number }): FoundList;
 }
 
-/** A kind of data. */
+/** The name of a polled query. */
 export type DataName = keyof Answers;
-/** The query of one kind of data. */
+/** The parameters of a query. */
 export type Query<Name extends DataName> = Parameters<Answers[Name]>[0];
-/** The answer of one kind of data, with `scanMs` if it can take the runtime long. */
+/** The response to a query. Expensive queries include `scanMs`, the time the scheduler spent on them. */
 export type Answer<Name extends DataName> = ReturnType<Answers[Name]>;
 
-/** A connection to a runtime. Everything rejects when it is lost. */
+/** A connection to the scheduler. Every call rejects once the connection is lost. */
 export interface Source {
   stats(signal: AbortSignal): AsyncIterable<RuntimeStats>;
   events(query: EventsQuery, signal: AbortSignal): AsyncIterable<EventFacts>;
   ask<Name extends DataName>(name: Name, query: Query<Name>, signal: AbortSignal): Promise<Answer<Name>>;
-  /** Runs an action. Resolves with its result in one line, or after a dry run with a question. Rejects with the reason if it failed. */
+  /** Runs an action. Resolves to a one-line result, or to a confirmation prompt after a dry run. Rejects if the action fails. */
   act(action: Action): Promise<string | Question>;
-  /** Called once when the connection is gone. */
+  /** Registers a listener that's called once when the connection closes. */
   onClose(listener: (why: string) => void): void;
   close(): Promise<void>;
 }
 
-/** A node of the cluster. */
+/** A cluster node. */
 export type NodeFacts = NonNullable<RuntimeStats["status"]["cluster"]>["nodes"][number];
 
-/** One timer in a list. */
+/** The timer fields shown in lists. */
 export interface TimerFacts
   extends Pick<
     TimerView,
@@ -77,13 +77,13 @@ export interface TimerFacts
   readonly schedule: string;
 }
 
-/** A row in the list of timers. */
+/** A row in the timer list. */
 export interface TimerListRow extends TimerFacts {
-  /** Starts a window at this row. */
+  /** A pagination cursor for this row. */
   readonly cursor: string;
 }
 
-/** How many runs are due in each bucket of time. */
+/** The number of runs due in each time bucket. */
 export interface Forecast {
   readonly fromMs: number;
   readonly bucketMs: number;
@@ -94,19 +94,19 @@ export interface Forecast {
   readonly scanMs: number;
 }
 
-/** A timer whose last run failed, or needed more than one attempt. */
+/** A timer whose last run failed or needed more than one attempt. */
 export interface FailureFacts {
   readonly timer: TimerFacts;
   readonly atMs: number;
-  /** The error in one line, and in full with its stack. */
+  /** A one-line summary of the error. `lines` has the full text and stack trace. */
   readonly error: string;
   readonly lines: readonly string[];
 }
 
-/** The order of a list of timers. */
+/** A sort order for the timer list. */
 export type TimerSort = "id" | "next" | "last" | "duration" | "state";
 
-/** A part of a list of timers. */
+/** Selects a window of the timer list. */
 export interface TimersQuery {
   readonly sort: TimerSort;
   readonly descending: boolean;
@@ -118,12 +118,12 @@ export interface TimersQuery {
   readonly limit: number;
 }
 
-/** The requested part of a list. */
+/** A window of the timer list. */
 export interface TimersWindow extends Pick<TimerTable, "offset" | "total" | "scanMs"> {
   readonly rows: readonly TimerListRow[];
 }
 
-/** One finished occurrence in the history of a timer. */
+/** A finished occurrence in a timer's history. */
 export interface HistoryFacts {
   readonly outcome: string;
   readonly isManual: boolean;
@@ -131,7 +131,7 @@ export interface HistoryFacts {
   readonly tookMs: number | undefined;
   readonly attempts: number;
   readonly count: number;
-  /** Reason, result or error in one line. */
+  /** A one-line reason, result, or error. */
   readonly note: string;
   readonly failures: readonly {
     readonly attempt: number;
@@ -141,56 +141,56 @@ export interface HistoryFacts {
   }[];
 }
 
-/** Everything about one timer. */
+/** The data for the timer detail view. */
 export interface DetailFacts {
   readonly timer: TimerFacts;
-  /** The definition, as lines with a name and a value. */
+  /** The timer's definition, as label and value pairs. */
   readonly lines: readonly (readonly [name: string, value: string])[];
   readonly nextRunsMs: readonly number[];
   readonly isFixedDelay: boolean;
   readonly history: readonly HistoryFacts[];
   readonly runs: readonly RunFacts[];
   readonly output: OutputFacts | undefined;
-  /** The whole last error, with its stack; empty without one. */
+  /** The last error with its stack trace, or empty if there is none. */
   readonly errorLines: readonly string[];
 }
 
-/** What a search has found. */
+/** Search results. */
 export interface FoundList {
   readonly items: readonly FoundFacts[];
-  /** Whether there may be more. */
+  /** Whether there may be more results. */
   readonly isPart: boolean;
   /** Why finished runs may be missing from the results. */
   readonly gap?: "damaged" | "pruned";
-  /** What is wrong with the words. */
+  /** The error message if the search query is invalid. */
   readonly trouble?: string;
 }
 
-/** One run or job that a search has found. */
+/** A run or job that matched a search. */
 export interface FoundFacts {
   readonly timerId: string;
-  /** Its outcome, or its state until it has one. */
+  /** The outcome if it has finished, otherwise the state. */
   readonly state: string;
   readonly atMs: number;
-  /** Its error or delay in one line, and the beginning of its payload. */
+  /** A one-line error or delay reason. `payload` is a truncated preview. */
   readonly detail: string;
   readonly payload: string;
-  /** Everything about it. */
+  /** The full details, for the overlay. */
   readonly lines: readonly string[];
 }
 
-/** The end of a run's output. */
+/** The tail of a run's output. */
 export interface OutputFacts {
   readonly runId: string;
   readonly lines: readonly string[];
 }
 
-/** A task, with the processes that have it: `pid 4711`, or the name of a worker. */
+/** A task and the processes that have registered it, each shown as `pid 4711` or a worker's name. */
 export interface TaskFacts extends Omit<TaskView, "pids" | "workers"> {
   readonly holders: readonly string[];
 }
 
-/** A run that has not ended. */
+/** An unfinished run. */
 export type RunFacts = Pick<
   RunView,
   | "runId"
@@ -205,14 +205,14 @@ export type RunFacts = Pick<
   | "target"
 >;
 
-/** An event, as a line. */
+/** An event, formatted for display. */
 export interface EventFacts {
-  /** With `DROPPED`: the number of events that were left out. */
+  /** The event type. `DROPPED` marks a gap in the stream, and its `text` says how many events were lost. */
   readonly type: string;
   readonly atMs: number | undefined;
   readonly timerId: string | undefined;
   readonly runId: string | undefined;
   readonly text: string;
-  /** With PROGRESS: from 0 to 1. */
+  /** For `PROGRESS` events, a value from 0 to 1. */
   readonly fraction?: number;
 }

@@ -1,4 +1,4 @@
-/** The view of one timer, with its definition, history, output and events, and the view of all events. */
+/** Renders the timer detail view (definition, history, output, and live events) and the Events view. */
 
 import type { Zone } from "../../core/time/zone.ts";
 import { groupedNumber, tookText, wrapped } from "../../text/format.ts";
@@ -7,7 +7,7 @@ import { type Model, runKey } from "../model/model.ts";
 import type { DetailFacts, EventFacts, HistoryFacts } from "../source.ts";
 import { beside, cell, clockTime, countdown, dayTime, heading, type Row, row, type Span } from "./row.ts";
 
-/** The view of one timer. */
+/** Renders the timer detail view. */
 export function detailRows(model: Model, columns: number, height: number): Row[] {
   const { detail } = model;
   if (detail === undefined) return [];
@@ -25,7 +25,7 @@ export function detailRows(model: Model, columns: number, height: number): Row[]
   return [...upper, ...history, ...lower];
 }
 
-/** The end of the newest run's output. */
+/** The tail of the latest run's output. */
 function outputPart({ output }: DetailFacts, columns: number, height: number): Row[] {
   if (output === undefined || output.lines.length === 0) return [];
   const room = Math.max(2, Math.floor(height * 0.2));
@@ -33,11 +33,11 @@ function outputPart({ output }: DetailFacts, columns: number, height: number): R
   return [heading("Output", columns, output.runId), ...lines];
 }
 
-/** Events of the timer while the view is open. */
+/** The timer's events since the view was opened. */
 function logPart({ zone }: Model, log: readonly EventFacts[], columns: number, height: number): Row[] {
   if (log.length === 0) return [];
   const room = Math.max(2, Math.floor(height * 0.2));
-  // All lines are about this timer, so the run takes the place of its name.
+  // Every line is about this timer, so show the run ID in the timer column.
   const lines = log.slice(-room).map((item) => eventRow({ ...item, timerId: item.runId }, zone, columns, false));
   return [heading("Live", columns), ...lines];
 }
@@ -54,16 +54,16 @@ function liveSpans(runs: DetailFacts["runs"], progress: ReadonlyMap<string, numb
   const [first] = runs;
   if (first === undefined) return [];
   const fraction = progress.get(runKey(first));
-  const far = fraction === undefined ? "" : `, ${Math.round(fraction * 100)} %`;
+  const far = fraction === undefined ? "" : `, ${Math.round(fraction * 100)}%`;
   const others = runs.length > 1 ? `, ${groupedNumber(runs.length - 1)} more` : "";
   return [[`  ${first.runId} attempt ${first.attempt} of ${first.maxAttempts}${far}${others}`, "dim"]];
 }
 
 function nextPart({ zone, nowMs }: Model, { nextRunsMs, isFixedDelay, timer }: DetailFacts, width: number): Row[] {
   const lines = nextRunsMs.map((atMs) => row(dayTime(atMs, zone), [`  ${countdown(atMs, nowMs)}`, "dim"]));
-  if (timer.state === "paused") lines.unshift(row(["paused; due if it is resumed:", "info"]));
+  if (timer.state === "paused") lines.unshift(row(["paused; if resumed, runs at:", "info"]));
   if (lines.length === 0) lines.push(row(["none", "dim"]));
-  if (isFixedDelay && nextRunsMs.length > 0) lines.push(row(["later ones count from its end", "dim"]));
+  if (isFixedDelay && nextRunsMs.length > 0) lines.push(row(["later runs depend on finish time", "dim"]));
   return [heading("Next", width), ...lines];
 }
 
@@ -71,7 +71,7 @@ function historyPart(model: Model, { history }: DetailFacts, columns: number, ro
   const lines = history.flatMap((entry) => entryRows(model, entry));
   const scroll = Math.min(model.detail?.scroll ?? 0, Math.max(0, lines.length - room + 1));
   const more = lines.length > room - 1 ? `line ${groupedNumber(scroll + 1)} of ${groupedNumber(lines.length)}` : "";
-  if (lines.length === 0) lines.push(row(["  It has not run yet", "dim"]));
+  if (lines.length === 0) lines.push(row(["  No runs yet", "dim"]));
   return [heading("History", columns, more), ...lines.slice(scroll, scroll + room - 1)];
 }
 
@@ -82,7 +82,7 @@ function entryRows({ zone }: Model, entry: HistoryFacts): Row[] {
     [`  ${dayTime(finishedAtMs, zone)} `, "dim"],
     [cell(outcome, 16), toneOf(outcome)],
     cell(tookMs === undefined ? "" : tookText(tookMs), 8, "right"),
-    [` ${cell(isManual ? "by hand" : "", 7)} ${cell(many, 11)} `, "dim"],
+    [` ${cell(isManual ? "manual" : "", 7)} ${cell(many, 11)} `, "dim"],
     [note, outcome === "DEAD" ? "bad" : "dim"],
   );
   const others = failures.map((failure) =>
@@ -95,22 +95,24 @@ function entryRows({ zone }: Model, entry: HistoryFacts): Row[] {
   return [first, ...others];
 }
 
-/** The view of events. The newest event is at the bottom. */
+/** Renders the Events view, with the newest event at the bottom. */
 export function eventsRows(model: Model, columns: number, height: number): Row[] {
   const { items, isPaused, unseen, back } = model.events;
   const visible = Math.max(1, height - 1);
   const end = Math.max(Math.min(visible, items.length), items.length - back);
   const lines = items.slice(Math.max(0, end - visible), end).map((item) => eventRow(item, model.zone, columns));
   if (items.length === 0) lines.push(row([isPaused ? "  No events before the pause" : "  No events yet…", "dim"]));
-  const more = unseen > 0 ? `, ${groupedNumber(unseen)} more meanwhile` : "";
-  const title = isPaused ? row([" Paused", "warn"], [`${more}; Space continues`, "dim"]) : row([" Live", "good"]);
+  const more = unseen > 0 ? `, ${groupedNumber(unseen)} new` : "";
+  const title = isPaused
+    ? row([" Paused", "warn"], [`${more} (press Space to resume)`, "dim"])
+    : row([" Live", "good"]);
   return [title, ...lines];
 }
 
-/** With fewer columns, there is no room for the run. */
+/** Minimum terminal width for showing the run ID column. */
 const columnsWithRun = 110;
 
-/** One event as a line. It names the run if there is space, unless the view is about that run. */
+/** Renders one event. */
 function eventRow(
   { type, atMs, timerId, runId, text }: EventFacts,
   zone: Zone,

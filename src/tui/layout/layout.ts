@@ -1,4 +1,4 @@
-/** The screen as rows of text, made from the model alone. */
+/** Renders the model as rows of styled text. Pure: the output depends only on the model and the terminal size. */
 
 import { pauseText } from "../../core/state/pauses.ts";
 import { unreachable } from "../../primitives/assert.ts";
@@ -12,7 +12,7 @@ import { appsRows, clusterRows } from "./processes.ts";
 import { clockTime, filled, type Row, row, type Span, span, textOf } from "./row.ts";
 import { timelineRows } from "./timeline.ts";
 
-/** Exactly `rows` rows of exactly `columns` columns. */
+/** Renders a frame of exactly `rows` by `columns` cells. */
 export function layout(model: Model, columns: number, rows: number): Row[] {
   const height = Math.max(1, rows - frameRows);
   const body = bodyOf(model, columns, height).slice(0, height);
@@ -64,14 +64,14 @@ function header(model: Model, columns: number): Row {
         ? []
         : [`  pid ${status.pid}`, `  up ${span(nowMs - status.startedAtMs)}`, `  ${status.mode}`];
     const room = width - 6;
-    // Facts without room are left out completely. Of a long path, the end is most useful.
+    // Drop whole details that don't fit, and keep the end of a long path, since that's the most useful part.
     while (facts.length > 0 && displayWidth(status.dataDir + facts.join("")) > room) facts.pop();
     left.push([ending(status.dataDir, room), "plain"], [facts.join(""), "dim"]);
   }
   return { spans: [...filled({ spans: left }, width).spans, ...right], look: "bar" };
 }
 
-/** The end of a string that is too long. */
+/** Truncates `text` from the left to fit `width`. */
 function ending(text: string, width: number): string {
   const letters = [...text];
   while (letters.length > 1 && displayWidth(letters.join("")) > width)
@@ -79,15 +79,15 @@ function ending(text: string, width: number): string {
   return letters.join("");
 }
 
-/** The runtime sends its figures every second. After this time without them, it is frozen or hangs. */
+/** Stats arrive every second. After this long without any, the scheduler is suspended or hung. */
 const silentMsMin = 5_000;
 
 function linkSpan({ link, stats, statsMs, nowMs }: Model): Span {
   if (link.kind === "connecting") return ["◌ connecting", "info"];
-  if (link.kind === "files" && link.holder !== undefined) return ["✗ no answer", "bad"];
-  if (link.kind === "lost" || link.kind === "files") return ["✗ no runtime", "bad"];
+  if (link.kind === "files" && link.holder !== undefined) return ["✗ unresponsive", "bad"];
+  if (link.kind === "lost" || link.kind === "files") return ["✗ not running", "bad"];
   const silentMs = nowMs - statsMs;
-  if (silentMs >= silentMsMin) return [`✗ no answer for ${span(silentMs)}`, "bad"];
+  if (silentMs >= silentMsMin) return [`✗ no response for ${span(silentMs)}`, "bad"];
   if (stats?.status.isWritable === false) return ["✗ disk full", "bad"];
   if (stats?.status.pauses.some(({ tenant }) => tenant === null)) return ["● paused", "warn"];
   const state = stats?.status.state ?? "running";
@@ -115,35 +115,35 @@ function tabRow(model: Model): Row {
   return { spans, hits };
 }
 
-/** The result of an action, a question, or a message while there is no runtime. */
+/** The status line: a text prompt, a connection problem, an action's result, or the selected timer. */
 function messageRow(model: Model): Row {
   const { overlay, link, notice, zone, nowMs, timers } = model;
   if (overlay.kind === "filter") return row(["/", "accent"], [`${timers.filter}▏`, "strong"]);
   if (overlay.kind === "search") {
-    const example = overlay.text === "" ? " such as: dead mail since:yesterday" : "";
+    const example = overlay.text === "" ? " e.g. dead mail since:yesterday" : "";
     return row(["/", "accent"], [`${overlay.text}▏`, "strong"], [example, "dim"]);
   }
   if (link.kind === "lost") {
     const since = `since ${clockTime(link.sinceMs, zone)} (${span(nowMs - link.sinceMs)})`;
-    const shown = model.stats === undefined ? "" : "this is its last state; ";
-    return row([` No runtime ${since}: ${shown}trying again. ${link.why}`, "bad"]);
+    const shown = model.stats === undefined ? "" : "Showing last known state. ";
+    return row([` Disconnected ${since}. ${shown}Retrying. ${link.why}`, "bad"]);
   }
   if (link.kind === "files" && notice === undefined) {
-    const why = link.holder === undefined ? "No runtime is running here" : `Process ${link.holder} does not answer`;
-    return row([` ${why}: this is the state in its files`, "warn"]);
+    const why = link.holder === undefined ? "Kron isn't running" : `Process ${link.holder} isn't responding`;
+    return row([` ${why}. Showing saved data.`, "warn"]);
   }
   if (notice !== undefined) return row([` ${notice.text}`, notice.isBad ? "bad" : "good"]);
-  if (link.kind === "connecting") return row([" Looking for the runtime…", "info"]);
+  if (link.kind === "connecting") return row([" Connecting…", "info"]);
   const [pause] = model.stats?.status.pauses ?? [];
   if (pause !== undefined)
     return row([` ${pauseText(pause, (ms) => `${clockTime(ms, zone)} (in ${span(ms - nowMs)})`)}`, "warn"]);
   const timer = model.view === "timers" ? timers.rows[timers.cursor] : undefined;
-  // In the list they may be cut.
+  // The list may truncate these, so show them in full.
   if (timer !== undefined) return row([` ${timer.id}  ${timer.schedule}`, "dim"]);
   return row();
 }
 
-/** Keys that have no room are left out, those of the view from the last on. */
+/** Renders the key hints. If they don't all fit, view-specific hints are dropped, last first. */
 function footer(model: Model, columns: number): Row {
   const spans: Span[] = [[" ", "plain"]];
   const hits: (readonly [number, number, Hit])[] = [];

@@ -1,4 +1,4 @@
-/** The views that are lists: timers, runs that have not ended, and what a search has found. */
+/** Renders the list views: timers, unfinished runs, and search results. */
 
 import type { RunOutcome } from "../../core/model/outcome.ts";
 import { displayWidth, groupedNumber, tookText } from "../../text/format.ts";
@@ -18,14 +18,14 @@ interface TimerWidths {
 }
 
 const sortTitles: Readonly<Record<Model["timers"]["sort"], string>> = {
-  id: "by id",
+  id: "by ID",
   next: "by next run",
-  last: "by last end",
+  last: "by last run",
   duration: "by duration",
   state: "by state",
 };
 
-/** The list of timers. */
+/** Renders the Timers view. */
 export function timersRows(model: Model, columns: number, height: number): Row[] {
   const { timers } = model;
   const { rows, top, cursor, isLoaded, total } = timers;
@@ -40,7 +40,7 @@ export function timersRows(model: Model, columns: number, height: number): Row[]
 
 function emptyText({ timers }: Model): string {
   const isNarrowed = timers.filter !== "" || timers.state !== undefined;
-  return isNarrowed ? "  No timer matches; Esc shows all" : "  There is no timer yet";
+  return isNarrowed ? "  No matching timers (press Esc to clear the filter)" : "  No timers yet";
 }
 
 function titleRow({ timers, stats }: Model, columns: number): Row {
@@ -48,11 +48,11 @@ function titleRow({ timers, stats }: Model, columns: number): Row {
   const all = stats?.status.timers ?? total;
   const at = rows.length === 0 ? 0 : offset + cursor + 1;
   const left: Span[] = [[` ${groupedNumber(at)} of ${groupedNumber(total)}`, "strong"]];
-  if (total !== all) left.push([` (${groupedNumber(all)} in all)`, "dim"]);
+  if (total !== all) left.push([` (${groupedNumber(all)} total)`, "dim"]);
   left.push([`  ${sortTitles[sort]} ${arrowOf(descending)}`, "dim"]);
   if (filter !== "") left.push(["  /", "dim"], [filter, "accent"]);
   if (state !== undefined) left.push(["  only ", "dim"], [state, toneOf(state)]);
-  const share = total <= rows.length ? "" : `${Math.round(((offset + top) / Math.max(1, total)) * 100)} %`;
+  const share = total <= rows.length ? "" : `${Math.round(((offset + top) / Math.max(1, total)) * 100)}%`;
   const rest = columns - displayWidth(textOf(row(...left))) - 1;
   return row(...left, [cell(share, Math.max(0, rest), "right"), "dim"]);
 }
@@ -61,7 +61,7 @@ function arrowOf(descending: boolean): string {
   return descending ? "▼" : "▲";
 }
 
-/** Columns that do not fit are left out, the least important first. Schedules get the space that ids do not need. */
+/** Computes column widths, dropping the least important columns on narrow terminals. Schedules get any space that IDs don't need. */
 function timerWidths(columns: number, shown: readonly TimerFacts[]): TimerWidths {
   const outcomes = columns >= 100 ? 20 : columns >= 72 ? 10 : 0;
   const last = columns >= 120 ? 26 : 0;
@@ -75,7 +75,7 @@ function timerWidths(columns: number, shown: readonly TimerFacts[]): TimerWidths
   return { ...fixed, schedule, id: rest - (schedule === 0 ? 0 : schedule + 1) };
 }
 
-/** The column by which the list is sorted has an arrow. */
+/** The header row, with an arrow on the sort column. */
 function timerHeadings({ timers: { sort, descending } }: Model, widths: TimerWidths): Row {
   const name = (text: string, by: Model["timers"]["sort"]): string =>
     by === sort ? `${text} ${arrowOf(descending)}` : text;
@@ -140,7 +140,7 @@ function outcomeSpans(outcomes: readonly RunOutcome[], width: number): Span[] {
   return spans;
 }
 
-/** The runs that have not ended. */
+/** Renders the Runs view, which lists unfinished runs. */
 export function runsRows(model: Model, columns: number, height: number): Row[] {
   const { runs, stats } = model;
   const { items, cursor, isPart, isLoaded } = runs;
@@ -149,10 +149,10 @@ export function runsRows(model: Model, columns: number, height: number): Row[] {
   const widths = runWidths(columns);
   const all = stats === undefined || !isPart ? items.length : Math.max(items.length, stats.liveRuns);
   const title = ` ${groupedNumber(items.length === 0 ? 0 : cursor + 1)} of ${groupedNumber(all)} unfinished`;
-  const note = isPart ? `, of which the first ${groupedNumber(items.length)} are shown` : "";
+  const note = isPart ? ` (showing the first ${groupedNumber(items.length)})` : "";
   const lines = items.slice(top, top + visible).map((run, at) => runRow(model, run, top + at, widths));
   if (!isLoaded) lines.push(row(["  …", "dim"]));
-  else if (items.length === 0) lines.push(row(["  No run is running or waiting", "dim"]));
+  else if (items.length === 0) lines.push(row(["  No unfinished runs", "dim"]));
   return [row([title, "strong"], [note, "dim"]), runHeadings(widths), ...lines];
 }
 
@@ -181,7 +181,7 @@ function runRow(model: Model, run: RunFacts, index: number, widths: RunWidths): 
   const { runs } = model;
   const isSelected = index === runs.cursor;
   const fraction = runs.progress.get(runKey(run));
-  const percent = fraction === undefined ? "" : `${Math.round(fraction * 100)} %`;
+  const percent = fraction === undefined ? "" : `${Math.round(fraction * 100)}%`;
   const spans: Span[] = [
     [cell(run.timerId, widths.timer), "plain"],
     [widths.runId === 0 ? "" : ` ${cell(run.runId, widths.runId)}`, "dim"],
@@ -195,13 +195,13 @@ function runRow(model: Model, run: RunFacts, index: number, widths: RunWidths): 
   return listRow(index, isSelected, ...spans);
 }
 
-/** How long the attempt has been running, or when the next one begins. */
+/** Returns how long the run has been running or waiting, or a countdown to its retry. */
 function ageText({ nowMs }: Model, { state, startedAtMs, dueAtMs, retryAtMs }: RunFacts): string {
   if (state === "retrying" && retryAtMs !== undefined) return countdown(retryAtMs, nowMs);
   return span(nowMs - (state === "running" && startedAtMs !== undefined ? startedAtMs : dueAtMs));
 }
 
-/** What a search has found. */
+/** Renders the search results. */
 export function searchRows({ search, zone }: Model, columns: number, height: number): Row[] {
   const { words, found, cursor } = search;
   if (found === undefined) return [row([` ${words}`, "strong"]), row(["  …", "dim"])];
@@ -223,7 +223,7 @@ export function searchRows({ search, zone }: Model, columns: number, height: num
         [payload, "dim"],
       ),
     );
-  const count = `${isPart ? "the first " : ""}${groupedNumber(items.length)} found${gap === undefined ? "" : `; some history is ${gap}`}`;
+  const count = `${isPart ? "first " : ""}${groupedNumber(items.length)} ${items.length === 1 ? "result" : "results"}${gap === undefined ? "" : `; some history is ${gap}`}`;
   const headings = `  ${cell("WHEN", 14)} ${cell("TIMER", idWidth)} ${cell("STATE", 9)} DETAIL, PAYLOAD`;
   return [row([` ${words || "everything"}`, "strong"], [`: ${count}`, "dim"]), row([headings, "dim"]), ...lines];
 }

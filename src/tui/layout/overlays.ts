@@ -1,4 +1,4 @@
-/** The keys in the last line, and overlays: help, the command palette, a question, an error. */
+/** Key hints for the footer, and the overlays: help, command palette, confirmation, and error details. */
 
 import { displayWidth, wrapped } from "../../text/format.ts";
 import { paletteMatches, timerKeys } from "../model/commands.ts";
@@ -14,7 +14,7 @@ const everywhere: readonly KeyHint[] = [
   ["q", "quit"],
 ];
 
-/** The keys in the last line, the most useful first. */
+/** Returns the footer's key hints, most useful first. */
 export function keysOf({ view, overlay, events }: Model): readonly KeyHint[] {
   switch (overlay.kind) {
     case "confirm":
@@ -24,8 +24,8 @@ export function keysOf({ view, overlay, events }: Model): readonly KeyHint[] {
       ];
     case "filter":
       return [
-        ["↵", "keep"],
-        ["Esc", "back to all"],
+        ["↵", "apply"],
+        ["Esc", "cancel"],
       ];
     case "search":
       return [
@@ -34,7 +34,7 @@ export function keysOf({ view, overlay, events }: Model): readonly KeyHint[] {
       ];
     case "palette":
       return [
-        ["↵", "do it"],
+        ["↵", "run"],
         ["Esc", "close"],
       ];
     case "help":
@@ -60,8 +60,8 @@ function viewKeys(view: Model["view"], isPaused: boolean): readonly KeyHint[] {
       return [["Esc", "back"] as const, ["↵", "error"] as const, ...timerHints.slice(0, 3), ["x", "cancel"]];
     case "timeline":
       return [
-        ["+", "nearer"],
-        ["-", "further"],
+        ["+", "zoom in"],
+        ["-", "zoom out"],
       ];
     case "runs":
       return [
@@ -70,41 +70,41 @@ function viewKeys(view: Model["view"], isPaused: boolean): readonly KeyHint[] {
       ];
     case "search":
       return [
-        ["↵", "all about it"],
-        ["/", "change"],
+        ["↵", "details"],
+        ["/", "edit"],
         ["Esc", "back"],
       ];
     case "apps":
       return [["L", "reload app"]];
     case "events":
-      return [["Space", isPaused ? "continue" : "pause"]];
+      return [["Space", isPaused ? "resume" : "pause"]];
     case "overview":
       return [
-        ["↵", "whole error"],
+        ["↵", "full error"],
         ["2", "timers"],
-        ["/", "find"],
+        ["/", "search"],
       ];
     default:
       return [
         ["2", "timers"],
-        ["/", "find"],
+        ["/", "search"],
       ];
   }
 }
 
-/** All keys, by topic. */
+/** The help overlay's contents, by section. */
 const allKeys: readonly (readonly [about: string, keys: readonly KeyHint[]])[] = [
   [
-    "Anywhere",
+    "Global",
     [
       ["1-7  Tab  ← →", "views"],
-      ["↑ ↓  j k", "one line"],
-      ["PgUp PgDn", "one page"],
+      ["↑ ↓  j k", "move"],
+      ["PgUp PgDn", "page up, down"],
       ["g G  Home End", "first, last"],
       ["/", "search runs and jobs"],
       [":", "commands"],
-      ["C", "compact the journal"],
-      ["L", "reload the app"],
+      ["C", "compact journal"],
+      ["L", "reload app"],
       ["q  Ctrl-C", "quit"],
     ],
   ],
@@ -112,16 +112,16 @@ const allKeys: readonly (readonly [about: string, keys: readonly KeyHint[]])[] =
     "Timers",
     [
       ["↵", "open"],
-      ["s S", "order, reverse order"],
-      ["/  f", "by id, by state"],
-      ["Esc", "all again"],
+      ["s S", "sort, reverse sort"],
+      ["/  f", "filter by ID, state"],
+      ["Esc", "clear filters"],
       ...timerKeys.map(([key, , , help]) => [key, help] as const),
-      ["x", "cancel a run"],
+      ["x", "cancel run"],
     ],
   ],
 ];
 
-/** The rows of the view with the overlay. */
+/** Draws the current overlay, if any, on top of `body`. */
 export function overlayRows(model: Model, body: readonly Row[], columns: number): Row[] {
   switch (model.overlay.kind) {
     case "help":
@@ -142,7 +142,7 @@ export function overlayRows(model: Model, body: readonly Row[], columns: number)
   }
 }
 
-/** The part of an error that fits, from the scroll position. */
+/** Returns the lines of an error that fit, starting at the scroll position. */
 function errorRows({ overlay, view }: Model, room: number, width: number): Row[] {
   if (overlay.kind !== "error") return [];
   const lines = overlay.lines.slice(overlay.scroll).flatMap((line, at) => {
@@ -174,11 +174,11 @@ function paletteRows(model: Model, height: number): Row[] {
     const line = row([isChosen ? "› " : "  ", "accent"], cell(name, 22), [cell(what, 38), "dim"]);
     return isChosen ? { ...line, look: "selected" } : line;
   });
-  if (matches.length === 0) lines.push(row([cell("  There is no such command", 62), "dim"]));
+  if (matches.length === 0) lines.push(row([cell("  No matching commands", 62), "dim"]));
   return [row([":", "accent"], [cell(`${overlay.text}▏`, 61), "strong"]), ...lines];
 }
 
-/** `content` in a frame in the middle of `body`. */
+/** Draws `content` in a box centered over `body`. */
 function boxed(body: readonly Row[], content: readonly Row[], columns: number, title: string): Row[] {
   const inner = Math.min(
     Math.max(0, columns - 4),

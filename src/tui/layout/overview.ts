@@ -1,4 +1,4 @@
-/** The overview of the runtime. */
+/** The Overview view: timer counts, run stats, recent errors, and throughput charts. */
 
 import type { RuntimeStats } from "../../api/contract/results.ts";
 import { timerStates } from "../../core/views/views.ts";
@@ -24,14 +24,14 @@ import {
 
 const labelWidth = 12;
 
-/** The view. */
+/** Renders the Overview view. */
 export function overviewRows(model: Model, columns: number, height: number): Row[] {
   const { stats } = model;
   if (stats === undefined) return [row(), row(["  No data yet.", "dim"])];
   const left = Math.floor(columns * 0.34);
   const right = columns - left - 2;
   const upper = beside(statesPart(stats, left), left, figuresPart(model, stats, right));
-  // Each chart has at least one line, and they share the remaining ones.
+  // Each chart gets at least one line, and they split whatever space is left.
   const failures = failuresPart(model, columns, Math.max(1, height - upper.length - 6));
   const chartRows = Math.max(1, Math.min(14, Math.floor((height - upper.length - failures.length - 3) / 2)));
   return [
@@ -43,12 +43,12 @@ export function overviewRows(model: Model, columns: number, height: number): Row
   ];
 }
 
-/** The timers that failed last, with their errors. */
+/** The timers that failed most recently, with their errors. */
 function failuresPart({ failures, nowMs }: Model, columns: number, room: number): Row[] {
-  const title = "Latest errors";
+  const title = "Recent errors";
   if (failures === undefined) return [heading(title, columns), row()];
   const { items, cursor } = failures;
-  if (items.length === 0) return [heading(title, columns), row(["  No timer has an error", "good"])];
+  if (items.length === 0) return [heading(title, columns), row(["  No errors", "good"])];
   const top = Math.max(0, Math.min(cursor, items.length - 1) - room + 1);
   const idWidth = Math.min(Math.floor(columns * 0.4), Math.max(...items.map(({ timer }) => displayWidth(timer.id))));
   const lines = items.slice(top, top + room).map(({ timer, atMs, error }, at): Row => {
@@ -72,7 +72,7 @@ function statesPart({ states, status, isWhole }: RuntimeStats, width: number): R
       [shown, toneOf(name)],
     );
   });
-  return [heading(isWhole ? "Timers" : "Timers, being counted", width, groupedNumber(status.timers)), ...lines];
+  return [heading(isWhole ? "Timers" : "Timers (counting…)", width, groupedNumber(status.timers)), ...lines];
 }
 
 function figuresPart(model: Model, stats: RuntimeStats, width: number): Row[] {
@@ -95,21 +95,21 @@ function figuresPart(model: Model, stats: RuntimeStats, width: number): Row[] {
       [`   ${groupedNumber(totals.succeeded)} succeeded, `, "dim"],
       [`${groupedNumber(totals.dead)} dead`, totals.dead > 0 ? "bad" : "dim"],
     ),
-    line("lateness", ...latenessSpans(lateness)),
+    line("start delay", ...latenessSpans(lateness)),
     line("missed", `${groupedNumber(totals.missed)} missed, ${groupedNumber(totals.skipped)} skipped`),
     line("journal", `${bytesText(sizes.journalBytes)}, entry ${groupedNumber(status.lastIndex)}`),
     line("snapshot", bytesText(sizes.snapshotBytes), ...freeSpans(freeBytes)),
     line(
       "memory",
       model.link.kind === "files" ? "-" : bytesText(status.rssBytes),
-      ...(status.isWritable ? [] : [["   the disk is full", "bad"] as const]),
+      ...(status.isWritable ? [] : [["   disk full", "bad"] as const]),
     ),
     line("clock", ...clockSpans(model, clock)),
   ];
 }
 
 function abandoned(count: number): Span[] {
-  return count === 0 ? [] : [[`, ${groupedNumber(count)} did not stop`, "warn"]];
+  return count === 0 ? [] : [[`, ${groupedNumber(count)} abandoned`, "warn"]];
 }
 
 function latenessSpans({ count, p50Ms, p99Ms }: RuntimeStats["lateness"]): Span[] {
@@ -118,7 +118,7 @@ function latenessSpans({ count, p50Ms, p99Ms }: RuntimeStats["lateness"]): Span[
   return [
     [`p50 ${ms(p50Ms)}  p99 `, "plain"],
     [ms(p99Ms), tone],
-    [`  ${groupedNumber(count)} in a minute`, "dim"],
+    [`  ${groupedNumber(count)} in the last minute`, "dim"],
   ];
 }
 
@@ -128,7 +128,7 @@ function ms(value: number): string {
 
 function freeSpans(freeBytes: number | null): Span[] {
   if (freeBytes === null) return [];
-  return [[`, ${bytesText(freeBytes)} free on the disk`, freeBytes < 256 * 1024 * 1024 ? "bad" : "dim"]];
+  return [[`, ${bytesText(freeBytes)} free on disk`, freeBytes < 256 * 1024 * 1024 ? "bad" : "dim"]];
 }
 
 function clockSpans({ zone }: Model, { count, lastAtMs, lastDeltaMs }: RuntimeStats["clock"]): Span[] {
@@ -136,17 +136,17 @@ function clockSpans({ zone }: Model, { count, lastAtMs, lastDeltaMs }: RuntimeSt
   const by = `${lastDeltaMs < 0 ? "-" : "+"}${ms(Math.abs(lastDeltaMs))}`;
   return [
     [`stepped ${by} at ${clockTime(lastAtMs, zone)}`, "warn"],
-    [`, ${groupedNumber(count)} in all`, "dim"],
+    [`, ${groupedNumber(count)} total`, "dim"],
   ];
 }
 
-/** A chart of `rows` lines over the whole width. Each column represents as many seconds as necessary. */
+/** A full-width chart, `rows` lines tall. If there are more seconds than columns, each column averages several. */
 function chart(title: string, values: readonly number[], columns: number, rows: number, tone: Span[1]): Row[] {
   const width = columns - 2;
   const secondsEach = Math.max(1, Math.ceil(values.length / width));
   const points = gathered(values, secondsEach);
   const max = Math.max(0, ...points);
-  const over = `${span(values.length * 1_000)}, at most ${rate(max)}`;
+  const over = `last ${span(values.length * 1_000)}, peak ${rate(max)}`;
   const lines = chartLines(points, width, rows, max).map((bars) => row(" ", [bars, tone]));
   return [heading(title, columns, over), ...lines];
 }

@@ -1,4 +1,4 @@
-/** The views of processes: the runtime itself, applications, hosts of modules, and the nodes of a cluster. */
+/** Renders the Apps view (the scheduler, attached apps, tasks, and module hosts) and the Cluster view. */
 
 import type { ProcessView } from "../../api/contract/results.ts";
 import { bytesText, groupedNumber } from "../../text/format.ts";
@@ -7,13 +7,13 @@ import type { Model } from "../model/model.ts";
 import type { NodeFacts, TaskFacts } from "../source.ts";
 import { cell, heading, type Row, row, type Span, span } from "./row.ts";
 
-/** The view of this runtime and its processes. */
+/** Renders the Apps view. */
 export function appsRows(model: Model, columns: number): Row[] {
   const status = model.stats?.status;
   if (status === undefined) return [row(), row(["  No data yet.", "dim"])];
   const { nowMs } = model;
   return [
-    heading("Runtime", columns, `${status.mode}, Kron ${status.version}`),
+    heading("Scheduler", columns, `${status.mode}, Kron ${status.version}`),
     row(
       ["  pid ", "dim"],
       String(status.pid),
@@ -27,20 +27,14 @@ export function appsRows(model: Model, columns: number): Row[] {
       `${groupedNumber(status.running)} of ${groupedNumber(status.concurrency)}`,
     ),
     row(),
-    ...processes("Applications", status.apps, columns, nowMs, "None is attached: callbacks run in the runtime itself"),
+    ...processes("Apps", status.apps, columns, nowMs, "None attached; handlers run in the scheduler process"),
     row(),
     ...taskRows(model.tasks, columns),
-    ...processes(
-      "Hosts of modules",
-      status.hosts,
-      columns,
-      nowMs,
-      "None is running; they are started when one is needed",
-    ),
+    ...processes("Module hosts", status.hosts, columns, nowMs, "None running; hosts start on demand"),
   ];
 }
 
-/** The tasks: which processes have them, and how many runs wait. */
+/** The task table: job counts, and which processes have registered each task. */
 function taskRows(tasks: readonly TaskFacts[], columns: number): Row[] {
   if (tasks.length === 0) return [];
   const nameWidth = Math.min(24, Math.max(10, columns - 62));
@@ -78,7 +72,7 @@ const processColumns: readonly ProcessColumn[] = [
   ["ATTACHED", 9, ({ attachedAtMs }, _at, nowMs) => attachedAtMs && span(nowMs - attachedAtMs)],
 ];
 
-/** A table with the columns in which some process has a value. */
+/** A process table. Columns that are empty for every process are omitted. */
 function processes(title: string, list: readonly ProcessView[], columns: number, nowMs: number, none: string): Row[] {
   if (list.length === 0) return [heading(title, columns), row([`  ${none}`, "dim"])];
   const used = processColumns.filter(([, , value]) => list.some((one, at) => (value(one, at, nowMs) ?? null) !== null));
@@ -93,16 +87,16 @@ function processes(title: string, list: readonly ProcessView[], columns: number,
   return [heading(title, columns, groupedNumber(list.length)), heads, ...lines];
 }
 
-/** The view of the nodes, as the asked node knows them. */
+/** Renders the Cluster view, as seen by the connected node. */
 export function clusterRows({ stats }: Model, columns: number): Row[] {
   if (stats === undefined) return [row(), row(["  No data yet.", "dim"])];
   const { cluster } = stats.status;
-  if (cluster === null) return [row(), row(["  This runtime is not part of a cluster.", "dim"])];
+  if (cluster === null) return [row(), row(["  Not part of a cluster.", "dim"])];
   const { nodeId, leaderId, term, commitIndex, appliedIndex, nodes } = cluster;
-  const leader: Span = leaderId === null ? ["nobody leads", "bad"] : [`node ${leaderId} leads`, "good"];
-  const hint = "  Only the leader knows the missing values: watch it to see them.";
+  const leader: Span = leaderId === null ? ["no leader", "bad"] : [`led by node ${leaderId}`, "good"];
+  const hint = "  Only the leader has the missing values. Connect to it to see them.";
   return [
-    heading("Cluster", columns, `${groupedNumber(nodes.length)} nodes`),
+    heading("Cluster", columns, `${groupedNumber(nodes.length)} ${nodes.length === 1 ? "node" : "nodes"}`),
     row(
       "  ",
       leader,
@@ -110,7 +104,7 @@ export function clusterRows({ stats }: Model, columns: number): Row[] {
       groupedNumber(term),
       ["  committed ", "dim"],
       groupedNumber(commitIndex),
-      ["  applied here ", "dim"],
+      ["  applied ", "dim"],
       groupedNumber(appliedIndex),
     ),
     row(),

@@ -1,6 +1,6 @@
 /**
- * Rows of the screen, and the short forms of figures and times in them. A row is pieces of text with a tone each. The screen decides how a
- * tone looks.
+ * Layout primitives, and compact formatting for numbers and times. A row is a list of text spans, each with a semantic tone that the screen
+ * maps to a color.
  */
 
 import { formatInstant } from "../../core/time/instant.ts";
@@ -10,23 +10,23 @@ import { displayWidth, durationText, fitted, groupedNumber } from "../../text/fo
 import type { RowLook, Tone } from "../../text/palette.ts";
 import type { Hit } from "../model/model.ts";
 
-/** A piece of text. */
+/** A run of text with a single tone. */
 export type Span = readonly [text: string, tone: Tone];
 
-/** A row. `bar`: the whole row is highlighted; `selected`: it is the selected one of several. */
+/** One line of the screen. `look` highlights the whole row, as a header (`bar`) or as the current selection (`selected`). */
 export interface Row {
   readonly spans: readonly Span[];
   readonly look?: RowLook;
-  /** The meaning of a click between two columns, without the second. */
+  /** Click targets, as half-open column ranges. */
   readonly hits?: readonly (readonly [from: number, to: number, hit: Hit])[];
 }
 
-/** A row of these pieces. */
+/** Builds a row. Bare strings get the plain tone. */
 export function row(...spans: readonly (Span | string)[]): Row {
   return { spans: spans.map((span): Span => (typeof span === "string" ? [span, "plain"] : span)) };
 }
 
-/** Text that fills exactly `width` columns. If it is longer, it ends in an ellipsis. */
+/** Pads or truncates `text` to exactly `width` columns. Truncated text ends in an ellipsis. */
 export function cell(text: string, width: number, align: "left" | "right" = "left"): string {
   if (width <= 0) return "";
   const clean = text.replace(unsafeOnTerminal, "·");
@@ -35,7 +35,7 @@ export function cell(text: string, width: number, align: "left" | "right" = "lef
   return align === "right" ? padding + short : short + padding;
 }
 
-/** The row, cut or filled to exactly `width` columns. `isCovered`: the rest is behind an overlay. */
+/** Pads or truncates a row to exactly `width` columns. Pass `isCovered` to omit the ellipsis when an overlay hides the rest. */
 export function filled(line: Row, width: number, isCovered = false): Row {
   const spans: Span[] = [];
   let left = width;
@@ -50,18 +50,18 @@ export function filled(line: Row, width: number, isCovered = false): Row {
   return { ...line, spans };
 }
 
-/** The start of a string that is too long, without an ellipsis. */
+/** Truncates without an ellipsis. */
 function covered(text: string, width: number): string {
   const short = fitted(text, width + 1).slice(0, -1);
   return short + " ".repeat(Math.max(0, width - displayWidth(short)));
 }
 
-/** The text of a row. */
+/** Returns a row's plain text. */
 export function textOf({ spans }: Row): string {
   return spans.map(([text]) => text).join("");
 }
 
-/** A heading for a part of a view, with a line to the right edge. */
+/** A section heading with a rule that extends to the right edge. `more` is an optional caption at the right. */
 export function heading(title: string, width: number, more = ""): Row {
   const rest = width - displayWidth(title) - displayWidth(more) - (more === "" ? 4 : 6);
   const line = "─".repeat(Math.max(0, rest));
@@ -71,7 +71,7 @@ export function heading(title: string, width: number, more = ""): Row {
   ]);
 }
 
-/** Two lists of rows side by side; the left one is `width` columns wide. */
+/** Places two blocks side by side. The left one is `width` columns wide. */
 export function beside(left: readonly Row[], width: number, right: readonly Row[]): Row[] {
   const count = Math.max(left.length, right.length);
   return Array.from({ length: count }, (_, at) => {
@@ -80,19 +80,19 @@ export function beside(left: readonly Row[], width: number, right: readonly Row[
   });
 }
 
-/** A row of a list that a click selects. `index` is its position in the list. */
+/** A clickable list row. `index` is its position in the list. */
 export function listRow(index: number, isSelected: boolean, ...spans: readonly (Span | string)[]): Row {
   const line = row([isSelected ? "› " : "  ", "accent"], ...spans);
   const hits = [[0, Number.POSITIVE_INFINITY, { kind: "row", index }]] as const;
   return { ...line, hits, ...(isSelected && { look: "selected" }) };
 }
 
-/** The wall-clock time in a zone: `12:03:04`. */
+/** Formats a time of day: `12:03:04`. */
 export function clockTime(ms: number, zone: Zone): string {
   return local(ms, zone).slice(11, 19);
 }
 
-/** `11-24 12:03:04`. */
+/** Formats a date and time: `11-24 12:03:04`. */
 export function dayTime(ms: number, zone: Zone): string {
   return local(ms, zone).slice(5, 19).replace("T", " ");
 }
@@ -102,48 +102,48 @@ function local(ms: number, zone: Zone): string {
   return formatInstant(whole + zone.offsetMs(whole));
 }
 
-/** The two largest units of a duration: `2d 4h`, `3m 02s`, `45s`. */
+/** Formats a duration using its two largest units: `2d 4h`, `3m 02s`, `45s`. */
 export function span(ms: number): string {
   return durationText(ms, true);
 }
 
-/** The largest unit of a duration: `2d`, `3m`. */
+/** Formats a duration using only its largest unit: `2d`, `3m`. */
 export function gist(ms: number): string {
   return span(ms).split(" ")[0] ?? "";
 }
 
-/** The time until an instant: `in 3m 02s`, `now`, `4s late`. */
+/** Formats the time until an instant: `in 3m 02s`, `now`, `4s late`. */
 export function countdown(ms: number, nowMs: number): string {
   const left = ms - nowMs;
   if (left >= 1_000) return `in ${span(left)}`;
   return left > -2_000 ? "now" : `${span(-left)} late`;
 }
 
-/** A rate in few digits: `0`, `0.4`, `12.3`, `9,876`. */
+/** Formats a rate compactly: `0`, `0.4`, `12.3`, `9,876`. */
 export function rate(perSecond: number): string {
   return perSecond === 0 || perSecond >= 100 ? groupedNumber(perSecond) : perSecond.toFixed(1);
 }
 
 const bars = "▁▂▃▄▅▆▇█";
 
-/** The lines of a chart of the last `width` values, from the top. Zero is a space, and any other value has a bar. */
+/** Renders the last `width` values as a bar chart, top line first. Zero is blank, and any positive value is visible. */
 export function chartLines(values: readonly number[], width: number, rows: number, max: number): string[] {
   const step = max / rows;
   return Array.from({ length: rows }, (_, at) => {
-    // Each line shows the part of a value above the lines below it.
+    // Each line shows the part of the value that the lines below it don't cover.
     const parts = values.slice(-width).map((value) => Math.min(step, value - ((rows - 1 - at) / rows) * max));
     const shown = parts.map((part) => (part > 0 ? bars[Math.floor((part / step) * (bars.length - 0.01))] : " "));
     return shown.join("").padStart(width);
   });
 }
 
-/** A bar of `width` columns, filled to `fraction`. */
+/** A progress bar `width` columns wide. */
 export function bar(fraction: number, width: number): string {
   const done = Math.round(Math.max(0, Math.min(1, fraction)) * width);
   return "█".repeat(done) + "░".repeat(width - done);
 }
 
-/** The means of groups of `size` values. The last group is complete; the first may have fewer. */
+/** Averages `values` in groups of `size`, counting from the end, so only the first group can be short. */
 export function gathered(values: readonly number[], size: number): number[] {
   const means: number[] = [];
   for (let end = values.length; end > 0; end -= size) {

@@ -1,21 +1,21 @@
-/** The view of due times: a chart of the time ahead, and the seconds in which most timers are due. */
+/** The Timeline view: a chart of upcoming runs, and the seconds in which the most timers are due. */
 
 import { displayWidth, groupedNumber } from "../../text/format.ts";
 import { horizonsMs, type Model } from "../model/model.ts";
 import { cell, chartLines, clockTime, countdown, dayTime, heading, type Row, row, type Span, span } from "./row.ts";
 
 const axisWidth = 8;
-/** From this number of timers in one second on, the view warns. */
+/** This many timers due in the same second is highlighted as a thundering herd. */
 const stampede = 100;
 
-/** The view. */
+/** Renders the Timeline view. */
 export function timelineRows(model: Model, columns: number, height: number): Row[] {
   const { timeline, horizon } = model;
   const title = `Due in the next ${span(horizonsMs[horizon] ?? 0)}`;
   if (timeline === undefined) return [heading(title, columns), row(["  …", "dim"])];
   const { counts, overdue, bucketMs } = timeline;
   const total = counts.reduce((sum, count) => sum + count, 0);
-  const more = `${groupedNumber(total)} runs${overdue > 0 ? `, ${groupedNumber(overdue)} overdue` : ""}, ${bucketMs < 1_000 ? `${Math.round(bucketMs)}ms` : span(bucketMs)} a column`;
+  const more = `${groupedNumber(total)} ${total === 1 ? "run" : "runs"}${overdue > 0 ? `, ${groupedNumber(overdue)} overdue` : ""}, ${bucketMs < 1_000 ? `${Math.round(bucketMs)}ms` : span(bucketMs)} per column`;
   const chartRows = Math.max(3, Math.min(12, Math.floor(height * 0.4)));
   return [
     heading(title, columns, more),
@@ -35,7 +35,7 @@ function chartOf({ timeline }: Model, rows: number): Row[] {
   });
 }
 
-/** Times under the chart, as many as fit. */
+/** The time axis, with as many labels as fit. */
 function axis({ timeline, zone }: Model): Row[] {
   if (timeline === undefined) return [];
   const { counts, fromMs, bucketMs } = timeline;
@@ -56,10 +56,10 @@ function axis({ timeline, zone }: Model): Row[] {
 function peakRows(model: Model, columns: number, room: number): Row[] {
   const { timeline, zone, nowMs } = model;
   const peaks = timeline?.peaks ?? [];
-  const lines: Row[] = [heading("Most at once", columns)];
-  if (peaks.length === 0) return [...lines, row(["  At most one timer is due in each second", "dim"])];
+  const lines: Row[] = [heading("Busiest seconds", columns)];
+  if (peaks.length === 0) return [...lines, row(["  No two timers are due in the same second", "dim"])];
   const most = Math.max(...peaks.map(({ count }) => count));
-  // If there are too many, those with the fewest timers are left out.
+  // If the peaks don't all fit, drop the smallest.
   const least = [...peaks].sort((a, b) => b.count - a.count)[Math.max(0, room - 1)]?.count ?? 0;
   const shown = peaks.filter(({ count }) => count >= least).slice(0, Math.max(1, room));
   const barWidth = Math.max(5, Math.floor(columns * 0.25) - 10);
@@ -80,7 +80,7 @@ function peakRows(model: Model, columns: number, room: number): Row[] {
   return lines;
 }
 
-/** As many whole ids as fit, and the number of the others. */
+/** Lists as many IDs as fit, followed by a count of the rest. */
 function idsText(ids: readonly string[], count: number, width: number): string {
   const textOf = (shown: number): string => {
     const more = shown < count ? ` and ${groupedNumber(count - shown)} more` : "";

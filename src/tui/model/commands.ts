@@ -1,4 +1,4 @@
-/** What the user does, by key or palette. Destructive actions need a confirmation. */
+/** Key handling and the command palette. Destructive actions require confirmation. */
 
 import { selectionActions, timerChanges } from "../../api/contract/operations.ts";
 import type { TimerState } from "../../core/views/views.ts";
@@ -21,10 +21,10 @@ import { filterStates, jumped, moved, reordered, timerSorts } from "./timers-pan
 
 const filterLengthMax = 100;
 
-/** The question before a change of many timers comes from its dry run. */
+/** Actions with a fixed confirmation prompt. Bulk actions get theirs from a dry run. */
 type OneAction = Exclude<Action, { readonly input: object }>;
 
-/** The step for a key. */
+/** Handles a key press. */
 export function pressed(model: Model, key: string): Step {
   if (key === "ctrl-c") return { model, effects: [{ kind: "quit" }] };
   if (key === "ctrl-z") return { model, effects: [{ kind: "suspend" }] };
@@ -50,7 +50,7 @@ function only(model: Model): Step {
   return { model, effects: [] };
 }
 
-/** Scrolls through an error. Enter opens its timer, and every other key closes the error. */
+/** Handles keys in the error overlay: movement keys scroll, Enter opens the timer, and anything else closes it. */
 function readError(model: Model, key: string): Model {
   const { overlay } = model;
   if (overlay.kind !== "error") return model;
@@ -66,8 +66,8 @@ function answered(model: Model, key: string): Step {
   const { overlay } = model;
   if (overlay.kind !== "confirm") return only(model);
   if (key === "y" || key === "Y") return acting(model, overlay.action);
-  // Every other key means no.
-  return noticed({ ...model, overlay: { kind: "none" } }, "Nothing was done", false);
+  // Any other key means no.
+  return noticed({ ...model, overlay: { kind: "none" } }, "No changes made", false);
 }
 
 function typedFilter(model: Model, key: string): Model {
@@ -83,12 +83,12 @@ function filtered(model: Model, filter: string): Model {
   return { ...model, timers: reordered(model.timers, { filter }) };
 }
 
-/** A search may read the whole history, so it begins only with Enter. */
+/** A search may scan the whole history, so it runs on Enter rather than on every keystroke. */
 function typedSearch(model: Model, text: string, key: string): Model {
   if (key === "escape") return { ...model, overlay: { kind: "none" } };
   if (key !== "enter") return { ...model, overlay: { kind: "search", text: typed(text, key) } };
   const { view, search, detail } = model;
-  // Esc leads back to a view with a tab.
+  // Esc should return to a view that has a tab.
   const from =
     [view, view === "detail" ? detail?.from : undefined, search.from].find(
       (one) => one !== undefined && one !== "search" && one !== "detail",
@@ -115,7 +115,7 @@ function typedCommand(model: Model, key: string): Step {
   if (key === "escape") return only(closed);
   if (key === "enter") {
     const entry = matches[overlay.chosen];
-    return entry === undefined ? noticed(closed, `There is no command "${overlay.text}"`, true) : entry.run(closed);
+    return entry === undefined ? noticed(closed, `Unknown command: ${overlay.text}`, true) : entry.run(closed);
   }
   const by = key === "up" || key === "shift-tab" ? -1 : key === "down" || key === "tab" ? 1 : 0;
   if (by !== 0) {
@@ -126,7 +126,7 @@ function typedCommand(model: Model, key: string): Step {
   return only({ ...model, overlay: { kind: "palette", text: typed(overlay.text, key), chosen: 0 } });
 }
 
-/** A text after a key was typed. */
+/** Applies a key press to the text in an input. */
 function typed(text: string, key: string): string {
   if (key === "backspace") return [...text].slice(0, -1).join("");
   if (key === "ctrl-u") return "";
@@ -190,7 +190,7 @@ function inView(model: Model, key: string): Step {
   }
 }
 
-/** How far a key moves in a list; infinite for the keys that go to an end. */
+/** Returns how many rows a key moves the cursor, or ±Infinity for Home and End. */
 function distance(model: Model, key: string): number {
   const page = Math.max(1, bodyRows(model) - 3);
   switch (key) {
@@ -243,7 +243,7 @@ function inTimers(model: Model, key: string, by: number): Step {
       return only({ ...model, timers: reordered(timers, { filter: "", state: undefined }) });
     case "s": {
       const sort = timerSorts[(timerSorts.indexOf(timers.sort) + 1) % timerSorts.length] ?? "id";
-      // Sorting by the last end or the duration begins with the largest.
+      // Last run and duration sort in descending order by default.
       return only({
         ...model,
         timers: reordered(timers, { sort, descending: sort === "last" || sort === "duration" }),
@@ -276,7 +276,7 @@ function inDetail(model: Model, key: string, by: number): Step {
   return only({ ...model, detail: { ...detail, scroll: Math.max(0, Math.min(rowsMax, detail.scroll + by)) } });
 }
 
-/** The most lines to scroll through: history, log, and the rest. */
+/** Returns the number of history lines, which bounds the scroll position. */
 function detailRowsMax({ detail }: Model): number {
   const entries = detail?.facts?.history ?? [];
   return entries.reduce((sum, { failures }) => sum + 1 + failures.length, 0);
@@ -304,11 +304,11 @@ function inEvents(model: Model, key: string, by: number): Model {
   if (key === " ") return { ...model, events: { ...events, isPaused: !events.isPaused, unseen: 0, back: 0 } };
   if (by === 0) return model;
   const back = Math.max(0, Math.min(eventsKept, events.items.length - 1, events.back - by));
-  // The lines on the screen must not move while they are read.
+  // Scrolling back pauses the feed, so the lines hold still.
   return { ...model, events: { ...events, back, isPaused: events.isPaused || back > 0 } };
 }
 
-/** An entry of the command palette. */
+/** A command in the palette. */
 export interface PaletteEntry {
   readonly name: string;
   readonly what: string;
@@ -317,7 +317,7 @@ export interface PaletteEntry {
 
 const nothing: readonly Effect[] = [];
 
-/** The timer for an action. */
+/** Returns the timer that actions apply to. */
 function selectedTimer(model: Model): TimerFacts | undefined {
   if (model.view === "detail") return model.detail?.facts?.timer;
   if (model.view !== "timers") return undefined;
@@ -325,49 +325,49 @@ function selectedTimer(model: Model): TimerFacts | undefined {
   return isLoaded ? rows[cursor] : undefined;
 }
 
-/** The run for an action. */
+/** Returns the run that actions apply to. */
 function selectedRun(model: Model): RunFacts | undefined {
   if (model.view === "runs") return model.runs.items[model.runs.cursor];
   return model.view === "detail" ? model.detail?.facts?.runs[0] : undefined;
 }
 
-/** Keys for the selected timer, each with its operation, its text in the last line, and its text in the help. */
+/** Shortcuts that act on the selected timer, with their footer hint and help text. */
 export const timerKeys: readonly (readonly [key: string, kind: TimerAction, hint: string, help: string])[] = [
   ["t", "timer.trigger", "trigger", "trigger"],
   ["p", "timer.pause", "pause", "pause, resume"],
-  ["R", "timer.retry", "retry", "retry the last run"],
-  ["X", "timer.cancel", "cancel", "cancel the timer"],
+  ["R", "timer.retry", "retry", "retry last run"],
+  ["X", "timer.cancel", "cancel", "cancel timer"],
 ];
 
-/** Runs an action on the selected timer: at once if it can be undone, otherwise after a question. */
+/** Runs an action on the selected timer. Pause and resume are immediate, and the rest ask for confirmation. */
 function actOnTimer(model: Model, kind: TimerAction): Step {
   const timer = selectedTimer(model);
-  if (timer === undefined) return noticed(model, "Select a timer first: the key 2 lists them", true);
+  if (timer === undefined) return noticed(model, "Select a timer first (press 2 to list timers)", true);
   const { id: timerId, state } = timer;
   if (kind === "timer.pause" && state === "paused") return acting(model, { kind: "timer.resume", timerId });
   return (kind === "timer.pause" ? acting : asked)(model, { kind, timerId });
 }
 
-/** Cancels the selected run. */
+/** Asks for confirmation to cancel the selected run. */
 export function cancelRun(model: Model): Step {
   const run = selectedRun(model);
-  if (run === undefined) return noticed(model, "Select a run first: the key 4 lists them", true);
+  if (run === undefined) return noticed(model, "Select a run first (press 4 to list runs)", true);
   return asked(model, { kind: "run.cancel", timerId: run.timerId, runId: run.runId });
 }
 
-/** Asks for a confirmation. */
+/** Opens a confirmation prompt for `action`. */
 export function asked(model: Model, action: OneAction): Step {
-  if (model.link.kind !== "live") return noticed(model, "No runtime is running", true);
+  if (model.link.kind !== "live") return noticed(model, "Kron isn't running", true);
   return { model: { ...model, overlay: { kind: "confirm", question: questionOf(action), action } }, effects: nothing };
 }
 
-/** Starts the action. */
+/** Closes any overlay and runs `action`. */
 function acting(model: Model, action: Action): Step {
-  if (model.link.kind !== "live") return noticed(model, "No runtime is running", true);
+  if (model.link.kind !== "live") return noticed(model, "Kron isn't running", true);
   return { model: { ...model, overlay: { kind: "none" } }, effects: [{ kind: "act", action }] };
 }
 
-/** The model with a line for the user, for some seconds. */
+/** Shows a message in the status line for `noticeMs`. */
 export function noticed(model: Model, text: string, isBad: boolean): Step {
   return { model: { ...model, notice: { text, isBad, untilMs: model.nowMs + noticeMs } }, effects: nothing };
 }
@@ -381,11 +381,11 @@ function questionOf(action: OneAction): string {
     case "timer.retry":
       return `Retry the last run of ${action.timerId}?`;
     case "run.cancel":
-      return `Cancel ${action.runId}? Its attempt is asked to stop.`;
+      return `Cancel ${action.runId}? Kron signals it to stop and won't retry it.`;
     case "journal.compact":
-      return "Write a checkpoint, and delete journal files that are no longer needed?";
+      return "Write a checkpoint and delete obsolete journal files?";
     case "supervisor.reload":
-      return "Replace the app by a new process?";
+      return "Reload the app in a new process?";
     default: {
       const [first = "", ...rest] = action.kind.slice("timer.".length);
       return `${first.toUpperCase()}${rest.join("")} timer ${action.timerId}?`;
@@ -400,23 +400,23 @@ const goTo = (name: string, view: ViewName, what: string): PaletteEntry => ({
 });
 const sortBy = (sort: TimerSort): PaletteEntry => ({
   name: `sort ${sort}`,
-  what: `timers by ${sort}`,
+  what: `sort timers by ${sort}`,
   run: (model) => ({
     model: { ...viewChanged(model, "timers"), timers: reordered(model.timers, { sort }) },
     effects: nothing,
   }),
 });
 
-/** All entries of the command palette. */
+/** The palette's built-in commands. */
 const palette: readonly PaletteEntry[] = [
-  goTo("overview", "overview", "the state of the runtime"),
-  goTo("timers", "timers", "all timers"),
-  goTo("timeline", "timeline", "what is due when"),
-  goTo("runs", "runs", "unfinished runs"),
-  goTo("apps", "apps", "applications and hosts"),
-  goTo("events", "events", "what happens"),
-  goTo("cluster", "cluster", "its nodes"),
-  { name: "search", what: "find runs and jobs of all timers", run: askWords },
+  goTo("overview", "overview", "show stats and recent errors"),
+  goTo("timers", "timers", "list timers"),
+  goTo("timeline", "timeline", "show upcoming runs"),
+  goTo("runs", "runs", "list unfinished runs"),
+  goTo("apps", "apps", "list apps, tasks, and module hosts"),
+  goTo("events", "events", "show live events"),
+  goTo("cluster", "cluster", "list cluster nodes"),
+  { name: "search", what: "search runs and jobs", run: askWords },
   { name: "trigger", what: "run the selected timer now", run: (model) => actOnTimer(model, "timer.trigger") },
   { name: "retry", what: "retry the last run", run: (model) => actOnTimer(model, "timer.retry") },
   ...timerChanges
@@ -428,7 +428,7 @@ const palette: readonly PaletteEntry[] = [
     })),
   ...selectionActions.map((action) => ({
     name: `${action} many`,
-    what: "by id, prefix, tag, task, state, error",
+    what: "by ID, prefix, tag, task, state, error",
     run: (model: Model) => {
       const state = model.view === "timers" && model.timers.state !== undefined ? `state:${model.timers.state} ` : "";
       return only({ ...model, overlay: { kind: "palette", text: `${action} many ${state}`, chosen: 0 } });
@@ -441,39 +441,39 @@ const palette: readonly PaletteEntry[] = [
   },
   {
     name: "resume all",
-    what: "end the pause of everything",
+    what: "undo pause all",
     run: (model) => acting(model, { kind: "all.resume", input: { dryRun: true } }),
   },
-  { name: "cancel run", what: "end the selected run", run: cancelRun },
+  { name: "cancel run", what: "cancel the selected run", run: cancelRun },
   {
     name: "compact",
-    what: "delete unneeded journal files",
+    what: "delete obsolete journal files",
     run: (model) => asked(model, { kind: "journal.compact" }),
   },
-  { name: "reload", what: "replace a supervised app", run: (model) => asked(model, { kind: "supervisor.reload" }) },
+  { name: "reload", what: "reload a supervised app", run: (model) => asked(model, { kind: "supervisor.reload" }) },
   ...timerSorts.map(sortBy),
   {
     name: "help",
-    what: "keys",
+    what: "show keyboard shortcuts",
     run: (model) => ({ model: { ...model, overlay: { kind: "help" } }, effects: nothing }),
   },
-  { name: "quit", what: "leave", run: (model) => ({ model, effects: [{ kind: "quit" }] }) },
+  { name: "quit", what: "exit", run: (model) => ({ model, effects: [{ kind: "quit" }] }) },
 ];
 
-/** The entry for a text such as `retry many task:mail error:"no route"`; undefined for other texts. */
+/** Parses a bulk command such as `retry many task:mail error:"no route"`. Returns undefined for any other text. */
 function selectionEntry(text: string): PaletteEntry | undefined {
   const action = selectionActions.find((one) => text.startsWith(`${one} many `));
   if (action === undefined) return undefined;
   return entryWithWords(text, `${action} many`, "id: prefix: tag: task: state: error: all:", (valuesOf) => {
     const [prefix, task, error] = ["prefix", "task", "error"].map((key) => valuesOf(key)?.at(-1));
-    // The runtime checks the states, and that there is a word.
+    // The scheduler validates the states, and rejects an empty selection.
     const state = valuesOf("state") as TimerState[] | undefined;
     const input = { action, ids: valuesOf("id"), prefix, tags: valuesOf("tag"), task, state, error, dryRun: true };
     return { kind: "selection.change", input: valuesOf("all")?.at(-1) === "true" ? { ...input, all: true } : input };
   });
 }
 
-/** The same for `pause all for:2h reason:move`. */
+/** Parses a command such as `pause all for:2h reason:move`. Returns undefined for any other text. */
 function pauseEntry(text: string): PaletteEntry | undefined {
   if (!text.startsWith("pause all ")) return undefined;
   return entryWithWords(text, "pause all", "for: until: reason:", (valuesOf) => {
@@ -482,7 +482,9 @@ function pauseEntry(text: string): PaletteEntry | undefined {
   });
 }
 
-/** The entry for a text with `name` and words that begin with one of `keys`. `dryRunOf` makes its action from their values. */
+/**
+ * Parses the `key:value` arguments that follow `name`. `keys` lists the allowed keys, and `dryRunOf` builds the action from their values.
+ */
 function entryWithWords(
   text: string,
   name: string,
@@ -495,17 +497,17 @@ function entryWithWords(
     return {
       name,
       what: keys,
-      run: (model) => noticed(model, `Expected one of the words ${keys.replaceAll(" ", ", ")}, got ${wrong[0]}`, true),
+      run: (model) => noticed(model, `Expected one of ${keys.replaceAll(" ", ", ")}, got ${wrong[0]}`, true),
     };
   }
   const action = dryRunOf((key) => {
     const values = words.filter(([, own]) => own === key).map(([, , quoted, plain]) => quoted ?? plain ?? "");
     return values.length === 0 ? undefined : values;
   });
-  return { name, what: words.length === 0 ? keys : "count, then confirm", run: (model) => acting(model, action) };
+  return { name, what: words.length === 0 ? keys : "preview, then confirm", run: (model) => acting(model, action) };
 }
 
-/** The entries that match typed text: first names that begin with it, then names that contain it, then timers. */
+/** Returns the commands that match `text`: prefix matches first, then substring matches, then up to five timers. */
 export function paletteMatches(model: Model, text: string): readonly PaletteEntry[] {
   const selection = selectionEntry(text) ?? pauseEntry(text);
   if (selection !== undefined) return [selection];
@@ -516,7 +518,7 @@ export function paletteMatches(model: Model, text: string): readonly PaletteEntr
   const found = timers.map(
     ({ id }): PaletteEntry => ({
       name: id,
-      what: "this timer",
+      what: "open timer",
       run: (now) => ({ model: opened(now, id), effects: nothing }),
     }),
   );

@@ -1,4 +1,4 @@
-/** The data behind the screen: one value, which `update` replaces after each event and `layout` shows. */
+/** The terminal UI's state: a single immutable value that `update` replaces on each event and `layout` renders. */
 
 import type { RuntimeStats } from "../../api/contract/results.ts";
 import type { Zone } from "../../core/time/zone.ts";
@@ -20,7 +20,7 @@ import type {
   TimerSort,
 } from "../source.ts";
 
-/** The views, in the order of their tabs; `detail` is reached from a timer, and `search` by `/`. */
+/** The views, in tab order. `detail` opens from a timer, and `search` with `/`. */
 export type ViewName =
   | "overview"
   | "timers"
@@ -32,27 +32,27 @@ export type ViewName =
   | "detail"
   | "search";
 
-/** The state of the connection to the runtime. */
+/** The state of the connection to the scheduler. */
 export type Link =
   | { readonly kind: "connecting" }
   | { readonly kind: "live" }
-  /** No runtime answers, and the data comes from its files. `holder` is the process that uses them, if there is one. */
+  /** Reading from disk because no scheduler is responding. `holder` is the PID that holds the data directory's lock, if any. */
   | { readonly kind: "files"; readonly holder: number | undefined }
   | { readonly kind: "lost"; readonly sinceMs: number; readonly why: string };
 
-/** The list of timers: a loaded part of it, of which some rows are on the screen. */
+/** The timer list. Only a window of rows is loaded, and only part of that window is visible. */
 export interface TimersPane {
   readonly sort: TimerSort;
   readonly descending: boolean;
   readonly filter: string;
   readonly state: TimerState | undefined;
-  /** The cursor that the loaded rows are centered on, `"end"`, or undefined at the start of the list. */
+  /** The cursor that the window is centered on, `"end"`, or undefined at the start of the list. */
   readonly anchor: string | undefined;
   readonly rows: readonly TimerListRow[];
-  /** The number of timers before the first row, and in total. */
+  /** The number of timers before the first loaded row. */
   readonly offset: number;
   readonly total: number;
-  /** The first visible row, and the selected one. */
+  /** Index of the first visible row. `cursor` is the index of the selected row. */
   readonly top: number;
   readonly cursor: number;
   readonly selectedId: string | undefined;
@@ -60,58 +60,58 @@ export interface TimersPane {
   readonly outcomes: Answer<"outcomes">;
 }
 
-/** A list that is loaded completely. */
+/** A list that's loaded all at once. */
 export interface ListPane<Item> {
   readonly items: readonly Item[];
   readonly cursor: number;
 }
 
-/** The runs that have not ended. */
+/** The list of unfinished runs. */
 export interface RunsPane extends ListPane<RunFacts> {
   readonly isPart: boolean;
   readonly isLoaded: boolean;
-  /** The reported progress of runs, by `runKey`. */
+  /** Each run's reported progress, keyed by `runKey`. */
   readonly progress: ReadonlyMap<string, number>;
 }
 
-/** Names a run. In a store, runs of different tenants may have the same id. */
+/** Returns a unique key for a run. On PostgreSQL, runs in different tenants can share a run ID. */
 export function runKey(run: Pick<EventFacts, "timerId" | "runId"> | undefined): string {
   return `${run?.runId} ${run?.timerId}`;
 }
 
-/** Events, the newest last. */
+/** The event feed, oldest first. */
 export interface EventsPane {
   readonly items: readonly EventFacts[];
   readonly isPaused: boolean;
-  /** While paused: the number of new events. */
+  /** Events received while paused. */
   readonly unseen: number;
-  /** How many lines the view is scrolled up. */
+  /** How many lines the view is scrolled back. */
   readonly back: number;
 }
 
-/** One timer. */
+/** The timer detail view. */
 export interface DetailPane {
   readonly id: string;
   readonly facts: DetailFacts | undefined;
-  /** Why there is no data. */
+  /** Why the timer couldn't be loaded. */
   readonly trouble: string | undefined;
   readonly log: readonly EventFacts[];
   readonly scroll: number;
   readonly from: ViewName;
 }
 
-/** The latest search. */
+/** The most recent search. */
 export interface SearchPane {
   readonly words: string;
-  /** Counts the searches; 0 before the first. */
+  /** Increments with each search. 0 before the first. */
   readonly serial: number;
-  /** Undefined until the answer has come. */
+  /** Undefined while loading. */
   readonly found: FoundList | undefined;
   readonly cursor: number;
   readonly from: ViewName;
 }
 
-/** The overlay over the view. */
+/** The overlay or text prompt that currently receives key presses. */
 export type Overlay =
   | { readonly kind: "none" }
   | { readonly kind: "help" }
@@ -121,7 +121,7 @@ export type Overlay =
   | { readonly kind: "palette"; readonly text: string; readonly chosen: number }
   | ({ readonly kind: "confirm" } & Question);
 
-/** The model. */
+/** The complete UI state. */
 export interface Model {
   readonly columns: number;
   readonly rows: number;
@@ -129,13 +129,13 @@ export interface Model {
   readonly nowMs: number;
   readonly link: Link;
   readonly stats: RuntimeStats | undefined;
-  /** When these figures came, or the connection. */
+  /** When the latest stats arrived, or when the connection was established. */
   readonly statsMs: number;
-  /** Started runs and failed attempts in each second, the newest last. */
+  /** Runs started per second, oldest first. `failuresPerSecond` is the same for failed attempts. */
   readonly runsPerSecond: readonly number[];
   readonly failuresPerSecond: readonly number[];
   readonly view: ViewName;
-  /** Timers that failed last; undefined before the first answer. */
+  /** The timers that failed most recently. Undefined until loaded. */
   readonly failures: ListPane<FailureFacts> | undefined;
   readonly timers: TimersPane;
   readonly horizon: number;
@@ -149,29 +149,29 @@ export interface Model {
   readonly notice: { readonly text: string; readonly isBad: boolean; readonly untilMs: number } | undefined;
 }
 
-/** An action that follows from an event. */
+/** A side effect for the main loop to perform. */
 export type Effect =
   | { readonly kind: "quit" }
   | { readonly kind: "suspend" }
   | { readonly kind: "act"; readonly action: Action };
 
-/** A new model, and the actions that follow. */
+/** The result of handling an event. */
 export interface Step {
   readonly model: Model;
   readonly effects: readonly Effect[];
 }
 
-/** The lengths of the timeline. */
+/** The timeline's zoom levels. */
 export const horizonsMs: readonly number[] = [10 * 60_000, 3_600_000, 6 * 3_600_000, 24 * 3_600_000, 7 * 86_400_000];
 
-/** Seconds of figures in memory. */
+/** How many seconds of rate history to retain. */
 export const secondsKept = 600;
-/** Events in memory. */
+/** How many events to retain. */
 export const eventsKept = 500;
-/** Lines above and below the view. */
+/** Lines used by the header, tabs, status line, and footer. */
 export const frameRows = 4;
 
-/** The model before any data has arrived. */
+/** Returns the model before any data has arrived. */
 export function initialModel(zone: Zone, nowMs: number, columns: number, rows: number): Model {
   return {
     columns,
@@ -212,23 +212,23 @@ export function initialModel(zone: Zone, nowMs: number, columns: number, rows: n
   };
 }
 
-/** The number of lines of a view. */
+/** Returns the number of lines available to the current view. */
 export function bodyRows({ rows }: Pick<Model, "rows">): number {
   return Math.max(1, rows - frameRows);
 }
 
-/** The number of timers that fit on the screen. */
+/** Returns the number of timers that fit on screen. */
 export function timerRows(model: Pick<Model, "rows">): number {
   return Math.max(1, bodyRows(model) - 2);
 }
 
-/** The meaning of a click on a place of the screen. */
+/** What a click landed on. */
 export type Hit =
   | { readonly kind: "view"; readonly view: ViewName }
   | { readonly kind: "row"; readonly index: number }
   | { readonly kind: "key"; readonly key: string };
 
-/** An event. Keys are the character they type, or a name such as `up`, `pagedown`, `enter`, `escape`, `ctrl-c`. */
+/** An input to `update`. A key is either the character typed or a name such as `up`, `pagedown`, `enter`, `escape`, or `ctrl-c`. */
 export type TuiEvent =
   | { readonly kind: "key"; readonly key: string }
   | { readonly kind: "hit"; readonly hit: Hit }
@@ -245,7 +245,7 @@ export type TuiEvent =
   | ({ readonly kind: "question" } & Question)
   | { readonly kind: "failed"; readonly text: string };
 
-/** Requested data that has arrived. */
+/** An event carrying a query's response. */
 export type Answered = {
   [Name in DataName]: { readonly kind: Name; readonly query: Query<Name>; readonly answer: Answer<Name> };
 }[DataName];
@@ -262,24 +262,24 @@ const everywhere: readonly Tab[] = [
 ];
 const inClusters: readonly Tab[] = [...everywhere, ["cluster", "Cluster"]];
 
-/** The views with a tab, in order. The cluster has one if the runtime is a node. */
+/** Returns the tabs in order. The Cluster tab appears only on cluster nodes. */
 export function tabsOf({ stats }: Pick<Model, "stats">): readonly Tab[] {
   return (stats?.status.cluster ?? null) === null ? everywhere : inClusters;
 }
 
-/** The model with another view. */
+/** Switches views and closes any overlay. */
 export function viewChanged(model: Model, view: ViewName): Model {
   return { ...model, view, overlay: { kind: "none" } };
 }
 
-/** The model with the detail of a timer. */
+/** Opens a timer's detail view. */
 export function opened(model: Model, id: string): Model {
   const from = model.view === "detail" ? (model.detail?.from ?? "timers") : model.view;
   const detail = { id, facts: undefined, trouble: undefined, log: [], scroll: 0, from };
   return { ...viewChanged(model, "detail"), detail };
 }
 
-/** The tab `by` steps further, around the end. */
+/** Returns the tab `by` positions away, wrapping around. */
 export function tabAfter(model: Model, by: number): ViewName {
   const { view } = model;
   const tabs = tabsOf(model);
@@ -290,7 +290,10 @@ export function tabAfter(model: Model, by: number): ViewName {
   return tabs[(at + by + tabs.length) % tabs.length]?.[0] ?? "overview";
 }
 
-/** The model with the whole error of the selected or open timer, or with all about the selected run of a search; unchanged without one. */
+/**
+ * Opens an overlay with the full error for the current timer, or the details of the selected search result. Does nothing if there's nothing
+ * to show.
+ */
 export function errorShown(model: Model): Model {
   const { view, failures, detail } = model;
   const failure = view === "overview" ? failures?.items[failures.cursor] : undefined;

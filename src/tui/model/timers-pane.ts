@@ -1,12 +1,12 @@
-/** The list of timers: which part of it to request, and how the user moves in it. */
+/** Windowing and cursor movement for the timer list. */
 
 import type { TimerState } from "../../core/views/views.ts";
 import type { TimerListRow, TimerSort, TimersQuery, TimersWindow } from "../source.ts";
 import { type Model, type TimersPane, timerRows } from "./model.ts";
 
-/** The orders of the list, and the first direction of each. */
+/** The sort orders that `s` cycles through. */
 export const timerSorts: readonly TimerSort[] = ["id", "next", "last", "duration", "state"];
-/** The filters by state, after "all". */
+/** The state filters that `f` cycles through. Undefined means all states. */
 export const filterStates: readonly (TimerState | undefined)[] = [
   undefined,
   "running" as const,
@@ -20,10 +20,10 @@ export const filterStates: readonly (TimerState | undefined)[] = [
   "completed" as const,
   "cancelled" as const,
 ];
-/** The most that a runtime gives. */
+/** The most rows the scheduler returns per request. */
 const windowRowsMax = 500;
 
-/** The part to request: about three screens, with the visible one in the middle. */
+/** Returns the query for the window to load: about three screens of rows, centered on the visible one. */
 export function timersQuery(model: Model): TimersQuery {
   const { sort, descending, filter, state, anchor } = model.timers;
   const visible = timerRows(model);
@@ -41,18 +41,18 @@ function windowRows(visible: number): number {
   return Math.min(windowRowsMax, 3 * visible);
 }
 
-/** Whether two queries request the same. */
+/** Whether two queries are identical. */
 export function isSameQuery(a: TimersQuery, b: TimersQuery): boolean {
   return JSON.stringify(a) === JSON.stringify(b);
 }
 
-/** The visible rows. */
+/** Returns the visible rows. */
 export function shownTimers(model: Model): readonly TimerListRow[] {
   const { rows, top } = model.timers;
   return rows.slice(top, top + timerRows(model));
 }
 
-/** The list with new rows. The selected timer stays on its line if possible. */
+/** Replaces the loaded window, keeping the selected timer on the same screen line if possible. */
 export function withWindow(model: Model, { rows, offset, total }: Omit<TimersWindow, "scanMs">): TimersPane {
   const pane = model.timers;
   const line = pane.cursor - pane.top;
@@ -65,7 +65,7 @@ export function withWindow(model: Model, { rows, offset, total }: Omit<TimersWin
   return settled({ ...pane, rows, offset, total, cursor, top, isLoaded: true }, visible);
 }
 
-/** The list with the cursor moved by `by` rows. If these rows are not loaded, they are requested. */
+/** Moves the cursor by `by` rows, and re-anchors the window if that gets close to its edge. */
 export function moved(model: Model, by: number): TimersPane {
   const pane = model.timers;
   const visible = timerRows(model);
@@ -74,7 +74,7 @@ export function moved(model: Model, by: number): TimersPane {
   return centred(settled({ ...pane, cursor, top }, visible), visible);
 }
 
-/** The list from its start, or at its end. */
+/** Jumps to the start or end of the list. */
 export function jumped(model: Model, to: "start" | "end"): TimersPane {
   const pane = model.timers;
   const isHere = to === "start" ? pane.offset === 0 : pane.offset + pane.rows.length >= pane.total;
@@ -89,7 +89,7 @@ export function jumped(model: Model, to: "start" | "end"): TimersPane {
   return settled({ ...there, cursor, top: Math.max(0, cursor - visible + 1) }, visible);
 }
 
-/** The list from its start, after a change of order or filter. */
+/** Applies a new sort or filter, and resets to the top of the list. */
 export function reordered(pane: TimersPane, change: Partial<TimersPane>): TimersPane {
   return {
     ...pane,
@@ -103,7 +103,7 @@ export function reordered(pane: TimersPane, change: Partial<TimersPane>): Timers
   };
 }
 
-/** Moves the cursor to an existing row, and that row onto the screen. */
+/** Clamps the cursor to a loaded row, and scrolls that row into view. */
 function settled(pane: TimersPane, visible: number): TimersPane {
   const cursor = clamp(pane.cursor, 0, pane.rows.length - 1);
   const lowest = Math.max(0, pane.rows.length - visible);
@@ -111,14 +111,14 @@ function settled(pane: TimersPane, visible: number): TimersPane {
   return { ...pane, cursor, top, selectedId: pane.rows[cursor]?.id };
 }
 
-/** Near an end of the loaded rows, requests rows around the visible ones, if there are more. */
+/** Re-anchors the window on the visible rows when they're near its edge and there's more to load. */
 function centred(pane: TimersPane, visible: number): TimersPane {
   const { top, rows, offset, total } = pane;
   const hasMoreAbove = offset > 0 && top < visible / 2;
   const hasMoreBelow = offset + rows.length < total && rows.length - top - visible < visible / 2;
   const anchor = rows[top]?.cursor;
   if ((!hasMoreAbove && !hasMoreBelow) || anchor === undefined) return pane;
-  // The start has no anchor, so that new first rows appear.
+  // Don't anchor at the top of the list, so that rows inserted there show up.
   return { ...pane, anchor: offset + top <= rowsAbove(visible) ? undefined : anchor };
 }
 

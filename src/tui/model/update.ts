@@ -1,6 +1,6 @@
 /**
- * Updates the model for each event, and says which data its view needs. Both are pure functions, so the whole behaviour of the screen is
- * tested without a terminal.
+ * `update` applies an event to the model, and `wantsOf` returns the data that the current view needs. Both are pure, so the UI's behavior
+ * can be tested without a terminal.
  */
 
 import type { RuntimeStats } from "../../api/contract/results.ts";
@@ -34,10 +34,10 @@ import { isSameQuery, shownTimers, timersQuery, withWindow } from "./timers-pane
 
 const logKept = 200;
 const progressKept = 1_000;
-/** After a longer gap between two figures, no rate is calculated, as the screen was not updated. */
+/** Don't compute a rate from two stats samples further apart than this, since updates must have stalled. */
 const gapMsMax = 3_000;
 
-/** The step for an event. */
+/** Applies an event to the model. */
 export function update(model: Model, event: TuiEvent): Step {
   switch (event.kind) {
     case "key":
@@ -47,8 +47,8 @@ export function update(model: Model, event: TuiEvent): Step {
     case "done":
       return noticed(model, event.text, false);
     case "question":
-      // A key that was meant for another overlay must not answer it.
-      if (model.overlay.kind !== "none") return noticed(model, "Nothing was done", false);
+      // Don't let a key press meant for another overlay confirm the action.
+      if (model.overlay.kind !== "none") return noticed(model, "No changes made", false);
       return { model: { ...model, overlay: { ...event, kind: "confirm" } }, effects: [] };
     case "failed":
       return noticed(model, event.text, true);
@@ -119,7 +119,7 @@ function hit(model: Model, { ...place }: Hit): Step {
   }
 }
 
-/** A click selects a row, and a click on the selected row opens it. */
+/** Clicking a row selects it, and clicking it again opens it. */
 function clicked(model: Model, index: number): Model {
   if (model.view === "runs") {
     const { runs } = model;
@@ -160,7 +160,7 @@ function ticked(model: Model, nowMs: number): Model {
 }
 
 function lost(model: Model, why: string): Model {
-  // The connection is lost once, however many attempts to connect fail.
+  // Keep the original `sinceMs` across failed reconnection attempts.
   if (model.link.kind === "lost") return { ...model, link: { ...model.link, why } };
   return { ...model, link: { kind: "lost", sinceMs: model.nowMs, why } };
 }
@@ -171,7 +171,7 @@ function withStats(model: Model, stats: RuntimeStats): Model {
   const ms = isSame ? stats.monotonicMs - before.monotonicMs : 0;
   const link = model.link.kind === "files" ? model.link : ({ kind: "live" } as const);
   const next: Model = { ...model, stats, statsMs: model.nowMs, link };
-  // After a restart, or when counting began again, totals start at zero.
+  // Totals reset to zero after a restart or when counting starts over, so skip that sample.
   if (!isSame || ms <= 0 || ms > gapMsMax || stats.totals.started < before.totals.started) return next;
   const perSecond = (count: number): number => (Math.max(0, count) * 1_000) / ms;
   const series = (values: readonly number[], value: number): number[] => [...values, value].slice(-secondsKept);
@@ -184,7 +184,7 @@ function withStats(model: Model, stats: RuntimeStats): Model {
 }
 
 function withTimers(model: Model, query: TimersQuery, window: TimersWindow): Model {
-  // The query has changed meanwhile, and the answer to the new one will follow.
+  // Ignore the response to a superseded query.
   if (!isSameQuery(query, timersQuery(model))) return model;
   return { ...model, timers: withWindow(model, window) };
 }
@@ -230,10 +230,10 @@ function withProgress(runs: RunsPane, items: readonly EventFacts[]): RunsPane {
   return { ...runs, progress: new Map([...progress].slice(-progressKept)) };
 }
 
-/** Members that are missing are not requested. The figures always are. */
+/** The queries to poll. Omitted keys aren't requested. Stats are always streamed. */
 export type Wants = { readonly [Name in DataName]?: Query<Name> } & { readonly events?: EventsQuery };
 
-/** The most timers with errors in the overview. */
+/** Maximum number of failed timers on the overview. */
 const failuresShown = 10;
 const logTypes = [
   "LOG",
@@ -251,7 +251,7 @@ const logTypes = [
   "RUN_SKIPPED_OVERLAP",
 ];
 
-/** The data that the current view needs. */
+/** Returns the queries that the current view needs. */
 export function wantsOf(model: Model): Wants {
   switch (model.view) {
     case "timers": {
@@ -281,7 +281,7 @@ export function wantsOf(model: Model): Wants {
   }
 }
 
-/** The number of columns of the chart. */
+/** Returns the number of columns in the timeline chart. */
 export function timelineBuckets(columns: number): number {
   return Math.max(10, Math.min(400, columns - 10));
 }
