@@ -1,4 +1,4 @@
-/** Connects the handler to the two kinds of requests that frameworks have: those of `node:http`, and those of `fetch`. */
+/** Adapts the dashboard handler to the two request styles that frameworks use: `node:http` and the Fetch API. */
 
 import { once } from "node:events";
 import type { IncomingMessage, Server, ServerResponse } from "node:http";
@@ -8,23 +8,23 @@ import { checkIntegers } from "../primitives/exact-json.ts";
 import { nextTurn } from "../system/system.ts";
 import type { Answer, Arrival } from "./handler.ts";
 
-/** A handler, as far as the adapters need it. */
+/** The part of `Handler` that the adapters use. */
 interface Answering<Native> {
   answer(arrival: Arrival<Native>): Promise<Answer>;
 }
 
-/** One request of `node:http`. */
+/** A `node:http` request and its response. */
 export interface NodeExchange<Native> {
   readonly native: Native;
   readonly request: IncomingMessage;
   readonly response: ServerResponse;
-  /** What a framework has made of the body, if it has read it. */
+  /** The parsed body, if the framework has already consumed it. */
   readonly parsed?: unknown;
-  /** Ends a stream. */
+  /** Ends any open stream when aborted. */
   readonly closing?: AbortSignal | undefined;
 }
 
-/** Answers a request of `node:http`. Never rejects. */
+/** Handles a `node:http` request. Never rejects. */
 export async function answerNode<Native>(handler: Answering<Native>, exchange: NodeExchange<Native>): Promise<void> {
   const { native, request, response, parsed, closing } = exchange;
   const gone = new AbortController();
@@ -53,19 +53,19 @@ export async function answerNode<Native>(handler: Answering<Native>, exchange: N
     const { socket } = request;
     const { server } = socket as { readonly server?: Server };
     for await (const line of body) {
-      // A server that closes waits for its open connections.
+      // `server.close()` waits for open connections, so end the stream once the server stops listening.
       if (server?.listening === false) return void response.end(() => socket.destroy());
       if (!response.write(line)) await once(response, "drain", { signal });
     }
-    // Middleware saves its session at end(). That of a long stream is old, and would undo a logout.
+    // Session middleware saves on `end()`. A long-lived stream's copy of the session is stale, and saving it could undo a logout.
     if (!gone.signal.aborted) response.end();
   } catch {
-    // The browser has left, or the framework has answered already.
+    // The browser disconnected, or the framework has already responded.
     response.destroy();
   }
 }
 
-/** Answers a request of `fetch`. Never rejects. */
+/** Handles a Fetch API request. Never rejects. */
 export async function answerFetch(handler: Answering<Request>, request: Request): Promise<Response> {
   const url = new URL(request.url);
   const gone = new AbortController();
@@ -74,7 +74,7 @@ export async function answerFetch(handler: Answering<Request>, request: Request)
     signal: AbortSignal.any([request.signal, gone.signal]),
     method: request.method,
     query: url.searchParams,
-    // The framework, or the server in front of it, decides about compression.
+    // Leave compression to the framework or the server in front of it.
     header: (name) =>
       name === "accept-encoding" ? undefined : (request.headers.get(name) ?? (name === "host" ? url.host : undefined)),
     json: (maxBytes) => readJson(request.body ?? [], maxBytes),
@@ -108,7 +108,7 @@ async function readJson(body: AsyncIterable<Uint8Array> | Iterable<Uint8Array>, 
   let bytes = 0;
   for await (const chunk of body) {
     bytes += chunk.length;
-    if (bytes > maxBytes) throw optionError("body", `Expected a body of at most ${maxBytes} bytes, got more`);
+    if (bytes > maxBytes) throw optionError("body", `Request body is too large (limit: ${maxBytes} bytes)`);
     chunks.push(chunk);
   }
   const text = Buffer.concat(chunks).toString("utf8");
@@ -116,6 +116,6 @@ async function readJson(body: AsyncIterable<Uint8Array> | Iterable<Uint8Array>, 
   try {
     return text === "" ? undefined : JSON.parse(text);
   } catch (error) {
-    throw optionError("body", `Expected the body to be JSON: ${messageOf(error)}`);
+    throw optionError("body", `Request body isn't valid JSON: ${messageOf(error)}`);
   }
 }

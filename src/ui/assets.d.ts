@@ -1,8 +1,8 @@
-// `scripts/browser.mjs` builds this module from `browser/`. The files are texts in it, so that no bundler can lose them.
+// `scripts/browser.mjs` generates this module from `browser/`. The assets are inlined as strings, so they survive any bundler.
 
-/** The program of the dashboard, `kron.js`. */
+/** The dashboard's script, `kron.js`. */
 export const script: string;
-/** Its style sheet, `kron.css`. */
+/** The stylesheet, `kron.css`. */
 export const style: string;
-/** Its icon, `kron.svg`. */
+/** The favicon, `kron.svg`. */
 export const icon: string;

@@ -1,44 +1,44 @@
 /**
- * What the browser and the handler of the dashboard say to each other. Types only.
+ * The protocol between the browser and the dashboard handler. Types only.
  *
- * The handler has one path, and the query says what is wanted. So it works under any path, with or without a slash at its end.
+ * The handler serves a single path and routes on the query string, so it can be mounted anywhere, with or without a trailing slash.
  *
- *     GET  (no query)                  the page
+ *     GET  (no query)                  the HTML page
  *     GET  ?file=kron.js               also kron.css and kron.svg
- *     POST ?login                      { link } → { token }, once for each link of `kron ui`; the link ends in `#link=…`
+ *     POST ?login                      { link } → { token }; redeems the one-time `#link=…` secret from `kron ui`
  *     POST ?session                    → Session
- *     POST ?call=timer.get&tenant=…    the input of an operation → its answer; a list is `{ items }`, at most 500
- *     POST ?pulse&tenant=…             → a `Pulse` each second, as lines of JSON; it ends when its token is no longer valid
+ *     POST ?call=timer.get&tenant=…    an operation's input → its output; lists come back as `{ items }`, 500 at most
+ *     POST ?pulse&tenant=…             → one `Pulse` per second as JSON Lines, until the token is no longer valid
  *
- * Each POST has the header `x-kron: 1`, which the pages of other sites cannot send, and `x-kron-token` if the browser has a token. That
- * leaves `authorization` to a proxy's basic authentication. Behind a proxy that buffers responses, the browser polls `?call=pulse`.
- * Kron sets no cookies. Ids are names within the tenant; without `tenant` they are those of the viewer's own tenant, or of none.
+ * Every POST carries `x-kron: 1`, which cross-site pages can't send, and `x-kron-token` if the browser has a token. That leaves
+ * `authorization` free for a proxy's basic authentication. Behind a proxy that buffers responses, the browser polls `?call=pulse`. Kron
+ * sets no cookies. IDs are relative to `tenant`, which defaults to the viewer's own tenant, if any.
  */
 
 import type { OutputOf } from "../api/contract/operations.ts";
 import type { KronErrorCode } from "../primitives/errors.ts";
 
-/** How a viewer logs in: with the link of `kron ui`, with a token of the server, or in the application that has the dashboard. */
+/** How a viewer logs in: with a `kron ui` link, with a server token, or through the app that hosts the dashboard. */
 export type Login = "link" | "token" | "application";
 
-/** The viewer, and what is shown. */
+/** Describes the viewer and the Kron instance. */
 export interface Session {
   readonly login: Login;
   readonly name: string | null;
-  /** Whether the role allows changes. They also need `Pulse.isLive`. */
+  /** Whether the viewer's role allows actions. Actions also require `Pulse.isLive`. */
   readonly canChange: boolean;
-  /** The only tenant that the viewer may see. */
+  /** The tenant the viewer is restricted to, if any. */
   readonly tenant: string | null;
-  /** A short name of the installation, and its directory or store. A tenant does not learn the second. */
+  /** A short name for this instance. `source` is its data directory or store, and is hidden from tenants. */
   readonly title: string;
   readonly source: string | null;
   readonly version: string;
 }
 
-/** A line of the stream. */
+/** The status heartbeat that the browser receives every second. */
 export type Pulse = OutputOf<"pulse">;
 
-/** The body of each answer with a status from 400 on. With 401 it has `login`. A pulse that cannot be made is such a line, and the last. */
+/** The body of every error response. A 401 includes `login`. If the pulse stream fails, this is its last line. */
 export interface Refused {
   readonly error: { readonly code: KronErrorCode; readonly message: string; readonly hint?: string | undefined };
   readonly login?: Login;

@@ -1,9 +1,9 @@
 /**
- * The handler of the dashboard. It serves the page, and passes the browser's calls on to the operations of `api/contract/operations.ts`, within the
- * role and the tenant of the viewer. `browser-protocol.ts` lists the requests.
+ * The dashboard's request handler. It serves the page and forwards the browser's calls to the operations in `api/contract/operations.ts`,
+ * enforcing the viewer's role and tenant. `browser-protocol.ts` lists the requests.
  *
- * It knows no framework, and not who may enter. `kron ui` (`on-loopback.ts`), a server (`on-server.ts`) and `dashboard()` (`../ui.ts`) each
- * give it a `Backend`.
+ * It's independent of any framework or authentication scheme. `kron ui` (`on-loopback.ts`), the server (`on-server.ts`), and `dashboard()`
+ * (`../ui.ts`) each supply a `Backend`.
  */
 
 import { type Operation, operations } from "../api/contract/operations.ts";
@@ -23,37 +23,37 @@ import { pause } from "../system/waiting.ts";
 import type { Login, Refused, Session } from "./browser-protocol.ts";
 import { fileAnswer, securityHeaders } from "./page.ts";
 
-/** A request. `Native` is its type in the framework. */
+/** A framework-independent request. `Native` is the framework's own request type. */
 export interface Arrival<Native> {
   readonly native: Native;
   readonly method: string;
   readonly query: URLSearchParams;
-  /** `name` is in lower case. */
+  /** `name` must be lowercase. */
   header(name: string): string | undefined;
-  /** The JSON of the body. Rejects with `KRON_OPTION_INVALID`. */
+  /** Reads the body as JSON. Rejects with `KRON_OPTION_INVALID` if it's malformed or too large. */
   json(maxBytes: number): Promise<unknown>;
-  /** Aborted when the browser no longer waits. */
+  /** Aborted when the browser disconnects. */
   readonly signal: AbortSignal;
 }
 
-/** An answer. A body that is a generator is sent line by line. */
+/** A framework-independent response. A generator body is streamed line by line. */
 export interface Answer {
   readonly status: number;
   readonly headers: Readonly<Record<string, string>>;
   readonly body: string | Uint8Array | AsyncGenerator<string, void>;
 }
 
-/** Somebody who may see the dashboard. */
+/** An authenticated dashboard user. */
 export interface Viewer {
   readonly name: string | null;
   readonly canChange: boolean;
-  /** The only tenant that the viewer may see; null for all. */
+  /** The tenant the viewer is restricted to, or null for all tenants. */
   readonly tenant: Tenant;
 }
 
 /**
- * All that the browser may call. Nothing here makes a timer or changes its definition, so a stolen login cannot make Kron execute other
- * code.
+ * The allowlist of operations that the browser may call. None of them creates a timer or changes a definition, so a stolen login can't be
+ * used to run arbitrary code.
  */
 export const callable = [
   ...(["timer.get", "timer.next", "timer.history", "run.list", "run.status"] as const),
@@ -63,7 +63,7 @@ export const callable = [
   ...(["search", "tenant.list", "pulse"] as const),
 ] satisfies readonly ImplementedName[];
 
-/** The name of such an operation. */
+/** The name of an operation in `callable`. */
 export type CallableName = (typeof callable)[number];
 
 /** A call as the browser sent it, before validation. */
@@ -74,22 +74,24 @@ export interface DashboardCall {
   readonly input: unknown;
 }
 
-/** What the handler needs of its surroundings. */
+/** Supplies the handler with authentication and access to the scheduler. */
 export interface Backend<Native, Who extends Viewer = Viewer> {
   readonly login: Login;
-  /** The valid host names, besides addresses and localhost; undefined: any, as a certificate proves the name. */
+  /**
+   * Allowed host names, in addition to IP addresses and localhost. Undefined allows any name, for when a TLS certificate vouches for it.
+   */
   readonly hostNames: ReadonlySet<string> | undefined;
-  /** Real time. */
+  /** A real clock, even if the scheduler uses a virtual one. */
   readonly clock: Clock;
   readonly logger: Pick<Logger, "error">;
   about(): Pick<Session, "title" | "source">;
-  /** Who asks. Rejects with `KRON_UNAUTHORIZED` for a stranger. */
+  /** Authenticates a request. Rejects with `KRON_UNAUTHORIZED`. */
   admit(arrival: Arrival<Native>): Who | Promise<Who>;
-  /** Gives a token for the secret of a link. Throws `KRON_UNAUTHORIZED`. */
+  /** Exchanges a one-time link's secret for a token. Throws `KRON_UNAUTHORIZED`. */
   redeem?(link: unknown): string;
-  /** Carries out an operation. Ids include their tenant, and a list is answered as a whole. */
+  /** Executes an operation. IDs are tenant-qualified, and streaming operations resolve to an array. */
   ask(name: CallableName, input: object, signal: AbortSignal): Promise<unknown>;
-  /** Records a call, with its error if it has failed. The answer waits for this. */
+  /** Audits a call, with its error if it failed. The response waits for this. */
   record?(viewer: Who, call: DashboardCall, error: unknown): Promise<void>;
 }
 
@@ -100,13 +102,13 @@ const callsMax = 64;
 const pulsesMax = 500;
 const pulseMs = 1_000;
 const deadlineMs = 60_000;
-/** An application checks the viewer of an open stream again after this many pulses. A token is checked before each. */
+/** With app-provided login, open streams are reauthenticated after this many pulses. Tokens are checked before every pulse. */
 const pulsesPerCheck = 5;
 const listedMax = 500;
-/** A screen shows what is counted after this time at the latest, and asks again for the rest. */
+/** The time budget for incremental queries. The browser shows the partial result and polls for the rest. */
 const waitMs = 300;
 
-/** Answers the requests of one dashboard. */
+/** Handles the requests for one dashboard. */
 export class Handler<Native, Who extends Viewer = Viewer> {
   readonly #backend: Backend<Native, Who>;
   readonly #calls = new TenantQuota(callsMax);
@@ -134,8 +136,8 @@ export class Handler<Native, Who extends Viewer = Viewer> {
     if (method === "GET" || method === "HEAD") return fileAnswer(query.get("file"), arrival);
     if (method !== "POST") return json(refusedAs("KRON_OPTION_INVALID", `Expected GET or POST, got ${method}`), 405);
     if (!isFromOurPage(arrival, backend)) {
-      const hint = "A proxy must pass on the header Host";
-      throw new KronError("KRON_FORBIDDEN", "Requests from other sites are refused", { hint });
+      const hint = "If you use a proxy, make sure it forwards the Host header";
+      throw new KronError("KRON_FORBIDDEN", "Cross-site requests aren't allowed", { hint });
     }
     if (query.has("login") && backend.redeem !== undefined) {
       const body = await arrival.json(maxLoginBytes);
@@ -146,7 +148,7 @@ export class Handler<Native, Who extends Viewer = Viewer> {
     if (query.has("pulse")) return this.#openPulse(arrival, viewer);
     const name = callable.find((one) => one === query.get("call"));
     if (name === undefined) {
-      throw optionError("call", `Expected an operation of the dashboard, got ${describe(query.get("call"))}`);
+      throw optionError("call", `Unknown dashboard operation: ${describe(query.get("call"))}`);
     }
     const body = arrival.json(maxBodyBytes);
     const call = { name, tenant: query.get("tenant"), input: await body.catch(() => undefined) };
@@ -168,13 +170,15 @@ export class Handler<Native, Who extends Viewer = Viewer> {
     const { role, scope }: Operation = operations[name];
     if (role !== "reader" && !viewer.canChange) {
       const details = { requiredRole: role };
-      throw new KronError("KRON_FORBIDDEN", `Expected the role ${role} for ${name}, got reader`, { details });
+      throw new KronError("KRON_FORBIDDEN", `${name} requires the ${role} role, but you have the reader role`, {
+        details,
+      });
     }
     if (scope === "server" && viewer.tenant !== null) {
-      throw new KronError("KRON_FORBIDDEN", `Expected a viewer of all tenants for ${name}`);
+      throw new KronError("KRON_FORBIDDEN", `${name} requires access to all tenants`);
     }
     const input = scopedInput(name, await body, tenantOf(arrival, viewer), viewer);
-    // The body may have come long after the headers.
+    // Reauthenticate, since the body may have arrived long after the headers.
     if (this.#backend.login === "token") await this.#backend.admit(arrival);
     if (!this.#calls.tryAcquire(viewer.tenant)) throw tooMany("concurrent dashboard requests");
     try {
@@ -186,7 +190,7 @@ export class Handler<Native, Who extends Viewer = Viewer> {
 
   #ask(name: CallableName, input: object, signal: AbortSignal): Promise<unknown> {
     return new Promise((resolve, reject) => {
-      const late = (): void => reject(new KronError("KRON_DEADLINE", `${name} was not answered in ${deadlineMs} ms`));
+      const late = (): void => reject(new KronError("KRON_DEADLINE", `${name} timed out after ${deadlineMs} ms`));
       const cancel = this.#backend.clock.wakeAfter(deadlineMs, late, false);
       void this.#backend.ask(name, input, signal).then(resolve, reject).finally(cancel);
     });
@@ -195,7 +199,7 @@ export class Handler<Native, Who extends Viewer = Viewer> {
   #openPulse(arrival: Arrival<Native>, viewer: Viewer): Answer {
     const input = { tenant: tenantOf(arrival, viewer) ?? "" };
     if (!this.#streams.canAcquire(viewer.tenant)) throw tooMany("open dashboards");
-    // Proxies and compression would otherwise collect the lines.
+    // Stop proxies and compression middleware from buffering the stream.
     const unbuffered = { "cache-control": "no-store, no-transform", "x-accel-buffering": "no" };
     const headers = { ...securityHeaders, ...unbuffered, "content-type": "application/x-ndjson" };
     return { status: 200, headers, body: this.#pulses(arrival, input, viewer.tenant) };
@@ -224,11 +228,11 @@ export class Handler<Native, Who extends Viewer = Viewer> {
     }
   }
 
-  /** Errors that are not Kron's own are logged, and the browser does not learn their text. */
+  /** Converts an error to a response. Unexpected errors are logged, and their messages are hidden from the browser. */
   #refusal(error: unknown, signal: AbortSignal): { readonly status: number; readonly refused: Refused } {
     if (!isKronError(error)) {
-      if (!signal.aborted) this.#backend.logger.error({ err: error }, "A request of the dashboard failed");
-      return { status: 500, refused: refusedAs("KRON_INTERNAL", "The request failed; the log has the reason") };
+      if (!signal.aborted) this.#backend.logger.error({ err: error }, "Dashboard request failed");
+      return { status: 500, refused: refusedAs("KRON_INTERNAL", "Internal error. See the server log for details") };
     }
     const refused = refusedAs(error.code, error.message, error.hint);
     if (error.code === "KRON_UNAUTHORIZED") return { status: 401, refused: { ...refused, login: this.#backend.login } };
@@ -244,14 +248,14 @@ const awayCodes: readonly KronErrorCode[] = [
 ];
 
 const hostHints: Readonly<Record<Login, string>> = {
-  link: "Use the link that kron ui has printed",
-  token: "Use the address of the server, or start it with --host-name",
-  application: "Use HTTPS, or add the name to the option hostNames of dashboard()",
+  link: "Use the link printed by kron ui",
+  token: "Use the server's IP address, or start it with --host-name",
+  application: "Use HTTPS, or add the name to the hostNames option of dashboard()",
 };
 
 /**
- * Refuses DNS rebinding, see `isOurHost`. Kron does not know the names of an application. There the page itself, which has no data, is
- * served under any name, and so are calls from a page that came by HTTPS: its certificate has proved the name.
+ * Guards against DNS rebinding (see `isOurHost`). Kron doesn't know a host app's domain names, so in that mode it serves the page, which
+ * contains no data, under any name. It also accepts calls from any HTTPS origin, whose certificate vouches for the name.
  */
 function isForUs(
   { method, header }: Arrival<unknown>,
@@ -261,11 +265,11 @@ function isForUs(
   const origin = header("origin");
   if (login !== "application") return isOurHost(header("host"), hostNames);
   if (method !== "POST" || origin?.startsWith("https://") === true) return true;
-  // A proxy may have changed the host, but not the origin.
+  // A proxy may rewrite `Host`, but not `Origin`.
   return isOurHost(origin?.replace("http://", "") ?? header("host"), hostNames);
 }
 
-/** Refuses cross-site requests. A browser sends `x-kron` to another site only if that has allowed it, and says where a request comes from. */
+/** Guards against CSRF. Browsers send `x-kron` cross-site only if CORS allows it, and they report where each request came from. */
 function isFromOurPage(
   { header }: Arrival<unknown>,
   { hostNames, login }: Pick<Backend<unknown>, "hostNames" | "login">,
@@ -275,7 +279,7 @@ function isFromOurPage(
   if (site !== undefined) return site === "same-origin";
   if (isOwnOrigin(header("origin"), header("host"))) return true;
   const forwarded = header("x-forwarded-host") ?? "";
-  // An application may allow every header to other sites (CORS). Such a site could then name itself here.
+  // If the host app's CORS policy allows any header, another site could forge `X-Forwarded-Host`.
   const isTrusted = login !== "application" || hostNames?.has(forwarded.replace(/:\d+$/, "")) === true;
   return isTrusted && isOwnOrigin(header("origin"), forwarded);
 }
@@ -286,24 +290,24 @@ export function authorizationOf({ header }: Pick<Arrival<unknown>, "header">): s
   return token === undefined ? header("authorization") : `Bearer ${token}`;
 }
 
-/** The tenant that a request is about. Throws `KRON_FORBIDDEN` and `KRON_ID_INVALID`. */
+/** Returns the tenant that a request targets. Throws `KRON_FORBIDDEN` or `KRON_ID_INVALID`. */
 function tenantOf({ query }: Arrival<unknown>, viewer: Viewer): Tenant {
   const named = query.get("tenant") || null;
   if (viewer.tenant === null) return named && parseTimerId(named);
   if (named === null || named === viewer.tenant) return viewer.tenant;
-  throw new KronError("KRON_FORBIDDEN", `Expected the tenant of the viewer, got ${describe(named)}`);
+  throw new KronError("KRON_FORBIDDEN", `You don't have access to tenant ${describe(named)}`);
 }
 
-/** The checked input of an operation, which reaches only `tenant`. */
+/** Validates an operation's input and restricts it to `tenant`. */
 function scopedInput(name: CallableName, given: unknown, tenant: Tenant, viewer: Viewer): RawOptions {
   const input: Record<string, unknown> = { ...readInput(name, given) };
   const { properties } = operations[name].input.json;
   for (const member of ["id", "timerId"]) {
     const id = input[member];
-    // No timer has the empty id.
+    // The empty ID never matches a timer.
     if (typeof id === "string") input[member] = lookupId(tenant, id) ?? "";
   }
-  // Without a tenant, these two are about everything, and the others about the timers that have none.
+  // Without a tenant, `all.pause` and `all.resume` apply to every tenant. Other operations see only timers that have no tenant.
   if ("tenant" in properties) input.tenant = tenant ?? (name.startsWith("all.") ? undefined : "");
   if ("wait" in properties) input.wait = typeof input.wait === "number" ? Math.min(input.wait, waitMs) : waitMs;
   if ("targets" in properties) input.targets = applicationTargets;
@@ -331,7 +335,7 @@ function json(value: unknown, status = 200): Answer {
   return { status, headers, body: JSON.stringify(value ?? null, jsonValue) };
 }
 
-/** Payloads may have values that JSON has not. */
+/** A `JSON.stringify` replacer for payload values that JSON can't represent. */
 function jsonValue(this: Readonly<Record<string, unknown>>, key: string, value: unknown): unknown {
   const given = this[key];
   if (given instanceof Uint8Array) return { base64: Buffer.from(given).toString("base64") };

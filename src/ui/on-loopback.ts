@@ -1,6 +1,6 @@
 /**
- * The dashboard on 127.0.0.1, for `kron ui`. Other users of the machine can reach the port, so a browser needs a link. It gives the secret of
- * the link once, and gets a token. Tokens end with the process.
+ * Serves the dashboard on 127.0.0.1 for `kron ui`. Other users on the machine can reach the port, so a browser must present a one-time
+ * link, which it exchanges for a token. Tokens last until the process exits.
  */
 
 import { createHash, randomBytes } from "node:crypto";
@@ -14,30 +14,30 @@ import { systemClock } from "../system/system.ts";
 import { answerNode } from "./adapters.ts";
 import { authorizationOf, type Backend, Handler } from "./handler.ts";
 
-/** What the server needs. */
+/** Options for `listenOnLoopback`. */
 export interface LoopbackParts extends Pick<Backend<IncomingMessage>, "about" | "ask" | "logger"> {
-  /** 0 for a free one. */
+  /** 0 picks a free port. */
   readonly port: number;
-  /** The user of this machine. */
+  /** The local user's name. */
   readonly name: string | null;
   readonly canChange: boolean;
-  /** Gets the next link when one was used. */
+  /** Called with a fresh link each time one is redeemed. */
   readonly onLink: (link: string) => void;
 }
 
-/** A server that listens. */
+/** A running dashboard server. */
 export interface LoopbackDashboard {
-  /** The first link. */
+  /** The initial login link. */
   readonly link: string;
   close(): Promise<void>;
 }
 
 const tokensMax = 100;
 
-/** Rejects with `KRON_LISTEN_FAILED`. */
+/** Starts the server. Rejects with `KRON_LISTEN_FAILED`. */
 export async function listenOnLoopback(parts: LoopbackParts): Promise<LoopbackDashboard> {
   const { port, name, canChange, onLink } = parts;
-  // Hashes are compared, so the time of a comparison says nothing about a secret.
+  // Compare hashes, so timing reveals nothing about the secrets.
   const tokens = new Set<string>();
   let linkHash = "";
   const nextLink = (): string => {
@@ -51,14 +51,13 @@ export async function listenOnLoopback(parts: LoopbackParts): Promise<LoopbackDa
     hostNames: new Set(),
     clock: systemClock(),
     admit({ header, native }) {
-      if (!tokens.has(hashOf(authorizationOf({ header }) ?? "")))
-        throw unauthorized("Expected a browser that came by a link");
+      if (!tokens.has(hashOf(authorizationOf({ header }) ?? ""))) throw unauthorized("Not logged in");
       markAuthenticated(native.socket, null);
       return { name, canChange, tenant: null };
     },
     redeem(secret) {
       if (typeof secret !== "string" || hashOf(secret) !== linkHash)
-        throw unauthorized("This link was used, or is wrong");
+        throw unauthorized("This link is invalid or has already been used");
       const token = newSecret();
       tokens.add(hashOf(`Bearer ${token}`));
       for (const oldest of tokens) if (tokens.size > tokensMax) tokens.delete(oldest);
@@ -98,5 +97,7 @@ function hashOf(secret: string): string {
 }
 
 function unauthorized(message: string): KronError {
-  return new KronError("KRON_UNAUTHORIZED", message, { hint: "Open the latest link in the terminal. Each works once" });
+  return new KronError("KRON_UNAUTHORIZED", message, {
+    hint: "Open the latest link printed in the terminal. Each link works only once",
+  });
 }

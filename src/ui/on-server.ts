@@ -1,4 +1,4 @@
-/** The dashboard at `/ui` of a server: with the tokens, roles, tenants, rate limits and audit log of its API. */
+/** Serves the dashboard at a server's `/ui`, using the same tokens, roles, tenants, rate limits, and audit log as its API. */
 
 import type { IncomingMessage, RequestListener } from "node:http";
 import { ask } from "../api/contract/call-operation.ts";
@@ -17,11 +17,11 @@ import { systemClock } from "../system/system.ts";
 import { answerNode } from "./adapters.ts";
 import { authorizationOf, Handler, type Viewer } from "./handler.ts";
 
-/** What the dashboard needs of its server. */
+/** The server components that the dashboard uses. */
 export interface ServerDashboardParts {
   readonly title: string;
   readonly dataDir: string;
-  /** Those of its socket, which pass changes on to the leader. */
+  /** The server's socket methods, which forward writes to the leader. */
   readonly methods: ReadonlyMap<string, IpcMethod>;
   readonly gate: GateParts;
   readonly audit: AuditLog;
@@ -31,7 +31,7 @@ export interface ServerDashboardParts {
 
 const stranger = { actor: "anonymous", role: "none", tenant: null } as const;
 
-/** The listener for the requests of the dashboard. */
+/** Creates the request listener for the dashboard. */
 export function serverDashboard(parts: ServerDashboardParts): RequestListener {
   const { title, dataDir, methods, gate, audit, logger, closing } = parts;
   const caller = localCaller((name) => methods.get(name) as IpcMethod);
@@ -50,17 +50,19 @@ export function serverDashboard(parts: ServerDashboardParts): RequestListener {
     logger,
     about: () => ({ title, source: dataDir }),
     admit({ native: { headers, socket }, header }) {
-      // The handler has checked the origin, also behind a proxy.
+      // The handler has already checked the origin, taking proxies into account.
       const arrival = {
         socket,
         headers: { ...headers, origin: undefined, authorization: authorizationOf({ header }) },
       };
       const { identity, refusal } = admit(gate, arrival, { role: "reader", scope: "tenant" });
       if (refusal !== undefined) refused("ui", identity, refusal);
-      if (refusal?.status === 429) throw new KronError("KRON_QUEUE_FULL", "There are too many requests");
+      if (refusal?.status === 429) throw new KronError("KRON_QUEUE_FULL", "Too many requests");
       if (refusal !== undefined || identity === undefined) {
-        const hint = "Make one with: kron token create <name> --role reader";
-        throw new KronError("KRON_UNAUTHORIZED", "Expected a token with the role reader, operator or admin", { hint });
+        const hint = "Create one with: kron token create <name> --role reader";
+        throw new KronError("KRON_UNAUTHORIZED", "A token with the reader, operator, or admin role is required", {
+          hint,
+        });
       }
       return { identity, name: identity.actor, tenant: identity.tenant, canChange: allows(identity.role, "operator") };
     },

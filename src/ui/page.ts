@@ -1,11 +1,11 @@
-/** The page of the dashboard and its files. They are the same for everybody and have no data, so they need no login. */
+/** The dashboard's HTML page and static assets. They contain no data, so they're served without authentication. */
 
 import { createHash } from "node:crypto";
 import { promisify } from "node:util";
 import { gzip } from "node:zlib";
 import { icon, script, style } from "./assets.js";
 
-/** The headers of each answer. The page loads only its own files, runs no inline script, makes no markup of text, and is in no frame. */
+/** Sent with every response. The page can't load third-party resources, run inline scripts, inject HTML from strings, or be framed. */
 export const securityHeaders = {
   "content-security-policy": [
     ...["default-src 'none'", "script-src 'self'", "style-src 'self'", "img-src 'self'", "connect-src 'self'"],
@@ -29,7 +29,7 @@ const page = `<!doctype html>
 <link rel="stylesheet" href="?file=kron.css">
 <script type="module" src="?file=kron.js"></script>
 </head>
-<body><div id="app"></div><noscript>The dashboard of Kron needs JavaScript.</noscript></body>
+<body><div id="app"></div><noscript>The Kron dashboard requires JavaScript.</noscript></body>
 </html>
 `;
 
@@ -37,7 +37,7 @@ interface File {
   readonly type: string;
   /** Shared by all responses. Node would copy a string for each client that is slow to read it. */
   readonly bytes: Buffer;
-  /** Made at the first request. */
+  /** The ETag and gzipped body are computed on first use. */
   tag?: string;
   packed?: Promise<Uint8Array>;
 }
@@ -49,7 +49,7 @@ const files = new Map<string | null, File>([
   ["kron.svg", { type: "image/svg+xml", bytes: Buffer.from(icon) }],
 ]);
 
-/** The answer to a request for the file `name`, or for the page if that is null. */
+/** Returns the response for the asset `name`, or for the HTML page if `name` is null. */
 export async function fileAnswer(
   name: string | null,
   { header }: { header(name: string): string | undefined },

@@ -1,5 +1,6 @@
 /**
- * A record of the audit log: a line of JSON that holds the hash of the one before it, as in docs/internals/audit-format.md.
+ * The audit log's record format: one line of JSON per record, each containing the previous record's hash. See
+ * docs/internals/audit-format.md.
  *
  *     {"seq":2,"ts":"2026-06-10T10:00:00Z","node_id":"n1","action":"timer.create","outcome":"ok","status":200,
  *      "actor":"ci","role":"operator","tenant_id":null,"reason":null,"prev_hash":"f6f6…","hash":"a9c8…"}
@@ -14,41 +15,41 @@ import type { Disk } from "../../ports.ts";
 import { KronError } from "../../primitives/errors.ts";
 import type { Role } from "../auth/identity.ts";
 
-/** The result of a request. */
+/** How an audited request turned out. */
 export type AuditOutcome = "ok" | "forbidden" | "unauthorized" | "error";
 
-/** One request. The log adds the number, time, node and hashes. */
+/** A request to audit. The log adds the sequence number, timestamp, node ID, and hashes. */
 export interface AuditEvent {
-  /** The audit name of the route, such as `timer.create`. */
+  /** The route's audit action, such as `timer.create`. */
   readonly action: string;
   readonly outcome: AuditOutcome;
-  /** The HTTP status. */
+  /** The HTTP status code. */
   readonly status: number;
-  /** The name of the token; `anonymous` when none was valid. */
+  /** The token's name, or `anonymous` if the request had no valid token. */
   readonly actor: string;
   readonly role: Role | "none";
   readonly tenant: string | null;
-  /** `forbidden`: the required role; `unauthorized`: the refusal; `error`: the error; `ok`: null. */
+  /** The required role for `forbidden`, why authentication failed for `unauthorized`, the message for `error`, and null for `ok`. */
   readonly reason: string | null;
-  /** What the request acts on, see `auditTarget`. */
+  /** What the request acts on. See `auditTarget`. */
   readonly target?: string | undefined;
 }
 
-/** The audit log of a node. */
+/** A node's audit log. */
 export interface AuditLog {
-  /** Queues an event to be written. Never throws. */
+  /** Queues an event for writing. Never throws. */
   record(event: AuditEvent): void;
-  /** Resolves when all earlier events are on disk, or the disk has refused them. Never rejects. */
+  /** Resolves once all earlier events are on disk, or the write has failed. Never rejects. */
   flushed(): Promise<void>;
-  /** Writes what is queued, and closes the file. */
+  /** Flushes the queue and closes the file. */
   close(): Promise<void>;
 }
 
-/** The fields that are hashed, in the order of the file. */
+/** The hashed fields, in the order they're written. */
 export interface AuditFields {
-  /** From 1, without gaps. */
+  /** Starts at 1 and has no gaps. */
   readonly seq: number;
-  /** RFC 3339 in UTC, exactly as in the file. */
+  /** An RFC 3339 UTC timestamp, exactly as written in the file. */
   readonly ts: string;
   readonly node_id: string;
   readonly action: string;
@@ -60,38 +61,38 @@ export interface AuditFields {
   readonly reason: string | null;
   /** Omitted rather than null, so that records written by Kron for Python keep their form and their hash. */
   readonly target?: string | undefined;
-  /** The hash of the record before; empty in the first one. */
+  /** The previous record's hash, or an empty string for the first record. */
   readonly prev_hash: string;
 }
 
-/** A whole record. */
+/** A complete record, including its hash. */
 export interface AuditRecord extends AuditFields {
-  /** The SHA-256 of the fields before, 64 hexadecimal digits. */
+  /** The SHA-256 of the other fields, as 64 hex digits. */
   readonly hash: string;
 }
 
-/** The last record of a chain. */
+/** Identifies the last record in a chain. */
 export interface ChainEnd {
   readonly seq: number;
   readonly hash: string;
 }
 
-/** The end of a chain without records. */
+/** The `ChainEnd` of an empty log. */
 export const emptyChain: ChainEnd = { seq: 0, hash: "" };
 
-/** Texts from outside are cut to this length, in UTF-16 units, so that no line is longer than `auditLineBytesMax`. */
+/** Untrusted strings are truncated to this many UTF-16 code units, which keeps every line within `auditLineBytesMax`. */
 const textLengthMax = 1_000;
-/** A longer line was not written by Kron. */
+/** Kron never writes a line longer than this. */
 export const auditLineBytesMax = 48 * 1024;
 
 const texts = ["ts", "node_id", "action", "outcome", "actor", "role", "prev_hash", "hash"] as const;
 const textsOrNull = ["tenant_id", "reason"] as const;
 
-/** The record for `event`, which follows `end`. */
+/** Builds the record that appends `event` to the chain. */
 export function nextRecord(end: ChainEnd, event: AuditEvent, nodeId: string, nowMs: number): AuditRecord {
   const fields: AuditFields = {
     seq: end.seq + 1,
-    // The Python client expects no fraction if it is zero.
+    // The Python client expects whole seconds to have no fractional part.
     ts: formatInstant(nowMs).replace(".000Z", "Z"),
     node_id: cleaned(nodeId),
     action: cleaned(event.action),
@@ -107,7 +108,7 @@ export function nextRecord(end: ChainEnd, event: AuditEvent, nodeId: string, now
   return { ...fields, hash: hashOf(fields) };
 }
 
-/** The SHA-256 of the fields as compact JSON, sorted by name, with `+00:00` in place of the `Z` of the time. */
+/** Hashes the fields as compact JSON with sorted keys, with the timestamp's `Z` written as `+00:00`. */
 export function hashOf(fields: AuditFields): string {
   const { action, actor, node_id, outcome, prev_hash, reason, role, seq, status, target, tenant_id, ts } = fields;
   const sorted = { action, actor, node_id, outcome, prev_hash, reason, role, seq, status, target, tenant_id };
@@ -136,7 +137,7 @@ export function auditLine(record: AuditRecord): string {
   return JSON.stringify(record, lineFields);
 }
 
-/** Parses a line; returns what is wrong with it as a string. `AuditChain` checks the hashes. */
+/** Parses a line, or returns an error message if it's malformed. Doesn't verify hashes; `AuditChain` does that. */
 export function readAuditLine(line: string): AuditRecord | string {
   let value: unknown;
   try {
@@ -144,9 +145,9 @@ export function readAuditLine(line: string): AuditRecord | string {
   } catch (error) {
     return `invalid json: ${(error as Error).message}`;
   }
-  if (!isRecord(value)) return "invalid record: a field is missing, or of another type";
-  // The hash does not cover a repeated or additional field.
-  return auditLine(value) === line ? value : "invalid record: it is not written as Kron writes it";
+  if (!isRecord(value)) return "invalid record: a field is missing or has the wrong type";
+  // Require the canonical form, because the hash wouldn't cover a duplicate or extra field.
+  return auditLine(value) === line ? value : "invalid record: not in canonical form";
 }
 
 function isRecord(value: unknown): value is AuditRecord {
@@ -161,36 +162,36 @@ function isRecord(value: unknown): value is AuditRecord {
   );
 }
 
-/** Shortens a string, and replaces half surrogate pairs, which UTF-8 cannot encode. */
+/** Truncates a string and replaces lone surrogates, which UTF-8 can't encode. */
 function cleaned(text: string): string {
   return Buffer.from(text.slice(0, textLengthMax), "utf8").toString("utf8");
 }
 
-/** The record in a line, or its fault. */
+/** A verified record, or a description of what's wrong with the line. */
 type CheckedLine =
   | { readonly kind: "good"; readonly record: AuditRecord }
   | { readonly kind: "bad"; readonly fault: string };
 
-/** A hash chain, up to the last line that was checked. */
+/** Verifies a hash chain one line at a time. */
 export class AuditChain {
   #end: ChainEnd | undefined;
 
-  /** Continues from `end`, or begins with the first record. */
+  /** Resumes after `end`. Without it, the chain starts at the first line checked. */
   constructor(end?: ChainEnd) {
     this.#end = end;
   }
 
-  /** The last valid record; undefined if there is none. */
+  /** The last valid record, if any. */
   get end(): ChainEnd | undefined {
     return this.#end;
   }
 
-  /** Checks the next line. `number` is its number in the file, for the message. A bad line does not change `end`. */
+  /** Verifies the next line. `number` is its line number, for error messages. A bad line leaves `end` unchanged. */
   check(line: string, number: number): CheckedLine {
     const record = readAuditLine(line);
     if (typeof record === "string") return { kind: "bad", fault: `line=${number} ${record}` };
     const { seq, prev_hash: previous, hash } = record;
-    // Older files may have been removed, and with them the hash before the first record.
+    // Older files may have been pruned, so trust the first record's `prev_hash` unless it's record 1.
     const end = this.#end ?? (seq === 1 ? emptyChain : { seq: seq - 1, hash: previous });
     const bad = (what: string): CheckedLine => ({ kind: "bad", fault: `record seq=${seq} ${what}` });
     if (seq !== end.seq + 1) return bad(`sequence mismatch, expected ${end.seq + 1}`);
@@ -201,60 +202,60 @@ export class AuditChain {
   }
 }
 
-/** The error for a log that was changed. */
+/** Creates the error for a log that fails verification. */
 export function tampered(fault: string, place: string): KronError {
   return new KronError("KRON_AUDIT_TAMPERED", `TAMPERED: ${fault}`, {
-    hint: "Compare the files with a copy that is kept elsewhere",
+    hint: "Compare the files with a backup stored elsewhere",
     details: { place },
   });
 }
 
-// The files of an audit log, and their lines.
+// The files that make up an audit log:
 //
-//     kron.audit.jsonl                     the current file
-//     kron.audit.0000000000000001.jsonl    an older one, named for its first record
-//     kron.audit.behind                    an empty file, while records wait that the disk has refused
-//     kron.audit.torn-<time>               an unfinished write that a start has moved away
+//     kron.audit.jsonl                     the active file
+//     kron.audit.0000000000000001.jsonl    a rotated file, named for its first record
+//     kron.audit.behind                    an empty marker that exists while records can't be written
+//     kron.audit.torn-<time>               a torn write, quarantined at startup
 
-/** The name of the current file. */
+/** The name of the active file. */
 export const auditFileName = "kron.audit.jsonl";
 
-/** The name of the file that says that the log lacks its newest records. It is empty, so a full disk usually has room for it. */
+/** The name of the marker that says the log is missing its newest records. It's empty, so it can usually be created even on a full disk. */
 export const behindFileName = "kron.audit.behind";
 
 const sealedPattern = /^kron\.audit\.(\d{16})\.jsonl$/;
 const chunkBytes = 64 * 1024;
 const newline = 0x0a;
 
-/** The name of an older file whose first record is `firstSeq`. */
+/** Returns the name of the rotated file that starts at record `firstSeq`. */
 export function sealedAuditName(firstSeq: number): string {
   return `kron.audit.${String(firstSeq).padStart(16, "0")}.jsonl`;
 }
 
-/** The paths of the files of the log, the oldest first. */
+/** Returns the paths of the log's files, oldest first. */
 export function auditPaths(disk: Disk, directory: string): string[] {
   const names = disk.list(directory);
   const sealed = names.filter((name) => sealedPattern.test(name)).sort();
   return [...sealed, ...names.filter((name) => name === auditFileName)].map((name) => join(directory, name));
 }
 
-/** The size of all files of the log. */
+/** Returns the total size of the log's files. */
 export function auditBytes(disk: Disk, directory: string): number {
   return auditPaths(disk, directory).reduce((sum, path) => sum + (disk.stat(path)?.bytes ?? 0), 0);
 }
 
-/** A line of a file. */
+/** A line read from a file. */
 export interface FileLine {
-  /** Without the line end; undefined if it is too long or not UTF-8. */
+  /** The line without its newline, or undefined if it's too long or isn't valid UTF-8. */
   readonly text: string | undefined;
-  /** The offset of the line, and of the next one. */
+  /** The line's byte offset. `endOffset` is where the next line starts. */
   readonly offset: number;
   readonly endOffset: number;
-  /** False if it has no line end. */
+  /** False if the file ends before the line's newline. */
   readonly isWhole: boolean;
 }
 
-/** Reads lines from `offset`, which must be the start of a line. Uses little memory for files of any size. */
+/** Streams lines from `offset`, which must be the start of a line. Memory use is bounded regardless of file size. */
 export function* readLines(disk: Disk, path: string, offset = 0): Generator<FileLine> {
   const file = disk.openRead(path);
   try {
@@ -284,13 +285,13 @@ export function* readLines(disk: Disk, path: string, offset = 0): Generator<File
   }
 }
 
-/** Finds the last `count` (at least 1) lines of a file, or fewer if it has fewer. An unfinished line counts. */
+/** Locates the last `count` lines of a file (at least 1), or all of them if there are fewer. A partial last line counts. */
 export function findLastLines(disk: Disk, path: string, count: number): { offset: number; lines: number } {
   const file = disk.openRead(path);
   try {
     const chunk = Buffer.alloc(chunkBytes);
     const size = disk.size(file);
-    // The line end at the end of the file does not separate two lines.
+    // A trailing newline doesn't start another line.
     let lines = 0;
     for (let end = size; end > 0; ) {
       const start = Math.max(0, end - chunkBytes);

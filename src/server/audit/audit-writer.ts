@@ -1,9 +1,9 @@
 /**
- * Writes the audit log of a node in batches: records that come during a write are in the next one.
+ * Writes a node's audit log with group commit: records that arrive during one write go into the next.
  *
- * If a write fails, it is repeated once a second, and the server continues. The queue is bounded. Records beyond it are counted, and a later
- * record gives their number. An empty file marks the log until the queue is written. So readers and the next start know that records are
- * missing, also if the server ends first.
+ * A failed write is retried every second while the server keeps running. The queue is bounded, so records that overflow it are dropped, and
+ * a later record reports how many. A marker file exists until the backlog is written, so readers and the next startup know that records are
+ * missing even if the server exits first.
  */
 
 import { join } from "node:path";
@@ -34,16 +34,16 @@ import {
   removeExpired,
 } from "./read-audit.ts";
 
-/** How an audit log is kept. */
+/** Options for `AuditWriter`. */
 export interface AuditOptions {
   readonly directory: string;
   readonly nodeId: string;
   readonly disk: Disk;
   readonly clock: Clock;
   readonly logger: Logger;
-  /** Size at which a new file begins. */
+  /** The size at which the active file is rotated. */
   readonly fileBytesMax: number;
-  /** Size of all files at which the oldest are removed; the newest is kept. */
+  /** The total size above which the oldest files are pruned. The active file is never pruned. */
   readonly bytesMax: number;
 }
 
@@ -64,10 +64,10 @@ interface Pending {
 }
 
 const retryMs = 1_000;
-/** Characters in the queue. */
+/** The queue's limit, in characters. */
 const pendingLengthMax = 4 * 1024 * 1024;
 
-/** Appends to the audit log. */
+/** Appends to the audit log, and handles rotation and pruning. */
 export class AuditWriter implements AuditLog {
   readonly #options: AuditOptions;
   readonly #file: AuditFile;
@@ -77,23 +77,23 @@ export class AuditWriter implements AuditLog {
   #pending: Pending[] = [];
   #pendingLength = 0;
   #lostCount = 0;
-  /** The batch that is being written, or has to be written again. */
+  /** The batch being written or awaiting a retry. */
   #batch: Batch | undefined;
   #isBusy = false;
   #isClosed = false;
   #isRefused = false;
-  /** The mark is removed when this record is synced; undefined if there is no mark. */
+  /** The marker file is removed once this record is synced. */
   #behindSeq: number | undefined;
   #waiters: Waiter[] = [];
   #cancelRetry: CancelWait | undefined;
   #cancelTurn: CancelWait | undefined;
-  /** Files to remove as soon as record `recordSeq`, which says so, is synced. */
+  /** Files to delete once `recordSeq`, the record that announces their removal, is synced. */
   #expired: (ExpiredFiles & { readonly recordSeq: number }) | undefined;
 
   /** Opens or creates the log. Throws `KRON_AUDIT_TAMPERED` or `KRON_DIR_UNUSABLE`. */
   constructor(options: AuditOptions) {
     const { disk, directory, logger, bytesMax } = options;
-    // Only whole files are removed.
+    // Pruning deletes whole files, so keep each one well below the total limit.
     const fileBytesMax = Math.min(options.fileBytesMax, Math.ceil(bytesMax / 4));
     const { end, firstSeq, setAside, isBehind } = recovered(options);
     this.#options = options;
@@ -101,25 +101,31 @@ export class AuditWriter implements AuditLog {
     this.#synced = end;
     this.#behindPath = join(directory, behindFileName);
     const onChanged = (): void => {
-      logger.error({ directory }, "Another process has changed or moved the audit log; Kron continues it in its place");
-      this.#add(ownEvent("audit.changed", "error", "the file was changed or moved by another process"));
+      logger.error({ directory }, "Another process modified or moved the audit log; continuing at the original path");
+      this.#add(ownEvent("audit.changed", "error", "the file was modified or moved by another process"));
     };
     const onFull = (): void => this.#expire();
     this.#file = new AuditFile({ disk, directory, bytesMax: fileBytesMax, firstSeq, onChanged, onFull });
     if (isBehind) {
-      this.record(ownEvent("audit.lost", "error", "the server ended while the disk refused records"));
+      this.record(ownEvent("audit.lost", "error", "the server exited while records could not be written"));
       this.#behindSeq = this.#end.seq;
     }
     if (setAside === undefined) return;
-    logger.warn(setAside, "The audit log ended with an unfinished write, which was set aside");
-    this.record(ownEvent("audit.recover", "ok", `${setAside.bytes} bytes of an unfinished write were set aside`));
+    logger.warn(setAside, "Found a torn write at the end of the audit log and moved it to a separate file");
+    this.record(
+      ownEvent(
+        "audit.recover",
+        "ok",
+        `moved a torn write of ${setAside.bytes} ${setAside.bytes === 1 ? "byte" : "bytes"} to a separate file`,
+      ),
+    );
   }
 
   record(event: AuditEvent): void {
-    assert(!this.#isClosed, "an audit log is closed last");
+    assert(!this.#isClosed, "the audit log is still open");
     if (this.#pendingLength > pendingLengthMax) this.#lostCount += 1;
     else this.#add(event);
-    // All records of this turn of the event loop are written together.
+    // Batch all the records from this event loop iteration.
     this.#cancelTurn ??= atEndOfTurn(() => {
       this.#cancelTurn = undefined;
       this.#write();
@@ -133,21 +139,21 @@ export class AuditWriter implements AuditLog {
   async close(): Promise<void> {
     this.#isClosed = true;
     this.#cancelTurn?.();
-    // A failed write is tried once more.
+    // Give a failed write one last try.
     this.#cancelRetry?.();
     this.#cancelRetry = undefined;
-    // A successful write can add the record `audit.lost`.
+    // Loop, because a successful write can queue an `audit.lost` record.
     do {
       const synced = this.#untilSynced();
       this.#write();
       await synced;
     } while (!this.#isRefused && this.#synced.seq < this.#end.seq);
     const lost = this.#end.seq - this.#synced.seq + this.#lostCount;
-    if (lost > 0) this.#options.logger.error({ lost }, "Records of the audit log could not be written before the end");
+    if (lost > 0) this.#options.logger.error({ lost }, "Some audit records couldn't be written before shutdown");
     this.#file.close();
   }
 
-  /** Records that the oldest files will be removed, if the log is too large. */
+  /** If the log is over its size limit, queues the record that announces pruning the oldest files. */
   #expire(): void {
     const { disk, directory, bytesMax, logger } = this.#options;
     if (this.#expired !== undefined || this.#isClosed) return;
@@ -157,7 +163,7 @@ export class AuditWriter implements AuditLog {
       this.#add(ownEvent(expireAction, "ok", expiryReason(expired)));
       this.#expired = { ...expired, recordSeq: this.#end.seq };
     } catch (error) {
-      logger.warn({ err: error }, "The oldest files of the audit log cannot be read, and stay");
+      logger.warn({ err: error }, "Cannot read the oldest audit log files, so they won't be pruned");
     }
   }
 
@@ -202,11 +208,17 @@ export class AuditWriter implements AuditLog {
       this.#expired = undefined;
     }
     if (this.#lostCount > 0) {
-      this.#add(ownEvent("audit.lost", "error", `${this.#lostCount} records had no room while the disk refused them`));
+      this.#add(
+        ownEvent(
+          "audit.lost",
+          "error",
+          `dropped ${this.#lostCount} ${this.#lostCount === 1 ? "record" : "records"} because the write queue was full`,
+        ),
+      );
       this.#lostCount = 0;
     }
     if (this.#isRefused) {
-      this.#options.logger.info({}, "The audit log can be written again");
+      this.#options.logger.info({}, "The audit log is writable again");
       this.#isRefused = false;
       this.#behindSeq = this.#end.seq;
     }
@@ -224,9 +236,10 @@ export class AuditWriter implements AuditLog {
   #refused(cause: Error): void {
     const { disk, directory, clock, logger } = this.#options;
     this.#file.cutBack();
-    if (!this.#isRefused) logger.error({ err: cause }, "The audit log cannot be written; the server continues");
+    if (!this.#isRefused)
+      logger.error({ err: cause }, "Cannot write to the audit log; the server will keep running and retry");
     this.#isRefused = true;
-    // If the disk refuses the mark too, the next failed write tries again.
+    // If creating the marker fails too, the next failed write tries again.
     quietly(() => {
       if (disk.exists(this.#behindPath)) return;
       disk.close(disk.openWrite(this.#behindPath, { create: true }));
@@ -248,7 +261,7 @@ export class AuditWriter implements AuditLog {
     let count = 0;
     let length = 0;
     for (const { line } of this.#pending) {
-      // A UTF-16 unit takes at most three bytes in UTF-8.
+      // A UTF-16 code unit takes at most three bytes in UTF-8.
       if (count > 0 && (length + line.length) * 3 > batchBytesMax) break;
       length += line.length;
       count += 1;
@@ -267,39 +280,39 @@ function recovered({ disk, directory, clock }: AuditOptions): RecoveredAudit {
     return recoverAudit(disk, directory, clock.nowMs());
   } catch (cause) {
     if (isKronError(cause)) throw cause;
-    const hint = `Check the disk, and the rights of kron.audit.* in ${directory}`;
-    throw new KronError("KRON_DIR_UNUSABLE", `The audit log cannot be opened: ${messageOf(cause)}`, { cause, hint });
+    const hint = `Check the disk and the permissions of kron.audit.* in ${directory}`;
+    throw new KronError("KRON_DIR_UNUSABLE", `Cannot open the audit log: ${messageOf(cause)}`, { cause, hint });
   }
 }
 
-/** An event of the log itself. */
+/** Creates an event about the audit log itself. */
 function ownEvent(action: string, outcome: "ok" | "error", reason: string): AuditEvent {
   const status = outcome === "ok" ? 200 : 500;
   return { action, outcome, status, actor: "kron", role: "none", tenant: null, reason };
 }
 
-/** How an audit file is kept. */
+/** Options for `AuditFile`. */
 interface AuditFileOptions {
   readonly disk: Disk;
   readonly directory: string;
-  /** Size at which a new file begins; the last write may exceed it. */
+  /** The size at which the file is rotated. The last write may exceed it. */
   readonly bytesMax: number;
-  /** The number of the first record in the existing file. */
+  /** The sequence number of the existing file's first record. */
   readonly firstSeq: number;
-  /** Called when another process has moved, cut or changed the file. */
+  /** Called when another process has moved or resized the file. */
   readonly onChanged: () => void;
-  /** Called when a new file begins. */
+  /** Called after each rotation. */
   readonly onFull: () => void;
 }
 
-/** One write at a time. Each is synced or removed before the next. */
+/** The active file. Each write must be synced or rolled back before the next one. */
 class AuditFile {
   readonly #options: AuditFileOptions;
   readonly #path: string;
   #file: FileHandle | undefined;
-  /** Synced size of the file. */
+  /** The file's size as of the last sync. */
   #bytes = 0;
-  /** Size with the write that is not synced yet; undefined if there is none. */
+  /** The size including the unsynced write, if there is one. */
   #written: number | undefined;
   #firstSeq: number;
 
@@ -309,7 +322,7 @@ class AuditFile {
     this.#firstSeq = options.firstSeq;
   }
 
-  /** Writes whole lines, of which the first is record `firstSeq`. Call `cutBack` if this throws or the sync fails. */
+  /** Appends complete lines, starting with record `firstSeq`. Call `cutBack` if this throws or the sync fails. */
   append(lines: Uint8Array, firstSeq: number): void {
     const { disk } = this.#options;
     const file = this.#fileToWrite(firstSeq);
@@ -317,10 +330,10 @@ class AuditFile {
     writeFully(disk, file, lines, this.#bytes);
   }
 
-  /** Syncs the write. */
+  /** Syncs the last append. */
   sync(done: (error: Error | null) => void): void {
     const bytes = this.#written;
-    assert(this.#file !== undefined && bytes !== undefined, "what is synced was written");
+    assert(this.#file !== undefined && bytes !== undefined, "sync follows an append");
     this.#options.disk.syncData(this.#file, (error) => {
       if (error === null) {
         this.#bytes = bytes;
@@ -330,7 +343,7 @@ class AuditFile {
     });
   }
 
-  /** Removes the write that is not synced, now or before the next write: after a failed sync its state on disk is unknown. */
+  /** Rolls back the unsynced write, whose state on disk is unknown after a failure. If that fails too, the next append retries it. */
   cutBack(): void {
     quietly(() => this.#cut());
   }
@@ -339,7 +352,7 @@ class AuditFile {
     const file = this.#file;
     this.#file = undefined;
     this.#written = undefined;
-    // Everything is synced or removed, so an error does no harm.
+    // Acknowledged records are already synced, so a close error is harmless.
     if (file !== undefined) quietly(() => this.#options.disk.close(file));
   }
 
@@ -377,7 +390,7 @@ class AuditFile {
     return file;
   }
 
-  /** Prepares a file for the next line; returns its size. */
+  /** Prepares a file for appending and returns its size. */
   #prepare(file: FileHandle, firstSeq: number): number {
     const { disk, directory } = this.#options;
     const bytes = disk.size(file);
@@ -387,7 +400,7 @@ class AuditFile {
       return 0;
     }
     if (this.#endsWithLine(file, bytes)) return bytes;
-    // The file was cut within a record, which must not join the next one.
+    // The file ends mid-record. Terminate that line so it doesn't run into the next record.
     writeFully(disk, file, Buffer.from("\n"), bytes);
     return bytes + 1;
   }
@@ -399,13 +412,13 @@ class AuditFile {
   }
 }
 
-/** Requests without a valid token that are recorded one by one, before the limit of one a minute applies. */
+/** How many unauthenticated requests are recorded individually before the rate limit applies. */
 const burst = 100;
 const everyMs = 60_000;
 
 /**
- * Keeps requests without a valid token from filling another log. After the first hundred, one a minute is recorded, with a second record for
- * the number of the others. That is at most about a megabyte a day. Requests with a valid token are all recorded.
+ * Stops unauthenticated requests from flooding the audit log. After the first hundred, it records one per minute, plus a count of the rest,
+ * which comes to about a megabyte a day at most. Authenticated requests are always recorded.
  */
 export class CondensedAudit implements AuditLog {
   readonly #log: AuditLog;
@@ -421,7 +434,7 @@ export class CondensedAudit implements AuditLog {
   }
 
   record(event: AuditEvent): void {
-    // A request that was open when its token was revoked has the name of the token.
+    // A request whose token was revoked while it was open still has a role, so it isn't rate limited.
     if (event.outcome !== "unauthorized" || event.role !== "none" || this.#limiter.take("strangers").ok) {
       this.#log.record(event);
       return;
@@ -441,7 +454,7 @@ export class CondensedAudit implements AuditLog {
   }
 
   #recordCount(): void {
-    const reason = `${this.#uncounted} more requests without a valid token`;
+    const reason = `${this.#uncounted} more ${this.#uncounted === 1 ? "request" : "requests"} without a valid token`;
     this.#uncounted = 0;
     this.#cancelCount = undefined;
     const who = { actor: "anonymous", role: "none", tenant: null } as const;

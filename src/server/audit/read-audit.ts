@@ -1,4 +1,4 @@
-/** Reads an audit log and checks its hash chain, finds its end after a crash, and finds the files that are too old. */
+/** Reads and verifies an audit log, recovers its tail after a crash, and selects files to prune. */
 
 import { join } from "node:path";
 import { quietly, readFully, replaceFile, unusedPath } from "../../journal/fs/files.ts";
@@ -19,27 +19,27 @@ import {
   tampered,
 } from "./audit-record.ts";
 
-/** Facts about a log that was read to its end. */
+/** The result of reading a log to its end. */
 export interface AuditSummary {
   readonly records: number;
-  /** The number of the first record; 0 if there is none. */
+  /** The first record's sequence number, or 0 if the log is empty. */
   readonly firstSeq: number;
-  /** The number of the last record that Kron has removed; 0 if there is none. */
+  /** The sequence number of the last record that Kron pruned, or 0 if none. */
   readonly expiredSeq: number;
   readonly end: ChainEnd | undefined;
-  /** Size of an unfinished write at the end, which a crash can leave. The next start moves it to another file. */
+  /** The size of a torn write at the end, left by a crash. The next startup moves it to a separate file. */
   readonly unfinishedBytes: number;
-  /** The records in which the server says that other records are missing. */
+  /** Records in which the server reports that other records are missing. */
   readonly gaps: readonly Pick<AuditRecord, "seq" | "ts" | "reason">[];
-  /** Whether the disk has refused records that are still not in the log. */
+  /** Whether some records failed to write and are still missing from the log. */
   readonly isBehind: boolean;
 }
 
-/** How a log is read. */
+/** Options for `readAudit`. */
 export interface AuditReadOptions {
-  /** The number of records to read from the end; all by default. */
+  /** Read only this many records from the end. Defaults to all. */
   readonly last?: number | undefined;
-  /** A record that the log must contain. */
+  /** A previously seen record that the log must still contain. */
   readonly known?: ChainEnd | undefined;
   readonly progress?: Progress;
 }
@@ -52,8 +52,8 @@ interface RecordPlace {
 }
 
 /**
- * Yields the records of the log in `directory`, the oldest first, and returns a summary. Throws `KRON_AUDIT_TAMPERED` at the first record
- * that was changed, or if the `known` record is missing.
+ * Yields the records of the log in `directory`, oldest first, and returns a summary. Throws `KRON_AUDIT_TAMPERED` at the first modified
+ * record, or if the `known` record is missing.
  */
 export function* readAudit(
   disk: Disk,
@@ -78,25 +78,25 @@ export function* readAudit(
       if (checked.kind === "bad") throw tampered(checked.fault, path);
       const { record } = checked;
       if (known?.seq === record.seq && known.hash !== record.hash)
-        throw tampered(`record seq=${known.seq} is not the known one`, path);
+        throw tampered(`record seq=${known.seq} doesn't match the known hash`, path);
       if (gapActions.has(record.action)) gaps.push({ seq: record.seq, ts: record.ts, reason: record.reason });
       records += 1;
       first ??= record;
       const expired = expiredEnd(record);
       if (expired?.seq === first.seq - 1 && expired.hash !== first.prev_hash)
-        throw tampered(`record seq=${first.seq} does not follow the last one that was removed`, path);
+        throw tampered(`record seq=${first.seq} doesn't follow the last pruned record`, path);
       expiredSeq = Math.max(expiredSeq, expired?.seq ?? 0);
       yield record;
     }
   }
   const lastSeq = chain.end?.seq ?? 0;
   if (known !== undefined && known.seq > lastSeq)
-    throw tampered(`truncated after record seq=${lastSeq}, the log had come to seq=${known.seq}`, directory);
+    throw tampered(`truncated after record seq=${lastSeq}, but the log had reached seq=${known.seq}`, directory);
   const isBehind = disk.exists(join(directory, behindFileName));
   return { records, firstSeq: first?.seq ?? 0, expiredSeq, end: chain.end, unfinishedBytes, gaps, isBehind };
 }
 
-/** Reads the log like `readAudit`, and returns only the summary. */
+/** Like `readAudit`, but returns only the summary. */
 export function verifyAudit(disk: Disk, directory: string, options: AuditReadOptions = {}): AuditSummary {
   const reading = readAudit(disk, directory, options);
   for (;;) {
@@ -105,13 +105,13 @@ export function verifyAudit(disk: Disk, directory: string, options: AuditReadOpt
   }
 }
 
-/** The files to read, and the offset in each. */
+/** Yields each file to read and the offset to start from. */
 function* placesOf(disk: Disk, directory: string, last: number | undefined): Generator<RecordPlace> {
   if (last !== undefined) {
     yield* lastPlaces(disk, directory, last);
     return;
   }
-  // Names are in the order of their records. Listed again each time, because a running server may begin a new file.
+  // File names sort in record order. List them again each time, because a running server may rotate the log.
   let read = "";
   for (;;) {
     const path = auditPaths(disk, directory).find((one) => one > read);
@@ -134,26 +134,26 @@ function lastPlaces(disk: Disk, directory: string, last: number): RecordPlace[] 
   return places;
 }
 
-// Opens an audit log after a crash.
+// Crash recovery.
 //
-// Each write has at most `batchBytesMax` and is synced before the next, so a crash can damage only the last one. Damage within that
-// distance of the end is moved to another file, and the next record says so. A crash cannot cause damage further back.
+// Each write is at most `batchBytesMax` and is synced before the next one starts, so a crash can damage only that much of the tail. Damage
+// in that range is moved to a separate file, and the next record reports it. Damage further back can't be from a crash.
 
-/** The size of a write. */
+/** The maximum size of a single write. */
 export const batchBytesMax = 1024 * 1024;
 
-/** The end of a recovered log. */
+/** The state of a log after recovery. */
 export interface RecoveredAudit {
   readonly end: ChainEnd;
-  /** The number of the first record in the current file. */
+  /** The sequence number of the active file's first record. */
   readonly firstSeq: number;
-  /** An unfinished write that was moved to `path`. */
+  /** A torn write that was moved to `path`. */
   readonly setAside: { readonly path: string; readonly bytes: number } | undefined;
-  /** Whether the last server ended while the disk refused records. */
+  /** Whether the previous server exited with unwritten records. */
   readonly isBehind: boolean;
 }
 
-/** Finds the end of the log in `directory`, and repairs it. Throws `KRON_AUDIT_TAMPERED` and errors of the disk. */
+/** Finds the end of the log in `directory` and repairs a torn write. Throws `KRON_AUDIT_TAMPERED` or an I/O error. */
 export function recoverAudit(disk: Disk, directory: string, nowMs: number): RecoveredAudit {
   const path = join(directory, auditFileName);
   const sealed = auditPaths(disk, directory).filter((one) => one !== path);
@@ -167,14 +167,14 @@ export function recoverAudit(disk: Disk, directory: string, nowMs: number): Reco
   return { end, firstSeq, setAside, isBehind: disk.exists(join(directory, behindFileName)) };
 }
 
-/** Follows the chain near the end of a file, where the last write may be damaged. */
+/** Verifies the tail of a file, where the last write may be torn. */
 function followEnd(
   disk: Disk,
   path: string,
   bytes: number,
   before: ChainEnd | undefined,
 ): { readonly end: ChainEnd | undefined; readonly goodBytes: number } {
-  // Read one whole record before the last write, which may itself begin with the end of a line.
+  // Start far enough back to cover one complete record before the last write, even if we land mid-line.
   const from = Math.max(0, bytes - batchBytesMax - 2 * auditLineBytesMax);
   const chain = new AuditChain(from === 0 ? before : undefined);
   let goodBytes = from;
@@ -184,14 +184,14 @@ function followEnd(
     if (!isHalf && line.text !== "" && chain.check(line.text ?? "", 0).kind === "bad") break;
     goodBytes = line.endOffset;
   }
-  if (from > 0 && chain.end === undefined) throw tampered(`the last ${bytes - from} bytes hold no record`, path);
+  if (from > 0 && chain.end === undefined) throw tampered(`no valid record in the last ${bytes - from} bytes`, path);
   return { end: chain.end, goodBytes };
 }
 
-/** The last record of an older file. Throws `KRON_AUDIT_TAMPERED`. */
+/** Returns the last record of a rotated file. Throws `KRON_AUDIT_TAMPERED`. */
 function endOfSealed(disk: Disk, path: string): ChainEnd {
   const record = recordAt(disk, path, findLastLines(disk, path, 1).offset);
-  if (record === undefined) throw tampered("the last line holds no record", path);
+  if (record === undefined) throw tampered("the last line isn't a valid record", path);
   return { seq: record.seq, hash: record.hash };
 }
 
@@ -222,23 +222,23 @@ function setEndAside(
   return { path: aside, bytes: spoilt.length };
 }
 
-// The oldest files of a log that is too large are removed. A record says so first, so that readers can tell them from files that an attacker
-// has removed:
+// Pruning. When the log is over its size limit, the oldest files are deleted. A record announces that first, so readers can tell pruning
+// from an attacker's deletion:
 //
 //     {… "action":"audit.expire", "actor":"kron", "reason":"removed up to record 4711 with hash a9c8…" …}
 
-/** Files to remove, and their last record. */
+/** The files to prune, and the last record in them. */
 export interface ExpiredFiles {
   readonly paths: readonly string[];
   readonly end: ChainEnd;
 }
 
-/** The action of the record. */
+/** The action of the record that announces pruning. */
 export const expireAction = "audit.expire";
 
 /**
- * The oldest files that must be removed so that the log has at most `bytesMax`; never the current one. Throws `KRON_AUDIT_TAMPERED` and
- * errors of the disk.
+ * Selects the oldest files to delete to bring the log within `bytesMax`. Never selects the active file. Throws `KRON_AUDIT_TAMPERED` or an
+ * I/O error.
  */
 export function findExpired(disk: Disk, directory: string, bytesMax: number): ExpiredFiles | undefined {
   const files = auditPaths(disk, directory).map((path) => ({ path, bytes: disk.stat(path)?.bytes ?? 0 }));
@@ -253,24 +253,24 @@ export function findExpired(disk: Disk, directory: string, bytesMax: number): Ex
   return last === undefined ? undefined : { paths, end: endOfSealed(disk, last) };
 }
 
-/** Removes the files. Any that fail are removed with the next ones. */
+/** Deletes the files. Any that can't be deleted are picked up by the next pruning. */
 export function removeExpired(disk: Disk, { paths }: ExpiredFiles): void {
   for (const path of paths) quietly(() => disk.remove(path));
 }
 
-/** The reason in the record. */
+/** Formats the `reason` of a pruning record. `expiredEnd` parses it, so the wording is part of the file format. */
 export function expiryReason({ end }: ExpiredFiles): string {
   return `removed up to record ${end.seq} with hash ${end.hash}`;
 }
 
-/** The last removed record, if `record` is about removed files. */
+/** If `record` announces pruning, returns the last record that was pruned. */
 function expiredEnd({ action, actor, reason }: AuditRecord): ChainEnd | undefined {
   if (action !== expireAction || actor !== "kron") return undefined;
   const [, seq, hash] = /^removed up to record (\d{1,15}) with hash ([0-9a-f]{64})$/.exec(reason ?? "") ?? [];
   return seq === undefined || hash === undefined ? undefined : { seq: Number(seq), hash };
 }
 
-/** The result of `read`, which is repeated once, as a server may begin a new file during the first try. */
+/** Calls `read`, and retries once if it fails in a way that a concurrent rotation could explain. */
 export function besideWriter<Result>(read: () => Result): Result {
   try {
     return read();

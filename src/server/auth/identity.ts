@@ -1,7 +1,7 @@
 /**
- * The roles of tokens, and the interface through which the server checks a token.
+ * Token roles, and the interface that the server uses to authenticate requests.
  *
- *     role       may use what requires
+ *     role       grants
  *     admin      everything
  *     operator   operator, reader
  *     reader     reader
@@ -9,30 +9,30 @@
  *     raft       raft
  */
 
-/** The role of a token. */
+/** A token's role. */
 export type Role = "reader" | "worker" | "operator" | "admin" | "raft";
 
 /** All roles. */
 export const roles: readonly Role[] = ["admin", "operator", "reader", "worker", "raft"];
 
-/** The owner of a valid token. */
+/** Who a valid token belongs to. */
 export interface Identity {
-  /** The name of the token. */
+  /** The token's name. */
   readonly actor: string;
   readonly role: Role;
-  /** The only tenant that this token can see; null for all. */
+  /** The tenant the token is restricted to, or null for all tenants. */
   readonly tenant: string | null;
 }
 
-/** The answer to a request without a valid token. */
+/** A failed authentication. */
 export interface NoIdentity {
-  /** Why, for the audit log only: the caller must not learn it. */
+  /** The reason, for the audit log only. It must never be sent to the client. */
   readonly refusal: string;
 }
 
-/** Finds the owner of a token. */
+/** Resolves a bearer token to an identity. */
 export interface Authenticator {
-  /** `authorization` is the value of the header. */
+  /** `authorization` is the value of the `Authorization` header. */
   authenticate(authorization: string | undefined): Identity | NoIdentity;
 }
 
@@ -44,7 +44,7 @@ const allowed: Readonly<Record<Role, readonly Role[]>> = {
   raft: ["raft"],
 };
 
-/** Whether `role` includes the rights of `required`. */
+/** Whether `role` grants the permissions of `required`. */
 export function allows(role: Role, required: Role): boolean {
   return allowed[role].includes(required);
 }

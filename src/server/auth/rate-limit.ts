@@ -1,40 +1,40 @@
 /**
- * Rate limits by key (a token, an address), as token buckets. Each bucket is one number: the time at which it is full again. Full buckets
- * are forgotten. When the table is full, all new keys share one bucket, so a flood of new addresses cannot push out the ones that are
- * limited.
+ * Token bucket rate limiting by key, such as a token name or an IP address. Each bucket is stored as one number, the time at which it will
+ * be full again, and full buckets are evicted. When the table is at capacity, all new keys share one overflow bucket, so a flood of new
+ * addresses can't push out the ones being limited.
  */
 
 import type { Clock } from "../../ports.ts";
 import { assert } from "../../primitives/assert.ts";
 
-/** Whether a request is allowed, or when to try again. */
+/** Whether a request is allowed, and if not, when to retry. */
 export type Taken = { readonly ok: true } | { readonly ok: false; readonly retryAfterMs: number };
 
-/** Limits the requests of each key. */
+/** Limits the request rate per key. */
 export interface RateLimiter {
-  /** Takes one from the bucket of `key`, or nothing if it holds less. */
+  /** Consumes one token from the key's bucket, if one is available. */
   take(key: string): Taken;
 }
 
-/** The size of a limiter and its buckets. */
+/** Rate limiter settings. */
 export interface RateLimit {
-  /** Refill of each bucket; may be a fraction. */
+  /** The refill rate. May be fractional. */
   readonly perSecond: number;
-  /** Size of a bucket. */
+  /** The bucket's capacity. */
   readonly burst: number;
-  /** Size of the table. */
+  /** The maximum number of keys to track. */
   readonly keysMax: number;
 }
 
-// Other keys contain no NUL.
+// Can't collide with a real key, since those never contain NUL.
 const strangers = "\0strangers";
 
-/** Makes a limiter with an empty table. */
+/** Creates a limiter in which every bucket starts full. */
 export function makeRateLimiter({ perSecond, burst, keysMax }: RateLimit, clock: Clock): RateLimiter {
-  assert(perSecond > 0 && burst >= 1 && keysMax >= 1, "a rate limit allows something to someone");
+  assert(perSecond > 0 && burst >= 1 && keysMax >= 1, "the rate, burst, and key limit are positive");
   const costMs = 1_000 / perSecond;
   const depthMs = burst * costMs;
-  // Ordered by last use, the oldest first.
+  // Insertion order doubles as LRU order.
   const fullAtMs = new Map<string, number>();
 
   const forgetFull = (nowMs: number): void => {

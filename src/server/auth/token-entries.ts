@@ -1,5 +1,5 @@
 /**
- * Reads and changes `kron.tokens.json`, which docs/operations/tokens.md describes.
+ * Parses and edits `kron.tokens.json`. See docs/operations/tokens.md.
  *
  *     { "tokens": [{ "name": "ci", "token_sha256": "9f86…", "role": "operator", "tenant_id": "shop",
  *                    "not_before": "2026-11-24T00:00:00Z", "expires_at": "2027-11-24T00:00:00Z" }] }
@@ -17,36 +17,36 @@ import { describe, quote } from "../../primitives/describe.ts";
 import { isKronError, KronError } from "../../primitives/errors.ts";
 import { type Role, roles } from "./identity.ts";
 
-/** A token, of which only the digest is kept. */
+/** A parsed token entry. Only the secret's digest is retained. */
 export interface TokenEntry {
   readonly name: string;
-  /** The SHA-256 of the token, 64 lower-case hexadecimal digits. */
+  /** The SHA-256 of the token, as 64 lowercase hex digits. */
   readonly digest: string;
   readonly role: Role;
   readonly tenant: string | null;
-  /** Valid from `notBeforeMs` until just before `expiresAtMs`, in epoch milliseconds; infinite without a limit. */
+  /** The token is valid in [`notBeforeMs`, `expiresAtMs`), in epoch milliseconds. An unbounded end is ±Infinity. */
   readonly notBeforeMs: number;
   readonly expiresAtMs: number;
-  /** Whether the file contains the token itself. */
+  /** Whether the file stores this token in plaintext. */
   readonly isPlain: boolean;
 }
 
-/** The entries of a file, or why none of them is valid. */
+/** A file's entries, or the reason the whole file was rejected. */
 export type ReadEntries =
   | { readonly kind: "read"; readonly entries: readonly TokenEntry[] }
   | { readonly kind: "refused"; readonly reason: string };
 
 class Refused extends Error {}
 
-/** For names of tokens and tenants. */
+/** Applies to both token and tenant names. */
 const tokenNameLengthMax = 100;
 
-/** The SHA-256 of a token, in hexadecimal. */
+/** Returns a token's SHA-256 in hex. */
 export function digestOf(token: string): string {
   return hash("sha256", token, "hex");
 }
 
-/** Parses the text of a token file. One bad entry makes all of them invalid, because the bad one may have been a restriction. */
+/** Parses a token file. One invalid entry rejects the whole file, because that entry may have been meant as a restriction. */
 export function readTokenEntries(text: string): ReadEntries {
   try {
     return { kind: "read", entries: tokensIn(parseJson(text)).map(readEntry) };
@@ -56,7 +56,10 @@ export function readTokenEntries(text: string): ReadEntries {
   }
 }
 
-/** Why `name` cannot be the name of a token or tenant; undefined if it can. The rules are those for ids of timers. */
+/**
+ * Returns why `name` isn't a valid token or tenant name, or undefined if it is. The rules are the same as for timer IDs, with a lower
+ * length limit.
+ */
 export function whyNoName(name: unknown): string | undefined {
   if (typeof name === "string" && name.length > tokenNameLengthMax) {
     return `expected at most ${tokenNameLengthMax} characters, got ${quote(name)}`;
@@ -65,7 +68,7 @@ export function whyNoName(name: unknown): string | undefined {
     parseTimerId(name);
     return undefined;
   } catch (error) {
-    if (isKronError(error)) return `expected a short visible text, got ${describe(name)}`;
+    if (isKronError(error)) return `expected a short, printable string, got ${describe(name)}`;
     throw error;
   }
 }
@@ -74,19 +77,19 @@ function parseJson(text: string): unknown {
   try {
     return JSON.parse(text);
   } catch (cause) {
-    // The message of JSON.parse may quote a token.
+    // Don't pass on the message from `JSON.parse`, which may quote a secret.
     const place = /position \d+/.exec((cause as Error).message)?.[0];
-    throw new Refused(`invalid token file: it is no JSON${place === undefined ? "" : `, see ${place}`}`);
+    throw new Refused(`invalid token file: not valid JSON${place === undefined ? "" : ` at ${place}`}`);
   }
 }
 
 function tokensIn(file: unknown): unknown[] {
   const tokens = isPlainObject(file) ? file.tokens : undefined;
-  if (!Array.isArray(tokens)) throw new Refused("invalid token file: expected an object with a list `tokens`");
+  if (!Array.isArray(tokens)) throw new Refused("invalid token file: expected an object with a `tokens` array");
   return tokens;
 }
 
-/** The fields that limit a token, with their likely misspellings. If those were ignored, the token would have no limit. */
+/** The fields that restrict a token, and their likely misspellings. Ignoring a misspelled one would leave the token unrestricted. */
 const limitFields = [
   ["tenant_id", /^tenants?[-_]?(id)?$/i],
   ["expires_at", /^(expires?|expiry|expiration|(valid[-_]?)?until|not[-_]?after)[-_]?(at)?$/i],
@@ -99,13 +102,13 @@ function readEntry(entry: unknown, index: number): TokenEntry {
   const noName = whyNoName(name);
   if (noName !== undefined) throw new Refused(`invalid token file: name of entry ${index + 1}: ${noName}`);
   const title = `token entry '${name}'`;
-  if (!isRole(role)) throw new Refused(`${title} has no known role; expected one of ${roles.join(", ")}`);
+  if (!isRole(role)) throw new Refused(`${title} has an invalid role; expected one of ${roles.join(", ")}`);
   for (const [field, pattern] of limitFields) {
     const similar = Object.keys(entry).find((key) => key !== field && pattern.test(key));
-    if (similar !== undefined) throw new Refused(`${title} has a field ${quote(similar)}; expected ${field}`);
+    if (similar !== undefined) throw new Refused(`${title} has an unknown field ${quote(similar)}; expected ${field}`);
   }
   const noTenant = tenant === null ? undefined : whyNoName(tenant);
-  if (noTenant !== undefined) throw new Refused(`${title} has no valid tenant_id; ${noTenant}`);
+  if (noTenant !== undefined) throw new Refused(`${title} has an invalid tenant_id; ${noTenant}`);
   return {
     name: name as string,
     digest: readDigest(entry, title),
@@ -143,20 +146,20 @@ function isRole(value: unknown): value is Role {
   return roles.some((role) => role === value);
 }
 
-/** Kron for Python writes null for a field without a value. */
+/** Kron for Python writes null for unset fields. */
 function isGiven(value: unknown): boolean {
   return value !== undefined && value !== null;
 }
 
-/** The name of the file in a data directory. */
+/** The token file's name within the data directory. */
 export const tokenFileName = "kron.tokens.json";
-/** Some 20,000 tokens. */
+/** Enough for about 20,000 tokens. */
 const tokenFileBytesMax = 4 * 1024 * 1024;
 
 const writableByOthers = 0o022;
 const readableByOthers = 0o044;
 
-/** The text of the file, or why it cannot be trusted; undefined if there is none. Throws errors of the disk. */
+/** Returns the file's text, the reason it can't be trusted, or undefined if it doesn't exist. Throws on I/O errors. */
 function readTokenText(
   disk: Disk,
   path: string,
@@ -164,17 +167,18 @@ function readTokenText(
   const uid = userOfProcess();
   const found = disk.stat(path);
   if (found === undefined) return undefined;
-  if (found.kind !== "file") return { reason: "it is no plain file (symbolic links are not followed)" };
+  if (found.kind !== "file") return { reason: "not a regular file (symbolic links aren't followed)" };
   const hasModes = uid !== undefined;
-  // root could change this process anyway.
-  if (hasModes && found.uid !== uid && found.uid !== 0) return { reason: `it belongs to user ${found.uid}` };
-  if (hasModes && (found.mode & writableByOthers) !== 0) return { reason: "others may write to it" };
-  if (found.bytes > tokenFileBytesMax) return { reason: `it has ${found.bytes} bytes` };
+  // A file owned by root is fine, since root could tamper with this process anyway.
+  if (hasModes && found.uid !== uid && found.uid !== 0)
+    return { reason: `it's owned by another user (UID ${found.uid})` };
+  if (hasModes && (found.mode & writableByOthers) !== 0) return { reason: "it's writable by other users" };
+  if (found.bytes > tokenFileBytesMax) return { reason: `it's too large (${found.bytes} bytes)` };
   const text = readSmallFile(disk, path)?.toString("utf8") ?? "";
   return { text, isOpenToReaders: hasModes && (found.mode & readableByOthers) !== 0 };
 }
 
-/** The tokens of the file, or why none of them is valid; undefined if there is no file. Never throws. */
+/** Reads and parses the token file. Returns undefined if it doesn't exist. Never throws. */
 export function readTokenFile(disk: Disk, path: string): ReadEntries | undefined {
   let read: ReturnType<typeof readTokenText>;
   try {
@@ -187,56 +191,58 @@ export function readTokenFile(disk: Disk, path: string): ReadEntries | undefined
   const parsed = readTokenEntries(read.text);
   const isExposed = read.isOpenToReaders && parsed.kind === "read" && parsed.entries.some(({ isPlain }) => isPlain);
   return isExposed
-    ? { kind: "refused", reason: "unable to read token file: others may read the tokens in it" }
+    ? {
+        kind: "refused",
+        reason: "unable to read token file: it contains plaintext tokens and is readable by other users",
+      }
     : parsed;
 }
 
-/** Identifies the contents of a file without reading them. */
+/** A fingerprint of a file's metadata, for detecting changes without reading it. */
 interface FileVersion {
   readonly id: string;
   readonly changedAtMs: number;
 }
 
-/** The version of the file at `path`; undefined if there is none, or it cannot be reached. */
+/** Returns the file's version, or undefined if it's missing or inaccessible. */
 export function versionOf(path: string): FileVersion | undefined {
   try {
     const { ino, size, mtimeNs, ctimeNs, mtimeMs } = lstatSync(path, { bigint: true });
     return { id: `${ino}:${size}:${mtimeNs}:${ctimeNs}`, changedAtMs: Number(mtimeMs) };
   } catch {
-    // Reading the file gives the error.
+    // The error will surface when the file is read.
     return undefined;
   }
 }
 
-// Creates and revokes tokens in `kron.tokens.json`. The rest of the file is kept, with fields that Kron does not know. Only the digest of a
-// new token is written.
+// Creating and revoking tokens. Edits preserve the rest of the file, including unknown fields. Only a new token's digest is written.
 
 /** A token to create. */
 export interface NewToken {
   readonly name: string;
   readonly role: Role;
   readonly tenant: string | null;
-  /** Epoch milliseconds; undefined without a limit. */
+  /** In epoch milliseconds, or undefined for no limit. */
   readonly notBeforeMs: number | undefined;
   readonly expiresAtMs: number | undefined;
 }
 
-/** The contents of a token file. */
+/** A token file loaded for editing. */
 export interface EditableTokens {
   readonly file: Readonly<Record<string, unknown>>;
-  /** The tokens as in the file, and parsed, in the same order. */
+  /** The entries as written. `entries` has the parsed versions, in the same order. */
   readonly raw: readonly Readonly<Record<string, unknown>>[];
   readonly entries: readonly TokenEntry[];
 }
 
 const secretBytes = 32;
 
-/** A new secret: `kron_` and 43 characters of base64url. The prefix lets scanners find one that leaked. */
+/** Generates a secret: `kron_` followed by 43 base64url characters. The prefix lets secret scanners detect leaks. */
 export function makeSecret(random: Random): string {
   return `kron_${Buffer.from(random.bytes(secretBytes)).toString("base64url")}`;
 }
 
-/** Reads the file at `path`; undefined if there is none. Throws `KRON_TOKEN_INVALID` if it is not valid. */
+/** Loads the token file for editing, or returns undefined if it doesn't exist. Throws `KRON_TOKEN_INVALID` if it's invalid. */
 export function readEditable(disk: Disk, path: string): EditableTokens | undefined {
   const read = readTokenText(disk, path);
   if (read === undefined) return undefined;
@@ -249,8 +255,8 @@ export function readEditable(disk: Disk, path: string): EditableTokens | undefin
 }
 
 /**
- * Adds a token. An older one of the same name expires `keepOldMs` after `nowMs`, or at its own time if that is earlier. Without `keepOldMs`, an
- * older one is a `KRON_CONFLICT`.
+ * Adds a token. If an unexpired token has the same name, it's set to expire within `keepOldMs` of `nowMs`. Without `keepOldMs`, that throws
+ * `KRON_CONFLICT`.
  */
 export function withToken(
   tokens: EditableTokens,
@@ -264,8 +270,8 @@ export function withToken(
     return entry?.name === token.name && entry.expiresAtMs > nowMs;
   };
   if (keepOldMs === undefined && tokens.entries.some((_, at) => isOld(at))) {
-    throw new KronError("KRON_CONFLICT", `Expected a new name, but there is a token "${token.name}"`, {
-      hint: "Revoke it first, or replace it with --keep-old 1h, which keeps the old one valid for an hour",
+    throw new KronError("KRON_CONFLICT", `A token named "${token.name}" already exists`, {
+      hint: "Revoke it first, or rotate it with --keep-old 1h, which keeps the old token valid for an hour",
     });
   }
   const endMs = nowMs + (keepOldMs ?? 0);
@@ -276,13 +282,13 @@ export function withToken(
   return edited(tokens.file, [...kept, rawOf(token, secret)]);
 }
 
-/** Removes the tokens named `name`, and counts them. */
+/** Removes every token named `name`, and returns how many there were. */
 export function withoutToken(tokens: EditableTokens, name: string): { tokens: EditableTokens; removed: number } {
   const kept = tokens.raw.filter((_, at) => tokens.entries[at]?.name !== name);
   return { tokens: edited(tokens.file, kept), removed: tokens.raw.length - kept.length };
 }
 
-/** The start of a new file. */
+/** An empty token file. */
 export const noTokens: EditableTokens = { file: {}, raw: [], entries: [] };
 
 /** Replaces the file atomically, with mode 0600. */
@@ -294,7 +300,7 @@ function edited(file: Readonly<Record<string, unknown>>, raw: EditableTokens["ra
   const next = { ...file, tokens: raw };
   const parsed = readTokenEntries(JSON.stringify(next));
   if (parsed.kind === "refused") {
-    throw new KronError("KRON_OPTION_INVALID", `Expected a token that can be written: ${parsed.reason}`);
+    throw new KronError("KRON_OPTION_INVALID", `Cannot save the token: ${parsed.reason}`);
   }
   return { file: next, raw, entries: parsed.entries };
 }
@@ -311,8 +317,8 @@ function rawOf(token: NewToken, secret: string): Readonly<Record<string, unknown
 }
 
 function unusable(path: string, reason: string): KronError {
-  return new KronError("KRON_TOKEN_INVALID", `Expected usable tokens at ${path}: ${reason}`, {
-    hint: "Correct the file by hand",
+  return new KronError("KRON_TOKEN_INVALID", `Cannot use the token file ${path}: ${reason}`, {
+    hint: "Fix the file manually",
     details: { path },
   });
 }

@@ -1,9 +1,10 @@
 /**
- * Checks tokens against `kron.tokens.json`, or against the cluster token if there is no such file.
+ * Authenticates tokens against `kron.tokens.json`, or against the cluster token if that file doesn't exist.
  *
- * The tokens are in memory. Every few milliseconds with requests, and when a token is unknown, a `stat` shows whether the file has changed. While a file
- * is not valid nobody is admitted, because the old tokens may just have been revoked. The exception is a file that changed less than
- * `settlingMs` ago: it may be half written, and the old tokens still count. A server does not start with an invalid file.
+ * Tokens are cached in memory. A request triggers a `stat` to detect changes if the last one was at least `checkEveryMs` ago, or if its
+ * token is unknown. While the file is invalid, every request is rejected, because the cached tokens may have just been revoked. The
+ * exception is a file modified within the last `settlingMs`: it may be half written, so the cached tokens stay in effect. The server won't
+ * start with an invalid file.
  */
 
 import { timingSafeEqual } from "node:crypto";
@@ -13,14 +14,14 @@ import { randomId } from "../../system/system.ts";
 import type { Authenticator, Identity, NoIdentity } from "./identity.ts";
 import { digestOf, type ReadEntries, readTokenFile, type TokenEntry, versionOf } from "./token-entries.ts";
 
-/** The name of the cluster token in the audit log. */
+/** The cluster token's name in the audit log. */
 const clusterActor = "legacy-admin-token";
 
-/** Sources of tokens. */
+/** Options for `TokenFile`. */
 export interface TokenFileOptions {
-  /** The path of `kron.tokens.json`, which may be missing. */
+  /** The path to `kron.tokens.json`. The file doesn't have to exist. */
   readonly path: string;
-  /** Has the role `admin` while there is no file. Without either, nobody is admitted. */
+  /** Grants the `admin` role while the file doesn't exist. With neither, every request is rejected. */
   readonly clusterToken: string | undefined;
   readonly disk: Disk;
   readonly clock: Clock;
@@ -28,25 +29,25 @@ export interface TokenFileOptions {
   readonly logger: Logger;
 }
 
-/** Between two checks of the file's version: less than `kron token revoke` takes to end. */
+/** Shorter than `kron token revoke` takes to exit, so a revocation is in effect by the time it does. */
 const checkEveryMs = 2;
-/** Between two reads of a file that has changed a moment ago. */
+/** How often to reread a recently modified file. */
 const readEveryMs = 1_000;
-/** How long after a change a file may be half written. */
+/** How long after a modification the file may still be half written. */
 const settlingMs = 5_000;
 
-/** Checks tokens against a file that is read again when it changes. */
+/** An `Authenticator` that reloads the token file when it changes. */
 export class TokenFile implements Authenticator {
   readonly #options: TokenFileOptions;
   #book: TokenBook;
-  /** Why nobody is admitted; undefined while the file is valid. */
+  /** Why all requests are being rejected, or undefined while the file is valid. */
   #trouble: string | undefined;
   #version: string | undefined;
   #isSettling = false;
   #checkedAtMs: number;
   #readAtMs: number;
 
-  /** Reads the file. Throws `KRON_TOKEN_INVALID` if it is not valid. */
+  /** Loads the file. Throws `KRON_TOKEN_INVALID` if it's invalid. */
   constructor(options: TokenFileOptions) {
     const { path, disk, clock } = options;
     this.#options = options;
@@ -55,8 +56,8 @@ export class TokenFile implements Authenticator {
     this.#noteVersion();
     const read = readTokenFile(disk, path);
     if (read?.kind === "refused") {
-      throw new KronError("KRON_TOKEN_INVALID", `Expected usable tokens at ${path}: ${read.reason}`, {
-        hint: "Correct the file, or remove it to use only the cluster token",
+      throw new KronError("KRON_TOKEN_INVALID", `Cannot use the token file ${path}: ${read.reason}`, {
+        hint: "Fix the file, or delete it to use only the cluster token",
         details: { path },
       });
     }
@@ -68,7 +69,7 @@ export class TokenFile implements Authenticator {
     if (token === undefined) return { refusal: "missing bearer token" };
     if (this.#options.clock.monotonicMs() - this.#checkedAtMs >= checkEveryMs) this.#check();
     const found = this.#find(token);
-    // The token may have been created a moment ago.
+    // On a miss, check the file again, since the token may have just been created.
     if (!("refusal" in found)) return found;
     this.#check();
     return this.#find(token);
@@ -82,7 +83,7 @@ export class TokenFile implements Authenticator {
   #check(): void {
     const { path, disk, clock, logger } = this.#options;
     this.#checkedAtMs = clock.monotonicMs();
-    // A second change may have the same time in the file system.
+    // Two quick writes can share a timestamp, so reread a recently modified file even if its version is unchanged.
     const isDue = this.#isSettling && this.#checkedAtMs - this.#readAtMs >= readEveryMs;
     if (!isDue && versionOf(path)?.id === this.#version) return;
     this.#readAtMs = this.#checkedAtMs;
@@ -91,17 +92,14 @@ export class TokenFile implements Authenticator {
     if (read?.kind !== "refused") {
       this.#book = this.#bookOf(read);
       this.#trouble = undefined;
-      if (isNew) logger.info({ path, tokens: read?.entries.length ?? 0 }, "The token file was read again");
+      if (isNew) logger.info({ path, tokens: read?.entries.length ?? 0 }, "Reloaded the token file");
     } else if (!this.#isSettling) {
       this.#trouble = read.reason;
-      logger.error(
-        { path, reason: read.reason },
-        "The token file is invalid, so all requests are refused until it is corrected",
-      );
+      logger.error({ path, reason: read.reason }, "The token file is invalid; rejecting all requests until it's fixed");
     }
   }
 
-  /** Notes the version of the file, and says whether it has changed. */
+  /** Records the file's current version, and returns whether it changed. */
   #noteVersion(): boolean {
     const version = versionOf(this.#options.path);
     const isNew = version?.id !== this.#version;
@@ -135,8 +133,8 @@ interface Listed {
 }
 
 /**
- * The tokens of one version of the file. They are found by a salted digest, and then compared in constant time, so response times say
- * nothing about them. A plain SHA-256 is enough for the 256 random bits of `kron token create`.
+ * An index over one version of the token file. Entries are looked up by salted digest and then compared in constant time, so timing reveals
+ * nothing about them. Plain SHA-256 is enough because `kron token create` generates 256 random bits.
  */
 export class TokenBook {
   readonly #salt: string;
@@ -157,7 +155,7 @@ export class TokenBook {
     }
   }
 
-  /** The owner of `token`: the first entry that has it and is valid at `nowMs`. */
+  /** Returns the identity of the first entry that matches `token` and is valid at `nowMs`. */
   find(token: string, nowMs: number): Identity | undefined {
     const digest = digestOf(token);
     const bytes = Buffer.from(digest, "hex");

@@ -1,4 +1,4 @@
-/** The arguments and results of handlers. Nothing here depends on the framework. */
+/** Framework-independent types for route handlers, and their error responses. */
 
 import type { ServerResponse } from "node:http";
 import type { Readable } from "node:stream";
@@ -11,48 +11,48 @@ import { atEndOfTurn } from "../../system/system.ts";
 import type { AuditOutcome } from "../audit/audit-record.ts";
 import type { Identity } from "../auth/identity.ts";
 
-/** The other end of a request, as far as a handler needs to know it. */
+/** The client behind a request. */
 export interface Caller {
-  /** Aborted when the caller no longer waits for the answer, or its token no longer allows the request. */
+  /** Aborted when the client disconnects, its token no longer authorizes the request, or the server shuts down. */
   readonly signal: AbortSignal;
-  /** Checks the token again. */
+  /** Used to recheck the token. */
   readonly pass: Pass;
-  /** The header `Last-Event-ID`. */
+  /** The `Last-Event-ID` header. */
   readonly lastEventId: string | undefined;
-  /** Calls `undo`, once, if the answer cannot be sent completely. */
+  /** Calls `undo` once if the response can't be fully sent. */
   onUndelivered(undo: () => void): void;
 }
 
-/** A request with sufficient rights and a valid query and body. */
+/** An authorized request with a validated query and body. */
 export interface Call<Name extends HttpName> {
   readonly identity: Identity;
-  /** The tenant of the token, or the one that the request names; undefined for neither. */
+  /** The token's tenant, or else the one the request specifies, if any. */
   readonly tenant: Tenant | undefined;
   readonly input: RouteInput<Name>;
-  /** The names of members that are null in the body. */
+  /** The body fields that were explicitly null. */
   readonly nulls: readonly string[];
-  /** Whether it comes from Kron for Python, see `isFromPython`. */
+  /** Whether the client is Kron for Python. See `isFromPython`. */
   readonly isPython: boolean;
   readonly caller: Caller;
 }
 
-/** A list can also be one page, or pages that are created while they are sent. */
+/** A list route may also return a single page, or pages that are produced as they're streamed. */
 type ListAnswer<Value> = Value extends readonly (infer Item)[] ? Page<Item> | AsyncIterable<readonly Item[]> : never;
 
-/** Answers the requests of one route. The result becomes JSON, unless the route has another media type. */
+/** Handles one route. The result is sent as JSON unless the route declares another media type. */
 export type Handler<Name extends HttpName> = (call: Call<Name>) => AnswerOf<Name> | Promise<AnswerOf<Name>>;
 
 type AnswerOf<Name extends HttpName> = RouteOutput<Name> | ListAnswer<RouteOutput<Name>> | Readable;
 
-/** Handlers for some routes. */
+/** A map from route names to handlers. */
 export type Handlers<Names extends HttpName> = { readonly [Name in Names]: Handler<Name> };
 
-/** All callers that wait for something. */
+/** Tracks long polls and streams so that they can be aborted at shutdown. */
 export class WaitingCallers {
   readonly #controllers = new Set<AbortController>();
   #isClosed = false;
 
-  /** Aborts `controller` when the server closes, or at once if it has closed. */
+  /** Aborts `controller` when the server closes, or immediately if it already has. */
   add(controller: AbortController): void {
     if (this.#isClosed) controller.abort();
     else this.#controllers.add(controller);
@@ -62,21 +62,21 @@ export class WaitingCallers {
     this.#controllers.delete(controller);
   }
 
-  /** Ends all current and later waits. */
+  /** Aborts all current and future waits. */
   close(): void {
     this.#isClosed = true;
     for (const controller of this.#controllers) controller.abort();
   }
 }
 
-/** The other parts of a `Caller`. */
+/** Options for `waitingCaller`. */
 interface CallerFacts {
   readonly pass: Pass;
   readonly lastEventId: string | undefined;
   readonly waiting: WaitingCallers;
 }
 
-/** The caller of `response`. It is only watched if the handler uses its signal. */
+/** Creates the `Caller` for a response. Its signal is set up lazily, since most handlers don't use it. */
 export function waitingCaller(response: ServerResponse, { pass, lastEventId, waiting }: CallerFacts): Caller {
   let controller: AbortController | undefined;
   return {
@@ -107,8 +107,8 @@ function watched(response: ServerResponse, pass: Pass, waiting: WaitingCallers):
   const unwatch = pass.watch(end);
   waiting.add(controller);
   response.once("close", end);
-  // Without a socket, the response waits for that of an earlier request on the same connection, so it must not wait itself. Over TLS, Node
-  // notices only later in this turn that the earlier response was sent.
+  // A response with no socket is pipelined behind an earlier one, so don't let it block too. Over TLS, Node notices only later in this
+  // event loop iteration that the earlier response has been sent.
   if (response.socket === null) atEndOfTurn(() => response.socket === null && end());
   return controller;
 }
@@ -117,22 +117,22 @@ function isOver(response: ServerResponse): boolean {
   return response.destroyed || response.closed;
 }
 
-// The answers to refused requests, always as JSON: `error` is for people and clients of Kron for Python, `code` for programs.
+// Error responses are always JSON. `error` is for humans and for Kron for Python clients, and `code` is for programs.
 
-/** What the audit log records about a refusal; null: nothing. */
+/** What to write to the audit log for a rejected request, or null to skip it. */
 export type Audited = { readonly outcome: AuditOutcome; readonly reason: string } | null;
 
-/** The right of one admitted request to continue. */
+/** An open request's authorization, which can be revoked while the request is in progress. */
 export interface Pass {
-  /** The owner of the token, as of the last check. */
+  /** The token's identity as of the last check. */
   readonly identity: Identity;
-  /** Checks the token again. Once it has returned a refusal, it always does. */
+  /** Rechecks the token, and returns an error if it no longer authorizes the request. A failure is permanent. */
   refusal(): Refusal | undefined;
-  /** Calls `end` once when the token no longer allows the request, unless the result was called before. */
+  /** Calls `end` once if the token stops authorizing the request. Returns a function that stops watching. */
   watch(end: (refusal: Refusal) => void): () => void;
 }
 
-/** A refused request, and its answer. */
+/** An HTTP error response. */
 export class Refusal extends Error {
   readonly status: number;
   readonly body: Readonly<Record<string, unknown>>;
@@ -153,7 +153,7 @@ export class Refusal extends Error {
   }
 }
 
-/** The statuses of errors that callers can cause or must handle. All others are faults of the server. */
+/** HTTP statuses for errors that clients can cause or need to handle. Any other code is a 500. */
 const statuses: ReadonlyMap<KronErrorCode, number> = new Map([
   ...list(400, "KRON_CRON_INVALID", "KRON_DURATION_INVALID", "KRON_ID_INVALID", "KRON_OPTION_INVALID"),
   ...list(400, "KRON_PAYLOAD_INVALID", "KRON_ZONE_INVALID"),
@@ -166,7 +166,7 @@ const statuses: ReadonlyMap<KronErrorCode, number> = new Map([
   ...list(504, "KRON_OUTCOME_UNKNOWN"),
 ]);
 
-/** The messages for refused reports in Kron for Python. */
+/** The messages Kron for Python uses for rejected worker reports. */
 const reportTexts: Readonly<Record<NonNullable<ReportResult["reason"]>, string>> = {
   "not-active": "run not active",
   "not-owner": "worker is not run owner",
@@ -174,7 +174,7 @@ const reportTexts: Readonly<Record<NonNullable<ReportResult["reason"]>, string>>
   "other-tenant": "token tenant does not match run tenant",
 };
 
-/** The answer to `error`. Errors that are not for callers become `internal error`, and must be logged. */
+/** Converts an error to a response. Unexpected errors become `internal error`, so the caller must log them. */
 export function refusalOf(error: unknown): Refusal {
   if (error instanceof Refusal) return error;
   if (isOfFramework(error)) return new Refusal(error.statusCode, { error: frameworkText(error) });
@@ -191,15 +191,15 @@ export function refusalOf(error: unknown): Refusal {
   return new Refusal(status, { error: message, code, ...defined({ hint, details }) }, retry, audited);
 }
 
-/** The answer of Kron for Python. Clients then ask the leader. */
+/** Uses the same format as Kron for Python, whose clients then retry on the leader. */
 function notLeader(details: KronError["details"]): Refusal {
   const { leaderId = null, leaderHttp = null } = details ?? {};
   return new Refusal(409, { error: "not_leader", leader_id: leaderId, leader_http: leaderHttp });
 }
 
-/** The answer to a report that came too late or from another worker. */
+/** The error for a worker report that came too late or from the wrong worker. */
 export function refusedReport(reason: keyof typeof reportTexts): Refusal {
-  const hint = "The run no longer belongs to this worker, and another one may execute it again";
+  const hint = "This worker no longer holds the run, and another worker may execute it again";
   return new Refusal(400, {
     error: reportTexts[reason],
     code: "KRON_CONFLICT",
@@ -208,28 +208,28 @@ export function refusedReport(reason: keyof typeof reportTexts): Refusal {
   });
 }
 
-/** The answer to a timer with no id, or with another one as its `name`. */
+/** The error for a timer with no ID, or with an `id` and `name` that differ. */
 export function noId(): Refusal {
-  const hint = 'Give it as "id"; only Kron for Python writes "name"';
-  return new Refusal(422, { error: "the body must have one id for the timer", code: "KRON_OPTION_INVALID", hint });
+  const hint = 'Set "id"; "name" is only for Kron for Python clients';
+  return new Refusal(422, { error: "the body must specify exactly one timer ID", code: "KRON_OPTION_INVALID", hint });
 }
 
-/** The answer to a timer with no schedule or several. */
+/** The error for a timer that doesn't have exactly one schedule. */
 export function noSchedule(): Refusal {
   const error = "expected exactly one of cron, every, after, at";
   return new Refusal(400, { error, code: "KRON_OPTION_INVALID" });
 }
 
-/** The answer to a request that names another tenant than its token. */
+/** The error for a request that specifies a tenant other than its token's. */
 export function otherTenant(): Refusal {
   const error = "token tenant does not match requested tenant";
   return new Refusal(400, { error, code: "KRON_OPTION_INVALID" });
 }
 
-/** Whether the framework refused the request, for instance because of a large or broken body. */
+/** Whether Fastify rejected the request, such as for an oversized or malformed body. */
 function isOfFramework(error: unknown): error is Error & { readonly code: string; readonly statusCode: number } {
   const { code, statusCode } = error as { readonly code?: unknown; readonly statusCode?: unknown };
-  // For broken JSON, the framework adds the status to the error of the parser.
+  // For malformed JSON, Fastify adds a status code to the parser's `SyntaxError`.
   return (
     typeof statusCode === "number" && statusCode < 500 && (typeof code === "string" || error instanceof SyntaxError)
   );
@@ -241,7 +241,7 @@ function frameworkText({ statusCode, message }: { readonly statusCode: number; r
   return message;
 }
 
-/** `members` without undefined ones. */
+/** Returns `members` without its undefined properties. */
 function defined(members: Readonly<Record<string, unknown>>): Readonly<Record<string, unknown>> {
   return Object.fromEntries(Object.entries(members).filter(([, value]) => value !== undefined));
 }

@@ -1,6 +1,6 @@
 /**
- * Decides about each request before its body is read, by the route that it matches, and again while it stays open. Requests without a
- * route also need a valid token, so that strangers do not learn which paths exist.
+ * Authenticates, authorizes, and rate limits each request before its body is read, and rechecks it while it stays open. Requests that match
+ * no route need a valid token too, so unauthenticated clients can't probe for paths.
  */
 
 import { isIP, type Socket } from "node:net";
@@ -12,7 +12,7 @@ import type { RateLimiter } from "../auth/rate-limit.ts";
 import { type Pass, Refusal } from "./call.ts";
 import { markAuthenticated } from "./connection-limits.ts";
 
-/** The parts of a request that the decision needs. */
+/** The parts of a request that admission depends on. */
 interface Arrival {
   readonly headers: {
     readonly host?: string | undefined;
@@ -22,27 +22,27 @@ interface Arrival {
   readonly socket: Socket;
 }
 
-/** The parts that the decision needs. */
+/** Dependencies of `admit`. */
 export interface GateParts {
   readonly authenticator: Authenticator;
-  /** Limits requests without a valid token, by address. */
+  /** Limits unauthenticated requests by IP address. */
   readonly strangers: RateLimiter;
-  /** Limits all other requests, by the name of their token. */
+  /** Limits authenticated requests by token name. */
   readonly callers: RateLimiter;
-  /** The valid host names of the server, besides addresses; undefined: any, if certificates protect it. */
+  /** Allowed host names, in addition to IP addresses and localhost. Undefined allows any name, for when the server uses TLS. */
   readonly hostNames: ReadonlySet<string> | undefined;
 }
 
-/** The decision: accepted if there is no refusal. The identity is set if the token is valid. */
+/** The admission decision. The request is accepted unless `refusal` is set. A rejected request may still have an identity. */
 export interface Admission {
   readonly identity: Identity | undefined;
   readonly refusal: Refusal | undefined;
 }
 
-/** For routes that need no token. */
+/** The identity used for public routes. */
 const anonymous: Identity = { actor: "anonymous", role: "reader", tenant: null };
 
-/** Decides about a request. `route` is undefined if none matches. */
+/** Decides whether to accept a request. `route` is undefined if no route matches. */
 export function admit(
   parts: GateParts,
   { headers, socket }: Arrival,
@@ -50,15 +50,15 @@ export function admit(
 ): Admission {
   const { hostNames, authenticator, strangers, callers } = parts;
   if (hostNames !== undefined && !isOurHost(headers.host, hostNames)) {
-    const hint = "Use the address of the server, or start it with --host-name";
+    const hint = "Use the server's IP address, or start it with --host-name";
     return refused(421, "unknown host name", { hint });
   }
-  if (!isOwnOrigin(headers.origin, headers.host)) return refused(403, "requests from other sites are refused");
-  // Clients without a token may share the address of a load balancer. Their requests must not make its health checks fail.
+  if (!isOwnOrigin(headers.origin, headers.host)) return refused(403, "cross-site requests aren't allowed");
+  // Don't rate limit public routes. Unauthenticated clients may share a load balancer's address, and could make its health checks fail.
   if (route?.role === "anyone") return { identity: anonymous, refusal: undefined };
   const found = authenticator.authenticate(headers.authorization);
   if ("refusal" in found) {
-    // Requests beyond the rate limit are not recorded, as they would fill the audit log.
+    // Rate-limited requests aren't audited, since they would flood the log.
     const { refusal } = takeTurn(strangers, `address:${addressKey(socket.remoteAddress ?? "unknown")}`, anonymous);
     if (refusal !== undefined) return { identity: undefined, refusal };
     return { identity: undefined, refusal: unauthorized(found.refusal) };
@@ -76,7 +76,7 @@ export function admit(
   return { identity: found, refusal: new Refusal(403, body, {}, { outcome: "forbidden", reason: role }) };
 }
 
-/** The answer to a request without a valid token. Only the audit log gets the reason. */
+/** Creates a 401 response. The reason goes only to the audit log. */
 export function unauthorized(reason: string): Refusal {
   const headers = { "www-authenticate": 'Bearer realm="kron"' };
   return new Refusal(401, { error: "unauthorized" }, headers, { outcome: "unauthorized", reason });
@@ -99,34 +99,35 @@ function refused(
 }
 
 /**
- * Whether `host` is one of `names` (lower case), or an address. A hostile website can make its own name lead to this machine, and so let
- * browsers reach servers that listen only here (DNS rebinding). But the browser still sends that name, and addresses cannot be redirected.
+ * Whether `host` is an IP address, localhost, or one of `names` (lowercase). This guards against DNS rebinding, in which a malicious site
+ * points its own name at this machine to reach a local server. The browser still sends that name as `Host`, and IP addresses can't be
+ * rebound.
  */
 export function isOurHost(host: string | undefined, names: ReadonlySet<string>): boolean {
-  // Only HTTP/1.0 has no host, and no browser uses it.
+  // Only HTTP/1.0 can omit `Host`, and no browser uses it.
   if (host === undefined) return true;
   const name = /^(\[[^\]]*\]|[^:]*)(?::\d+)?$/.exec(host)?.[1]?.toLowerCase() ?? "";
   if (name === "localhost" || names.has(name)) return true;
   return isIP(name.replace(/^\[|\]$/g, "")) !== 0;
 }
 
-/** Whether the request comes from a page of this server, or not from a browser. */
+/** Whether the request is same-origin or has no `Origin`, as with non-browser clients. */
 export function isOwnOrigin(origin: string | undefined, host: string | undefined): boolean {
   if (origin === undefined) return true;
   return host !== undefined && /^https?:\/\/(.*)$/.exec(origin)?.[1] === host;
 }
 
-// Checks the tokens of requests that stay open: polls, streams, long lists and slow bodies. A token may be revoked,
-// expire or lose rights meanwhile. So it is checked again before anything is done or sent, and from time to time while nothing is.
+// Long-lived requests (polls, streams, long lists, and slow uploads) can outlast their token, which may be revoked, expire, or lose
+// permissions. We recheck it before acting or sending anything, and periodically while the request is idle.
 
-/** A check counts for this time, so most requests need no second one. */
+/** A check stays valid this long, so most requests never need a second one. */
 const freshMs = 1;
-/** Time between two checks of the requests that wait. */
+/** How often idle requests are rechecked. */
 const watchMs = 250;
 
 type Found = Map<string | undefined, Identity | NoIdentity>;
 
-/** The passes of one server. */
+/** Issues a server's `Pass` objects and rechecks the ones being watched. */
 export class Passes {
   readonly #authenticator: Authenticator;
   readonly #clock: Clock;
@@ -138,7 +139,7 @@ export class Passes {
     this.#clock = clock;
   }
 
-  /** The pass of a request that was admitted now with the identity `admitted`, for a route that needs `required`. */
+  /** Issues the `Pass` for a request that was just admitted to a route requiring the `required` role. */
   issue({ headers: { authorization } }: Arrival, admitted: Identity, required: Role | "anyone"): Pass {
     let checkedAtMs = this.#clock.monotonicMs();
     let refusal: Refusal | undefined;
@@ -150,9 +151,9 @@ export class Passes {
       known?.set(authorization, found);
       if ("refusal" in found) refusal = unauthorized(found.refusal);
       else if (allows(found.role, required) && [null, admitted.tenant].includes(found.tenant)) {
-        // The request keeps its tenant, also if the token now has all.
+        // The request stays scoped to its tenant, even if the token now covers all tenants.
         pass.identity = { ...found, tenant: admitted.tenant };
-      } else refusal = unauthorized("the token has another role or tenant now");
+      } else refusal = unauthorized("the token's role or tenant has changed");
       return refusal;
     };
     const pass = {
@@ -174,7 +175,7 @@ export class Passes {
   #checkLater(): void {
     const checkAll = (): void => {
       this.#cancelWait = undefined;
-      // Thousands of workers may share one token.
+      // Authenticate each token only once per sweep, since thousands of workers may share one.
       const known: Found = new Map();
       for (const watcher of this.#watched) watcher(known);
       if (this.#watched.size > 0) this.#checkLater();
@@ -183,7 +184,7 @@ export class Passes {
   }
 }
 
-/** Throws the refusal of a pass, if it has one. */
+/** Throws if the token no longer authorizes the request. */
 export function confirm(pass: Pick<Pass, "refusal">): void {
   const refusal = pass.refusal();
   if (refusal !== undefined) throw refusal;

@@ -1,4 +1,4 @@
-/** The HTTP server of a node. */
+/** A node's HTTP API server, built on Fastify. */
 
 import { isUtf8 } from "node:buffer";
 import type { IncomingMessage, RequestListener, Server, ServerResponse } from "node:http";
@@ -26,7 +26,7 @@ import { RequestTally, serverHandlers } from "./server-handlers.ts";
 import { timerHandlers } from "./timer-handlers.ts";
 import { workHandlers } from "./work-handlers.ts";
 
-/** What a server needs. */
+/** Dependencies of `HttpServer`. */
 export interface HttpServerParts {
   readonly api: ServerApi;
   readonly gate: GateParts;
@@ -34,21 +34,21 @@ export interface HttpServerParts {
   readonly clock: Clock;
   readonly logger: Logger;
   readonly nodeId: string;
-  /** Its address for other machines, as `host:port`. */
+  /** The address advertised to other machines, as `host:port`. */
   readonly httpAddress?: string;
   readonly version: string;
-  /** The way to the leader, for requests with `forward=true`. Undefined without a cluster. */
+  /** Forwards requests with `forward=true` to the leader. Undefined outside a cluster. */
   readonly cluster?: RouteParts["cluster"];
-  /** Removes a node from the cluster for good. */
+  /** Permanently removes a node from the cluster. */
   readonly removeNode: (id: number) => Promise<void>;
-  /** Answers the requests for `/ui`. `closing` ends those that stay open. */
+  /** Handles requests to `/ui`. `closing` is aborted at shutdown to end open streams. */
   readonly dashboard?: (request: IncomingMessage, response: ServerResponse, closing: AbortSignal) => void;
-  /** Undefined: without TLS. */
+  /** Omit to serve plain HTTP. */
   readonly credentials?: Credentials | undefined;
   readonly limits?: HttpLimits;
 }
 
-/** A server that listens. */
+/** A running HTTP server. */
 export class HttpServer {
   readonly #app: ReturnType<typeof makeApp>;
   readonly #clock: Clock;
@@ -67,7 +67,7 @@ export class HttpServer {
     this.#waiting = waiting;
   }
 
-  /** Rejects with `KRON_LISTEN_FAILED`. */
+  /** Starts the server. Rejects with `KRON_LISTEN_FAILED`. */
   static async listen(parts: HttpServerParts, address: NetworkAddress): Promise<HttpServer> {
     const { api, gate, audit, clock, logger, credentials, limits = httpLimits } = parts;
     const tally = new RequestTally();
@@ -89,7 +89,7 @@ export class HttpServer {
       makeServer: (handle) => {
         const server = makeServer(withDashboard(handle, parts, waiting), credentials, limits);
         limitEachAddress(server, limits.connectionsPerAddressMax, (address) =>
-          logger.warn({ address }, "An address has the maximum number of connections, and gets no more"),
+          logger.warn({ address }, "Connection limit reached for an address; rejecting its new connections"),
         );
         server.on("connection", (socket: Socket) => {
           connections.add(socket);
@@ -107,19 +107,22 @@ export class HttpServer {
     return new HttpServer(app, clock, waiting, connections);
   }
 
-  /** The address on which it listens. */
+  /** The bound address. */
   get address(): NetworkAddress {
     const { address, port } = this.#app.server.address() as AddressInfo;
     return { host: address, port };
   }
 
-  /** Uses new keys and certificates for new connections. Throws if they are invalid. */
+  /** Switches to new TLS credentials for new connections. Throws if they're invalid. */
   renew(credentials: Credentials): void {
     const server = this.#app.server as unknown as { setSecureContext(options: object): void };
     server.setSecureContext(tlsOptions(credentials));
   }
 
-  /** Accepts no more connections, answers waiting requests, and gives the others `graceMs` to end; then it closes their connections. */
+  /**
+   * Stops accepting connections and ends long polls and streams. Other requests get `graceMs` to finish before their connections are
+   * closed.
+   */
   async close(graceMs: number): Promise<void> {
     this.#waiting.close();
     const end = (): void => {
@@ -131,7 +134,7 @@ export class HttpServer {
   }
 }
 
-/** The dashboard has a handler of its own, which is the same on a server as elsewhere. */
+/** Routes `/ui` around Fastify, so the dashboard uses the same handler here as everywhere else. */
 function withDashboard(
   handle: RequestListener,
   { dashboard }: HttpServerParts,
@@ -150,18 +153,18 @@ function listenFailed({ host, port }: NetworkAddress, cause: unknown): KronError
   const why = messageOf(cause);
   return new KronError("KRON_LISTEN_FAILED", `Cannot listen on ${host}:${port}: ${why}`, {
     cause,
-    hint: "Another server may listen there: stop it, or choose another port with --http",
+    hint: "Another server may be using that port. Stop it, or choose another port with --http",
   });
 }
 
-/** What the app needs. */
+/** Dependencies of `makeApp`. */
 interface AppParts extends RouteParts {
   readonly makeServer: (handle: (request: IncomingMessage, response: ServerResponse) => void) => Server;
 }
 
-/** The largest body; Kron for Python had the same limit. */
+/** The request body limit, which matches Kron for Python's. */
 export const bodyBytesMax = 2 * 1024 * 1024;
-/** Enough for any encoded name. */
+/** Long enough for any URL-encoded ID. */
 const paramCharsMax = 2_000;
 
 const pathPatterns = Object.values(routes).map(({ method, path }) => ({
@@ -169,7 +172,7 @@ const pathPatterns = Object.values(routes).map(({ method, path }) => ({
   pattern: new RegExp(`^${path.replaceAll(".", "\\.").replace(/:\w+/g, "[^/]+")}$`),
 }));
 
-/** Creates the app. It does not listen yet. */
+/** Creates the Fastify app without starting it. */
 function makeApp(parts: AppParts): FastifyInstance {
   const app = fastify({
     logger: false,
@@ -178,7 +181,7 @@ function makeApp(parts: AppParts): FastifyInstance {
     bodyLimit: bodyBytesMax,
     routerOptions: { maxParamLength: paramCharsMax },
     serverFactory: parts.makeServer,
-    // The server itself answers invalid requests.
+    // `makeServer` already responds to malformed HTTP.
     clientErrorHandler: () => undefined,
     frameworkErrors: (error, _request, reply) => void refuse(reply, refusalOf(error)),
   });
@@ -186,7 +189,7 @@ function makeApp(parts: AppParts): FastifyInstance {
   const validator = new Validator();
   for (const name of Object.keys(routes)) new ServedRoute(parts, validator, name as HttpName).serve(app);
   app.addHook("onRequest", (request, _reply, done) => {
-    // Without a valid token, a caller does not learn which paths exist.
+    // Authenticate 404s too, so unauthenticated clients can't probe for paths.
     done(request.is404 ? admit(parts.gate, request, undefined).refusal : undefined);
   });
   app.setNotFoundHandler((request, reply) => refuse(reply, notFound(request)));
@@ -198,7 +201,7 @@ function makeApp(parts: AppParts): FastifyInstance {
   return app;
 }
 
-/** The refusal of a request without a route. If the path has other methods, it names them. */
+/** Returns a 404, or a 405 with an `Allow` header if the path supports other methods. */
 function notFound({ url }: FastifyRequest): Refusal {
   const [path = ""] = url.split("?", 1);
   const methods = pathPatterns.filter(({ pattern }) => pattern.test(path)).map(({ method }) => method);
@@ -206,14 +209,14 @@ function notFound({ url }: FastifyRequest): Refusal {
   return new Refusal(405, { error: "method not allowed" }, { allow: methods.join(", ") });
 }
 
-/** A payload can have 28 levels, and the request around it adds a few. */
+/** A payload can nest 28 levels deep, and the request envelope adds a few more. */
 const depthMax = 64;
-/** Each takes about 56 bytes of memory, and as few as 3 bytes of a body. A payload can have up to 262,000. */
+/** Each array or object costs about 56 bytes of memory but as little as 3 bytes of body. A valid payload can have up to 262,000. */
 const containersMax = 300_000;
 
 /**
- * Makes `app` accept JSON in valid UTF-8. It refuses members that would change a prototype, and integers that would be rounded. An empty
- * body counts as none.
+ * Installs a strict JSON body parser. It rejects invalid UTF-8, prototype pollution, and integers that would lose precision. An empty body
+ * is treated as no body.
  */
 function readJson(app: FastifyInstance): void {
   app.removeAllContentTypeParsers();
@@ -221,9 +224,9 @@ function readJson(app: FastifyInstance): void {
   app.addContentTypeParser("application/json", { parseAs: "buffer" }, (request, body, done) => {
     const bytes = body as Buffer;
     if (bytes.length === 0) done(null, undefined);
-    else if (!isUtf8(bytes)) done(new Refusal(400, { error: "the body is not UTF-8" }));
+    else if (!isUtf8(bytes)) done(new Refusal(400, { error: "the body isn't valid UTF-8" }));
     else if (isHostile(bytes))
-      done(new Refusal(400, { error: "the body has too many arrays and objects, or too deep ones" }));
+      done(new Refusal(400, { error: "the body has too many arrays and objects, or is nested too deeply" }));
     else {
       const text = bytes.toString("utf8");
       try {
@@ -237,7 +240,7 @@ function readJson(app: FastifyInstance): void {
   });
 }
 
-/** Whether the objects and arrays of a JSON text would take far more memory than the text. */
+/** Whether parsing this JSON would nest too deeply or take far more memory than the text itself. */
 function isHostile(bytes: Buffer): boolean {
   let depth = 0;
   let containers = 0;
@@ -265,7 +268,7 @@ function isHostile(bytes: Buffer): boolean {
 const quote = 0x22;
 const backslash = 0x5c;
 
-/** The end of the string that begins at `start`. A quote after an odd number of backslashes is part of it. */
+/** Returns the index of the quote that closes the string at `start`. A quote after an odd number of backslashes is escaped. */
 function endOfText(bytes: Buffer, start: number): number {
   for (let end = bytes.indexOf(quote, start + 1); end >= 0; end = bytes.indexOf(quote, end + 1)) {
     let first = end;

@@ -1,4 +1,6 @@
-/** The options, states, targets, errors and history of timers in the form that clients of Kron for Python expect. No other file converts them. Pure. */
+/**
+ * Converts timer options, states, targets, errors, and history to and from the formats that Kron for Python clients expect. Pure functions.
+ */
 
 import type { IncomingMessage } from "node:http";
 import type { RouteInput, RouteOutput } from "../../api/contract/routes.ts";
@@ -8,8 +10,8 @@ import { unreachable } from "../../primitives/assert.ts";
 import { noId, noSchedule, otherTenant, Refusal } from "./call.ts";
 
 /**
- * Whether a request is written as Kron for Python writes all of its requests, also a GET without a body. A missing `User-Agent` is not enough:
- * `node:http` and the `http.client` of Python send none either.
+ * Detects Kron for Python by the headers it always sends, including `Content-Length` on a GET. A missing `User-Agent` isn't enough, since
+ * `node:http` and Python's `http.client` don't send one either.
  */
 export function isFromPython({ method, headers }: IncomingMessage): boolean {
   return (
@@ -20,7 +22,7 @@ export function isFromPython({ method, headers }: IncomingMessage): boolean {
   );
 }
 
-/** The body of `POST /v1/timers` as that of any other request. Refuses one without an id, or with two. */
+/** Normalizes the body of `POST /v1/timers`. Throws if it has no ID or two conflicting ones. */
 export function fromPython({
   name,
   id = name,
@@ -31,14 +33,14 @@ export function fromPython({
   return {
     ...body,
     id,
-    // Kron for Python always sends a time zone, but only cron can use it.
+    // Kron for Python always sends a time zone, but it's valid only with `cron`.
     ...(body.cron !== undefined && { timezone }),
-    // There, zero attempts mean one.
+    // In Kron for Python, zero attempts means one.
     ...(body.maxAttempts === 0 && { maxAttempts: 1 }),
   };
 }
 
-/** The first words of errors in Kron for Python, by our code or message. */
+/** The prefixes Kron for Python puts on its error messages, keyed by our code or message. */
 const beginnings: ReadonlyMap<unknown, string> = new Map([
   ["KRON_CRON_INVALID", "invalid cron expression: "],
   ["KRON_DURATION_INVALID", "invalid cron expression: "],
@@ -48,18 +50,18 @@ const beginnings: ReadonlyMap<unknown, string> = new Map([
   [otherTenant().message, "IPC unavailable: "],
 ]);
 
-/** A refusal with the first words that Kron for Python had for it. */
+/** Adds the message prefix that Kron for Python uses for this error. */
 export function pythonRefusal({ status, body, headers }: Refusal): Refusal {
   const beginning = beginnings.get(body.error) ?? beginnings.get(body.code) ?? "";
   return new Refusal(status, { ...body, error: beginning + body.error }, headers);
 }
 
-/** The members of a timer that Kron for Python gets besides, or in place of, those of its view. */
+/** Returns the timer fields that are added or overridden for Kron for Python clients. */
 export function pythonMembers(row: TimerRow): Pick<TimerAnswer, "state" | "target" | "lastStatus"> {
   return { state: oldState(row.timer.state), target: viewTarget(row), lastStatus: latestEvent(row) };
 }
 
-/** Kron for Python had no state for a timer that waits for a worker or is completed. */
+/** Kron for Python has no waiting, completed, or missed state, so map those to the closest one. */
 function oldState(state: TimerState): TimerAnswer["state"] {
   switch (state) {
     case "scheduled":
@@ -84,7 +86,7 @@ function oldState(state: TimerState): TimerAnswer["state"] {
   }
 }
 
-/** The name of the latest event of the timer. */
+/** Infers the type of the timer's most recent event. */
 function latestEvent({ definition, timer: { state, runningCount, lastOutcome } }: TimerRow): string {
   if (runningCount > 0) return definition.target.kind === "task" ? "RUN_CLAIMED" : "RUN_STARTED";
   if (state === "retrying") return "RUN_RETRYING";
@@ -113,7 +115,7 @@ function viewTarget({ definition: { target }, timer: { id, payload = null } }: T
 type TimerEvent = RouteOutput<"timer.events">[number];
 type OwnEvent = Omit<TimerEvent, "timer" | "tenantId">;
 
-/** The events of `finished` occurrences, given newest first, and of `live` runs; the oldest first. */
+/** Reconstructs a timer's events, oldest first, from its `finished` occurrences (newest first) and `live` runs. */
 export function historyEvents(
   timer: TimerView,
   finished: readonly HistoryEntry[],
@@ -145,7 +147,7 @@ function ofOccurrence(item: HistoryEntry): OwnEvent[] {
 function ofFailure(runId: string, failure: AttemptView): OwnEvent[] {
   const { attempt, workerId, fencingToken, endedAtMs, durationMs, error, outcome } = failure;
   const own = { runId, attempt, workerId, fencingToken };
-  // The name of this event in Kron for Python.
+  // Kron for Python's name for this event.
   const end = outcome === "LOST" && workerId !== undefined ? "LEASE_EXPIRED" : outcome;
   return [
     { type: beginning(workerId), atMs: endedAtMs - durationMs, ...own },

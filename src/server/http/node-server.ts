@@ -1,6 +1,6 @@
 /**
- * The HTTP or HTTPS server of Node, with limits on everything that a stranger could make large or slow. The limits apply while a request
- * arrives, not while it waits for work or events.
+ * Creates the underlying Node.js HTTP or HTTPS server, with limits on everything an unauthenticated client could make large or slow. The
+ * timeouts apply while a request is being received, not while it waits for work or events.
  */
 
 import { lookup } from "node:dns/promises";
@@ -20,28 +20,28 @@ import type { UnauthenticatedLimits } from "../../system/net/unauthenticated-con
 import { pause } from "../../system/waiting.ts";
 import { ConnectionLimits } from "./connection-limits.ts";
 
-/** Keys and certificates, in PEM. */
+/** TLS keys and certificates, in PEM format. */
 export interface Credentials extends Pick<SecureContextOptions, "key" | "cert" | "ca"> {
-  /** Whether clients need a certificate that one of `ca` has signed. */
+  /** Whether clients must present a certificate signed by `ca` (mutual TLS). */
   readonly requiresClient: boolean;
 }
 
-/** The limits of a server. */
+/** Size, time, and connection limits for a server. */
 export interface HttpLimits {
   readonly headerBytesMax: number;
   readonly headersMax: number;
-  /** Time for all headers to arrive, from the start of the connection. */
+  /** The timeout for receiving all headers. */
   readonly headersMs: number;
-  /** Time for a whole request to arrive. */
+  /** The timeout for receiving an entire request. */
   readonly requestMs: number;
-  /** Time between two requests of a connection. */
+  /** The keep-alive timeout between requests. */
   readonly idleMs: number;
   readonly handshakeMs: number;
   readonly connectionsMax: number;
-  /** The most connections of one address. Those of this machine are not limited, as they may come from a proxy for all clients. */
+  /** Loopback connections are exempt, since they may come from a proxy that serves every client. */
   readonly connectionsPerAddressMax: number;
   readonly unauthenticated: UnauthenticatedLimits;
-  /** How often the times are checked. */
+  /** How often timeouts are checked. */
   readonly lookEveryMs: number;
 }
 
@@ -59,7 +59,7 @@ export const httpLimits: HttpLimits = {
   lookEveryMs: 1_000,
 };
 
-/** An error of the parser, with the bytes that it could not read. */
+/** An HTTP parser error, with the packet that caused it. */
 type ParseError = NodeJS.ErrnoException & { readonly rawPacket?: Buffer };
 
 type Handle = (request: IncomingMessage, response: ServerResponse) => void;
@@ -69,7 +69,7 @@ const refusals: Readonly<Record<string, readonly [status: string, error: string]
   ERR_HTTP_REQUEST_TIMEOUT: ["408 Request Timeout", "the request took too long to arrive"],
 };
 
-/** Creates a server that calls `handle` for each request. With `credentials` it speaks TLS 1.3. */
+/** Creates a server that calls `handle` for each request. With `credentials`, it requires TLS 1.3. */
 export function makeServer(handle: Handle, credentials: Credentials | undefined, limits = httpLimits): Server {
   const { headersMax, handshakeMs, connectionsMax } = limits;
   const options = serverOptions(limits);
@@ -84,7 +84,7 @@ export function makeServer(handle: Handle, credentials: Credentials | undefined,
       ? createServer(options, take)
       : secureServer({ ...options, ...tlsOptions(credentials), handshakeTimeout: handshakeMs }, take);
   markOwnServer(server);
-  // With a limit, Node would silently drop further headers.
+  // Node silently drops headers beyond its own limit, so disable that and enforce ours above.
   server.maxHeadersCount = 0;
   server.maxConnections = connectionsMax;
   server.on("connection", (socket) => connections.onConnection(socket));
@@ -111,8 +111,8 @@ function serverOptions({ headerBytesMax, headersMs, requestMs, idleMs, lookEvery
 }
 
 /**
- * Closes new connections of an address that already has `max`, so that one address cannot take them all. `onRefused` is called once for an
- * address, until all its connections are closed.
+ * Closes new connections from an address that already has `max`, so one client can't use them all. `onRefused` is called once per address,
+ * and not again until all of its connections have closed.
  */
 export function limitEachAddress(server: NetServer, max: number, onRefused: (address: string) => void): void {
   const open = new Map<string, { count: number; isReported: boolean }>();
@@ -136,26 +136,26 @@ export function limitEachAddress(server: NetServer, max: number, onRefused: (add
   });
 }
 
-/** The options of a TLS server with `credentials`. */
+/** Returns the TLS server options for `credentials`. */
 export function tlsOptions({ key, cert, ca, requiresClient }: Credentials): TlsOptions {
   const own = { key, cert, ...(ca !== undefined && { ca }) };
   return { ...own, minVersion: "TLSv1.3", requestCert: requiresClient, rejectUnauthorized: requiresClient };
 }
 
 function secureServer(options: SecureServerOptions, take: Handle): Server {
-  // A server of `node:https` has the same methods as one of `node:http`, but the types do not say so.
+  // An HTTPS server has the same methods as an HTTP server, but the types don't reflect that.
   return createSecureServer(options, take) as unknown as Server;
 }
 
 function refuseHeaders(response: ServerResponse): void {
-  const body = JSON.stringify({ error: "there are too many headers" });
+  const body = JSON.stringify({ error: "too many headers" });
   const headers = { "content-type": "application/json", "content-length": body.length, connection: "close" };
   response.writeHead(431, headers).end(body);
 }
 
 /**
- * Clients of Kron for Python do not encode the names of timers in URLs. Node's parser refuses such a URL if the name has spaces or is not ASCII.
- * Returns the request with its URL encoded, if it arrived completely, has no body, and ends its connection.
+ * Kron for Python clients don't URL-encode timer names, so Node's parser rejects names with spaces or non-ASCII characters. Returns the
+ * request with its URL encoded, provided it's complete, has no body, and has `Connection: close`.
  */
 function withEncodedUrl({ code, rawPacket }: ParseError): Buffer | undefined {
   if (code === undefined || !urlFaults.has(code) || rawPacket === undefined) return undefined;
@@ -166,10 +166,10 @@ function withEncodedUrl({ code, rawPacket }: ParseError): Buffer | undefined {
   return isWhole && encoded !== url ? Buffer.from(`GET ${encoded}${rest}`, "latin1") : undefined;
 }
 
-/** The errors of the parser for bytes that are not ASCII, and for a space within the URL. */
+/** The parser's error codes for non-ASCII bytes and spaces in a URL. */
 const urlFaults: ReadonlySet<string> = new Set(["HPE_INVALID_URL", "HPE_INVALID_CONSTANT"]);
 
-/** A connection that delivers `request`. Its answer goes to `socket`. */
+/** Returns a fake connection that delivers `request` and writes the response to `socket`. */
 function replay(request: Buffer, socket: Socket): Duplex {
   const connection = new Duplex({
     read: () => undefined,
@@ -186,59 +186,59 @@ function replay(request: Buffer, socket: Socket): Duplex {
   return connection;
 }
 
-/** Refuses invalid bytes with JSON, and closes the connection, because the start of the next request is unknown. */
+/** Responds to malformed HTTP with a JSON error and closes the connection, since there's no way to find the next request. */
 function refuseBytes(error: NodeJS.ErrnoException, socket: Duplex): void {
   if (error.code === "ECONNRESET" || !socket.writable) return void socket.destroy();
-  const [status, text] = refusals[error.code ?? ""] ?? ["400 Bad Request", "the request is not valid HTTP"];
+  const [status, text] = refusals[error.code ?? ""] ?? ["400 Bad Request", "malformed HTTP request"];
   const body = JSON.stringify({ error: text });
   const head = `HTTP/1.1 ${status}\r\ncontent-type: application/json\r\ncontent-length: ${body.length}\r\n`;
   socket.end(`${head}connection: close\r\n\r\n${body}`);
 }
 
-/** The IP address of a host. Rejects with `KRON_LISTEN_FAILED`. */
+/** Resolves a host name to an IP address. Rejects with `KRON_LISTEN_FAILED`. */
 export async function resolveHost(host: string): Promise<string> {
   try {
     return (await lookup(host)).address;
   } catch (cause) {
-    const message = `Expected "${host}" to be a host name or address, but it cannot be resolved`;
+    const message = `Cannot resolve host "${host}"`;
     throw new KronError("KRON_LISTEN_FAILED", message, { cause });
   }
 }
 
-/** Whether only this machine can reach an IP address. */
+/** Whether `ip` is a loopback address. */
 export function isLoopback(ip: string): boolean {
   const plain = ip.toLowerCase().replace(/^::ffff:/, "");
   return plain === "::1" || (isIPv4(plain) && plain.startsWith("127."));
 }
 
-/** Throws `KRON_LISTEN_FAILED` if tokens would cross a network without encryption and the user has not allowed that. */
+/** Throws `KRON_LISTEN_FAILED` if tokens would cross the network unencrypted and the user hasn't opted in. */
 export function checkIsPrivate(ip: string, isEncrypted: boolean, isInsecure: boolean): void {
   if (isEncrypted || isInsecure || isLoopback(ip)) return;
-  const message = `Expected TLS for ${ip}, as others on the network could read tokens`;
+  const message = `Listening on ${ip} requires TLS, because others on the network could read tokens`;
   throw new KronError("KRON_LISTEN_FAILED", message, {
-    hint: "Give --tls-cert and --tls-key, listen on 127.0.0.1, or add --insecure if you trust the network",
+    hint: "Pass --tls-cert and --tls-key, listen on 127.0.0.1, or add --insecure if you trust the network",
   });
 }
 
-// Answers with 503 and `Retry-After` while a server opens its directory again, so that clients wait for it.
+// While a server reopens its data directory, a placeholder responds with 503 and `Retry-After` so that clients wait.
 
 const retryAfterSeconds = 1;
 /**
- * The process is blocked while its directory opens. Before the server closes, it uses this many turns to accept and answer the requests of
- * that time.
+ * Opening the directory blocks the event loop. Before closing, the placeholder yields this many times to serve the requests that queued up
+ * meanwhile.
  */
 const answeringTurns = 5;
 const pauseMs = 5;
-/** Time for open requests before their connections are closed. */
+/** The grace period for open requests at close. */
 const closingMs = 200;
 const notNow = JSON.stringify({
-  error: "this node loads the state of its cluster",
+  error: "this node is loading the cluster's state",
   code: "KRON_NODE_BEHIND",
-  hint: "Send the request to another node, or again in a moment",
+  hint: "Try another node, or retry in a moment",
 });
 const healthy = JSON.stringify({ status: "ok" });
 
-/** Answers each request with 503, and health checks with 200. */
+/** A placeholder server that returns 200 for `/healthz` and 503 for everything else. */
 export class UnavailableServer {
   readonly #server: Server;
   readonly #clock: Clock;
@@ -248,7 +248,7 @@ export class UnavailableServer {
     this.#clock = clock;
   }
 
-  /** Listens on the address of the server. Rejects with errors of the system. */
+  /** Starts listening. Rejects with the underlying system error. */
   static async listen(
     { host, port }: NetworkAddress,
     credentials: Credentials | undefined,
@@ -257,12 +257,12 @@ export class UnavailableServer {
     const server = makeServer(answer, credentials);
     server.listen(port, host);
     await once(server, "listening");
-    // This server must not keep the process running if the directory cannot be opened.
+    // Don't keep the process alive if the directory fails to open.
     server.unref();
     return new UnavailableServer(server, clock);
   }
 
-  /** Answers the open requests, and frees the address. */
+  /** Serves any queued requests, then releases the port. */
   async close(): Promise<void> {
     for (let turn = 0; turn < answeringTurns; turn += 1) await pause(this.#clock, pauseMs);
     const closed = once(this.#server, "close");
@@ -285,27 +285,27 @@ function answer({ url }: IncomingMessage, response: ServerResponse): void {
   response.end(body);
 }
 
-// Keys and certificates in files. They are read again when they change, because tools that renew certificates only replace the files. The
-// files are checked every few seconds: file watchers miss renamed and mounted files.
+// TLS credentials are reloaded when their files change, because renewal tools simply replace the files. We poll every few seconds, since
+// file watchers miss renames and mounted files.
 
-/** The paths of the files. */
+/** Paths to the TLS files. */
 export interface CredentialFiles {
   readonly certPath: string;
   readonly keyPath: string;
-  /** The certificates of the authorities for client certificates. */
+  /** The CA bundle used to verify client certificates. */
   readonly caPath: string | undefined;
   readonly requiresClient: boolean;
 }
 
 const lookEveryMs = 5_000;
 
-/** What the checks need. */
+/** Dependencies for polling the files. */
 interface CredentialTools {
   readonly clock: Clock;
   readonly logger: Logger;
 }
 
-/** Reads the files. Throws `KRON_TLS_INVALID` if one is missing or invalid, or if they do not fit together. */
+/** Reads the TLS files. Throws `KRON_TLS_INVALID` if one is missing or invalid, or if the key doesn't match the certificate. */
 export function readCredentials({ certPath, keyPath, caPath, requiresClient }: CredentialFiles): Credentials {
   try {
     const credentials = {
@@ -318,17 +318,17 @@ export function readCredentials({ certPath, keyPath, caPath, requiresClient }: C
     return credentials;
   } catch (cause) {
     const why = messageOf(cause);
-    const message = `Expected a certificate and its key in ${certPath} and ${keyPath}: ${why}`;
+    const message = `Cannot load the TLS certificate ${certPath} and key ${keyPath}: ${why}`;
     throw new KronError("KRON_TLS_INVALID", message, {
       cause,
-      hint: "Both are PEM; the certificate comes first in its file, followed by those of its authorities",
+      hint: "Both files must be PEM, with the server's certificate first, followed by any intermediates",
     });
   }
 }
 
 /**
- * Calls `renew` with the contents of the files when they have changed, until the returned function is called. Invalid files are logged, and
- * the old contents stay in use.
+ * Calls `renew` whenever the files change, and returns a function that stops watching. If the new files are invalid, logs an error and
+ * keeps the old credentials.
  */
 export function watchCredentials(
   files: CredentialFiles,
@@ -346,8 +346,8 @@ export function watchCredentials(
 }
 
 /**
- * Returns a function that gives the current contents, for code that needs a certificate for each connection. It checks the files at most
- * every few seconds. Throws like `readCredentials` at first; later the old contents stay in use.
+ * Returns a getter for the current credentials, for code that needs them per connection. It checks the files at most every few seconds. The
+ * initial load throws like `readCredentials`; after that, invalid files leave the old credentials in use.
  */
 export function currentCredentials(files: CredentialFiles, { clock, logger }: CredentialTools): () => Credentials {
   let current = readCredentials(files);
@@ -366,25 +366,25 @@ export function currentCredentials(files: CredentialFiles, { clock, logger }: Cr
   };
 }
 
-/** A check of the files, which calls `renew` if they have changed since the last check. */
+/** Returns a function that calls `renew` if the files have changed since its last call. */
 function lookAt(files: CredentialFiles, renew: (credentials: Credentials) => void, logger: Logger): () => void {
   let seen = stampOf(files);
   return () => {
     const stamp = stampOf(files);
-    // Two files are replaced one after the other, so they may fit together at the next check.
+    // The certificate and key are replaced separately, so a mismatch now may be resolved by the next check.
     if (stamp !== seen) {
       try {
         renew(readCredentials(files));
-        logger.info({ certificate: files.certPath }, "The certificate was renewed");
+        logger.info({ certificate: files.certPath }, "Reloaded the TLS certificate");
       } catch (error) {
-        logger.error({ err: error }, "The new certificate cannot be used, so the old one stays in use");
+        logger.error({ err: error }, "Cannot load the new TLS certificate; still using the old one");
       }
       seen = stamp;
     }
   };
 }
 
-/** A text that changes when one of the files is replaced or written. */
+/** Returns a fingerprint that changes whenever one of the files is modified or replaced. */
 function stampOf({ certPath, keyPath, caPath }: CredentialFiles): string {
   return [certPath, keyPath, ...(caPath === undefined ? [] : [caPath])].map(stampOfFile).join(" ");
 }

@@ -1,4 +1,4 @@
-/** Serves one route: everything that all routes have in common before and after their handler. */
+/** The request pipeline shared by all routes: admission, validation, forwarding to the leader, auditing, and serialization. */
 
 import { Readable } from "node:stream";
 import { Ajv, type ErrorObject, type ValidateFunction } from "ajv";
@@ -29,14 +29,14 @@ import { admit, confirm, type GateParts, type Passes } from "./gate.ts";
 import { isFromPython, pythonRefusal } from "./kron-python.ts";
 import type { RequestTally } from "./server-handlers.ts";
 
-/** The parts that all routes need. */
+/** Dependencies shared by all routes. */
 export interface RouteParts {
   readonly gate: GateParts;
   readonly passes: Passes;
   readonly handlers: Handlers<HttpName>;
-  /** Resolves when this node has every change that was acknowledged before. */
+  /** Resolves once this node has applied every change acknowledged before the call. */
   readonly caughtUp: () => Promise<void>;
-  /** Undefined without a cluster. */
+  /** Undefined outside a cluster. */
   readonly cluster: Pick<ClusterControl, "request" | "answerRequests"> | undefined;
   readonly audit: AuditLog;
   readonly tally: RequestTally;
@@ -52,17 +52,17 @@ interface Query {
 
 type AnyCall = Omit<Call<HttpName>, "input"> & { readonly input: object };
 
-/** The leader's answer to a forwarded request. */
+/** The leader's response to a forwarded request. */
 interface Forwarded {
   readonly answer?: unknown;
   readonly refusal?: ConstructorParameters<typeof Refusal>;
 }
 
 const json = "application/json; charset=utf-8";
-/** How long a forwarded poll waits for work. A call between nodes fails after 30 s. */
+/** Caps a forwarded long poll, because calls between nodes time out after 30 seconds. */
 const forwardedMsMax = 20_000;
 
-/** A route of the app. */
+/** Serves one route. */
 export class ServedRoute {
   readonly #parts: RouteParts;
   readonly #name: HttpName;
@@ -82,7 +82,7 @@ export class ServedRoute {
     this.#checkBody = validator.body(route.body && jsonSchemaOf(route.body.json));
   }
 
-  /** Adds the route to `app`. */
+  /** Registers the route with `app`. */
   serve(app: FastifyInstance): void {
     const { id, method, path, mediaType, byLeader } = this.#route;
     if (byLeader) this.#parts.cluster?.answerRequests(id, (text, signal) => this.#answerNode(text, signal));
@@ -100,7 +100,7 @@ export class ServedRoute {
     });
   }
 
-  /** Decides about the request before its body is read. */
+  /** Admits or rejects the request before its body is read. */
   #letIn(request: FastifyRequest): Refusal | undefined {
     const { gate, passes } = this.#parts;
     const { identity, refusal } = admit(gate, request, this.#route);
@@ -115,10 +115,10 @@ export class ServedRoute {
     const { consistency, forward = false } = (request.query ?? {}) as Query;
     if (this.#route.isFresh && consistency !== "stale") await this.#parts.caughtUp();
     const pass = this.#admitted.get(request) as Pass;
-    // The body may have come long after the headers.
+    // Recheck the token, since the body may have arrived long after the headers.
     confirm(pass);
     const answer = (await this.#handleOrForward(this.#call(request, reply, pass), forward)) ?? null;
-    // A change that was made is answered, and a stream checks the pass itself.
+    // Recheck again before sending data. A change that has already been applied is always acknowledged, and streams do their own checks.
     const hasEffect = this.#route.kind === "change" && !(this.#route.audit === "work" && isNoWork(answer));
     if (!hasEffect && !(answer instanceof Readable)) confirm(pass);
     await this.#audit(request, answer);
@@ -126,17 +126,17 @@ export class ServedRoute {
     if (next !== undefined) reply.header("link", nextLink(request.url, next));
     if (gaps?.prunedUntilMs !== undefined) reply.header("kron-pruned-until-ms", gaps.prunedUntilMs);
     if (gaps?.isDamaged) reply.header("kron-history-damaged", "true");
-    // Clients of Kron for Python close the connection, and cannot read chunks.
+    // Kron for Python clients can't read chunked encoding, but they do read until the connection closes.
     if (request.headers.connection === "close") reply.raw.removeHeader("transfer-encoding");
     return send(reply, 200, payload, this.#route.mediaType);
   }
 
   #handle(call: AnyCall): unknown {
-    // The type follows from the name, but the compiler cannot follow it for a name that is a parameter.
+    // The name determines the handler's type, but TypeScript can't correlate the two here.
     return (this.#parts.handlers[this.#name] as (call: AnyCall) => unknown)(call);
   }
 
-  /** With `forward=true`, the handler runs on the leader. This node still checks the token, writes the audit log and answers. */
+  /** With `forward=true`, a follower runs the handler on the leader. It still authenticates, audits, and responds itself. */
   async #handleOrForward(call: AnyCall, isForwarded: boolean): Promise<unknown> {
     const { cluster } = this.#parts;
     try {
@@ -147,11 +147,11 @@ export class ServedRoute {
     const { caller, input, ...asked } = call;
     const { waitMs } = input as { readonly waitMs?: number };
     const text = JSON.stringify({ ...asked, input: { ...input, waitMs: waitMs && Math.min(waitMs, forwardedMsMax) } });
-    // A caller that has left, or has lost its token, gets no work.
+    // Don't claim work for a client that has disconnected or lost its token.
     const signal = this.#route.audit === "work" ? caller.signal : undefined;
     const led = await cluster.request(this.#route.id, text, signal).catch((error: unknown) => {
       if (signal?.aborted !== true) throw error;
-      throw caller.pass.refusal() ?? new Refusal(503, { error: "the request was given up" }, {}, null);
+      throw caller.pass.refusal() ?? new Refusal(503, { error: "the request was aborted" }, {}, null);
     });
     if (signal !== undefined) confirm(caller.pass);
     const { answer, refusal } = JSON.parse(led as string) as Forwarded;
@@ -159,7 +159,7 @@ export class ServedRoute {
     return answer;
   }
 
-  /** Runs the handler for another node, which has checked the request. Both ways it is JSON, as over HTTP. */
+  /** Runs the handler for a request that another node has validated and forwarded. Both directions use JSON, as over HTTP. */
   async #answerNode(text: unknown, signal: AbortSignal): Promise<string> {
     const asked = JSON.parse(text as string) as Omit<AnyCall, "caller">;
     const nothing = (): undefined => undefined;
@@ -196,7 +196,7 @@ export class ServedRoute {
     return { identity, tenant: tenantOf(identity, named), input, nulls, isPython, caller };
   }
 
-  /** Records the request in the audit log. For changes it resolves when the record is on disk, or the disk has refused it. */
+  /** Audits a successful request. For changes, waits until the record is on disk or the write has failed. */
   async #audit(request: FastifyRequest, answer: unknown): Promise<void> {
     const { audit } = this.#parts;
     const kind = this.#route.audit;
@@ -205,11 +205,11 @@ export class ServedRoute {
     if (kind === "change") await audit.flushed();
   }
 
-  /** Logs errors that are faults of the server. */
+  /** Converts an error to a response, and logs it if it's a server error. */
   #refusalOf(error: unknown): Refusal {
     const refusal = refusalOf(error);
     if (refusal.status >= 500 && !(error instanceof Refusal))
-      this.#parts.logger.error({ err: error, route: this.#route.id }, "A request failed");
+      this.#parts.logger.error({ err: error, route: this.#route.id }, "Request failed");
     return refusal;
   }
 
@@ -234,7 +234,7 @@ export class ServedRoute {
   }
 }
 
-/** Sends a refusal as JSON. */
+/** Sends an error response as JSON. */
 export function refuse(reply: FastifyReply, { status, body, headers }: Refusal): FastifyReply {
   return send(reply.headers(headers), status, JSON.stringify(body));
 }
@@ -257,12 +257,12 @@ function tenantOf({ tenant }: Identity, named: string | undefined): Tenant | und
   return tenant;
 }
 
-/** Whether the answer to a poll has no run. */
+/** Whether a poll returned no runs. */
 function isNoWork(answer: unknown): boolean {
   return answer === null || (answer as { readonly runs?: readonly unknown[] }).runs?.length === 0;
 }
 
-/** The text or stream to send, and the cursor of the next page. */
+/** A serialized response body and its pagination metadata. */
 interface Sent {
   readonly payload: string | Readable;
   readonly next?: string | undefined;
@@ -280,13 +280,13 @@ function sentOf(answer: unknown, { answer: schema, mediaType }: Route, pass: Pas
   return { payload: jsonText(schema, items), next, gaps };
 }
 
-/** An application may have put a bigint into a payload. It is sent as digits, so that one payload does not make a whole list fail. */
+/** Serializes a response. A bigint in a payload is sent as a string, so that one payload can't break a whole list. */
 function jsonText(schema: Schema<unknown>, answer: unknown): string {
   const value = toJson(schema, answer);
   try {
     return JSON.stringify(value);
   } catch {
-    // A replacer is slow, so it is used only now.
+    // A replacer is slow, so use it only as a fallback.
     return JSON.stringify(value, (_, member: unknown) => (typeof member === "bigint" ? String(member) : member));
   }
 }
@@ -299,7 +299,8 @@ async function* arrayText(
   let before = "[";
   for await (const page of pages) {
     if (page.length === 0) continue;
-    // The client decides how long the list takes. After the first page, an error cuts the connection.
+    // A slow client can stretch this out indefinitely, so recheck the token for each page. After the first page, an error aborts the
+    // connection.
     confirm(pass);
     yield before + jsonText(schema, page).slice(1, -1);
     before = ",";
@@ -307,7 +308,7 @@ async function* arrayText(
   yield before === "[" ? "[]" : "]";
 }
 
-/** The header `Link` for the page after that of `url` (RFC 8288). */
+/** Builds the `Link` header for the next page (RFC 8288). */
 function nextLink(url: string, next: string): string {
   const [path = "", query] = url.split("?", 2);
   const parameters = new URLSearchParams(query);
@@ -315,23 +316,26 @@ function nextLink(url: string, next: string): string {
   return `<${path}?${parameters}>; rel="next"`;
 }
 
-/** Throws a `Refusal` with the first error. In a query, it also converts numbers and flags, and makes a list of a single item. */
+/**
+ * Throws a `Refusal` describing the first validation error. Query checks also coerce numbers, booleans, and single values to arrays, in
+ * place.
+ */
 type Check = (value: unknown) => void;
 
-// Formats are only documentation. In an enum, `null` stands beside its type.
+// Formats are only for documentation, and nullable enums use union types.
 const shared = { strict: true, allowUnionTypes: true, validateFormats: false, strictTypes: false } as const;
 
-/** Creates checks from schemas. */
+/** Creates validators from JSON schemas. */
 export class Validator {
   readonly #strict = new Ajv(shared);
   readonly #reading = new Ajv({ ...shared, coerceTypes: "array" });
 
-  /** Refuses with 422, like Kron for Python. Without a schema, only an empty object or no body is valid. */
+  /** Rejects with 422, like Kron for Python. Without a schema, the body must be absent or an empty object. */
   body(schema: JsonSchema = noMembers): Check {
     return checkWith(this.#strict, schema, 422, "the body");
   }
 
-  /** Refuses with 400. */
+  /** Rejects with 400. */
   query(schema: JsonSchema): Check {
     return checkWith(this.#reading, schema, 400, "the query");
   }
@@ -339,7 +343,7 @@ export class Validator {
 
 const noMembers: JsonSchema = { type: "object", properties: {}, additionalProperties: false };
 
-/** A schema is compiled when it is first needed, because most servers use only a few routes. */
+/** Compiles the schema on first use, because most servers use only a few routes. */
 function checkWith(ajv: Ajv, schema: JsonSchema, status: number, what: string): Check {
   let isValid: ValidateFunction | undefined;
   return (value = {}) => {
@@ -360,11 +364,11 @@ function wrong(
   const where = place === "" ? what : `${place} in ${what}`;
   if (typeof unknown !== "string") {
     const allowed: unknown = first?.params.allowedValues;
-    const hint = Array.isArray(allowed) && { hint: `Write one of ${allowed.filter((one) => one !== null).join(", ")}` };
+    const hint = Array.isArray(allowed) && { hint: `Use one of ${allowed.filter((one) => one !== null).join(", ")}` };
     const error = `${where} ${first?.message ?? "is not valid"}`;
     return new Refusal(status, { error, code: "KRON_OPTION_INVALID", ...hint });
   }
   const hint = place === "" ? optionHint(unknown, new Set(Object.keys(schema.properties as JsonSchema))) : undefined;
-  const error = `${where} has a member that is not known: ${JSON.stringify(unknown.slice(0, 60))}`;
+  const error = `${where} has an unknown field: ${JSON.stringify(unknown.slice(0, 60))}`;
   return new Refusal(status, { error, code: "KRON_OPTION_INVALID", ...(hint !== undefined && { hint }) });
 }

@@ -1,4 +1,4 @@
-/** The routes of the server itself: its health, its metrics, its cluster, its OpenAPI document and its stream of events. */
+/** Server-level routes: health, metrics, cluster membership, the OpenAPI document, and the event stream. */
 
 import { Readable } from "node:stream";
 import { jsonSchemaOf, toJson } from "../../api/contract/json-codec.ts";
@@ -30,15 +30,15 @@ import type { CancelWait, Clock } from "../../ports.ts";
 import { KronError } from "../../primitives/errors.ts";
 import { type Handlers, type Pass, Refusal } from "./call.ts";
 
-/** What the handlers need. */
+/** Dependencies of `serverHandlers`. */
 export interface ServerFacts {
   readonly api: ServerApi;
   readonly clock: Clock;
   readonly nodeId: string;
-  /** The server's address for other machines, as `host:port`. */
+  /** The address advertised to other machines, as `host:port`. */
   readonly httpAddress: string | undefined;
   readonly version: string;
-  /** Removes the node with this number from the cluster for good. */
+  /** Permanently removes a node from the cluster. */
   readonly removeNode: (id: number) => Promise<void>;
   readonly figures: () => HttpFigures;
 }
@@ -51,7 +51,7 @@ const roles: Readonly<Record<ApiStatus["role"], "Leader" | "Follower" | "Learner
 
 type ServerRoute = Extract<HttpName, `server.${string}` | `cluster.${string}` | `runtime.${string}` | "events">;
 
-/** Handlers of the server itself, its cluster and its events. */
+/** Creates the handlers for the server, cluster, and event routes. */
 export function serverHandlers(facts: ServerFacts): Handlers<ServerRoute> {
   const { api, clock, nodeId, httpAddress = null, version, figures, removeNode } = facts;
   return {
@@ -65,10 +65,10 @@ export function serverHandlers(facts: ServerFacts): Handlers<ServerRoute> {
     "server.openapi": () => openApiDocument(version),
     async events({ tenant, input, caller }) {
       const { type, timerId: name, after: since = caller.lastEventId } = input;
-      // The reader may have events of another node that this one does not have yet. Without a leader, it continues anyway, because browsers
-      // do not connect again after a refusal.
+      // The client may have seen events on another node that this one hasn't applied yet. If there's no leader, carry on anyway, because
+      // browsers don't reconnect after an error response.
       if (since !== undefined) await api.caughtUp().catch(() => undefined);
-      // Unknown names match no event.
+      // Unknown types simply match nothing.
       const types = type === undefined ? undefined : (type.split(",") as ApiEventType[]);
       const stream = new EventStream({ api, clock, pass: caller.pass }, { tenant, types, name, since });
       if (caller.signal.aborted) stream.finish();
@@ -106,15 +106,15 @@ export function serverHandlers(facts: ServerFacts): Handlers<ServerRoute> {
       };
     },
     "cluster.join"() {
-      // A node is identified by its disk, which only the node itself can read.
-      throw new KronError("KRON_CONFLICT", "A node can only join by itself", {
-        hint: "Start it with `kron server join <address>`, with the address of any node",
+      // A node's identity is stored on its disk, so only the node itself can join.
+      throw new KronError("KRON_CONFLICT", "Nodes can't be added through the API", {
+        hint: "Run `kron server join <address>` on the new node, with the address of any cluster member",
       });
     },
     async "cluster.leave"({ input: { nodeId } }) {
-      // A wrong number would remove another node for good.
+      // Parse strictly, since a misread ID would permanently remove the wrong node.
       const id = /^\D*\d+$/.test(nodeId) ? digitsOf(nodeId) : null;
-      if (id === null) throw new KronError("KRON_OPTION_INVALID", `Expected the number of a node, got ${nodeId}`);
+      if (id === null) throw new KronError("KRON_OPTION_INVALID", `Expected a numeric node ID, got ${nodeId}`);
       await removeNode(id);
       return { left: true };
     },
@@ -125,7 +125,7 @@ export function serverHandlers(facts: ServerFacts): Handlers<ServerRoute> {
   };
 }
 
-/** The number of a node in Kron for Python: the digits of its name. */
+/** Derives a numeric node ID the way Kron for Python does, from the digits in the node's name. */
 function digitsOf(nodeId: string): number | null {
   const digits = Number(nodeId.replace(/\D/g, "") || Number.NaN);
   return Number.isSafeInteger(digits) ? digits : null;
@@ -133,23 +133,23 @@ function digitsOf(nodeId: string): number | null {
 
 const json = "application/json";
 const refusals: Readonly<Record<string, string>> = {
-  400: "The request cannot be done, for instance because of a wrong cron expression or an old fencing token",
-  401: "There is no valid token",
-  403: "The token does not have the role",
-  404: "There is no such timer or run",
-  409: "The state does not allow the change, or another node is the leader: `leader_http` has its address",
-  413: "The body is too large",
-  415: "The body is not JSON",
-  421: "The name in `Host` is not a name of the server",
-  422: "A member of the body is missing, unknown or of a wrong type",
-  429: "Too many requests; `Retry-After` says how long to wait",
-  431: "The headers are too large, or too many",
-  500: "An internal error of the server",
-  503: "Try again later; `Retry-After` says how long to wait",
-  504: "The leader was lost before it answered: the change may have been made or not",
+  400: "Invalid request, such as a malformed cron expression or a stale fencing token",
+  401: "Missing or invalid token",
+  403: "The token doesn't have the required role",
+  404: "Timer or run not found",
+  409: "The change conflicts with the current state, or this node isn't the leader (see `leader_http`)",
+  413: "Request body too large",
+  415: "The request body isn't JSON",
+  421: "The `Host` header doesn't match this server",
+  422: "A field in the body is missing, unknown, or has the wrong type",
+  429: "Too many requests; retry after the delay in `Retry-After`",
+  431: "Too many headers, or headers too large",
+  500: "Internal server error",
+  503: "Temporarily unavailable; retry after the delay in `Retry-After`",
+  504: "The leader was lost before it responded, so the change may or may not have been applied",
 };
 
-/** The document (OpenAPI 3.1) for a server of this version. */
+/** Builds the OpenAPI 3.1 document. */
 function openApiDocument(version: string): JsonSchema {
   const paths: Record<string, Record<string, unknown>> = {};
   for (const route of Object.values(routes)) {
@@ -158,7 +158,11 @@ function openApiDocument(version: string): JsonSchema {
   }
   return {
     openapi: "3.1.0",
-    info: { title: "Kron", version, description: "Durable timers, and the workers that execute their runs" },
+    info: {
+      title: "Kron",
+      version,
+      description: "Durable cron and background jobs: the HTTP API for clients and workers",
+    },
     components: {
       securitySchemes: { token: { type: "http", scheme: "bearer" } },
       schemas: { Refusal: jsonSchemaOf(refusal.json) },
@@ -169,7 +173,7 @@ function openApiDocument(version: string): JsonSchema {
 }
 
 function operation(route: Route): JsonSchema {
-  const { id, role, summary, body, answer, mediaType = json, method } = route;
+  const { id, role, summary, body, answer, mediaType = json } = route;
   const refused = Object.entries(refusals).filter(([status]) => body !== undefined || !["413", "415"].includes(status));
   return {
     operationId: id,
@@ -184,7 +188,7 @@ function operation(route: Route): JsonSchema {
     }),
     responses: {
       200: {
-        description: method === "GET" ? "The answer" : "Done",
+        description: "Success",
         content: { [mediaType]: { schema: jsonSchemaOf(answer.json) } },
       },
       ...Object.fromEntries(refused.map(([status, description]) => [status, refusalAnswer(description)])),
@@ -212,23 +216,23 @@ function refusalAnswer(description: string): JsonSchema {
   return { description, content: { [json]: { schema: { $ref: "#/components/schemas/Refusal" } } } };
 }
 
-// Server-sent events (WHATWG HTML, section 9.2). The stream reads the feed only as fast as its reader does. A reader that is too slow
-// misses events and gets their number, and does not delay others.
+// Server-sent events (WHATWG HTML, section 9.2). The stream pulls from the feed only as fast as the client reads. A slow client misses
+// events and is told how many, without holding up anyone else.
 
-/** How often something is sent, so that proxies and readers see that the connection works. */
+/** The heartbeat interval, which shows proxies and clients that the connection is alive. */
 const beatMs = 15_000;
-/** A reader that reads nothing for this many beats counts as gone. */
+/** A client that reads nothing for this many heartbeats is disconnected. */
 const idleBeatsMax = 4;
 
-/** What a stream needs. */
+/** Dependencies of `EventStream`. */
 export interface EventStreamParts {
   readonly api: ServerApi;
   readonly clock: Clock;
-  /** Says whether the reader may still see events. */
+  /** Used to recheck the client's token before each send. */
   readonly pass: Pick<Pass, "refusal">;
 }
 
-/** Sends events until the reader disconnects or loses its rights. */
+/** Streams events until the client disconnects or its token is no longer valid. */
 export class EventStream extends Readable {
   readonly #parts: EventStreamParts;
   readonly #feed: EventFeed;
@@ -241,7 +245,7 @@ export class EventStream extends Readable {
     this.#parts = parts;
     this.#feed = parts.api.events(query, () => this.#pass());
     this.#cancelBeat = this.#nextBeat();
-    // Sent at once, so that the reader knows when the feed begins.
+    // Send the position immediately, so the client knows where its feed starts.
     this.push(`retry: 1000\n${positionText(this.#feed.position())}`);
   }
 
@@ -257,10 +261,10 @@ export class EventStream extends Readable {
     done(error);
   }
 
-  /** Ends the stream properly, so that the reader connects again. */
+  /** Ends the stream cleanly, so the client reconnects. */
   finish(): void {
     if (this.destroyed || this.readableEnded) return;
-    // No event may follow the end.
+    // Prevent any push after the end of the stream.
     this.#hasRoom = false;
     this.#feed.close();
     this.push(null);
@@ -275,7 +279,7 @@ export class EventStream extends Readable {
   }
 
   #send(text: string): void {
-    // The reader gets the reason when it connects again.
+    // The client will get the error when it reconnects.
     if (this.#parts.pass.refusal() !== undefined) {
       this.finish();
       return;
@@ -296,30 +300,30 @@ export class EventStream extends Readable {
   }
 }
 
-/** One event. A reader sends its `id` as `Last-Event-ID` when it connects again. */
+/** Formats an event. Clients send its `id` back as `Last-Event-ID` when they reconnect. */
 function eventText(one: ApiEvent): string {
   return `id: ${one.id}\nevent: ${one.type}\ndata: ${JSON.stringify(toJson(event, one))}\n\n`;
 }
 
-/** The number of events that the reader has missed. */
+/** Formats the `LOST` event, which tells the client how many events it missed. */
 function lostText({ lostCount: count, isExact }: TakenEvents): string {
   return `event: LOST\ndata: ${JSON.stringify(isExact ? { count } : { count, is_exact: false })}\n\n`;
 }
 
-/** The reader's position in the feed, without an event. It continues there when it connects again. */
+/** Formats a message that only updates the client's resume position. */
 function positionText(position: string | undefined): string {
   return position === undefined ? ":\n\n" : `id: ${position}\n\n`;
 }
 
-// The metrics of a server: those of its runtime, and those of its requests. docs/operations/metrics.md lists them.
+// Prometheus metrics for the scheduler and the HTTP server. See docs/operations/metrics.md.
 
-/** Figures of the HTTP server. */
+/** HTTP server stats. */
 interface HttpFigures {
   readonly requests: RequestTally;
   readonly connections: number;
 }
 
-/** The text for Prometheus: everything, or only what belongs to a tenant. */
+/** Renders metrics in the Prometheus text format, restricted to `tenant` if there is one. */
 async function serverMetrics(
   api: ServerApi,
   own: HttpFigures,
@@ -334,24 +338,28 @@ async function serverMetrics(
   return metricsText([
     ...roleMetrics(state === "ready", role === "leader"),
     ...metrics,
-    counter("kron_http_requests_total", "Requests by route and status.", own.requests.counts),
-    histogram("kron_http_request_seconds", "Requests that do not wait for work.", own.requests.seconds.read()),
-    gauge("kron_http_connections", "Open connections.", own.connections),
+    counter("kron_http_requests_total", "HTTP requests by route and status.", own.requests.counts),
+    histogram(
+      "kron_http_request_seconds",
+      "HTTP request duration, excluding worker polls and event streams.",
+      own.requests.seconds.read(),
+    ),
+    gauge("kron_http_connections", "Open HTTP connections.", own.connections),
     ...processMetrics(startedAtMs),
   ]);
 }
 
 const boundsSeconds = [0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 5] as const;
-/** Requests that wait for something say nothing about the speed of the server. */
+/** Long polls and streams would skew the latency histogram. */
 const waiting: ReadonlySet<string> = new Set([routes["worker.poll"].id, routes.events.id]);
 
 /** Counts requests by route and status. */
 export class RequestTally {
   readonly #counts = new Map<string, { readonly route: string; readonly status: number; count: number }>();
-  /** The durations of requests that did not wait for something. */
+  /** Request durations, excluding worker polls and event streams. */
   readonly seconds = new Buckets(boundsSeconds);
 
-  /** Counts a request. `route` is its name in the OpenAPI document, or `none`. */
+  /** Records a request. `route` is its OpenAPI operation ID, or `none` if no route matched. */
   add(route: string, status: number, tookMs: number): void {
     const key = `${route} ${status}`;
     const counted = this.#counts.get(key);
@@ -360,7 +368,7 @@ export class RequestTally {
     if (!waiting.has(route)) this.seconds.add(tookMs / 1_000);
   }
 
-  /** The counts with their labels. */
+  /** The counts as labeled samples. */
   get counts(): readonly Sample[] {
     return [...this.#counts.values()].map(({ route, status, count }) => ({
       labels: { route, status: String(status) },

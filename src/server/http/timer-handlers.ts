@@ -1,6 +1,6 @@
 /**
- * Handlers of timers, jobs and runs. They add the tenant of the request, and the targets that its token may use. The operations do the rest, as
- * on the socket. An operation without a form of its own needs no code here.
+ * Route handlers for timers, jobs, and runs. They scope each request to its tenant and to the target kinds its token may use, then call the
+ * same operations as the socket API. An operation needs its own handler here only if its HTTP format differs.
  */
 
 import { camelName } from "../../api/contract/json-codec.ts";
@@ -22,15 +22,16 @@ import { fromPython, historyEvents, pythonMembers } from "./kron-python.ts";
 
 type TimerRoute = Extract<HttpName, ImplementedName | `timer.${string}`>;
 
-/** A large page ends early, because the process does nothing else while it is written as JSON. */
+/** Pages are cut short at this size, because serializing one blocks the event loop. */
 const pageBytesMax = 1024 * 1024;
-/** Larger payloads are left out of lists, unless the client asks for them. */
+/** Larger payloads are omitted from lists unless the client requests them. */
 const payloadBytesMax = 4 * 1024;
 
-/** Creates the handlers. */
+/** Creates the handlers for the timer, job, and run routes. */
 export function timerHandlers(api: ServerApi, clock: Clock): Handlers<TimerRoute> {
   const find = (tenant: Tenant | undefined, id: string) => api.ask("timer.get", { id: idOf(tenant, id), orNull: true });
-  // Modules, commands and requests run with the rights of the server, which can read the data of every tenant.
+  // Module, command, and HTTP targets run with the server's privileges and could read any tenant's data, so only a global admin may use
+  // them.
   const targetsOf = (identity: Identity) => api.targets.filter((kind) => kind === "task" || isOwner(identity));
   const scheduled = async ({ timerId: id, action }: OutputOf<"timer.schedule">, isPython: boolean) => {
     const row = (await api.ask("timer.get", { id })) as TimerRow;
@@ -128,24 +129,24 @@ export function timerHandlers(api: ServerApi, clock: Clock): Handlers<TimerRoute
 
 function answerOf(row: TimerRow, isPython: boolean): TimerAnswer {
   const { timer } = row;
-  // The payload is sent once.
+  // The payload is already a top-level field, so don't repeat it in `options`.
   const options = timer.options.payload === undefined ? timer.options : { ...timer.options, payload: undefined };
   return { ...timer, options, ...(isPython && pythonMembers(row)) } as unknown as TimerAnswer;
 }
 
-/** The id in the log. No timer has the empty id, so a request cannot reach another tenant. */
+/** Returns the tenant-qualified ID. A name that could reach another tenant maps to the empty ID, which matches nothing. */
 function idOf(tenant: Tenant | undefined, name: string): string {
   return lookupId(tenant ?? null, name) ?? "";
 }
 
-/** The tenant of the token or query. The body may repeat it, or name one if they do not. */
+/** Returns the tenant from the token or query, falling back to the body's. Throws if they conflict. */
 function tenantFor(tenant: Tenant | undefined, body: Pick<TimerBody, "tenantId">): Tenant {
   const named = body.tenantId ?? undefined;
   if (named !== undefined && tenant !== undefined && named !== tenant) throw otherTenant();
   return tenant ?? named ?? null;
 }
 
-/** The tenant and the states of a list. */
+/** Builds the tenant and state filters for a list. */
 function filterOf<State>(
   tenant: Tenant | undefined,
   { state, allTenants = true }: { readonly state?: State | undefined; readonly allTenants?: boolean | undefined },
@@ -153,7 +154,7 @@ function filterOf<State>(
   return { tenant: tenant ?? (allTenants ? undefined : ""), state: state === undefined ? undefined : [state] };
 }
 
-/** The first page of a list. One more item than `limit` shows whether there is another page. */
+/** Returns the first page of a list. Fetches one extra item to detect whether there's another page. */
 async function pageOf<Name extends ListName, Sent>(
   api: ServerApi,
   name: Name,
@@ -170,7 +171,7 @@ async function* itemsOf<Item>(first: Page<Item>, others: AsyncIterable<Page<Item
   for await (const { items } of others) yield items;
 }
 
-/** Who starts a run: the token, whatever the request says. A name in the request is added. */
+/** Attributes a manual run to the token. A name in the request is appended, but can't replace it. */
 function startedBy({ actor }: Identity, input: object): { readonly by: string } {
   const { by } = input as { readonly by?: string };
   return { by: by === undefined ? `token ${actor}` : `token ${actor} for ${by}` };

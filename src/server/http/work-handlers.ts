@@ -1,4 +1,4 @@
-/** The routes by which workers claim runs, and report how they ended. */
+/** The routes that workers use to claim runs and report results. */
 
 import { toJson } from "../../api/contract/json-codec.ts";
 import type { HttpName, RouteOutput } from "../../api/contract/routes.ts";
@@ -13,14 +13,14 @@ import { readTaskName } from "../../core/options/target-options.ts";
 import { readTaskLimit } from "../../core/policy/task-limit.ts";
 import { type Handlers, type Pass, refusedReport } from "./call.ts";
 
-/** Workers of Kron for Python give up after 20 seconds, and treat that as an error. */
+/** Kron for Python workers time out after 20 seconds and treat that as an error. */
 const waitMsUnlessGiven = 15_000;
 
 type WorkRoute = Exclude<Extract<HttpName, `run.${string}` | `worker.${string}`>, ImplementedName>;
 
-/** Handlers of workers and their reports. */
+/** Creates the handlers for the worker routes. */
 export function workHandlers(api: ServerApi): Handlers<WorkRoute> {
-  /** Ends one attempt. Throws if the report is refused. */
+  /** Reports one attempt's result. Throws if the report is rejected. */
   const end = async (tenant: Tenant | undefined, workerId: string, report: Report): Promise<{ readonly ok: true }> => {
     const [result] = await api.report(workerId, tenant, [report]);
     if (result?.ok === false) throw refusedReport(result.reason ?? "not-active");
@@ -56,7 +56,7 @@ export function workHandlers(api: ServerApi): Handlers<WorkRoute> {
       if (claims.length > 0) caller.onUndelivered(() => void giveBack(api, wish, claims));
       const answer = toJson(claimsForm, { runs: claims }) as RouteOutput<"worker.poll">;
       if (max !== undefined) return answer;
-      // Workers of Kron for Python ask for one run, and expect `timer`, and null for no payload.
+      // Kron for Python workers claim one run at a time. They expect a `timer` field, and a null `payload` if there is none.
       const [run] = (answer as { readonly runs: readonly object[] }).runs;
       return run === undefined ? null : ({ timer: claims[0]?.timerId, payload: null, ...run } as typeof answer);
     },
@@ -70,7 +70,7 @@ export function workHandlers(api: ServerApi): Handlers<WorkRoute> {
   };
 }
 
-/** Claims runs for a worker. The request may have waited for a minute. If the worker has gone, or its token was revoked, it gets none. */
+/** Long-polls for runs. If the worker disconnected or its token was revoked during the wait, releases them and returns none. */
 async function claimRuns(api: ServerApi, wish: ClaimRequest, pass: Pass): Promise<readonly Claim[]> {
   const claims = await api.claim(wish);
   if (claims.length === 0 || (!wish.signal.aborted && pass.refusal() === undefined)) return claims;
@@ -78,9 +78,9 @@ async function claimRuns(api: ServerApi, wish: ClaimRequest, pass: Pass): Promis
   return [];
 }
 
-/** Releases runs that the worker never received, so that others can have them at once. */
+/** Releases runs that the worker never received, so other workers can claim them immediately. */
 async function giveBack(api: ServerApi, { workerId, tenant }: ClaimRequest, claims: readonly Claim[]): Promise<void> {
   const released = claims.map(({ runId, fencingToken }) => ({ outcome: "released", runId, fencingToken }) as const);
-  // If this fails, the runs are free when their leases end.
+  // If this fails, the runs become available when their leases expire.
   await api.report(workerId, tenant, released).catch(() => undefined);
 }
