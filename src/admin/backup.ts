@@ -1,4 +1,4 @@
-/** Writes the state and history to a single backup file, and opens such files. */
+/** Writes the state and history to a single backup file, and opens and verifies such files. */
 
 import { createHash } from "node:crypto";
 import { createReadStream, rmSync } from "node:fs";
@@ -37,40 +37,40 @@ import { systemClock } from "../system/system.ts";
 import { TimeSlice } from "../system/time-slice.ts";
 import { checkThere } from "./presence.ts";
 
-/** Facts about the written file, after reading it back. */
+/** Describes a backup that has been written and verified. */
 export interface WrittenBackup {
-  /** The id of the directory's journal, in hexadecimal. */
+  /** The source journal's ID, in hex. */
   readonly source: string;
   readonly asOfEntry: number;
   readonly asOfMs: number;
   readonly timers: number;
   readonly unfinishedRuns: number;
   readonly bytes: number;
-  /** Why the newest snapshot was not used; undefined when it was, or there is none. */
+  /** Why the newest snapshot couldn't be used. Undefined if it was used or doesn't exist. */
   readonly snapshotCause: unknown;
-  /** Whether damaged history is missing. */
+  /** Whether some history was damaged and had to be left out. */
   readonly isInPart: boolean;
   readonly skipped: Skipped | undefined;
 }
 
 type BackupWatch = Required<Pick<ReadingWatch, "progress" | "withUncommitted">>;
 
-/** Facts about the source, to compare with the written file. */
+/** What we know about the source, for verifying the written file. */
 interface Source extends Pick<WrittenBackup, "snapshotCause" | "isInPart" | "skipped"> {
   readonly digest: string;
 }
 
-/** The most tries: a writer may keep changing the snapshot, or drop segments that were not read yet. */
+/** Bounds the retries, since a concurrent writer can keep replacing the snapshot or pruning segments before we read them. */
 const triesMax = 10;
-/** Tries with the newest snapshot; each consists of several. */
+/** Attempts that use the newest snapshot before falling back to the older one. Each attempt also retries internally. */
 const triesOfNewest = 1;
 
-/** Writes snapshot, journal and history as one plain file. Does not involve a runtime that uses the directory. */
+/** Backs up a data directory to one file. Safe while Kron is running, and doesn't contact the running process. */
 export function backUpDirectory(directory: string, path: string, watch: BackupWatch): Promise<WrittenBackup> {
   return publish(path, watch.progress, (unfinished) => writeSettled(directory, unfinished, watch));
 }
 
-/** Writes state and history that have already been read as one plain file. */
+/** Backs up state and history that have already been loaded. */
 export function backUpReading(reading: Readable, path: string, progress: Progress): Promise<WrittenBackup> {
   return publish(path, progress, (unfinished) => write(reading, unfinished, progress));
 }
@@ -82,7 +82,7 @@ async function publish(
   progress: Progress,
   writeTo: (path: string) => Promise<Source>,
 ): Promise<WrittenBackup> {
-  // The file has another name until it was read back.
+  // Write under a temporary name, and rename only after verifying.
   const unfinished = `${path}.unfinished`;
   try {
     const written = await readBack(unfinished, await writeTo(unfinished), progress);
@@ -95,7 +95,7 @@ async function publish(
   }
 }
 
-/** The SHA-256 of the whole file, as `sha256sum` prints it. */
+/** Returns a file's SHA-256 in hex, as `sha256sum` prints it. */
 export async function hashFile(path: string, progress: Progress): Promise<string> {
   const hash = createHash("sha256");
   const file = createReadStream(path);
@@ -110,7 +110,7 @@ async function writeSettled(directory: string, path: string, watch: BackupWatch)
       const source = await writeOnce(directory, path, tries > triesOfNewest, watch);
       if (source !== undefined) return source;
     } catch (error) {
-      // A failed write would fail again.
+      // Retry only if the source changed under us. A failure to write the backup would just recur.
       const isChanged = isKronError(error, "KRON_SNAPSHOT_FAILED") && error.details?.path !== path;
       if (tries === triesMax || !isChanged) throw error;
     }
@@ -118,7 +118,7 @@ async function writeSettled(directory: string, path: string, watch: BackupWatch)
   }
 }
 
-/** Undefined if it must be tried again. */
+/** Returns undefined if the attempt needs to be retried. */
 async function writeOnce(
   directory: string,
   path: string,
@@ -141,20 +141,24 @@ async function writeOnce(
 }
 
 function tooFast(directory: string): KronError {
-  return new KronError("KRON_BACKUP_FAILED", `A runtime changed ${directory} each time while it was read`, {
-    hint: "Try again, or raise the runtime's options checkpoint and segmentSize",
-  });
+  return new KronError(
+    "KRON_BACKUP_FAILED",
+    `Cannot back up ${directory}: its files kept changing while they were being read`,
+    {
+      hint: "Try again, or increase the checkpoint and segmentSize options",
+    },
+  );
 }
 
 function requireWhole(directory: string, { reading, snapshot }: DirectoryReading): void {
-  // A restored directory has a snapshot, and no segment before its first start.
+  // A restored directory has a snapshot but no segments until it's first started.
   if (snapshot.file === undefined) checkThere(directory, reading);
   const { verdict } = reading;
   if (verdict.kind !== "corrupt") return;
   const { segment, offset, firstIndex, lastIndex, fault } = verdict;
-  const message = `Entries ${firstIndex} to ${lastIndex} cannot be read (${segment}:${offset}, ${fault}), so no backup was written`;
+  const message = `No backup was written: cannot read journal entries ${firstIndex} to ${lastIndex} (${segment}:${offset}, ${fault})`;
   throw new KronError("KRON_JOURNAL_CORRUPT", message, {
-    hint: "Run `kron doctor`; keep a copy of the directory, then restore an older backup or repair it",
+    hint: "Run `kron doctor`. Make a copy of the directory, then restore an older backup or repair the journal",
   });
 }
 
@@ -165,8 +169,8 @@ async function write(
 ): Promise<Source> {
   const { file } = snapshot;
   const uuid = file?.meta.uuid ?? reading.uuid;
-  // An entry was read, so the head of its segment was read too, and it has the id.
-  if (uuid === undefined) throw new KronError("KRON_BACKUP_FAILED", "Expected a journal with its id");
+  // Reading any entry also reads its segment's header, which contains the ID.
+  if (uuid === undefined) throw new KronError("KRON_BACKUP_FAILED", "Cannot determine the journal's ID");
   const clock = systemClock();
   let isInPart = false;
   const addHistory = async (batch: SnapshotBatch): Promise<void> => {
@@ -180,15 +184,15 @@ async function write(
   return { digest: digest(state), snapshotCause: snapshot.cause, isInPart, skipped: reading.skipped };
 }
 
-/** Puts all blocks into the backup. Resolves with false if some are damaged or missing. */
+/** Copies all history blocks into the backup. Resolves to false if any are damaged or missing. */
 async function putHistory(history: History, batch: SnapshotBatch, progress: Progress): Promise<boolean> {
   const { archive, recent, count } = history;
-  assert(archive !== undefined, "the history of files has an archive");
+  assert(archive !== undefined, "file-based history has an archive");
   const put = ({ header, bytes }: Block): void => {
     batch.put(blockKeyOf(seriesNames.indexOf(header.series), header.lastN), bytes);
     progress.add(bytes.length, "bytes");
   };
-  progress.begin("copying the history", "bytes");
+  progress.begin("copying history", "bytes");
   let isWhole = true;
   for await (const block of blocksOf(archive, recent.baseCount)) {
     if ("header" in block) put(block);
@@ -197,7 +201,7 @@ async function putHistory(history: History, batch: SnapshotBatch, progress: Prog
   recent.closeAll();
   for (const block of recent.waiting) put(deflatedNow(block));
   const note = await readDropNote(archive);
-  // A running runtime may have dropped rows that are newer than the backup. A restored directory will reuse their numbers.
+  // A running scheduler may have pruned rows newer than the backup. Clip those ranges, since a restored directory will reuse the numbers.
   const ranges = note.ranges
     .filter(({ firstN }) => firstN <= count)
     .map((range) => ({ ...range, lastN: Math.min(range.lastN, count) }));
@@ -210,7 +214,7 @@ async function readBack(path: string, source: Source, progress: Progress): Promi
   const { store, meta, state } = await openBackup(path, progress);
   try {
     if (digest(state) !== source.digest) {
-      throw new KronError("KRON_BACKUP_FAILED", "The backup does not have the same state as the directory");
+      throw new KronError("KRON_BACKUP_FAILED", "Backup verification failed: its state doesn't match the source");
     }
     return {
       source: hex(meta.uuid),
@@ -228,20 +232,20 @@ async function readBack(path: string, source: Source, progress: Progress): Promi
   }
 }
 
-// A store for backups. It reads from one store, and a checkpoint into it writes a plain file with everything from
-// there, including the new changes. The source is not changed.
+// A snapshot backend for backups. It reads through to the source, and a checkpoint into it writes a standalone file containing the source's
+// data plus the new changes. The source isn't modified.
 
 interface BackupStoreOptions {
   readonly disk: Disk;
   readonly clock: Clock;
-  /** The store to back up; undefined if nothing was ever written. The caller closes it. */
+  /** The snapshot to back up, or undefined if there has never been a checkpoint. The caller closes it. */
   readonly source: SnapshotStore | undefined;
-  /** Reports the bytes read from `source`. */
+  /** Tracks the bytes read from `source`. */
   readonly progress: Progress;
   readonly addHistory: (batch: SnapshotBatch) => Promise<void>;
 }
 
-/** Reads from `source`, and writes everything to a plain file at `path`, once. */
+/** Creates the backend. It supports a single write. */
 function backupStore(path: string, { disk, clock, source, progress, addHistory }: BackupStoreOptions): SnapshotStore {
   return {
     kind: "file",
@@ -252,7 +256,7 @@ function backupStore(path: string, { disk, clock, source, progress, addHistory }
       const writer = new PagesWriter(disk, path);
       try {
         await fill(writer);
-        // Not in slices, as a concurrent writer soon reuses the pages of these values.
+        // Copy without yielding, because a concurrent writer will soon reuse these pages.
         progress.begin("copying the snapshot", "bytes", source?.bytes);
         source?.visit(everything, (key, value) => {
           if (!writer.decides(textOfKey(key))) writer.put(key, value);
@@ -266,16 +270,16 @@ function backupStore(path: string, { disk, clock, source, progress, addHistory }
         throw error;
       }
     },
-    copyTo: () => Promise.reject(new Error("A backup is not copied")),
+    copyTo: () => Promise.reject(new Error("copyTo isn't supported for backups")),
     close: () => Promise.resolve(),
   };
 }
 
-// Opens a backup file and checks all of it: its checksums, and whether its content is consistent.
+// Opening a backup verifies all of it: both the checksums and the state's invariants.
 
 const exportStart = '{"kind":"export"';
 
-/** A checked backup. */
+/** A verified backup. */
 export interface OpenedBackup {
   /** The caller must close it. */
   readonly store: SnapshotStore;
@@ -283,22 +287,25 @@ export interface OpenedBackup {
   readonly state: State;
 }
 
-/** Reads and checks a backup. Rejects with `KRON_PATH_NOT_FOUND` if there is none, otherwise with `KRON_SNAPSHOT_…`. */
+/**
+ * Opens and verifies a backup. Rejects with `KRON_PATH_NOT_FOUND` if the file doesn't exist, `KRON_OPTION_INVALID` if it's an export, or a
+ * `KRON_SNAPSHOT_…` code if it's unusable.
+ */
 export async function openBackup(path: string, progress: Progress): Promise<OpenedBackup> {
   const found = nodeDisk.stat(path);
   if (found?.kind !== "file") {
-    const got = found === undefined ? "nothing is there" : "that is no plain file";
-    throw new KronError("KRON_PATH_NOT_FOUND", `Expected a backup at ${path}, ${got}`);
+    const got = found === undefined ? "file not found" : "not a regular file";
+    throw new KronError("KRON_PATH_NOT_FOUND", `Cannot open backup ${path}: ${got}`);
   }
   if (isExport(path)) {
-    const message = `Expected a backup at ${path}, got an export`;
-    throw new KronError("KRON_OPTION_INVALID", message, { hint: "`kron import` takes it" });
+    const message = `${path} is an export, not a backup`;
+    throw new KronError("KRON_OPTION_INVALID", message, { hint: "Use `kron import` to load it" });
   }
   progress.begin("reading the backup", "bytes");
   const store = await openFileStore(path, { disk: countedDisk(nodeDisk, progress), clock: systemClock() });
   try {
     const meta = readMeta(store);
-    if (meta === undefined) throw senseless(path, "it is empty");
+    if (meta === undefined) throw senseless(path, "it's empty");
     const state = new State();
     loadSnapshot(store, meta, state);
     const [problem] = checkState(state);
@@ -310,7 +317,7 @@ export async function openBackup(path: string, progress: Progress): Promise<Open
   }
 }
 
-/** Whether the file is an export instead: lines of JSON. */
+/** Whether the file is a JSON Lines export rather than a backup. */
 function isExport(path: string): boolean {
   const start = new Uint8Array(exportStart.length);
   const file = nodeDisk.openRead(path);
@@ -323,8 +330,8 @@ function isExport(path: string): boolean {
 }
 
 function senseless(path: string, what: string): KronError {
-  return new KronError("KRON_SNAPSHOT_CORRUPT", `The backup ${path} contradicts itself: ${what}`, {
-    hint: "Use another backup",
+  return new KronError("KRON_SNAPSHOT_CORRUPT", `The backup ${path} is corrupt: ${what}`, {
+    hint: "Use a different backup",
     details: { path },
   });
 }

@@ -1,4 +1,4 @@
-/** A data directory as `Storage`. Most commands only dial the socket, so the code that reads files is loaded on demand. */
+/** Implements `Storage` for a data directory. Most commands only use the socket, so the code that reads files is loaded on demand. */
 
 import { existsSync, realpathSync } from "node:fs";
 import type { RuntimeClient } from "../api/contract/operations.ts";
@@ -32,11 +32,11 @@ export class DirectoryStorage implements Storage {
       .catch((error: unknown) => {
         throw isKronError(error, "KRON_UNREACHABLE") || isGone(error) ? unreachable(dataDir, error) : error;
       });
-    // A copy of a directory has the same token, and may name the same port.
+    // A copied directory has the same token and may point to the same port, so check that we reached the right process.
     const actual = runtime.status.dataDir;
     if (realPath(actual) === realPath(dataDir)) return runtime;
     await runtime.client.close();
-    throw new KronError("KRON_IPC_FOREIGN", `Expected the runtime of this directory, got that of ${actual}`);
+    throw new KronError("KRON_IPC_FOREIGN", `Connected to the Kron process for a different data directory: ${actual}`);
   }
 
   async findRuntime(): Promise<DialedRuntime | undefined> {
@@ -89,7 +89,7 @@ export class DirectoryStorage implements Storage {
   }
 }
 
-/** Undefined if the directory was moved or removed. */
+/** Returns undefined if the directory has been moved or deleted. */
 function realPath(directory: string): string | undefined {
   return existsSync(directory) ? realpathSync(directory) : undefined;
 }
@@ -97,12 +97,16 @@ function realPath(directory: string): string | undefined {
 function unreachable(dataDir: string, cause: KronError): KronError {
   const pid = findLockHolder(dataDir);
   if (pid === undefined) {
-    return new KronError("KRON_UNREACHABLE", `No Kron runtime is running in ${dataDir}`, {
-      hint: "Start the application that uses this directory, or `kron runtime start`; or name another with --data-dir or KRON_HOME",
+    return new KronError("KRON_UNREACHABLE", `Kron isn't running in ${dataDir}`, {
+      hint: "Start your app or run `kron runtime start`. To use a different directory, set --data-dir or KRON_HOME",
     });
   }
-  return new KronError("KRON_UNREACHABLE", `Process ${pid} uses ${dataDir}, but does not answer: ${cause.message}`, {
-    cause,
-    hint: "A runtime with the option ipc: false accepts no commands; or it hangs",
-  });
+  return new KronError(
+    "KRON_UNREACHABLE",
+    `Process ${pid} is using ${dataDir} but isn't responding: ${cause.message}`,
+    {
+      cause,
+      hint: "It may be hung, or running with ipc: false, which disables CLI access",
+    },
+  );
 }

@@ -1,4 +1,4 @@
-/** The lines of `kron export`: a head, then each timer, followed by its history. docs/operations/backup.md describes them. */
+/** The `kron export` format: a header line, then each timer followed by its history. See docs/operations/backup.md. */
 
 import type { FinishedRun } from "../core/model/history.ts";
 import { Status } from "../core/model/outcome.ts";
@@ -10,10 +10,10 @@ import { viewRow } from "../engine/views.ts";
 import { hex } from "../journal/format/base.ts";
 import { taggedPayload } from "./payload-json.ts";
 
-/** The version of the format. It changes when older readers could misunderstand it. */
+/** The format version. Bump it whenever older readers could misinterpret an export. */
 export const exportFormat = 1;
 
-/** The status of a timer in an export, by its number in the state. */
+/** Maps each internal status code to its name in an export. */
 export const statusNames: readonly (readonly [number: number, name: string])[] = [
   [Status.ACTIVE, "active"],
   [Status.PAUSED, "paused"],
@@ -24,24 +24,24 @@ export const statusNames: readonly (readonly [number: number, name: string])[] =
   [Status.RUN_CANCELLED, "run-cancelled"],
 ];
 
-/** The facts in the first line. */
+/** Metadata for the header line. */
 export interface ExportSource {
   /** The version of the CLI's JSON output. */
   readonly version: number;
-  /** The journal's id. */
+  /** The journal's ID. */
   readonly uuid: Uint8Array | undefined;
   readonly nowMs: number;
   readonly hasHistory: boolean;
 }
 
-/** The parts of a timer's line that the export itself reads. */
+/** A timer's line. Only the fields that the exporter itself reads are typed. */
 export interface TimerLine {
-  /** Options with secrets that were left out. */
+  /** The options whose secrets were redacted. */
   readonly redacted?: readonly string[];
   readonly [name: string]: unknown;
 }
 
-/** The first line. */
+/** Builds the header line. */
 export function headLine(state: State, { version, uuid, nowMs, hasHistory }: ExportSource): object {
   return {
     kind: "export",
@@ -56,7 +56,7 @@ export function headLine(state: State, { version, uuid, nowMs, hasHistory }: Exp
   };
 }
 
-/** The line of the timer in `slot`. Without `withSecrets` it says which of its options are `[redacted]`. */
+/** Builds a timer's line. Unless `withSecrets` is set, secrets are replaced with `[redacted]` and listed in `redacted`. */
 export function timerLine(state: State, slot: number, withSecrets: boolean): TimerLine {
   const { timers, definitions } = state;
   const whole = definitions.get(timers.definition.get(slot));
@@ -82,7 +82,7 @@ export function timerLine(state: State, slot: number, withSecrets: boolean): Tim
   };
 }
 
-/** The line of one finished occurrence. */
+/** Builds the line for a finished occurrence. */
 export function historyLine(row: FinishedRun): object {
   const entry = { ...viewRow(row.timerId, row), timerId: row.timerId };
   const { result } = entry;

@@ -1,4 +1,4 @@
-/** Reads the lines of an export, with the same checks as for the options of `schedule`. All errors are collected. */
+/** Parses an export, validating each timer the same way `schedule` does. Collects errors instead of stopping at the first. */
 
 import type { TimerDefinition } from "../core/model/definition.ts";
 import { parseScopedId, reservedPrefix, scopedId, splitScopedId } from "../core/model/ids.ts";
@@ -13,24 +13,24 @@ import { parseExactJson } from "../primitives/exact-json.ts";
 import { exportFormat, statusNames } from "./export.ts";
 import { untaggedPayload } from "./payload-json.ts";
 
-/** A timer to be created. */
+/** A timer to create. */
 export interface ImportedTimer {
   readonly id: string;
-  /** The options of `schedule`. */
+  /** The options to pass to `schedule`. */
   readonly options: RawOptions;
-  /** The instant from which its schedule counts, so that its next due time is that of the export; undefined for now. */
+  /** The time to compute the schedule from, chosen so that the next due time matches the export's. Undefined means now. */
   readonly fromMs: number | undefined;
   readonly isPaused: boolean;
   readonly payloadBytes: number;
 }
 
-/** A line and its number, from 1. */
+/** A line and its 1-based line number. */
 export interface NumberedLine {
   readonly number: number;
   readonly text: string;
 }
 
-/** An error in a line. */
+/** An error on one line. */
 export interface LineProblem {
   readonly line: number;
   readonly message: string;
@@ -45,18 +45,18 @@ const timerNames: ReadonlySet<string> = new Set([
   ...["kind", "id", "status", "options", "anchorMs", "nextAtMs", "createdAtMs", "unfinishedRuns", "redacted"],
 ]);
 
-/** Reads the lines of an export, one after another. */
+/** Parses an export line by line. */
 export class ImportReader {
   readonly timers: ImportedTimer[] = [];
   readonly problems: LineProblem[] = [];
   problemCount = 0;
-  /** The number of ignored lines of history. */
+  /** History lines, which are ignored. */
   historyLines = 0;
-  /** The number of timers that had ended, which are not created. */
+  /** Timers that had already finished, which are skipped. */
   finishedTimers = 0;
-  /** The number of due times that differ by the time zone rules of this machine. */
+  /** Timers whose next due time differs under this machine's time zone rules. */
   moved = 0;
-  /** The time of the last entry in the export; undefined if it is not given. */
+  /** The time of the last log entry that the export reflects, if known. */
   #asOfMs: number | undefined;
   readonly #recurrences: Recurrences;
   readonly #lineOfId = new Map<string, number>();
@@ -76,16 +76,16 @@ export class ImportReader {
     }
   }
 
-  /** Call it once, after the last line. */
+  /** Call once, after the last line. */
   finish(): void {
     if (!this.#hasHead && this.problemCount === 0) {
-      this.#addProblem(1, 'Expected a first line of kind "export", got nothing');
+      this.#addProblem(1, 'The file is empty; expected a header line of kind "export"');
     }
     const expected = this.#timersExpected;
     if (expected === undefined || expected === this.#lineOfId.size || this.problemCount > 0) return;
     this.#addProblem(
       1,
-      `Expected ${expected} timers, as this line says, got ${this.#lineOfId.size}: the file is incomplete`,
+      `The file is incomplete: the header lists ${expected} ${expected === 1 ? "timer" : "timers"}, but the file has ${this.#lineOfId.size}`,
     );
   }
 
@@ -107,8 +107,8 @@ export class ImportReader {
 
   #takeHead({ format, timers, asOfMs }: RawOptions): void {
     if (format !== exportFormat) {
-      throw new KronError("KRON_OPTION_INVALID", `Expected an export of format ${exportFormat}, got another`, {
-        hint: "Use the version of Kron that wrote it, or a later one",
+      throw new KronError("KRON_OPTION_INVALID", `Unsupported export format (expected format ${exportFormat})`, {
+        hint: "Use the version of Kron that created the export, or a later one",
       });
     }
     if (timers !== undefined) this.#timersExpected = readCount(timers, "timers", 0, Number.MAX_SAFE_INTEGER);
@@ -127,7 +127,7 @@ export class ImportReader {
     const { definition, atMs, payloadBytes } = request;
     refuseRedacted(definition.target, "Fill it in, or export with --secrets");
     const before = this.#lineOfId.get(id);
-    if (before !== undefined) throw optionError("id", `Expected each timer once, line ${before} has the same id`);
+    if (before !== undefined) throw optionError("id", `Duplicate timer ID (first used on line ${before})`);
     this.#lineOfId.set(id, number);
     readTime(line.createdAtMs, "createdAtMs");
     if (unfinishedRuns !== undefined) readCount(unfinishedRuns, "unfinishedRuns", 0, Number.MAX_SAFE_INTEGER);
@@ -151,7 +151,7 @@ export class ImportReader {
     if (foundMs === nextAtMs) return nextAtMs - 1;
     // A `@reboot` timer has no next due time.
     if (foundMs === undefined) return undefined;
-    // The zone rules differ: the timer continues after the occurrences that the export knew.
+    // The time zone rules differ here, so resume after the last occurrence that the export accounts for.
     this.moved += 1;
     return Math.min(nextAtMs - 1, this.#asOfMs ?? nextAtMs);
   }
@@ -163,13 +163,13 @@ function parseLine(text: string): RawOptions {
     value = parseExactJson(text);
   } catch (error) {
     if (error instanceof KronError) throw error;
-    throw new KronError("KRON_OPTION_INVALID", `Expected JSON: ${(error as Error).message}`);
+    throw new KronError("KRON_OPTION_INVALID", `Invalid JSON: ${(error as Error).message}`);
   }
   if (isPlainObject(value)) return value;
-  throw new KronError("KRON_OPTION_INVALID", "Expected an object of JSON");
+  throw new KronError("KRON_OPTION_INVALID", "Expected a JSON object");
 }
 
-/** The times must agree with the schedule, and all due times must be instants that the log can store. */
+/** Checks that the timestamps are consistent with the schedule, and that every due time fits in the log's range. */
 function checkTimes(
   { schedule }: TimerDefinition,
   atMs: number | undefined,
@@ -177,7 +177,7 @@ function checkTimes(
   nextAtMs: number | undefined,
 ): void {
   if (atMs !== undefined && anchorMs !== undefined && anchorMs !== atMs) {
-    throw optionError("anchorMs", `Expected anchorMs to be the instant of at, ${atMs}, got ${anchorMs}`);
+    throw optionError("anchorMs", `Expected anchorMs to equal at (${atMs}), got ${anchorMs}`);
   }
   const periodMs = schedule.kind === "every" ? schedule.everyMs : schedule.kind === "after" ? schedule.afterMs : 0;
   if (anchorMs !== undefined && anchorMs + periodMs > instantMsMax) {
@@ -186,14 +186,14 @@ function checkTimes(
   if (nextAtMs === undefined) return;
   const onceMs = atMs ?? (schedule.kind === "after" && anchorMs !== undefined ? anchorMs + schedule.afterMs : nextAtMs);
   if (onceMs !== nextAtMs) {
-    throw optionError("nextAtMs", `Expected nextAtMs to be the one due time, ${onceMs}, got ${nextAtMs}`);
+    throw optionError("nextAtMs", `Expected nextAtMs to equal the job's due time (${onceMs}), got ${nextAtMs}`);
   }
   if (nextAtMs < periodMs) {
     throw optionError("nextAtMs", `Expected nextAtMs to be at least ${periodMs}, got ${nextAtMs}`);
   }
 }
 
-/** Milliseconds since 1970. An export writes null for none. */
+/** Parses a timestamp in epoch milliseconds. Exports use null for a missing value. */
 function readTime(value: unknown, what: string, min = 0): number | undefined {
   return value === undefined || value === null ? undefined : readCount(value, what, min, instantMsMax);
 }

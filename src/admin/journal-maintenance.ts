@@ -1,4 +1,4 @@
-/** Verifies, scans, repairs and compacts the journal of a data directory, without a runtime. */
+/** Offline operations on a data directory's journal: verify, scan, repair, and compact. */
 
 import type { DirectorySizes } from "../api/contract/results.ts";
 import { directorySizes } from "../api/handlers/served-runtime.ts";
@@ -27,12 +27,12 @@ import { type LockOptions, withLockedDirectory } from "./locked-directory.ts";
 import { type DirectoryOptions, retriedBesideWriter } from "./offline.ts";
 import { checkDirectory, checkThere } from "./presence.ts";
 
-/** The result of a verification. */
+/** The result of `verifyJournal`. */
 export interface VerifiedJournal extends Pick<Examined, "reading" | "snapshots" | "start"> {
   readonly records: number;
 }
 
-/** Checks every frame and snapshot, and whether a runtime could start from them. Rejects with `KRON_PATH_NOT_FOUND`. */
+/** Verifies every frame and snapshot, and whether Kron could start from them. Rejects with `KRON_PATH_NOT_FOUND`. */
 export async function verifyJournal(options: DirectoryOptions): Promise<VerifiedJournal> {
   checkDirectory(options.dataDir);
   const verified = await retriedBesideWriter(() => verify(options), isStale);
@@ -52,7 +52,7 @@ async function verify({ dataDir: directory, progress }: DirectoryOptions) {
     refuseLater(index, term, entry);
     records += entry.length - 1;
   });
-  // Whether journal and snapshots together have everything.
+  // Check that the journal and snapshots together cover every entry.
   const start = await judgeStart(context, found, { reading, baseIndex: 0, failedAt: 0 });
   return { reading, records, snapshots, start };
 }
@@ -60,7 +60,7 @@ async function verify({ dataDir: directory, progress }: DirectoryOptions) {
 /** Returns false to stop the scan. Entries in PostgreSQL have no `where`. */
 export type EntryVisitor = (index: number, term: number, entry: Entry, where?: EntryWhere) => boolean;
 
-/** How often a scan resumes after a writer has dropped the next segment. */
+/** How many times a scan resumes after a concurrent writer prunes the next segment. */
 const maxScanAttempts = 20;
 
 class ScanStopped extends Error {}
@@ -87,7 +87,7 @@ export function scanJournal(dataDir: string, from: number, visit: EntryVisitor):
   }
 }
 
-/** A record as JSON, with named fields and without secrets. */
+/** Converts a record to JSON, with named fields and secrets redacted. */
 export function recordJson(record: LogRecord): object {
   const [kind, ...values] = record;
   const fields = recordFields(kind) ?? [];
@@ -104,19 +104,19 @@ function ruleJson([definition, on, gatherMs, repeatMs, match, name]: NotifyRule)
   return { definition: definitionJson(definition), on, gatherMs, repeatMs, match, name };
 }
 
-/** A definition with names and without secrets, or the number of an earlier one. */
+/** Decodes and redacts a definition. A number refers to an earlier definition, and is returned as is. */
 function definitionJson(field: unknown): unknown {
   if (typeof field === "number") return field;
   try {
     return redactDefinition(decodeDefinition(field));
   } catch (error) {
-    // A definition that cannot be decoded is shown unchanged.
+    // Show an undecodable definition in its raw form.
     if (isKronError(error)) return field;
     throw error;
   }
 }
 
-/** Truncates a damaged journal before the damage, or without `acceptLoss` only reports what that would lose. */
+/** Truncates a damaged journal just before the damage. Without `acceptLoss`, only reports what would be lost. */
 export async function repairDirectory(
   dataDir: string,
   acceptLoss: boolean,
@@ -124,30 +124,30 @@ export async function repairDirectory(
   checkDirectory(dataDir);
   const clock = systemClock();
   const base = await readBase(dataDir, nodeDisk, clock);
-  // Checked first, so that no lock file is created in a directory without a journal, and nothing of a later version is cut.
+  // Read first, so we don't create a lock file in a directory with no journal, or truncate data written by a newer version.
   const reading = readJournal(dataDir, nodeDisk, refuseLater, { base });
   if (base === undefined) checkThere(dataDir, reading);
   return { ...repairJournal(dataDir, nodeDisk, { acceptLoss, clock, base }), snapshotIndex: base?.index ?? 0 };
 }
 
-/** The result of a compaction. */
+/** The result of `compactDirectory`. */
 export interface Compacted {
   readonly asOfEntry: number;
   readonly before: DirectorySizes;
   readonly after: DirectorySizes;
 }
 
-/** A directory to compact. */
+/** Options for `compactDirectory`. */
 export interface CompactOptions extends LockOptions {
-  /** Called if history was damaged. */
+  /** Called after an attempt to repair damaged history. */
   readonly onHistoryRestored: (restoredRows: number, lostRows: number) => void;
 }
 
-/** Compacts a directory under its lock, and restores damaged history. Rejects with `KRON_DIR_LOCKED` if a runtime has it. */
+/** Locks and compacts a directory, repairing damaged history where possible. Rejects with `KRON_DIR_LOCKED` if Kron is running there. */
 export async function compactDirectory(options: CompactOptions): Promise<Compacted> {
   const { dataDir } = options;
   const snapshots = storeKinds.flatMap((kind) => [snapshotPath(dataDir, kind), olderSnapshotPath(dataDir, kind)]);
-  // Checked first, so that no lock file is created in a directory without a journal.
+  // Check first, so we don't create a lock file in a directory with no journal.
   if (!snapshots.some((path) => nodeDisk.exists(path))) {
     const reading = readJournal(dataDir, nodeDisk, () => undefined, { from: Number.MAX_SAFE_INTEGER });
     checkThere(dataDir, reading);
@@ -157,10 +157,10 @@ export async function compactDirectory(options: CompactOptions): Promise<Compact
   return { asOfEntry, before, after: directorySizes(dataDir, nodeDisk) };
 }
 
-/** Resolves with the index of the snapshot. */
+/** Resolves to the new snapshot's index. */
 async function compact(options: CompactOptions, mayMend = true): Promise<number> {
   const { dataDir } = options;
-  // The options of the runtime are unknown here. So the kind of snapshot stays.
+  // We don't know the app's options, so keep the existing snapshot backend.
   const isPlain = nodeDisk.exists(snapshotPath(dataDir, "file")) && !nodeDisk.exists(snapshotPath(dataDir, "lmdb"));
   const more = { snapshot: isPlain ? "file" : "auto" } as const;
   try {
@@ -169,7 +169,7 @@ async function compact(options: CompactOptions, mayMend = true): Promise<number>
       async (opened, settings) => {
         if (mayMend && (await mendHistory(options, opened.history.recent.baseCount))) return undefined;
         const snapshots = keepSnapshots(dataDir, opened, settings);
-        // Nothing is proposed. The journal is only started to drop segments.
+        // Nothing is appended. The journal is started only so that it can prune segments.
         const ignore = (): void => undefined;
         opened.journal.start({ committed: ignore, settled: ignore, refused: ignore, failed: ignore });
         await snapshots.compact({ writeOffMissing: true });
@@ -178,12 +178,12 @@ async function compact(options: CompactOptions, mayMend = true): Promise<number>
       },
       more,
     );
-    // The files of history have changed, so they are opened again.
+    // If the repair changed the history files, reopen the directory and compact again.
     return index ?? (await compact(options, false));
   } catch (error) {
     if (!isKronError(error, "KRON_DIR_LOCKED")) throw error;
     throw new KronError(error.code, error.message, {
-      hint: "A runtime also compacts by itself. This one has no socket for commands, so stop it first",
+      hint: "Kron compacts automatically while it's running. This process doesn't accept CLI commands, so stop it to compact manually",
       cause: error,
       details: error.details,
     });
@@ -191,15 +191,15 @@ async function compact(options: CompactOptions, mayMend = true): Promise<number>
 }
 
 /**
- * If any of the first `count` rows of history are lost, writes all rows again that the journal still has. Resolves with whether it has
- * written. The caller has the lock.
+ * If any of the first `count` history rows are missing, rewrites every row that can be rebuilt from the journal. Resolves to whether it
+ * wrote anything. The caller must hold the lock.
  */
 async function mendHistory(
   { dataDir: directory, onHistoryRestored, progress }: CompactOptions,
   count: number,
 ): Promise<boolean> {
   const examine = () => examineHistory(new SegmentFiles({ directory, disk: nodeDisk, count }), count);
-  progress.begin("verifying the history", "");
+  progress.begin("verifying history", "");
   const before = await examine();
   if (before.missingRows === 0 && before.damaged.length === 0) return false;
   const replayed = await readByOlder(directory, nodeDisk, systemClock(), { progress, withHistory: true }, true);

@@ -1,4 +1,4 @@
-/** Opens a directory for changes: locks and recovers it as a start does, but runs nothing. */
+/** Opens a data directory for writing. It's locked and recovered as at startup, but no timers run. */
 
 import { checkKronOptions } from "../config/kron-options.ts";
 import { apply } from "../core/apply/apply.ts";
@@ -13,18 +13,15 @@ import { systemZones } from "../system/zone-source.ts";
 import type { DirectoryOptions } from "./offline.ts";
 import type { WritableState } from "./offline-client.ts";
 
-/** A problem that was handled while a directory was open. */
+/** A problem that was handled while opening or using the directory. */
 export type DirectoryNotice = JournalNotice | SnapshotNotice;
 
-/** A data directory to lock. */
+/** Options for locking a data directory. */
 export interface LockOptions extends Pick<DirectoryOptions, "dataDir" | "progress"> {
   readonly onNotice: (notice: DirectoryNotice) => void;
 }
 
-/**
- * Calls `work` with the data directory, which is created if it is missing, and closes it. Rejects with errors of journal and
- * snapshot.
- */
+/** Locks the data directory, creating it if necessary, calls `work`, and closes it again. Rejects with any journal or snapshot error. */
 export async function withLockedDirectory<T>(
   options: LockOptions,
   work: (directory: OpenedDirectory, settings: DirectorySettings) => Promise<T>,
@@ -34,7 +31,7 @@ export async function withLockedDirectory<T>(
   return work(directory, settings).finally(close);
 }
 
-/** Locks the data directory, which is created if it is missing, for an offline client. Rejects as `withLockedDirectory` does. */
+/** Locks the data directory for an offline client, creating it if necessary. Rejects with the same errors as `withLockedDirectory`. */
 export async function openForChanges(options: LockOptions): Promise<WritableState> {
   const { directory, close } = await lockDirectory(options);
   const { journal, snapshot, history } = directory;
@@ -52,7 +49,7 @@ export async function openForChanges(options: LockOptions): Promise<WritableStat
 }
 
 async function lockDirectory({ dataDir, onNotice, progress }: LockOptions, more: Partial<DirectorySettings> = {}) {
-  // The options of the runtime are unknown here, so no history is dropped that it may want to keep.
+  // We don't know the app's retention settings, so don't prune any history.
   const settings = {
     ...checkKronOptions({}),
     retention: everyRow,

@@ -1,4 +1,7 @@
-/** Answers the methods of a runtime from the stored data, with an engine that never starts. So both give the same answers. */
+/**
+ * Serves the scheduler's API from stored data, using an engine that never starts. Sharing the engine keeps offline and live responses
+ * identical.
+ */
 
 import { type Caller, methodNames, operations, type RuntimeClient } from "../api/contract/operations.ts";
 import { localCaller } from "../api/handlers/local-caller.ts";
@@ -20,7 +23,7 @@ const silent = (): void => undefined;
 
 type ReadableState = Pick<Offline, "directory" | "state" | "recurrences" | "history" | "close">;
 
-/** State whose log is locked, so that it can be changed. */
+/** State whose log is locked, so it can be modified. */
 export interface WritableState extends ReadableState {
   /** Connects `engine` to the log. Call it at most once. */
   openLog(engine: Engine): void;
@@ -33,7 +36,7 @@ export function createOfflineClient(
 ): OperationClient {
   const { state, runtime } = data;
   const isWritable = "openLog" in data;
-  const notRunning = (): KronError => new KronError("KRON_STOPPED", `No Kron runtime is running ${location}`);
+  const notRunning = (): KronError => new KronError("KRON_STOPPED", `Kron isn't running ${location}`);
   const clock = systemClock();
   const asked = filesEngine(data, clock);
   if (isWritable) data.openLog(asked.engine);

@@ -1,4 +1,4 @@
-/** Reads the snapshot and journal of a directory into a state, and changes nothing. */
+/** Read-only access to a data directory: loads the snapshot and replays the journal. */
 
 import { everyRow } from "../core/model/history.ts";
 import { State } from "../core/state/state.ts";
@@ -18,7 +18,7 @@ import { systemClock } from "../system/system.ts";
 import { systemZones } from "../system/zone-source.ts";
 import { checkDirectory, checkThere, findRuntime, type RuntimePresence } from "./presence.ts";
 
-/** A data directory to work on. */
+/** Options for operations on a data directory. */
 export interface DirectoryOptions {
   readonly dataDir: string;
   readonly progress: Progress;
@@ -26,9 +26,9 @@ export interface DirectoryOptions {
   readonly nowMs: () => number;
 }
 
-/** The content of a directory or store: its state, the snapshot, and the later entries of the journal. */
+/** The contents of a data directory or PostgreSQL store, loaded without a running scheduler. */
 export interface Offline extends DirectoryReading {
-  /** All rows, from the journal and from the files of history. */
+  /** The full history, from both the journal and the history files. */
   readonly history: History;
   /** The data directory. For a store, a temporary directory that only has the downloaded snapshot. */
   readonly directory: string;
@@ -37,10 +37,10 @@ export interface Offline extends DirectoryReading {
   close(): Promise<void>;
 }
 
-/** The most tries: a writer with many checkpoints may change the files several times. */
+/** Bounds the retries, since a writer that checkpoints often may replace the files several times. */
 const triesMax = 20;
 
-/** Reads a directory. Rejects with `KRON_PATH_NOT_FOUND` if it has no journal, and as `readDirectory` does. */
+/** Loads a data directory. Rejects with `KRON_PATH_NOT_FOUND` if it has no journal, or with any error from `readDirectory`. */
 export async function openOffline(options: DirectoryOptions): Promise<Offline> {
   const { dataDir, progress } = options;
   checkDirectory(dataDir);
@@ -69,7 +69,7 @@ export async function replayDirectory(options: DirectoryOptions, watch: ReadingW
 function offlineOf(options: DirectoryOptions, directory: DirectoryReading): Offline {
   const { state, snapshot, reading } = directory;
   const store = snapshot.file?.store;
-  // A restored directory has a snapshot, and no segment before its first start.
+  // A restored directory has a snapshot but no segments until it's first started.
   if (store === undefined) checkThere(options.dataDir, reading);
   return {
     ...directory,
@@ -81,7 +81,10 @@ function offlineOf(options: DirectoryOptions, directory: DirectoryReading): Offl
   };
 }
 
-/** Repeats `read` if a writer has changed the files meanwhile. Then `read` fails, or `isStale` is true for its result. */
+/**
+ * Calls `read`, retrying if a concurrent writer replaced the files. That shows up as `KRON_SNAPSHOT_FAILED`, or as a result for which
+ * `isStale` is true.
+ */
 export async function retriedBesideWriter<T>(
   read: () => Promise<T>,
   isStale: (result: T) => boolean = () => false,

@@ -1,21 +1,21 @@
 /**
- * Converts payloads to JSON and back without loss. Values that JSON lacks become an object with one member.
+ * Lossless conversion between payloads and JSON. Values that JSON can't represent become single-key tagged objects:
  *
  *     { "$int64": "9007199254740993" }     a 64-bit integer (a BigInt)
  *     { "$bytes": "aGk=" }                 bytes, in base64
- *     { "$object": { … } }                 an object whose only member has one of these three names
+ *     { "$object": { … } }                 escapes an object whose only key is one of these three tags
  */
 
 import { payloadDepthMax } from "../core/model/payload.ts";
 import { isPlainObject } from "../core/options/option-parser.ts";
 import { KronError } from "../primitives/errors.ts";
 
-/** Twice the limit of `checkPayload`, as each level may be wrapped. */
+/** Twice `checkPayload`'s limit, since every level may be wrapped in `$object`. */
 const depthMax = 2 * payloadDepthMax;
 
 const tags: ReadonlySet<string> = new Set(["$int64", "$bytes", "$object"]);
 
-/** `value`, which `checkPayload` has accepted, as data for JSON. */
+/** Encodes a payload that has passed `checkPayload` as JSON-safe data. */
 export function taggedPayload(value: unknown): unknown {
   if (typeof value === "bigint") return { $int64: value.toString() };
   if (typeof value !== "object" || value === null) return value;
@@ -28,10 +28,11 @@ export function taggedPayload(value: unknown): unknown {
   return tagOf(copy) === undefined ? copy : { $object: copy };
 }
 
-/** Reverses `taggedPayload`. Throws `KRON_PAYLOAD_INVALID` for a wrong tag; `checkPayload` checks the rest. */
+/** Reverses `taggedPayload`. Throws `KRON_PAYLOAD_INVALID` for a malformed tag, and leaves other validation to `checkPayload`. */
 export function untaggedPayload(value: unknown, depth = 0): unknown {
   if (typeof value !== "object" || value === null) return value;
-  if (depth > depthMax) throw new KronError("KRON_PAYLOAD_INVALID", `Expected a payload of at most ${depthMax} levels`);
+  if (depth > depthMax)
+    throw new KronError("KRON_PAYLOAD_INVALID", `Payload is nested too deeply (limit: ${depthMax} levels)`);
   if (Array.isArray(value)) return value.map((element) => untaggedPayload(element, depth + 1));
   const members = value as Readonly<Record<string, unknown>>;
   switch (tagOf(members)) {
@@ -52,27 +53,27 @@ function tagOf(members: Readonly<Record<string, unknown>>): string | undefined {
   return name !== undefined && others.length === 0 && tags.has(name) ? name : undefined;
 }
 
-/** `fromEntries` defines members, so one with the name `__proto__` stays a member, and is refused later. */
+/** `fromEntries` defines own properties, so a `__proto__` key can't change the prototype. It's rejected later. */
 function untaggedMembers(members: Readonly<Record<string, unknown>>, depth: number): unknown {
   const untagged = Object.entries(members).map(([name, member]) => [name, untaggedPayload(member, depth + 1)] as const);
   return Object.fromEntries(untagged);
 }
 
 function readInteger(text: unknown): bigint {
-  // Longer ones are not 64-bit integers.
+  // A 64-bit integer has at most 20 digits.
   if (typeof text === "string" && /^-?\d{1,20}$/.test(text)) return BigInt(text);
-  throw invalid("$int64", 'an integer as text, such as "42"');
+  throw invalid("$int64", 'an integer string, such as "42"');
 }
 
 function readBytes(text: unknown): Uint8Array {
   const bytes = typeof text === "string" ? Buffer.from(text, "base64") : undefined;
-  // Node skips invalid characters, so only text that is the same after decoding and encoding is accepted.
+  // Node's decoder skips invalid characters, so require the text to survive a round trip.
   if (bytes?.toString("base64") === text && bytes !== undefined) return Uint8Array.from(bytes);
-  throw invalid("$bytes", "base64 with its padding");
+  throw invalid("$bytes", "padded base64");
 }
 
 function invalid(tag: string, expected: string): KronError {
-  return new KronError("KRON_PAYLOAD_INVALID", `Expected ${tag} in a payload to hold ${expected}`, {
-    hint: 'Wrap an object whose only member is named so: { "$object": { … } }',
+  return new KronError("KRON_PAYLOAD_INVALID", `Expected ${tag} in a payload to be ${expected}`, {
+    hint: 'To use that name as an object\'s only key, wrap the object: { "$object": { … } }',
   });
 }

@@ -1,6 +1,6 @@
 /**
- * A PostgreSQL schema as `Storage`. Everything is read from and written to the tables directly, except that the snapshot has to be
- * downloaded to a temporary file before it can be loaded.
+ * Implements `Storage` for a PostgreSQL schema. It reads and writes the tables directly, except for the snapshot, which must be downloaded
+ * to a temporary file before it can be loaded.
  */
 
 import type { RuntimeClient } from "../api/contract/operations.ts";
@@ -28,7 +28,7 @@ import type { WritableState } from "./offline-client.ts";
 import { presenceOf } from "./presence.ts";
 import { type DialedRuntime, dialTimeoutMs, isGone, type Storage, type StorageOptions, withStatus } from "./storage.ts";
 
-/** The schema that a `--store` URL names. */
+/** The schema identified by a `--store` URL. */
 export class PostgresStorage implements Storage {
   readonly #node: StoreNode;
   readonly #options: StorageOptions;
@@ -40,7 +40,7 @@ export class PostgresStorage implements Storage {
     this.#options = options;
   }
 
-  /** Rejects with `KRON_STORE_FAILED`, and with `KRON_STORE_UNUSABLE` if the schema has no tables. */
+  /** Rejects with `KRON_STORE_FAILED`, or with `KRON_STORE_UNUSABLE` if the schema has no tables. */
   static async open(url: string, options: StorageOptions): Promise<PostgresStorage> {
     const deps = { clock: systemClock(), random: systemRandom(), isNewRefused: true };
     return new PostgresStorage(await StoreNode.open(readStore(url), deps), options);
@@ -49,8 +49,8 @@ export class PostgresStorage implements Storage {
   async dial(): Promise<DialedRuntime> {
     const runtime = await this.findRuntime();
     if (runtime !== undefined) return runtime;
-    throw new KronError("KRON_UNREACHABLE", "No process runs the timers of the store", {
-      hint: "Start the application that uses it, or `kron runtime start` with the same --store",
+    throw new KronError("KRON_UNREACHABLE", "Kron isn't running on this store", {
+      hint: "Start your app, or run `kron runtime start` with the same --store",
     });
   }
 

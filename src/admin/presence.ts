@@ -1,6 +1,6 @@
 /**
- * What a command finds at its path: whether it is a data directory, and whether a runtime holds it. This never takes the lock, as that
- * could prevent a runtime from starting.
+ * Checks whether a path is a data directory, and whether a scheduler is running in it. Never takes the lock, since that could stop a
+ * scheduler from starting.
  */
 
 import { existsSync, readdirSync, readFileSync, realpathSync, statSync } from "node:fs";
@@ -14,29 +14,32 @@ import type { JournalReading } from "../journal/reader.ts";
 import { KronError } from "../primitives/errors.ts";
 import { systemClock } from "../system/system.ts";
 
-/** The runtime that wrote last. `ended`: it ended without closing the log. */
+/** The status of the last process to write the log. `ended` means it exited without a clean shutdown. */
 export interface RuntimePresence {
   readonly state: "running" | "stopped" | "ended" | "never";
-  /** The process, if it still exists. */
+  /** The process ID, if it's still running. */
   readonly pid: number | undefined;
 }
 
-/** Uses the end of the log, and the process in the lock file. */
+/** Determines a directory's `RuntimePresence` from its state and its lock file. */
 export function findRuntime(directory: string, state: State): RuntimePresence {
   const pid = state.isRunning ? findLockHolder(directory) : undefined;
   return { ...presenceOf(state, pid !== undefined), pid };
 }
 
-/** Combines the end of the log with whether anybody holds its lock or lease. */
+/** Determines the `RuntimePresence` from the state and whether the lock or lease is held. */
 export function presenceOf(state: State, isHeld: boolean): RuntimePresence {
   if (state.isRunning) return { state: isHeld ? "running" : "ended", pid: undefined };
   return { state: state.boot === "" ? "never" : "stopped", pid: undefined };
 }
 
-/** A runtime needs a moment to notice that its directory was deleted, and to copy its files. */
+/** A running scheduler takes a moment to notice that its directory was deleted and recreate it. */
 const writtenAnewMs = 5_000;
 
-/** Waits if the runtime of `directory` is about to write it anew. Otherwise a command would not find it, or make an empty one in its place. */
+/**
+ * Waits while a running scheduler recreates its deleted directory. Otherwise a command would find nothing there, or create an empty
+ * directory in its place.
+ */
 export async function whileWrittenAnew(directory: string): Promise<void> {
   if (!hasLostSocket(directory)) return;
   const { until } = await import("../../src/system/waiting.ts");
@@ -44,7 +47,7 @@ export async function whileWrittenAnew(directory: string): Promise<void> {
 }
 
 /**
- * Whether a runtime has lost its socket in `directory`. Only Linux tells this: it lists each socket with the path at which it was made.
+ * Whether a process is still listening on a deleted socket in `directory`. Works only on Linux, which lists sockets by their original path.
  */
 function hasLostSocket(directory: string): boolean {
   if (existsSync(join(directory, socketName))) return false;
@@ -56,7 +59,7 @@ function hasLostSocket(directory: string): boolean {
   }
 }
 
-/** The process in the lock file, if it exists and holds a lock. */
+/** Returns the PID in the lock file, if that process is alive and holds the lock. */
 export function findLockHolder(directory: string): number | undefined {
   const path = join(directory, lockName);
   const pid = readHolder(path);
@@ -64,8 +67,8 @@ export function findLockHolder(directory: string): number | undefined {
 }
 
 /**
- * Whether the process has the lock file open, as it does while it holds the lock. Where this is unknown, we assume so. `/proc/locks` would
- * name the command `flock`, which took the lock and has ended.
+ * Whether the process has the lock file open, as it does while holding the lock. Assumes it does if we can't tell. `/proc/locks` is no
+ * help, because it names the short-lived `flock` command that acquired the lock.
  */
 function holdsLock(pid: number, path: string): boolean {
   try {
@@ -76,29 +79,29 @@ function holdsLock(pid: number, path: string): boolean {
       return file?.ino === ino && file.dev === dev;
     });
   } catch {
-    // Only Linux has it, and only for processes of the same user.
+    // `/proc/<pid>/fd` exists only on Linux, and is readable only for the same user's processes.
     return true;
   }
 }
 
-/** Throws if there is nothing at the path, or a file. */
+/** Throws `KRON_PATH_NOT_FOUND` if the path doesn't exist or is a file. */
 export function checkDirectory(directory: string): void {
   if ((nodeDisk.stat(directory)?.kind ?? "file") === "file") {
-    const message = `There is no data directory at ${directory}`;
-    throw new KronError("KRON_PATH_NOT_FOUND", message, { hint: "Give its path with --data-dir or KRON_HOME" });
+    const message = `Data directory not found: ${directory}`;
+    throw new KronError("KRON_PATH_NOT_FOUND", message, { hint: "Set its path with --data-dir or KRON_HOME" });
   }
 }
 
-/** Throws if the directory has no journal. */
+/** Throws `KRON_PATH_NOT_FOUND` if the directory has no journal. */
 export function checkThere(directory: string, reading: JournalReading): void {
   if (reading.verdict.kind !== "missing") return;
   const message = `${directory} is not a data directory: it has no journal`;
   throw new KronError("KRON_PATH_NOT_FOUND", message, {
-    hint: "Give the path of a data directory with --data-dir or KRON_HOME",
+    hint: "Point --data-dir or KRON_HOME at a data directory",
   });
 }
 
-/** Whether a file in the directory says where a runtime listens. */
+/** Whether the directory has a socket or port file. */
 export function hasEndpoint(dataDir: string): boolean {
   return [socketName, portName].some((name) => existsSync(join(dataDir, name)));
 }

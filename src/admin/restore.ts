@@ -24,21 +24,21 @@ import { systemClock, systemRandom } from "../system/system.ts";
 import type { OpenedBackup } from "./backup.ts";
 import { withLockedDirectory } from "./locked-directory.ts";
 
-/** The sequence numbers of a restored directory continue this far above those of the backup. */
+/** How far a restored directory's sequence numbers jump ahead of the backup's. */
 const sequenceLeap = 2 ** 40;
 
-/** The result of a restore. */
+/** The result of `restoreBackup`. */
 export interface RestoredDirectory {
-  /** The id of the new journal, in hexadecimal. */
+  /** The new journal's ID, in hex. */
   readonly uuid: string;
   readonly kind: SnapshotStore["kind"];
 }
 
 /**
- * Makes a data directory from a backup, under another name until it is complete.
+ * Creates a data directory from a backup. It's built under a temporary name and renamed when complete.
  *
- * It gets a new journal id, so that files of the original are refused. Run ids and fencing tokens continue far above those of the backup,
- * as the original may have used more since.
+ * It gets a new journal ID, so files from the original directory are rejected. Run IDs and fencing tokens jump far ahead, because the
+ * original may have issued more since the backup.
  */
 export async function restoreBackup(
   backup: OpenedBackup,
@@ -51,7 +51,7 @@ export async function restoreBackup(
     createJournal(unfinished, nodeDisk, { uuid, firstIndex: backup.meta.appliedIndex + 1 });
     progress.begin("writing the snapshot", "bytes");
     const kind = await writeStore(backup, unfinished, uuid);
-    progress.begin("writing the history", "bytes");
+    progress.begin("writing history", "bytes");
     await writeHistory(backup, unfinished, progress);
     await checkOpens(backup, unfinished, progress);
     if (hasAlerts(backup.state)) markAsCopy(unfinished);
@@ -88,7 +88,7 @@ async function writeHistory({ store }: OpenedBackup, directory: string, progress
   try {
     for (const key of keys) {
       const block = checkBlock(Buffer.from(store.get(key) ?? []));
-      if (block === undefined) throw new KronError("KRON_BACKUP_FAILED", "The history of the backup is damaged");
+      if (block === undefined) throw new KronError("KRON_BACKUP_FAILED", "The backup's history is damaged");
       await files.append(block);
       progress.add(block.bytes.length, "bytes");
     }
@@ -103,11 +103,11 @@ async function writeHistory({ store }: OpenedBackup, directory: string, progress
 function metaOf(meta: SnapshotMeta, uuid: Uint8Array, writtenAtMs: number): SnapshotMeta {
   const leapt = meta.recordCount + sequenceLeap;
   const recordCount = leapt <= Number.MAX_SAFE_INTEGER / 2 ? leapt : meta.recordCount;
-  // The restored directory belongs to no cluster, even if the original does.
+  // The restored directory is standalone, even if the original belonged to a cluster.
   return { ...meta, uuid, recordCount, serial: meta.serial + 1, writtenAtMs, members: undefined };
 }
 
-/** Opens the directory as a start does, which also creates the first segment, and checks that it has the same state. */
+/** Opens the directory as startup would, which also creates the first segment, and verifies that its state matches the backup. */
 async function checkOpens({ state: wanted }: OpenedBackup, dataDir: string, progress: Progress): Promise<void> {
   const notices: string[] = [];
   const open = async (directory: OpenedDirectory): Promise<State> => directory.snapshot.state;
@@ -115,11 +115,14 @@ async function checkOpens({ state: wanted }: OpenedBackup, dataDir: string, prog
   const state = await withLockedDirectory({ dataDir, progress, onNotice }, open);
   state.recordCount = wanted.recordCount;
   if (notices.length === 0 && digest(state) === digest(wanted)) return;
-  const what = notices.length === 0 ? "it is not" : `opening it reports ${notices.join(", ")}`;
-  throw new KronError("KRON_BACKUP_FAILED", `Expected the restored state to be that of the backup, ${what}`);
+  const what =
+    notices.length === 0
+      ? "the restored state doesn't match the backup"
+      : `opening the restored directory reported ${notices.join(", ")}`;
+  throw new KronError("KRON_BACKUP_FAILED", `Restore verification failed: ${what}`);
 }
 
-/** Gives the finished directory its name. Replaces an empty one. */
+/** Renames the finished directory into place, replacing an empty one if it exists. */
 function place(unfinished: string, directory: string): void {
   try {
     rmSync(join(directory, ".gitignore"), { force: true });
@@ -127,8 +130,8 @@ function place(unfinished: string, directory: string): void {
   } catch (error) {
     const { code } = error as NodeJS.ErrnoException;
     if (code !== "EBUSY" && code !== "EXDEV") throw error;
-    const message = `Expected ${directory} to be a directory that can be replaced, got a mount point`;
-    throw new KronError("KRON_BACKUP_FAILED", message, { hint: "Restore into a directory below it with --data-dir" });
+    const message = `Cannot replace ${directory} because it's a mount point`;
+    throw new KronError("KRON_BACKUP_FAILED", message, { hint: "Restore into a subdirectory with --data-dir" });
   }
   nodeDisk.syncDirectory(dirname(directory));
 }

@@ -1,6 +1,6 @@
 /**
- * Where the timers live, as seen by an administrative tool: a data directory or a PostgreSQL schema. A tool can dial the runtime that
- * leads it, or work on the stored data directly.
+ * An admin tool's view of where timers are stored: a data directory or a PostgreSQL schema. A tool can either connect to the running
+ * scheduler or work on the stored data directly.
  */
 
 import type { RuntimeClient } from "../api/contract/operations.ts";
@@ -17,7 +17,7 @@ import type { LockOptions } from "./locked-directory.ts";
 import type { DirectoryOptions, Offline } from "./offline.ts";
 import type { WritableState } from "./offline-client.ts";
 
-/** A data directory or a PostgreSQL schema. It must be closed. */
+/** A data directory or a PostgreSQL schema. Close it when you're done. */
 export interface Storage {
   /** Connects to the runtime. The connection outlives `close`. Rejects with `KRON_UNREACHABLE` if no runtime responds. */
   dial(): Promise<DialedRuntime>;
@@ -50,7 +50,7 @@ export interface DialedRuntime {
   readonly status: RuntimeStatus;
 }
 
-/** Which storage to open. */
+/** Selects the storage to open. */
 export interface StorageOptions extends DirectoryOptions, LockOptions {
   /** A PostgreSQL URL. If it's set, `dataDir` is ignored. */
   readonly store?: string | undefined;

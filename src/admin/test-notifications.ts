@@ -1,4 +1,4 @@
-/** Sends test notifications, and reports whether they were delivered. */
+/** Sends test notifications and reports whether they were delivered. */
 
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -15,12 +15,12 @@ import { systemClock } from "../system/system.ts";
 import { within } from "../system/waiting.ts";
 import { systemZones } from "../system/zone-source.ts";
 
-/** What has become of a test. */
+/** The result of a test notification. */
 export interface Tested extends TestNotification {
   readonly isDelivered: boolean;
 }
 
-/** Longer than the timeout of any notification. */
+/** Longer than any notification's timeout. */
 const waitMs = 35_000;
 const nothing = (): void => undefined;
 
@@ -32,7 +32,7 @@ export function outcomesOf(
   const errorOf = async ({ timerId, error }: TestNotification): Promise<string | undefined> => {
     if (error !== undefined) return error;
     const ended = waitFor(timerId);
-    if (!(await within(systemClock(), ended.catch(nothing), waitMs))) return "It has not ended, and goes on waiting";
+    if (!(await within(systemClock(), ended.catch(nothing), waitMs))) return "Delivery is still pending";
     const { outcome, failures } = await ended;
     return outcome === "SUCCEEDED" ? undefined : (failures.at(-1)?.error.message ?? outcome);
   };
@@ -44,7 +44,10 @@ export function outcomesOf(
   );
 }
 
-/** Uses the rules of the configuration, else those in `readState()`. A runtime in a temporary directory sends, so that no timer runs. */
+/**
+ * Sends a test for each rule in the config, or for each stored rule if the config has none. Uses a scheduler in a temporary directory, so
+ * none of the user's timers run.
+ */
 export async function sendTestNotifications(
   { runtime, baseDir }: Config,
   readState: () => Promise<State>,

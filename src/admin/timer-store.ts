@@ -1,4 +1,4 @@
-/** The timers that `kron sync` and `kron import` work on, in a runtime or in the stored data. */
+/** The `TimerStore` implementations behind `kron sync` and `kron import`, backed by either a running scheduler or stored data. */
 
 import { ask } from "../api/contract/call-operation.ts";
 import type { Caller } from "../api/contract/operations.ts";
@@ -11,26 +11,26 @@ import type { State } from "../core/state/state.ts";
 import type { TimerRow } from "../core/views/views.ts";
 import type { ScheduleResult } from "../engine/commands/commands.ts";
 
-/** How to read and change timers. */
+/** The operations that a `TimerStore` is built on. */
 export interface TimerCalls {
-  /** Undefined if there is none that is not cancelled. */
+  /** Resolves to undefined if the timer doesn't exist or is cancelled. */
   find(id: string): Promise<RecordedTimer | undefined>;
   schedule(id: string, options: DeclaredTimerOptions): Promise<ScheduleResult>;
   cancel(id: string): Promise<unknown>;
 }
 
-/** A store, with the means for other changes than it offers. */
+/** A `TimerStore` that also exposes its client, for other operations. */
 export interface OpenStore extends TimerStore {
   readonly asked: Caller;
-  /** How many calls to make at a time. */
+  /** How many calls to make concurrently. */
   readonly atOnce: number;
 }
 
-/** The most requests to a runtime at a time, and the most changes of files that share a write. */
+/** Concurrency limits for a running scheduler and for offline changes, which share a journal write. */
 const requestsMax = 64;
 const changesMax = 4_096;
 
-/** Calls `work` for `atOnce` items at a time. After a failure, no further group begins. */
+/** Calls `work` on the items in concurrent batches of `atOnce`. Stops after the first batch with a failure. */
 export async function inGroups<Item>(
   items: readonly Item[],
   atOnce: number,
@@ -43,7 +43,7 @@ export async function inGroups<Item>(
   }
 }
 
-/** A store over `calls`. Each change is durable by itself. */
+/** Creates a store on top of `calls`. Each change is committed independently. */
 export function timerStore(calls: TimerCalls, atOnce = changesMax): TimerStore {
   return {
     async recorded(ids) {
@@ -66,7 +66,7 @@ export function timerStore(calls: TimerCalls, atOnce = changesMax): TimerStore {
   };
 }
 
-/** A store that calls a runtime. */
+/** Creates a store backed by a running scheduler. */
 export function runtimeTimerStore(client: Caller): OpenStore {
   return storeOf(client, findBy(client), requestsMax);
 }
@@ -93,14 +93,14 @@ function findBy(asked: Caller): TimerCalls["find"] {
   return async (id) => recordedOf(await ask(asked, "timer.get", { id, orNull: true }));
 }
 
-/** The answer of `timer.get`, for a comparison with a declared timer. */
+/** Converts a `timer.get` response for comparison with a declared timer. */
 export function recordedOf(row: TimerRow | null): RecordedTimer | undefined {
   if (row === null || row.timer.state === "cancelled") return undefined;
   const { id, definition, anchorMs, timer } = row;
   return { id, definition, anchorMs, payload: timer.payload, tags: timer.options.tags, hidesSecrets: true };
 }
 
-/** The same timer as from `timer.get`, but with its secrets. */
+/** Like `recordedOf`, but reads from `state`, so secrets are included. */
 function findIn({ timers, definitions }: State, id: string): RecordedTimer | undefined {
   const slot = timers.slotOf(id);
   if (slot === undefined || timers.status.get(slot) === Status.CANCELLED) return undefined;

@@ -1,4 +1,4 @@
-/** Runs the checks of `kron doctor` that apply to PostgreSQL: it audits the log from the latest snapshot on, and verifies the history. */
+/** The `kron doctor` checks for PostgreSQL: replays and verifies the log from the latest snapshot, and verifies the history. */
 
 import { checkState } from "../../core/checks/invariants.ts";
 import { LogAudit } from "../../core/checks/verify.ts";
@@ -20,7 +20,7 @@ import { presenceOf } from "../presence.ts";
 import { type Examined, pendingListedMax, Report, reportHistory, reportJournal, reportState } from "./doctor.ts";
 import type { Start } from "./next-start.ts";
 
-/** Examines the store. Occurrences count as pending if they were due by `nowMs`. Rejects as `readStoreState` does. */
+/** Examines the store. Occurrences due by `nowMs` count as pending. Rejects with the same errors as `readStoreState`. */
 export async function examineStore(node: StoreNode, nowMs: number): Promise<Examined> {
   const recurrences = new Recurrences(systemZones());
   const recurrenceOf: Recurrences["make"] = (...args) => recurrences.make(...args);
@@ -35,7 +35,7 @@ export async function examineStore(node: StoreNode, nowMs: number): Promise<Exam
         if (failedAt === 0) audit?.take(index, term, entry);
       } catch (error) {
         failedAt = index;
-        report.problem("replay-failed", `Entry ${index} cannot be replayed: ${messageOf(error)}`);
+        report.problem("replay-failed", `Cannot replay entry ${index}: ${messageOf(error)}`);
       }
     };
   });
@@ -56,12 +56,12 @@ export async function examineStore(node: StoreNode, nowMs: number): Promise<Exam
   );
   const count = snapshot.file?.meta.historyCount ?? 0;
   let history = await examineHistory(new HistoryTable(node.table, 0), count);
-  // As for a directory, rows dropped since the snapshot could hide missing ones.
+  // Rows pruned since the snapshot could mask missing ones, so get the exact count from a replay.
   if (start.isPossible && history.ranges.some(({ lastN }) => lastN > count)) {
     history = { ...history, missingRows: Math.max(history.missingRows, await countMissingRows(node)) };
   }
   reportHistory(history, report);
-  // A store goes by the database's clock, not this machine's.
+  // A PostgreSQL store uses the database's clock, not this machine's.
   reportState(audit, state.distrust?.untilMs, report);
   const pending = findPending(state, nowMs, recurrenceOf, pendingListedMax);
   const notApplicable = { isSnapshotRight: undefined, files: [], disk: undefined };

@@ -1,4 +1,7 @@
-/** Examines all snapshots, and audits the journal from the oldest usable one on. The newest snapshot must agree with the result. */
+/**
+ * The `kron doctor` checks for a data directory. Verifies every snapshot, replays the journal from the oldest usable starting point, and
+ * checks that the result matches the newest snapshot.
+ */
 
 import { lstatSync, mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -49,31 +52,31 @@ import { type DirectoryOptions, retriedBesideWriter } from "../offline.ts";
 import { checkDirectory, checkThere, findRuntime, type RuntimePresence } from "../presence.ts";
 import { isStale, judgeStart, type Start, skippedText, verdictText } from "./next-start.ts";
 
-/** The most pending occurrences in the list; the others are only counted. */
+/** How many pending occurrences to list. The rest are only counted. */
 export const pendingListedMax = 100;
 
-/** The results. */
+/** Everything that `kron doctor` found. */
 export interface Examined {
   readonly state: State;
   readonly runtime: RuntimePresence;
   readonly reading: JournalReading;
   readonly audit: LogAudit;
-  /** The audit began after this entry, with the state of a snapshot; 0 for the beginning. */
+  /** The index of the snapshot that the replay started from, or 0 if it started from an empty state. */
   readonly baseIndex: number;
   readonly snapshots: readonly ExaminedSnapshot[];
-  /** Whether the newest snapshot agrees with the journal; undefined if they could not be compared. */
+  /** Whether the newest snapshot matches the replayed state. Undefined if they couldn't be compared. */
   readonly isSnapshotRight: boolean | undefined;
   readonly start: Start;
   readonly report: Report;
   readonly files: readonly FileInfo[];
-  /** Undefined for a store, or if it is unknown. */
+  /** Undefined for PostgreSQL, or if the free space is unknown. */
   readonly disk: DirectorySpace | undefined;
   readonly pending: Pending;
-  /** As of the snapshot that a start uses. The journal has the later rows. */
+  /** The history as of the snapshot that startup would use. Later rows are in the journal. */
   readonly history: ExaminedHistory;
 }
 
-/** Examines a directory. Rejects with `KRON_PATH_NOT_FOUND` if there is nothing to examine. */
+/** Examines a data directory. Rejects with `KRON_PATH_NOT_FOUND` if it doesn't exist or has no data. */
 export async function examine(context: DirectoryOptions): Promise<Examined> {
   checkDirectory(context.dataDir);
   return await retriedBesideWriter(() => examineOnce(context), isStale);
@@ -99,7 +102,7 @@ async function examineOnce(context: DirectoryOptions): Promise<Examined> {
   let audited = await auditFrom(oldest);
   let skipped: Skipped | undefined;
   let isSpareLost = false;
-  // A later snapshot may have the damaged entries. Then the audit begins there.
+  // If a later snapshot covers the damaged entries, restart the replay from there.
   for (const source of later) {
     const { verdict } = audited.reading;
     if (verdict.kind !== "corrupt" || verdict.firstIndex > (source?.meta?.appliedIndex ?? 0)) continue;
@@ -116,10 +119,10 @@ async function examineOnce(context: DirectoryOptions): Promise<Examined> {
   const start = await judgeStart(readingContext, found, { reading, baseIndex, failedAt });
   if (start.isPossible) reportSkipped(skipped ?? reading.skipped, isSpareLost, report);
   await reportSnapshots({ found, snapshots, reading, start }, report);
-  progress.begin("verifying the history", "bytes");
+  progress.begin("verifying history", "bytes");
   const count = (newest?.digest === undefined ? begin : newest).meta?.historyCount ?? 0;
   let history = await examineHistory(new SegmentFiles({ directory, disk, count }), count);
-  // Rows dropped since the snapshot would hide as many missing ones, and only a replay can tell how many there are.
+  // Rows pruned since the snapshot could mask missing ones, and only a replay gives the exact count.
   if (start.isPossible && history.ranges.some(({ lastN }) => lastN > count)) {
     history = { ...history, missingRows: Math.max(history.missingRows, await countMissingByReplay(directory, disk)) };
   }
@@ -146,7 +149,7 @@ async function examineOnce(context: DirectoryOptions): Promise<Examined> {
   };
 }
 
-/** Reports what the replay found, timers that can't run here, and a clock that is distrusted until `untilMs`. */
+/** Reports the replay's findings, timers that can't run on this machine, and a clock that's untrusted until `untilMs`. */
 export function reportState({ state, findings }: LogAudit, untilMs: number | undefined, report: Report): void {
   checkCommands(state, report);
   if (untilMs !== undefined) report.note("clock-behind", `${distrustText(untilMs)}. ${distrustHint}`);
@@ -161,8 +164,8 @@ interface Beginning {
 }
 
 /**
- * Where an audit can begin, oldest first: entry 1 (undefined) if the journal still has it, the older snapshot if the journal continues from
- * it, and the newest.
+ * Returns the possible starting points for a replay, oldest first: entry 1 (as undefined) if the journal still has it, the older snapshot
+ * if the journal connects to it, and the newest snapshot.
  */
 function sourcesOf(found: FoundJournal, snapshots: readonly ExaminedSnapshot[]): (ExaminedSnapshot | undefined)[] {
   const usable = [olderOf(snapshots, found), newestOf(snapshots)].filter((one) => one?.digest !== undefined);
@@ -181,8 +184,8 @@ async function beginningOf(
 }
 
 /**
- * Reads and audits the journal. An entry that cannot be replayed (`failedAt`, 0 for none) ends the audit, but not the reading. The state at
- * the newest snapshot is compared with that snapshot.
+ * Replays and verifies the journal, comparing the state with the newest snapshot on reaching its index. An entry that fails to apply stops
+ * the replay but not the checksum scan, and is returned as `failedAt` (0 if none).
  */
 function replay(
   { directory, disk }: Pick<ReadingContext, "directory" | "disk">,
@@ -197,7 +200,7 @@ function replay(
     const replayed = digest(audit.state);
     isSnapshotRight = replayed === newest.digest;
     if (isSnapshotRight) return;
-    const message = `The newest snapshot, as of entry ${index}, differs from the state that the entries give: ${newest.digest}, expected ${replayed}; keep the directory, and restore a backup or set the snapshot aside`;
+    const message = `The newest snapshot (entry ${index}) doesn't match the replayed journal: its digest is ${newest.digest}, expected ${replayed}. Keep a copy of the directory, then restore a backup or move the snapshot away`;
     report.problem("snapshot-differs", message);
   };
   compare(base?.index ?? 0);
@@ -208,7 +211,7 @@ function replay(
       audit.take(index, term, entry);
     } catch (error) {
       failedAt = index;
-      report.problem("replay-failed", `Entry ${index} cannot be replayed: ${messageOf(error)}`);
+      report.problem("replay-failed", `Cannot replay entry ${index}: ${messageOf(error)}`);
       return;
     }
     compare(index);
@@ -221,7 +224,7 @@ function replay(
   return { reading, failedAt, isSnapshotRight };
 }
 
-/** Reports damage and gaps in the journal, and a runtime that didn't close it. */
+/** Reports journal damage, gaps, and unclean shutdowns. */
 export function reportJournal(
   reading: JournalReading,
   runtime: RuntimePresence,
@@ -233,22 +236,22 @@ export function reportJournal(
   if (verdict.kind === "torn" && runtime.state !== "running") {
     report.note(
       "torn-tail",
-      `An unfinished write of ${bytesText(verdict.bytes)} ends the journal; the next start sets it aside`,
+      `The journal ends with a torn write of ${bytesText(verdict.bytes)}; the next start will move it to a separate file`,
     );
   }
   const missing = Math.max(firstIndex, verdict.kind === "dropped" ? verdict.firstIndex : 0) - 1;
   if (missing > baseIndex) {
-    const message = `The journal begins at entry ${missing + 1}, and no usable snapshot here holds entries ${baseIndex + 1} to ${missing}: restore a backup with \`kron restore\``;
+    const message = `The journal starts at entry ${missing + 1}, and no usable snapshot covers entries ${baseIndex + 1} to ${missing}. Restore a backup with \`kron restore\``;
     report.problem("entries-missing", message);
   }
   if (runtime.state === "ended") {
     const message =
-      "The runtime did not close the journal, or this is a backup made while it was running; the next start recovers";
+      "Kron didn't shut down cleanly, or this directory was copied while it was running; the next start will recover";
     report.note("runtime-ended", message);
   }
 }
 
-/** Reports damage that costs nothing. It is a problem if only the newest snapshot has the damaged entries. */
+/** Reports damage that caused no data loss. It counts as a problem only if the newest snapshot is now the sole copy of those entries. */
 function reportSkipped(skipped: Skipped | undefined, isSpareLost: boolean, report: Report): void {
   if (skipped === undefined) return;
   const message = `Check the disk: ${skippedText(skipped)}`;
@@ -256,7 +259,7 @@ function reportSkipped(skipped: Skipped | undefined, isSpareLost: boolean, repor
   else
     report.problem(
       "spare-damaged",
-      `${message}. Only the newest snapshot has these entries now; \`kron journal compact\` makes a second copy`,
+      `${message}. Only the newest snapshot covers these entries now; run \`kron journal compact\` to create a second copy`,
     );
 }
 
@@ -272,12 +275,12 @@ async function countMissingByReplay(directory: string, disk: Disk): Promise<numb
 /** Reports damaged and missing history. */
 export function reportHistory({ damaged, missingRows }: ExaminedHistory, report: Report): void {
   const [first] = damaged;
-  const wayOut = "stop the runtime and run `kron journal compact`, which restores what the journal still has";
+  const wayOut = "stop Kron and run `kron journal compact`, which rebuilds what it can from the journal";
   if (first !== undefined) {
-    const where = `${counted(damaged.length, "block")} of history cannot be read, one in the series "${first.series}" from row ${first.firstN} on`;
+    const where = `Cannot read ${counted(damaged.length, "block")} of history (first: series "${first.series}", row ${first.firstN})`;
     report.problem(
       "history-damaged",
-      `${where}; ${counted(missingRows, "row")} missing, but no timers. Check the disk; ${wayOut}`,
+      `${where}; ${counted(missingRows, "row")} missing. No timers are lost. Check the disk, then ${wayOut}`,
     );
   } else if (missingRows > 0) {
     const what = `${counted(missingRows, "row")} of history ${missingRows === 1 ? "is" : "are"} missing`;
@@ -288,20 +291,20 @@ export function reportHistory({ damaged, missingRows }: ExaminedHistory, report:
   }
 }
 
-/** Reports a changed or incomplete audit log. */
+/** Reports an audit log that fails verification. */
 function checkAudit(directory: string, disk: Disk, report: Report): void {
   try {
     besideWriter(() => verifyAudit(disk, directory));
   } catch (error) {
     if (!isKronError(error, "KRON_AUDIT_TAMPERED")) throw error;
-    report.problem("audit-tampered", `The audit log was changed: ${error.message}`);
+    report.problem("audit-tampered", `The audit log has been modified: ${error.message}`);
   }
 }
 
-/** Reports timers whose directory, program or module is missing here. */
+/** Reports timers whose working directory, executable, or module is missing on this machine. */
 function checkCommands(state: State, report: Report): void {
   const { timers } = state;
-  // A runtime may have another PATH than this command.
+  // Skip `PATH` lookups, since the scheduler's `PATH` may differ from this command's.
   const missingOf = missingOfSlots(state, { baseDir: process.cwd(), searchPath: undefined });
   for (let slot = 0; slot < timers.slotCount; slot += 1) {
     const missing = missingOf(slot);
@@ -312,21 +315,24 @@ function checkCommands(state: State, report: Report): void {
 
 const unfinishedWrite = /^kron\.(aof|audit)\.torn-/;
 const setAsideSnapshot = /^kron\.snapshot(\.pages)?\.damaged-/;
-/** Files that are being written, and the lock file that LMDB has meanwhile. */
+/** Temporary files from a snapshot write, including LMDB's lock file. */
 const leftover = /^kron\.snapshot.*(\.next|-lock)$/;
 
 interface FileInfo {
   readonly name: string;
   readonly bytes: number;
-  /** Octal, such as `0600`. */
+  /** In octal, such as `0600`. */
   readonly mode: string;
 }
 
-/** Lists Kron's files in `directory`, and reports problems with them. */
+/** Lists Kron's files in `directory` and reports any problems with them. */
 function checkFiles(directory: string, reading: JournalReading, runtime: RuntimePresence, report: Report): FileInfo[] {
   const keeps = exposure(lstatSync(directory), userOfProcess()) === undefined || keepsModes(directory);
   if (!keeps)
-    report.note("modes-not-kept", "The file system has no modes: how it is mounted decides who can read the directory");
+    report.note(
+      "modes-not-kept",
+      "This file system doesn't support permissions, so its mount options determine who can read the directory",
+    );
   checkMode(directory, "", keeps, report);
   const files: FileInfo[] = [];
   for (const name of nodeDisk.list(directory).sort()) {
@@ -335,14 +341,14 @@ function checkFiles(directory: string, reading: JournalReading, runtime: Runtime
     if (found === undefined) continue;
     files.push({ name, bytes: found.bytes, mode: octal(found.mode) });
     if (unfinishedWrite.test(name)) {
-      report.note("set-aside", `${name} holds bytes that recovery or repair set aside; Kron never reads it`);
+      report.note("set-aside", `${name} contains data that was removed during recovery or repair; Kron never reads it`);
     }
     if (setAsideSnapshot.test(name)) {
-      report.note("set-aside", `${name} is a snapshot that a start could not use; Kron never reads it again`);
+      report.note("set-aside", `${name} is a snapshot that failed to load at startup; Kron no longer reads it`);
     }
-    // A running runtime may still be writing them.
+    // A running scheduler may still be writing these.
     if (leftover.test(name) && runtime.state !== "running") {
-      report.note("leftover", `${name} is an unfinished snapshot; Kron removes it`);
+      report.note("leftover", `${name} is an incomplete snapshot; Kron will delete it`);
     }
   }
   for (const name of listHistory(directory, nodeDisk).map((one) => `history/${one}`)) {
@@ -354,7 +360,7 @@ function checkFiles(directory: string, reading: JournalReading, runtime: Runtime
   else if (reading.segments > 0) {
     report.note(
       "sidecar-missing",
-      `${sidecarName} is missing. The next start creates it; until then, damage to the last writes can look like an unfinished write`,
+      `${sidecarName} is missing. The next start will create it; until then, corruption near the end of the journal can be mistaken for a torn write`,
     );
   }
   return files.filter(({ name }) => name !== nextName);
@@ -365,7 +371,7 @@ function checkMode(directory: string, name: string, keeps: boolean, report: Repo
   const shown = name === "" ? "The directory" : name;
   if (found === undefined) return undefined;
   if (name !== "" && found.kind !== "file" && name !== "kron.sock") {
-    report.problem("not-a-file", `${shown} is not a plain file`);
+    report.problem("not-a-file", `${shown} is not a regular file`);
   }
   const uid = userOfProcess();
   if (uid === undefined || !keeps) return found;
@@ -373,10 +379,11 @@ function checkMode(directory: string, name: string, keeps: boolean, report: Repo
     const wanted = name === "" ? "0700" : "0600";
     report.problem(
       "mode-too-open",
-      `${shown} has mode ${octal(found.mode)}, expected ${wanted}: other users can read it`,
+      `${shown} has mode ${octal(found.mode)}, expected ${wanted}: other users can access it`,
     );
   }
-  if (found.uid !== uid) report.note("other-owner", `${shown} belongs to user ${found.uid}, this is user ${uid}`);
+  if (found.uid !== uid)
+    report.note("other-owner", `${shown} is owned by UID ${found.uid}, but you're running as UID ${uid}`);
   return found;
 }
 
@@ -386,11 +393,11 @@ function checkSidecar(directory: string, report: Report): void {
   try {
     const sidecar = readSidecar(nodeDisk, file, path);
     if (sidecar === undefined) {
-      report.note("sidecar-unreadable", `${sidecarName} is damaged; the next start creates it again`);
+      report.note("sidecar-unreadable", `${sidecarName} is damaged; the next start will recreate it`);
     } else if (sidecar.syncFailed) {
       report.problem(
         "sync-failed",
-        `A sync failed after entry ${sidecar.durable}: later entries may not be on the disk`,
+        `An fsync failed after entry ${sidecar.durable}, so later entries may not be on disk`,
       );
     }
   } finally {
@@ -402,16 +409,16 @@ function octal(mode: number): string {
   return (mode & 0o7777).toString(8).padStart(4, "0");
 }
 
-/** The space on the disk of a data directory. */
+/** Disk usage for a data directory. */
 export interface DirectorySpace extends DiskSpace {
-  /** What Kron's files take. */
+  /** The total size of Kron's files. */
   readonly usedBytes: number;
 }
 
-/** With less, Kron refuses changes, or soon will. */
+/** With less free space than this, Kron rejects writes or soon will. */
 const fullBytes = 1024 * 1024;
 
-/** Measures the disk of `directory`, which has these files, and reports if there is little space. Undefined if it is unknown. */
+/** Measures disk usage and reports low free space. Returns undefined if the free space is unknown. */
 function checkSpace(
   directory: string,
   files: readonly { readonly name: string; readonly bytes: number }[],
@@ -421,12 +428,12 @@ function checkSpace(
   if (space === undefined) return undefined;
   const usedBytes = files.reduce((sum, { bytes }) => sum + bytes, 0);
   const segmentBytes = files.find(({ name }) => name === activeName)?.bytes ?? 0;
-  // Each segment of the journal has up to twice the size of the one before.
+  // Each journal segment can be up to twice the size of the previous one.
   const nextBytes = Math.min(2 * segmentBytes, profileLimits.standard.segmentBytesMax);
   if (space.freeBytes < fullBytes) {
-    report.problem("disk-full", "The disk is full: Kron starts no runs and refuses changes until there is space");
+    report.problem("disk-full", "The disk is full: Kron can't start runs or save changes until you free up space");
   } else if (space.freeBytes < usedBytes + nextBytes) {
-    // A checkpoint writes a new snapshot and a copy of the last one before it deletes anything.
+    // A checkpoint writes a new snapshot and a copy of the previous one before it deletes anything.
     const message = `The disk has only ${bytesText(space.freeBytes)} left, which may not be enough for the next checkpoint`;
     report.note("disk-nearly-full", message);
   }
@@ -440,7 +447,7 @@ interface SnapshotFindings {
   readonly start: Start;
 }
 
-/** Reports each snapshot. */
+/** Reports unusable, missing, and leftover snapshots. */
 async function reportSnapshots(findings: SnapshotFindings, report: Report): Promise<void> {
   const { found, snapshots, start } = findings;
   for (const snapshot of snapshots) {
@@ -448,7 +455,7 @@ async function reportSnapshots(findings: SnapshotFindings, report: Report): Prom
     if (snapshot.error !== undefined) reportUnusable(snapshot, start, report);
     const isApart = snapshot.generation === "older" && snapshot.meta !== undefined && !connects(snapshot.meta, found);
     if (isApart && snapshot.error === undefined) {
-      const message = `${name} is as of entry ${snapshot.meta?.appliedIndex}, but the journal begins at ${found.firstIndex}; \`kron journal compact\` creates it again`;
+      const message = `${name} ends at entry ${snapshot.meta?.appliedIndex}, but the journal starts at ${found.firstIndex}; run \`kron journal compact\` to recreate it`;
       report.note("older-snapshot-apart", message);
     }
   }
@@ -458,31 +465,33 @@ async function reportSnapshots(findings: SnapshotFindings, report: Report): Prom
   if (newest?.kind === "file" && newest.error === undefined && newest.fileBytes >= plainBytesMax) {
     const trouble = await lmdbTrouble();
     if (trouble !== undefined) {
-      report.note("snapshot-in-plain-file", `${basename(newest.path)} keeps the snapshot, as ${trouble}`);
+      report.note(
+        "snapshot-in-plain-file",
+        `The snapshot is stored in a plain file, ${basename(newest.path)}, because ${trouble}`,
+      );
     }
   }
 }
 
 function reportUnusable({ path, generation, error }: ExaminedSnapshot, start: Start, report: Report): void {
   const fault = isKronError(error, "KRON_SNAPSHOT_FOREIGN") ? "foreign" : "damaged";
-  const what = `${basename(path)} cannot be used: ${messageOf(error)}`;
+  const what = `Cannot use ${basename(path)}: ${messageOf(error)}`;
   const isOlder = generation === "older";
-  const wayOut = isOlder ? "`kron journal compact` creates it again" : startText(start);
+  const wayOut = isOlder ? "run `kron journal compact` to recreate it" : startText(start);
   report.problem(`${isOlder ? "older-snapshot" : "snapshot"}-${fault}`, `${what}; ${wayOut}`);
 }
 
-/** The effect of the next start on an unusable newest snapshot. */
+/** Describes what the next startup will do without the newest snapshot. */
 function startText(start: Start): string {
-  if (!start.isPossible)
-    return "the runtime cannot start without it: put it back, or restore a backup with `kron restore`";
+  if (!start.isPossible) return "Kron can't start without it. Put it back, or restore a backup with `kron restore`";
   const source = start.from === "older-snapshot" ? "the older snapshot and the journal" : "the journal";
-  return `nothing is lost: the next start uses ${source}, and renames the damaged file`;
+  return `nothing is lost: the next start will use ${source} and rename the damaged file`;
 }
 
 function reportMissing({ found, snapshots, start }: SnapshotFindings, report: Report): void {
   if (snapshots.length === 0) return;
-  if (found.firstIndex > 1) report.problem("snapshot-missing", `There is no newest snapshot; ${startText(start)}`);
-  else report.note("snapshot-missing", "There is no newest snapshot; the journal holds everything");
+  if (found.firstIndex > 1) report.problem("snapshot-missing", `The newest snapshot is missing; ${startText(start)}`);
+  else report.note("snapshot-missing", "The newest snapshot is missing, but the journal has all the data");
 }
 
 function reportNewest(newest: ExaminedSnapshot, { snapshots, reading }: SnapshotFindings, report: Report): void {
@@ -490,7 +499,7 @@ function reportNewest(newest: ExaminedSnapshot, { snapshots, reading }: Snapshot
     if (other.generation !== "newest" || other === newest || other.error !== undefined) continue;
     report.note(
       "leftover",
-      `${basename(other.path)} is older than ${basename(newest.path)}; the next checkpoint removes it`,
+      `${basename(other.path)} is older than ${basename(newest.path)}; the next checkpoint will delete it`,
     );
   }
   const { verdict, lastIndex } = reading;
@@ -498,18 +507,21 @@ function reportNewest(newest: ExaminedSnapshot, { snapshots, reading }: Snapshot
   if (appliedIndex <= lastIndex || verdict.kind === "corrupt" || verdict.kind === "dropped") return;
   report.problem(
     "journal-behind-snapshot",
-    `The journal ends at entry ${lastIndex}, the snapshot is as of ${appliedIndex}: put the journal back that belongs to it, or restore a backup`,
+    `The journal ends at entry ${lastIndex}, but the snapshot is at entry ${appliedIndex}. Put back the matching journal, or restore a backup`,
   );
 }
 
-/** Why LMDB cannot be used here, if so. Tries it in another directory, as `doctor` writes nothing to the examined one. */
+/**
+ * Returns why LMDB can't be used on this machine, if it can't. Probes in a temporary directory, since `doctor` never writes to the data
+ * directory.
+ */
 async function lmdbTrouble(): Promise<string | undefined> {
   try {
     const trouble = await tryLmdbElsewhere();
-    return trouble === undefined ? undefined : `LMDB does not work on this machine (${trouble})`;
+    return trouble === undefined ? undefined : `LMDB doesn't work on this machine (${trouble})`;
   } catch (error) {
-    // This says nothing about the directory, which may be fine.
-    return `LMDB could not be tried on this machine (${messageOf(error)})`;
+    // A failed probe says nothing about the data directory, so don't let it fail the whole check.
+    return `LMDB couldn't be tested on this machine (${messageOf(error)})`;
   }
 }
 
@@ -522,7 +534,7 @@ async function tryLmdbElsewhere(): Promise<string | undefined> {
   }
 }
 
-/** A problem or note; `code` is stable. */
+/** A problem or note. `code` is stable, so scripts can rely on it. */
 export interface ReportLine {
   readonly code: string;
   readonly index?: number;
@@ -530,7 +542,10 @@ export interface ReportLine {
   readonly message: string;
 }
 
-/** Problems lead to exit code 6, notes do not. The first ones of each are kept, and all are counted. */
+/**
+ * Collects findings. Problems cause exit code 6, and notes don't. All are counted, but only the first `findingsKept` of each kind are
+ * retained.
+ */
 export class Report {
   readonly problems: ReportLine[] = [];
   readonly notes: ReportLine[] = [];
@@ -547,7 +562,7 @@ export class Report {
     this.noteCount += 1;
   }
 
-  /** Adds the findings of the log's audit, of which there were `count`. */
+  /** Adds findings from the log verifier. `count` is their total before truncation. */
   addFindings(kind: "problems" | "notes", findings: readonly Finding[], count: number): void {
     for (const { code, index, timerId, message } of findings) {
       this.#add(kind, { code, message, ...(index > 0 && { index }), ...(timerId !== undefined && { timerId }) });

@@ -1,4 +1,4 @@
-/** Finds out whether the next start is possible, and from which files, and describes the journal and the snapshots. */
+/** Predicts whether the next startup will succeed and which files it will use. Also formats journal and snapshot details for the CLI. */
 
 import { basename } from "node:path";
 import { refuseLater } from "../../core/model/record-shape.ts";
@@ -8,30 +8,30 @@ import { isKronError } from "../../primitives/errors.ts";
 import type { ExaminedSnapshot } from "../../snapshot/inspect-snapshots.ts";
 import { baseOf, type ReadingContext, readSnapshot } from "../../snapshot/read-snapshot.ts";
 
-/** The next start, according to the files. */
+/** The predicted outcome of the next startup. */
 export type Start =
   | { readonly isPossible: true; readonly from: "snapshot" | "older-snapshot" | "journal"; readonly baseIndex: number }
   | {
       readonly isPossible: false;
       readonly why: string;
-      /** A writer has dropped files before they were read, so everything must be read again. */
+      /** A concurrent writer pruned files before we read them, so the check must be repeated. */
       readonly isStale: boolean;
     };
 
-/** Whether a writer was active, so that the results are from different times. */
+/** Whether a concurrent writer made the results inconsistent. */
 export function isStale({ reading, start }: { readonly reading: JournalReading; readonly start: Start }): boolean {
   return reading.verdict.kind === "dropped" || (!start.isPossible && start.isStale);
 }
 
-/** The results of the audit. */
+/** The result of replaying the journal. */
 export interface AuditedJournal {
   readonly reading: JournalReading;
   readonly baseIndex: number;
-  /** The entry that could not be replayed; 0 for none. */
+  /** The index of the entry that failed to replay, or 0 if none did. */
   readonly failedAt: number;
 }
 
-/** Decides by the rules of a start. Rejects with `KRON_DATA_VERSION`, and with errors of the disk. */
+/** Applies the same rules as a real startup. Rejects with `KRON_DATA_VERSION` or an I/O error. */
 export async function judgeStart(
   context: ReadingContext,
   found: FoundJournal,
@@ -48,7 +48,7 @@ export async function judgeStart(
         ? audited.reading
         : readJournal(directory, disk, refuseLater, base === undefined ? {} : { base });
     const { kind } = reading.verdict;
-    // The snapshot was chosen for the journal as it was then. If the journal begins later now, its beginning was dropped meanwhile.
+    // The snapshot was chosen to match the journal at the time. If the journal now starts later, it was pruned in between.
     const isStale = kind === "dropped" || reading.firstIndex > baseIndex + 1;
     if (isStale || kind === "corrupt") return { isPossible: false, why: verdictText(reading), isStale };
     if (audited.failedAt > baseIndex) {
@@ -63,35 +63,35 @@ export async function judgeStart(
   }
 }
 
-/** The end of the journal, in one line. */
+/** Summarizes the journal's condition in one line. */
 export function verdictText({ verdict, skipped }: JournalReading): string {
   switch (verdict.kind) {
     case "clean":
-      return skipped === undefined ? "clean, all checksums are correct" : "all entries that are needed are correct";
+      return skipped === undefined ? "clean, all checksums match" : "all required entries are intact";
     case "torn":
-      return `correct up to an unfinished write at ${verdict.segment}:${verdict.offset}, which holds nothing that was confirmed as synced`;
+      return `intact up to a torn write at ${verdict.segment}:${verdict.offset}, which contains nothing that was confirmed as synced`;
     case "corrupt": {
       const { firstIndex, lastIndex, segment, offset, fault } = verdict;
-      return `DAMAGED: acknowledged entries ${firstIndex} to ${lastIndex} cannot be read, from ${segment}:${offset} on (${fault})`;
+      return `DAMAGED: cannot read acknowledged entries ${firstIndex} to ${lastIndex}, starting at ${segment}:${offset} (${fault})`;
     }
     case "dropped":
-      return `entries before ${verdict.firstIndex} were replaced by a snapshot in the meantime; run the command again`;
+      return `entries before ${verdict.firstIndex} were compacted during the scan; run the command again`;
     default:
-      return "there is no journal";
+      return "no journal found";
   }
 }
 
-/** Damage that a start skips, in one line. */
+/** Describes harmless damage that startup skips. */
 export function skippedText({ segment, offset, fault }: Skipped): string {
-  return `the journal is damaged at ${segment}:${offset} (${fault}), but nothing there is needed, so nothing is lost`;
+  return `the journal is damaged at ${segment}:${offset} (${fault}), but that part is no longer needed, so nothing is lost`;
 }
 
-/** A reading as JSON; the journal's id as hexadecimal digits. */
+/** Converts a journal scan's result for `--json` output, with the journal ID in hex. */
 export function readingJson({ uuid, skipped, ...reading }: JournalReading): object {
   return { ...reading, skipped: skipped ?? null, uuid: uuid === undefined ? null : hex(uuid) };
 }
 
-/** The snapshots for `--json`. */
+/** Converts snapshot details for `--json` output. */
 export function snapshotsJson(snapshots: readonly ExaminedSnapshot[]): object[] {
   return snapshots.map(({ path, kind, generation, fileBytes, error, meta, digest, verified }) => ({
     name: basename(path),
