@@ -1,7 +1,7 @@
 /**
- * The demo: `npm start`. Kill it at any moment and start it again: it continues where it was.
+ * The demo behind `npm start`. Kill it at any point and start it again, and it picks up where it left off.
  *
- * The data is in `.kron/` (or `KRON_HOME`). Ctrl-C lets the jobs that are running finish for five seconds.
+ * Data is stored in `.kron/`, or in `KRON_HOME` if set. Ctrl-C gives running jobs five seconds to finish.
  */
 
 import { existsSync } from "node:fs";
@@ -20,7 +20,7 @@ let hasGreeted = false;
 let bar = "";
 
 if (!existsSync(process.env.KRON_HOME || ".kron")) {
-  console.log(`\n  ${paint("dim", "The first start plays the last week of a shop, on a virtual clock …")}`);
+  console.log(`\n  ${paint("dim", "First run: simulating a week of activity for a sample shop…")}`);
   await playLastWeek();
 }
 
@@ -29,7 +29,7 @@ await openShop(kron, {
   work: (ms, signal) => sleep(Math.min(ms, 3_000), undefined, { signal }),
   isSupplierAway: () => false,
 });
-// This is what `kron ui --allow-changes` serves. An application uses `dashboard()` of `kron-scheduler/ui`.
+// This is the server behind `kron ui --allow-changes`. In your own app, use `dashboard()` from `kron-scheduler/ui`.
 const dashboard = await listenOnLoopback({
   port: 0,
   name: null,
@@ -37,20 +37,22 @@ const dashboard = await listenOnLoopback({
   logger: watch(kron).logger,
   about: () => ({ title: "demo", source: watch(kron).source ?? null }),
   ask: (name, input) => watch(kron).ask(name, input as never),
-  onLink: (link) => print("cyan", "·", "dashboard", `for another browser: ${link}`),
+  onLink: (link) => print("cyan", "·", "dashboard", `new link for another browser: ${link}`),
 });
 kron.on("run", (event) => void showRun(event));
 kron.on("progress", ({ timerId, fraction }) => showProgress(timerId, fraction));
-kron.on("missed", ({ timerId, count }) => print("yellow", "·", timerId, `${count} passed while nothing was running`));
+kron.on("missed", ({ timerId, count }) =>
+  print("yellow", "·", timerId, `missed ${count} ${count === 1 ? "run" : "runs"} while Kron was down`),
+);
 kron.on("error", (error) => print("red", "✗", "kron", error.message));
 
 await kron.schedule("heartbeat", { every: "3s" }, () => "still here");
 
-await kron.schedule("newsletter", { cron: "*/10 * * * * *" }, () => "sent to 120 readers");
+await kron.schedule("newsletter", { cron: "*/10 * * * * *" }, () => "sent to 120 subscribers");
 
 await kron.schedule("payment", { every: "12s", retry: { backoff: "fixed", base: "2s" } }, ({ attempt }) => {
-  if (attempt < 3) throw new Error("the bank does not answer");
-  return "5 € received";
+  if (attempt < 3) throw new Error("bank API timed out");
+  return "received $5";
 });
 
 await kron.schedule("video", { every: "1s" }, async ({ progress, signal }) => {
@@ -73,21 +75,21 @@ greet();
 for (const signal of ["SIGINT", "SIGTERM"] as const) process.once(signal, () => void stop());
 
 async function stop(): Promise<void> {
-  print("dim", "·", "kron", "stops when the runs are done, in 5 seconds at most");
+  print("dim", "·", "kron", "shutting down; waiting up to 5 seconds for active runs");
   await dashboard.close();
   await kron.shutdown({ drain: "5s" });
-  print("dim", "·", "kron", "has stopped; `npm start` continues from here");
+  print("dim", "·", "kron", "stopped; run `npm start` to pick up from here");
 }
 
-/** The first thing to be read, also when a run has something to say before `start()` resolves. */
+/** Prints the banner once. `print` calls this too, because a run can produce output before `start()` resolves. */
 function greet(): void {
   if (hasGreeted) return;
   hasGreeted = true;
   console.log(`
-  ${paint("bold", "Kron")} is running in process ${process.pid}. Its dashboard: ${paint("cyan", dashboard.link)}
+  ${paint("bold", "Kron")} is running in process ${process.pid}. Dashboard: ${paint("cyan", dashboard.link)}
 
-  Now try: ${paint("cyan", `\`kill -9 ${process.pid}\``)}, then ${paint("cyan", "`npm start`")}: nothing is lost
-           ${paint("cyan", "`npx kron tui`")} in another terminal
+  Try this: ${paint("cyan", `\`kill -9 ${process.pid}\``)}, then ${paint("cyan", "`npm start`")}. Nothing is lost.
+            ${paint("cyan", "`npx kron tui`")} in another terminal
 `);
 }
 
@@ -106,16 +108,16 @@ async function showRun({ type, timerId, attempt, result, error, atMs, retryAtMs 
       print("magenta", "✗", timerId, `attempt ${attempt} was interrupted`);
       break;
     case "RUN_RETRYING":
-      print("yellow", "↻", timerId, `tries again in ${Math.ceil((retryAtMs - atMs) / 1000)} s`);
+      print("yellow", "↻", timerId, `retrying in ${Math.ceil((retryAtMs - atMs) / 1000)} s`);
       break;
     default:
   }
 }
 
-/** A bar that stays below the other lines on a terminal; elsewhere a line for each quarter. */
+/** On a terminal, redraws a progress bar below the other output. Otherwise, prints a line at every 25%. */
 function showProgress(timerId: string, fraction: number): void {
   const cells = Math.round(fraction * barCells);
-  const text = `${"█".repeat(cells)}${"░".repeat(barCells - cells)} ${Math.round(fraction * 100)} %`;
+  const text = `${"█".repeat(cells)}${"░".repeat(barCells - cells)} ${Math.round(fraction * 100)}%`;
   if (isTerminal) {
     bar = lineOf("blue", "▶", timerId, text);
     process.stdout.write(`\r\x1b[K${bar}`);

@@ -1,4 +1,4 @@
-/** The timers of a small shop, for the dashboard of the demo. Their work is only waiting, and some of them fail. */
+/** Sample timers and tasks for a small online shop, to populate the demo's dashboard. The handlers only sleep, and some of them fail. */
 
 import { Kron } from "../src/index.ts";
 import { VirtualClock } from "../src/testing.ts";
@@ -6,9 +6,9 @@ import { VirtualClock } from "../src/testing.ts";
 const [minuteMs, hourMs, dayMs] = [60_000, 3_600_000, 86_400_000];
 const timezone = Intl.DateTimeFormat().resolvedOptions().timeZone;
 
-/** How the shop is doing. */
+/** The simulated environment that the shop's handlers run in. */
 export interface Shop {
-  /** Waits for the time that a piece of work takes. */
+  /** Simulates `ms` of work. */
   work(ms: number, signal: AbortSignal): Promise<unknown>;
   isSupplierAway(): boolean;
 }
@@ -24,7 +24,7 @@ const timers = [
   ["backup-database", "housekeeping", "30 1 * * *", 52 * minuteMs],
 ] as const;
 
-/** Gives `kron` the timers and tasks of the shop. */
+/** Registers the shop's timers and tasks. */
 export async function openShop(kron: Kron, shop: Shop): Promise<void> {
   addTasks(kron);
   await addTimers(kron, shop);
@@ -55,8 +55,8 @@ function addTasks(kron: Kron): void {
 }
 
 /**
- * Runs the last week of the shop on a virtual clock, so that a new directory has a history. The supplier was away in the last night, and
- * invoices fail since a deployment.
+ * Simulates the past week on a virtual clock, so a new data directory starts with some history. It includes a supplier outage last night,
+ * and invoices that have been failing since a deploy.
  */
 export async function playLastWeek(): Promise<void> {
   const nowMs = Date.now();
