@@ -15,7 +15,7 @@ import { filesEngine } from "../runtime/storage/files-engine.ts";
 import { systemClock } from "../system/system.ts";
 import type { Offline } from "./offline.ts";
 
-/** A client of the operations table, either over a socket or offline. */
+/** An API client, either over a socket or offline. */
 export type OperationClient = Caller & Pick<RuntimeClient, "onClose" | "close">;
 
 const readingMethods: ReadonlySet<string> = new Set(methodNames.filter((name) => operations[name].readsFiles));

@@ -82,7 +82,7 @@ test("lists come from the files if the directory was moved away from its runtime
   const { exitCode, stdout, stderr } = kron(["timer", "list", "--data-dir", now]);
   assert.is(exitCode, 0, stderr);
   assert.match(stdout, "ticker");
-  assert.match(stderr, `got that of ${before}`);
+  assert.match(stderr, `different data directory: ${before}`);
   await moved.kill();
 });
 
@@ -170,7 +170,7 @@ test("without a runtime, commands that need one say so and exit with 4", () => {
   ]) {
     const { exitCode, stdout, stderr } = kron([...args, ...at]);
     assert.equal([exitCode, stdout], [4, ""], args.join(" "));
-    assert.match(stderr, /^kron: No Kron runtime is running in .*\nhint: Start the application/);
+    assert.match(stderr, /^kron: Kron isn't running in .*\nhint: Start your app/);
   }
   assert.is(kron(["timer", "trigger", "quick", "--offline", ...at]).exitCode, 2);
 });

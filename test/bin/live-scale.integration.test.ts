@@ -115,7 +115,7 @@ test("a runtime that hangs is distinguished from a stopped one, and its files ar
   try {
     const status = kron(["runtime", "status", ...at]);
     assert.is(status.exitCode, 4);
-    assert.match(status.stderr, new RegExp(`Process ${runtime.child.pid} uses .*, but does not answer`));
+    assert.match(status.stderr, new RegExp(`Process ${runtime.child.pid} is using .* but isn't responding`));
     const { runtime: seen } = kronJson(["timer", "status", "quick", ...at]);
     assert.equal(seen, { ...(seen as object), state: "running", pid: runtime.child.pid, via: "files" });
     const report = kronJson(["doctor", ...at]) as { runtime: { own: object }; notes: { code: string }[] };

@@ -53,43 +53,43 @@ if (chromiumPath !== undefined) {
 const screens: readonly (readonly [route: string, ...texts: string[]])[] = [
   [
     "now",
-    "3 things need somebody. 999 of 1,000 timers are on time.",
-    "price-sync had the same error, and succeeds again since 03:15.",
-    "4 jobs of invoice-pdf failed",
-    "jobs of erp-order wait",
-    "timers of renew:* are due in the same minute",
+    "3 issues need attention. 999 of 1,000 timers are on schedule.",
+    "price-sync hit the same error and recovered at 03:15.",
+    "4 invoice-pdf jobs failed",
+    "erp-order jobs are waiting",
+    "renew:* timers are due in the same minute",
     "Clocks go back from 03:00 to 02:00. stock-import runs once.",
   ],
   [
     "timeline",
-    "11 runs failed and 3 due times were missed",
-    "Needs somebody",
-    "Kron was off",
-    "02–03 comes twice",
+    "11 runs failed and 3 runs were missed",
+    "Needs attention",
+    "Kron was down",
+    "02–03 repeats (DST)",
     "Mon 16:05 →",
     "renew:*",
   ],
-  ["timers", "1,000 in all. 1 failed, 1 is running, 1 is paused.", "Monday to Saturday at 06:30", "Every 15 minutes"],
+  ["timers", "1,000 timers. 1 failed, 1 is running, 1 is paused.", "Monday to Saturday at 06:30", "Every 15 minutes"],
   [
     "failures",
-    "for 3 reasons. 2 of them need somebody.",
-    "As on other days.",
-    "price-sync has succeeded since; stock-import has not.",
+    "(3 distinct errors). 2 need attention.",
+    "In line with previous days.",
+    "price-sync has since recovered, but stock-import hasn't.",
   ],
   [
     "timer/stock-import",
     "Every day at 02:00, Berlin time. Failed last night.",
     "3 attempts, 4 min and 8 min apart",
-    "this time comes twice; it runs the first time",
+    "repeated hour (DST), runs once",
   ],
   [
     "run/stock-import",
     "after 3 attempts. Next run: tomorrow 02:00.",
-    "the same in all 3 attempts",
+    "same error on all 3 attempts",
     "kron timer retry stock-import",
   ],
   ["search?q=4711", "1 job mentions 4711", "order-shipped", "mailbox unavailable"],
-  ["processes", "1 process is known.", "Kron started at 04:47"],
+  ["processes", "1 process, healthy.", "Kron started at 04:47"],
   ["cron", "Every day at 02:30, Berlin time", "02:30 does not exist; there is one run at 03:00 instead"],
   ["timer/nobody", "Not found"],
   ["now?tenant=new", "No timers yet."],
@@ -140,8 +140,8 @@ test("silent workers and the nodes of a cluster are shown", async () => {
   await page.route(/call=process\.list/, (route) => route.fulfill({ json }));
   await open("processes");
   for (const text of [
-    "1 is silent. The cluster has 2 nodes, and node 1 leads. 1 node is not ready.",
-    "silent for 23 min",
+    "1 process, 1 unresponsive. 2-node cluster led by node 1. 1 node isn't ready.",
+    "unresponsive for 23 min",
     "40 ms behind",
     "1,000,000",
   ])
@@ -154,7 +154,7 @@ test("a tenant with only a job is told so, and a long id loses its middle in a s
   const id = `order/${"0123456789".repeat(10)}/last`;
   await shop.kron.tenant("jobs").enqueue("erp-order", {}, { id });
   await open("timers?tenant=jobs");
-  assert.is(await page.getByText("1 job is not done.").textContent(), "1 job is not done.");
+  assert.is(await page.getByText("1 job is unfinished.").textContent(), "1 job is unfinished.");
   await shop.kron.tenant("jobs").trigger(id);
   await open(`run/${encodeURIComponent(id)}?tenant=jobs`);
   await heading("order/01234567890123456789012345…90123456789/last");
@@ -164,13 +164,13 @@ test("a tenant with only a job is told so, and a long id loses its middle in a s
 test("the keyboard alone opens views, rows, the search, and the marks of the timeline", async () => {
   await open("now");
   await page.keyboard.press("3");
-  await sees("1,000 in all");
+  await sees("1,000 timers");
   for (const key of ["j", "j", "k", "Enter"]) await page.keyboard.press(key);
   await heading("stock-import");
   await page.keyboard.press("2");
   await link("price-sync").focus();
   await page.keyboard.press("Shift+ArrowLeft");
-  await sees("2 due times missed");
+  await sees("2 runs missed");
   await page.keyboard.press("Shift+ArrowLeft");
   await page
     .getByRole("status")
@@ -188,7 +188,7 @@ test("the address has the zone and the filters, and Back returns to the place in
   await open("timers");
   await page.getByLabel("Time zone").selectOption("UTC");
   await sees("Every day at 02:00, Berlin time");
-  await page.getByLabel("Filter by id").fill("renew:");
+  await page.getByLabel("Filter by ID").fill("renew:");
   await sees("987 match the filter");
   await link("Next 100 of 987").click();
   await link("First page").waitFor();
@@ -210,11 +210,11 @@ test("the address has the zone and the filters, and Back returns to the place in
 
 test("the theme that the viewer has chosen stays", async () => {
   const paper = () => page.evaluate("getComputedStyle(document.documentElement).backgroundColor");
-  await button("Dark or light").click();
+  await button("Toggle theme").click();
   await page.reload();
   await heading("Timers");
   assert.is(await paper(), "rgb(17, 19, 20)");
-  await button("Dark or light").click();
+  await button("Toggle theme").click();
   assert.is(await paper(), "rgb(251, 251, 250)");
 });
 
@@ -224,7 +224,7 @@ test("the workbench marks the wrong part of an expression", async () => {
   assert.is(await page.locator("mark").textContent(), "25");
   await page.getByLabel("Cron expression").fill("0 9 * * MON-FRI");
   await heading("Monday to Friday at 09:00, New York time");
-  await sees("Mon 26 Oct");
+  await sees("Mon, Oct 26");
   await page.waitForURL(/cron=0%209/);
 });
 
@@ -242,9 +242,9 @@ test("ids, payloads, errors and log lines are text, never markup", async () => {
     await sees(markup);
     assert.is(await page.locator("main img, main h1 b").count(), 0);
   }
-  await page.getByRole("navigation", { name: "Way to this page" }).getByRole("link", { name: "מחר" }).click();
-  await confirm("Cancel…", "Cancel the timer");
-  await sees("It was cancelled.");
+  await page.getByRole("navigation", { name: "Breadcrumb" }).getByRole("link", { name: "מחר" }).click();
+  await confirm("Cancel…", "Cancel timer");
+  await page.getByText("Cancelled.", { exact: true }).waitFor();
 });
 
 test("a new row waits behind a button while the pointer is in the list, and the old rows stay the same elements", async () => {
@@ -263,13 +263,13 @@ test("a new row waits behind a button while the pointer is in the list, and the 
 test("a timer is paused, resumed and run, and its run is cancelled", async () => {
   await open("timer/vacuum");
   await confirm("Pause…", "Pause");
-  await sees("It is paused.");
+  await page.getByText("Paused.", { exact: true }).waitFor();
   await confirm("Resume…", "Resume");
   await button("Run now").click();
-  await link("See the run").click();
+  await link("View run").click();
   await heading("vacuum is running");
-  await sees("started by ada");
-  await confirm("Cancel…", "Cancel the run");
+  await sees("manual, by ada");
+  await confirm("Cancel…", "Cancel run");
   await shop.clock.advance("6s");
   await heading("vacuum was cancelled");
 });
@@ -278,7 +278,7 @@ test("everything is paused and resumed, with the effect in numbers before each c
   await open("now");
   await button("Pause all…").click();
   const { passedCount, runCount } = await shop.kron.pauseAll({ until: "2026-10-24T10:41:00+02:00", dryRun: true });
-  await sees(`Until 10:41, ${passedCount} due times pass. Afterwards ${runCount} of them run, and 4 are missed.`);
+  await sees(`${passedCount} runs will come due before 10:41. ${runCount} will run afterward, and 4 will be missed.`);
   await isAccessible();
   await page.getByLabel("Reason").fill("Warehouse moves");
   await button("Pause all").click();
@@ -286,7 +286,7 @@ test("everything is paused and resumed, with the effect in numbers before each c
   await sees("Warehouse moves.");
   await shop.clock.advance("5m");
   await button("Resume…").click();
-  await sees(`Since 09:41, ${passedCount - 5} due times have passed.`);
+  await sees(`${passedCount - 5} runs have come due since 09:41.`);
   await button("Resume").click();
   await button("Pause all…").waitFor();
   assert.equal(await shop.kron.pauses(), []);
@@ -296,30 +296,30 @@ test("a group of failures is muted, and run again", async () => {
   await open("failures");
   const group = page.getByRole("listitem").filter({ hasText: "vatId" });
   await group.getByRole("button", { name: "Mute" }).click();
-  await sees("1 of them needs somebody");
+  await sees("1 needs attention");
   await group.getByRole("button", { name: "Unmute" }).click();
   shop.isMended = true;
-  await confirm("Run 4 again…", "Run 4 again");
-  await sees("You started 4 runs");
+  await confirm("Retry 4 runs…", "Retry 4 runs");
+  await sees("You retried 4 runs");
   await shop.clock.advance("5s");
-  await group.getByText("Nothing is left to run again.").waitFor();
+  await group.getByText("Nothing left to retry.").waitFor();
 });
 
 test("a run is repeated with another payload, and wrong JSON is refused in the dialog", async () => {
   await open("search?q=4711");
   await page.locator("main li a").click();
-  await button("Run with changes…").click();
-  await page.getByLabel("Payload").fill("{");
+  await button("Edit payload and run…").click();
+  await page.getByLabel("Payload (JSON)").fill("{");
   await button("Run").click();
   await page.getByRole("alert").getByText("JSON").waitFor();
-  await page.getByLabel("Payload").fill('{ "to": "ada@mail.example" }');
+  await page.getByLabel("Payload (JSON)").fill('{ "to": "ada@mail.example" }');
   await button("Run").click();
-  await sees("Started by you");
+  await sees("Triggered by you");
   await shop.clock.advance("1s");
   await sees("Succeeded at");
-  await link("See the run").click();
+  await link("View run").click();
   await confirm("Run again…", "Run again");
-  await sees("Started by you");
+  await sees("Triggered by you");
   assert.is((await shop.kron.search("ada@mail.example succeeded")).items.length, 1);
   await button("Copy").click();
   await button("Copied").waitFor();
@@ -329,7 +329,7 @@ test("the result of a click stays in an address that names no run, and a job tha
   await shop.clock.advance("1s");
   await open(/#\/([^?]*)/.exec(page.url())?.[1] ?? "");
   await confirm("Run again…", "Run again");
-  await sees("Started by you");
+  await sees("Triggered by you");
   await shop.clock.advance("1s");
   await page.getByRole("status").getByText("Succeeded at").waitFor();
   await open("search?q=ada@mail.example");
@@ -339,7 +339,7 @@ test("the result of a click stays in an address that names no run, and a job tha
 test("without a connection nothing is cleared and nothing can be changed, until it is back", async () => {
   await open("timer/vacuum");
   await shop.unplug();
-  await sees("No connection to Kron since 09:4");
+  await sees("Offline since 09:4");
   await heading("vacuum");
   assert.ok(await button("Run now").isDisabled());
   await isAccessible();
@@ -362,14 +362,14 @@ test("a reader has no buttons that change something, and a stranger sees only th
   await page.reload();
   for (const route of ["now", "failures", "timer/stock-import", "run/stock-import"]) {
     await open(route);
-    assert.equal(await page.getByRole("button", { name: /Run|Pause|Cancel/ }).allInnerTexts(), []);
+    assert.equal(await page.getByRole("button", { name: /Run|Retry|Edit|Pause|Cancel/ }).allInnerTexts(), []);
   }
   shop.access = false;
   await page.reload();
   await heading("Log in to Kron");
   await isAccessible();
   shop.access = { role: "operator", name: "ada" };
-  await button("Try again").click();
+  await button("Reload").click();
   await heading("stock-import failed");
 });
 
@@ -386,7 +386,7 @@ test("after a logout the page shows nothing, though its stream is open and the a
     page.once("framenavigated", () => {
       isOut = false;
     });
-    await button("Try again").click();
+    await button("Reload").click();
     await heading("Timers");
   } finally {
     await page.unroute(isCall);
@@ -401,7 +401,7 @@ test("the same among 100,000 timers, a night later", async () => {
   await shop.failAgain();
   await shop.grow(100_000);
   await open("timers");
-  await sees(" in all. 1 failed");
+  await sees(" timers. 1 failed");
   await tour();
 });
 
@@ -414,9 +414,9 @@ test("kron ui lets in who has its link, and shows the files while no runtime is 
   const ui = new KronProcess(["ui", "--data-dir", dataDir, "--allow-changes"]);
   const url = new URL((await ui.printed(/Dashboard: (\S+)\n/)) ?? "");
   await page.goto(url.origin);
-  await sees("Each link works once.");
+  await sees("Each link works only once.");
   await page.goto(url.href);
-  await heading("Kron is not running.");
+  await heading("Kron isn't running.");
   assert.is(page.url(), `${url.origin}/#/now`);
   assert.ok(await button("Pause all…").isDisabled());
   await page.reload();
@@ -446,7 +446,7 @@ test("a server asks for a token, and then shows the view that was shared", async
     await page.goto(`http://127.0.0.1:${port}/ui#/processes`);
     await page.getByLabel("Token").fill("wrong");
     await button("Log in").click();
-    await sees("The server does not accept this token.");
+    await sees("Invalid token.");
     await isAccessible();
     await page.getByLabel("Token").fill(token);
     await button("Log in").click();
@@ -471,17 +471,13 @@ async function tour(): Promise<void> {
     .waitFor();
   await link("Now").click();
   const item = page.getByRole("listitem").filter({ hasText: "stock-import failed last night" });
-  await item.getByRole("link", { name: "See why" }).click();
+  await item.getByRole("link", { name: "View error" }).click();
   await heading("stock-import failed last night");
-  for (const text of [
-    "connect ETIMEDOUT 10.20.0.14:22",
-    "price-sync succeeds again since 03:15",
-    "connecting to the supplier",
-  ])
+  for (const text of ["connect ETIMEDOUT 10.20.0.14:22", "price-sync recovered at 03:15", "connecting to the supplier"])
     await sees(text);
   await page.goBack();
-  await item.getByRole("button", { name: "Run again" }).click();
-  await item.getByText(/Started by you at .*\. It usually takes 1\d min\./).waitFor();
+  await item.getByRole("button", { name: "Retry" }).click();
+  await item.getByText(/Triggered by you at .*\. Usually takes 1\d min\./).waitFor();
   assert.ok(await button("Running…").isDisabled());
   await shop.clock.advance("17m");
   await item.getByText("Succeeded at").waitFor();

@@ -21,11 +21,11 @@ const missing = postgresMissing ?? (chromiumPath === undefined ? "Chromium is no
 const stores = new Stores(test);
 
 const screens = [
-  ["now?", "1 thing needs somebody."],
+  ["now?", "1 issue needs attention."],
   ["timeline?", "1 run failed."],
   ["timers?", "1 failed."],
-  ["failures?", "It needs somebody."],
-  ["timer/digest?", "Failed, started by hand: no route"],
+  ["failures?", "It needs attention."],
+  ["timer/digest?", "Failed, triggered manually: no route"],
   ["run/digest?", "after 1 attempt."],
   ["search?q=route&", "1 job mentions route"],
 ] as const;
@@ -62,13 +62,13 @@ test("all screens show each tenant, also a new one, and continue after the owner
       pages.push(page);
     }
     const allShow = (route: string, text: string) => Promise.all(pages.map((page) => shows(page, route, text)));
-    await allShow("processes", "2 processes are known.");
+    await allShow("processes", "2 processes, all healthy.");
     await allShow("now?tenant=globex", "No timers yet.");
     await kron.tenant("globex").schedule("welcome", { task: "fail", every: "1h" });
     await allShow("timers?tenant=globex", "welcome");
     await end(owner);
-    await allShow("processes", "1 process is known.");
-    await allShow("processes?tenant=acme", "This tenant has no worker of its own.");
+    await allShow("processes", "1 process, healthy.");
+    await allShow("processes?tenant=acme", "This tenant has no workers.");
     for (const tenant of ["", "acme"]) {
       for (const [route, text] of screens) await allShow(`${route}tenant=${tenant}`, text);
     }
@@ -82,7 +82,7 @@ test("all screens show each tenant, also a new one, and continue after the owner
       await Promise.all([kron.resumeAll(), kron.tenant("acme").resumeAll()]);
     }
     await kron.shutdown();
-    await shows(pages[0] as Page, "now?tenant=acme", "Kron is not running.");
+    await shows(pages[0] as Page, "now?tenant=acme", "Kron isn't running.");
     assert.equal(troubles, []);
   } finally {
     await browser.close();

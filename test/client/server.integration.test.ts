@@ -81,7 +81,7 @@ test("a search in a URL takes late=true, and says what is wrong with tags and ou
     return `${answer.status} ${await answer.text()}`;
   };
   assert.match(await get("search?late=true"), /^200 /);
-  assert.match(await get("search?outcome=dead"), /^400 .*Write one of SUCCEEDED, DEAD/);
+  assert.match(await get("search?outcome=dead"), /^400 .*Use one of SUCCEEDED, DEAD/);
   for (const path of ["search", "timers"]) assert.match(await get(`${path}?tags=a,b`), /^400 .*with no spaces, commas/);
   assert.is(await codeOf(() => client.changeSelection("pause", { tags: ["a,b"] })), "KRON_OPTION_INVALID");
 });

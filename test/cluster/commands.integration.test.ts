@@ -93,7 +93,7 @@ if (!hasTmux()) test.skip(live, "tmux is not installed");
 else
   test(live, async () => {
     const terminal = new Terminal(["cluster", "--data-dir", follower.dataDir], { columns: 100 });
-    const screen = await terminal.shows(/\[7 Cluster\][\s\S]*node 1 leads[\s\S]* 3 .*voter +ok/);
+    const screen = await terminal.shows(/\[7 Cluster\][\s\S]*led by node 1[\s\S]* 3 .*voter +ok/);
     match(screen, /\(here\) voter +ok/);
     terminal.press("q");
     await terminal.shows(/ended with 0/);

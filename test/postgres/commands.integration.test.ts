@@ -46,7 +46,7 @@ test("without an application, commands read the store and change it", async () =
   match(checked.stdout, /^store +postgres:\/\/postgres:\[redacted\]@.*schema=alone\nruntime +stopped, /);
   is(kron(["timer", "pause", "later", "--store", store]).exitCode, 0);
   const triggered = kron(["timer", "trigger", "later", "--store", store]);
-  equal([triggered.exitCode, triggered.stderr.split("\n")[0]], [4, "kron: No process runs the timers of the store"]);
+  equal([triggered.exitCode, triggered.stderr.split("\n")[0]], [4, "kron: Kron isn't running on this store"]);
   const second = make({ dataDir: undefined, store });
   await second.start();
   equal([(await second.status("nightly"))?.state, (await second.status("later"))?.state], ["scheduled", "paused"]);

@@ -62,7 +62,7 @@ test("it shows, finds and changes the timers of all tenants, also of a new one a
   terminal.close();
   await second.shutdown({ drain: 0 });
   const offline = new Terminal(["top", "--store", storeUrl()]);
-  await offline.shows(/✗ no runtime[\s\S]*paused +2 /);
+  await offline.shows(/✗ not running[\s\S]*paused +2 /);
   offline.close();
 });
 

@@ -28,7 +28,7 @@ if (existsSync(repositoryPath(".git"))) {
 
   test("npm ci && npm start shows the demo", async () => {
     await typeFirst(0, "npm ci && npm start", [
-      "Now try: `kill -9 …`, then `npm start`: nothing is lost",
+      "Try this: `kill -9 …`, then `npm start`. Nothing is lost.",
       "… ✓ heartbeat …",
     ]);
   });

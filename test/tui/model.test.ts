@@ -274,12 +274,15 @@ test("a runtime is lost once, and found again by its figures", () => {
 test("a runtime that does not answer is neither live nor missing", () => {
   const text = (model: Model): string => layout(model, 80, 24).map(textOf).join("\n");
   const frozen = after(listed(), { kind: "tick", nowMs: nowMs + 12_000 });
-  match(text(frozen), "✗ no answer for 12s");
+  match(text(frozen), "✗ no response for 12s");
   match(text(after(frozen, { kind: "stats", stats: statsAt(121) })), "● live");
   match(text(after(frozen, { kind: "connected" })), "● live");
   const files = after(listed(), { kind: "files", holder: 4711 });
-  match(text(files), /✗ no answer[\s\S]*Process 4711 does not answer: this is the state in its files/);
-  match(text(after(files, { kind: "files", holder: undefined })), /✗ no runtime[\s\S]*No runtime is running here/);
+  match(text(files), /✗ unresponsive[\s\S]*Process 4711 isn't responding\. Showing saved data/);
+  match(
+    text(after(files, { kind: "files", holder: undefined })),
+    /✗ not running[\s\S]*Kron isn't running\. Showing saved data/,
+  );
 });
 
 test("events that are paused stay where they are, and those that come are counted", () => {
@@ -309,7 +312,7 @@ test("a cluster has its own tab, and a runtime without one says so", () => {
   is(after(alone, ...keys("7")).view, "overview");
   is(after(alone, ...keys("left")).view, "events");
   const asked = after(alone, ...keys(":", ..."cluster", "enter"));
-  ok(layout(asked, 80, 24).some((line) => textOf(line).includes("is not part of a cluster")));
+  ok(layout(asked, 80, 24).some((line) => textOf(line).includes("Not part of a cluster")));
   const clustered = after(alone, { kind: "stats", stats: clusteredStats() });
   is(after(clustered, ...keys("7")).view, "cluster");
   is(after(clustered, ...keys("left")).view, "cluster");

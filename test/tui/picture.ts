@@ -34,7 +34,7 @@ export function pictureOf(screen: string, columns: number, rows: number): string
   const lines = screenRows(screen, columns, rows).flatMap((row, at) => drawRow(row, at, columns));
   return [
     `<svg xmlns="http://www.w3.org/2000/svg" width="${width}" height="${height}" viewBox="0 0 ${width} ${height}" role="img">`,
-    `<title>kron top: ${screen}</title>`,
+    `<title>kron tui: ${screen}</title>`,
     `<rect width="${width}" height="${height}" rx="8" fill="#14161b"/>`,
     `<g font-family="ui-monospace, SFMono-Regular, Menlo, Consolas, 'DejaVu Sans Mono', monospace" font-size="${fontSize}" xml:space="preserve">`,
     ...lines,

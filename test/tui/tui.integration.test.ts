@@ -49,9 +49,9 @@ realTerminal("it shows the runtime, its timers, and one of them, and gives the t
   terminal.press("2");
   await terminal.shows(/1 of 304[\s\S]*› endless/);
   terminal.type("/flak");
-  await terminal.shows(/1 of 1 \(304 in all\)[\s\S]*› flaky/);
+  await terminal.shows(/1 of 1 \(304 total\)[\s\S]*› flaky/);
   terminal.press("Enter", "Enter");
-  await terminal.shows(/\[flaky\][\s\S]*every 1h[\s\S]*It has not run yet/);
+  await terminal.shows(/\[flaky\][\s\S]*every 1h[\s\S]*No runs yet/);
   terminal.press("Escape");
   await terminal.shows(/\[2 Timers\]/);
   terminal.press("q");
@@ -64,13 +64,13 @@ realTerminal("without a runtime it shows the files, and connects to one that com
   const before = await startRuntime(stopped, 3);
   await before.kill();
   terminal = new Terminal(["top", "--data-dir", stopped]);
-  await terminal.shows(/✗ no runtime[\s\S]*scheduled +\d[\s\S]*this is the state in its files/);
+  await terminal.shows(/✗ not running[\s\S]*scheduled +\d[\s\S]*Showing saved data/);
   terminal.press("2");
   await terminal.shows(/› endless +every 1h/);
   terminal.press("Enter");
-  await terminal.shows(/\[endless\][\s\S]*It has not run yet/);
+  await terminal.shows(/\[endless\][\s\S]*No runs yet/);
   terminal.press("t");
-  await terminal.shows(/No runtime is running/);
+  await terminal.shows(/Kron isn't running *$/m);
   const after = await startRuntime(stopped, 3);
   await terminal.shows(/● live/);
   terminal.press("q");
@@ -97,11 +97,11 @@ realTerminal("it triggers, pauses and resumes, and shows what came of it", async
   terminal.press("t");
   await terminal.shows(/Run quick now\?/);
   terminal.press("n");
-  await terminal.shows(/Nothing was done/);
+  await terminal.shows(/No changes made/);
   terminal.press("t", "y");
   await terminal.shows(/quick: triggered run_/);
   terminal.press("Enter");
-  await terminal.shows(/SUCCEEDED .*by hand/);
+  await terminal.shows(/SUCCEEDED .*manual/);
 });
 
 realTerminal("it cancels a run, and has a timer's last run tried again", async () => {
@@ -135,20 +135,20 @@ realTerminal("it cancels a run, and has a timer's last run tried again", async (
   terminal.press("y");
   await terminal.shows(/› flaky .*scheduled/);
   terminal.press("Enter");
-  await terminal.shows(/SUCCEEDED .*by hand 2 attempts[\s\S]*attempt 1 +FAILED .*Error: boom/);
+  await terminal.shows(/SUCCEEDED .*manual +2 attempts[\s\S]*attempt 1 +FAILED .*Error: boom/);
 });
 
 realTerminal("it resizes, and every view is there", async () => {
   terminal = new Terminal(tui);
   await terminal.shows(/● live/);
   terminal.resize(140, 40);
-  await terminal.shows(/p50 .* in a minute/);
+  await terminal.shows(/p50 .* runs\/min/);
   for (const [key, pattern] of [
     ["3", /Due in the next 1h 00m .* runs/],
     ["4", /unfinished/],
-    ["5", /Runtime .* embedded[\s\S]*None is attached/],
+    ["5", /Scheduler .* embedded[\s\S]*None attached/],
     ["6", /Live[\s\S]*RUN_SUCCEEDED +ticker/],
-    ["?", /Keys[\s\S]*compact the journal/],
+    ["?", /Keys[\s\S]*compact journal/],
   ] as const) {
     terminal.press(key);
     await terminal.shows(pattern);
@@ -165,14 +165,14 @@ realTerminal("it says that the runtime has gone, shows what it said last, and fi
   terminal = new Terminal(tui);
   await terminal.shows(/● live[\s\S]*scheduled +30\d/);
   await runtime.kill();
-  const lost = await terminal.shows(/No runtime since/);
-  match(lost, /✗ no runtime/);
+  const lost = await terminal.shows(/Disconnected since/);
+  match(lost, /✗ not running/);
   match(lost, /scheduled +30\d/);
   terminal.press("2");
   await terminal.shows(/\[2 Timers\]/);
   runtime = await startRuntime(dataDir, 300);
   const found = await terminal.shows(/● live[\s\S]*› endless/);
-  ok(!found.includes("No runtime"));
+  ok(!/Disconnected|Kron isn't running/.test(found));
 });
 
 realTerminal("it shows a supervised app with its restarts and memory, and has it replaced", async () => {
@@ -183,7 +183,7 @@ realTerminal("it shows a supervised app with its restarts and memory, and has it
   await terminal.shows(new RegExp(`app-0 +${supervised.appPid} +ready +0 .* MiB`));
   const before = supervised.appPid;
   terminal.press("L");
-  await terminal.shows(/Replace the app by a new process\?/);
+  await terminal.shows(/Reload the app in a new process\?/);
   terminal.press("y");
   await terminal.shows(/App reloaded/);
   await terminal.shows(new RegExp(`app-0 +${before}`), false);

@@ -117,7 +117,7 @@ test("a mistake in authorize lets nobody in, and its error is only logged", asyn
   assert.is(((await as("named").post("session")).json as Session).canChange, false);
   const { status, text } = await as("broken").post("session");
   assert.equal([status, text.includes("hunter2")], [500, false]);
-  assert.ok(logged.includes("A request of the dashboard failed"));
+  assert.ok(logged.includes("Dashboard request failed"));
 });
 
 test("reading is the default role", async () => {

@@ -212,7 +212,7 @@ export class AuditWriter implements AuditLog {
         ownEvent(
           "audit.lost",
           "error",
-          `dropped ${this.#lostCount} ${this.#lostCount === 1 ? "record" : "records"} because the write queue was full`,
+          `${this.#lostCount} ${this.#lostCount === 1 ? "record" : "records"} dropped because the write queue was full`,
         ),
       );
       this.#lostCount = 0;

@@ -118,7 +118,7 @@ function latenessSpans({ count, p50Ms, p99Ms }: RuntimeStats["lateness"]): Span[
   return [
     [`p50 ${ms(p50Ms)}  p99 `, "plain"],
     [ms(p99Ms), tone],
-    [`  ${groupedNumber(count)} in the last minute`, "dim"],
+    [`  ${groupedNumber(count)} runs/min`, "dim"],
   ];
 }
 

@@ -113,7 +113,7 @@ test("doctor says of a restored directory only that its runtime was running", as
   const notes = kronJson(["doctor", "--data-dir", restored]).notes as { message: string }[];
   assert.equal(
     notes.map(({ message }) => message),
-    ["The runtime did not close the journal, or this is a backup made while it was running; the next start recovers"],
+    ["Kron didn't shut down cleanly, or this directory was copied while it was running; the next start will recover"],
   );
 });
 
@@ -261,7 +261,7 @@ test("a directory with damage in its journal is not backed up", () => {
   const target = join(scratchDirectory(), "b");
   const { exitCode, stderr } = kron(["backup", target, "--data-dir", dataDir]);
   assert.is(exitCode, 6, stderr);
-  assert.match(stderr, /no backup was written/);
+  assert.match(stderr, /No backup was written/);
   assert.equal(readdirSync(dirname(target)), []);
 });
 
@@ -314,7 +314,7 @@ test("restore says what takes an export", () => {
   writeFileSync(path, kron(["export", "--data-dir", example]).stdout);
   const { exitCode, stderr } = kron(["restore", path, "--data-dir", fresh()]);
   assert.is(exitCode, 2);
-  assert.match(stderr, /^kron: Expected a backup at .*, got an export\nhint: `kron import` takes it\n$/);
+  assert.match(stderr, /^kron: .* is an export, not a backup\nhint: Use `kron import` to load it\n$/);
 });
 
 test("a restore that fails because the disk is full leaves no files", () => {

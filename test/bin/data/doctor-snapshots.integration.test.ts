@@ -100,7 +100,7 @@ test("a damaged newest snapshot is a problem that names the way out", () => {
     const copy = copyOf(directory);
     damageFile(join(copy, snapshotName(copy)));
     const report = examined(copy, ["snapshot-damaged"]);
-    assert.match(messageOf(report), /nothing is lost: the next start uses the older snapshot/);
+    assert.match(messageOf(report), /nothing is lost: the next start will use the older snapshot/);
     assert.is(startOf(report), "older-snapshot");
   }
 });
@@ -110,7 +110,7 @@ test("a damaged older generation is a problem, and no hindrance", () => {
     const copy = copyOf(directory);
     damageFile(join(copy, `${snapshotName(copy)}.1`));
     const report = examined(copy, ["older-snapshot-damaged"]);
-    assert.match(messageOf(report), /`kron journal compact` creates it again$/);
+    assert.match(messageOf(report), /`kron journal compact` to recreate it$/);
     assert.is(startOf(report), "snapshot");
   }
 });
@@ -120,7 +120,7 @@ test("both snapshots damaged: the earlier entries are missing, and no start is p
     const copy = copyOf(directory);
     for (const name of [snapshotName(copy), `${snapshotName(copy)}.1`]) damageFile(join(copy, name));
     const report = examined(copy, ["entries-missing", "snapshot-damaged", "older-snapshot-damaged"]);
-    assert.match(messageOf(report), /no usable snapshot here holds entries 1 to \d+: restore a backup/);
+    assert.match(messageOf(report), /no usable snapshot covers entries 1 to \d+\. Restore a backup/);
     assert.is(startOf(report), false);
   }
 });

@@ -41,7 +41,7 @@ test("doctor accounts for everything in a directory that is well", async () => {
   const { exitCode, stdout } = kron(["doctor", "--data-dir", directory, "--now", lookedAt]);
   assert.is(exitCode, 0, stdout);
   assert.match(stdout, /\nruntime {6}stopped, started once, 0 times after a crash\n/);
-  assert.match(stdout, /\njournal {6}1 segment, \d+ entries, 1\.0 MiB: clean, all checksums are correct\n/);
+  assert.match(stdout, /\njournal {6}1 segment, \d+ entries, 1\.0 MiB: clean, all checksums match\n/);
   assert.match(stdout, /\ndisk {9}\d.* used by Kron, \d.* of \d.* free\n/);
   assert.match(stdout, /\noccurrences {2}\d+ checked: \d+ ran, 0 missed, 0 skipped\n/);
   assert.match(

@@ -227,8 +227,8 @@ test("a payload that is null stays null in an import", () => {
 test("all errors of an import are reported with their lines, and nothing is changed", () => {
   const dataDir = fresh();
   const wrong: [string, RegExp][] = [
-    ["{", /Expected JSON: /],
-    ["[]", /an object of JSON/],
+    ["{", /Invalid JSON: /],
+    ["[]", /a JSON object/],
     [JSON.stringify({ kind: "run" }), /kind to be "timer" or "history", got "run"/],
     [timer("a", {}), /exactly one of cron, every, after, or at, got none/],
     [timer("b", { every: "1h", evry: 1 }), /got "evry" .*Did you mean every/],
@@ -239,13 +239,13 @@ test("all errors of an import are reported with their lines, and nothing is chan
     [timer("f", { every: "1h" }, { status: "sleeping" }), /status to be one of "active", "paused"/],
     [timer("g", { every: "1h" }, { nextAtMs: -5 }), /nextAtMs to be an integer/],
     [timer("h", { every: "1h" }, { nextAtMs: 5 }), /nextAtMs to be at least 3600000/],
-    [timer("i", { after: "1h" }, { anchorMs: 5, nextAtMs: 6 }), /the one due time, 3600005, got 6/],
-    [timer("j", { at: 5 }, { anchorMs: 6 }), /the instant of at, 5, got 6/],
+    [timer("i", { after: "1h" }, { anchorMs: 5, nextAtMs: 6 }), /due time \(3600005\), got 6/],
+    [timer("j", { at: 5 }, { anchorMs: 6 }), /equal at \(5\), got 6/],
     [timer("k", { after: "1h" }, { anchorMs: 253_402_300_799_999 }), /anchorMs to be at most/],
     [timer("l", { every: "1h", payload: { $int64: "x" } }), /\$int64 in a payload/],
     [`{"kind":"timer","id":"m","options":{"every":"1h","payload":{"__proto__":1}}}`, /payload\.__proto__/],
     [timer("n", { every: "1h" }), /./],
-    [timer("n", { every: "2h" }), /line 20 has the same id/],
+    [timer("n", { every: "2h" }), /Duplicate timer ID \(first used on line 20\)/],
   ];
   const text = [head(), "", ...wrong.map(([line]) => line)].join("\n");
   const { exitCode, stdout, stderr } = importText(dataDir, text);
@@ -272,10 +272,10 @@ test("the first 20 problems are listed and the others counted", () => {
 test("an incomplete export is refused", () => {
   const dataDir = fresh();
   const cases: [string, RegExp][] = [
-    ["", /Expected a first line of kind "export", got nothing/],
+    ["", /The file is empty; expected a header line of kind "export"/],
     [timer("a", { every: "1h" }), /"export" in the first line, got "timer"/],
     [JSON.stringify({ kind: "export", format: 2 }), /format 1/],
-    [`${exported.trim().split("\n").slice(0, -1).join("\n")}\n`, /Expected 6 timers, as this line says, got 5/],
+    [`${exported.trim().split("\n").slice(0, -1).join("\n")}\n`, /the header lists 6 timers, but the file has 5/],
     [`${head()}\n${"x".repeat(4 * 1024 * 1024 + 1)}`, /Line 2 is too long \(limit: 4194304 bytes\)/],
   ];
   for (const [text, expected] of cases) {

@@ -110,7 +110,7 @@ test("journal compact leaves a directory alone that a runtime holds which is not
   child.kill("SIGKILL");
   await ended;
   assert.is(exitCode, 5);
-  assert.match(stderr, /in use by process \d+\nhint: A runtime also compacts by itself/);
+  assert.match(stderr, /in use by process \d+\nhint: Kron compacts automatically/);
 });
 
 test("journal compact refuses a damaged directory, and one without a journal", () => {

@@ -60,7 +60,7 @@ test("journal verify counts and says that all is well", () => {
   assert.is(exitCode, 0);
   assert.match(
     stdout,
-    /^segments: {2}1 \(1\.0 MiB\)\nentries: {3}\d+ \(1 to \d+\), \d+ records\nsynced: {4}at least through entry \d+\nsnapshot: {2}kron\.snapshot\.pages: as of entry \d+, \d+ values \(.*\), all checksums OK\nverdict: {3}clean, all checksums are correct\n$/,
+    /^segments: {2}1 \(1\.0 MiB\)\nentries: {3}\d+ \(1 to \d+\), \d+ records\nsynced: {4}at least through entry \d+\nsnapshot: {2}kron\.snapshot\.pages: as of entry \d+, \d+ values \(.*\), all checksums OK\nverdict: {3}clean, all checksums match\n$/,
   );
   const { verdict, entries, lastIndex, uuid } = kronJson(["journal", "verify", "--data-dir", example]);
   assert.equal([verdict, entries], [{ kind: "clean" }, lastIndex]);
@@ -118,7 +118,7 @@ test("a damaged journal is refused, and the entries before the damage are shown"
   const range = `entries ${index} to ${last}`;
   const verified = kron(["journal", "verify", "--data-dir", directory]);
   assert.is(verified.exitCode, 6);
-  assert.match(verified.stdout, new RegExp(`verdict: {3}DAMAGED: acknowledged ${range} cannot be read`));
+  assert.match(verified.stdout, new RegExp(`verdict: {3}DAMAGED: cannot read acknowledged ${range}`));
   assert.is((kronJson(["journal", "verify", "--data-dir", directory], 6).verdict as { kind: string }).kind, "corrupt");
   const dumped = kron(["journal", "dump", "--data-dir", directory]);
   assert.equal([dumped.exitCode, dumped.stdout.split("\n").length], [6, index]);
@@ -150,7 +150,7 @@ test("journal repair requires --accept-loss, then moves the damaged bytes to a f
   assert.ok((setAside as string[]).length > 0);
   const examined = kron(["doctor", "--data-dir", directory]);
   assert.is(examined.exitCode, 0, examined.stdout);
-  assert.match(examined.stdout, /set-aside: kron\.aof\.torn-\d+ holds bytes/);
+  assert.match(examined.stdout, /set-aside: kron\.aof\.torn-\d+ contains data/);
   const again = kron(["journal", "repair", "--data-dir", directory]);
   assert.equal([again.exitCode, again.stdout], [0, "nothing to repair: no acknowledged changes are missing\n"]);
 });
@@ -158,7 +158,7 @@ test("journal repair requires --accept-loss, then moves the damaged bytes to a f
 test("all commands and a start skip damaged entries that the snapshot has, and say so", async () => {
   const directory = copy();
   const { last } = damage(directory);
-  const said = /the journal is damaged at kron\.aof:\d+ \(.*\), but nothing there is needed/;
+  const said = /the journal is damaged at kron\.aof:\d+ \(.*\), but that part is no longer needed/;
   const file = join(scratchDirectory(), "backup");
   for (const args of [
     ["journal", "repair", "--accept-loss"],
@@ -203,7 +203,7 @@ test("an unfinished write at the end is not damage", () => {
   writeFileSync(path, bytes);
   const verified = kron(["journal", "verify", "--data-dir", directory]);
   assert.is(verified.exitCode, 0);
-  assert.match(verified.stdout, /verdict: {3}correct up to an unfinished write at kron\.aof:\d+/);
+  assert.match(verified.stdout, /verdict: {3}intact up to a torn write at kron\.aof:\d+/);
   const examined = kron(["doctor", "--data-dir", directory]);
   assert.is(examined.exitCode, 0);
   assert.match(examined.stdout, /notes \(\d\)\n {2}torn-tail: /);

@@ -88,7 +88,7 @@ test("with --allow-changes an agent plans work, also while no runtime is running
     made.map(({ action }) => action),
     ["created", "created"],
   );
-  match((await call("timer_trigger", { id: "double" })).error.message, "No Kron runtime is running");
+  match((await call("timer_trigger", { id: "double" })).error.message, "Kron isn't running");
 
   await using kron = make({ dataDir });
   kron.task<number>("double", ({ payload }) => 2 * payload);

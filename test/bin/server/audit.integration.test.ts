@@ -38,7 +38,7 @@ test("verify reports a complete log, or the missing records", async () => {
   );
   const { lastSeq, lastHash } = JSON.parse((await verify("--json")).stdout);
   assert.is((await verify("--known", `${lastSeq}:${lastHash}`)).exitCode, 0);
-  assert.match((await verify("--known", `3:${lastHash}`)).stderr, /record seq=3 is not the known one/);
+  assert.match((await verify("--known", `3:${lastHash}`)).stderr, /record seq=3 doesn't match the known hash/);
   assert.is((await verify("--known", "nine")).exitCode, 2);
   const path = join(directory, "kron.audit.jsonl");
   appendFileSync(path, '{"seq":5');

@@ -91,7 +91,7 @@ test("tokens are made, used and taken back while the server runs, and the audit 
     ],
   );
   const refused = records.filter(({ outcome }) => outcome === "unauthorized");
-  assert.ok(refused.some(({ reason }) => reason?.startsWith("invalid token file: it is no JSON")));
+  assert.ok(refused.some(({ reason }) => reason?.startsWith("invalid token file: not valid JSON")));
   assert.ok(refused.length < 200, `${refused.length} records of strangers`);
   assert.not.match(server.stdout + server.stderr + stdout, new RegExp([cluster, reader, operator].join("|")));
 });

@@ -122,7 +122,7 @@ test("what cannot be, or should not, is refused before anything is opened", () =
     assert.is.not(exitCode, 0);
     return stderr;
   };
-  assert.match(refused("--http", "0.0.0.0:0"), /Expected TLS for 0\.0\.0\.0.*\n.*--insecure/);
+  assert.match(refused("--http", "0.0.0.0:0"), /0\.0\.0\.0 requires TLS.*\n.*--insecure/);
   assert.match(refused("--http", "7379"), /to be host:port/);
   assert.match(refused("--tls-cert", "cert.pem"), /--tls-cert and --tls-key must be used together/);
   assert.match(refused("--raft-cert", "cert.pem"), /--raft-cert, --raft-key and --raft-ca must be used together/);

@@ -176,7 +176,7 @@ test("a directory that is not there, or holds no journal, leads to 3 and stays a
   const scratch = scratchDirectory();
   const missing = kron(["timer", "list", "--data-dir", join(scratch, "none")]);
   assert.is(missing.exitCode, 3);
-  assert.match(missing.stderr, /^kron: There is no data directory at .*\nhint: Give its path with/);
+  assert.match(missing.stderr, /^kron: Data directory not found: .*\nhint: Set its path with/);
   assert.not(existsSync(join(scratch, "none")));
   writeFileSync(join(scratch, "file"), "");
   assert.is(kron(["timer", "list", "--data-dir", join(scratch, "file")]).exitCode, 3);

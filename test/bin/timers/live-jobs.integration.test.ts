@@ -192,7 +192,7 @@ test("enqueue without a runtime writes the job to the files, but cannot wait for
   assert.is((job as { payload: unknown }).payload, 4);
   const waiting = kron(["enqueue", "double", "4", "--wait", ...elsewhere]);
   assert.equal([waiting.exitCode, waiting.stdout], [4, ""]);
-  assert.match(waiting.stderr, /No Kron runtime is running in .*\nhint: Start the application/);
+  assert.match(waiting.stderr, /Kron isn't running in .*\nhint: Start your app/);
 });
 
 test("run list shows unfinished runs, and run cancel ends them", async () => {

@@ -97,18 +97,14 @@ test("check() names the change that was made to a log", () => {
     ["a field was changed", [a, b.replace('"status":200', '"status":403')], "record seq=2 hash mismatch"],
     ["the first does not begin a chain", [b.replace('"seq":2', '"seq":1')], "record seq=1 prev_hash mismatch"],
     ["a record was written anew", [a, rewritten(second, { actor: "me" }), c], "record seq=3 prev_hash mismatch"],
-    [
-      "a field was added",
-      [a.replace("{", '{"actor":"me",')],
-      "line=1 invalid record: it is not written as Kron writes it",
-    ],
+    ["a field was added", [a.replace("{", '{"actor":"me",')], "line=1 invalid record: not in canonical form"],
     [
       "a field was taken away",
       [a.replace('"node_id":"n1",', "")],
-      "line=1 invalid record: a field is missing, or of another type",
+      "line=1 invalid record: a field is missing or has the wrong type",
     ],
-    ["spaces were added", [`${a} `], "line=1 invalid record: it is not written as Kron writes it"],
-    ["a line holds a value", ["5"], "line=1 invalid record: a field is missing, or of another type"],
+    ["spaces were added", [`${a} `], "line=1 invalid record: not in canonical form"],
+    ["a line holds a value", ["5"], "line=1 invalid record: a field is missing or has the wrong type"],
   ];
   for (const [what, lines, want] of cases) {
     const chain = new AuditChain();

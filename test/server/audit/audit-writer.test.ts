@@ -8,7 +8,7 @@ import { repositoryPath } from "../../tooling/source-files.ts";
 import { currentPath, directory, eventOf, openLog, readAll, reasonsOf } from "./audit-rig.ts";
 
 const test = suite("audit writer");
-const refused = "The audit log cannot be written; the server continues";
+const refused = "Cannot write to the audit log; the server will keep running and retry";
 
 /** Resolves once what this turn of the event loop has begun is written. */
 const turn = (): Promise<void> => new Promise((resolve) => setImmediate(resolve));
@@ -134,11 +134,11 @@ test("an unfinished write is moved to a file, and the log has a record of it", a
   assert.is(readAll(disk).summary.unfinishedBytes, 14, "who only reads leaves it, and says so");
   const next = openLog(disk);
   await next.log.close();
-  assert.is(next.said[0], "The audit log ended with an unfinished write, which was set aside");
+  assert.is(next.said[0], "Found a torn write at the end of the audit log and moved it to a separate file");
   const aside = disk.paths().find((path) => path.includes("torn")) ?? "";
   assert.is(disk.contents(aside).toString(), '{"seq":2,"ts":');
   const { action, reason } = readAll(disk).records[1] ?? {};
-  assert.equal([action, reason], ["audit.recover", "14 bytes of an unfinished write were set aside"]);
+  assert.equal([action, reason], ["audit.recover", "moved a torn write of 14 bytes to a separate file"]);
   assert.is(readAll(disk).summary.gaps[0]?.reason, reason);
 });
 
@@ -185,14 +185,14 @@ test("records that the disk refused until the end are a gap, also after the next
     await log.flushed();
     if (end === "crash") disk = disk.crash({ sector: () => "old", size: () => "old", names: () => 0 });
     else await log.close();
-    const lost = end === "crash" ? [] : ["Records of the audit log could not be written before the end"];
+    const lost = end === "crash" ? [] : ["Some audit records couldn't be written before shutdown"];
     assert.equal(said, [refused, ...lost]);
     assert.ok(readAll(disk).summary.isBehind, end);
     disk.freeBytes = Number.POSITIVE_INFINITY;
     await openLog(disk).log.close();
     const { gaps, isBehind } = readAll(disk).summary;
     const reasons = gaps.map(({ reason }) => reason);
-    assert.equal([reasons, isBehind], [["the server ended while the disk refused records"], false], end);
+    assert.equal([reasons, isBehind], [["the server exited while records could not be written"], false], end);
   }
 });
 
@@ -211,7 +211,7 @@ test("records that wait for a full disk have a limit, and lost ones are counted"
   const lost = summary.gaps[0]?.reason ?? "";
   assert.is(records.length - 2 + Number.parseInt(lost, 10), 5_000, lost);
   assert.not(summary.isBehind);
-  assert.equal(said, [refused, "The audit log can be written again"]);
+  assert.equal(said, [refused, "The audit log is writable again"]);
 });
 
 test("cutting, moving or emptying the file under a running server is noticed", async () => {
@@ -232,8 +232,8 @@ test("cutting, moving or emptying the file under a running server is noticed", a
     log.record(eventOf("d"));
     await log.flushed();
     await log.close();
-    assert.match(said[0] ?? "", /Another process has changed or moved/);
-    if (fault === "") assert.equal(reasonsOf(disk), ["d", "the file was changed or moved by another process"]);
+    assert.match(said[0] ?? "", /Another process modified or moved/);
+    if (fault === "") assert.equal(reasonsOf(disk), ["d", "the file was modified or moved by another process"]);
     else
       assert.throws(
         () => readAll(disk),

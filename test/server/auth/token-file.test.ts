@@ -99,7 +99,7 @@ test("a changed file is used at once, and an invalid one refuses all requests un
   assert.equal([getsIn("a"), getsIn("b")], [false, true]);
   api.write('{"tokens":[', 40_000);
   await api.clock.advance(1_000);
-  assert.equal(file.authenticate("Bearer b"), { refusal: "invalid token file: it is no JSON" });
+  assert.equal(file.authenticate("Bearer b"), { refusal: "invalid token file: not valid JSON" });
   api.write([hashed("b", "b")], 30_000);
   await api.clock.advance(1_000);
   assert.ok(getsIn("b"));
@@ -107,10 +107,10 @@ test("a changed file is used at once, and an invalid one refuses all requests un
   await api.clock.advance(1_000);
   assert.equal([getsIn("b"), getsIn("cluster")], [false, true]);
   assert.equal(api.said, [
-    "The token file was read again",
-    "The token file is invalid, so all requests are refused until it is corrected",
-    "The token file was read again",
-    "The token file was read again",
+    "Reloaded the token file",
+    "The token file is invalid; rejecting all requests until it's fixed",
+    "Reloaded the token file",
+    "Reloaded the token file",
   ]);
 });
 
@@ -137,25 +137,25 @@ test("a file that may be half written is used again after five seconds, without 
     assert.ok("actor" in file.authenticate("Bearer a"), `after ${second} s`);
   }
   await api.clock.advance(1_000);
-  assert.equal(file.authenticate("Bearer a"), { refusal: "invalid token file: it is no JSON" });
+  assert.equal(file.authenticate("Bearer a"), { refusal: "invalid token file: not valid JSON" });
   assert.is(api.said.length, 1);
 });
 
 test("a file that others could have changed, or from which they could take tokens, is refused at the start", () => {
   const plain = [{ name: "a", token: "a", role: "admin" }];
   const cases: readonly (readonly [(api: ServerApi) => void, RegExp])[] = [
-    [(api) => api.write([hashed("a", "a")], 0, 0o620), /others may write to it/],
-    [(api) => api.write(plain, 0, 0o604), /others may read the tokens in it/],
-    [(api) => api.write("{}"), /expected an object with a list/],
+    [(api) => api.write([hashed("a", "a")], 0, 0o620), /writable by other users/],
+    [(api) => api.write(plain, 0, 0o604), /plaintext tokens and is readable by other users/],
+    [(api) => api.write("{}"), /expected an object with a `tokens` array/],
     [
       (api) => {
         api.write(plain);
         renameSync(api.path, `${api.path}.real`);
         symlinkSync(`${api.path}.real`, api.path);
       },
-      /no plain file/,
+      /not a regular file/,
     ],
-    [(api) => api.write(" ".repeat(4 * 1024 * 1024 + 1)), /it has 4194305 bytes/],
+    [(api) => api.write(" ".repeat(4 * 1024 * 1024 + 1)), /too large \(4194305 bytes\)/],
   ];
   for (const [prepare, message] of cases) {
     const api = new ServerApi();

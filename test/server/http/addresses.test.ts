@@ -26,7 +26,7 @@ test("only what this machine alone can reach needs no encryption", () => {
   for (const ip of ["127.0.0.1", "127.8.8.8", "::1", "::ffff:127.0.0.1"]) assert.ok(isLoopback(ip), ip);
   for (const ip of ["0.0.0.0", "::", "10.0.0.1", "128.0.0.1", "::ffff:10.0.0.1", "fe80::1"]) {
     assert.not.ok(isLoopback(ip), ip);
-    assert.throws(() => checkIsPrivate(ip, false, false), /Expected TLS/);
+    assert.throws(() => checkIsPrivate(ip, false, false), /requires TLS/);
     checkIsPrivate(ip, true, false);
     checkIsPrivate(ip, false, true);
   }

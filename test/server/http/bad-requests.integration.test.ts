@@ -66,9 +66,9 @@ const wrongRequests: readonly Wrong[] = [
     body: timer,
     headers: { origin: "http://evil.example", "content-type": "text/plain" },
     status: 403,
-    error: /other sites/,
+    error: /cross-site/,
   },
-  { what: "an opaque origin", path: "/healthz", headers: { origin: "null" }, status: 403, error: /other sites/ },
+  { what: "an opaque origin", path: "/healthz", headers: { origin: "null" }, status: 403, error: /cross-site/ },
   {
     what: "a body that is not JSON by its type",
     method: "POST",
@@ -106,7 +106,7 @@ const wrongRequests: readonly Wrong[] = [
     status: 400,
     error: /JSON/,
   },
-  { what: "no body", method: "POST", path: "/v1/timers", token: "admin", status: 422, error: /one id/ },
+  { what: "no body", method: "POST", path: "/v1/timers", token: "admin", status: 422, error: /one timer ID/ },
   {
     what: "an id and another name",
     method: "POST",
@@ -114,7 +114,7 @@ const wrongRequests: readonly Wrong[] = [
     token: "admin",
     body: { ...timer, id: "one", name: "another" },
     status: 422,
-    error: /one id/,
+    error: /one timer ID/,
   },
   { what: "null", method: "POST", path: "/v1/timers", token: "admin", body: "null", status: 422, error: /object/ },
   {

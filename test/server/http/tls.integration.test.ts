@@ -101,13 +101,13 @@ test("new files are taken while the server runs, and broken ones are not", async
     assert.equal(told, []);
     writeFileSync(files.certPath, "nothing");
     await clock.advance(60_000);
-    assert.equal(told, ["The new certificate cannot be used, so the old one stays in use"]);
+    assert.equal(told, ["Cannot load the new TLS certificate; still using the old one"]);
     assert.is((await askSecurely(rig)).name, "server");
     assert.equal(current().cert, pem("server"));
     put("renewed");
     assert.equal(current().cert, pem("server"), "nobody looks for each connection");
     await clock.advance(60_000);
-    assert.is(told[1], "The certificate was renewed");
+    assert.is(told[1], "Reloaded the TLS certificate");
     assert.is((await askSecurely(rig)).name, "renewed");
     assert.equal(current().cert, pem("renewed"));
     stop();
