@@ -7,6 +7,7 @@ import { skippedText } from "../../../src/admin/doctor/next-start.ts";
 import { checkDirectory } from "../../../src/admin/presence.ts";
 import { nodeDisk } from "../../../src/journal/fs/node-disk.ts";
 import { messageOf } from "../../../src/primitives/errors.ts";
+import { counted } from "../../../src/text/format.ts";
 import { withStorage } from "../../connect/connect.ts";
 import type { CommandContext, Options } from "../../context.ts";
 import { CommandError, ExitCode } from "../../exit-codes.ts";
