@@ -16,19 +16,19 @@ function counting() {
   return { progress: { begin: () => undefined, add }, counted: () => bytes };
 }
 
-test("all read bytes are reported, and their number is about as estimated", async () => {
+test("reports every byte read, and the total is close to the estimate", async () => {
   const disk = await longDisk(40);
   for (const index of [0, Number(sealedFirsts(disk).at(-1)), 39, 40]) {
     const { progress, counted } = counting();
     const foreseen = bytesToRead(directory, disk, index + 1);
     readJournal(directory, countedDisk(disk, progress), () => undefined, index === 0 ? {} : { base: baseAt(index) });
-    // A few pages are looked at before, to see what is there.
+    // Recovery first reads a few extra pages to inspect the directory.
     assert.ok(counted() >= foreseen, `${counted()} of ${foreseen}`);
     assert.ok(counted() < foreseen + 64 * 1024, `${counted()} of ${foreseen}`);
   }
 });
 
-test("a missing file has no bytes to read", () => {
+test("estimates zero bytes for an empty directory", () => {
   const disk = new SimDisk();
   disk.makeDirectory(directory);
   assert.is(bytesToRead(directory, disk, 1), 0);

@@ -1,6 +1,6 @@
 /**
- * Power loss at every moment. With any subset of the unsynced sectors on disk, and any content in the others, a start restores every
- * acknowledged entry, adds none that was not proposed, and never refuses.
+ * Simulates power loss at every point. Whichever unsynced sectors reach the disk, and whatever the others contain, recovery must succeed,
+ * restore every acknowledged entry, and add none that wasn't proposed.
  */
 
 import { equal, is, ok } from "uvu/assert";
@@ -13,7 +13,7 @@ import { range } from "./long-journal.ts";
 const test = suite("journal crash");
 const active = `${directory}/kron.aof`;
 
-/** Opens what the crash left and checks it against what was acknowledged and proposed. */
+/** Recovers from the crashed disk and checks the result against the number of entries acknowledged and proposed. */
 function checkAfter(disk: SimDisk, acknowledged: number, proposed: number, what: string): void {
   const again = open(disk);
   const found = numbersOf(again.replayed);
@@ -26,17 +26,17 @@ function checkAfter(disk: SimDisk, acknowledged: number, proposed: number, what:
   );
 }
 
-/** All `count`-long lists of fates, two kinds each. */
+/** Yields every way for `count` sectors to be either written or `lost`. */
 function* subsets(count: number, lost: SectorFate): Generator<SectorFate[]> {
   for (let bits = 0; bits < 2 ** count; bits += 1) {
     yield Array.from({ length: count }, (_, index) => ((bits >> index) & 1 ? "new" : lost));
   }
 }
 
-/** A disk with acknowledged entries 1..4 and the batch 5..8 written and in the middle of its sync. */
+/** Returns a disk where entries 1–4 are acknowledged and entries 5–8 are written but still syncing. */
 async function makeUnsynced(isSameSegment = true): Promise<SimDisk> {
   const disk = new SimDisk();
-  // The second batch either follows in the segment of the acknowledged ones or begins one of its own.
+  // The segment size decides whether the unsynced batch shares a segment with the acknowledged entries.
   const opened = open(disk, { limits: { ...smallLimits, segmentBytesMin: isSameSegment ? 16_384 : 4096 } });
   await commit(opened, entryOf(1), entryOf(2, 700));
   await commit(opened, entryOf(3));
@@ -62,7 +62,7 @@ for (const [lost, isSameSegment] of [
   ["garbage", false],
 ] as const) {
   const where = isSameSegment ? "the same" : "a new";
-  test(`recovery keeps all acknowledged entries for every subset of the unsynced batch in ${where} segment, ${lost} in the rest`, async () => {
+  test(`recovers all acknowledged entries from any partial write to ${where} segment, with ${lost} data in lost sectors`, async () => {
     const disk = await makeUnsynced(isSameSegment);
     is(
       disk.paths().some((path) => /[0-9a-f]{16}$/.test(path)),
@@ -79,7 +79,7 @@ for (const [lost, isSameSegment] of [
         };
         const after = disk.crash(choice);
         checkAfter(after, 4, 8, fates.join());
-        // What was recovered is durable: a second crash, losing all it can, changes nothing.
+        // Recovered entries are durable, so even a worst-case second crash changes nothing.
         const count = numbersOf(open(after).replayed).length;
         checkAfter(
           after.crash({ sector: () => lost, size: () => "old", names: () => 0 }),
@@ -92,7 +92,7 @@ for (const [lost, isSameSegment] of [
   });
 }
 
-test("recovery keeps the removed bytes in a file, reports them, and continues after the last good entry", async () => {
+test("saves a torn tail to a file, reports it, and continues after the last good entry", async () => {
   const disk = await makeUnsynced();
   const sectors = disk.dirtySectors(active);
   const after = disk.crash({
@@ -114,14 +114,14 @@ test("recovery keeps the removed bytes in a file, reports them, and continues af
   equal(numbersOf(open(after.copy()).replayed), [1, 2, 3, 4, 5, 6]);
 });
 
-test("recovery keeps acknowledged entries with any part of a change of segments on the disk", async () => {
+test("recovers all acknowledged entries after a crash at any point during segment rotation", async () => {
   for (const wanted of casesOf(range(1, 59))) {
     const disk = new SimDisk();
     const opened = open(disk);
     let acknowledged = 0;
     const stopAt = wanted;
     let proposed = 0;
-    // Crash at the wanted call after the first segment is half full.
+    // Write enough entries first, then fail every disk call from the chosen one on.
     while (acknowledged < 14) {
       proposed += 1;
       opened.journal.propose(entryOf(proposed, 300));
@@ -153,7 +153,7 @@ test("recovery keeps acknowledged entries with any part of a change of segments 
   }
 });
 
-test("recovery may itself be cut short by a crash at any call", async () => {
+test("survives a crash at any disk call during recovery", async () => {
   const disk = await makeUnsynced();
   const sectors = disk.dirtySectors(active);
   for (const torn of [0, 1, 3, sectors.length - 1]) {
@@ -171,7 +171,7 @@ test("recovery may itself be cut short by a crash at any call", async () => {
       try {
         open(after);
       } catch {
-        // The crash; what it left is opened below.
+        // The failure simulates the crash. We check what it left behind below.
       }
       for (const fate of ["old", "new", "garbage"] as const) {
         for (const names of [0, 1, 2, 9]) {
@@ -187,12 +187,12 @@ test("recovery may itself be cut short by a crash at any call", async () => {
   }
 });
 
-test("a payload that looks like a frame is not taken for evidence of durable entries", async () => {
+test("doesn't mistake a frame inside a payload for proof that entries were synced", async () => {
   const disk = new SimDisk();
   const opened = open(disk);
   await commit(opened, entryOf(1), entryOf(2));
   disk.holdSyncs = true;
-  // A real header of another segment, claiming that everything up to 2^40 was synced, at all 8 alignments.
+  // Embed a valid header from another segment at all 8 alignments. It claims that everything up to 2^40 was synced.
   const { emptyHeader, writeFrame, FRAME_KIND } = await import("../../src/journal/format/frame.ts");
   const fake = Buffer.alloc(48 * 8 + 64);
   for (let at = 0; at < 8; at += 1) {

@@ -1,4 +1,4 @@
-/** Making a journal that begins behind a snapshot. */
+/** Tests creating a journal that starts after a snapshot. */
 
 import { equal, is, ok, throws } from "uvu/assert";
 import { createJournal } from "../../src/journal/opening.ts";
@@ -8,12 +8,12 @@ import { SimDisk } from "../support/sim-disk.ts";
 import { suite } from "../support/suite.ts";
 import { commit, directory, entryOf, numbersOf, open } from "./harness.ts";
 
-const test = suite("journal create");
+const test = suite("journal creation");
 const uuid = new Uint8Array(16).fill(5);
 const acquireLock = () => ({ release: () => undefined });
 const base = { index: 41, term: 2, uuid };
 
-test("createJournal() creates an empty journal only after its snapshot", async () => {
+test("createJournal() creates an empty journal that opens only with the matching snapshot", async () => {
   const disk = new SimDisk();
   createJournal(directory, disk, { uuid, firstIndex: 42, acquireLock });
   is(disk.openCount, 0);
@@ -43,13 +43,13 @@ test("createJournal() creates an empty journal only after its snapshot", async (
   equal(numbersOf(open(disk.copy(), {}, { ...base, index: 43 }).replayed), []);
 });
 
-test("createJournal() at index 1 makes a journal that needs no snapshot", () => {
+test("createJournal() at index 1 creates a journal that needs no snapshot", () => {
   const disk = new SimDisk();
   createJournal(directory, disk, { uuid, firstIndex: 1, acquireLock });
   is(open(disk).journal.replayedIndex, 0);
 });
 
-test("createJournal() refuses a directory that holds any file of a journal, and ids and indexes that are none", () => {
+test("createJournal() rejects existing journal files, an invalid UUID, and an invalid index", () => {
   const names = ["kron.aof", "kron.aof.0000000000000007", "kron.aof.next", "kron.aof.torn-1", "kron.sync"];
   for (const name of names) {
     const disk = new SimDisk();
@@ -74,7 +74,7 @@ test("createJournal() refuses a directory that holds any file of a journal, and 
   createJournal(directory, disk, { uuid, firstIndex: 42, acquireLock });
 });
 
-test("every call of createJournal() failing, or followed by power loss: a journal is there, or none and it can be repeated", () => {
+test("createJournal() either completes or can be retried after any disk error or power loss", () => {
   const whole = new SimDisk();
   createJournal(directory, whole, { uuid, firstIndex: 42, acquireLock });
   for (const code of ["EIO", "ENOSPC"]) {

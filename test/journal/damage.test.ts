@@ -1,8 +1,8 @@
 /**
- * Bytes flipped, every sector zeroed or filled with ones, files cut, every file missing. With any of this, a start either restores every
- * acknowledged entry of a complete journal, or refuses.
+ * Flips bytes, fills sectors with zeros or ones, and truncates or deletes files. In every case, opening the journal must either restore all
+ * acknowledged entries or fail.
  *
- * Most of the files is padding. Of bytes between equal ones, every eighth is tried; the seed decides which.
+ * The files are mostly padding, so within a run of identical bytes we only try every eighth, at an offset chosen by the seed.
  */
 
 import { equal, is, ok } from "uvu/assert";
@@ -16,7 +16,7 @@ const test = suite("journal damage");
 const random = new Seeded(seedFromEnvironment());
 console.log(`seed ${random.seed}`);
 
-/** A killed process's disk: three segments, 20 entries in batches of one, two and three. */
+/** Returns the disk as a killed process would leave it: three segments, written in batches of one, two, and three entries. */
 async function makeJournal(): Promise<{ disk: SimDisk; numbers: number[] }> {
   const disk = new SimDisk();
   const opened = open(disk, { limits: { segmentBytesMin: 4096, segmentBytesMax: 4096, segmentBytesLeast: 1024 } });
@@ -30,14 +30,14 @@ async function makeJournal(): Promise<{ disk: SimDisk; numbers: number[] }> {
   return { disk: disk.copy(), numbers };
 }
 
-/** Opens a damaged copy. What it replayed, or the code it was refused with. */
+/** Opens a damaged copy, and returns the replayed entries or the error code. */
 function tryOpen(disk: SimDisk): { code: string | undefined; numbers: unknown[] } {
   try {
     const opened = open(disk);
     return { code: undefined, numbers: numbersOf(opened.replayed) };
   } catch (error) {
     if (!isKronError(error)) throw error;
-    is(disk.openCount, 0, "a refused start gives its files back");
+    is(disk.openCount, 0, "a failed open closes its files");
     return { code: error.code, numbers: [] };
   }
 }
@@ -45,7 +45,7 @@ function tryOpen(disk: SimDisk): { code: string | undefined; numbers: unknown[] 
 const refusals = ["KRON_JOURNAL_CORRUPT", "KRON_DATA_VERSION"];
 const files = (disk: SimDisk): string[] => disk.paths().filter((path) => !path.endsWith(".next"));
 
-/** Where to damage a file: at each byte that differs from the one before or after it, and at every eighth of the others. */
+/** Returns the offsets to damage: every byte that differs from a neighbor, and every eighth of the rest. */
 function placesIn(bytes: Buffer): readonly number[] {
   const first = random.int(0, 7);
   const places = [...bytes.keys()].filter(
@@ -54,7 +54,7 @@ function placesIn(bytes: Buffer): readonly number[] {
   return casesOf(places);
 }
 
-/** Applies `change` to a copy of `path`'s bytes and checks what a start makes of it; true when it was refused. */
+/** Applies `change` to a copy of the file at `path` and checks the result of opening the journal. Returns true if the open failed. */
 function check(
   disk: SimDisk,
   path: string,
@@ -74,14 +74,14 @@ function check(
   return false;
 }
 
-test("open() finds all entries of an undamaged journal", async () => {
+test("open() replays every entry of an undamaged journal", async () => {
   const { disk, numbers } = await makeJournal();
   is(files(disk).length, 4, files(disk).join());
   equal(tryOpen(disk.copy()), { code: undefined, numbers });
 });
 
 for (const flip of [0x01, 0x80, 0xff]) {
-  test(`open() reports every loss after any byte was changed by ${flip}`, async () => {
+  test(`open() never silently loses entries when any byte is XORed with ${flip}`, async () => {
     const { disk, numbers } = await makeJournal();
     let refused = 0;
     for (const path of files(disk)) {
@@ -93,13 +93,13 @@ for (const flip of [0x01, 0x80, 0xff]) {
         if (was) refused += 1;
       }
     }
-    // Frames are most of what was written; flips in zeros and padding must not be refused, flips in frames must.
+    // Flips inside frames must be rejected, while flips in padding are harmless.
     ok(refused > roundsOf(20 * 40), `${refused} refused`);
   });
 }
 
 for (const fill of [0x00, 0xff]) {
-  test(`open() reports every loss after any sector was filled with ${fill}`, async () => {
+  test(`open() never silently loses entries when any sector is filled with ${fill}`, async () => {
     const { disk, numbers } = await makeJournal();
     for (const path of files(disk)) {
       const { length } = disk.contents(path);
@@ -110,15 +110,15 @@ for (const fill of [0x00, 0xff]) {
   });
 }
 
-test("open() reports every loss after any file was cut anywhere", async () => {
+test("open() never silently loses entries when any file is truncated at any offset", async () => {
   const { disk, numbers } = await makeJournal();
   for (const path of files(disk)) {
     for (const at of placesIn(disk.contents(path)))
-      check(disk, path, numbers, `${path} cut at ${at}`, (bytes) => bytes.subarray(0, at));
+      check(disk, path, numbers, `${path} truncated at ${at}`, (bytes) => bytes.subarray(0, at));
   }
 });
 
-test("open() refuses any missing segment, and creates a missing sidecar", async () => {
+test("open() rejects a missing segment but tolerates a missing sync marker", async () => {
   const { disk, numbers } = await makeJournal();
   for (const path of files(disk)) {
     const damaged = disk.copy();
@@ -129,7 +129,7 @@ test("open() refuses any missing segment, and creates a missing sidecar", async 
   }
 });
 
-test("open() refuses segments that were swapped, copied over each other or brought from another journal", async () => {
+test("open() rejects files overwritten by another segment or copied from another journal", async () => {
   const { disk } = await makeJournal();
   const other = new SimDisk();
   const opened = open(other, { random: { bytes: (count) => new Uint8Array(count).fill(7) } });
@@ -150,14 +150,14 @@ test("open() refuses segments that were swapped, copied over each other or broug
   is(tryOpen(damaged).code, "KRON_JOURNAL_CORRUPT", "sidecar");
 });
 
-test("the error of a damaged journal says where, which entries, and what to do", async () => {
+test("a corruption error reports the location, the affected entries, and how to repair it", async () => {
   const { disk, numbers } = await makeJournal();
   const sealed = files(disk).filter((path) => /[0-9a-f]{16}$/.test(path))[0] ?? "";
   const damaged = disk.copy();
   damaged.put(sealed, disk.contents(sealed).fill(0xff, 1024, 1025));
   try {
     open(damaged);
-    ok(false, "it was opened");
+    ok(false, "expected open() to throw");
   } catch (error) {
     ok(isKronError(error, "KRON_JOURNAL_CORRUPT"));
     if (!isKronError(error)) return;

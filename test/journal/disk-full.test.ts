@@ -1,4 +1,4 @@
-/** A full disk: what is reported, and how often Kron tries to write. */
+/** Tests what the journal reports when the disk is full, and how often it retries. */
 
 import { equal, is } from "uvu/assert";
 import { writeRefusal } from "../../src/journal/format/errors.ts";
@@ -9,7 +9,7 @@ import { commit, directory, entryOf, open, turns } from "./harness.ts";
 
 const test = suite("journal disk full");
 
-test("on a full disk, preparing the next segment is tried once a second and reported once", async () => {
+test("retries preparing the next segment once per second and reports the failure once", async () => {
   const disk = new SimDisk();
   const opened = open(disk);
   let tries = 0;
@@ -26,7 +26,7 @@ test("on a full disk, preparing the next segment is tried once a second and repo
   equal([tries, failures()], [2, 1]);
 });
 
-test("a disk that stays full is reported once, and again after it had space", async () => {
+test("reports a full disk once, and again only after a write has succeeded", async () => {
   const disk = new SimDisk();
   const opened = open(disk);
   const refusals = (): number => opened.notices.filter(({ kind }) => kind === "write-refused").length;
@@ -47,7 +47,7 @@ test("a disk that stays full is reported once, and again after it had space", as
   is(refusals(), 2);
 });
 
-test("writeRefusal() distinguishes a full disk from other faults, and keeps errors of Kron", () => {
+test("distinguishes a full disk from other write errors and passes a KronError through", () => {
   const refusal = (code: string): string => writeRefusal("a write", Object.assign(new Error(code), { code })).code;
   equal(["ENOSPC", "EDQUOT", "EIO", "EROFS"].map(refusal), [
     "KRON_DISK_FULL",

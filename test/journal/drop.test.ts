@@ -1,4 +1,4 @@
-/** Dropping old segments: which are removed and which stay, and that nothing is lost through faults in between. */
+/** Tests which segments `dropBefore` removes, and that a fault partway through loses nothing. */
 
 import { equal, is, ok } from "uvu/assert";
 import { type Dropped, SealedSegments } from "../../src/journal/segments.ts";
@@ -13,7 +13,7 @@ const active = `${directory}/kron.aof`;
 const sidecar = `${directory}/kron.sync`;
 const count = 24;
 
-/** The code an operation was rejected with. */
+/** Resolves to the error code that `operation` rejects with, or undefined if it succeeds. */
 async function codeOf(operation: Promise<unknown>): Promise<string | undefined> {
   try {
     await operation;
@@ -24,7 +24,7 @@ async function codeOf(operation: Promise<unknown>): Promise<string | undefined> 
   return undefined;
 }
 
-/** Advances the clock with the turns, so that quiet times come and go, until `promise` is settled. */
+/** Advances the clock on each event loop iteration, so that idle timers fire, until `promise` settles. */
 async function settle<T>(opened: Opened, promise: Promise<T>): Promise<T> {
   let isSettled = false;
   const note = (): void => {
@@ -35,11 +35,11 @@ async function settle<T>(opened: Opened, promise: Promise<T>): Promise<T> {
     await turns(1);
     opened.clock.advance(50);
   }
-  ok(isSettled, "it takes too long");
+  ok(isSettled, "the promise never settled");
   return promise;
 }
 
-test("dropBefore() removes the segments that hold only older entries, and says so", async () => {
+test("dropBefore() removes segments that contain only older entries and returns the totals", async () => {
   const disk = new SimDisk();
   const opened = await openLong(disk, count);
   const { journal } = opened;
@@ -56,7 +56,7 @@ test("dropBefore() removes the segments that hold only older entries, and says s
   const calls = disk.calls;
   equal(await journal.dropBefore((firsts[2] ?? 0) - 1), { segments: 0, bytes: 0 });
   equal(await journal.dropBefore(0), { segments: 0, bytes: 0 });
-  is(disk.calls, calls, "nothing to do costs nothing");
+  is(disk.calls, calls, "a no-op makes no disk calls");
   equal(await journal.dropBefore((firsts[3] ?? 0) + 1), { segments: 2, bytes: 7168 });
   equal(await journal.dropBefore(1e9), { segments: firsts.length - 3, bytes: 3584 * (firsts.length - 3) });
   equal(sealedFirsts(disk), []);
@@ -66,7 +66,7 @@ test("dropBefore() removes the segments that hold only older entries, and says s
   equal(numbersOf(replayed), [count + 1]);
 });
 
-test("dropBefore() keeps the newest sealed segment while the active one has no entry", async () => {
+test("dropBefore() retains the newest sealed segment while the active segment is empty", async () => {
   const disk = await longDisk(count);
   // Recovery seals a torn segment and continues in an empty one.
   const torn = disk.contents(active);
@@ -84,7 +84,7 @@ test("dropBefore() keeps the newest sealed segment while the active one has no e
   equal(numbersOf(open(disk.copy(), {}, baseAt(count)).replayed), [count + 1]);
 });
 
-test("dropBefore() syncs the new beginning before the first file goes, and removes one file in each turn", async () => {
+test("dropBefore() syncs the new first index before deleting, then deletes one file per event loop iteration", async () => {
   const disk = new SimDisk();
   const opened = await openLong(disk, count);
   const total = sealedPaths(disk).length;
@@ -102,7 +102,7 @@ test("dropBefore() syncs the new beginning before the first file goes, and remov
   is((await drop).segments, total);
 });
 
-test("drops come one after another, beside a group commit", async () => {
+test("serializes overlapping drops while commits continue", async () => {
   const disk = new SimDisk();
   const opened = await openLong(disk, count);
   const firsts = sealedFirsts(disk);
@@ -135,7 +135,7 @@ for (const lost of ["old", "new", "garbage"] as const) {
   }
 }
 
-test("power loss at any point of a drop loses only entries that the snapshot contains", async () => {
+test("power loss at any point during a drop loses only entries covered by the snapshot", async () => {
   for (const isBusy of [false, true]) {
     const disk = new SimDisk();
     const opened = await openLong(disk, count);
@@ -161,14 +161,14 @@ test("power loss at any point of a drop loses only entries that the snapshot con
     for (const choice of choices) crashes.push({ disk: disk.crash(choice), acknowledged: count, where: "at the end" });
     ok(crashes.length > 8 * choices.length);
     for (const { disk: left, acknowledged, where } of crashes) {
-      // The older generation of the snapshot ends in front of what is kept, the newer behind.
+      // The older snapshot ends just before the retained entries, and the newer one ends among them.
       for (const base of [oldest - 1, count - 1]) {
         const again = open(left.copy(), { limits: tinyLimits }, baseAt(base));
         const found = numbersOf(again.replayed);
         equal(found, range(base + 1, base + found.length), where);
         ok(base + found.length >= acknowledged, `${where}: ${base + found.length} of ${acknowledged}`);
         ok(again.journal.firstIndex <= oldest, where);
-        // And the drop can be done again.
+        // The drop can also be retried.
         await again.journal.dropBefore(oldest);
         is(again.journal.firstIndex, oldest, where);
       }
@@ -176,7 +176,7 @@ test("power loss at any point of a drop loses only entries that the snapshot con
   }
 });
 
-test("every call failing once during a drop: reported, survived, and tried again", async () => {
+test("reports any disk error during a drop, loses nothing, and can retry unless a sync failed", async () => {
   const disk = await longDisk(count);
   const oldest = sealedFirsts(disk)[3] ?? 0;
   const whole = disk.copy();
@@ -213,7 +213,7 @@ test("every call failing once during a drop: reported, survived, and tried again
   }
 });
 
-test("a file that cannot be removed is reported once, and again if it worked in between", async () => {
+test("reports a failed drop once, and again only after one has succeeded", async () => {
   const disk = new SimDisk();
   const opened = await openLong(disk, count);
   const firsts = sealedFirsts(disk);
@@ -232,12 +232,12 @@ test("a file that cannot be removed is reported once, and again if it worked in 
   disk.failIf = (call, path) => (call === "write" && path === sidecar ? "EIO" : undefined);
   is((await journal.dropBefore(firsts[5] ?? 0)).segments, 0);
   equal(told().slice(1), ["kron.sync"]);
-  is(journal.firstIndex, firsts[4], "what could not be written is not said");
+  is(journal.firstIndex, firsts[4], "the first index doesn't advance unless it was written");
   disk.failIf = undefined;
   is((await journal.dropBefore(firsts[5] ?? 0)).segments, 1);
 });
 
-test("a file that another process removed counts as removed", async () => {
+test("treats a file deleted by another process as removed", async () => {
   const disk = new SimDisk();
   const opened = await openLong(disk, count);
   disk.drop(sealedPaths(disk)[0] ?? "");
@@ -245,7 +245,7 @@ test("a file that another process removed counts as removed", async () => {
   equal(opened.notices, []);
 });
 
-test("dropBefore() needs a journal that was started, is not closed and has not failed", async () => {
+test("dropBefore() rejects after the journal has failed or closed", async () => {
   const disk = new SimDisk();
   const opened = await openLong(disk, count);
   const { journal, sink } = opened;
@@ -255,12 +255,12 @@ test("dropBefore() needs a journal that was started, is not closed and has not f
   is(sink.failures.length, 1);
   const before = disk.contents(sidecar);
   is(await codeOf(journal.dropBefore(9)), "KRON_JOURNAL_FAILED");
-  ok(disk.contents(sidecar).equals(before), "the sidecar continues saying that a sync failed");
+  ok(disk.contents(sidecar).equals(before), "the sync marker still records the failed sync");
   await journal.close();
   is(await codeOf(journal.dropBefore(9)), "KRON_STOPPED");
 });
 
-test("close() ends a drop at the next file and waits for the sidecar's sync", async () => {
+test("close() stops a drop before the next file and waits for the sync marker's fsync", async () => {
   const disk = new SimDisk();
   const opened = await openLong(disk, count);
   const all = sealedFirsts(disk);
@@ -270,7 +270,7 @@ test("close() ends a drop at the next file and waits for the sidecar's sync", as
   await turns(2);
   const closed = opened.journal.close();
   await turns(4);
-  ok(disk.openCount > 0, "the sidecar is not closed under its sync");
+  ok(disk.openCount > 0, "the sync marker stays open during its fsync");
   disk.holdSyncs = false;
   disk.releaseSyncs();
   equal(await waiting, { segments: 0, bytes: 0 });
@@ -279,21 +279,21 @@ test("close() ends a drop at the next file and waits for the sidecar's sync", as
   is(disk.openCount, 0);
   equal(sealedFirsts(disk), all);
   const again = open(disk.copy(), {}, baseAt(count));
-  is(again.journal.segmentCount, 1, "the next start continues with it");
+  is(again.journal.segmentCount, 1, "the next open finishes the drop");
 });
 
-test("a drop that waits for another sync of the sidecar does not sync again after that has failed", async () => {
+test("a drop waiting on the sync marker's fsync doesn't retry it after it fails", async () => {
   const disk = new SimDisk();
   const opened = await openLong(disk, count);
   disk.holdSyncs = true;
-  // In the quiet the sidecar is synced.
+  // The sync marker is synced once the journal goes idle.
   opened.clock.advance(300);
   const held = disk.heldCount;
   ok(held >= 1);
   const drop = codeOf(opened.journal.dropBefore(count));
   const second = codeOf(opened.journal.dropBefore(count));
   await turns(2);
-  is(disk.heldCount, held, "one sync of the sidecar at a time");
+  is(disk.heldCount, held, "only one fsync of the sync marker is in flight");
   let syncs = 0;
   disk.failIf = (call, path) => {
     if (call !== "syncData" || path !== sidecar) return undefined;
@@ -307,7 +307,7 @@ test("a drop that waits for another sync of the sidecar does not sync again afte
   ok(sealedFirsts(disk).includes(1));
 });
 
-test("close() waits for several that wait for the sidecar", async () => {
+test("close() completes while a drop is also waiting on the sync marker", async () => {
   const disk = new SimDisk();
   const opened = await openLong(disk, count);
   disk.holdSyncs = true;
@@ -324,7 +324,7 @@ test("close() waits for several that wait for the sidecar", async () => {
   is(disk.openCount, 0);
 });
 
-test("SealedSegments.below() ends where the active segment begins", () => {
+test("SealedSegments.below() stops at the active segment", () => {
   const file = (firstIndex: number) => ({ name: String(firstIndex), firstIndex, bytes: 10 });
   const sealed = new SealedSegments([file(1), file(5)]);
   equal(sealed.below(5, undefined), { files: [file(1)], firstIndex: 5 });

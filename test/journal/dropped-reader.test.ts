@@ -1,4 +1,4 @@
-/** Reading and repairing journals that have dropped their beginning, also while they do it. */
+/** Tests reading and repairing a journal whose oldest segments have been dropped, or are being dropped concurrently. */
 
 import { equal, is, ok, throws } from "uvu/assert";
 import type { Base } from "../../src/journal/format/base.ts";
@@ -11,7 +11,7 @@ import { suite } from "../support/suite.ts";
 import { commit, directory, entryOf, numbersOf, open, TestClock } from "./harness.ts";
 import { baseAt, longDisk, longEntry, openLong, range, sealedFirsts, sealedPaths, tinyLimits } from "./long-journal.ts";
 
-const test = suite("journal reader behind a snapshot");
+const test = suite("journal reader after dropped segments");
 const active = `${directory}/kron.aof`;
 const sidecar = `${directory}/kron.sync`;
 const count = 24;
@@ -23,7 +23,7 @@ function read(disk: SimDisk, options: ReadOptions = {}) {
   return { indexes, reading, kind: reading.verdict.kind };
 }
 
-/** The disk of a process that was killed after it had dropped what ends below `index`. */
+/** Returns the disk as left by a process that was killed after `dropBefore(index)`. */
 async function droppedDisk(index: number): Promise<SimDisk> {
   const disk = new SimDisk();
   const opened = await openLong(disk, count);
@@ -31,7 +31,7 @@ async function droppedDisk(index: number): Promise<SimDisk> {
   return disk.copy();
 }
 
-test("readJournal() reads from the first existing index, or from the requested one", async () => {
+test("readJournal() starts at the requested index, or at the first one retained", async () => {
   const disk = await longDisk(count);
   const firsts = sealedFirsts(disk);
   const first = firsts[2] ?? 0;
@@ -47,18 +47,18 @@ test("readJournal() reads from the first existing index, or from the requested o
   for (let from = 0; from <= count + 2; from += 1) {
     equal(read(after, { from }).indexes, range(Math.max(first, from), count));
     is(read(after, { from }).kind, "clean");
-    is(read(after, { from }).reading.segments, reading.segments, "also those that were not read");
+    is(read(after, { from }).reading.segments, reading.segments, "counts skipped segments too");
     is(read(after, { from }).reading.entries, Math.max(0, count + 1 - Math.max(first, from)));
     equal(read(disk, { from }).indexes, range(Math.max(1, from), count));
   }
-  // Older segments are not opened.
+  // Older segments aren't opened.
   const broken = disk.copy();
   for (const path of sealedPaths(disk).slice(0, 3)) broken.put(path, new Uint8Array(4096).fill(1));
   is(read(broken, { from: firsts[3] ?? 0 }).kind, "clean");
   is(read(broken, { from: (firsts[3] ?? 0) - 1 }).kind, "corrupt");
 });
 
-test("readJournal() with a base says whether the journal continues from it", async () => {
+test("readJournal() reports whether the journal continues from the given snapshot", async () => {
   const disk = await longDisk(count);
   const first = sealedFirsts(disk)[2] ?? 0;
   const after = await droppedDisk(first);
@@ -77,8 +77,8 @@ test("readJournal() with a base says whether the journal continues from it", asy
   is(after.openCount, 0);
 });
 
-test("readJournal() is never wrong while a writer continues and drops segments, at any call", async () => {
-  // The result of a reader, or the reason to start again.
+test("readJournal() stays consistent when a writer appends and drops segments between any two disk calls", async () => {
+  // The verdicts seen. "dropped" tells the reader to start over.
   const kinds = new Set<string>();
   for (const options of [{}, { base: baseAt(5) }, { from: 5 }, { base: baseAt(count) }] as const) {
     for (const isGone of [true, false]) {
@@ -116,7 +116,7 @@ test("readJournal() is never wrong while a writer continues and drops segments, 
   equal([...kinds].sort(), ["clean", "dropped"]);
 });
 
-test("a segment that is missing without a drop is damage for a reader, too", async () => {
+test("readJournal() reports corruption when a segment disappears without being dropped", async () => {
   const disk = await longDisk(count);
   for (const path of sealedPaths(disk)) {
     const live = disk.copy();
@@ -134,7 +134,7 @@ test("a segment that is missing without a drop is damage for a reader, too", asy
   }
 });
 
-test("repairJournal() cuts a journal that has dropped its beginning, and it starts again from its snapshot", async () => {
+test("repairJournal() truncates a journal with dropped segments so that it reopens from its snapshot", async () => {
   const first = sealedFirsts(await longDisk(count))[2] ?? 0;
   const disk = await droppedDisk(first);
   for (const path of [...sealedPaths(disk), active]) {
@@ -168,7 +168,7 @@ test("repairJournal() cuts a journal that has dropped its beginning, and it star
   }
 });
 
-test("repairJournal() with a base continues after it if the journal ends too early or begins too late", async () => {
+test("repairJournal() restarts the journal after the snapshot if it ends too early or starts too late", async () => {
   const first = sealedFirsts(await longDisk(count))[2] ?? 0;
   const whole = await droppedDisk(first);
   const nothing = new SimDisk();
@@ -197,7 +197,7 @@ test("repairJournal() with a base continues after it if the journal ends too ear
   }
 });
 
-test("repairJournal() with a base may be cut short at any call and repeated", async () => {
+test("repairJournal() with a snapshot can be retried after a crash at any disk call", async () => {
   const first = sealedFirsts(await longDisk(count))[2] ?? 0;
   const disk = await droppedDisk(first);
   const path = sealedPaths(disk)[1] ?? "";

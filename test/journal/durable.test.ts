@@ -1,4 +1,4 @@
-/** Waiting for synced entries, and the figures of an open journal. */
+/** Tests waiting for entries to be synced, and the journal's size stats. */
 
 import { equal, is, ok } from "uvu/assert";
 import { journalLimits, profileLimits } from "../../src/journal/format/limits.ts";
@@ -9,12 +9,12 @@ import { suite } from "../support/suite.ts";
 import { commit, directory, entryOf, numbersOf, open, smallLimits, TestClock, testRandom, turns } from "./harness.ts";
 import { range } from "./long-journal.ts";
 
-const test = suite("journal durable");
-/** Keeps the making of the next segment, and its syncs, out of the picture. */
+const test = suite("journal durability");
+/** Large enough that the next segment is never prepared, so its fsyncs don't interfere. */
 const oneSegment = { limits: { segmentBytesMin: 1024 * 1024 } };
 const everysec = { ...oneSegment, durability: { kind: "everysec" } } as const;
 
-/** Notes in `told` how each wait for an index ends. */
+/** Appends the outcome of `promise` to `told`: the index, followed by the error code if it rejects. */
 function watch(told: unknown[], index: number, promise: Promise<void>): void {
   promise.then(
     () => told.push(index),
@@ -22,7 +22,7 @@ function watch(told: unknown[], index: number, promise: Promise<void>): void {
   );
 }
 
-test("synced() resolves once everything up to the index is synced, which may be after its commit", async () => {
+test("synced() resolves once the index is on disk, which can be after it commits", async () => {
   const disk = new SimDisk();
   const { journal, sink, clock } = open(disk, everysec);
   const told: unknown[] = [];
@@ -47,7 +47,7 @@ test("synced() resolves once everything up to the index is synced, which may be 
   equal(told, [0, 2, 3, 4]);
 });
 
-test("synced() is also settled by a change of segments and by close()", async () => {
+test("synced() also settles on segment rotation and on close()", async () => {
   const disk = new SimDisk();
   const { journal } = open(disk, { durability: { kind: "everysec" } });
   const told: unknown[] = [];
@@ -68,7 +68,7 @@ test("synced() is also settled by a change of segments and by close()", async ()
   equal(told.slice(3), [2, "4 KRON_STOPPED"]);
 });
 
-test("synced() rejects when the journal has failed, except for synced entries", async () => {
+test("synced() rejects after a journal failure, unless the entry was already synced", async () => {
   const disk = new SimDisk();
   const opened = open(disk, everysec);
   const { journal, clock } = opened;
@@ -89,10 +89,10 @@ test("synced() rejects when the journal has failed, except for synced entries", 
   await journal.close();
   watch(told, 3, journal.synced(3));
   await turns();
-  is(told.at(-1), "3 KRON_JOURNAL_FAILED", "the failure is why");
+  is(told.at(-1), "3 KRON_JOURNAL_FAILED", "reports the failure rather than the close");
 });
 
-test("a journal that was not started has its recovered entries, and drops none", async () => {
+test("an unstarted journal reports its recovered entries and rejects dropBefore()", async () => {
   const disk = new SimDisk();
   await commit(open(disk), entryOf(1), entryOf(2));
   const options = {
@@ -116,7 +116,7 @@ test("a journal that was not started has its recovered entries, and drops none",
   await journal.close();
 });
 
-test("writtenBytes grows with each write, by whole sectors", async () => {
+test("writtenBytes grows by whole sectors with each write", async () => {
   const disk = new SimDisk();
   const opened = open(disk);
   is(opened.journal.writtenBytes, 0);
@@ -126,10 +126,14 @@ test("writtenBytes grows with each write, by whole sectors", async () => {
   is(opened.journal.writtenBytes, 512 + 1536);
   await commit(opened, entryOf(3, 10_000));
   is(opened.journal.segmentCount, 2);
-  is(opened.journal.bytes, 2560 + disk.contents(`${directory}/kron.aof`).length, "also beyond the allocated bytes");
+  is(
+    opened.journal.bytes,
+    2560 + disk.contents(`${directory}/kron.aof`).length,
+    "includes bytes beyond the preallocated size",
+  );
 });
 
-test("journalLimits() takes the other sizes along with a smaller segment", () => {
+test("journalLimits() scales the other limits down with the segment size", () => {
   equal(journalLimits("standard"), profileLimits.standard);
   equal(journalLimits("edge", {}), profileLimits.edge);
   const kibi = 1024;
@@ -148,7 +152,7 @@ test("journalLimits() takes the other sizes along with a smaller segment", () =>
   equal(journalLimits("edge", given), given);
 });
 
-test("segments of 64 KiB: many batches, none larger than a segment, and a nearly full disk still takes some", async () => {
+test("keeps segments within a 64 KiB limit and uses the last free space on a nearly full disk", async () => {
   const disk = new SimDisk();
   const segmentBytes = 64 * 1024;
   const limits = { segmentBytesMin: segmentBytes, segmentBytesMax: segmentBytes };
@@ -176,7 +180,7 @@ test("segments of 64 KiB: many batches, none larger than a segment, and a nearly
     await turns(4);
     clock.advance(2);
   }
-  // What is left of the active segment, and most of what the disk had free.
+  // Entries fill the rest of the active segment and most of the free space.
   ok(number > before + 15, `${number - before}`);
   is(sink.failures.length, 0);
   await journal.dropBefore(before);

@@ -1,6 +1,6 @@
 /**
- * Every call of the disk failed once: what was acknowledged survives, what was refused does not come back,
- * nothing is acknowledged after a failed sync, and files are given back.
+ * Fails each disk call in turn. Acknowledged entries must survive, rejected entries must not reappear, nothing may be acknowledged after a
+ * failed sync, and every file must be closed.
  */
 
 import { equal, is, ok, throws } from "uvu/assert";
@@ -24,7 +24,9 @@ interface Fates {
   readonly failed: boolean;
 }
 
-/** Opens and works for a while: single entries, batches, changes of segment, quiet times. */
+/**
+ * Opens a journal and runs a workload of single entries, batches, segment rotations, and idle periods. Returns undefined if the open fails.
+ */
 async function work(disk: SimDisk, durability: Durability): Promise<Fates | undefined> {
   let opened: Opened;
   try {
@@ -66,7 +68,7 @@ async function work(disk: SimDisk, durability: Durability): Promise<Fates | unde
   };
 }
 
-/** Checks a start on what is left, in three ways a machine may come back. */
+/** Checks recovery after three kinds of crash: unsynced data survives, is lost, or turns to garbage. */
 function checkAfter(disk: SimDisk, fates: Fates | undefined, what: string, isEverysec: boolean): void {
   for (const choice of [afterAll, afterLoss, afterGarbage]) {
     const after = disk.crash(choice);
@@ -79,7 +81,7 @@ function checkAfter(disk: SimDisk, fates: Fates | undefined, what: string, isEve
       const common = Math.min(found.length, acknowledged.length);
       equal(found.slice(0, common), acknowledged.slice(0, common), `${what}: order`);
     }
-    ok(!found.some((number) => refused.includes(number)), `${what}: refused entries came back`);
+    ok(!found.some((number) => refused.includes(number)), `${what}: rejected entries reappeared`);
     equal(found, [...new Set(found)], `${what}: doubled`);
   }
 }
@@ -90,7 +92,7 @@ for (const [kind, transferBytesMax] of [
   ["everysec", Number.POSITIVE_INFINITY],
 ] as const) {
   for (const code of ["EIO", "ENOSPC"]) {
-    test(`every call failing once with ${code}, durability ${kind}, ${transferBytesMax} bytes a call`, async () => {
+    test(`loses nothing when any disk call fails with ${code} (durability ${kind}, ${transferBytesMax} bytes per call)`, async () => {
       const whole = new SimDisk();
       whole.transferBytesMax = transferBytesMax;
       const good = await work(whole, { kind });
@@ -105,7 +107,7 @@ for (const [kind, transferBytesMax] of [
         const what = `call ${call} (${name}) with ${code}`;
         if (name !== "close") is(disk.openCount, 0, `${what}: files left open`);
         if (name === "syncData" && fates?.failed !== true && !isBesideTheJournal(disk, call)) {
-          ok(false, `${what}: a failed sync was survived`);
+          ok(false, `${what}: the journal kept going after a failed sync`);
         }
         checkAfter(disk, fates, what, kind === "everysec");
       }
@@ -113,12 +115,12 @@ for (const [kind, transferBytesMax] of [
   }
 }
 
-/** The sync of a segment being prepared may fail: it holds nothing yet, and is thrown away. */
+/** A failed sync is harmless for a segment that's still being prepared, since it's empty and gets discarded. */
 function isBesideTheJournal(disk: SimDisk, call: number): boolean {
   return disk.trace.slice(call, call + 2).join() === "close,remove";
 }
 
-test("every call failing once while a journal with a torn tail is opened: refused with a code, or whole", async () => {
+test("opening a torn journal either recovers it or throws a KronError when any disk call fails", async () => {
   const disk = new SimDisk();
   const opened = open(disk);
   for (let number = 1; number <= 20; number += 1) await commit(opened, entryOf(number, 300));
@@ -151,7 +153,7 @@ test("every call failing once while a journal with a torn tail is opened: refuse
   equal([...codes].sort(), ["KRON_DIR_UNUSABLE", "KRON_DISK_FULL"]);
 });
 
-test("a failed write during the commit of the previous batch is reported after that commit", async () => {
+test("reports a failed write only after committing the previous batch", async () => {
   const disk = new SimDisk();
   const { journal, sink } = open(disk);
   const told: string[] = [];
@@ -166,7 +168,7 @@ test("a failed write during the commit of the previous batch is reported after t
   equal(told, ["committed 1", "refused 1"]);
 });
 
-test("a rename that fails before anything has changed refuses the batch, and later ones continue", async () => {
+test("rejects the batch when a rotation's first rename fails, and accepts later batches", async () => {
   const disk = new SimDisk();
   const opened = open(disk);
   await commit(opened, entryOf(1, 2000));
@@ -180,7 +182,7 @@ test("a rename that fails before anything has changed refuses the batch, and lat
   equal(numbersOf(open(disk.copy()).replayed), [1, 3]);
 });
 
-test("a prepared segment with a failed background sync is deleted, unless it is in use", async () => {
+test("discards an unused prepared segment when its background sync fails", async () => {
   const disk = new SimDisk();
   const opened = open(disk);
   let isFailing = true;
@@ -195,7 +197,7 @@ test("a prepared segment with a failed background sync is deleted, unless it is 
   equal(numbersOf(open(disk.copy()).replayed), [1, 2]);
 });
 
-test("short reads and writes have no effect", async () => {
+test("handles short reads and writes", async () => {
   const disk = new SimDisk();
   disk.transferBytesMax = 100;
   const fates = await work(disk, { kind: "always" });
@@ -203,7 +205,7 @@ test("short reads and writes have no effect", async () => {
   equal(numbersOf(open(disk.copy()).replayed), fates?.proposed);
 });
 
-test("a failed sync is final: no more changes are acknowledged, proposed or synced", async () => {
+test("treats a failed sync as fatal and stops acknowledging, accepting, and syncing entries", async () => {
   const disk = new SimDisk();
   const { journal, sink } = open(disk);
   disk.failIf = (call) => (call === "syncData" ? "EIO" : undefined);
@@ -224,7 +226,7 @@ test("a failed sync is final: no more changes are acknowledged, proposed or sync
   is(disk.openCount, 0);
 });
 
-test("after a failed sync the next start writes the tail again, since pages may be clean and not on disk", async () => {
+test("rewrites the tail on reopen after a failed sync, since clean pages may not be on disk", async () => {
   const disk = new SimDisk();
   const first = open(disk);
   await commit(first, entryOf(1));
@@ -233,15 +235,15 @@ test("after a failed sync the next start writes the tail again, since pages may 
   await turns();
   await first.journal.close();
   disk.failIf = undefined;
-  // The process starts again on the same machine, whose memory still shows entry 2.
+  // Restart on the same machine, where entry 2 is still in the page cache.
   const second = open(disk);
   equal(numbersOf(second.replayed), [1, 2]);
   is(second.notices[0]?.kind, "tail-rewritten");
-  // Had it only been synced, entry 2 would be lost here although it was relied upon.
+  // Syncing without rewriting would lose entry 2 here, even though it was already replayed.
   equal(numbersOf(open(disk.crash(afterLoss)).replayed), [1, 2]);
 });
 
-test("a full disk refuses entries, keeps the journal readable, and is tried again after a pause", async () => {
+test("rejects entries on a full disk, stays readable, and retries after a delay", async () => {
   const disk = new SimDisk();
   const opened = open(disk);
   const { journal, sink, clock, notices } = opened;
@@ -258,7 +260,7 @@ test("a full disk refuses entries, keeps the journal readable, and is tried agai
   const { calls } = disk;
   journal.propose(entryOf(5));
   await turns();
-  is(disk.calls, calls, "no call within the pause");
+  is(disk.calls, calls, "no disk calls during the delay");
   clock.advance(100);
   await turns();
   equal(numbersOf(sink.refusedEntries), [3, 4, 5]);
@@ -278,7 +280,7 @@ test("a full disk refuses entries, keeps the journal readable, and is tried agai
   equal(numbersOf(open(disk.copy()).replayed), [1, 2, 6]);
 });
 
-test("without room for a new segment a smaller one is used, and without any room entries are refused", async () => {
+test("falls back to a smaller segment when space is low, and rejects entries when it runs out", async () => {
   const disk = new SimDisk();
   const opened = open(disk);
   const { journal, sink, clock } = opened;
@@ -291,7 +293,7 @@ test("without room for a new segment a smaller one is used, and without any room
     clock.advance(5);
     await turns(4);
   }
-  ok(number > 8, `${number} entries fitted`);
+  ok(number > 8, `${number} entries fit`);
   is(sink.committedEntries.length, number - 1);
   is(sink.failures.length, 0);
   disk.freeBytes = 1_000_000;
@@ -301,7 +303,7 @@ test("without room for a new segment a smaller one is used, and without any room
   is(numbersOf(open(disk.copy()).replayed).length, number);
 });
 
-test("every call failing once while a whole journal is opened: refused with a code, or whole", async () => {
+test("opening an intact journal either recovers it or throws a KronError when any disk call fails", async () => {
   const disk = new SimDisk();
   const opened = open(disk);
   for (let number = 1; number <= 6; number += 1) await commit(opened, entryOf(number, 300));
@@ -321,7 +323,7 @@ test("every call failing once while a whole journal is opened: refused with a co
   }
 });
 
-test("the tail is written again even if its padding was cut off", async () => {
+test("rewrites the tail even if its padding was truncated", async () => {
   const disk = new SimDisk();
   const first = open(disk);
   await commit(first, entryOf(1));
@@ -340,7 +342,7 @@ test("the tail is written again even if its padding was cut off", async () => {
   equal(numbersOf(open(disk.crash(afterLoss)).replayed), [1, 2, 3]);
 });
 
-test("a thrown value that is not an error is reported unchanged", async () => {
+test("preserves a thrown non-Error value as the cause", async () => {
   const disk = new SimDisk();
   const { journal, sink } = open(disk);
   const odd: unknown = "not an error";
@@ -354,7 +356,7 @@ test("a thrown value that is not an error is reported unchanged", async () => {
   is(sink.refusals[0]?.cause, odd);
 });
 
-test("writeFully() stops with an error if a disk accepts no bytes without an error", () => {
+test("writeFully() throws EIO when a write makes no progress", () => {
   const disk = new SimDisk();
   disk.makeDirectory(directory);
   const file = disk.openWrite(`${directory}/file`, { create: true });

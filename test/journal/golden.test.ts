@@ -1,6 +1,6 @@
 /**
- * Old bytes can still be read. A directory of format version 1 is kept under test/golden/journal, and the hex example of
- * docs/internals/journal-format.md is decoded. `KRON_WRITE_GOLDEN=1` writes the files again. Do that only for a new format version, and keep the old
+ * Checks that old files are still readable, using the version 1 directory in test/golden/journal and the hex example in
+ * docs/internals/journal-format.md. `KRON_WRITE_GOLDEN=1` regenerates the files. Only do that for a new format version, and keep the old
  * files.
  */
 
@@ -42,7 +42,7 @@ async function write(): Promise<SimDisk> {
   return disk;
 }
 
-test("a directory of format version 1 can still be read", async () => {
+test("reads a version 1 directory", async () => {
   if (process.env.KRON_WRITE_GOLDEN === "1") {
     const disk = await write();
     mkdirSync(golden, { recursive: true });
@@ -60,14 +60,14 @@ test("a directory of format version 1 can still be read", async () => {
   equal(open(disk).replayed, entries);
 });
 
-test("today's code still writes those very bytes", async () => {
+test("still writes the golden files byte for byte", async () => {
   const disk = await write();
   for (const path of disk.paths()) {
     ok(disk.contents(path).equals(readFileSync(join(golden, basename(path)))), path);
   }
 });
 
-/** The bytes of the example blocks in the document: lines of an offset and then hex. */
+/** Parses the document's hex dump, where each line is an offset followed by bytes. */
 function exampleBytes(): Buffer {
   const lines = readFileSync(document, "utf8").split("\n");
   const hex = lines.flatMap((line) => /^[0-9a-f]{4} {2}((?:[0-9a-f]{2} ?)+)/.exec(line)?.[1] ?? []);
@@ -90,8 +90,8 @@ test("the example in docs/internals/journal-format.md decodes to the documented 
   is(crc32(bytes, bodyAt, bytes.length), header.bodyCrc);
   equal(unpackEntry(bytes, bodyAt, bodyAt + header.bodyBytes), entries[0]);
   const sealed = readFileSync(join(golden, "kron.aof.0000000000000001"));
-  ok(bytes.subarray(0, 72).equals(sealed.subarray(0, 72)), "it is the golden file's head");
-  ok(bytes.subarray(72).equals(sealed.subarray(512, 584)), "and its first entry");
+  ok(bytes.subarray(0, 72).equals(sealed.subarray(0, 72)), "matches the golden file's head");
+  ok(bytes.subarray(72).equals(sealed.subarray(512, 584)), "matches the golden file's first entry");
 });
 
 test.run();

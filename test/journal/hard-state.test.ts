@@ -6,12 +6,12 @@ const test = suite("hard-state");
 
 const read = (bytes: Uint8Array) => unpackHardState(bytes, 0, bytes.length);
 
-test("unpackHardState() accepts only three counts", () => {
+test("unpackHardState() accepts only an array of three non-negative integers", () => {
   equal(read(packCopy([1, 2, 3])), [1, 2, 3]);
   for (const other of [7, [1, 2], [-1, 2, 3], [1, "2", 3], [1, 2, 0.5]]) {
     is(read(packCopy(other)), undefined, JSON.stringify(other));
   }
-  is(read(Uint8Array.of(0xc1)), undefined, "no msgpack");
+  is(read(Uint8Array.of(0xc1)), undefined, "invalid MessagePack");
 });
 
 test.run();

@@ -1,4 +1,4 @@
-/** What the journal's tests share: a virtual clock, fixed randomness, a recording sink, and ways to wait. */
+/** Shared fixtures for the journal tests: a fake clock, deterministic randomness, a recording sink, and wait helpers. */
 
 import { Buffer } from "node:buffer";
 import type { Entry } from "../../src/core/model/record.ts";
@@ -14,10 +14,10 @@ import {
 import type { CancelWait, Clock, Disk, LogSink, Random } from "../../src/ports.ts";
 import type { KronError } from "../../src/primitives/errors.ts";
 
-/** The directory of all tests on a simulated disk. */
+/** The data directory on the simulated disk. */
 export const directory = "/data";
 
-/** A clock that only tests move. */
+/** A clock that moves only when a test advances it. */
 export class TestClock implements Clock {
   #nowMs = 0;
   #waits: { atMs: number; wake: () => void }[] = [];
@@ -38,12 +38,12 @@ export class TestClock implements Clock {
     };
   }
 
-  /** How many waits there are. */
+  /** The number of pending timeouts. */
   get waitCount(): number {
     return this.#waits.length;
   }
 
-  /** Moves the time, and calls due waits on the way. */
+  /** Advances the clock, firing timeouts in order as they come due. */
   advance(ms: number): void {
     const endMs = this.#nowMs + ms;
     for (;;) {
@@ -57,7 +57,7 @@ export class TestClock implements Clock {
   }
 }
 
-/** Bytes that are the same in every run and differ from call to call. */
+/** Returns a deterministic source of pseudorandom bytes. */
 export function testRandom(seed = 1): Random {
   let state = seed;
   return {
@@ -72,7 +72,7 @@ export function testRandom(seed = 1): Random {
   };
 }
 
-/** A sink that keeps everything. */
+/** A sink that records every call. */
 export class TestSink implements LogSink {
   readonly committedEntries: [index: number, term: number, entry: Entry][] = [];
   readonly refusedEntries: Entry[] = [];
@@ -100,20 +100,20 @@ export class TestSink implements LogSink {
   }
 }
 
-/** A journal on a simulated disk, with all of its reports. */
+/** An open journal and everything it has reported. */
 export interface Opened {
   readonly journal: OpenedJournal;
   readonly sink: TestSink;
   readonly clock: TestClock;
   readonly notices: JournalNotice[];
-  /** What was replayed at the start. */
+  /** The entries replayed during recovery. */
   readonly replayed: Entry[];
 }
 
-/** Small limits, so that a few entries make several segments. */
+/** Small enough that a few entries span several segments. */
 export const smallLimits = { segmentBytesMin: 4096, segmentBytesMax: 16384, segmentBytesLeast: 1024 } as const;
 
-/** Opens and starts a journal, from a snapshot if one is given; all in this turn, unlike `openJournal`. */
+/** Opens and starts a journal, optionally from a snapshot. Unlike `openJournal`, this is synchronous. */
 export function open(disk: Disk, options: Partial<JournalOptions> = {}, base?: Base): Opened {
   const clock = new TestClock();
   const notices: JournalNotice[] = [];
@@ -134,34 +134,34 @@ export function open(disk: Disk, options: Partial<JournalOptions> = {}, base?: B
   const before = base?.index ?? 0;
   const replay: Replay = (index, _term, entry) => {
     replayed.push(entry);
-    if (index !== before + replayed.length) throw new Error(`index ${index} at place ${replayed.length}`);
+    if (index !== before + replayed.length) throw new Error(`Unexpected index ${index} at position ${replayed.length}`);
   };
   const journal = recoverOrAbandon(lockJournal(all), all.directory, replay, base);
   journal.start(sink);
   return { journal, sink, clock, notices, replayed };
 }
 
-/** An entry of records that Kron does not know: the journal carries records without looking into them. */
+/** Builds an entry from arbitrary records. The journal treats records as opaque. */
 export function looseEntry(atMs: number, ...records: readonly unknown[]): Entry {
   return [atMs, ...records] as unknown as Entry;
 }
 
-/** An entry that says its number, with `bytes` of ballast. */
+/** Builds an entry tagged with `number` and padded with `bytes` bytes. */
 export function entryOf(number: number, bytes = 0): Entry {
   return looseEntry(1_750_000_000_000 + number, [1, number, Buffer.alloc(bytes, number)]);
 }
 
-/** The numbers of entries made by `entryOf`. */
+/** Extracts the tags from entries built by `entryOf`. */
 export function numbersOf(entries: readonly Entry[]): unknown[] {
   return entries.map((entry) => entry[1]?.[1]);
 }
 
-/** Lets everything that is due happen: immediates, promise callbacks and simulated syncs. */
+/** Waits `count` event loop iterations, so that immediates, promise callbacks, and simulated syncs can run. */
 export async function turns(count = 8): Promise<void> {
   for (let turn = 0; turn < count; turn += 1) await new Promise((resolve) => setImmediate(resolve));
 }
 
-/** Proposes entries and waits for their commit. */
+/** Proposes entries and waits for them to commit. */
 export async function commit(opened: Opened, ...entries: readonly Entry[]): Promise<void> {
   const wanted = opened.sink.committedEntries.length + entries.length;
   for (const entry of entries) opened.journal.propose(entry);

@@ -7,7 +7,7 @@ import { commit, directory, entryOf, looseEntry, numbersOf, open, testRandom, tu
 
 const test = suite("journal");
 const active = `${directory}/kron.aof`;
-/** Keeps the making of the next segment, and its syncs, out of the picture. */
+/** Large enough that the next segment is never prepared, so its fsyncs don't interfere. */
 const oneSegment = { limits: { segmentBytesMin: 1024 * 1024 } };
 
 function codeOf(action: () => void): string {
@@ -20,7 +20,7 @@ function codeOf(action: () => void): string {
   return "nothing thrown";
 }
 
-test("propose() is answered only after the sync, with the same object, in order, and then settled", async () => {
+test("commits the proposed objects in order, only after the sync, then calls settled()", async () => {
   const disk = new SimDisk();
   const { journal, sink } = open(disk);
   disk.holdSyncs = true;
@@ -42,7 +42,7 @@ test("propose() is answered only after the sync, with the same object, in order,
   is(journal.pendingBytes, 0);
 });
 
-test("entries proposed while a sync runs go to disk in one write and one sync of their own", async () => {
+test("batches entries proposed during a sync into one write and one sync", async () => {
   const disk = new SimDisk();
   const { journal, sink } = open(disk, oneSegment);
   disk.holdSyncs = true;
@@ -50,18 +50,18 @@ test("entries proposed while a sync runs go to disk in one write and one sync of
   await turns();
   for (let number = 2; number <= 9; number += 1) journal.propose(entryOf(number));
   await turns();
-  is(disk.heldCount, 1, "one sync in flight at most");
+  is(disk.heldCount, 1, "at most one sync is in flight");
   const writes = disk.trace.filter((call) => call === "write").length;
   disk.releaseSyncs();
   is(sink.committedEntries.length, 1);
-  is(disk.heldCount, 1, "the next sync starts with the end of the last");
+  is(disk.heldCount, 1, "the next sync starts as soon as the previous one finishes");
   disk.releaseSyncs();
   is(sink.committedEntries.length, 9);
-  // One for the batch and one each for the sidecar.
+  // One write for the batch, plus a sync marker update after each of the two syncs.
   is(disk.trace.filter((call) => call === "write").length - writes, 3);
 });
 
-test("propose() packs at once: later changes of the entry do not reach the file", async () => {
+test("propose() serializes immediately, so later mutations aren't written", async () => {
   const disk = new SimDisk();
   const opened = open(disk);
   const record: [number, ...unknown[]] = [1, "before"];
@@ -71,7 +71,7 @@ test("propose() packs at once: later changes of the entry do not reach the file"
   equal(open(disk.copy()).replayed[0], [1, [1, "before"]]);
 });
 
-test("propose() refuses values that cannot be read back, and is then unchanged", async () => {
+test("propose() rejects values that can't round-trip, without side effects", async () => {
   const disk = new SimDisk();
   const opened = open(disk);
   const { journal } = opened;
@@ -106,7 +106,7 @@ test("propose() refuses values that cannot be read back, and is then unchanged",
   equal(numbersOf(open(disk.copy()).replayed), [1, 2]);
 });
 
-test("payloads are read back unchanged: dates, bytes, big integers, text, maps", async () => {
+test("round-trips dates, bytes, bigints, strings, and objects", async () => {
   const disk = new SimDisk();
   const opened = open(disk);
   const payload = {
@@ -120,7 +120,7 @@ test("payloads are read back unchanged: dates, bytes, big integers, text, maps",
   equal(open(disk.copy()).replayed[0]?.[1]?.[1], payload);
 });
 
-test("propose() refuses more than may wait", async () => {
+test("propose() throws KRON_BACKLOG_FULL when too many bytes are pending", async () => {
   const disk = new SimDisk();
   const { journal, sink } = open(disk, { limits: { pendingBytesMax: 4000, batchBytesMax: 1000 } });
   disk.holdSyncs = true;
@@ -136,11 +136,11 @@ test("propose() refuses more than may wait", async () => {
     disk.releaseSyncs();
   }
   is(sink.committedEntries.length, taken);
-  ok(sink.settledCount >= 4, "a long queue goes out in several batches");
+  ok(sink.settledCount >= 4, "a long queue is written in several batches");
   equal(numbersOf(open(disk.copy()).replayed).length, taken);
 });
 
-test("a refused batch leaves no gap before the next one", async () => {
+test("leaves no gap in the indexes after a rejected batch", async () => {
   const disk = new SimDisk();
   const { journal, sink, clock } = open(disk, { limits: { batchBytesMax: 600 } });
   let isFull = true;
@@ -159,7 +159,7 @@ test("a refused batch leaves no gap before the next one", async () => {
   equal(numbersOf(open(disk.copy()).replayed), numbersOf(sink.committedEntries.map(([, , entry]) => entry)));
 });
 
-test("segments follow one another at the sizes asked for, and hold every entry once", async () => {
+test("rotates segments at the configured size and stores every entry once", async () => {
   const disk = new SimDisk();
   const opened = open(disk);
   for (let number = 1; number <= 200; number += 1) {
@@ -177,7 +177,7 @@ test("segments follow one another at the sizes asked for, and hold every entry o
   );
 });
 
-test("an entry larger than a segment gets one to itself", async () => {
+test("stores an entry that's larger than a segment", async () => {
   const disk = new SimDisk();
   const opened = open(disk);
   await commit(opened, entryOf(1));
@@ -187,7 +187,7 @@ test("an entry larger than a segment gets one to itself", async () => {
   equal(numbersOf(again.replayed), [1, 2, 3]);
 });
 
-test("group waits for its time before it writes, and acknowledges after the sync", async () => {
+test("group: waits out the commit window before writing, and acknowledges after the sync", async () => {
   const disk = new SimDisk();
   const { journal, sink, clock } = open(disk, { durability: { kind: "group", ms: 20 } });
   journal.propose(entryOf(1));
@@ -214,10 +214,10 @@ test("group waits for its time before it writes, and acknowledges after the sync
     await turns(2);
   }
   await closed;
-  is(sink.committedEntries.length, 3, "close() does not wait for the gathering time");
+  is(sink.committedEntries.length, 3, "close() doesn't wait for the commit window");
 });
 
-test("everysec acknowledges after the write and syncs within a second", async () => {
+test("everysec: acknowledges after the write and syncs within a second", async () => {
   const disk = new SimDisk();
   const opened = open(disk, { ...oneSegment, durability: { kind: "everysec" } });
   const { journal, sink, clock } = opened;
@@ -231,16 +231,16 @@ test("everysec acknowledges after the write and syncs within a second", async ()
   is(disk.heldCount, 1);
   journal.propose(entryOf(2));
   await turns();
-  is(sink.committedEntries.length, 2, "a running sync does not stop writes");
+  is(sink.committedEntries.length, 2, "a sync in flight doesn't block writes");
   clock.advance(1001);
   journal.propose(entryOf(3));
   await turns();
-  is(sink.committedEntries.length, 2, "a sync that takes too long does");
+  is(sink.committedEntries.length, 2, "an overdue sync blocks writes");
   disk.releaseSyncs();
   await turns();
   is(sink.committedEntries.length, 3);
   clock.advance(1000);
-  ok(disk.heldCount >= 1, "and the sidecar's, in the quiet");
+  ok(disk.heldCount >= 1, "the sync marker may be syncing too");
   disk.releaseSyncs();
   is(disk.dirtySectors(active).length, 0);
   journal.propose(entryOf(4));
@@ -252,7 +252,7 @@ test("everysec acknowledges after the write and syncs within a second", async ()
   is(disk.dirtySectors(active).length, 0, "close() syncs");
 });
 
-test("close() waits for pending entries, releases files and lock, and can be called again", async () => {
+test("close() flushes pending entries, releases the files and lock, and is idempotent", async () => {
   const disk = new SimDisk();
   let released = 0;
   const { journal, sink } = open(disk, {
@@ -279,7 +279,7 @@ test("close() waits for pending entries, releases files and lock, and can be cal
   );
 });
 
-test("close() without start(), start() twice or after close(), propose() before start()", async () => {
+test("rejects a second start() and a propose() before start(), but allows close() before start()", async () => {
   const disk = new SimDisk();
   const { journal, sink } = open(disk);
   is(
@@ -316,7 +316,7 @@ test("close() without start(), start() twice or after close(), propose() before 
   is(disk.openCount, 0);
 });
 
-test("a sync of the sidecar follows once the journal is quiet, and its failure is final", async () => {
+test("syncs the sync marker when idle, and treats a failure as fatal", async () => {
   const disk = new SimDisk();
   const opened = open(disk);
   await commit(opened, entryOf(1));
@@ -332,7 +332,7 @@ test("a sync of the sidecar follows once the journal is quiet, and its failure i
   await opened.journal.close();
 });
 
-test("a sidecar that cannot be written is reported once, and entries are still committed", async () => {
+test("reports an unwritable sync marker once and keeps committing", async () => {
   const disk = new SimDisk();
   const opened = open(disk);
   disk.failIf = (call, path) => (call === "write" && path.endsWith(".sync") ? "EIO" : undefined);
@@ -347,7 +347,7 @@ test("a sidecar that cannot be written is reported once, and entries are still c
   equal(numbersOf(open(disk.copy()).replayed), [1, 2, 3]);
 });
 
-test("an error thrown by replay reaches the caller as it is, and everything is given back", async () => {
+test("propagates an error from the replay callback, and releases the files and lock", async () => {
   const disk = new SimDisk();
   const opened = open(disk);
   await commit(opened, entryOf(1));
@@ -380,7 +380,7 @@ test("an error thrown by replay reaches the caller as it is, and everything is g
   is(disk.openCount, 0);
 });
 
-test("two journals have different ids, and one keeps its own", async () => {
+test("gives each journal a unique ID that survives reopening", async () => {
   const disk = new SimDisk();
   const first = open(disk);
   const id = Buffer.from(first.journal.uuid);

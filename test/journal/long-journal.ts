@@ -1,42 +1,42 @@
-/** Journals of many small segments, for tests of what is dropped, skipped or missing. */
+/** Builds journals with many small segments, for tests of dropped, skipped, or missing segments. */
 
 import type { Base } from "../../src/journal/format/base.ts";
 import type { JournalOptions } from "../../src/journal/journal.ts";
 import { SimDisk } from "../support/sim-disk.ts";
 import { commit, directory, entryOf, type Opened, open, testRandom } from "./harness.ts";
 
-/** Every segment of these limits holds a few entries of `longEntry`. */
+/** With these limits, each segment holds a few `longEntry` entries. */
 export const tinyLimits = { segmentBytesMin: 4096, segmentBytesMax: 4096, segmentBytesLeast: 1024 } as const;
 
-/** The id of the journals that are opened with the harness's randomness. */
+/** The ID of any journal created with the harness's default random source. */
 export const harnessUuid = testRandom().bytes(16);
 
-/** The snapshot of everything up to `index`. */
+/** Returns a snapshot base that covers everything up to `index`. */
 export function baseAt(index: number): Base {
   return { index, term: 0, uuid: harnessUuid };
 }
 
-/** The paths of the sealed segments, oldest first. */
+/** Returns the paths of the sealed segments, oldest first. */
 export function sealedPaths(disk: SimDisk): string[] {
   return disk.paths().filter((path) => /\.[0-9a-f]{16}$/.test(path));
 }
 
-/** The first index of each sealed segment. */
+/** Returns the first index of each sealed segment. */
 export function sealedFirsts(disk: SimDisk): number[] {
   return sealedPaths(disk).map((path) => Number.parseInt(path.slice(-16), 16));
 }
 
-/** The numbers from `first` to `last`. */
+/** Returns the integers from `first` to `last`, inclusive. */
 export function range(first: number, last: number): number[] {
   return Array.from({ length: Math.max(0, last - first + 1) }, (_, at) => first + at);
 }
 
-/** Entry `number`, a bit over a sector. */
+/** Builds an entry that's slightly larger than a sector. */
 export function longEntry(number: number): ReturnType<typeof entryOf> {
   return entryOf(number, 600);
 }
 
-/** Opens a journal of tiny segments and commits entries up to `count`, one after another. */
+/** Opens a journal with tiny segments and commits entries one at a time, up to index `count`. */
 export async function openLong(
   disk: SimDisk,
   count: number,
@@ -51,7 +51,7 @@ export async function openLong(
   return opened;
 }
 
-/** The disk of a killed process with a journal of `count` entries. */
+/** Returns a disk with `count` journal entries, as a killed process would leave it. */
 export async function longDisk(count: number): Promise<SimDisk> {
   const disk = new SimDisk();
   await openLong(disk, count);

@@ -35,7 +35,7 @@ function read(disk: SimDisk): { numbers: unknown[]; reading: ReturnType<typeof r
   return { numbers: numbersOf(entries), reading };
 }
 
-test("readJournal() gives every entry with its position, and writes nothing", async () => {
+test("readJournal() yields every entry with its position and writes nothing", async () => {
   const disk = await makeJournal();
   disk.trace.length = 0;
   const places: string[] = [];
@@ -58,21 +58,21 @@ test("readJournal() gives every entry with its position, and writes nothing", as
   );
 });
 
-test("readJournal() reports missing entries", () => {
+test("readJournal() reports a missing journal", () => {
   const disk = new SimDisk();
   is(read(disk).reading.verdict.kind, "missing");
   disk.makeDirectory(directory);
   is(read(disk).reading.verdict.kind, "missing");
 });
 
-test("readJournal() is never wrong while a writer continues, at any call", async () => {
+test("readJournal() stays consistent when a writer appends between any two disk calls", async () => {
   const total = 40;
   for (let call = 1; call < 60; call += 1) {
     const disk = new SimDisk();
     const opened = open(disk);
     for (let number = 1; number <= 9; number += 1) await commit(opened, entryOf(number, 300));
     const acknowledged = opened.sink.committedEntries.length;
-    // What the writer does until it has 40 entries, made beforehand and swapped in between two calls of the reader.
+    // Prepare the files as they'd be after 40 entries, then swap them in between two of the reader's disk calls.
     const later = disk.copy();
     const writer = open(later);
     for (let number = 10; number <= total; number += 1) await commit(writer, entryOf(number, 300));
@@ -95,7 +95,7 @@ test("readJournal() is never wrong while a writer continues, at any call", async
   }
 });
 
-test("readJournal() calls a half-written batch torn, not corrupt", async () => {
+test("readJournal() reports a half-written batch as torn, not corrupt", async () => {
   const disk = new SimDisk();
   const opened = open(disk);
   await commit(opened, entryOf(1));
@@ -113,7 +113,7 @@ test("readJournal() calls a half-written batch torn, not corrupt", async () => {
   if (reading.verdict.kind === "torn") is(reading.verdict.offset, 1024);
 });
 
-test("readJournal() names the damage that open() refuses", async () => {
+test("readJournal() reports the location of corruption", async () => {
   const disk = await makeJournal();
   const damaged = disk.copy();
   const path = `${directory}/kron.aof.0000000000000001`;
@@ -127,7 +127,7 @@ test("readJournal() names the damage that open() refuses", async () => {
 
 const noLock = { clock: new TestClock(), acquireLock: () => ({ release: () => undefined }) };
 
-test("repairJournal() only looks unless the loss is accepted, and leaves a whole journal alone", async () => {
+test("repairJournal() writes nothing without acceptLoss, and leaves an intact journal alone", async () => {
   const disk = await makeJournal();
   const whole = repairJournal(directory, disk.copy(), { ...noLock, acceptLoss: true });
   is(whole.outcome, "nothing to do");
@@ -142,12 +142,12 @@ test("repairJournal() only looks unless the loss is accepted, and leaves a whole
   );
 });
 
-test("repairJournal() cuts at any damage, keeps every byte it gives up, and makes the journal usable", async () => {
+test("repairJournal() truncates at the damage, saves the removed bytes, and leaves a usable journal", async () => {
   const disk = await makeJournal();
   for (const path of disk.paths().filter((name) => name.includes(".aof") && !name.endsWith(".next"))) {
     for (const offset of [0, 512, 1024, 2048]) {
       const damaged = disk.copy();
-      // A damaged head alone needs no repair.
+      // Damage to the segment head alone wouldn't need a repair.
       const before = damaged.contents(path).fill(0xaa, offset, Math.max(1024, offset + 512));
       damaged.put(path, before);
       const good = read(damaged).numbers;
@@ -167,7 +167,7 @@ test("repairJournal() cuts at any damage, keeps every byte it gives up, and make
   }
 });
 
-test("repairJournal() may be cut short at any call and repeated", async () => {
+test("repairJournal() can be retried after a crash at any disk call", async () => {
   const disk = await makeJournal();
   const path = `${directory}/kron.aof.0000000000000001`;
   disk.put(path, disk.contents(path).fill(0xaa, 1024, 1030));
@@ -180,7 +180,7 @@ test("repairJournal() may be cut short at any call and repeated", async () => {
     try {
       repairJournal(directory, damaged, { ...noLock, acceptLoss: true });
     } catch {
-      // The crash.
+      // The failure simulates the crash.
     }
     for (const names of [0, 1, 2, 3, 99]) {
       for (const fate of ["old", "new"] as const) {
@@ -201,7 +201,7 @@ test("repairJournal() may be cut short at any call and repeated", async () => {
   }
 });
 
-test("repairJournal() replaces a sidecar of another journal and fails without readable segments", async () => {
+test("repairJournal() replaces another journal's sync marker, and fails if no segment is readable", async () => {
   const disk = await makeJournal(5);
   const other = new SimDisk();
   open(other, { random: { bytes: (count) => new Uint8Array(count).fill(9) } });
@@ -213,13 +213,13 @@ test("repairJournal() replaces a sidecar of another journal and fails without re
   lost.put(active, Buffer.alloc(4096, 1));
   try {
     repairJournal(directory, lost, { ...noLock, acceptLoss: true });
-    ok(false, "it was repaired");
+    ok(false, "expected repairJournal() to throw");
   } catch (error) {
     ok(isKronError(error, "KRON_JOURNAL_CORRUPT"));
   }
 });
 
-test("repairJournal() removes nothing if the end is only missing", async () => {
+test("repairJournal() sets nothing aside when the tail is simply missing", async () => {
   const disk = await makeJournal();
   let lastAt = 0;
   readJournal(directory, disk, (_index, _term, _entry, { offset }) => {
@@ -232,7 +232,7 @@ test("repairJournal() removes nothing if the end is only missing", async () => {
   is(numbersOf(open(disk).replayed).length, 29);
 });
 
-test("repairJournal() does without a sidecar", async () => {
+test("repairJournal() works without a sync marker", async () => {
   const disk = await makeJournal();
   const path = `${directory}/kron.aof.0000000000000001`;
   disk.put(path, disk.contents(path).fill(0xaa, 1024, 1030));
@@ -242,7 +242,7 @@ test("repairJournal() does without a sidecar", async () => {
   equal(numbersOf(open(disk).replayed), numbers);
 });
 
-test("FileWindow.ensure() finds that a file has become shorter", () => {
+test("FileWindow.ensure() detects a truncated file", () => {
   const disk = new SimDisk();
   disk.put("/file", Buffer.alloc(1000, 1));
   const file = disk.openWrite("/file", { create: false });
@@ -254,14 +254,14 @@ test("FileWindow.ensure() finds that a file has become shorter", () => {
   is(window.size, 100);
 });
 
-test("an entry larger than the window of a reader is read", async () => {
+test("reads an entry that's larger than the read window", async () => {
   const disk = new SimDisk();
   const opened = open(disk);
   await commit(opened, entryOf(1, 1_500_000), entryOf(2));
   equal(numbersOf(open(disk.copy()).replayed), [1, 2]);
 });
 
-test("a journal whose entries were all replaced by a snapshot continues at the index of the sidecar", async () => {
+test("continues from the sync marker's index when a snapshot has replaced every entry", async () => {
   const disk = new SimDisk();
   disk.makeDirectory(directory);
   createSidecar(disk, `${directory}/kron.sync`, { uuid: testRandom().bytes(16), firstIndex: 5, durable: 4 });

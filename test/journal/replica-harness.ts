@@ -1,4 +1,4 @@
-/** The journal of a cluster's node on a simulated disk, and a model of what it has to hold. */
+/** Helpers for testing a cluster node's journal on a simulated disk, with a model of its expected contents. */
 
 import { equal, is } from "uvu/assert";
 import type { Entry } from "../../src/core/model/record.ts";
@@ -9,25 +9,25 @@ import { type OpenedReplica, openReplica, type ReplicaOptions } from "../../src/
 import type { Disk, ReplicaEntry, ReplicaState } from "../../src/ports.ts";
 import { directory, entryOf, smallLimits, TestClock, testRandom, turns } from "./harness.ts";
 
-/** Who the node of these tests is. */
+/** The identity of the node under test. */
 export const founder = { id: 1, incarnation: new Uint8Array(16).fill(7) };
 
-/** An entry of a term, with `bytes` of ballast. */
+/** Builds an entry padded with `bytes` bytes. */
 export function replicaEntry(index: number, term: number, bytes = 0): ReplicaEntry {
   return { index, term, type: "EntryNormal", data: packCopy(entryOf(index * 1_000 + term, bytes)) };
 }
 
-/** An open journal, and its reports. */
+/** An open journal and everything it has reported. */
 export interface OpenedNode {
   readonly journal: OpenedReplica;
   readonly clock: TestClock;
   readonly notices: JournalNotice[];
   readonly failures: string[];
-  /** What was replayed, by index. */
+  /** The entries replayed during recovery. */
   readonly replayed: [index: number, term: number, entry: Entry][];
 }
 
-/** Opens the directory as a node's; it becomes one if it is none. */
+/** Opens the directory as a cluster node, converting it first if necessary. */
 export async function openNode(disk: Disk, options: Partial<ReplicaOptions> = {}, base?: Base): Promise<OpenedNode> {
   const clock = new TestClock();
   const notices: JournalNotice[] = [];
@@ -63,12 +63,12 @@ export async function write(node: OpenedNode, state: ReplicaState, ...entries: r
   is(isDone, true, "the write was synced");
 }
 
-/** What a node has promised and written. */
+/** The hard state and entries that a node is expected to have. */
 export class Model {
   state: ReplicaState = { term: 1, vote: 1, commit: 0 };
   entries: ReplicaEntry[] = [];
 
-  /** The model behind a write of `state` and the first `count` of `entries`. */
+  /** Returns the model after writing `state` and the first `count` entries. A negative `count` also skips truncating the log. */
   after(state: ReplicaState, entries: readonly ReplicaEntry[], count = entries.length): Model {
     const next = new Model();
     const keep = count < 0 ? this.entries.length : (entries[0]?.index ?? this.entries.length + 1) - 1;
@@ -77,13 +77,13 @@ export class Model {
     return next;
   }
 
-  /** The entries, for comparing. */
+  /** The entries as a string, for comparison. */
   get text(): string {
     return textOfEntries(this.entries);
   }
 }
 
-/** What a journal holds, read entry by entry, in the shape of `Model.text`. */
+/** Reads every entry in the journal and formats them like `Model.text`. */
 export function textOf({ journal }: OpenedNode): string {
   const { lastIndex } = journal;
   const entries = lastIndex === 0 ? [] : journal.read(1, lastIndex + 1, Number.POSITIVE_INFINITY);

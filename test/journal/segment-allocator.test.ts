@@ -6,7 +6,7 @@ import { SimDisk } from "../support/sim-disk.ts";
 import { suite } from "../support/suite.ts";
 import { directory, TestClock, testRandom } from "./harness.ts";
 
-const test = suite("segment maker");
+const test = suite("segment allocator");
 const mebi = 1024 * 1024;
 const next = `${directory}/kron.aof.next`;
 
@@ -18,7 +18,7 @@ interface Lab {
   readonly failures: Error[];
 }
 
-/** A maker on a disk whose background syncs happen when the test says so. */
+/** Creates an allocator on a disk that holds background syncs until the test releases them. */
 function makeLab(limits: JournalLimits = profileLimits.standard): Lab {
   const disk = new SimDisk();
   disk.makeDirectory(directory);
@@ -41,10 +41,10 @@ function makeLab(limits: JournalLimits = profileLimits.standard): Lab {
 
 const count = (disk: SimDisk, call: string): number => disk.trace.filter((name) => name === call).length;
 
-test("prepare() writes in slices with pauses, syncs 4 MiB at a time, one sync at once", () => {
+test("prepare() writes in paced chunks and syncs every 4 MiB, one sync at a time", () => {
   const { maker, disk, clock } = makeLab();
   maker.prepare(9 * mebi);
-  is(count(disk, "write"), 1, "the head, and nothing else at once");
+  is(count(disk, "write"), 1, "only the head is written immediately");
   clock.advance(1);
   is(count(disk, "write"), 2);
   clock.advance(100);
@@ -57,10 +57,10 @@ test("prepare() writes in slices with pauses, syncs 4 MiB at a time, one sync at
   equal(disk.dirtySectors(next), []);
   const { calls } = disk;
   is(maker.take().capacity, 9 * mebi);
-  is(disk.calls, calls, "it is ready, so nothing is left to do");
+  is(disk.calls, calls, "taking a prepared segment makes no disk calls");
 });
 
-test("prepare() does nothing while a segment is being prepared", () => {
+test("prepare() is a no-op while a segment is already being prepared", () => {
   const { maker, disk, clock } = makeLab();
   maker.prepare(mebi);
   clock.advance(1);
@@ -71,7 +71,7 @@ test("prepare() does nothing while a segment is being prepared", () => {
   is(disk.contents(next).length, mebi);
 });
 
-test("a segment that is smaller because the disk is full is reported once, until one has its full size", () => {
+test("reports low disk space once, and again only after allocating a full-size segment", () => {
   const { maker, disk, clock, notices } = makeLab();
   const shortages = (): number => notices.filter(({ kind }) => kind === "space-runs-out").length;
   const make = (): void => {
@@ -93,7 +93,7 @@ test("a segment that is smaller because the disk is full is reported once, until
   is(shortages(), 2);
 });
 
-test("a sync that was under way when the segment was taken is as final as any when it fails", () => {
+test("treats a sync failure as fatal once the segment is in use", () => {
   const { maker, disk, clock, failures, notices } = makeLab();
   maker.prepare(mebi);
   clock.advance(100);
@@ -106,7 +106,7 @@ test("a sync that was under way when the segment was taken is as final as any wh
   equal(notices, []);
 });
 
-test("a sync that ends well when the segment is in use, or badly when it was given up, is of no interest", () => {
+test("ignores a successful sync of a segment in use and a failed sync of a discarded one", () => {
   const taken = makeLab();
   taken.maker.prepare(mebi);
   taken.clock.advance(100);

@@ -1,4 +1,4 @@
-/** Syncs that fail, or take long, beside each other and beside the writing that continues. */
+/** Tests failed and slow syncs that overlap with each other and with ongoing writes. */
 
 import { equal, is, ok } from "uvu/assert";
 import { SimDisk } from "../support/sim-disk.ts";
@@ -6,10 +6,10 @@ import { suite } from "../support/suite.ts";
 import { commit, directory, entryOf, numbersOf, open, turns } from "./harness.ts";
 
 const test = suite("journal sync faults");
-/** Keeps the making of the next segment, and its syncs, out of the picture. */
+/** Large enough that the next segment is never prepared, so its fsyncs don't interfere. */
 const oneSegment = { limits: { segmentBytesMin: 1024 * 1024 } };
 
-test("everysec: a sync that fails at a change of segments is final", async () => {
+test("everysec: treats a failed sync during rotation as fatal", async () => {
   const disk = new SimDisk();
   const { journal, sink } = open(disk, { durability: { kind: "everysec" } });
   journal.propose(entryOf(1, 2000));
@@ -22,7 +22,7 @@ test("everysec: a sync that fails at a change of segments is final", async () =>
   await journal.close();
 });
 
-test("a sync of a prepared segment that fails once the segment is in use is final", async () => {
+test("treats a prepared segment's failed sync as fatal once the segment is in use", async () => {
   const disk = new SimDisk();
   const { journal, sink } = open(disk, { durability: { kind: "everysec" } });
   disk.holdSyncs = true;
@@ -38,7 +38,7 @@ test("a sync of a prepared segment that fails once the segment is in use is fina
   await journal.close();
 });
 
-test("close() that began before a sync of the sidecar fails comes to its end", async () => {
+test("close() completes even if the sync marker's fsync fails meanwhile", async () => {
   const disk = new SimDisk();
   const opened = open(disk, oneSegment);
   await commit(opened, entryOf(1));
@@ -52,14 +52,14 @@ test("close() that began before a sync of the sidecar fails comes to its end", a
   await closing;
 });
 
-test("of two failed syncs, one is reported", async () => {
+test("reports only the first of two failed syncs", async () => {
   const disk = new SimDisk();
   const opened = open(disk, oneSegment);
   await commit(opened, entryOf(1));
   disk.holdSyncs = true;
   opened.journal.propose(entryOf(2));
   await turns();
-  // In the quiet the sidecar is synced as well, while the journal's own sync is still under way.
+  // The idle timer syncs the sync marker while the journal's own sync is still in flight.
   opened.clock.advance(300);
   is(disk.heldCount, 2);
   disk.failIf = (call) => (call === "syncData" ? "EIO" : undefined);
@@ -69,7 +69,7 @@ test("of two failed syncs, one is reported", async () => {
   await opened.journal.close();
 });
 
-test("a sync of the sidecar that fails while entries gather ends the gathering", async () => {
+test("group: cancels the commit window when the sync marker's fsync fails", async () => {
   const disk = new SimDisk();
   const { journal, sink, clock } = open(disk, { ...oneSegment, durability: { kind: "group", ms: 20 } });
   journal.propose(entryOf(1));
@@ -87,10 +87,10 @@ test("a sync of the sidecar that fails while entries gather ends the gathering",
   clock.advance(100);
   await turns();
   equal(numbersOf(sink.committedEntries.map(([, , entry]) => entry)), [1]);
-  equal(numbersOf(open(disk.copy()).replayed), [1], "what had gathered was never written");
+  equal(numbersOf(open(disk.copy()).replayed), [1], "the pending entry was never written");
 });
 
-test("everysec: a batch that needs the next segment waits for the sync of this one", async () => {
+test("everysec: waits for the sync in flight before rotating", async () => {
   const disk = new SimDisk();
   const { journal, sink, clock } = open(disk, { durability: { kind: "everysec" } });
   journal.propose(entryOf(1, 500));
@@ -107,7 +107,7 @@ test("everysec: a batch that needs the next segment waits for the sync of this o
   equal(numbersOf(open(disk.copy()).replayed), [1, 2]);
 });
 
-test("everysec: all that gathered in one turn is written without a sync between", async () => {
+test("everysec: writes consecutive batches without syncing in between", async () => {
   const disk = new SimDisk();
   const limits = { ...oneSegment.limits, batchBytesMax: 600 };
   const { journal, sink } = open(disk, { limits, durability: { kind: "everysec" } });
@@ -119,7 +119,7 @@ test("everysec: all that gathered in one turn is written without a sync between"
   is(disk.heldCount, 0);
 });
 
-test("everysec: a change of segments needs no second sync", async () => {
+test("everysec: doesn't sync a segment again after rotation", async () => {
   const disk = new SimDisk();
   const { journal, sink, clock } = open(disk, { durability: { kind: "everysec" } });
   journal.propose(entryOf(1, 2000));

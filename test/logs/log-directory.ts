@@ -1,16 +1,16 @@
-/** A directory for logs, gone after the tests. */
+/** Helpers for tests that need a temporary log directory. */
 
 import { mkdirSync, mkdtempSync, readdirSync, rmSync, utimesSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 
-/** Makes one; `dispose` removes it. */
+/** Creates a temporary directory. Call `dispose` to remove it. */
 export function logDirectory(): { readonly path: string; readonly dispose: () => void } {
   const path = mkdtempSync(join(tmpdir(), "kron-logs-"));
   return { path, dispose: () => rmSync(path, { recursive: true, force: true }) };
 }
 
-/** Writes the log of a run that was last changed at `modifiedMs`. */
+/** Writes a run log with the given size and modification time. */
 export function writeRunLog(dataDir: string, folder: string, runId: string, bytes: number, modifiedMs: number): void {
   const path = join(dataDir, "logs", "runs", folder);
   mkdirSync(path, { recursive: true });
@@ -19,7 +19,7 @@ export function writeRunLog(dataDir: string, folder: string, runId: string, byte
   utimesSync(file, modifiedMs / 1_000, modifiedMs / 1_000);
 }
 
-/** The runs of a folder that have logs, sorted; none when there is no folder. */
+/** Returns the sorted file names in a timer's log directory, or an empty array if it doesn't exist. */
 export function runsIn(dataDir: string, folder: string): string[] {
   try {
     return readdirSync(join(dataDir, "logs", "runs", folder)).sort();
@@ -28,7 +28,7 @@ export function runsIn(dataDir: string, folder: string): string[] {
   }
 }
 
-/** `run_` and ten digits. */
+/** Formats a run ID: `run_` followed by ten base-36 digits. */
 export function runId(number: number): string {
   return `run_${number.toString(36).padStart(10, "0")}`;
 }

@@ -22,7 +22,7 @@ function fresh(more: { olderMax?: number; path?: string } = {}) {
   return { log, path, troubles, read: (suffix = "") => readFileSync(path + suffix, "utf8") };
 }
 
-test("files move up when the newest is full, and the oldest goes", () => {
+test("rotates when the current file is full and deletes the oldest", () => {
   const { log, path, read } = fresh();
   for (const line of ["one\n", "two\n", "three\n", "four\n", "five\n", "six\n"]) log.write(line);
   log.close();
@@ -31,7 +31,7 @@ test("files move up when the newest is full, and the oldest goes", () => {
   assert.is(statSync(path).mode & 0o777, 0o600);
 });
 
-test("a line is never split, and one that is too long has its own file", () => {
+test("never splits a line, and gives an oversized line its own file", () => {
   const { log, read } = fresh();
   log.write("short\n");
   log.write("much longer than the limit\n");
@@ -40,7 +40,7 @@ test("a line is never split, and one that is too long has its own file", () => {
   assert.equal([read(), read(".1"), read(".2")], ["next\n", "much longer than the limit\n", "short\n"]);
 });
 
-test("existing content counts", () => {
+test("counts existing content toward the size limit", () => {
   const { log, path, read } = fresh();
   log.write("1234567\n");
   log.close();
@@ -50,7 +50,7 @@ test("existing content counts", () => {
   assert.equal([read(), read(".1")], ["abc\n", "1234567\n"]);
 });
 
-test("with no older files, the only one is started again", () => {
+test("starts the file over when no rotated files are retained", () => {
   const { log, path, read } = fresh({ olderMax: 0 });
   log.write("1234567\n");
   log.write(Buffer.from("abc\n"));
@@ -59,7 +59,7 @@ test("with no older files, the only one is started again", () => {
   assert.is(existsSync(`${path}.1`), false);
 });
 
-test("later lines go to a new file after the old one was moved or removed", () => {
+test("creates a new file after the current one is moved or deleted", () => {
   const { log, path, read } = fresh();
   log.write("one\n");
   renameSync(path, `${path}.moved`);
@@ -73,7 +73,7 @@ test("later lines go to a new file after the old one was moved or removed", () =
   assert.equal([read(), read(".moved")], ["three\n", "one\n"]);
 });
 
-test("lines wait for a data directory that was deleted, and do not create it", () => {
+test("buffers lines while the data directory is missing instead of recreating it", () => {
   const dataDir = join(directory, "deleted");
   mkdirSync(dataDir);
   const { log, read, troubles } = fresh({ path: join(dataDir, "logs", "app.log") });
@@ -88,7 +88,7 @@ test("lines wait for a data directory that was deleted, and do not create it", (
   log.close();
 });
 
-test("a folder that cannot be made costs output too", () => {
+test("reports an error when it can't create the log directory", () => {
   const blocked = join(directory, "blocked");
   writeFileSync(blocked, "");
   const { log, troubles } = fresh({ path: join(blocked, "app.log") });
@@ -99,7 +99,7 @@ test("a folder that cannot be made costs output too", () => {
 
 test.skipRest(existsSync("/dev/full") ? undefined : "this system has no /dev/full");
 
-test("a full disk loses output, and is reported once, and again after it had space", () => {
+test("drops output on a full disk and reports the error once", () => {
   const { log, troubles } = fresh({ path: "/dev/full" });
   log.write("a\n");
   log.write("b\n");

@@ -4,11 +4,11 @@ import { suite } from "../support/suite.ts";
 
 const test = suite("logs/run-log-paths");
 
-test("a plain id is the name of its folder", () => {
+test("uses a simple timer ID as the directory name", () => {
   for (const id of ["report", "nightly-report", "a.b_c-1", "x".repeat(80)]) assert.is(timerFolder(id), id);
 });
 
-test("any other id gets a safe name of limited length, and no two get the same", () => {
+test("maps any other ID to a safe, unique name of bounded length", () => {
   const ids = [
     ...["Report", "REPORT", "report:daily", "report/daily", "report daily", "..", ".", "...", "a.", ".hidden", "-flag"],
     ...["../../etc/passwd", "a/../b", "a\\b", "con", "nul.txt", "com1", "~", "a~b", "täglich", "tȁglich", "💥", "%41"],
@@ -19,12 +19,12 @@ test("any other id gets a safe name of limited length, and no two get the same",
   assert.is(new Set(names).size, ids.length);
 });
 
-test("a path stays in its directory", () => {
+test("prevents path traversal", () => {
   assert.is(runLogPath("/data", "t", "run_1"), "/data/logs/runs/t/run_1.log");
   assert.match(runLogPath("/data", "../..", "run_1"), /^\/data\/logs\/runs\/_~[0-9a-f]{32}\/run_1\.log$/);
 });
 
-test("runOfFile() recognises only logs of runs", () => {
+test("runOfFile() recognizes only run log file names", () => {
   assert.is(runOfFile("run_00000000zz.log"), "run_00000000zz");
   for (const name of ["run_.log", "run_1.txt", "run_1.log~", "xrun_1.log", "run_A.log", "run_../x.log"]) {
     assert.is(runOfFile(name), undefined);

@@ -20,7 +20,7 @@ const { path: directory, dispose } = logDirectory();
 
 test.after(dispose);
 
-/** Pieces as texts: output as it is, marks in angle brackets; neighbouring output is one text. */
+/** Converts pieces to strings, merging adjacent output and showing markers in angle brackets. */
 function textsOf(pieces: readonly RunLogPiece[]): string[] {
   const texts: string[] = [];
   let output = "";
@@ -43,7 +43,7 @@ function split(bytes: Buffer, chunkBytes: number): string[] {
   return textsOf([...pieces, ...splitter.end()]);
 }
 
-test("marks read back as they were written, and fit", () => {
+test("round-trips markers within the size limit and rejects malformed ones", () => {
   const marks: RunLogMark[] = [
     { kind: "attempt", attempt: 60_000, atMs: 8.64e15 },
     { kind: "cut", bytesMax: 2 ** 30 },
@@ -59,7 +59,7 @@ test("marks read back as they were written, and fit", () => {
   }
 });
 
-test("the splitter finds marks at the start of lines, with any chunk size", () => {
+test("the splitter finds markers at the start of a line, regardless of chunk size", () => {
   const attempt = Buffer.from(encodeMark({ kind: "attempt", attempt: 1, atMs: 5 })).toString("latin1");
   const cut = Buffer.from(encodeMark({ kind: "cut", bytesMax: 9 })).toString("latin1");
   const text = `${attempt}one\ntwo\n${attempt}\u001enot a mark\n\u001e{}\nx${cut}${cut}\u001e${"y".repeat(500)}\nend\u001e`;
@@ -71,14 +71,14 @@ test("the splitter finds marks at the start of lines, with any chunk size", () =
     assert.equal(split(Buffer.from(text, "latin1"), chunkBytes), expected);
 });
 
-test("the splitter keeps what may become a mark, and gives it out at the end", () => {
+test("the splitter buffers a possible marker and flushes it at the end", () => {
   const splitter = new RunLogSplitter();
   assert.equal(splitter.push(Buffer.from('\u001e{"att')), []);
   assert.equal(textsOf(splitter.end()), ['\u001e{"att']);
   assert.equal(splitter.end(), []);
 });
 
-test("listRunLogs() gives the newest first, and an empty list for a timer without logs", () => {
+test("listRunLogs() returns the newest first, or an empty array for a timer without logs", () => {
   for (const run of [1, 36, 35]) writeRunLog(directory, "listed", runId(run), run, 1_774_746_000_000);
   writeFileSync(join(directory, "logs/runs/listed/other.txt"), "");
   mkdirSync(join(directory, "logs/runs/listed/run_9.log"));
@@ -95,7 +95,7 @@ test("listRunLogs() gives the newest first, and an empty list for a timer withou
   assert.equal(listRunLogs(directory, "unknown"), []);
 });
 
-test("readRunLog() gives large logs in pieces, and nothing for a missing one", () => {
+test("readRunLog() yields a large log in chunks, and nothing for a missing one", () => {
   writeRunLog(directory, "large", runId(1), 200_000, 1_774_746_000_000);
   const pieces = [...readRunLog(join(directory, "logs/runs/large", `${runId(1)}.log`))].map(({ length }) => length);
   assert.ok(pieces.length > 1);
@@ -106,7 +106,7 @@ test("readRunLog() gives large logs in pieces, and nothing for a missing one", (
   assert.equal([...readRunLog(join(directory, "nowhere"))], []);
 });
 
-/** Follows a file that does what `steps` say, one each time that the reader has seen all there is. */
+/** Follows a file, running the next of `steps` each time the reader catches up. */
 async function follow(path: string, steps: readonly (() => void)[]): Promise<string> {
   const queue = [...steps];
   const isOver = (): boolean => {
@@ -120,7 +120,7 @@ async function follow(path: string, steps: readonly (() => void)[]): Promise<str
   return text;
 }
 
-test("followLog() waits for a missing file, and gives new output to the end", async () => {
+test("followLog() waits for the file to appear and streams output until the run finishes", async () => {
   const path = join(directory, "logs", "late", "run_1.log");
   const writer = new RunLogWriter({ path, bytesMax: 1_000 }, { attempt: 1, startedAtMs: 5 });
   const add = (text: string) => () => writer.write(Buffer.from(text));
@@ -129,7 +129,7 @@ test("followLog() waits for a missing file, and gives new output to the end", as
   assert.is(text, '\u001e{"attempt":1,"at":5}\none\ntwo\nlast words\n');
 });
 
-test("followLog() starts again when the file was truncated, and ends when it was removed", async () => {
+test("followLog() starts over after truncation and stops after deletion", async () => {
   const path = join(directory, "logs", "cut", "run_1.log");
   mkdirSync(dirname(path), { recursive: true });
   writeFileSync(path, "a long beginning\n");
@@ -145,7 +145,7 @@ test("followLog() starts again when the file was truncated, and ends when it was
   assert.is(text, "a long beginning\nanew\n");
 });
 
-test("followLog() continues with a new file of the same name, after the rest of the old one", async () => {
+test("followLog() drains a rotated file before switching to its replacement", async () => {
   const path = join(directory, "rotated.log");
   writeFileSync(path, "one\n");
   const rotate = (): void => {
@@ -156,11 +156,11 @@ test("followLog() continues with a new file of the same name, after the rest of 
   assert.is(await follow(path, [rotate]), "one\ntwo\nthree\n");
 });
 
-test("followLog() of a run that never printed ends empty", async () => {
+test("followLog() yields nothing for a run with no output", async () => {
   assert.is(await follow(join(directory, "never"), [() => undefined]), "");
 });
 
-test("followLog() notices changes through the system, long before its next check", async () => {
+test("followLog() picks up changes through the file watcher without waiting for the next poll", async () => {
   const path = join(directory, "watched.log");
   writeFileSync(path, "a");
   let asked = 0;

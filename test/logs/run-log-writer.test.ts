@@ -25,7 +25,7 @@ function writer(path: string, bytesMax = 1_000, more: { attempt?: number; files?
   return { log, troubles, write: (text: string) => log.write(Buffer.from(text)) };
 }
 
-/** Files of which appending fails while `fault` is set, after the first `room` bytes. */
+/** Returns a file system where, while `fault` is set, appends fail after `room` more bytes. */
 function faultyFiles() {
   const state = { fault: undefined as string | undefined, room: 0 };
   const faulty: AppendFiles = {
@@ -43,7 +43,7 @@ function faultyFiles() {
 
 const header = '\u001e{"attempt":1,"at":5}\n';
 
-test("an attempt without output has no file", () => {
+test("creates no file for an attempt without output", () => {
   const path = freshPath();
   const { log } = writer(path);
   log.write(new Uint8Array(0));
@@ -51,7 +51,7 @@ test("an attempt without output has no file", () => {
   assert.is(existsSync(join(path, "..")), false);
 });
 
-test("the first byte makes the file and its folder, for the owner only, with a header", () => {
+test("creates a private directory and file with a header on the first write", () => {
   const path = freshPath();
   const { log, write } = writer(path);
   write("a");
@@ -63,7 +63,7 @@ test("the first byte makes the file and its folder, for the owner only, with a h
   assert.is(statSync(join(path, "..")).mode & 0o777, 0o700);
 });
 
-test("each byte is in the file when write() returns", () => {
+test("write() doesn't buffer", () => {
   const path = freshPath();
   const { log, write } = writer(path);
   write("x");
@@ -71,7 +71,7 @@ test("each byte is in the file when write() returns", () => {
   log.close();
 });
 
-test("a later attempt begins on a new line", () => {
+test("starts a later attempt on a new line", () => {
   const path = freshPath();
   const first = writer(path);
   first.write("no line end");
@@ -82,7 +82,7 @@ test("a later attempt begins on a new line", () => {
   assert.is(readFileSync(path, "latin1"), `${header}no line end\n\u001e{"attempt":2,"at":5}\nmore`);
 });
 
-test("output is cut at the limit, which is said once, also by later attempts", () => {
+test("truncates output at the limit and writes one marker, even across attempts", () => {
   const path = freshPath();
   const room = 100 - header.length;
   const { log, write } = writer(path, 100);
@@ -98,7 +98,7 @@ test("output is cut at the limit, which is said once, also by later attempts", (
   assert.is(readFileSync(path, "latin1"), expected);
 });
 
-test("output that fits exactly is not cut", () => {
+test("doesn't truncate output that fits exactly", () => {
   const path = freshPath();
   const { log, write } = writer(path, 100);
   write("x".repeat(100 - header.length));
@@ -106,7 +106,7 @@ test("output that fits exactly is not cut", () => {
   assert.is(statSync(path).size, 100);
 });
 
-test("two writers of one file share its limit", () => {
+test("shares the limit between two writers of the same file", () => {
   const path = freshPath();
   const [one, two] = [writer(path, 200), writer(path, 200, { attempt: 2 })];
   one.write("1".repeat(60));
@@ -120,7 +120,7 @@ test("two writers of one file share its limit", () => {
   assert.ok(text.includes("1".repeat(60)) && text.includes("2".repeat(60)));
 });
 
-test("a full disk loses output, is reported once, and the gap is marked when there is space again", () => {
+test("drops output on a full disk, reports it once, and marks the gap when space frees up", () => {
   const path = freshPath();
   const faulty = faultyFiles();
   const { log, write, troubles } = writer(path, 1_000, { files: faulty.files });
@@ -135,7 +135,7 @@ test("a full disk loses output, is reported once, and the gap is marked when the
   assert.equal(troubles, ["ENOSPC"]);
 });
 
-test("a disk that is full from the start still gets its header later", () => {
+test("writes the header later if the disk starts out full", () => {
   const path = freshPath();
   const faulty = faultyFiles();
   const { log, write } = writer(path, 1_000, { files: faulty.files });
@@ -147,7 +147,7 @@ test("a disk that is full from the start still gets its header later", () => {
   assert.is(readFileSync(path, "latin1"), `${header}\u001e{"lost":4}\nkept`);
 });
 
-test("a folder that cannot be made is trouble, and no more", () => {
+test("reports once, without throwing, when it can't create the directory", () => {
   const { log, write, troubles } = writer("/dev/null/folder/run_1.log");
   write("a");
   write("b");
@@ -156,7 +156,7 @@ test("a folder that cannot be made is trouble, and no more", () => {
   assert.match(troubles[0] ?? "", /ENOTDIR/);
 });
 
-test("a folder that is swept away between attempts is made again", () => {
+test("recreates a directory that was pruned between attempts", () => {
   const path = freshPath();
   const first = writer(path);
   first.write("a");

@@ -15,7 +15,7 @@ test.after(() => {
   for (const dispose of disposals) dispose();
 });
 
-/** `wrongMs`: by how much the clock is ahead of what is beyond doubt. */
+/** `wrongMs` is how far the wall clock is ahead of trusted time. */
 function keeper(limits: { runs?: number; ageMs?: number; bytes?: number } = {}, wrongMs = 0) {
   const { path, dispose } = logDirectory();
   disposals.push(dispose);
@@ -33,7 +33,7 @@ function keeper(limits: { runs?: number; ageMs?: number; bytes?: number } = {}, 
   return { path, clock, logs, warnings };
 }
 
-test("fileOf() gives one path for all attempts of a run, without any access", () => {
+test("fileOf() returns the same path for every attempt of a run, without touching the disk", () => {
   const { path, logs } = keeper();
   const file = logs.fileOf("Report:daily", "run_1");
   assert.match(file.path, /\/logs\/runs\/report_daily~[0-9a-f]{32}\/run_1\.log$/);
@@ -42,7 +42,7 @@ test("fileOf() gives one path for all attempts of a run, without any access", ()
   assert.is(existsSync(join(path, "logs")), false);
 });
 
-test("of a timer's runs the newest are kept", async () => {
+test("retains only each timer's newest logs", async () => {
   const { path, clock, logs } = keeper({ runs: 3 });
   for (let run = 1; run <= 5; run += 1) writeRunLog(path, "t", runId(run * 30), 10, start - run);
   logs.fileOf("t", runId(150));
@@ -61,7 +61,7 @@ test("of a timer's runs the newest are kept", async () => {
   );
 });
 
-test("old logs are removed, also those of ended timers, and empty folders with them", async () => {
+test("prunes expired logs and empty directories, including those of inactive timers", async () => {
   const { path, clock, logs } = keeper();
   writeRunLog(path, "old", runId(1), 10, start - 8 * dayMs);
   writeRunLog(path, "mixed", runId(2), 10, start - 8 * dayMs);
@@ -75,7 +75,7 @@ test("old logs are removed, also those of ended timers, and empty folders with t
   assert.is(logs.bytes, 0);
 });
 
-test("a clock that is ahead makes no log old", async () => {
+test("doesn't expire logs after a forward clock step", async () => {
   const { path, clock, logs } = keeper({}, 365 * dayMs);
   writeRunLog(path, "t", runId(1), 10, start);
   clock.jumpWall("365d");
@@ -84,7 +84,7 @@ test("a clock that is ahead makes no log old", async () => {
   assert.equal(runsIn(path, "t"), [`${runId(1)}.log`]);
 });
 
-test("of too many bytes the oldest go first, whosever they are, and files count as whole blocks", async () => {
+test("prunes the oldest logs across all timers when over the size limit, counting whole blocks", async () => {
   const { path, clock, logs } = keeper({ bytes: 10 * 4_096 });
   for (let run = 0; run < 12; run += 1) writeRunLog(path, `t${run % 4}`, runId(run), 1, start - 1_000 + run);
   logs.fileOf("t0", runId(8));
@@ -97,7 +97,7 @@ test("of too many bytes the oldest go first, whosever they are, and files count 
   assert.is(logs.bytes, 9 * 4_096);
 });
 
-test("a step does a bounded part of the work", async () => {
+test("limits the work done in each pruning step", async () => {
   const { path, clock, logs } = keeper({ runs: 1 });
   const timers = 200;
   for (let timer = 0; timer < timers; timer += 1) {
@@ -109,12 +109,12 @@ test("a step does a bounded part of the work", async () => {
   await clock.advance("5s");
   await clock.advance(100);
   const after = tooMany().length;
-  assert.ok(after > 150 && after < timers, `${after} folders are still too full`);
+  assert.ok(after > 150 && after < timers, `${after} directories are still over the limit`);
   await clock.advance("5s");
   assert.is(tooMany().length, 0);
 });
 
-test("files of others are left alone", async () => {
+test("leaves unrelated files alone", async () => {
   const { path, clock, logs } = keeper({ runs: 1, ageMs: 1 });
   writeRunLog(path, "t", runId(1), 1, start - dayMs);
   writeFileSync(join(path, "logs/runs/t/notes.txt"), "mine");
@@ -125,7 +125,7 @@ test("files of others are left alone", async () => {
   assert.is(existsSync(join(path, "logs/runs/stray")), true);
 });
 
-test("logs that cannot be removed are reported once, and cause no further work", async () => {
+test("warns once about logs that it can't remove", async () => {
   const { path, clock, logs, warnings } = keeper({ runs: 1 });
   mkdirSync(join(path, "logs/runs/t", `${runId(1)}.log`), { recursive: true });
   mkdirSync(join(path, "logs/runs/t", `${runId(2)}.log`), { recursive: true });
@@ -134,7 +134,7 @@ test("logs that cannot be removed are reported once, and cause no further work",
   assert.equal(warnings, ["Cannot enforce the retention limits for run logs"]);
 });
 
-test("many timers without output take no memory, and existing folders are still cleaned", async () => {
+test("still prunes after thousands of timers run without output", async () => {
   const { path, clock, logs } = keeper({ runs: 1 });
   for (const run of [1, 2]) writeRunLog(path, "t", runId(run), 1, start);
   for (let timer = 0; timer < 10_500; timer += 1) logs.fileOf(`silent${timer}`, runId(3));
@@ -143,7 +143,7 @@ test("many timers without output take no memory, and existing folders are still 
   assert.equal(runsIn(path, "t"), [`${runId(2)}.log`]);
 });
 
-test("close() ends the sweeping", async () => {
+test("close() stops pruning", async () => {
   const { path, clock, logs } = keeper({ runs: 1 });
   for (const run of [1, 2]) writeRunLog(path, "t", runId(run), 1, start);
   logs.fileOf("t", runId(2));

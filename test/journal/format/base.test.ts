@@ -1,4 +1,4 @@
-/** Starting from a snapshot: what is read, what need not be, and everything that does not fit refused. */
+/** Tests opening a journal from a snapshot: which segments are read, which are skipped, and which mismatches are rejected. */
 
 import { normalize } from "node:path";
 import { equal, instance, is, ok } from "uvu/assert";
@@ -23,12 +23,12 @@ import {
   tinyLimits,
 } from "../long-journal.ts";
 
-const test = suite("journal base");
+const test = suite("journal recovery from a snapshot");
 const active = `${directory}/kron.aof`;
 const sidecar = `${directory}/kron.sync`;
 const count = 24;
 
-/** Opens and says with which error that was refused, having checked that everything was given back. */
+/** Expects the open to fail, checks that it released the lock and closed its files, and returns the error. */
 function refusal(disk: SimDisk, base?: Base): KronError {
   let released = 0;
   const acquireLock = () => ({ release: () => void released++ });
@@ -40,15 +40,15 @@ function refusal(disk: SimDisk, base?: Base): KronError {
     ok(error.hint !== undefined);
     return error;
   }
-  throw new Error("It was opened");
+  throw new Error("Expected open() to throw");
 }
 
-/** What `details` of a refusal say about the entries that are not there. */
+/** Returns the error's code and the range of missing entries. */
 function missing({ code, details }: KronError): unknown[] {
   return [code, details?.firstIndex, details?.lastIndex];
 }
 
-/** The disk with all sealed segments dropped that end below `index`, as a drop leaves it. */
+/** Returns a copy of the disk after `dropBefore(index)`. */
 async function dropped(disk: SimDisk, index: number): Promise<SimDisk> {
   const after = disk.copy();
   const opened = open(after, { limits: tinyLimits });
@@ -57,7 +57,7 @@ async function dropped(disk: SimDisk, index: number): Promise<SimDisk> {
   return after.copy();
 }
 
-test("lockJournal() locks and reads no entry, and recover() replays what follows the base", async () => {
+test("lockJournal() locks without reading entries, and recover() replays those after the snapshot", async () => {
   const disk = await longDisk(count);
   const calls: string[] = [];
   const options = {
@@ -82,19 +82,19 @@ test("lockJournal() locks and reads no entry, and recover() replays what follows
   equal((await openJournal(options, () => undefined)).replayedIndex, count);
 });
 
-test("with a base at any entry, exactly the later ones are replayed, and the journal continues", async () => {
+test("replays exactly the entries after a snapshot at any index, then accepts new ones", async () => {
   const disk = await longDisk(count);
   for (let index = 0; index <= count; index += 1) {
     const after = disk.copy();
     const opened = await openLong(after, count + 2, {}, baseAt(index));
     equal(numbersOf(opened.replayed), range(index + 1, count));
     await opened.journal.close();
-    // The chain is whole, also where it was not read.
+    // The checksum chain is intact, including the part that wasn't read.
     equal(numbersOf(open(after).replayed), range(1, count + 2));
   }
 });
 
-test("segments that end at or before the base are not read", async () => {
+test("doesn't read segments that the snapshot fully covers", async () => {
   const disk = await longDisk(count);
   const firsts = sealedFirsts(disk);
   ok(firsts.length >= 4);
@@ -113,7 +113,7 @@ test("segments that end at or before the base are not read", async () => {
   }
 });
 
-/** The index of the active segment's first entry. */
+/** Returns the index of the active segment's first entry. */
 function activeFirst(disk: SimDisk): number {
   let first = 0;
   readJournal(directory, disk.copy(), (index, _term, _entry, { segment }) => {
@@ -122,7 +122,7 @@ function activeFirst(disk: SimDisk): number {
   return first;
 }
 
-test("damage in entries of the snapshot is ignored, and damage in later ones is refused", async () => {
+test("ignores damage that the snapshot covers and rejects damage after it", async () => {
   const disk = await longDisk(count);
   const paths = sealedPaths(disk);
   const firsts = sealedFirsts(disk);
@@ -143,14 +143,14 @@ test("damage in entries of the snapshot is ignored, and damage in later ones is 
   equal([first, last], [firsts[3], (firsts[4] ?? 0) - 1]);
 });
 
-test("any byte changed in a journal that dropped its beginning: refused, or all that follows the base is there", async () => {
+test("never silently loses entries after the snapshot when any byte is flipped following a drop", async () => {
   const disk = new SimDisk();
   const opened = await openLong(disk, 12);
   const firsts = sealedFirsts(disk);
   await opened.journal.dropBefore(firsts.at(-1) ?? 0);
   const left = disk.copy();
   ok(firsts.length >= 3 && sealedPaths(left).length === 1);
-  // The other slot of the sidecar still states the beginning of before.
+  // The sync marker's other slot still has the previous first index.
   const base = baseAt(firsts.at(-1) ?? 0);
   for (const path of [...sealedPaths(left), active, sidecar]) {
     const bytes = left.contents(path);
@@ -167,12 +167,12 @@ test("any byte changed in a journal that dropped its beginning: refused, or all 
         refused += 1;
       }
     }
-    if (path === sidecar) is(refused, 0, "one slot of two is enough");
+    if (path === sidecar) is(refused, 0, "one intact slot is enough");
     else ok(refused > roundsOf(600), `${path}: ${refused}`);
   }
 });
 
-test("a snapshot of another journal is refused, with the id from any file", async () => {
+test("rejects a snapshot from another journal, whichever file has the journal ID", async () => {
   const disk = await longDisk(count);
   const foreign: Base = { index: 20, term: 0, uuid: new Uint8Array(16).fill(9) };
   const onlyActive = await dropped(disk, count + 1);
@@ -185,12 +185,12 @@ test("a snapshot of another journal is refused, with the id from any file", asyn
     is(error.code, "KRON_SNAPSHOT_FOREIGN");
     is(error.details?.snapshot, "09".repeat(16));
   }
-  // Nothing can be said about a directory without a journal, but that it ends too early.
+  // An empty directory has no ID to compare, so it's reported as a journal that ends too early.
   const empty = new SimDisk();
   is(refusal(empty, foreign).code, "KRON_JOURNAL_CORRUPT");
 });
 
-test("an active segment of another journal is damage, not a torn write, however little is known", async () => {
+test("treats an active segment from another journal as corruption, not as a torn write", async () => {
   const disk = await longDisk(3);
   const other = new SimDisk();
   await commit(open(other, { random: testRandom(77) }), longEntry(1));
@@ -210,17 +210,17 @@ test("an active segment of another journal is damage, not a torn write, however 
   is(refusal(young, baseAt(0)).details?.fault, "segment belongs to another journal");
 });
 
-test("entries missing between the snapshot and the journal's beginning are named", async () => {
+test("reports the range of entries missing between the snapshot and the journal", async () => {
   const disk = await longDisk(count);
   const firsts = sealedFirsts(disk);
   const first = firsts[2] ?? 0;
   const after = await dropped(disk, first);
   equal(missing(refusal(after, baseAt(first - 3))), ["KRON_JOURNAL_CORRUPT", first - 2, first - 1]);
   equal(numbersOf(open(after.copy(), {}, baseAt(first - 1)).replayed), range(first, count));
-  // The same without the sidecar that says so: the names do.
+  // Without the sync marker, the segment names reveal the gap.
   after.drop(sidecar);
   equal(missing(refusal(after.copy(), baseAt(first - 3))), ["KRON_JOURNAL_CORRUPT", first - 2, first - 1]);
-  // And where only the first frame of the only segment says it.
+  // With only the active segment left, its first frame does.
   const last = await dropped(disk, count + 1);
   last.drop(sidecar);
   equal(sealedFirsts(last), []);
@@ -228,7 +228,7 @@ test("entries missing between the snapshot and the journal's beginning are named
   equal([code, from], ["KRON_JOURNAL_CORRUPT", 4]);
 });
 
-test("a journal that ends before its snapshot is refused, unless the sidecar says that it ended there", async () => {
+test("rejects a journal that ends before its snapshot, unless the sync marker shows nothing was lost", async () => {
   const disk = await longDisk(count);
   equal(missing(refusal(disk.copy(), baseAt(count + 1))), ["KRON_JOURNAL_CORRUPT", count + 1, count + 1]);
   const noSidecar = disk.copy();
@@ -249,7 +249,7 @@ test("a journal that ends before its snapshot is refused, unless the sidecar say
   is(refusal(noActive, baseAt(count)).code, "KRON_JOURNAL_CORRUPT");
 });
 
-test("a journal that dropped its beginning does not start without the snapshot", async () => {
+test("requires a snapshot once segments have been dropped", async () => {
   const disk = await longDisk(count);
   const first = sealedFirsts(disk)[1] ?? 0;
   const after = await dropped(disk, first);
@@ -260,7 +260,7 @@ test("a journal that dropped its beginning does not start without the snapshot",
   equal(missing(refusal(after)), ["KRON_SNAPSHOT_CORRUPT", 1, first - 1]);
 });
 
-test("a lost or damaged sidecar is created again if the base covers the dropped entries", async () => {
+test("rebuilds a missing or damaged sync marker if the snapshot covers the dropped entries", async () => {
   const disk = await longDisk(count);
   const firsts = sealedFirsts(disk);
   for (const index of [...firsts.slice(1), count + 1]) {
@@ -283,8 +283,8 @@ async function commitAll(opened: Opened, first: number, last: number): Promise<v
   for (const number of range(first, last)) await commit(opened, longEntry(number));
 }
 
-test("a torn first batch of the active segment leaves the chain to the newest sealed one", async () => {
-  // The last entry is the first of its segment, and not synced when the power fails.
+test("continues the chain from the newest sealed segment when the active segment's first batch is torn", async () => {
+  // Find a length where the last entry is the first in its segment. That entry is unsynced when the power fails.
   let last = count;
   let disk = await longDisk(last);
   while (activeFirst(disk) !== last) {
@@ -304,7 +304,7 @@ test("a torn first batch of the active segment leaves the chain to the newest se
   }
 });
 
-test("entries after the base cannot have a lower term than it", async () => {
+test("rejects entries with a lower term than the snapshot", async () => {
   const opened = open(new SimDisk());
   await opened.journal.close();
   const disk = await longDisk(0);
@@ -320,13 +320,13 @@ test("entries after the base cannot have a lower term than it", async () => {
   equal(numbersOf(open(disk, {}, base).replayed), [1]);
 });
 
-test("every call failing once during a start from a base: refused with a code, or whole", async () => {
+test("opening from a snapshot either recovers or throws a KronError when any disk call fails", async () => {
   const disk = await longDisk(count);
   const first = sealedFirsts(disk)[2] ?? 0;
   const shorter = await dropped(disk, first);
   const torn = shorter.copy();
   torn.put(active, Buffer.concat([torn.contents(active).subarray(0, 3584), Buffer.alloc(512, 3)]));
-  // A drop that was cut short: the sidecar says more than was removed.
+  // An interrupted drop: the sync marker has advanced, but the files are still there.
   const cutShort = shorter.copy();
   for (const path of sealedPaths(disk).slice(0, 2)) cutShort.put(path, disk.contents(path));
   const noSidecar = shorter.copy();
@@ -353,7 +353,7 @@ test("every call failing once during a start from a base: refused with a code, o
   }
 });
 
-test("files that an interrupted drop left are removed by the next start, and never read", async () => {
+test("removes files left by an interrupted drop on the next open, without reading them", async () => {
   const disk = await longDisk(count);
   const firsts = sealedFirsts(disk);
   const first = firsts[3] ?? 0;
@@ -382,14 +382,14 @@ test("files that an interrupted drop left are removed by the next start, and nev
   instance(opened.journal.uuid, Uint8Array);
 });
 
-test("emptyBase() names the journal as far as that is known", () => {
+test("emptyBase() returns a base only if the journal ID is known", () => {
   const found = { firstIndex: 1, durableIndex: 0, hasSegments: true };
   const uuid = new Uint8Array(16);
   equal(emptyBase({ ...found, uuid }), { index: 0, term: 0, uuid });
   is(emptyBase({ ...found, uuid: undefined }), undefined);
 });
 
-test("bad bytes after the last entry of a sealed segment are skipped, if the next segment or the sidecar shows that", async () => {
+test("skips trailing garbage in a sealed segment if the next segment or the sync marker shows nothing is missing", async () => {
   const disk = await longDisk(count);
   const last = sealedPaths(disk).at(-1) ?? "";
   disk.put(last, Buffer.concat([disk.contents(last), Buffer.of(0, 1)]));

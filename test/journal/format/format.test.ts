@@ -1,4 +1,4 @@
-/** Segments made by hand: what a correct writer never writes, and what a later one may. */
+/** Tests handcrafted segments, with frames that a correct writer never produces or that only a newer version would. */
 
 import { equal, is } from "uvu/assert";
 import { packCopy } from "../../../src/journal/format/codec.ts";
@@ -25,7 +25,7 @@ interface Frame extends Partial<FrameHeader> {
   readonly salt?: number;
 }
 
-/** A segment of single-frame batches; `prev` follows by itself unless given. */
+/** Builds a segment of single-frame batches. `prev` links to the previous frame unless overridden. */
 function segment(frames: readonly Frame[]): Buffer {
   const bytes = Buffer.alloc(512 * (frames.length + 3));
   bytes.set(packSegmentHead(head), 0);
@@ -39,7 +39,7 @@ function segment(frames: readonly Frame[]): Buffer {
   return bytes;
 }
 
-test("a directory of Kron for Python is refused as such, and not as damaged or empty", () => {
+test("recognizes a Kron for Python directory instead of treating it as corrupt or empty", () => {
   const event = Buffer.from('{"v":1,"ts":"2026-11-23T11:37:09Z","event":{"type":"TIMER_CREATED"}}\n');
   is(tryOpen(event), "KRON_DATA_VERSION");
   is(tryOpen(Buffer.from('{\n  "v": 1,'), "kron.snapshot"), "KRON_DATA_VERSION");
@@ -60,12 +60,12 @@ function tryOpen(bytes: Uint8Array, name = "kron.aof", sidecar?: Uint8Array): un
   }
 }
 
-test("a segment made by hand reads like any other, without a sidecar too", () => {
+test("reads a handcrafted segment without a sync marker", () => {
   equal(tryOpen(segment([{}, {}, { durable: 2 }])), [1, 2, 3]);
   equal(tryOpen(segment([{ term: 0 }, { term: 3 }, { term: 3 }])), [1, 2, 3]);
 });
 
-test("an unknown version, kind, stream or flag with a good checksum is refused, never guessed", () => {
+test("rejects an unknown version, kind, stream, or flag that has a valid checksum", () => {
   for (const frame of [
     { version: 2 },
     { version: 0 },
@@ -91,7 +91,7 @@ test("an unknown version, kind, stream or flag with a good checksum is refused, 
   }
 });
 
-test("a head or a slot that is too long or has a bad body is not believed", () => {
+test("doesn't trust a segment head or sync marker slot that's oversized or malformed", () => {
   const long = Buffer.alloc(2048);
   writeFrame(long, 0, { ...emptyHeader(), kind: 1 }, new Uint8Array(600));
   is(tryOpen(long), "KRON_JOURNAL_CORRUPT");
@@ -100,13 +100,13 @@ test("a head or a slot that is too long or has a bad body is not believed", () =
   is(tryOpen(flipped), "KRON_JOURNAL_CORRUPT");
   const sidecar = new Uint8Array(8192);
   writeFrame(sidecar, 0, { ...emptyHeader(), kind: 4, durable: 9 }, new Uint8Array(5000));
-  equal(tryOpen(segment([{}]), "kron.aof", sidecar), [1], "a slot longer than a slot");
+  equal(tryOpen(segment([{}]), "kron.aof", sidecar), [1], "an oversized slot");
   const odd = new Uint8Array(8192);
   writeFrame(odd, 0, { ...emptyHeader(), kind: 4, durable: 1 }, packCopy([head.uuid, 1, "many"]));
-  equal(tryOpen(segment([{}]), "kron.aof", odd), [1], "a number of writes that is none");
+  equal(tryOpen(segment([{}]), "kron.aof", odd), [1], "a non-numeric write count");
 });
 
-test("frames that do not follow one another end the journal where they stand", () => {
+test("ends the journal at the first invalid or out-of-sequence frame", () => {
   const bad: Frame[] = [
     { seq: 3 },
     { seq: 1 },
@@ -123,7 +123,7 @@ test("frames that do not follow one another end the journal where they stand", (
   }
 });
 
-test("the writes of a replica follow one another by number and by index, and end the journal where they do not", () => {
+test("ends a replica's journal at the first gap in write numbers or entry indexes", () => {
   const write = (seq: number, lastIndex: number, fields: Frame = {}): Frame => {
     return { kind: FRAME_KIND.hardState, stream: 1, seq, term: 1, body: [1, lastIndex, lastIndex], ...fields };
   };
@@ -154,7 +154,7 @@ test("the writes of a replica follow one another by number and by index, and end
   is(read({ [sealed]: good, "kron.aof": [write(3, 5)] })[1], 1);
 });
 
-test("entries that are in a snapshot are not decoded, and may have a wrong checksum", () => {
+test("doesn't decode or verify entries covered by the snapshot", () => {
   const directoryWith = (frames: readonly Frame[]): SimDisk => {
     const disk = new SimDisk();
     disk.makeDirectory(directory);
@@ -179,7 +179,7 @@ test("entries that are in a snapshot are not decoded, and may have a wrong check
   equal(read(disk, {}), ["torn", 1, 1]);
 });
 
-test("a later frame can prove that a bad one had been acknowledged", () => {
+test("uses a later frame to prove that a damaged one was acknowledged", () => {
   const damaged = segment([{}, {}, { durable: 2 }]);
   damaged[1024] = 0;
   is(tryOpen(damaged), "KRON_JOURNAL_CORRUPT");
@@ -190,9 +190,9 @@ test("a later frame can prove that a bad one had been acknowledged", () => {
   is(tryOpen(headless), "KRON_JOURNAL_CORRUPT");
 });
 
-test("a first segment that does not begin at index 1 means that earlier entries are missing", () => {
+test("reports missing entries when the first segment doesn't start at index 1", () => {
   is(tryOpen(segment([{ seq: 7 }])), "KRON_SNAPSHOT_CORRUPT");
-  // Without a sidecar only the names say how far back the journal goes: older segments may have been dropped.
+  // Without a sync marker, only the file names show where the journal starts, and older segments may have been dropped.
   const disk = new SimDisk();
   disk.makeDirectory(directory);
   disk.put(`${directory}/kron.aof.0000000000000007`, segment([{ seq: 7, prev: 12345 }, { seq: 8 }]));
@@ -200,18 +200,18 @@ test("a first segment that does not begin at index 1 means that earlier entries 
   equal([firstIndex, lastIndex, verdict.kind], [7, 8, "clean"]);
 });
 
-test("sealed segments contain the entries of their names, without damage", () => {
+test("rejects a sealed segment that's empty, zeroed, or out of sequence", () => {
   is(tryOpen(segment([{}, { seq: 9 }]), "kron.aof.0000000000000001"), "KRON_JOURNAL_CORRUPT");
   is(tryOpen(segment([]), "kron.aof.0000000000000001"), "KRON_JOURNAL_CORRUPT");
   is(tryOpen(new Uint8Array(4096), "kron.aof.0000000000000001"), "KRON_JOURNAL_CORRUPT");
 });
 
-test("a directory of zeros and no sidecar is not taken for an empty journal", () => {
+test("doesn't mistake a zeroed or empty segment without a sync marker for an empty journal", () => {
   is(tryOpen(new Uint8Array(4096)), "KRON_JOURNAL_CORRUPT");
   is(tryOpen(new Uint8Array(0)), "KRON_JOURNAL_CORRUPT");
 });
 
-/** The verdict, the last index and the entries after a snapshot as of `index`, when the bytes at `places` are changed. */
+/** Flips the bytes at `places` and reads from a snapshot at `index`. Returns the verdict, the last index, and the entry count. */
 function readDamaged(frames: readonly Frame[], places: readonly number[], index: number, isNode = false): unknown[] {
   const bytes = segment(frames);
   for (const at of places) bytes[at] = (bytes[at] ?? 0) ^ 0x80;
@@ -225,20 +225,20 @@ function readDamaged(frames: readonly Frame[], places: readonly number[], index:
   return [verdict.kind, lastIndex, entries];
 }
 
-test("the salt of a damaged head is that of most frames, and not that of a damaged frame or of one in a payload", () => {
+test("recovers a damaged head's salt from the majority of frames, ignoring damaged and embedded ones", () => {
   const inner = segment([{ salt: 7 }]).subarray(512, 560);
-  // The entry and the binary begin with 8 bytes, so each frame in it is where a frame may be.
+  // The entry and binary prefixes add up to 8 bytes, so the embedded frames are aligned like real ones.
   const body = [1, [1, 1, 1, Buffer.concat([inner, inner, inner])]];
   const [header, length, checksum] = [512 + 20, 1024 + 7, 1536 + 32];
   equal(readDamaged([{}, {}, {}, { body }, {}], [28, header, length, checksum], 3), ["clean", 5, 2]);
   equal(readDamaged([{}], [28, 512 + 32], 0), ["torn", 0, 0]);
 });
 
-test("after damage, a reader continues only at a good frame that follows those before, and not at an old one", () => {
+test("resumes after damage only at a valid frame in sequence, never at a stale one", () => {
   equal(readDamaged([{}, {}, {}, { seq: 1 }, { seq: 4 }], [1024, 1536 + 20], 3), ["clean", 4, 1]);
 });
 
-test("after damage, the entries of a node count only with a hard state, as they may not be committed", () => {
+test("requires a hard state after damage to tell which of a node's entries are committed", () => {
   const state = (seq: number, commit: number, last: number) => ({
     kind: 6,
     stream: 1,
@@ -261,7 +261,7 @@ test("after damage, the entries of a node count only with a hard state, as they 
   ]);
 });
 
-test("a header of another version proves nothing about synced entries", () => {
+test("doesn't accept a header from another version as proof that entries were synced", () => {
   equal(readDamaged([{ version: 2, durable: 1, seq: 2 }], [28, 512 + 32], 0), ["torn", 0, 0]);
 });
 

@@ -17,7 +17,7 @@ import { suite } from "../../support/suite.ts";
 
 const test = suite("frame");
 
-test("crc32() agrees with zlib for every length around its own limits", () => {
+test("crc32() matches zlib for every length up to 600 bytes", () => {
   const bytes = Uint8Array.from({ length: 700 }, (_, index) => (index * 73) >> 2);
   is(crc32(bytes, 5, 5), 0);
   is(crc32(new TextEncoder().encode("123456789"), 0, 9), 0xcbf43926);
@@ -26,7 +26,7 @@ test("crc32() agrees with zlib for every length around its own limits", () => {
   }
 });
 
-test("crc32OfShort() agrees with zlib", () => {
+test("crc32OfShort() matches zlib", () => {
   const bytes = Uint8Array.from({ length: 70 }, (_, i) => (i * 89 + 7) & 0xff);
   for (let end = 1; end <= bytes.length; end += 1) {
     is(crc32OfShort(bytes.subarray(0, end)), zlibCrc32(bytes.subarray(0, end)));
@@ -34,7 +34,7 @@ test("crc32OfShort() agrees with zlib", () => {
   is(crc32OfShort(new Uint8Array(0)), 0);
 });
 
-test("a header is read back with the largest and smallest value of every field", () => {
+test("round-trips a header with extreme values in every field", () => {
   const bytes = new Uint8Array(64);
   for (const [wide, narrow] of [
     [seqMax, 0xffff],
@@ -61,7 +61,7 @@ test("a header is read back with the largest and smallest value of every field",
   }
 });
 
-test("readHeader() distinguishes another file, damage, a wrong salt, a later version and an impossible length", () => {
+test("readHeader() detects bad magic, damage, a wrong salt, an unknown version, and an invalid length", () => {
   const bytes = new Uint8Array(40);
   const into = emptyHeader();
   const write = (fields: object, salt = 0): void => void writeHeader(bytes, 0, { ...emptyHeader(), ...fields }, salt);
@@ -83,7 +83,7 @@ test("readHeader() distinguishes another file, damage, a wrong salt, a later ver
   }
 });
 
-test("writeFrame() pads the body with zeros to eight bytes", () => {
+test("writeFrame() zero-pads the body to a multiple of eight bytes", () => {
   for (let length = 0; length < 17; length += 1) {
     const bytes = new Uint8Array(80).fill(0xee);
     const written = writeFrame(bytes, 0, emptyHeader(), new Uint8Array(length).fill(7));
@@ -94,7 +94,7 @@ test("writeFrame() pads the body with zeros to eight bytes", () => {
   }
 });
 
-test("the codec refuses invalid entries and heads", () => {
+test("rejects malformed entries and segment heads", () => {
   const code = (action: () => unknown): string => {
     try {
       action();

@@ -1,9 +1,9 @@
 /**
- * Old records can still be read, and have the same effect. A journal with a record of every kind and definitions of every target is kept
- * under test/golden/journal/records. `KRON_WRITE_GOLDEN=1` writes it again. Do that only after something was added at the end of `entries`,
- * and never change existing ones.
+ * Checks that old records are still readable and have the same effect. test/golden/journal/records holds a journal with every record kind
+ * and target kind. Regenerate it with `KRON_WRITE_GOLDEN=1`, but only after appending to `entries`. Never change existing entries.
  *
- * test/golden/formats describes the records and snapshots of each format. A missing description is written, and none is ever changed.
+ * test/golden/formats describes the records and snapshots of each format version. Regenerating adds a missing description, but never
+ * changes an existing one.
  */
 
 import { createHash } from "node:crypto";
@@ -29,10 +29,9 @@ import { commit, directory, open } from "../harness.ts";
 const test = suite("journal golden records");
 const golden = join("test", "golden", "journal", "records");
 
-/** The fields of a definition between its target and its history. */
 const traceparent = `00-${"a".repeat(32)}-${"b".repeat(16)}-01`;
 const policies = [2, 3, 2, 30_000, 3_600_000, 0, [1, 86_400_000, 1_000], 0, 5_000, [0, 0], 0];
-/** The last three fields of a definition that sets none of them. */
+/** A definition's last three fields, all unset. */
 const unset = [null, null, null];
 const notification = [
   [3],
@@ -116,7 +115,7 @@ const entries: Entry[] = [
   ],
   [1_007, [Kind.TIMER_CREATED, "shared", 3, 1_000, 2_000, null], [Kind.TIMER_UPDATED, 2, 1, 1_000, -1, null]],
   [1_008, [Kind.TIMER_PAUSED, 1], [Kind.TIMER_RESUMED, 1], [Kind.TIMER_CANCELLED, 4]],
-  // Runs have the numbers of their records.
+  // A run's ID is the sequence number of the record that created it.
   [2_000, [Kind.RUN_DUE, 0, 2_000, 3_000, 0, 1], [Kind.RUN_TRIGGERED, 0, 0, { b: 2 }], [Kind.RUN_STARTED, 15, 1, 1, 0]],
   [2_001, [Kind.RUN_SUCCEEDED, 14, 14, 500, 0, "ok", null], [Kind.RUN_FAILED, 15, 16, 5, 9_000, 0, error]],
   [2_002, [Kind.RUN_TRIGGERED, 0, 1, null], [Kind.RUN_TRIGGERED, 0, 1, null], [Kind.RUN_TRIGGERED, 0, 1, null]],
@@ -160,11 +159,11 @@ const entries: Entry[] = [
     [Kind.RUN_TRIGGERED, 7, 0, null],
     [Kind.RUN_CLAIMED, 0, 1, 31, 60_000, 3],
   ],
-  // A worker begins the run of a task by one record.
+  // A single record creates a task's run and starts it on a worker.
   [2_022, [Kind.RUN_CANCELLED, 52, "requested", 0], [Kind.RUN_DUE, 7, 62_016, 0, 0, 2, 31, 1]],
   [2_100, [Kind.FORMAT_RAISED, 1], [Kind.RUNTIME_STARTED, "again", 1_000, "shop@web-1:7"]],
   [2_101, [Kind.TIMER_CREATED, "decided", [[3], [4, "send-mail"], ...policies, null, null, 7], 3_000, 3_000, null]],
-  // An application begins the run of a callback, and the next runtime finds it there.
+  // An attached app starts a callback run.
   [
     2_102,
     [Kind.WORKER_REGISTERED, "␟app", [], 10_000, [], "app@web-2:8"],
@@ -186,7 +185,7 @@ const entries: Entry[] = [
     ],
   ],
   [2_104, [Kind.ALL_PAUSED, "", 9_000, "move"], [Kind.ALL_PAUSED, "acme", 0, ""], [Kind.ALL_RESUMED, "", 9_000]],
-  // A run dies: `apply` makes a notification and the job of `onDead`. Then the timer is late.
+  // A run exhausts its attempts, so `apply` creates a notification and the `onDead` job. Then the timer becomes late.
   [
     2_200,
     [Kind.RULES_DECLARED, "application", [[notification, ["dead", "late", "recovered"], 10, 100, ["w*"], "shop"]]],
@@ -203,7 +202,7 @@ const entries: Entry[] = [
   [2_201, [Kind.RUN_FAILED, 1_068, 1_068, 5, 0, 0, ["Error", 'No row 7 in "stock"', null, null]]],
   [3_200, [Kind.DEADLINES_PASSED, [10], []]],
   [2_900, [Kind.RUN_LOGGED, 1_060, [[2_103, 1, "info", "sent", '{"to":"ada"}']], 2, { fraction: 0.5 }]],
-  // A one-shot is missed, and leaves the state. It is restored, and leaves again.
+  // A one-time timer is missed and evicted, then restored and evicted again.
   [
     3_300,
     [Kind.TIMER_CREATED, "ended", oneShot, 5, 5, null],
@@ -229,7 +228,7 @@ async function write(): Promise<SimDisk> {
   return disk;
 }
 
-test("the records of the golden journal are read, and none is refused", async () => {
+test("reads and applies every record in the golden journal", async () => {
   if (process.env.KRON_WRITE_GOLDEN === "1") {
     const disk = await write();
     mkdirSync(golden, { recursive: true });
@@ -257,13 +256,13 @@ test("the records of the golden journal are read, and none is refused", async ()
   equal(checkState(state), []);
 });
 
-test("today's code still writes those very bytes", async () => {
+test("still writes the golden journal byte for byte", async () => {
   const disk = await write();
   for (const name of ["kron.aof", "kron.sync"])
     ok(disk.contents(join(directory, name)).equals(readFileSync(join(golden, name))), name);
 });
 
-/** The examples that a log of `format` may have. */
+/** Returns the example entries that are valid in `format`. */
 function entriesOf(format: number): readonly Entry[] {
   const end = entries.findIndex(([, first]) => first?.[0] === Kind.FORMAT_RAISED && first[1] > format);
   return end < 0 ? entries : entries.slice(0, end);
@@ -271,7 +270,7 @@ function entriesOf(format: number): readonly Entry[] {
 
 const probes: readonly unknown[] = [-1, 0, 1, 2, 3, 4, 5, 6, 7, 8, 9, 0.5, null, true, "text", [], {}];
 
-/** Adds the values that are accepted at each place of `record`, and after the end of each of its arrays. */
+/** Records in `accepted` which probe values are valid at each position in `record`, and just past the end of each array. */
 function probe(record: LogRecord, format: number, accepted: Map<string, Set<number>>): void {
   const copy: unknown[] = structuredClone([...record]);
   const visit = (array: unknown[], path: string): void => {
@@ -289,7 +288,7 @@ function probe(record: LogRecord, format: number, accepted: Map<string, Set<numb
       if (Array.isArray(value)) visit(value, `${path}.${at}`);
     }
   };
-  // The record that raises the format accepts more with each version.
+  // `FORMAT_RAISED` accepts more values with each version.
   if (record[0] !== Kind.FORMAT_RAISED) visit(copy, String(kindName(record[0])));
 }
 
@@ -301,7 +300,7 @@ function isAccepted(record: unknown, format: number): boolean {
   }
 }
 
-/** Lines with the fields of all records, the values that they accept, and the state and the snapshot after each example. */
+/** Describes a format as lines of text: each record's fields, the values they accept, and the state and snapshot after each example. */
 async function describeFormat(format: number): Promise<string[]> {
   const lines = Object.entries(Kind).flatMap(([name, kind]) => {
     const fields = recordFields(kind, format)?.map(
@@ -334,7 +333,7 @@ async function describeFormat(format: number): Promise<string[]> {
   return lines;
 }
 
-test("records and snapshots keep their form and their effect within a format", async () => {
+test("records and snapshots keep the same encoding and effect within a format version", async () => {
   const lines = await describeFormat(formatMax);
   const path = (format: number): string => join("test", "golden", "formats", `${format}.txt`);
   if (process.env.KRON_WRITE_GOLDEN === "1" && !existsSync(path(formatMax))) {
@@ -344,7 +343,7 @@ test("records and snapshots keep their form and their effect within a format", a
   const described = (format: number): string[] => readFileSync(path(format), "utf8").trimEnd().split(/\r?\n/);
   const advice = 'An older Kron would misread this: see "Formats" in CONTRIBUTING.md';
   equal(lines, described(formatMax), advice);
-  // A later version may read more than an earlier format had, but must still write that format in the same way.
+  // A newer version may accept more than an older format allowed, but must still write that format identically.
   const isWritten = (line: string): boolean => /^(record|after) /.test(line);
   for (let format = 1; format < formatMax; format += 1) {
     equal((await describeFormat(format)).filter(isWritten), described(format).filter(isWritten), advice);

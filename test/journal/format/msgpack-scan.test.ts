@@ -13,7 +13,7 @@ function scan(...bytes: (number | string)[]): string {
 
 const key = (text: string): (number | string)[] => [0xa0 | text.length, text];
 
-test("scanMsgpack() accepts every plain form once complete, and refuses it one byte short", () => {
+test("scanMsgpack() accepts every supported encoding, and rejects truncated input and trailing bytes", () => {
   const forms: (number | string)[][] = [
     [0x00],
     [0x7f],
@@ -57,13 +57,13 @@ test("scanMsgpack() accepts every plain form once complete, and refuses it one b
   is(scan(), "empty");
 });
 
-test("scanMsgpack() refuses lengths beyond the end without reading on", () => {
+test("scanMsgpack() rejects a length that runs past the end of the input", () => {
   for (const first of [0xdd, 0xdf, 0xdb, 0xc6]) is(scan(first, 0xff, 0xff, 0xff, 0xff, 1, 2, 3), "cut short");
   is(scan(0xdc, 0xff, 0xff, 1), "cut short");
   is(scan(0xde, 0x00, 0x02, 0xa1, "a", 1), "cut short");
 });
 
-test("scanMsgpack() accepts nesting to the limit and refuses one more", () => {
+test("scanMsgpack() enforces the nesting limit", () => {
   is(scan(...new Array(depthMax).fill(0x91), 1), "good");
   is(scan(...new Array(depthMax + 1).fill(0x91), 1), "nested too deep");
   is(scan(...new Array(100_000).fill(0x91)), "nested too deep");
@@ -72,13 +72,13 @@ test("scanMsgpack() accepts nesting to the limit and refuses one more", () => {
   is(scan(...maps.slice(3), 1), "good");
 });
 
-test("scanMsgpack() counts arrays and maps if there is a limit", () => {
+test("scanMsgpack() enforces an optional limit on the number of arrays and maps", () => {
   const bytes = Uint8Array.from([0x93, 0x80, 0x90, 1]);
   is(scanMsgpack(bytes, 0, 4, 3), undefined);
   is(scanMsgpack(bytes, 0, 4, 2), "too many arrays and maps");
 });
 
-test("scanMsgpack() accepts undefined only on request, and never as a key", () => {
+test("scanMsgpack() accepts undefined only when enabled, and never as a key", () => {
   const lenient = (...bytes: number[]) => scanMsgpack(Uint8Array.from(bytes), 0, bytes.length, undefined, true);
   is(scan(0xd4, 0, 0), "extension type");
   is(lenient(0x92, 0xd4, 0, 0, 0xc0), undefined);
@@ -88,7 +88,7 @@ test("scanMsgpack() accepts undefined only on request, and never as a key", () =
   is(lenient(0xd5, 0, 0, 0), "extension type");
 });
 
-test("scanMsgpack() refuses extensions other than timestamps, and bad timestamps", () => {
+test("scanMsgpack() rejects invalid timestamps and all other extension types", () => {
   for (const bytes of [
     [0xd4, 0, 0],
     [0xd5, 0x72, 1, 2],
@@ -103,7 +103,7 @@ test("scanMsgpack() refuses extensions other than timestamps, and bad timestamps
   is(scan(0xc7, 12, 0x01, ...new Array(12).fill(0)), "extension type");
   is(scan(0xc7, 5, 0xff, ...new Array(12).fill(0)), "bad timestamp");
   is(scan(0xc7, 5, 0x01, ...new Array(12).fill(0)), "extension type");
-  // 999,999,999 is 0x3B9AC9FF, and shifted by two bits 0xEE6B27FC.
+  // 999,999,999 is 0x3B9AC9FF, or 0xEE6B27FC when shifted left by two bits.
   is(scan(0xd7, 0xff, 0xee, 0x6b, 0x27, 0xfc, 0, 0, 0, 0), "good");
   is(scan(0xd7, 0xff, 0xee, 0x6b, 0x28, 0x00, 0, 0, 0, 0), "bad timestamp");
   is(scan(0xc7, 12, 0xff, 0x3b, 0x9a, 0xc9, 0xff, 0, 0, 0, 0, 0, 0, 0, 0), "good");
@@ -111,7 +111,7 @@ test("scanMsgpack() refuses extensions other than timestamps, and bad timestamps
   is(scan(0xc1), "reserved byte 0xc1");
 });
 
-test("scanMsgpack() wants keys to be strings, each once, and none that reaches a prototype", () => {
+test("scanMsgpack() requires unique string keys and rejects __proto__", () => {
   for (const bytes of [[1], [0xc0], [0xcc, 200], [0x90], [0x80], [0xc4, 0], [0xd6, 0xff, 0, 0, 0, 1]]) {
     is(scan(0x81, ...bytes, 1), "key is not a string", bytes.join());
   }
@@ -128,7 +128,7 @@ test("scanMsgpack() wants keys to be strings, each once, and none that reaches a
   }
 });
 
-test("scanMsgpack() accepts the same UTF-8 as the platform", async () => {
+test("scanMsgpack() validates UTF-8 the same way as Node.js", async () => {
   const { isUtf8 } = await import("node:buffer");
   const check = (bytes: number[]): void => {
     is(scan(0xd9, bytes.length, ...bytes), isUtf8(Uint8Array.from(bytes)) ? "good" : "invalid UTF-8", bytes.join());
@@ -145,7 +145,7 @@ test("scanMsgpack() accepts the same UTF-8 as the platform", async () => {
   }
 });
 
-test("everything that can be packed is accepted and read back", () => {
+test("round-trips arbitrary JSON values", () => {
   const isAllowed = (value: unknown): boolean => !/__proto__|prototype|constructor/.test(JSON.stringify(value));
   const json = fc.jsonValue({ maxDepth: 6 }).filter(isAllowed);
   fc.assert(
@@ -157,7 +157,7 @@ test("everything that can be packed is accepted and read back", () => {
   );
 });
 
-test("texts keep a byte order mark at their beginning", () => {
+test("preserves a leading byte order mark in strings", () => {
   const mark = "\ufeff";
   const long = "name,price\n".repeat(9);
   const bytes = new TextEncoder().encode(mark + long);
@@ -168,7 +168,7 @@ test("texts keep a byte order mark at their beginning", () => {
   equal(unpackValue(Uint8Array.from([7, ...packed, 7]), 1, packed.length + 1), value);
 });
 
-test("no bytes make the scan throw, or the decoder after it", () => {
+test("never throws on arbitrary bytes, and accepts only what the decoder can read", () => {
   let good = 0;
   fc.assert(
     fc.property(fc.uint8Array({ minLength: 1, maxLength: 40 }), (bytes) => {

@@ -55,7 +55,7 @@ function errorOf(action: () => void): KronError | undefined {
   return undefined;
 }
 
-test("acquireLock() allows one process in a directory, names it, and keeps the file", () => {
+test("acquireLock() is exclusive, reports the holder's PID, and leaves the lock file in place", () => {
   const lock = acquireLock(root);
   const refused = errorOf(() => acquireLock(root));
   is(refused?.code, "KRON_DIR_LOCKED");
@@ -67,7 +67,7 @@ test("acquireLock() allows one process in a directory, names it, and keeps the f
   acquireLock(root).release();
 });
 
-test("acquireLock() does without the pid while the holder has not written it, or it is of another boot", () => {
+test("acquireLock() omits the holder's PID if it isn't written yet or is from a previous boot", () => {
   const lock = acquireLock(root);
   for (const text of ["", "{}", "null", '{"pid":1,"bootId":"another"}']) {
     writeFileSync(join(root, "kron.lock"), text);
@@ -78,7 +78,7 @@ test("acquireLock() does without the pid while the holder has not written it, or
   lock.release();
 });
 
-test("acquireLock() gives the file back when it cannot write its pid", () => {
+test("acquireLock() closes the file if it can't write its PID", () => {
   writeFileSync(join(root, "read-only"), "");
   let file = 0;
   const open = (): number => {
@@ -99,14 +99,14 @@ test("acquireLock() finds flock without a PATH", () => {
   }
 });
 
-test("prepareDirectory() makes a private directory, parents included", () => {
+test("prepareDirectory() creates a private directory and its parents", () => {
   const path = join(root, "a", "b");
   prepareDirectory(path, nodeDisk);
   is(statSync(path).mode & 0o777, 0o700);
   prepareDirectory(path, nodeDisk);
 });
 
-test("prepareDirectory() refuses and never changes a link, a file, or what others use, too", () => {
+test("prepareDirectory() rejects a symlink, a file, or a shared directory without modifying it", () => {
   const shared = join(root, "shared");
   mkdirSync(shared);
   writeFileSync(join(shared, "notes.txt"), "");
@@ -129,7 +129,7 @@ test("prepareDirectory() refuses and never changes a link, a file, or what other
   is(errorOf(() => prepareDirectory("/d", others))?.code, "KRON_DIR_UNUSABLE");
 });
 
-test("prepareDirectory() makes an empty directory, or one with a journal, private with its files", () => {
+test("prepareDirectory() tightens permissions on an empty or existing data directory and its files", () => {
   const path = join(root, "volume");
   for (const mode of [0o755, 0o775, 0o777, 0o2770]) {
     mkdirSync(path, { recursive: true });
@@ -137,7 +137,7 @@ test("prepareDirectory() makes an empty directory, or one with a journal, privat
     prepareDirectory(path, nodeDisk);
     is(statSync(path).mode & 0o777, 0o700);
     acquireLock(path).release();
-    // As Kubernetes does with `fsGroup` each time the volume is mounted.
+    // Kubernetes does this on every mount when `fsGroup` is set.
     chmodSync(path, 0o2770);
     chmodSync(join(path, "kron.lock"), 0o660);
     prepareDirectory(path, nodeDisk);
@@ -146,7 +146,7 @@ test("prepareDirectory() makes an empty directory, or one with a journal, privat
   }
 });
 
-test("prepareDirectory() refuses a journal that another user could have put there", () => {
+test("prepareDirectory() rejects a journal that another user could have planted", () => {
   const path = join(root, "planted");
   mkdirSync(path);
   chmodSync(path, 0o777);
@@ -161,7 +161,7 @@ test("prepareDirectory() refuses a journal that another user could have put ther
   );
 });
 
-test("prepareDirectory() leaves it to the mount where the file system keeps no owners and modes", () => {
+test("prepareDirectory() only warns on a file system without owners or permissions", () => {
   const path = join(root, "exfat");
   mkdirSync(path);
   const asAnother = () => 4_000_000;
@@ -174,7 +174,7 @@ test("prepareDirectory() leaves it to the mount where the file system keeps no o
   equal(readdirSync(path), [".gitignore"]);
 });
 
-test("prepareDirectory() keeps the directory out of repositories, and a .gitignore as it is", () => {
+test("prepareDirectory() adds a .gitignore but doesn't overwrite an existing one", () => {
   const path = join(root, "repository");
   prepareDirectory(path, nodeDisk);
   is(readFileSync(join(path, ".gitignore"), "utf8"), "*\n");
@@ -183,21 +183,21 @@ test("prepareDirectory() keeps the directory out of repositories, and a .gitigno
   is(readFileSync(join(path, ".gitignore"), "utf8"), "mine");
 });
 
-test("prepareDirectory() writes only to the disk that it is given", () => {
+test("prepareDirectory() writes only through the provided disk", () => {
   const disk = new SimDisk();
   prepareDirectory(root, disk);
   is(String(disk.contents(join(root, ".gitignore"))), "*\n");
   equal(existsSync(join(root, ".gitignore")), false);
 });
 
-test("dataDirectory() is a private folder inside a directory that others use, too", () => {
+test("dataDirectory() picks a private subdirectory of a shared directory", () => {
   const path = join(root, "app");
   const inner = join(path, "kron");
-  is(dataDirectory(path), path, "nothing is there yet");
+  is(dataDirectory(path), path, "doesn't exist yet");
   mkdirSync(path);
   chmodSync(path, 0o755);
-  is(dataDirectory(path), path, "empty, and ours");
-  is(dataDirectory(path, 4_000_000), inner, "empty, and of another user");
+  is(dataDirectory(path), path, "empty and owned by us");
+  is(dataDirectory(path, 4_000_000), inner, "empty and owned by another user");
   writeFileSync(join(path, "app.js"), "");
   is(dataDirectory(path), inner);
   prepareDirectory(inner, nodeDisk);
@@ -207,7 +207,7 @@ test("dataDirectory() is a private folder inside a directory that others use, to
   is(dataDirectory(path), path, "private");
   chmodSync(path, 0o755);
   writeFileSync(join(path, "kron.aof"), "");
-  is(dataDirectory(path), path, "a directory of Kron's whose mode was changed");
+  is(dataDirectory(path), path, "a data directory whose mode was changed");
   is(dataDirectory(join(path, "app.js")), join(path, "app.js"));
   const home = process.env.KRON_HOME;
   process.env.KRON_HOME = "";
@@ -216,7 +216,7 @@ test("dataDirectory() is a private folder inside a directory that others use, to
   else process.env.KRON_HOME = home;
 });
 
-test("a journal on the real disk: private files, one writer, a reader beside it", async () => {
+test("a journal on a real disk has private files, allows one writer, and can be read back", async () => {
   const directory = join(root, "journal");
   const options = { directory, acquireLock };
   const first = open(nodeDisk, options);
@@ -250,12 +250,12 @@ test("nodeDisk reports what exists at a path", () => {
   is(nodeDisk.stat(root)?.kind, "directory");
 });
 
-/** A system whose `flock` ends as given. */
+/** Returns a fake system whose `flock` command always produces `result`. */
 function flockSystem(result: ReturnType<LockSystem["flock"]>): LockSystem {
   return { platform: "linux", open: openSync, flock: () => result };
 }
 
-test("openLocked() tries again if the machine stood still while flock ran", () => {
+test("openLocked() retries when flock times out because the machine was suspended", () => {
   const error = Object.assign(new Error("spawnSync flock ETIMEDOUT"), { code: "ETIMEDOUT" });
   let count = 0;
   const flock = () => (count++ === 0 ? { error, status: null, stderr: "" } : { status: 0, stderr: "" });
@@ -263,7 +263,7 @@ test("openLocked() tries again if the machine stood still while flock ran", () =
   equal([typeof file, count], ["number", 2]);
 });
 
-test("openLocked() distinguishes a lock of another process from a file system without locks and a missing flock", () => {
+test("openLocked() distinguishes a held lock from unsupported locking and a missing flock command", () => {
   const path = join(root, "kron.lock");
   const ended = { status: 1, stderr: "" };
   is(openLocked(path, flockSystem(ended)), undefined);
@@ -286,7 +286,7 @@ test("openLocked() distinguishes a lock of another process from a file system wi
   acquireLock(root).release();
 });
 
-test("openLocked() locks with the flags of open() where the system has them", () => {
+test("openLocked() uses open() flags on macOS and Windows", () => {
   for (const [platform, flag, taken] of [
     ["darwin", 0x24, "EAGAIN"],
     ["win32", 0x1000_0000, "EBUSY"],
@@ -308,7 +308,7 @@ test("openLocked() locks with the flags of open() where the system has them", ()
   }
 });
 
-test("on Windows the holder is named in a second file, and a lock without a holder is tried again", () => {
+test("on Windows, records the holder in a second file and retries a lock that has no holder", () => {
   const path = join(root, "kron.lock");
   let busyCount = 0;
   const open: LockSystem["open"] = () => {
@@ -325,7 +325,7 @@ test("on Windows the holder is named in a second file, and a lock without a hold
   is(openLocked(path, system), 42);
 });
 
-test("whenReleased() waits on Windows for a file that is in use, at most two seconds", () => {
+test("whenReleased() waits up to two seconds for a busy file on Windows", () => {
   const tried = (platform: string, ...codes: readonly string[]): string => {
     const left = [...codes];
     let waitedMs = 0;
@@ -349,9 +349,9 @@ test("whenReleased() waits on Windows for a file that is in use, at most two sec
   is(tried("linux", "EBUSY"), "EBUSY after 0");
 });
 
-test("the lock of a killed process is free at once, also when children of it continue", async () => {
+test("releases a killed process's lock immediately, even if its children survive", async () => {
   const module = new URL("../../../src/journal/fs/lock.js", import.meta.url).href;
-  // One child is started before the lock is taken and one after; both outlive the process.
+  // One child starts before the lock is acquired and one after. Both outlive their parent.
   const script = `
     const { spawn } = require("node:child_process");
     const child = () => spawn("sleep", ["60"], { detached: true, stdio: "ignore" }).pid;
@@ -374,18 +374,18 @@ test("the lock of a killed process is free at once, also when children of it con
   }
 });
 
-test("markProcess() has no start time for a process that the system does not list", () => {
-  // Above the largest id of any system.
+test("markProcess() has no start time for a nonexistent process", () => {
+  // Higher than the maximum PID on any OS.
   const pid = 2 ** 30;
   equal(markProcess(pid), { pid, startTicks: 0 });
   equal([isThere(markProcess(pid)), isThere(markProcess(process.pid))], [false, true]);
 });
 
-test("readBootId() is empty where the system has none", () => {
+test("readBootId() returns an empty string if the OS has no boot ID", () => {
   is(readBootId(join(root, "nowhere")), "");
 });
 
-test("prepareDirectory() checks no owner and mode on systems without them", () => {
+test("prepareDirectory() skips ownership and permission checks on platforms without them", () => {
   const path = join(root, "without-users");
   mkdirSync(path);
   chmodSync(path, 0o755);
@@ -393,7 +393,7 @@ test("prepareDirectory() checks no owner and mode on systems without them", () =
   is(statSync(path).mode & 0o777, 0o755);
 });
 
-test("openJournal() and repairJournal() take the lock themselves", async () => {
+test("openJournal() and repairJournal() acquire the directory lock", async () => {
   const directory = join(root, "locked");
   const clock = new TestClock();
   const journal = await openJournal(
@@ -415,7 +415,7 @@ test("openJournal() and repairJournal() take the lock themselves", async () => {
   acquireLock(directory).release();
 });
 
-test("createJournal(), dropBefore() and a start from a base work on a real disk and under the real lock", async () => {
+test("creates, prunes, and reopens a journal from a snapshot with a real disk and lock", async () => {
   const directory = join(root, "restored");
   const uuid = new Uint8Array(16).fill(3);
   createJournal(directory, nodeDisk, { uuid, firstIndex: 8 });
@@ -447,23 +447,23 @@ test("createJournal(), dropBefore() and a start from a base work on a real disk 
   equal(found, [26, 27, 28, 29]);
 });
 
-test("nodeDisk creates a file only once in exclusive mode", () => {
+test("nodeDisk rejects an exclusive create if the file exists", () => {
   const path = join(root, "exclusive");
   nodeDisk.close(nodeDisk.openWrite(path, { create: true, exclusive: true }));
   throws(() => nodeDisk.openWrite(path, { create: true, exclusive: true }), /EEXIST/);
 });
 
-test("syncDirectory() leaves it to the system where directories cannot be opened", () => {
+test("syncDirectory() is a no-op on Windows", () => {
   syncDirectory(join(root, "nowhere"), "win32");
   throws(() => syncDirectory(join(root, "nowhere"), process.platform), /ENOENT/);
 });
 
-test("a directory that cannot be made is refused, with the folders above", () => {
+test("makeDirectory() creates parent directories and throws if it can't", () => {
   const path = join(root, "a/b/c");
   nodeDisk.makeDirectory(path);
   nodeDisk.makeDirectory(path);
   is(statSync(path).mode & 0o777, 0o700);
-  // Linux says there that the folder above is missing.
+  // Under /proc, mkdir fails with ENOENT even though the parent exists.
   if (process.platform === "linux") throws(() => nodeDisk.makeDirectory("/proc/none/kron"), /ENOENT/);
 });
 

@@ -5,7 +5,7 @@ import { suite } from "../../support/suite.ts";
 
 const test = suite("entry-index");
 
-test("connect() continues from a snapshot, if the entries do", () => {
+test("connect() adopts a snapshot's term if the entries directly follow it", () => {
   const empty = new EntryIndex();
   is(empty.firstIndex, 1);
   empty.connect({ index: 9, term: 2 });
@@ -18,7 +18,7 @@ test("connect() continues from a snapshot, if the entries do", () => {
   equal([index.firstIndex, index.term(4)], [5, 1]);
 });
 
-test("truncate() forgets the entries and the changes of membership that followed", () => {
+test("truncate() removes later entries and membership changes", () => {
   const index = new EntryIndex();
   index.add("kron.aof", 512, { seq: 5, term: 2, kind: FRAME_KIND.membership });
   index.add("kron.aof", 1024, { seq: 6, term: 2, kind: FRAME_KIND.membership });

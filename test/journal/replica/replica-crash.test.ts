@@ -1,6 +1,6 @@
 /**
- * Power loss for a node. With any part of the current write on disk, a start finds all earlier promises, and the beginning of that write or
- * all of it. Damage to a promise is refused.
+ * Simulates power loss on a cluster node. However much of the last write reached the disk, recovery must find every earlier write plus a
+ * prefix of the last one. Damage to a synced write must be rejected.
  */
 
 import { equal, is, ok } from "uvu/assert";
@@ -15,7 +15,7 @@ import { suite } from "../../support/suite.ts";
 import { directory, turns } from "../harness.ts";
 import { Model, type OpenedNode, openNode, replicaEntry, textOf, write } from "../replica-harness.ts";
 
-const test = suite("journal of a node, crash");
+const test = suite("replica journal crash");
 const seeds = roundsOf(60);
 
 interface Step {
@@ -23,7 +23,7 @@ interface Step {
   readonly entries: readonly ReplicaEntry[];
 }
 
-/** The next write that a node could make: more entries, others in the place of uncommitted ones, or a promise alone. */
+/** Picks a random valid write: an append, a replacement of uncommitted entries, or only a hard state. */
 function nextStep(model: Model, below: (limit: number) => number): Step {
   const { term, commit } = model.state;
   const isNewTerm = below(4) === 0;
@@ -39,23 +39,23 @@ function nextStep(model: Model, below: (limit: number) => number): Step {
   return { state: { term: ownTerm, vote, commit: commit + below(end - commit + 1) }, entries };
 }
 
-/** What the write may have come to: nothing, the promise alone, or that with the first of its entries. */
+/** Lists the possible results of an interrupted write: nothing, only the hard state, or the hard state and a prefix of the entries. */
 function outcomes(model: Model, { state, entries }: Step): Model[] {
   const partial = Array.from({ length: entries.length + 2 }, (_, at) => model.after(state, entries, at - 1));
   return [model, ...partial];
 }
 
-/** The vote file and the journal are synced side by side, so either may be ahead. */
+/** The vote file and the journal are synced concurrently, so either may be ahead. */
 function check(node: OpenedNode, possible: readonly Model[], what: string): Model {
   const { state } = node.journal;
   const text = textOf(node);
   const match = possible.findLast((model) => model.text === text);
   ok(match !== undefined, `${what}: found ${text}, expected one of\n${possible.map((model) => model.text).join("\n")}`);
   const promises = possible.map((model) => `${model.state.term} ${model.state.vote}`);
-  ok(promises.includes(`${state.term} ${state.vote}`), `${what}: promised ${promises.join(" or ")}`);
+  ok(promises.includes(`${state.term} ${state.vote}`), `${what}: expected term and vote ${promises.join(" or ")}`);
   const least = possible[0]?.state.commit ?? 0;
   ok(state.commit >= 0 && state.commit <= node.journal.lastIndex, `${what}: commit ${state.commit}`);
-  ok(node.journal.lastIndex >= least, `${what}: committed entries are there`);
+  ok(node.journal.lastIndex >= least, `${what}: committed entries survive`);
   equal(
     node.replayed.map(([index, term]) => `${index}.${term}`).join(" "),
     (match as Model).entries
@@ -71,7 +71,7 @@ function check(node: OpenedNode, possible: readonly Model[], what: string): Mode
 }
 
 for (const lost of ["old", "garbage"] as const) {
-  test(`a node keeps its promises over crashes at random, with ${lost} bytes in lost sectors`, async () => {
+  test(`preserves terms, votes, and synced entries across random crashes, with ${lost} data in lost sectors`, async () => {
     for (let seed = 1; seed <= seeds; seed += 1) {
       const seeded = new Seeded(seed * 7 + (lost === "old" ? 0 : 1));
       const below = (limit: number): number => seeded.int(0, limit - 1);
@@ -101,11 +101,11 @@ for (const lost of ["old", "garbage"] as const) {
   });
 }
 
-test("damage to a write that was synced is refused, also when the entries before it would make a whole log", async () => {
+test("rejects damage to a synced write even if the earlier entries form a valid log", async () => {
   const disk = new SimDisk();
   const node = await openNode(disk, { limits: { segmentBytesMin: 16_384, segmentBytesMax: 16_384 } });
   await write(node, { term: 2, vote: 1, commit: 1 }, ...[1, 2, 3, 4].map((index) => replicaEntry(index, 2)));
-  // Replaces 3 and 4: without it the journal would end with entries that another leader's have taken the place of.
+  // This replaces entries 3 and 4. If it were lost, the log would end with entries that a new leader has overwritten.
   await write(node, { term: 3, vote: 2, commit: 1 }, replicaEntry(3, 3));
   await write(node, { term: 3, vote: 2, commit: 1 }, replicaEntry(4, 3));
   await node.journal.close();
@@ -113,7 +113,7 @@ test("damage to a write that was synced is refused, also when the entries before
   const bytes = disk.contents(path);
   let refused = 0;
   for (let at = 512; at < 2_048; at += 7) {
-    // Nobody reads what fills a write up to whole sectors.
+    // Sector padding is never read.
     if (bytes.subarray(at & ~7, (at & ~7) + 8).every((byte) => byte === 0)) continue;
     const damaged = disk.copy();
     const spoilt = Buffer.from(bytes);
@@ -129,7 +129,7 @@ test("damage to a write that was synced is refused, also when the entries before
   ok(refused > 40, `${refused} bytes`);
 });
 
-test("a node skips any damaged byte in entries of its snapshot, and never loses an entry that it has confirmed", async () => {
+test("skips damage that the snapshot covers and never loses an acknowledged entry", async () => {
   const disk = new SimDisk();
   const node = await openNode(disk, {
     limits: { segmentBytesMin: 2_048, segmentBytesMax: 2_048, segmentBytesLeast: 1_024 },
@@ -164,9 +164,9 @@ test("a node skips any damaged byte in entries of its snapshot, and never loses 
         damaged.put(path, Buffer.from(bytes).fill((bytes[at] ?? 0) ^ 4, at, at + 1));
         const opened = await openNode(damaged, {}, base).catch((error: unknown) => {
           ok(isKronError(error, "KRON_JOURNAL_CORRUPT"), what);
-          // Only the header of the last frame says that the write had no more entries.
+          // Only the last frame's header shows that the write had no more entries.
           const isLastHeader = hit === 9 && at < (frame?.offset ?? 0) + frameHeaderBytes;
-          ok(at >= segmentHeadBytes && (hit === 0 || hit > index || isLastHeader), `${what} was refused`);
+          ok(at >= segmentHeadBytes && (hit === 0 || hit > index || isLastHeader), `${what} was rejected`);
           return undefined;
         });
         if (opened === undefined) continue;

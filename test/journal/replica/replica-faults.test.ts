@@ -1,4 +1,4 @@
-/** The journal of a cluster's node on a disk that fails: what is refused is tried again, and all else ends the node. */
+/** Tests a cluster node's journal on a failing disk. Rejected writes are retried, and any other failure is fatal. */
 
 import { rejects, throws } from "node:assert/strict";
 import { equal, is, ok } from "uvu/assert";
@@ -9,14 +9,14 @@ import { suite } from "../../support/suite.ts";
 import { commit, directory, entryOf, open, turns } from "../harness.ts";
 import { type OpenedNode, openNode, replicaEntry, write } from "../replica-harness.ts";
 
-const test = suite("journal of a node, faults");
+const test = suite("replica journal faults");
 const activePath = `${directory}/kron.aof`;
 const nextPath = `${directory}/kron.aof.next`;
 const state = { term: 2, vote: 1, commit: 0 };
-/** Keeps the making of the next segment out of the picture. */
+/** Large enough that the next segment is never prepared. */
 const oneSegment = { limits: { segmentBytesMin: 1024 * 1024 } };
 
-/** Begins to write the entry `index`; gives whether that has been acknowledged. */
+/** Starts writing entry `index`. Returns a function that checks whether the write has been acknowledged. */
 async function begin({ journal }: OpenedNode, index: number, bytes = 0, promise = state): Promise<() => boolean> {
   let isDone = false;
   journal.write(promise, [replicaEntry(index, promise.term, bytes)], () => {
@@ -32,7 +32,7 @@ async function nodeWith(disk: SimDisk, options = {}): Promise<OpenedNode> {
   return node;
 }
 
-test("read() refuses an entry with damaged bytes, and names its position", async () => {
+test("read() throws on a damaged entry and identifies the fault", async () => {
   const disk = new SimDisk();
   await (await nodeWith(disk)).journal.close();
   const whole = disk.contents(activePath);
@@ -62,7 +62,7 @@ function headerAt(bytes: Buffer, at: number): ReturnType<typeof emptyHeader> {
   return header;
 }
 
-test("a frame of a kind that only a newer Kron writes is refused as such", async () => {
+test("throws KRON_DATA_VERSION for a frame kind from a newer Kron", async () => {
   const disk = new SimDisk();
   await (await nodeWith(disk)).journal.close();
   const bytes = disk.contents(activePath);
@@ -74,7 +74,7 @@ test("a frame of a kind that only a newer Kron writes is refused as such", async
   await rejects(openNode(disk), { code: "KRON_DATA_VERSION" });
 });
 
-test("a disk that has no room for the next segment, or keeps the old one's name, is asked again", async () => {
+test("retries when it can't create the next segment or rename the current one", async () => {
   for (const [call, path] of [
     ["openWrite", nextPath],
     ["rename", activePath],
@@ -95,14 +95,14 @@ test("a disk that has no room for the next segment, or keeps the old one's name,
   }
 });
 
-test("a change of segments that stops half way ends the node, and the next start sorts it out", async () => {
+test("fails when a rotation stops halfway, and recovers on the next open", async () => {
   const disk = new SimDisk();
   const node = await nodeWith(disk);
   disk.failIf = (call, path) => (call === "rename" && path === nextPath ? "EIO" : undefined);
   const isDone = await begin(node, 2, 5_000);
   equal([isDone(), node.failures], [false, ["KRON_JOURNAL_FAILED"]]);
   disk.failIf = undefined;
-  ok(!(await begin(node, 2))(), "nothing is written any more");
+  ok(!(await begin(node, 2))(), "no further writes succeed");
   await rejects(node.journal.synced(1), { code: "KRON_JOURNAL_FAILED" });
   await node.journal.close();
   const again = await openNode(disk);
@@ -110,7 +110,7 @@ test("a change of segments that stops half way ends the node, and the next start
   await write(again, state, replicaEntry(2, 2));
 });
 
-test("a refused write whose first part cannot be removed ends the node", async () => {
+test("fails when a partial write can't be rolled back", async () => {
   const disk = new SimDisk();
   const node = await nodeWith(disk, oneSegment);
   disk.failIf = (call) => ({ write: "ENOSPC", truncate: "EIO" })[call];
@@ -118,7 +118,7 @@ test("a refused write whose first part cannot be removed ends the node", async (
   equal([isDone(), node.failures], [false, ["KRON_JOURNAL_FAILED"]]);
 });
 
-test("a promise that cannot be noted, or is not synced beside its entries, ends the node once", async () => {
+test("fails exactly once when the vote can't be written or synced", async () => {
   for (const failing of ["write", "syncData"]) {
     const disk = new SimDisk();
     const node = await nodeWith(disk, oneSegment);
@@ -131,7 +131,7 @@ test("a promise that cannot be noted, or is not synced beside its entries, ends 
   }
 });
 
-test("close() gives up a write that the disk refuses", async () => {
+test("close() abandons a write that the disk keeps rejecting", async () => {
   const disk = new SimDisk();
   const node = await nodeWith(disk, oneSegment);
   disk.failIf = (call, path) => (call === "write" && path === activePath ? "ENOSPC" : undefined);
@@ -144,7 +144,7 @@ test("close() gives up a write that the disk refuses", async () => {
   is((await openNode(disk)).journal.lastIndex, 1);
 });
 
-test("close() waits for the sync under way", async () => {
+test("close() waits for the sync in flight", async () => {
   const disk = new SimDisk();
   const node = await nodeWith(disk, oneSegment);
   disk.holdSyncs = true;
@@ -160,7 +160,7 @@ test("close() waits for the sync under way", async () => {
   is((await openNode(disk)).journal.lastIndex, 2);
 });
 
-test("a sync of the sidecar that fails while a write is refused is final, and the write is not tried again", async () => {
+test("stops retrying a rejected write once the sync marker's fsync fails", async () => {
   const disk = new SimDisk();
   const node = await nodeWith(disk, oneSegment);
   disk.failIf = (call, path) => {
@@ -179,7 +179,7 @@ test("a sync of the sidecar that fails while a write is refused is final, and th
   is(isDone(), false);
 });
 
-test("close() says so when the last sync of the sidecar fails, and gives everything back", async () => {
+test("close() rejects if the sync marker's final fsync fails, but still closes its files", async () => {
   const disk = new SimDisk();
   const node = await nodeWith(disk, oneSegment);
   disk.failIf = (call) => (call === "syncDataNow" ? "EIO" : undefined);
@@ -187,13 +187,13 @@ test("close() says so when the last sync of the sidecar fails, and gives everyth
   is(disk.openCount, 0);
 });
 
-test("synced() refuses an entry that is not in the journal", async () => {
+test("synced() rejects for an entry that isn't in the journal", async () => {
   const node = await nodeWith(new SimDisk());
   await node.journal.synced(1);
   await rejects(node.journal.synced(2), { code: "KRON_STOPPED" });
 });
 
-test("a cluster that could not be founded can be founded later, with all that the directory held", async () => {
+test("can retry a failed cluster bootstrap without losing existing entries", async () => {
   for (const count of [0, 2]) {
     for (const failing of [`${directory}/kron.vote.new`, nextPath]) {
       const disk = new SimDisk();
@@ -203,7 +203,7 @@ test("a cluster that could not be founded can be founded later, with all that th
         await embedded.journal.close();
       }
       disk.failIf = (call, path) => (call === "rename" && path === failing ? "ENOSPC" : undefined);
-      // With entries there is a segment already.
+      // A directory with entries already has a segment.
       if (count === 0 || failing !== nextPath) await rejects(openNode(disk), { code: "KRON_DISK_FULL" });
       is(disk.openCount, 0, failing);
       disk.failIf = undefined;

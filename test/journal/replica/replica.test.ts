@@ -1,4 +1,4 @@
-/** The journal of a cluster's node: entries that may be replaced, promises that may not. */
+/** Tests a cluster node's journal, where uncommitted entries can be replaced but votes must persist. */
 
 import { rejects, throws } from "node:assert/strict";
 import { mkdirSync, readFileSync, writeFileSync } from "node:fs";
@@ -14,10 +14,10 @@ import { suite } from "../../support/suite.ts";
 import { commit, directory, entryOf, numbersOf, open, turns } from "../harness.ts";
 import { founder, Model, openNode, replicaEntry, textOf, write } from "../replica-harness.ts";
 
-const test = suite("journal of a node");
+const test = suite("replica journal");
 const golden = join("test", "golden", "journal", "node-v1");
 
-test("an embedded journal becomes a node's as it is, and all it holds counts as committed", async () => {
+test("converts an embedded journal in place and treats its entries as committed", async () => {
   const disk = new SimDisk();
   const embedded = open(disk);
   await commit(embedded, entryOf(1), entryOf(2), entryOf(3));
@@ -27,16 +27,16 @@ test("an embedded journal becomes a node's as it is, and all it holds counts as 
   equal(node.journal.state, { term: 1, vote: 1, commit: 3 });
   equal([node.journal.firstIndex, node.journal.lastIndex, node.journal.term(3)], [1, 3, 0]);
   is(node.journal.identity.id, founder.id);
-  ok(Buffer.from(node.journal.uuid).equals(embedded.journal.uuid), "the cluster has the journal's id");
+  ok(Buffer.from(node.journal.uuid).equals(embedded.journal.uuid), "the cluster inherits the journal's ID");
   await write(node, { term: 2, vote: 1, commit: 3 }, replicaEntry(4, 2));
   await node.journal.close();
   const again = await openNode(disk, { founder: { id: 9, incarnation: new Uint8Array(16) } });
-  is(again.journal.identity.id, 1, "it stays who it is");
+  is(again.journal.identity.id, 1, "the node keeps its ID");
   equal([again.journal.lastIndex, again.journal.term(4)], [4, 2]);
   is(again.replayed.length, 3, "entry 4 may still be replaced");
 });
 
-test("a node's directory of format version 1 can still be read, and is written in the same way", async () => {
+test("reads a version 1 node directory and still writes it byte for byte", async () => {
   const disk = new SimDisk();
   const embedded = open(disk);
   await commit(embedded, entryOf(1), entryOf(2));
@@ -66,19 +66,19 @@ test("a node's directory of format version 1 can still be read, and is written i
   equal(again.journal.state, { term: 3, vote: 2, commit: 4 });
 });
 
-test("only its node can open a node's directory", async () => {
+test("rejects opening a node's directory in embedded mode", async () => {
   const disk = new SimDisk();
   await (await openNode(disk)).journal.close();
   try {
     open(disk);
-    ok(false, "it was opened");
+    ok(false, "expected open() to throw");
   } catch (error) {
     is((error as { code: string }).code, "KRON_DIR_CLUSTERED");
   }
   is(disk.openCount, 0);
 });
 
-test("a node without its journal is refused, and repair never drops what it had confirmed", async () => {
+test("won't repair a node's journal, or open a node that has lost it", async () => {
   const disk = new SimDisk();
   const node = await openNode(disk);
   await write(node, { term: 1, vote: 1, commit: 0 }, replicaEntry(1, 1));
@@ -92,13 +92,13 @@ test("a node without its journal is refused, and repair never drops what it had 
   await rejects(openNode(disk), { code: "KRON_JOURNAL_CORRUPT" });
 });
 
-test("a directory without a node is refused without a founder, and stays unchanged", async () => {
+test("rejects a directory that isn't a node's unless bootstrapping, and leaves it unchanged", async () => {
   const disk = new SimDisk();
   await rejects(openNode(disk, { founder: undefined }), { code: "KRON_DIR_UNUSABLE" });
   equal(disk.paths(), []);
 });
 
-test("an unfinished vote file is replaced, and a damaged or newer one is refused", async () => {
+test("replaces a half-written vote file and rejects a damaged or newer one", async () => {
   const disk = new SimDisk();
   disk.makeDirectory(directory);
   disk.put(`${directory}/kron.vote.new`, Uint8Array.of(1));
@@ -126,7 +126,7 @@ test("an unfinished vote file is replaced, and a damaged or newer one is refused
   await rejects(openNode(newer), { code: "KRON_DATA_VERSION" });
 });
 
-test("write() replaces entries from its first one on, and readers get committed ones", async () => {
+test("write() overwrites conflicting entries, and readers see only committed ones by default", async () => {
   const disk = new SimDisk();
   const node = await openNode(disk);
   await write(node, { term: 2, vote: 1, commit: 0 }, replicaEntry(1, 2), replicaEntry(2, 2), replicaEntry(3, 2));
@@ -140,7 +140,7 @@ test("write() replaces entries from its first one on, and readers get committed 
   equal(read(), [1_002]);
   const all: number[] = [];
   readJournal(directory, disk, (index, term) => all.push(index * 1_000 + term), { withUncommitted: true });
-  equal(all, [1_002, 2_003, 3_003], "what may be committed is to be had, for when there is nobody left to ask");
+  equal(all, [1_002, 2_003, 3_003], "uncommitted entries are available for disaster recovery");
   await write(node, { term: 3, vote: 2, commit: 3 });
   equal(read(), [1_002, 2_003, 3_003]);
   await node.journal.close();
@@ -152,7 +152,7 @@ test("write() replaces entries from its first one on, and readers get committed 
   equal(again.journal.state, { term: 3, vote: 2, commit: 3 });
 });
 
-test("entries without records, changes of membership and large entries read back as they were", async () => {
+test("round-trips empty entries, membership changes, and large entries", async () => {
   const node = await openNode(new SimDisk());
   const entries = [
     { index: 1, term: 2, type: "EntryNormal", data: new Uint8Array(0) },
@@ -164,15 +164,15 @@ test("entries without records, changes of membership and large entries read back
   const plain = (list: readonly { data: Uint8Array }[]): unknown[] =>
     list.map((one) => ({ ...one, data: [...one.data] }));
   equal(plain(node.journal.read(1, 5, Number.POSITIVE_INFINITY)), plain(entries));
-  is(node.journal.read(1, 5, 60).length, 2, "as many as fit");
-  is(node.journal.read(4, 5, 1).length, 1, "one at least");
+  is(node.journal.read(1, 5, 60).length, 2, "returns as many entries as fit");
+  is(node.journal.read(4, 5, 1).length, 1, "returns at least one entry");
   equal(node.journal.membershipChanges, [2, 3]);
   await write(node, { term: 2, vote: 1, commit: 0 }, replicaEntry(5, 2, 1_200_000));
   await write(node, { term: 2, vote: 1, commit: 0 }, replicaEntry(6, 2));
-  equal(plain(node.journal.read(6, 7, 1)), plain([replicaEntry(6, 2)]), "a small one behind a very large one");
+  equal(plain(node.journal.read(6, 7, 1)), plain([replicaEntry(6, 2)]), "reads a small entry after a very large one");
 });
 
-test("a full disk is asked again until it takes the write, and a failed sync is final", async () => {
+test("retries writes on a full disk, but treats a failed sync as fatal", async () => {
   const disk = new SimDisk();
   const node = await openNode(disk);
   disk.failIf = (call) => (call === "write" ? "ENOSPC" : undefined);
@@ -189,12 +189,14 @@ test("a full disk is asked again until it takes the write, and a failed sync is 
   await turns();
   equal([isDone, node.journal.isRefused, node.journal.lastIndex], [true, false, 1]);
   disk.failIf = (call) => (call === "syncData" ? "EIO" : undefined);
-  node.journal.write({ term: 2, vote: 1, commit: 1 }, [replicaEntry(2, 2)], () => ok(false, "it was acknowledged"));
+  node.journal.write({ term: 2, vote: 1, commit: 1 }, [replicaEntry(2, 2)], () =>
+    ok(false, "the write must not be acknowledged"),
+  );
   await turns();
   equal(node.failures, ["KRON_JOURNAL_FAILED"]);
 });
 
-test("a node that joins with a snapshot continues behind it", async () => {
+test("continues after the snapshot that a node joined with", async () => {
   const disk = new SimDisk();
   const uuid = new Uint8Array(16).fill(3);
   createReplica(directory, { disk, acquireLock: () => ({ release: () => undefined }) }, { ...founder, uuid }, 13);
@@ -207,7 +209,7 @@ test("a node that joins with a snapshot continues behind it", async () => {
   equal([again.journal.lastIndex, again.journal.term(12), again.journal.term(13)], [13, 3, 4]);
 });
 
-test("indexes that go back across segments keep their order, and old segments can be dropped", async () => {
+test("handles overwrites that span segments, and can still drop old segments", async () => {
   const disk = new SimDisk();
   const node = await openNode(disk);
   let model = new Model();
