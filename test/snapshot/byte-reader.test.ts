@@ -16,7 +16,7 @@ function written(values: readonly number[]): Uint8Array {
   return Uint8Array.from(writer.bytes());
 }
 
-test("numbers are read as they were written", () => {
+test("round-trips integers", () => {
   fc.assert(
     fc.property(numbers, (values) => {
       const reader = new ByteReader(written(values), "numbers");
@@ -30,9 +30,9 @@ test("numbers are read as they were written", () => {
   );
 });
 
-test("steps() writes the same bytes as signed() for each step", () => {
+test("steps() writes the same bytes as calling signed() for each delta", () => {
   const value = fc.oneof(fc.integer({ min: -130, max: 130 }), fc.integer({ min: -(2 ** 50), max: 2 ** 50 }));
-  // The last example needs more room than a new writer has.
+  // The last example outgrows the writer's initial buffer.
   const examples = [[0, 63, 127, 63, -2], Array.from({ length: 3_000 }, (_, at) => (at % 2) * 2 ** 50 + (at % 3))];
   fc.assert(
     fc.property(fc.array(value), (values) => {
@@ -45,7 +45,7 @@ test("steps() writes the same bytes as signed() for each step", () => {
   );
 });
 
-test("numbers that are cut short, or too large, are corrupt", () => {
+test("rejects truncated and oversized integers", () => {
   for (const value of edges) {
     const bytes = written([value]);
     for (let length = 0; length < bytes.length; length++) {

@@ -1,6 +1,6 @@
 /**
- * Checkpoints against a model: random logs, with checkpoints begun, interleaved with entries, and made to fail at
- * random; what is loaded equals the state as it was at the index that the snapshot names.
+ * Model-based tests with random logs, where checkpoints interleave with new entries and fail at random. A loaded snapshot must equal the
+ * state at its index.
  */
 
 import * as assert from "uvu/assert";
@@ -24,7 +24,7 @@ const test = suite("checkpoint");
 const uuid = new Uint8Array(16).fill(7);
 const limits = { retiredMax: 3 };
 
-/** A monotonic clock that continues by a slice with each look, so that every pause there can be is taken. */
+/** A clock that advances by a full time slice on every read, so a checkpoint yields at every opportunity. */
 function hastyClock(nowMs = 1_000) {
   let ticks = 0;
   return {
@@ -62,7 +62,7 @@ class Lab {
     this.apply(checkEntry([this.made.atMs, ...records], "lab"));
   }
 
-  /** A checkpoint with `between` called at each of its pauses. */
+  /** Writes a checkpoint, calling `between` each time it yields. Resolves to whether it succeeded. */
   async checkpoint(between: () => void): Promise<boolean> {
     const context: CheckpointContext = {
       state: this.state,
@@ -70,7 +70,7 @@ class Lab {
       clock: hastyClock(),
       uuid,
       synced: async () => undefined,
-      // So that runs are written in both ways.
+      // Varies the limit to exercise both ways of writing runs.
       runsAtOnce: this.state.appliedIndex % 3,
     };
     let isOver = false;
@@ -100,7 +100,7 @@ class Lab {
   }
 }
 
-test("a loaded snapshot is the state as of its index, with any later changes", async () => {
+test("a snapshot matches the state at its index despite concurrent changes", async () => {
   await fc.assert(
     fc.asyncProperty(fc.array(fc.nat(2 ** 20), { minLength: 200, maxLength: 400 }), async (numbers) => {
       const lab = new Lab();
@@ -116,7 +116,7 @@ test("a loaded snapshot is the state as of its index, with any later changes", a
         const loaded = lab.load();
         assert.equal(checkState(loaded), []);
         assert.is(digest(loaded), lab.digests[loaded.appliedIndex]);
-        // Replaying the rest leads to the same state as having been there all along.
+        // Replaying the remaining entries reaches the same state as the original.
         for (let index = loaded.appliedIndex; index < lab.log.length; index++) {
           apply(loaded, index + 1, 0, lab.log[index] as Entry);
         }
@@ -127,10 +127,10 @@ test("a loaded snapshot is the state as of its index, with any later changes", a
   );
 });
 
-test("an ended timer is so in the snapshot, also if it is triggered during the checkpoint", async () => {
+test("a finished timer stays consistent in the snapshot when it's triggered mid-checkpoint", async () => {
   const lab = new Lab();
   const once = encodeDefinition(onceOf());
-  // The last of them is in a page that is not written before the first pause.
+  // The last timer's page isn't written until after the first yield.
   for (let n = 0; n < 200; n++) lab.apply([1, [Kind.TIMER_CREATED, `t${n}`, once, 0, 1_000, null]]);
   const timer = lab.state.timers.reference(199);
   lab.apply([2, [Kind.RUN_DUE, timer, 1_000, 0, 0, 1], [Kind.RUN_SUCCEEDED, 201, 201, 5, 0, null, null]]);
@@ -144,7 +144,7 @@ test("an ended timer is so in the snapshot, also if it is triggered during the c
   assert.equal(checkState(lab.load()), []);
 });
 
-test("a checkpoint pauses between the runs of one timer, and keeps each as it was at the beginning", async () => {
+test("yields between a timer's runs, and saves each run as it was when the checkpoint started", async () => {
   const lab = new Lab();
   lab.apply([1, [Kind.TIMER_CREATED, "a", encodeDefinition(definitionOf({ overlap: "allow" })), 0, 1_000, null]]);
   const timer = lab.state.timers.reference(0);
@@ -156,7 +156,7 @@ test("a checkpoint pauses between the runs of one timer, and keeps each as it wa
     const run = runs.pop();
     if (run !== undefined) lab.apply([3, [Kind.RUN_STARTED, run, 1]]);
   });
-  assert.ok(isWritten && turns >= 300, `it took ${turns} turns`);
+  assert.ok(isWritten && turns >= 300, `took ${turns} event loop iterations`);
   const loaded = lab.load();
   assert.is(loaded.runs.size, 300);
   assert.is(digest(loaded), lab.digests[loaded.appliedIndex]);

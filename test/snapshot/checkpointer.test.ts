@@ -11,9 +11,9 @@ import { MemorySnapshots } from "../support/memory-snapshots.ts";
 import { StateLab } from "../support/state-lab.ts";
 import { suite } from "../support/suite.ts";
 
-const test = suite("checkpoint-keeper");
+const test = suite("checkpointer");
 
-/** A keeper over a state in memory, a store in memory, and a journal that only counts. */
+/** A checkpointer with in-memory state, an in-memory backend, and a stub journal. */
 class Lab extends StateLab {
   readonly clock = new VirtualClock();
   readonly store = new Copying();
@@ -23,7 +23,7 @@ class Lab extends StateLab {
     uuid: new Uint8Array(16).fill(1),
     writtenBytes: 0,
     sealedBytes: 0,
-    /** Set to hold checkpoints up, or to fail them. */
+    /** Set this to delay or fail checkpoints. */
     syncing: undefined as Promise<void> | undefined,
     synced: (): Promise<void> => this.journal.syncing ?? Promise.resolve(),
     dropBefore: async (index: number): Promise<void> => {
@@ -52,7 +52,7 @@ class Lab extends StateLab {
     );
   }
 
-  /** So many records, each its own entry, and the note that follows them. */
+  /** Applies `count` records, one per entry, then notifies the checkpointer. */
   change(count = 1): void {
     for (let i = 0; i < count; i++) this.do([Kind.CLOCK_STEPPED, 0]);
     this.keeper.note();
@@ -79,7 +79,7 @@ function failure(): KronError {
   return new KronError("KRON_DISK_FULL", "No space left");
 }
 
-test("a checkpoint comes after so many records, and not before", async () => {
+test("checkpoints once the record threshold is reached", async () => {
   const lab = new Lab();
   lab.change(9);
   assert.not.ok(lab.keeper.isBusy);
@@ -91,7 +91,7 @@ test("a checkpoint comes after so many records, and not before", async () => {
   assert.not.ok(lab.keeper.isBusy);
 });
 
-test("a checkpoint comes after so many bytes of journal", async () => {
+test("checkpoints once the journal byte threshold is reached", async () => {
   const lab = new Lab();
   lab.journal.writtenBytes = 999;
   lab.change(1);
@@ -105,7 +105,7 @@ test("a checkpoint comes after so many bytes of journal", async () => {
   assert.not.ok(lab.keeper.isBusy);
 });
 
-test("makeRoom() drops all that a checkpoint replaces, however little that is, and tries again after a failure", async () => {
+test("makeRoom() compacts regardless of size, and retries after a failure", async () => {
   const lab = new Lab();
   lab.change(3);
   lab.journal.syncing = Promise.reject(failure());
@@ -126,7 +126,7 @@ test("makeRoom() drops all that a checkpoint replaces, however little that is, a
   assert.is(lab.dropped.length, 1);
 });
 
-test("a checkpoint comes some time after the first change, and never without one", async () => {
+test("checkpoints an interval after the first change, and never when idle", async () => {
   const lab = new Lab();
   lab.change(1);
   await lab.clock.advance(59_999);
@@ -139,7 +139,7 @@ test("a checkpoint comes some time after the first change, and never without one
   assert.is(lab.store.puts, puts);
 });
 
-test("checkpoint() resolves once all that was applied before is written, also beside one under way", async () => {
+test("checkpoint() includes everything applied so far, even with another checkpoint in progress", async () => {
   const lab = new Lab();
   let go: () => void = () => undefined;
   lab.journal.syncing = new Promise((resolve) => {
@@ -157,7 +157,7 @@ test("checkpoint() resolves once all that was applied before is written, also be
   assert.is(lab.store.puts, puts);
 });
 
-test("a failed checkpoint is reported once, rejects its callers, and is retried with growing pauses", async () => {
+test("a failed checkpoint is reported once, rejects its callers, and is retried with backoff", async () => {
   const lab = new Lab();
   lab.store.failCommit = true;
   lab.change(10);
@@ -190,7 +190,7 @@ test("a failed checkpoint is reported once, rejects its callers, and is retried 
   assert.is(lab.notices.length, 2);
 });
 
-test("the wake-up for age waits out the pause after a failure and then tries again", async () => {
+test("the interval timer retries a failed checkpoint after the backoff", async () => {
   const lab = new Lab();
   lab.store.failCommit = true;
   lab.change(1);
@@ -204,7 +204,7 @@ test("the wake-up for age waits out the pause after a failure and then tries aga
   assert.is(lab.written, 2);
 });
 
-test("once enough segments are sealed the snapshot is copied, and the journal drops what no generation needs", async () => {
+test("copies the snapshot and drops old segments once enough bytes are sealed", async () => {
   const lab = new Lab();
   lab.journal.sealedBytes = 999;
   lab.change(10);
@@ -216,14 +216,14 @@ test("once enough segments are sealed the snapshot is copied, and the journal dr
   assert.equal([lab.store.copies, lab.dropped], [["file.1"], [21]]);
 });
 
-test("compact() copies and drops even small amounts", async () => {
+test("compact() copies and drops regardless of size", async () => {
   const lab = new Lab();
   lab.change(1);
   await lab.keeper.compact();
   assert.equal([lab.written, lab.store.copies, lab.dropped], [1, ["file.1"], [2]]);
 });
 
-test("an age beyond what clocks can wait is cut to that", async () => {
+test("clamps the interval to the maximum timeout", async () => {
   const lab = new Lab({ records: 10, bytes: 1_000, everyMs: 2 ** 40 });
   lab.change(1);
   await lab.clock.advance(2 ** 31 - 2);
@@ -233,7 +233,7 @@ test("an age beyond what clocks can wait is cut to that", async () => {
   assert.is(lab.written, 1);
 });
 
-test("close() writes the remaining changes, and is the last write", async () => {
+test("close() writes a final checkpoint and rejects later ones", async () => {
   const lab = new Lab();
   lab.change(1);
   await lab.keeper.close();
@@ -249,7 +249,7 @@ test("close() writes the remaining changes, and is the last write", async () => 
   }
 });
 
-test("close() reports a failed last checkpoint, and still succeeds", async () => {
+test("close() reports a failed final checkpoint without throwing", async () => {
   const lab = new Lab();
   lab.change(1);
   lab.store.failCommit = true;
@@ -257,7 +257,7 @@ test("close() reports a failed last checkpoint, and still succeeds", async () =>
   assert.is(lab.notices.length, 1);
 });
 
-test("a checkpoint ends with its failed journal, and abandon() waits for that", async () => {
+test("abandon() waits for a checkpoint that fails along with the journal", async () => {
   const lab = new Lab();
   let fail: (error: KronError) => void = () => undefined;
   lab.journal.syncing = new Promise((_resolve, reject) => {

@@ -1,6 +1,6 @@
 /**
- * Power loss, and every failure of the disk, at every moment of checkpoints, copies and dropped segments: the next
- * start gives back the state that all acknowledged entries lead to. On a simulated disk, with the plain file.
+ * Injects power loss and disk errors at every point while checkpointing, copying snapshots, and dropping segments. Recovery must produce
+ * the state that the acknowledged entries lead to. Uses the file backend on a simulated disk.
  */
 
 import * as assert from "uvu/assert";
@@ -27,7 +27,7 @@ function open(disk: SimDisk, seed = 1): Promise<Machine> {
   return Machine.open({ directory, disk, clock, seed, tick: () => clock.advance(10), isSimulated: true });
 }
 
-/** Entries that create timers, runs, history, forgotten timers and payloads; refused records are refused in the same way. */
+/** Builds an entry that exercises timers, runs, history, eviction, and payloads. Some records are rejected, but deterministically. */
 function entryAt(number: number): Entry {
   const atMs = 10_000 + number * 100;
   const definition = encodeDefinition(number % 3 === 0 ? onceOf() : definitionOf({ overlap: "allow" }));
@@ -41,13 +41,13 @@ function entryAt(number: number): Entry {
   ];
 }
 
-/** What a run of the scenario has been promised so far. */
+/** The entries that a scenario has had acknowledged so far. */
 interface Promised {
   acknowledged: number;
   readonly committed: Map<number, Entry>;
 }
 
-/** Entries with checkpoints and compactions between them; continues as far as it gets. */
+/** Commits entries with checkpoints and compactions in between, until it's done or the journal fails. */
 async function scenario(machine: Machine, promised: Promised): Promise<void> {
   for (let round = 0; round < 5; round++) {
     for (let i = 0; i < 4; i++) {
@@ -57,12 +57,12 @@ async function scenario(machine: Machine, promised: Promised): Promise<void> {
       for (const [index, entry] of machine.committedEntries) promised.committed.set(index, entry);
       promised.acknowledged = machine.state.appliedIndex;
     }
-    // The error of a checkpoint is reported, and nothing is lost.
+    // A failed checkpoint is only reported, and loses nothing.
     await (round % 2 === 0 ? machine.keeper.checkpoint() : machine.keeper.compact()).catch(() => undefined);
   }
 }
 
-/** Opens what is left and compares it with what was promised. */
+/** Recovers from `disk` and checks the result against the acknowledged entries. */
 async function checkAfter(disk: SimDisk, promised: Promised, what: string): Promise<void> {
   const machine = await open(disk).catch((error: unknown) => {
     throw new Error(`${what}: ${String(error)}`, { cause: error });
@@ -80,7 +80,7 @@ async function checkAfter(disk: SimDisk, promised: Promised, what: string): Prom
   assert.equal(
     numbers,
     Array.from({ length: expected.historyCount }, (_, at) => at + 1),
-    `${what}: each row of history once`,
+    `${what}: each history row appears once`,
   );
   await machine.close();
   assert.is(disk.openCount, 0, what);
@@ -121,7 +121,7 @@ test("power loss before any disk operation loses no acknowledged changes", async
 });
 
 for (const code of ["EIO", "ENOSPC"]) {
-  test(`after ${code} at any call of the disk, all acknowledged changes exist at the next start`, async () => {
+  test(`${code} from any disk call loses no acknowledged changes`, async () => {
     const counting = new SimDisk();
     const counted = await open(counting);
     const first = counting.calls;
@@ -136,7 +136,7 @@ for (const code of ["EIO", "ENOSPC"]) {
       disk.failAt = { call, code };
       await scenario(machine, promised);
       const what = `${code} at call ${call} (${disk.trace[call - 1]})`;
-      // The process ends without a word, then with power loss as well.
+      // Check a process crash first, then power loss.
       await checkAfter(disk.copy(), promised, what);
       await checkAfter(disk.crash(losesAll), promised, `${what}, power loss`);
       await machine.close().catch(() => undefined);
@@ -144,7 +144,7 @@ for (const code of ["EIO", "ENOSPC"]) {
   });
 }
 
-test("a disk that stays full prevents checkpoints, but no changes are lost", async () => {
+test("a full disk blocks checkpoints but loses no changes", async () => {
   const disk = new SimDisk();
   const promised: Promised = { acknowledged: 0, committed: new Map() };
   const machine = await open(disk);
@@ -158,7 +158,7 @@ test("a disk that stays full prevents checkpoints, but no changes are lost", asy
   await machine.close();
 });
 
-/** A directory with both snapshots that was closed properly, and its content. */
+/** Returns a cleanly closed directory that has both snapshots, and its expected contents. */
 async function settled(): Promise<{ disk: SimDisk; promised: Promised }> {
   const disk = new SimDisk();
   const promised: Promised = { acknowledged: 0, committed: new Map() };
@@ -179,7 +179,7 @@ const older = `${newest}.1`;
 
 for (const [damage, damaged] of [
   ["missing", (disk: SimDisk, path: string) => disk.drop(path)],
-  ["cut short", (disk: SimDisk, path: string) => disk.put(path, disk.contents(path).subarray(0, 500))],
+  ["truncated", (disk: SimDisk, path: string) => disk.put(path, disk.contents(path).subarray(0, 500))],
   ["empty", (disk: SimDisk, path: string) => disk.put(path, new Uint8Array())],
   [
     "damaged",
@@ -190,7 +190,7 @@ for (const [damage, damaged] of [
     },
   ],
 ] as const) {
-  test(`a newest snapshot that is ${damage} is replaced by the older one and the later segments`, async () => {
+  test(`falls back to the older snapshot when the newest is ${damage}`, async () => {
     const { disk, promised } = await settled();
     damaged(disk, newest);
     const machine = await open(disk);
@@ -205,7 +205,7 @@ for (const [damage, damaged] of [
     await checkAfter(disk, promised, damage);
   });
 
-  test(`if both snapshots are ${damage} and segments were deleted, the start is refused and changes nothing`, async () => {
+  test(`fails without changing anything when both snapshots are ${damage} and segments were dropped`, async () => {
     const { disk } = await settled();
     damaged(disk, newest);
     damaged(disk, older);
@@ -221,7 +221,7 @@ for (const [damage, damaged] of [
     assert.is(disk.openCount, 0);
   });
 
-  test(`when the snapshot is ${damage} and the journal is whole, the state is rebuilt from the journal`, async () => {
+  test(`rebuilds the state from a complete journal when the snapshot is ${damage}`, async () => {
     const disk = new SimDisk();
     const machine = await open(disk);
     for (let number = 1; number <= 6; number++) await machine.commit(entryAt(number));
@@ -230,7 +230,7 @@ for (const [damage, damaged] of [
     await machine.close();
     damaged(disk, newest);
     await checkAfter(disk, promised, damage);
-    // The next checkpoint has all of it again.
+    // The next checkpoint writes the full state again.
     const again = await open(disk);
     await again.keeper.compact();
     await again.close();
@@ -238,7 +238,7 @@ for (const [damage, damaged] of [
   });
 }
 
-test("a snapshot of another directory is renamed if the journal is complete", async () => {
+test("sets aside another directory's snapshot if the journal is complete", async () => {
   const { disk } = await settled();
   const other = new SimDisk();
   const machine = await open(other, 77);
@@ -251,7 +251,7 @@ test("a snapshot of another directory is renamed if the journal is complete", as
   await again.close();
 });
 
-test("a checkpoint that cannot read its data fails like one that cannot write", async () => {
+test("a read error during a checkpoint loses nothing", async () => {
   const { disk, promised } = await settled();
   const machine = await open(disk);
   disk.failIf = (call, path) => {

@@ -1,7 +1,8 @@
 /**
- * Reads and writes damaged LMDB files that the checker accepted, in a process that may be killed by one of them:
- * `node damage-child.js <folder>`, where `job.json` says what belongs in the files. Prints the name of each file
- * before it is touched and `over` at the end; a wrong value or a failed write ends it with an error.
+ * Reads and writes damaged LMDB files that passed verification. It runs as a separate process because a file could crash it.
+ *
+ * Usage: `node damage-child.js <directory>`, where `job.json` in that directory lists each file's expected contents. Prints each file's
+ * name before opening it, and `over` when done. Exits with an error on a wrong value or a failed write.
  */
 
 import { readdirSync, readFileSync } from "node:fs";

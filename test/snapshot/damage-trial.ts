@@ -1,4 +1,4 @@
-/** One trial of the checker: many damaged copies, and those it accepts given to LMDB in a process of their own. */
+/** Runs the LMDB verifier on many damaged copies of a file, then uses the accepted ones in a child process. */
 
 import { spawnSync } from "node:child_process";
 import { writeFileSync } from "node:fs";
@@ -10,15 +10,15 @@ import { verifyLmdb } from "../../src/snapshot/backends/lmdb-verify.ts";
 import { bytesAt, type Content, damage, dice, makeFile } from "./damage.ts";
 import { temporaryDirectory } from "./rigs.ts";
 
-/** What a trial came to. */
+/** The results of a trial. */
 export interface TrialReport {
   readonly refused: number;
   readonly accepted: number;
-  /** What the child process did wrong, if anything. */
+  /** How the child process failed, if it did. */
   readonly trouble: string | undefined;
 }
 
-/** Damages a file of `seed` `tries` times; at most `acceptedMax` of the accepted ones are given to LMDB. */
+/** Generates a file from `seed` and verifies up to `tries` damaged copies, stopping once `acceptedMax` have been accepted. */
 export async function tryDamage(seed: number, tries: number, acceptedMax: number): Promise<TrialReport> {
   const { directory, dispose } = temporaryDirectory();
   try {

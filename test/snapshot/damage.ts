@@ -1,4 +1,4 @@
-/** Real LMDB files with known content, and ways to damage them. */
+/** Generates real LMDB files with known contents, and damages them. */
 
 import { copyFileSync, mkdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
@@ -6,7 +6,7 @@ import { crc32 } from "../../src/journal/format/frame.ts";
 import { nodeDisk } from "../../src/journal/fs/node-disk.ts";
 import { openLmdbStore } from "../../src/snapshot/backends/lmdb-backend.ts";
 
-/** Numbers from 0 up to `below`, the same for the same seed. */
+/** Returns a seeded generator of integers from 0 up to, but not including, `below`. */
 export function dice(seed: number): (below: number) => number {
   let state = seed >>> 0;
   return (below) => {
@@ -15,7 +15,7 @@ export function dice(seed: number): (below: number) => number {
   };
 }
 
-/** The value that belongs to a key in all these files; up to `bytesMax` bytes long. */
+/** Returns the deterministic value for a key in a given round, up to 20 KB long. */
 export function valueFor(key: string, round: number): Buffer {
   const roll = dice(crc32(Buffer.from(`${key}/${round}`), 0, key.length + 1 + `${round}`.length));
   const bytes = [0, roll(100), roll(2000), roll(4000), roll(20_000)][roll(5)] ?? 0;
@@ -24,10 +24,10 @@ export function valueFor(key: string, round: number): Buffer {
   return value;
 }
 
-/** What a file holds: for each key the round in which it was written last. */
+/** Maps each key in a file to the round that last wrote it. */
 export type Content = Map<string, number>;
 
-/** Makes a store at `path` with many writes behind it, so that all kinds of pages are there; returns its content. */
+/** Creates an LMDB file at `path` through enough writes to produce every kind of page, and returns its contents. */
 export async function makeFile(path: string, seed: number, rounds: number): Promise<Content> {
   const roll = dice(seed);
   const content: Content = new Map();
@@ -52,7 +52,7 @@ export async function makeFile(path: string, seed: number, rounds: number): Prom
 
 const pageBytes = 4096;
 
-/** A copy of `bytes` with some of it changed: bits, bytes, words, sectors or pages, mostly where structure is. */
+/** Returns a copy of `bytes` with random bits, bytes, words, sectors, or pages changed, favoring structural data. */
 export function damage(bytes: Buffer, roll: (below: number) => number): Buffer {
   const damaged = Buffer.from(bytes);
   const pages = bytes.length / pageBytes;
@@ -74,7 +74,7 @@ export function damage(bytes: Buffer, roll: (below: number) => number): Buffer {
   return roll(30) === 0 ? damaged.subarray(0, roll(bytes.length)) : damaged;
 }
 
-/** A page, mostly one of a tree or a meta page; those are few. */
+/** Picks a page, favoring tree and meta pages because they're rare. */
 function pickPage(bytes: Buffer, pages: number, roll: (below: number) => number): number {
   if (roll(6) === 0) return roll(2);
   if (roll(8) === 0) return roll(pages);
@@ -86,7 +86,7 @@ function pickPage(bytes: Buffer, pages: number, roll: (below: number) => number)
   return start;
 }
 
-/** A place in the page: its header, its offsets, a node's header, or anything. */
+/** Picks an offset in the page header, the node offset table, a node header, or anywhere in the page. */
 function pickOffset(bytes: Buffer, page: number, roll: (below: number) => number): number {
   const isMeta = page < 2 * pageBytes;
   const way = roll(4);
@@ -98,7 +98,7 @@ function pickOffset(bytes: Buffer, page: number, roll: (below: number) => number
   return way === 2 && node < pageBytes - 64 ? 24 + node + roll(40) : roll(pageBytes);
 }
 
-/** Copies the file at `path` into the folder `name` beside it and returns its path there. */
+/** Copies the file at `path` into a sibling directory, `<path>.<name>`, and returns the copy's path. */
 export function copyInto(path: string, name: string): string {
   const directory = `${path}.${name}`;
   mkdirSync(directory, { recursive: true });
@@ -107,7 +107,7 @@ export function copyInto(path: string, name: string): string {
   return copy;
 }
 
-/** All bytes of a file. */
+/** Reads a whole file. */
 export function bytesAt(path: string): Buffer {
   return readFileSync(path);
 }

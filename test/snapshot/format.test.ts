@@ -1,4 +1,4 @@
-/** The example of docs/internals/snapshot-format.md is what today's code writes, byte for byte, and reads. */
+/** Checks that the example page in docs/internals/snapshot-format.md matches what the code writes, byte for byte. */
 
 import { readFileSync } from "node:fs";
 import * as assert from "uvu/assert";
@@ -9,7 +9,7 @@ import { suite } from "../support/suite.ts";
 
 const test = suite("snapshot-format");
 
-/** The values of the example by their keys, all as hexadecimal digits. */
+/** Parses the example into a map of hex keys to hex values. */
 function exampleValues(): Map<string, string> {
   const text = readFileSync("docs/internals/snapshot-format.md", "utf8");
   const lines = text.slice(text.indexOf("### Example of a page")).split("\n");
@@ -23,7 +23,7 @@ function exampleValues(): Map<string, string> {
   return values;
 }
 
-test("the documented page is actually written", async () => {
+test("writes the documented example page", async () => {
   const lab = new StateLab();
   lab.atMs = 1_000_000;
   lab.create("report", definitionOf(), 1_001_000, { to: "a" });

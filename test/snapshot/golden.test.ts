@@ -1,6 +1,7 @@
 /**
- * Old bytes can still be read. A plain file of format 1 is kept under test/golden/snapshot, and the hex example of docs/internals/snapshot-format.md
- * is decoded. `KRON_WRITE_GOLDEN=1` writes the file again. Do that only for a new format version, and keep the old file.
+ * Checks that old files are still readable, using the version 1 file in test/golden/snapshot and the hex example in
+ * docs/internals/snapshot-format.md. `KRON_WRITE_GOLDEN=1` regenerates the file. Only do that for a new format version, and keep the old
+ * file.
  */
 
 import { deepEqual, equal, ok } from "node:assert/strict";
@@ -24,7 +25,7 @@ const pairs: [string, string][] = [
   ["\xfe".repeat(64), "the longest key"],
 ];
 
-/** What a file holds. */
+/** Returns the key-value pairs in a snapshot file. */
 async function read(bytes: Uint8Array): Promise<[string, string][]> {
   const disk = new SimDisk();
   disk.put("/file", bytes);
@@ -34,7 +35,7 @@ async function read(bytes: Uint8Array): Promise<[string, string][]> {
   return found;
 }
 
-/** The file that today's code makes of `contents`. */
+/** Returns the file that the current code writes for `contents`. */
 async function write(contents: readonly [string, string][]): Promise<Buffer> {
   const disk = new SimDisk();
   const store = await openFileStore("/file", { disk, clock });
@@ -45,7 +46,7 @@ async function write(contents: readonly [string, string][]): Promise<Buffer> {
   return disk.contents("/file");
 }
 
-test("a plain file of format 1 can still be read, and is written with the same bytes", async () => {
+test("reads a version 1 file and still writes it byte for byte", async () => {
   if (process.env.KRON_WRITE_GOLDEN === "1") {
     mkdirSync(dirname(golden), { recursive: true });
     writeFileSync(golden, await write(pairs));

@@ -19,14 +19,14 @@ const test = suite("load");
 
 const uuid = new Uint8Array(16).fill(7);
 
-/** Objects so many levels deep. */
+/** Builds an object nested `depth` levels deep. */
 function nested(depth: number): unknown {
   let value: unknown = 1;
   for (let level = 0; level < depth; level++) value = { a: value };
   return value;
 }
 
-/** A state with some of everything: live and retrying runs, payloads of both sizes, forgotten and retired timers. */
+/** Builds a state with running and retrying runs, small and large payloads, and finished and evicted timers. */
 function busyLab(): StateLab {
   const lab = new StateLab({ retiredMax: 1 });
   lab.create("plain", definitionOf(), 11_000);
@@ -45,7 +45,7 @@ function busyLab(): StateLab {
   lab.entry([Kind.RUN_LOST, lost.id, lost.token, 5, 20_000, 0, boom, null, 1]);
   for (const id of ["once-1", "once-2", "once-4"]) lab.entry([Kind.TIMER_CANCELLED, lab.reference(id)]);
   for (let slot = 40; slot < 100; slot++) lab.create(`more-${slot}`, definitionOf(), 12_000);
-  // Two slots are left empty, the later one to be given out first.
+  // This frees two timer indexes. The later one is reused first.
   for (const id of ["more-50", "more-60", "more-70"]) lab.entry([Kind.TIMER_CANCELLED, lab.reference(id)]);
   return lab;
 }
@@ -68,7 +68,7 @@ function load(store: MemorySnapshots): State {
   return state;
 }
 
-test("a state with all kinds of data is restored unchanged, and continues in the same way", async () => {
+test("round-trips a state with every kind of data, including the next free timer index", async () => {
   const lab = busyLab();
   const store = await storeOf(lab.state);
   const loaded = load(store);
@@ -83,7 +83,7 @@ test("a state with all kinds of data is restored unchanged, and continues in the
   assert.is(loaded.timers.insert("next"), lab.state.timers.insert("next"));
 });
 
-test("payloads that another process has kept in the other place are moved by the next checkpoint", async () => {
+test("the next checkpoint relocates payloads that another process stored differently", async () => {
   const lab = new StateLab();
   lab.create("shrunk", definitionOf(), 11_000, "x".repeat(5_000));
   lab.create("grown", definitionOf(), 11_000, "small");
@@ -98,7 +98,7 @@ test("payloads that another process has kept in the other place are moved by the
   assert.is(load(store).changes.pageCount, 0);
 });
 
-test("the history of the clock is restored, with timers that ran too early", async () => {
+test("restores the clock history, including timers that ran early", async () => {
   const lab = new StateLab();
   lab.entry([Kind.RUNTIME_STARTED, "boot"]);
   const timer = lab.create("t", definitionOf(), 11_000);
@@ -118,11 +118,11 @@ test("the history of the clock is restored, with timers that ran too early", asy
   assert.equal(loaded.timers.aheadOf(0), { fromMs: 5_000_000, toMs: 5_000_000 });
 });
 
-test("a store that was never written holds no snapshot", () => {
+test("an empty backend has no snapshot", () => {
   assert.is(readMeta(new MemorySnapshots()), undefined);
 });
 
-test("every missing value is noticed", async () => {
+test("detects any missing value", async () => {
   const whole = await storeOf(busyLab().state);
   for (const key of whole.values.keys()) {
     if (key === "01") continue;
@@ -136,7 +136,7 @@ test("every missing value is noticed", async () => {
   }
 });
 
-test("changed bytes lead to another state or to a typed error, never to anything else", async () => {
+test("corrupted bytes either load or throw a KronError", async () => {
   const random = new Seeded(seedFromEnvironment());
   console.log(`seed ${random.seed}`);
   const whole = await storeOf(busyLab().state);
@@ -158,7 +158,7 @@ test("changed bytes lead to another state or to a typed error, never to anything
   }
 });
 
-test("another format is distinguished from a file that is no snapshot", async () => {
+test("distinguishes an unsupported format from corrupt metadata", async () => {
   const store = await storeOf(busyLab().state);
   const meta = readMeta(store);
   assert.ok(meta !== undefined);
@@ -170,7 +170,7 @@ test("another format is distinguished from a file that is no snapshot", async ()
     );
   };
   refuses(encodeMeta({ ...meta, format: 9 }), "KRON_DATA_VERSION");
-  // Before the first release, the format came first.
+  // In prerelease snapshots, the format version came first.
   refuses(Uint8Array.of(0x91, 0x01), "KRON_DATA_VERSION");
   refuses(Uint8Array.of(0x90), "KRON_SNAPSHOT_CORRUPT");
   refuses(encodeMeta({ ...meta, appliedIndex: -1 }), "KRON_SNAPSHOT_CORRUPT");
@@ -179,7 +179,7 @@ test("another format is distinguished from a file that is no snapshot", async ()
   refuses(encodeMeta({ ...meta, uuid: new Uint8Array(3) }), "KRON_SNAPSHOT_CORRUPT");
 });
 
-test("a page with a place in the list of free slots that none has, and one of a number beyond 53 bits, are refused", async () => {
+test("rejects malformed pages", async () => {
   const store = await storeOf(new State());
   const meta = readMeta(store);
   assert.ok(meta !== undefined);

@@ -1,4 +1,4 @@
-/** A directory with journal, snapshots and a state, and nothing that runs timers: for tests of what survives. */
+/** A data directory with a journal, snapshots, and state, but no scheduler. Used by durability tests. */
 
 import { apply } from "../../src/core/apply/apply.ts";
 import { everyRow } from "../../src/core/model/history.ts";
@@ -20,27 +20,27 @@ import type { SnapshotNotice } from "../../src/snapshot/errors.ts";
 import { type OpenedSnapshot, openSnapshot } from "../../src/snapshot/open-snapshot.ts";
 import { testRandom } from "../journal/harness.ts";
 
-/** Segments so small that a few entries fill one. */
+/** Segments small enough to fill with a few entries. */
 export const tinySegments = { segmentBytesMin: 4_096, segmentBytesMax: 4_096, segmentBytesLeast: 1_024 };
 
 const never = { records: 2 ** 40, bytes: 2 ** 40, everyMs: 2 ** 40 };
 
-/** How to open a machine. */
+/** Options for `Machine.open`. */
 export interface MachineOptions {
   readonly directory: string;
   readonly disk: Disk;
   readonly clock: Clock;
-  /** Moves a clock on that does not go by itself; called while something is waited for. */
+  /** Advances a fake clock. Called repeatedly while waiting. */
   readonly tick?: () => void;
   readonly wish?: StoreWish;
   readonly limits?: typeof tinySegments;
-  /** Of the ids that are drawn. */
+  /** Seeds the generated IDs. */
   readonly seed?: number;
-  /** Locks on a simulated disk lock nothing. */
+  /** Skips locking, which a simulated disk doesn't support. */
   readonly isSimulated?: boolean;
 }
 
-/** An open directory. */
+/** An open data directory. */
 export class Machine implements LogSink {
   readonly state: State;
   readonly journal: OpenedJournal;
@@ -48,9 +48,9 @@ export class Machine implements LogSink {
   readonly history: History;
   readonly keeper: CheckpointKeeper;
   readonly notices: readonly (JournalNotice | SnapshotNotice)[];
-  /** Entries that were found behind the snapshot, by index. */
+  /** The entries replayed after the snapshot, by index. */
   readonly replayed: ReadonlyMap<number, Entry>;
-  /** Entries that were acknowledged here, by index. */
+  /** The entries acknowledged since opening, by index. */
   readonly committedEntries = new Map<number, Entry>();
   refusals = 0;
   failure: unknown;
@@ -134,7 +134,7 @@ export class Machine implements LogSink {
   }
 
   settled(): void {
-    // Nobody waits.
+    // Nothing waits on this.
   }
 
   refused(entries: readonly Entry[]): void {
@@ -149,7 +149,7 @@ export class Machine implements LogSink {
     return digest(this.state);
   }
 
-  /** Proposes entries and waits for what becomes of them. */
+  /** Proposes entries and waits until they're committed or rejected. */
   async commit(...entries: readonly Entry[]): Promise<void> {
     for (const entry of entries) this.journal.propose(entry);
     await this.#ticking(this.journal.drain());
@@ -166,7 +166,7 @@ export class Machine implements LogSink {
     const over = done.finally(() => {
       isOver = true;
     });
-    // Waiting callers get the result; this only checks whether it is over.
+    // Avoids an unhandled rejection while we poll. The `await` below still throws.
     over.catch(() => undefined);
     while (!isOver) {
       await new Promise<void>((resolve) => setImmediate(resolve));
@@ -176,7 +176,7 @@ export class Machine implements LogSink {
   }
 }
 
-/** The state that a log leads to. */
+/** Applies `entries` to an empty state. */
 export function stateOf(entries: Iterable<Entry>): State {
   const state = new State({ retiredMax: 3 });
   for (const entry of entries) apply(state, state.appliedIndex + 1, 0, entry);

@@ -1,4 +1,4 @@
-/** Places for stores: a directory of this machine, or a simulated disk. */
+/** Fixtures that create snapshot backends in a temporary directory or on a simulated disk. */
 
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -10,13 +10,13 @@ import { systemClock } from "../../src/system/system.ts";
 import { SimDisk } from "../support/sim-disk.ts";
 import type { StoreRig } from "./store-contract.ts";
 
-/** A directory that is removed by `dispose`. */
+/** Creates a temporary directory. Call `dispose` to remove it. */
 export function temporaryDirectory(): { readonly directory: string; dispose(): void } {
   const directory = mkdtempSync(join(tmpdir(), "kron-snapshot-"));
   return { directory, dispose: () => rmSync(directory, { recursive: true, force: true }) };
 }
 
-/** An LMDB store in a directory of its own. */
+/** An LMDB backend in a temporary directory. */
 export function lmdbRig(): StoreRig {
   const { directory, dispose } = temporaryDirectory();
   const path = join(directory, "kron.snapshot");
@@ -30,7 +30,7 @@ export function lmdbRig(): StoreRig {
   };
 }
 
-/** A plain file in a directory of its own. */
+/** A file backend in a temporary directory. */
 export function fileRig(): StoreRig {
   const { directory, dispose } = temporaryDirectory();
   const path = join(directory, "kron.snapshot.pages");
@@ -45,7 +45,7 @@ export function fileRig(): StoreRig {
   };
 }
 
-/** A plain file on a simulated disk, where every write and read is cut short too. */
+/** A file backend on a simulated disk that also returns short reads and writes. */
 export function simRig(): StoreRig {
   const disk = new SimDisk();
   disk.makeDirectory("/data");

@@ -1,31 +1,31 @@
-/** The behaviour of every snapshot store. */
+/** Contract tests that every snapshot backend must pass. */
 
 import { deepEqual, equal, ok, rejects, throws } from "node:assert/strict";
 import type { SnapshotBatch, SnapshotStore } from "../../src/ports.ts";
 import { isKronError } from "../../src/primitives/errors.ts";
 import type { Suite } from "../support/suite.ts";
 
-/** One kind of store, on a place of its own. */
+/** A fixture for one kind of backend, in its own directory. */
 export interface StoreRig {
-  /** Opens the store at the one path of this rig. */
+  /** Opens the backend at the fixture's main path. */
   open(): Promise<SnapshotStore>;
-  /** Opens the store that was copied to `path`. */
+  /** Opens a copy at `path`. */
   openAt(path: string): Promise<SnapshotStore>;
-  /** A path beside the store. */
+  /** Returns the path of a sibling file. */
   path(name: string): string;
-  /** All bytes of the store's file, to be looked at and changed. */
+  /** Reads the backend's raw file. */
   readFile(): Buffer;
   writeFile(bytes: Uint8Array): void;
-  /** Gives the place back. */
+  /** Removes the directory. */
   dispose(): void;
 }
 
-/** Bytes of a string. */
+/** Encodes a string as Latin-1. */
 export function bytesOf(text: string): Uint8Array {
   return Buffer.from(text, "latin1");
 }
 
-/** All pairs of a store from `from` up to `to`, as texts. */
+/** Returns the key-value pairs from `from` up to, but not including, `to`, as strings. */
 export function pairsOf(store: SnapshotStore, from = "\x00", to = "\xff"): [string, string][] {
   const pairs: [string, string][] = [];
   store.visit({ from: bytesOf(from), to: bytesOf(to) }, (key, value) => {
@@ -35,7 +35,7 @@ export function pairsOf(store: SnapshotStore, from = "\x00", to = "\xff"): [stri
   return pairs;
 }
 
-/** Writes `pairs` at once; undefined removes. */
+/** Writes `pairs` in one batch. An undefined value removes the key. */
 export function put(store: SnapshotStore, pairs: Readonly<Record<string, string | undefined>>): Promise<void> {
   return store.write(async (batch) => {
     for (const [key, value] of Object.entries(pairs)) {
@@ -45,7 +45,7 @@ export function put(store: SnapshotStore, pairs: Readonly<Record<string, string 
   });
 }
 
-/** Waits for the next turn of the event loop. */
+/** Waits for the next event loop iteration. */
 export function turn(): Promise<void> {
   return new Promise((resolve) => {
     setImmediate(resolve);
@@ -54,7 +54,7 @@ export function turn(): Promise<void> {
 
 const hasCode = (code: string) => (error: unknown) => isKronError(error) && error.code === code;
 
-/** Adds the tests of the contract to `test`. */
+/** Registers the contract tests on a suite. */
 export function testStoreContract(test: Suite, makeRig: () => StoreRig): void {
   const add = (name: string, body: (store: SnapshotStore, rig: StoreRig) => Promise<void>): void => {
     test(name, async () => {
@@ -79,13 +79,13 @@ export function testStoreContract(test: Suite, makeRig: () => StoreRig): void {
 type Add = (name: string, body: (store: SnapshotStore, rig: StoreRig) => Promise<void>) => void;
 
 function addReads(add: Add): void {
-  add("a store that was never written is empty", async (store) => {
+  add("starts out empty", async (store) => {
     equal(store.bytes, 0);
     equal(store.get(bytesOf("a")), undefined);
     deepEqual(pairsOf(store), []);
   });
 
-  add("get() and visit() give what was put, empty values and all bytes included", async (store) => {
+  add("get() and visit() return what was written, including empty and binary values", async (store) => {
     const all = Buffer.from(Array.from({ length: 256 }, (_, index) => index)).toString("latin1");
     await put(store, { b: "two", a: "", ab: all, "a\x00": "zero", "\xff\xff": "last" });
     deepEqual(
@@ -101,7 +101,7 @@ function addReads(add: Add): void {
     ok(store.bytes > 0);
   });
 
-  add("visit() takes both bounds, and an end before the end", async (store) => {
+  add("visit() honors both bounds and can stop early", async (store) => {
     await put(store, Object.fromEntries(Array.from("bdfhj", (key) => [key, key])));
     const keys = (from: string, to: string): string =>
       pairsOf(store, from, to)
@@ -119,7 +119,7 @@ function addReads(add: Add): void {
 }
 
 function addOwnership(add: Add): void {
-  add("visit() lets the caller's own error through, and allows reads within", async (store) => {
+  add("visit() propagates callback errors and allows nested reads", async (store) => {
     await put(store, { a: "1", b: "2" });
     const range = { from: bytesOf("a"), to: bytesOf("z") };
     throws(
@@ -137,7 +137,7 @@ function addOwnership(add: Add): void {
     deepEqual(within, [50, 2, 97, 49, 50, 2, 98, 50]);
   });
 
-  add("bytes given and bytes got belong to the one who has them", async (store) => {
+  add("copies bytes on both write and read", async (store) => {
     const key = bytesOf("key");
     const value = bytesOf("value");
     await store.write(async (batch) => {
@@ -153,7 +153,7 @@ function addOwnership(add: Add): void {
 }
 
 function addWrites(add: Add): void {
-  add("a later write changes, adds and removes; the last change of a key counts", async (store) => {
+  add("a write can add, update, and remove keys, and the last change to a key wins", async (store) => {
     await put(store, { a: "1", b: "2", c: "3" });
     await put(store, { b: undefined, c: "4", d: "5", nothing: undefined });
     await store.write(async (batch) => {
@@ -178,7 +178,7 @@ function addWrites(add: Add): void {
     deepEqual(pairsOf(store), [["z", "1"]]);
   });
 
-  add("a write whose fill throws changes nothing and rejects with that", async (store) => {
+  add("a write rolls back and rejects when its callback throws", async (store) => {
     await put(store, { a: "1" });
     const failing = store.write(async (batch) => {
       batch.put(bytesOf("a"), bytesOf("2"));
@@ -197,7 +197,7 @@ function addWrites(add: Add): void {
 }
 
 function addLongWrites(add: Add): void {
-  add("a write may take many turns, and until it is over reads see what was written last", async (store) => {
+  add("reads see the last committed state during a long write", async (store) => {
     await put(store, { a: "1" });
     await store.write(async (batch) => {
       for (let step = 0; step < 100; step += 1) {
@@ -209,7 +209,7 @@ function addLongWrites(add: Add): void {
     equal(pairsOf(store).length, 101);
   });
 
-  add("a second write, or a copy, is refused while one is running", async (store, rig) => {
+  add("rejects another write or a copy while a write is in progress", async (store, rig) => {
     const during: unknown[] = [];
     await store.write(async (batch) => {
       batch.put(bytesOf("a"), bytesOf("1"));
@@ -221,7 +221,7 @@ function addLongWrites(add: Add): void {
     deepEqual(pairsOf(store), [["a", "1"]]);
   });
 
-  add("keys of no bytes or over 64 bytes are refused", async (store) => {
+  add("rejects empty keys and keys over 64 bytes", async (store) => {
     for (const key of ["", "k".repeat(65)]) {
       for (const change of [
         (batch: SnapshotBatch) => batch.put(bytesOf(key), bytesOf("")),
@@ -237,7 +237,7 @@ function addLongWrites(add: Add): void {
     equal(pairsOf(store).length, 1);
   });
 
-  add("close() during a write ends it, and nothing has changed", async (store, rig) => {
+  add("close() aborts a write in progress without changing anything", async (store, rig) => {
     await put(store, { a: "1" });
     let closing: Promise<void> | undefined;
     const writing = store.write(async (batch) => {
@@ -259,7 +259,7 @@ function addLongWrites(add: Add): void {
 }
 
 function addFiles(add: Add): void {
-  add("what was written is there when the store is opened again", async (store, rig) => {
+  add("persists writes across reopening", async (store, rig) => {
     await put(store, { a: "1", b: "2".repeat(9000) });
     await store.close();
     const again = await rig.open();
@@ -274,7 +274,7 @@ function addFiles(add: Add): void {
     await third.close();
   });
 
-  add("copyTo() makes a file that opens as what was written last", async (store, rig) => {
+  add("copyTo() creates a file with the last committed state", async (store, rig) => {
     const path = rig.path("copy");
     await rejects(store.copyTo(path), hasCode("KRON_SNAPSHOT_FAILED"));
     await put(store, { a: "1", b: "2".repeat(300_000) });
@@ -292,7 +292,7 @@ function addFiles(add: Add): void {
 }
 
 function addLargeContents(add: Add): void {
-  add("values of megabytes beside small ones", async (store, rig) => {
+  add("stores multi-megabyte values alongside small ones", async (store, rig) => {
     const big = Buffer.alloc(5_000_000);
     for (let at = 0; at < big.length; at += 1) big[at] = (at * 31) >>> 3;
     await store.write(async (batch) => {
@@ -310,7 +310,7 @@ function addLargeContents(add: Add): void {
     await again.close();
   });
 
-  add("50,000 keys", async (store, rig) => {
+  add("handles 50,000 keys", async (store, rig) => {
     const keyOf = (number: number): Uint8Array => bytesOf(`k${String(number).padStart(6, "0")}`);
     await store.write(async (batch) => {
       for (let number = 0; number < 50_000; number += 1) {

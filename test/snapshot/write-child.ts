@@ -1,9 +1,9 @@
 /**
- * Writes one LMDB store again and again: `node write-child.js <path> <how it ends>`. Round n sets all of `k0` to
- * `k299` to n, and removes and adds some others; each acknowledged round is printed. Ends by being killed, or:
+ * Writes to an LMDB file in a loop: `node write-child.js <path> <mode> <afterMs>`. Round n sets `k0` through `k299` to n, adds and removes
+ * a few other keys, and prints n once it's acknowledged. Runs until it's killed, unless the mode is:
  *
- *     exit       process.exit() while a write is under way
- *     throw      an error that nobody catches, likewise
+ *   exit     Call process.exit() after afterMs, mid-write
+ *   throw    Throw an uncaught error after afterMs, mid-write
  */
 
 import { nodeDisk } from "../../src/journal/fs/node-disk.ts";

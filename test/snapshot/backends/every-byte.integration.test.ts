@@ -1,6 +1,6 @@
 /**
- * Every byte of a directory is damaged in turn, with snapshots of all ages. Whatever can be kept must be kept: a start, a reader and a
- * repair may lose only a damaged entry that no snapshot has, and the entries after it. Of equal bytes in a row, only some are tried.
+ * Damages each byte of a data directory in turn, with snapshots at various indexes. Startup, reading, and repair may lose only a damaged
+ * entry that no snapshot covers, plus the entries after it. Runs of identical bytes are sampled.
  */
 
 import { deepEqual, equal, ok, rejects } from "node:assert/strict";
@@ -31,9 +31,9 @@ const entries: readonly Entry[] = [
   ...["b", "c", "d", "e", "f", "g", "h"].map((id): Entry => [atMs, [Kind.TIMER_CREATED, id, 1, 0, 2_000, null]]),
 ];
 const later: Entry = [atMs, [Kind.CLOCK_STEPPED, 0]];
-/** The last entry of each batch. A segment has three batches. */
+/** The last index of each batch. A segment holds three batches. */
 const batchEnds = [1, 3, 4, 6, 7, 8, 10];
-/** The entries that the older and the newest snapshot are as of; 0 for none. */
+/** The indexes of the older and newest snapshots, or 0 for none. */
 const ages = [
   [0, 0],
   [0, 3],
@@ -49,7 +49,7 @@ function open(disk: SimDisk): Promise<Machine> {
   return Machine.open({ directory, disk, clock, limits, isSimulated: true, tick: () => clock.advance(10) });
 }
 
-/** The frame of an entry. */
+/** The location of an entry's frame. */
 interface Place {
   readonly index: number;
   readonly path: string;
@@ -83,7 +83,7 @@ function flipped(disk: SimDisk, path: string, at: number): SimDisk {
 const filesOf = (disk: SimDisk): unknown => disk.paths().map((path) => [path, disk.contents(path)]);
 const digests = [...entries, later].map((_, count) => digest(stateOf(entries.slice(0, count))));
 
-/** Checks that a reader, a repair and a start all keep the first `count` entries. Returns the kinds of the notices of the start. */
+/** Checks that reading, repair, and startup all retain the first `count` entries. Returns the kinds of notices reported at startup. */
 async function checkKept(disk: SimDisk, count: number, what: string): Promise<string[]> {
   const isWhole = count === entries.length;
   const { state, snapshot, reading } = await readDirectory(directory, disk, clock);
@@ -111,7 +111,7 @@ async function checkKept(disk: SimDisk, count: number, what: string): Promise<st
 }
 
 for (const [older, newest] of ages) {
-  test(`with snapshots as of ${older} and ${newest}, a changed byte loses nothing that could be kept`, async () => {
+  test(`a flipped byte loses nothing recoverable with snapshots at ${older} and ${newest}`, async () => {
     const { disk, places } = await makeDirectory(older, newest);
     const firstRead = places.find(({ index }) => index === Math.min(newest + 1, entries.length))?.path;
     for (const path of disk.paths()) {
@@ -131,7 +131,7 @@ for (const [older, newest] of ages) {
   });
 }
 
-test("a destroyed sector, a cut file or a missing file loses nothing that could be kept", async () => {
+test("a destroyed sector, truncated file, or missing file loses nothing recoverable", async () => {
   for (const [older, newest] of ages) {
     const { disk, places } = await makeDirectory(older, newest);
     for (const path of disk.paths()) {
@@ -156,10 +156,10 @@ test("a destroyed sector, a cut file or a missing file loses nothing that could 
   }
 });
 
-test("with a damaged entry and a damaged snapshot, the source that keeps most is used", async () => {
+test("recovers as much as possible when both an entry and a snapshot are damaged", async () => {
   for (const [older, newest] of ages.filter(([, one]) => one > 0)) {
     const { disk, places } = await makeDirectory(older, newest);
-    // Without entry 1 and a snapshot, nothing is left to start with.
+    // With no entry 1 and no snapshot, there'd be nothing to start from.
     for (const { index, path, offset } of places.filter((one) => one.index > 1 || older > 0)) {
       const check = (damaged: SimDisk, base: number, how: string) =>
         checkKept(damaged, index > base ? index - 1 : entries.length, `${older} and ${newest}, entry ${index}, ${how}`);
@@ -171,7 +171,7 @@ test("with a damaged entry and a damaged snapshot, the source that keeps most is
   }
 });
 
-test("each table of recovery has one row for every combination, and docs/internals/journal-format.md has the same rows", () => {
+test("each recovery table covers every case exactly once and matches docs/internals/journal-format.md", () => {
   const document = readFileSync("docs/internals/journal-format.md", "utf8").replaceAll(/ +/g, " ");
   for (const table of [sourceTable, frameTable, endTable] as unknown as (typeof endTable)[]) {
     let combinations: Record<string, string>[] = [{}];

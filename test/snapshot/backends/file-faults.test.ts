@@ -1,4 +1,4 @@
-/** The plain file on disks that fail: each call once, power loss at each point, and each byte damaged. */
+/** Tests the file backend against a failure in each disk call, power loss at each point, and damage to each byte. */
 
 import { deepEqual, equal, ok, rejects, throws } from "node:assert/strict";
 import { createHash } from "node:crypto";
@@ -26,7 +26,7 @@ function packEntry(text: string, place: { position: number; bytes: number }): Bu
   return entry;
 }
 
-const test = suite("file store faults");
+const test = suite("file backend faults");
 const clock = systemClock();
 const path = "/data/kron.snapshot.pages";
 const hasCode = (code: string) => (error: unknown) => isKronError(error) && error.code === code;
@@ -41,7 +41,7 @@ function open(disk: SimDisk): Promise<SnapshotStore> {
   return openFileStore(path, { disk, clock });
 }
 
-/** A disk with a first state on it, durably. */
+/** Returns a disk with the initial state already synced. */
 async function written(): Promise<SimDisk> {
   const disk = newDisk();
   const store = await open(disk);
@@ -61,7 +61,7 @@ function contentOf(store: SnapshotStore): Record<string, string> {
   return Object.fromEntries(pairsOf(store));
 }
 
-test("each call to the disk that fails once fails the write as a whole, and the next one works", async () => {
+test("a failure in any disk call leaves the write atomic, and the next write succeeds", async () => {
   const begun = await written();
   for (const code of ["EIO", "ENOSPC"]) {
     for (let call = 1; ; call += 1) {
@@ -78,7 +78,7 @@ test("each call to the disk that fails once fails the write as a whole, and the 
       disk.failAt = undefined;
       if (error === undefined) deepEqual(contentOf(store), newer, `call ${call}`);
       else {
-        // Reading the old file is part of a write, and unreadable places are damage.
+        // A write also reads the old file, and a read error counts as corruption.
         const expected =
           code === "EIO"
             ? ["KRON_SNAPSHOT_FAILED", "KRON_SNAPSHOT_CORRUPT"]
@@ -89,7 +89,7 @@ test("each call to the disk that fails once fails the write as a whole, and the 
         await change(store);
         deepEqual(contentOf(store), newer);
       }
-      // A close that fails closes nothing on this disk.
+      // On the simulated disk, a failed close leaves the file open.
       const failed = disk.trace[before + call - 1];
       if (failed !== "close") equal(disk.openCount, openFiles, `call ${call}: a file was left open by ${failed}`);
       await store.close();
@@ -99,7 +99,7 @@ test("each call to the disk that fails once fails the write as a whole, and the 
   }
 });
 
-test("power loss at any point leaves the old file or the new one", async () => {
+test("power loss at any point leaves either the old file or the new one", async () => {
   const begun = await written();
   const roll = dice(Number(process.env.KRON_SEED ?? 3));
   const seen = new Set<string>();
@@ -139,10 +139,10 @@ test("power loss at any point leaves the old file or the new one", async () => {
   const store = await open(disk);
   await change(store);
   const after = disk.crash({ sector: () => "old", size: () => "old", names: () => 0 });
-  deepEqual(contentOf(await open(after)), newer, "what was acknowledged survives");
+  deepEqual(contentOf(await open(after)), newer, "an acknowledged write survives");
 });
 
-test("any changed, cut or added byte is found when the file is opened", async () => {
+test("detects a flipped, missing, or extra byte on open", async () => {
   const begun = await written();
   const bytes = begun.contents(path);
   for (let at = 0; at < bytes.length; at += 1) {
@@ -158,13 +158,13 @@ test("any changed, cut or added byte is found when the file is opened", async ()
   equal(begun.openCount, 0);
 });
 
-/** A file with these parts and a right SHA-256. */
+/** Concatenates `parts` and appends a valid SHA-256. */
 function fileOf(...parts: readonly Uint8Array[]): Buffer {
   const bytes = Buffer.concat(parts);
   return Buffer.concat([bytes, createHash("sha256").update(bytes).digest()]);
 }
 
-test("a file of a later version is refused as such, one with a good hash and bad insides as damage", async () => {
+test("rejects a newer version, and treats a malformed file with a valid hash as corrupt", async () => {
   const disk = newDisk();
   const later = packHeader();
   later[8] = 2;
@@ -196,7 +196,7 @@ test("a file of a later version is refused as such, one with a good hash and bad
   equal(of(packEntry("a", { position: 2 ** 53, bytes: 8 })), "value out of bounds");
 });
 
-test("a value that rots after the file was opened is reported by itself, and not carried into a copy", async () => {
+test("isolates a value that's corrupted after opening, and refuses to copy it", async () => {
   const disk = await written();
   const store = await open(disk);
   const bytes = disk.contents(path);
@@ -214,7 +214,7 @@ test("a value that rots after the file was opened is reported by itself, and not
   await store.close();
 });
 
-test("a file that cannot be replaced while it is open is closed for that, and opened again when it fails", async () => {
+test("closes the file to replace it if the OS requires that, and reopens it if the rename still fails", async () => {
   const disk = await written();
   const store = await open(disk);
   let refusals = 1;
@@ -235,7 +235,7 @@ test("a file that cannot be replaced while it is open is closed for that, and op
   equal(disk.openCount, 0);
 });
 
-test("a write keeps failing after an error of the disk", async () => {
+test("rejects a write even if its callback swallows a disk error", async () => {
   const disk = await written();
   const store = await open(disk);
   const big = new Uint8Array(300_000);
@@ -249,7 +249,7 @@ test("a write keeps failing after an error of the disk", async () => {
   await store.close();
 });
 
-test("copyTo() leaves no files when any of its calls fails", async () => {
+test("copyTo() leaves no temporary file when any disk call fails", async () => {
   const begun = await written();
   for (let call = 1; ; call += 1) {
     const disk = begun.copy();
@@ -269,7 +269,7 @@ test("copyTo() leaves no files when any of its calls fails", async () => {
   }
 });
 
-test("a disk error of no known kind keeps its cause", async () => {
+test("preserves the cause of an unrecognized disk error", async () => {
   const disk = newDisk();
   disk.failIf = (call) => (call === "openWrite" ? "EROFS" : undefined);
   const store = await open(disk);

@@ -1,6 +1,6 @@
 /**
- * A damaged LMDB file is either rejected or reads back correctly. It never crashes the process that uses it.
- * lmdb-damage.campaign.test.ts tries more of them.
+ * A damaged LMDB file must either be rejected or read back correctly, and must never crash the process that uses it.
+ * lmdb-damage.campaign.test.ts tries many more files.
  */
 
 import { equal, ok } from "node:assert/strict";
@@ -9,7 +9,7 @@ import { tryDamage } from "../damage-trial.ts";
 
 const test = suite("lmdb damage");
 
-test("files that the checker accepts neither crash LMDB nor give wrong values", async () => {
+test("files that pass verification never crash LMDB or return wrong values", async () => {
   const { refused, accepted, trouble } = await tryDamage(1, 300, 6);
   equal(trouble, undefined);
   ok(refused > 0 && accepted > 0, `${refused} refused, ${accepted} accepted`);

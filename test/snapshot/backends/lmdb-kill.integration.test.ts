@@ -1,4 +1,4 @@
-/** Processes that end in the middle of a write: killed, by `process.exit()`, or by an uncaught error. */
+/** Tests processes that die in the middle of a write, from SIGKILL, `process.exit()`, or an uncaught error. */
 
 import { equal, ok } from "node:assert/strict";
 import { spawn } from "node:child_process";
@@ -10,10 +10,10 @@ import { suite } from "../../support/suite.ts";
 import { dice } from "../damage.ts";
 import { temporaryDirectory } from "../rigs.ts";
 
-const test = suite("lmdb store of a process that ends");
+const test = suite("lmdb backend after process death");
 const child = fileURLToPath(new URL("../write-child.js", import.meta.url));
 
-/** Runs the child until `isEnough` of what it printed, then kills it, or until it ends by itself. */
+/** Runs the child until it exits, or kills it `afterMs` after its output satisfies `isEnough`. */
 function runChild(path: string, ending: string, afterMs: number, isEnough: (printed: string) => boolean) {
   return new Promise<{ code: number | null; signal: string | null; rounds: number[] }>((resolve) => {
     const started = spawn(process.execPath, [child, path, ending, String(afterMs)], {
@@ -33,7 +33,7 @@ function runChild(path: string, ending: string, afterMs: number, isEnough: (prin
   });
 }
 
-/** The round the store is in; throws when it is between two. */
+/** Returns the round that the file holds. Throws if it has a mix of two rounds. */
 async function roundOf(path: string): Promise<number> {
   if (!nodeDisk.exists(path)) return 0;
   const store = await openLmdbStore(path, { disk: nodeDisk });
@@ -47,11 +47,11 @@ async function roundOf(path: string): Promise<number> {
   await store.close();
   if (count === 0) return 0;
   equal(count, 300);
-  equal(rounds.size, 1, "a state between two writes");
+  equal(rounds.size, 1, "a write was only partly applied");
   return Number([...rounds][0]?.slice(0, 8));
 }
 
-test("kill -9 leaves the last acknowledged write, or the one after it, never less and never between", async () => {
+test("kill -9 leaves exactly the last acknowledged write or the next one", async () => {
   const { directory, dispose } = temporaryDirectory();
   const path = join(directory, "kron.snapshot");
   const roll = dice(Number(process.env.KRON_SEED ?? 5));
@@ -67,7 +67,7 @@ test("kill -9 leaves the last acknowledged write, or the one after it, never les
   dispose();
 });
 
-test("process.exit() and uncaught errors end the process at once, during any write", async () => {
+test("process.exit() or an uncaught error during a write exits without losing acknowledged writes", async () => {
   const { directory, dispose } = temporaryDirectory();
   const path = join(directory, "kron.snapshot");
   for (const afterMs of [1, 30, 60, 80, 95, 105, 120, 140, 170, 200]) {

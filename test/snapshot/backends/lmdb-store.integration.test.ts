@@ -1,15 +1,15 @@
-/** The LMDB store does what every store does, and what is its own. */
+/** Runs the snapshot backend contract against LMDB, plus LMDB-specific tests. */
 
 import { deepEqual } from "node:assert/strict";
 import { suite } from "../../support/suite.ts";
 import { lmdbRig } from "../rigs.ts";
 import { pairsOf, put, testStoreContract } from "../store-contract.ts";
 
-const test = suite("lmdb store");
+const test = suite("lmdb backend");
 
 testStoreContract(test, lmdbRig);
 
-test("the first write after opening retains the entries of a file that takes several transactions to copy", async () => {
+test("the first write after opening preserves a file that takes several transactions to copy", async () => {
   const rig = lmdbRig();
   const pairs = Array.from({ length: 40 }, (_, index) => [`k${10 + index}`, `${10 + index}`.repeat(250_000)]);
   const first = await rig.open();

@@ -1,4 +1,4 @@
-/** LMDB stores on disks that are full or fail, damaged values, and readers beside a writer. */
+/** Tests the LMDB backend with full or failing disks, damaged values, and concurrent readers. */
 
 import { deepEqual, equal, ok, rejects } from "node:assert/strict";
 import { spawnSync } from "node:child_process";
@@ -14,14 +14,14 @@ import { suite } from "../../support/suite.ts";
 import { lmdbRig, temporaryDirectory } from "../rigs.ts";
 import { pairsOf, put } from "../store-contract.ts";
 
-const test = suite("lmdb trouble");
+const test = suite("lmdb faults");
 const hasCode = (code: string) => (error: unknown) => isKronError(error) && error.code === code;
 
 function open(path: string, disk: Disk = nodeDisk): Promise<SnapshotStore> {
   return openLmdbStore(path, { disk });
 }
 
-test("only the owner can read the files, and no others remain", async () => {
+test("creates private files and leaves no temporary ones", async () => {
   const { directory, dispose } = temporaryDirectory();
   const path = join(directory, "kron.snapshot");
   const store = await open(path);
@@ -35,7 +35,7 @@ test("only the owner can read the files, and no others remain", async () => {
   dispose();
 });
 
-test("a damaged key or value is detected on opening, and before a copy is kept", async () => {
+test("detects a damaged key or value on open and when copying", async () => {
   const rig = lmdbRig();
   const store = await rig.open();
   await put(store, { big: "value ".repeat(2000), small: "needle", special: "x".repeat(5000) });
@@ -53,7 +53,7 @@ test("a damaged key or value is detected on opening, and before a copy is kept",
   rig.dispose();
 });
 
-test("a verifier's failure counts as damage only if it crashed after opening the file", async () => {
+test("treats a verifier failure as corruption only if it crashed after opening the file", async () => {
   const rig = lmdbRig();
   const store = await rig.open();
   await put(store, { a: "1" });
@@ -62,7 +62,7 @@ test("a verifier's failure counts as damage only if it crashed after opening the
   const { execPath } = process;
   process.execPath = rig.path("node");
   try {
-    await rejects(rig.open(), hasCode("KRON_SNAPSHOT_FAILED"), "it can't be started");
+    await rejects(rig.open(), hasCode("KRON_SNAPSHOT_FAILED"), "the verifier can't be spawned");
     for (const [script, code] of [
       ["exit 0", "KRON_SNAPSHOT_FAILED"],
       ["exit 1", "KRON_SNAPSHOT_FAILED"],
@@ -79,7 +79,7 @@ test("a verifier's failure counts as damage only if it crashed after opening the
   rig.dispose();
 });
 
-test("files that are none of ours are refused: empty, short, garbage, another version", async () => {
+test("rejects empty, truncated, garbage, and wrong-version files", async () => {
   const rig = lmdbRig();
   const store = await rig.open();
   await put(store, { a: "1" });
@@ -102,7 +102,7 @@ test("files that are none of ours are refused: empty, short, garbage, another ve
   rig.dispose();
 });
 
-test("a reader without the lock keeps seeing the state it opened, and writes nothing to the directory", async () => {
+test("a read-only backend sees a stable state and writes nothing to the directory", async () => {
   const { directory, dispose } = temporaryDirectory();
   const path = join(directory, "kron.snapshot");
   const writer = await open(path);
@@ -131,7 +131,7 @@ test("a reader copies the file again if a commit overlapped its copy", async () 
   await put(writer, { a: "2" });
   const second = rig.readFile();
   await writer.close();
-  // What a copy may see during commits: an old header, and pages that have been reused since.
+  // Simulate a copy that races with commits: an old header, and pages that have since been reused.
   rig.writeFile(first.fill(7, 8192));
   let opens = 0;
   const openRead = (path: string): number => {
@@ -145,13 +145,13 @@ test("a reader copies the file again if a commit overlapped its copy", async () 
   rig.dispose();
 });
 
-test("a write that LMDB refuses rejects, changes nothing, and the next one works", async () => {
+test("a failed LMDB write changes nothing, and the next one succeeds", async () => {
   const { directory, dispose } = temporaryDirectory();
   const path = join(directory, "kron.snapshot");
   let isLockHidden = false;
   const disk: Disk = { ...nodeDisk, exists: (at) => !(isLockHidden && at.endsWith("-lock")) && nodeDisk.exists(at) };
   const store = await open(path, disk);
-  // A folder where LMDB wants its lock file.
+  // Put a directory where LMDB expects its lock file.
   const obstacles = [`${path}.next-lock`, `${path}-lock`];
   for (const obstacle of obstacles) {
     mkdirSync(obstacle);
@@ -169,7 +169,7 @@ test("a write that LMDB refuses rejects, changes nothing, and the next one works
   dispose();
 });
 
-test("failed copies leave no files", async () => {
+test("a failed copy leaves no files behind", async () => {
   const { directory, dispose } = temporaryDirectory();
   const path = join(directory, "kron.snapshot");
   const store = await open(path);
@@ -182,7 +182,7 @@ test("failed copies leave no files", async () => {
   dispose();
 });
 
-test("unreadable places of a disk count as damage, other errors do not", async () => {
+test("treats EIO, but not other read errors, as corruption", async () => {
   const rig = lmdbRig();
   const store = await rig.open();
   await put(store, { a: "1" });
@@ -201,7 +201,7 @@ test("unreadable places of a disk count as damage, other errors do not", async (
   rig.dispose();
 });
 
-test("what LMDB reports becomes a full disk or a failed snapshot", () => {
+test("maps LMDB errors to KRON_DISK_FULL or KRON_SNAPSHOT_FAILED", () => {
   const { ENOSPC, EDQUOT, EIO, EINVAL } = constants.errno;
   const path = join(temporary, "kron.snapshot");
   const codeOf = (code: number | undefined): string => lmdbFailure(path, { kind: "failed", message: "m", code }).code;
@@ -229,7 +229,7 @@ async function onFullDisk(): Promise<void> {
   for (let time = 0; time < 3; time += 1) {
     await rejects(tooMuch(store), hasCode("KRON_DISK_FULL"));
     deepEqual(pairsOf(store, "a", "b"), [["a", "1"]]);
-    ok(statfsSync(full.directory).bavail > 600, "the space of the failed write is given back");
+    ok(statfsSync(full.directory).bavail > 600, "the failed write's space is freed");
   }
   await put(store, { c: "3" });
   await store.copyTo(`${path}.1`);
@@ -249,7 +249,7 @@ async function onFullDisk(): Promise<void> {
 }
 
 if (mounted) {
-  test("on a full disk a write rejects with KRON_DISK_FULL, reads continue, and it works again with space", async () => {
+  test("rejects writes on a full disk, keeps serving reads, and recovers when space frees up", async () => {
     try {
       await onFullDisk();
     } finally {
@@ -259,7 +259,7 @@ if (mounted) {
   });
 } else {
   full.dispose();
-  test.skip("on a full disk", "a file system can only be mounted by root");
+  test.skip("on a full disk", "mounting a file system requires root");
 }
 
 test.run();

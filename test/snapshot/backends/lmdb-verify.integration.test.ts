@@ -10,7 +10,7 @@ import { pairsOf, put, type StoreRig } from "../store-contract.ts";
 const test = suite("lmdb verification");
 const pageBytes = 4096;
 
-/** A file with branches, big values, free pages, and a leaf for each of its trees; made once. */
+/** Builds a file with branch pages, large values, free pages, and a leaf in each tree. */
 async function makeWhole(): Promise<Buffer> {
   const rig = lmdbRig();
   const store = await rig.open();
@@ -47,7 +47,7 @@ async function withFile<T>(damage: Damage, use: (rig: StoreRig) => Promise<T>): 
   }
 }
 
-/** Returns the content after a few writes, as read by a store that verified the file again. */
+/** Performs a few writes, then reopens the file to verify it again and returns its contents. */
 async function contentAfterWrites(rig: StoreRig): Promise<[string, string][]> {
   const store = await rig.open();
   for (const round of ["a", "b"]) await put(store, { "key 001": round, "key 299": round.repeat(9000) });

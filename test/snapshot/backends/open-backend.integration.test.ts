@@ -1,4 +1,4 @@
-/** Which kind a directory's snapshot is kept in, and how it changes. */
+/** Tests how a directory's snapshot backend is chosen, and migration between backends. */
 
 import { deepEqual, equal, ok, rejects, throws } from "node:assert/strict";
 import { spawnSync } from "node:child_process";
@@ -19,14 +19,14 @@ import { suite } from "../../support/suite.ts";
 import { temporaryDirectory } from "../rigs.ts";
 import { bytesOf, pairsOf, put, testStoreContract, turn } from "../store-contract.ts";
 
-const test = suite("open store");
+const test = suite("snapshot backend selection");
 const clock = systemClock();
 const hasCode = (code: string) => (error: unknown) => isKronError(error) && error.code === code;
 const clockOnly = "const systemClock = () => ({ monotonicMs: () => performance.now() });";
 const works = async (): Promise<undefined> => undefined;
 const missing = async (): Promise<string> => "no binary";
 
-/** How new a store of these tests is. */
+/** Reads the version that these tests store under the key "age". Higher is newer. */
 function age(store: SnapshotStore): number {
   return Number(Buffer.from(store.get(bytesOf("age")) ?? "0").toString());
 }
@@ -44,7 +44,7 @@ async function inDirectory(body: (directory: string) => Promise<void>): Promise<
   }
 }
 
-test("auto keeps a small snapshot in a plain file, and changes to LMDB when it has grown", () =>
+test("auto uses a plain file for a small snapshot and switches to LMDB as it grows", () =>
   inDirectory(async (directory) => {
     const store = await open(directory, { plainBytesMax: 50_000 });
     await put(store, { a: "1" });
@@ -57,7 +57,7 @@ test("auto keeps a small snapshot in a plain file, and changes to LMDB when it h
     await store.close();
   }));
 
-test("auto takes LMDB, and tries it at the first write only", () =>
+test("auto picks LMDB but creates nothing until the first write", () =>
   inDirectory(async (directory) => {
     const store = await open(directory);
     deepEqual([store.kind, store.bytes, pairsOf(store), store.get(bytesOf("a"))], ["lmdb", 0, [], undefined]);
@@ -75,7 +75,7 @@ test("auto takes LMDB, and tries it at the first write only", () =>
     await again.close();
   }));
 
-test("without LMDB auto takes the plain file, and says why", () =>
+test("auto falls back to a plain file without LMDB and reports why", () =>
   inDirectory(async (directory) => {
     const told: string[] = [];
     const store = await open(directory, { probe: missing, onPlainFile: (reason) => told.push(reason) });
@@ -87,7 +87,7 @@ test("without LMDB auto takes the plain file, and says why", () =>
     await store.close();
   }));
 
-test("a wish is granted or refused, never bent", () =>
+test("never falls back from an explicitly requested backend", () =>
   inDirectory(async (directory) => {
     await rejects(open(directory, { wish: "lmdb", probe: missing }), hasCode("KRON_SNAPSHOT_FAILED"));
     const file = await open(directory, { wish: "file", probe: missing });
@@ -103,7 +103,7 @@ for (const [from, to] of [
   ["lmdb", "file"],
   ["file", "lmdb"],
 ] as const) {
-  test(`a directory that comes with ${from} is read as it is, and carried over to ${to} by the first write`, () =>
+  test(`reads an existing ${from} snapshot and migrates it to ${to} on the first write`, () =>
     inDirectory(async (directory) => {
       const first = await open(directory, { wish: from });
       await put(first, Object.fromEntries(Array.from({ length: 900 }, (_, index) => [`k${index}`, "v".repeat(3000)])));
@@ -127,7 +127,7 @@ for (const [from, to] of [
     }));
 }
 
-test("of two kinds the newer content counts, and the other one goes with the next write", async () => {
+test("uses the newer snapshot when both backends have one, and leaves a single file after the next write", async () => {
   for (const [lmdbAge, fileAge, wish] of [
     ["1", "2", "lmdb"],
     ["2", "1", "file"],
@@ -154,7 +154,7 @@ test("of two kinds the newer content counts, and the other one goes with the nex
   }
 });
 
-test("a damaged file is refused by its name, and opening works after it was moved away", () =>
+test("reports a damaged file's path, and opens once the file is set aside", () =>
   inDirectory(async (directory) => {
     const path = join(directory, "kron.snapshot");
     const pages = join(directory, "kron.snapshot.pages");
@@ -177,7 +177,7 @@ test("a damaged file is refused by its name, and opening works after it was move
     equal(setAside(nodeDisk, path, 5), `${path}.damaged-5-2`);
   }));
 
-test("leftovers of interrupted writes are removed", () =>
+test("removes leftovers from interrupted writes", () =>
   inDirectory(async (directory) => {
     const left = ["kron.snapshot.next", "kron.snapshot.next-lock", "kron.snapshot.1.next", "kron.snapshot.pages.next"];
     for (const name of [...left, "kron.snapshot.damaged-1"]) writeFileSync(join(directory, name), "x");
@@ -185,7 +185,7 @@ test("leftovers of interrupted writes are removed", () =>
     deepEqual(readdirSync(directory), ["kron.snapshot.damaged-1"]);
   }));
 
-test("a probe that fails because of a full disk decides nothing", () =>
+test("doesn't fall back when the LMDB probe fails on a full disk", () =>
   inDirectory(async (directory) => {
     let isFull = true;
     const disk = {
@@ -200,11 +200,11 @@ test("a probe that fails because of a full disk decides nothing", () =>
     isFull = false;
     await put(store, { a: "1" });
     equal(store.kind, "lmdb");
-    equal(await probeLmdb(directory, nodeDisk), undefined, "and again beside a file");
+    equal(await probeLmdb(directory, nodeDisk), undefined, "the probe also works next to an existing file");
     await store.close();
   }));
 
-test("where a trial of LMDB ends badly, the plain file is taken", () =>
+test("reports why the LMDB probe process failed", () =>
   inDirectory(async (directory) => {
     const { execPath } = process;
     try {
@@ -247,7 +247,7 @@ test("without the lmdb package, a new directory gets a plain file, and an LMDB f
     deepEqual(readFileSync(join(directory, "kron.snapshot")), before);
   }));
 
-test("close() while everything is carried over ends it", () =>
+test("close() aborts a migration in progress", () =>
   inDirectory(async (directory) => {
     const first = await open(directory, { wish: "file" });
     await put(first, { a: "1" });
@@ -264,7 +264,7 @@ test("close() while everything is carried over ends it", () =>
 
 test.run();
 
-const contract = suite("open store, plain file on a simulated disk");
+const contract = suite("snapshot backend selection, plain file on a simulated disk");
 testStoreContract(contract, () => {
   const disk = new SimDisk();
   disk.makeDirectory("/data");

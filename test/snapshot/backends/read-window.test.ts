@@ -5,7 +5,7 @@ import { suite } from "../../support/suite.ts";
 const test = suite("snapshot/read-window");
 const pageBytes = 4_096;
 
-/** A file of `pages` pages, each filled with its number, and the reads made of it: position and bytes asked for. */
+/** Creates a file of `pages` pages, each filled with its page number, and records the position and size of every read. */
 function fileOf(pages: number, more = 0) {
   const reads: [position: number, bytes: number][] = [];
   const content = new Uint8Array(pages * pageBytes + more);
@@ -24,7 +24,7 @@ function isPage(page: Uint8Array | undefined, number: number): boolean {
   return page?.length === pageBytes && page.every((byte) => byte === number);
 }
 
-test("bytes() reads many pages at once when they are asked for in order", () => {
+test("bytes() reads ahead on sequential access", () => {
   const { pageOf, reads } = fileOf(20);
   for (let page = 2; page < 20; page++) assert.ok(isPage(pageOf(page), page), `page ${page}`);
   assert.equal(reads, [
@@ -35,13 +35,13 @@ test("bytes() reads many pages at once when they are asked for in order", () => 
   ]);
 });
 
-test("bytes() reads only the requested pages", () => {
+test("bytes() doesn't read ahead on random access", () => {
   const { pageOf, reads } = fileOf(20);
   for (const page of [7, 3, 12, 3]) assert.ok(isPage(pageOf(page), page));
   assert.ok(reads.every(([, bytes]) => bytes === pageBytes));
 });
 
-test("bytes() gives complete pages before the end of the file, and no others", () => {
+test("bytes() returns undefined for a page that extends past the end of the file", () => {
   const { pageOf } = fileOf(5, 100);
   for (let page = 0; page < 5; page++) assert.ok(isPage(pageOf(page), page));
   assert.is(pageOf(5), undefined);
@@ -49,14 +49,14 @@ test("bytes() gives complete pages before the end of the file, and no others", (
   assert.ok(isPage(pageOf(4), 4));
 });
 
-test("bytes() reads all of a large file into one buffer", () => {
+test("bytes() reuses one buffer for a sequential scan", () => {
   const { pageOf } = fileOf(40);
   const buffers = new Set(Array.from({ length: 40 }, (_, number) => pageOf(number)?.buffer));
-  // The first page is read alone.
+  // The first page gets its own buffer.
   assert.is(buffers.size, 2);
 });
 
-test("bytes() takes pages that are larger than its window", () => {
+test("bytes() handles pages larger than the window", () => {
   const { pageOf, reads } = fileOf(32);
   const large = 16 * pageBytes;
   assert.is(pageOf(0, large)?.length, large);
@@ -65,14 +65,14 @@ test("bytes() takes pages that are larger than its window", () => {
   assert.is(reads.length, 3);
 });
 
-test("bytes() reads ahead for values that do not fill their pages", () => {
+test("bytes() reads ahead for values that don't fill their pages", () => {
   const { window, reads } = fileOf(20);
   for (let page = 2; page < 20; page += 2)
     assert.is(window.bytes(page * pageBytes, pageBytes + 100)?.length, pageBytes + 100);
   assert.is(reads.length, 3);
 });
 
-test("bytes() gives bytes before a place that cannot be read", () => {
+test("bytes() returns the bytes before an unreadable region", () => {
   const damagedAt = 5 * pageBytes;
   const window = new ReadWindow((into, position) => {
     if (position + into.length > damagedAt) throw new Error("EIO");
