@@ -2,8 +2,8 @@ import type { Message } from "../../src/raft/core/message.ts";
 import { decodeMessages, encodedBytes, encodeMessage } from "../../src/raft/transport/message-codec.ts";
 
 /**
- * What arrives of `message` at another node: no more than its bytes say. The data of entries stay the same objects, by which
- * tests know them again.
+ * Round-trips `message` through the wire codec, so the receiver gets only what's encoded. Entry data keeps its object identity, which tests
+ * rely on.
  */
 export function carried(message: Message): Message {
   const bytes = new Uint8Array(encodedBytes(message));

@@ -14,7 +14,7 @@ const filled = (): MemoryStorage => {
   return storage;
 };
 
-test("append() replaces entries from the first new index on", () => {
+test("append() overwrites entries starting at the first new index", () => {
   const storage = filled();
   storage.append([entry(2, 3)]);
   assert.is(storage.lastIndex(), 2);
@@ -22,7 +22,7 @@ test("append() replaces entries from the first new index on", () => {
   assert.throws(() => storage.append([entry(4, 3)]), /does not follow/);
 });
 
-test("entries() gives at least one entry, and no more than fit", () => {
+test("entries() honors the size limit but returns at least one entry", () => {
   const storage = filled();
   assert.is(storage.entries(1, 4, 0).length, 1);
   assert.is(storage.entries(1, 4, 2 * ENTRY_HEADER_BYTES).length, 2);
@@ -30,7 +30,7 @@ test("entries() gives at least one entry, and no more than fit", () => {
   assert.throws(() => storage.entries(1, 5, 0), /No entries/);
 });
 
-test("compact() drops entries that the snapshot contains, and keeps the last dropped term", () => {
+test("compact() drops entries covered by the snapshot and retains the last dropped term", () => {
   const storage = filled();
   assert.throws(() => storage.compact(2), /in no snapshot/);
   storage.createSnapshot(3, { ...NO_MEMBERS, voters: [1] });
@@ -41,7 +41,7 @@ test("compact() drops entries that the snapshot contains, and keeps the last dro
   assert.equal(storage.initialState().confState.voters, [1]);
 });
 
-test("applySnapshot() takes the place of the whole log", () => {
+test("applySnapshot() replaces the whole log", () => {
   const storage = filled();
   storage.applySnapshot({ data: NO_BYTES, metadata: { index: 9, term: 4, confState: NO_MEMBERS } });
   assert.equal([storage.firstIndex(), storage.lastIndex(), storage.term(9)], [10, 9, 4]);

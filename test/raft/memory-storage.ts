@@ -4,7 +4,7 @@ import { type ConfState, type Entry, type HardState, limitBytes, type Snapshot }
 import { NO_MEMBERS } from "../../src/raft/core/membership.ts";
 import { NO_BYTES } from "../../src/raft/core/message.ts";
 
-/** A `Storage` in memory, for tests and simulations. */
+/** An in-memory `Storage` for tests and simulations. */
 export class MemoryStorage implements Storage {
   #hardState: HardState = { term: 0, vote: 0, commit: 0 };
   #snapshot: Snapshot = { data: NO_BYTES, metadata: { index: 0, term: 0, confState: NO_MEMBERS } };
@@ -13,8 +13,8 @@ export class MemoryStorage implements Storage {
   #entries: Entry[] = [];
 
   /**
-   * The storage of a founder of a group. The founders have the same state as of the entry at `index`. If it is 1 or
-   * more, others can join later: their log is empty, so they first receive that state with its members.
+   * Creates storage for a founding member, with its initial state at `index`. If `index` is at least 1, other nodes can join later: their
+   * logs are empty, so they first receive that state and its membership as a snapshot.
    */
   static of(members: Partial<ConfState>, index = 0, term = index === 0 ? 0 : 1): MemoryStorage {
     const storage = new MemoryStorage();
@@ -53,23 +53,23 @@ export class MemoryStorage implements Storage {
     return this.#snapshot;
   }
 
-  /** Stores the content of a `Ready`. */
+  /** Stores the hard state from a `Ready`. */
   setHardState(hardState: HardState): void {
     this.#hardState = hardState;
   }
 
-  /** Replaces everything from the first index of `entries` on. */
+  /** Appends `entries`, overwriting everything from their first index onward. */
   append(entries: readonly Entry[]): void {
     const first = entries[0];
     if (first === undefined) return;
     const keep = first.index - this.firstIndex();
     assert(keep >= 0 && keep <= this.#entries.length, `Entry ${first.index} does not follow ${this.lastIndex()}`);
-    // Setting the length takes time in proportion to it, even if it stays the same.
+    // Setting `length` is O(n), even when it doesn't change.
     if (keep < this.#entries.length) this.#entries.length = keep;
     for (const entry of entries) this.#entries.push(entry);
   }
 
-  /** Replaces the whole log by a snapshot from a leader. */
+  /** Replaces the whole log with a snapshot from the leader. */
   applySnapshot(snapshot: Snapshot): void {
     const { index, term } = snapshot.metadata;
     assert(index > this.#snapshot.metadata.index, "A snapshot must be newer than the last one");
@@ -78,15 +78,15 @@ export class MemoryStorage implements Storage {
     this.#entries = [];
   }
 
-  /** Makes a snapshot of this node's state as of `index`, an applied entry. The log stays as it is. */
+  /** Records a snapshot at `index`, which must be applied. Doesn't change the log. */
   createSnapshot(index: number, confState: ConfState, data: Uint8Array = NO_BYTES): void {
     assert(index >= this.#snapshot.metadata.index, "A snapshot must not be older than the last one");
     this.#snapshot = { data, metadata: { index, term: this.term(index), confState } };
   }
 
-  /** Removes the entries up to `index`, which the snapshot must contain. */
+  /** Removes the entries up to `index`, which the snapshot must cover. */
   compact(index: number): void {
-    assert(index >= this.firstIndex() && index <= this.lastIndex(), `Entry ${index} is not there to be dropped`);
+    assert(index >= this.firstIndex() && index <= this.lastIndex(), `Entry ${index} is outside the log`);
     assert(index <= this.#snapshot.metadata.index, `Entry ${index} is in no snapshot yet`);
     const term = this.term(index);
     this.#entries = this.#entries.slice(index - this.#before.index);

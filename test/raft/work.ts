@@ -7,15 +7,15 @@ import {
   type Ready,
 } from "../../src/raft/core/message.ts";
 
-/** A `Ready` for a node whose disk takes no time: write, send `messages`, apply, then step `own`. */
+/** A `Ready` flattened for a node with synchronous storage: write, send `messages`, apply, then step `own`. */
 export interface Work extends Ready {
   readonly snapshot: Snapshot | undefined;
   readonly committedEntries: readonly Entry[];
-  /** Messages of the node to itself. */
+  /** Messages that the node sends to itself. */
   readonly own: readonly Message[];
 }
 
-/** The parts of `ready`. */
+/** Flattens the append and apply requests in `ready`. */
 export function workOf(ready: Ready): Work {
   const requests = ready.messages.filter(({ to }) => isLocalThread(to));
   const responses = requests.flatMap((request) => request.responses);

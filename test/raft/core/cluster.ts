@@ -1,4 +1,4 @@
-/** A few nodes in one process whose messages arrive when a test says so: for single rules of the protocol. */
+/** An in-process cluster where the test controls message delivery. Used to test individual protocol rules. */
 
 import type { Config } from "../../../src/raft/core/config.ts";
 import type { ConfState, Entry } from "../../../src/raft/core/entry.ts";
@@ -9,7 +9,7 @@ import { carried } from "../carried.ts";
 import { MemoryStorage } from "../memory-storage.ts";
 import { type Work, workOf } from "../work.ts";
 
-/** One node with its storage, and all that it has applied since it was made. */
+/** A node, its storage, and everything it has applied since it started. */
 export interface Member {
   readonly id: number;
   readonly storage: MemoryStorage;
@@ -19,16 +19,16 @@ export interface Member {
   members: ConfState;
 }
 
-/** `text` as the data of a proposal. */
+/** Encodes `text` as proposal data. */
 export const bytes = (text: string): Uint8Array => new TextEncoder().encode(text);
 
-/** The texts of entries that carry any. */
+/** Decodes the data of the non-empty normal entries. */
 export const texts = (entries: readonly Entry[]): string[] =>
   entries
     .filter(({ type, data }) => type === "EntryNormal" && data.length > 0)
     .map(({ data }) => new TextDecoder().decode(data));
 
-/** A storage of a group of `voters` whose log has an entry of each of `terms`, from index 1 on, and nothing committed. */
+/** Creates storage for a group of `voters`, with one uncommitted entry for each element of `terms`, starting at index 1. */
 export function storageWith(
   voters: readonly number[],
   terms: readonly number[],
@@ -42,23 +42,23 @@ export function storageWith(
   return storage;
 }
 
-/** Nodes and the messages between them. */
+/** A set of nodes and the messages in flight between them. */
 export class Cluster {
   readonly members = new Map<number, Member>();
-  /** Messages on their way, in the order they were sent. */
+  /** Undelivered messages, in send order. */
   queue: Message[] = [];
-  /** Whether a message is lost; asked when it is to be delivered. */
+  /** Decides at delivery time whether to drop a message. */
   isLost: (message: Message) => boolean = () => false;
   readonly #config: Partial<Config>;
 
-  /** Makes a node for each id in `state`. Elections begin after 10 ticks, plus as many as the id, so that they never collide. */
+  /** Starts a node for each ID in `state`. Election timeouts are 10 ticks plus the ID, so they never collide. */
   constructor(state: Partial<ConfState>, config: Partial<Config> = {}) {
     this.#config = config;
     const { voters = [], learners = [] } = state;
     for (const id of new Set([...voters, ...learners])) this.start(id, MemoryStorage.of(state));
   }
 
-  /** Starts a node over `storage`, in place of the one of this id. */
+  /** Starts a node on `storage`, replacing any existing node with that ID. */
   start(id: number, storage: MemoryStorage, config: Partial<Config> = {}): Member {
     const whole = {
       id,
@@ -81,7 +81,7 @@ export class Cluster {
     return member;
   }
 
-  /** Does what the node's `Ready` says, once; its messages go into the queue. */
+  /** Processes one `Ready` and queues its messages. */
   handle(id: number): Work {
     const member = this.of(id);
     const ready = workOf(member.node.ready());
@@ -102,7 +102,7 @@ export class Cluster {
     return ready;
   }
 
-  /** Lets all nodes work until none has anything to do; messages stay in the queue. */
+  /** Processes every node's `Ready` until all are idle, without delivering messages. */
   settle(): void {
     for (let isBusy = true; isBusy; ) {
       isBusy = false;
@@ -115,7 +115,7 @@ export class Cluster {
     }
   }
 
-  /** Delivers messages, and those they cause, until there are none. */
+  /** Delivers messages until the queue is empty. */
   run(): void {
     for (this.settle(); this.queue.length > 0; this.settle()) {
       const messages = this.queue;
@@ -125,19 +125,19 @@ export class Cluster {
     }
   }
 
-  /** Delivers nothing more from or to these nodes. */
+  /** Drops all messages to or from these nodes. */
   cut(...ids: readonly number[]): void {
     this.isLost = ({ from, to }) => ids.includes(from) || ids.includes(to);
   }
 
-  /** Takes the messages of one type out of the queue. */
+  /** Removes and returns the queued messages of one type. */
   take(type: MessageType): Message[] {
     const taken = this.queue.filter((message) => message.type === type);
     this.queue = this.queue.filter((message) => message.type !== type);
     return taken;
   }
 
-  /** Lets `ticks` pass on the nodes named, or on all, with all messages delivered after each. */
+  /** Ticks the given nodes (all by default), delivering every message after each tick. */
   tick(ticks: number, ...ids: readonly number[]): void {
     for (let count = 0; count < ticks; count++) {
       for (const { id, node } of this.members.values()) if (ids.length === 0 || ids.includes(id)) node.tick();
@@ -145,7 +145,7 @@ export class Cluster {
     }
   }
 
-  /** Makes `id` the leader by an election. */
+  /** Elects `id` as leader. */
   elect(id: number): void {
     this.of(id).node.campaign();
     this.run();

@@ -11,7 +11,7 @@ import { Seeded, seedFromEnvironment } from "../../support/seeded.ts";
 import { suite } from "../../support/suite.ts";
 import { bytes } from "./cluster.ts";
 
-const test = suite("raft changes of membership as values");
+const test = suite("raft conf changes");
 const types = [
   "ConfChangeAddNode",
   "ConfChangeRemoveNode",
@@ -19,7 +19,7 @@ const types = [
   "ConfChangeAddLearnerNode",
 ] as const;
 
-test("a change is read back unchanged from its bytes", () => {
+test("round-trips a conf change", () => {
   for (const type of types) {
     for (const nodeId of [1, 2 ** 32 - 1, 2 ** 32, Number.MAX_SAFE_INTEGER]) {
       const change = { type, nodeId, context: bytes("http://a") };
@@ -28,12 +28,12 @@ test("a change is read back unchanged from its bytes", () => {
   }
 });
 
-test("the bytes of a change are those in the logs of earlier versions", () => {
+test("keeps the encoding stable across versions", () => {
   const data = encodeConfChange({ type: "ConfChangeAddLearnerNode", nodeId: 2 ** 32 + 5, context: bytes("a") });
   assert.equal([...data], [0, 1, 3, 0, 0, 1, 0, 0, 0, 5, 97]);
 });
 
-test("bytes that hold no change are refused, and so are ids that are none", () => {
+test("rejects malformed bytes and invalid node IDs", () => {
   for (const data of [
     [],
     [9, 0],
@@ -49,7 +49,7 @@ test("bytes that hold no change are refused, and so are ids that are none", () =
   }
 });
 
-test("any changes in any order leave a membership that can be, and every quorum meets the next ones", () => {
+test("any sequence of changes leaves a valid configuration whose quorums overlap the previous one's", () => {
   const seeded = new Seeded(seedFromEnvironment());
   console.log(`seed ${seeded.seed}`);
   let state: ConfState = { ...NO_MEMBERS, voters: [1, 2, 3] };
@@ -61,7 +61,7 @@ test("any changes in any order leave a membership that can be, and every quorum 
       assert.is((error as { code?: string }).code, "KRON_CONFLICT");
     }
     assert.equal(checkedMembers(next), next);
-    // Two majorities of sets that have `size` in all, one voter more or less, always meet.
+    // Majorities of two sets that differ by at most one voter always overlap.
     const [one, other] = [new Set(state.voters), new Set(next.voters)];
     const differing = [...one].filter((id) => !other.has(id)).length + [...other].filter((id) => !one.has(id)).length;
     assert.ok(differing <= 1, `${state.voters} to ${next.voters}`);

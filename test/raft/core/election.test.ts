@@ -1,4 +1,4 @@
-/** Elections: rules of the paper and the dissertation, by section, and what others got wrong. */
+/** Election rules. Titles cite sections of the Raft paper and dissertation, or bug numbers from known-bugs.ts. */
 
 import * as assert from "uvu/assert";
 import { NO_MEMBERS } from "../../../src/raft/core/membership.ts";
@@ -9,12 +9,12 @@ import { Cluster, storageWith } from "./cluster.ts";
 const test = suite("raft elections");
 const three = { voters: [1, 2, 3] };
 
-/** Lets the election timeout of `ids` pass without any message. */
+/** Ticks `ids` through an election timeout without delivering messages. */
 function silence(cluster: Cluster, ...ids: readonly number[]): void {
   for (const id of ids) for (let count = 0; count < 10; count++) cluster.of(id).node.tick();
 }
 
-test("5.1: a later term makes every node a follower, and an earlier one is ignored", () => {
+test("5.1: a node steps down on a higher term and ignores a lower one", () => {
   for (const type of ["MsgApp", "MsgHeartbeat", "MsgAppResp", "MsgVoteResp"] as const) {
     const cluster = new Cluster(three);
     cluster.elect(2);
@@ -41,7 +41,7 @@ test("5.2: heartbeats keep followers from campaigning", () => {
   );
 });
 
-test("5.2: a split vote is settled in a later term", () => {
+test("5.2: a split vote is resolved in a later term", () => {
   const cluster = new Cluster({ voters: [1, 2] }, { preVote: false });
   for (const id of [1, 2]) cluster.of(id).node.campaign();
   cluster.run();
@@ -56,7 +56,7 @@ test("5.2: a split vote is settled in a later term", () => {
   );
 });
 
-test("5.2: a follower that gets no messages campaigns after its own timeout, and wins", () => {
+test("5.2: a follower campaigns and wins after its election timeout", () => {
   const cluster = new Cluster(three);
   cluster.tick(10);
   assert.is(cluster.of(1).node.status().state, "follower");
@@ -68,7 +68,7 @@ test("5.2: a follower that gets no messages campaigns after its own timeout, and
   );
 });
 
-test("5.2: a node votes once in a term, for the first candidate", () => {
+test("5.2: a node votes once per term, for the first candidate", () => {
   const cluster = new Cluster(three, { preVote: false });
   const ask = (from: number): void => cluster.of(3).node.step({ type: "MsgVote", from, to: 3, term: 5 });
   ask(1);
@@ -83,7 +83,7 @@ test("5.2: a node votes once in a term, for the first candidate", () => {
   ]);
 });
 
-test("bug 6: 5.4.1: the later last term wins, then the longer log", () => {
+test("bug 6: 5.4.1: compares logs by last term, then by length", () => {
   const voterTerms = [1, 2, 2];
   const cases: [index: number, logTerm: number, isGranted: boolean][] = [
     [9, 1, false],
@@ -103,7 +103,7 @@ test("bug 6: 5.4.1: the later last term wins, then the longer log", () => {
   }
 });
 
-test("bug 2: a vote leaves after it was stored", () => {
+test("bug 2: persists a vote before sending it", () => {
   const request = { type: "MsgVote", from: 2, to: 1, term: 3 } as const;
   const { node } = new Cluster(three).of(1);
   node.step(request);
@@ -115,7 +115,7 @@ test("bug 2: a vote leaves after it was stored", () => {
   );
 });
 
-test("bug 3: a candidate that hears the leader of its term keeps its vote", () => {
+test("bug 3: a candidate keeps its vote after hearing from its term's leader", () => {
   const cluster = new Cluster(three, { preVote: false });
   const { node, storage } = cluster.of(1);
   node.campaign();
@@ -129,7 +129,7 @@ test("bug 3: a candidate that hears the leader of its term keeps its vote", () =
   assert.is(cluster.take("MsgVoteResp")[0]?.reject, true);
 });
 
-test("bug 4: a restart gives no second vote", () => {
+test("bug 4: doesn't vote twice in a term after a restart", () => {
   const cluster = new Cluster(three);
   cluster.of(3).node.step({ type: "MsgVote", from: 1, to: 3, term: 5 });
   cluster.settle();
@@ -141,7 +141,7 @@ test("bug 4: a restart gives no second vote", () => {
   );
 });
 
-test("bug 5: an answer to an earlier election does not count", () => {
+test("bug 5: ignores vote responses from an earlier election", () => {
   const cluster = new Cluster({ voters: [1, 2, 3, 4, 5] }, { preVote: false });
   const { node } = cluster.of(1);
   node.campaign();
@@ -151,12 +151,12 @@ test("bug 5: an answer to an earlier election does not count", () => {
   for (const from of [2, 3, 4, 5]) node.step({ type: "MsgVoteResp", from, to: 1, term: 1 });
   assert.is(node.status().state, "candidate");
   for (const from of [2, 2, 2]) node.step({ type: "MsgVoteResp", from, to: 1, term: 2 });
-  assert.is(node.status().state, "candidate", "one vote each");
+  assert.is(node.status().state, "candidate", "duplicate votes count once");
   node.step({ type: "MsgVoteResp", from: 3, to: 1, term: 2 });
   assert.is(node.status().state, "leader");
 });
 
-test("bug 5: nor does an answer to an earlier pre-vote", () => {
+test("bug 5: ignores responses to an earlier pre-vote", () => {
   const cluster = new Cluster(three);
   const { node } = cluster.of(1);
   node.step({ type: "MsgHeartbeat", from: 2, to: 1, term: 4 });
@@ -169,7 +169,7 @@ test("bug 5: nor does an answer to an earlier pre-vote", () => {
   assert.is(node.status().state, "candidate");
 });
 
-test("bug 7: a single node elects itself, with any settings", () => {
+test("bug 7: a single node elects itself under any settings", () => {
   for (const preVote of [true, false]) {
     for (const checkQuorum of [true, false]) {
       const cluster = new Cluster({ voters: [1] }, { preVote, checkQuorum });
@@ -179,7 +179,7 @@ test("bug 7: a single node elects itself, with any settings", () => {
   }
 });
 
-test("bug 10: a pre-candidate with an older log changes nothing", () => {
+test("bug 10: a pre-candidate with a stale log doesn't bump any term", () => {
   const cluster = new Cluster({});
   for (const id of [1, 2, 3]) cluster.start(id, storageWith([1, 2, 3], id === 3 ? [1] : [1, 1], 1));
   silence(cluster, 1, 2);
@@ -191,7 +191,7 @@ test("bug 10: a pre-candidate with an older log changes nothing", () => {
   );
 });
 
-test("bug 11: a grant of a pre-vote is of the term asked for, a refusal of the voter's", () => {
+test("bug 11: a pre-vote grant carries the requested term, and a rejection carries the voter's", () => {
   const cluster = new Cluster({});
   cluster.start(1, storageWith([1, 2, 3], [1, 1], 6));
   const { node } = cluster.of(1);
@@ -208,7 +208,7 @@ test("bug 11: a grant of a pre-vote is of the term asked for, a refusal of the v
   assert.is(node.status().vote, 0);
 });
 
-test("bug 12: a follower protects its leader for an election timeout, and no longer", () => {
+test("bug 12: a follower rejects candidates until its leader has been unresponsive for an election timeout", () => {
   const cluster = new Cluster({ voters: [1, 2, 3], learners: [4] });
   cluster.elect(1);
   cluster.cut(1);
@@ -220,14 +220,14 @@ test("bug 12: a follower protects its leader for an election timeout, and no lon
   assert.is(cluster.of(4).node.status().lead, 2);
 });
 
-test("bug 12: a follower that cannot campaign stops protecting a lost leader", () => {
+test("bug 12: a follower that can't campaign still forgets an unresponsive leader", () => {
   const cluster = new Cluster({ voters: [1], learners: [2] });
   cluster.elect(1);
   cluster.tick(13, 2);
   assert.is(cluster.of(2).node.status().lead, 0);
 });
 
-test("bug 12: a leader of an earlier term learns that it is one", () => {
+test("bug 12: a stale leader is told about the newer term", () => {
   for (const type of ["MsgApp", "MsgHeartbeat"] as const) {
     const cluster = new Cluster({});
     cluster.start(1, storageWith([1, 2, 3], [1], 6));
@@ -240,7 +240,7 @@ test("bug 12: a leader of an earlier term learns that it is one", () => {
   }
 });
 
-test("bug 13: a leader without a majority steps down, unless it is the only voter", () => {
+test("bug 13: a leader without a quorum steps down, unless it's the only voter", () => {
   for (const [voters, learners, expected] of [
     [[1, 2, 3], [], "follower"],
     [[1], [2, 3], "leader"],
@@ -253,7 +253,7 @@ test("bug 13: a leader without a majority steps down, unless it is the only vote
   }
 });
 
-test("bug 14: 4.2.3: a removed node that campaigns in a later term replaces no leader", () => {
+test("bug 14: 4.2.3: a removed node can't depose the leader by campaigning", () => {
   const cluster = new Cluster(three, { preVote: false });
   cluster.elect(1);
   cluster.cut(3);
@@ -268,7 +268,7 @@ test("bug 14: 4.2.3: a removed node that campaigns in a later term replaces no l
   );
 });
 
-test("bug 15: a restarted node waits for a whole timeout, and a learner stays one", () => {
+test("bug 15: a restarted node waits a full election timeout, and a learner stays a learner", () => {
   const cluster = new Cluster({ voters: [1, 2], learners: [3] });
   cluster.elect(1);
   for (const id of [2, 3]) {
@@ -281,7 +281,7 @@ test("bug 15: a restarted node waits for a whole timeout, and a learner stays on
   }
 });
 
-test("bug 16: each election timeout is random, from one to two times electionTick", () => {
+test("bug 16: randomizes the election timeout between one and two times electionTick", () => {
   const draws = [0, 0.999, 0.5];
   const timeouts = draws.map((draw) => {
     const cluster = new Cluster(three, { random: () => draw });
@@ -292,7 +292,7 @@ test("bug 16: each election timeout is random, from one to two times electionTic
   assert.equal(timeouts, [10, 19, 15]);
 });
 
-test("terms without a winner get more time, as votes may take longer than an election timeout", () => {
+test("backs off the election timeout after failed elections, since votes can be slow", () => {
   const { node } = new Cluster(three, { preVote: false, random: () => 0 }).of(1);
   const ticksTo = (term: number): number => {
     let ticks = 0;
@@ -301,10 +301,10 @@ test("terms without a winner get more time, as votes may take longer than an ele
   };
   assert.equal([1, 2, 3, 4, 5, 6].map(ticksTo), [10, 10, 10, 20, 40, 40]);
   node.step({ type: "MsgHeartbeat", from: 2, to: 1, term: 7 });
-  assert.equal([8, 9, 10, 11].map(ticksTo), [10, 10, 10, 20], "and a leader begins it anew");
+  assert.equal([8, 9, 10, 11].map(ticksTo), [10, 10, 10, 20], "hearing from a leader resets the backoff");
 });
 
-test("bug 17: two nodes that do not hear each other keep the leader that both hear", () => {
+test("bug 17: keeps the leader when two followers can't reach each other", () => {
   const cluster = new Cluster(three);
   cluster.elect(3);
   const { term } = cluster.of(3).node.status();
@@ -317,7 +317,7 @@ test("bug 17: two nodes that do not hear each other keep the leader that both he
   assert.is(cluster.of(3).node.status().term, term);
 });
 
-test("bug 51: a learner never campaigns, and never gets the lead", () => {
+test("bug 51: a learner never campaigns or accepts a leadership transfer", () => {
   const cluster = new Cluster({ voters: [1, 2], learners: [3] });
   const { node } = cluster.of(3);
   node.campaign();
@@ -330,7 +330,7 @@ test("bug 51: a learner never campaigns, and never gets the lead", () => {
   assert.equal([cluster.of(1).node.status().state, cluster.of(1).node.status().leadTransferee], ["leader", 0]);
 });
 
-test("a node without members, or with a snapshot on its way, does not campaign", () => {
+test("doesn't campaign while a snapshot is pending", () => {
   const cluster = new Cluster(three);
   const { node } = cluster.of(1);
   const metadata = { index: 5, term: 1, confState: { ...NO_MEMBERS, voters: [1] } };
@@ -339,7 +339,7 @@ test("a node without members, or with a snapshot on its way, does not campaign",
   assert.is(node.status().state, "follower");
 });
 
-test("two leaders of one term end the node that hears both", () => {
+test("throws on hearing from two leaders in the same term", () => {
   const { node } = new Cluster(three).of(1);
   node.step({ type: "MsgHeartbeat", from: 2, to: 1, term: 1 });
   assert.throws(
@@ -348,7 +348,7 @@ test("two leaders of one term end the node that hears both", () => {
   );
 });
 
-test("forgetLeader() lets a follower vote at once", () => {
+test("forgetLeader() lets a follower vote immediately", () => {
   const cluster = new Cluster(three);
   cluster.elect(1);
   cluster.cut(1);

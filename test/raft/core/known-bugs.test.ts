@@ -6,7 +6,7 @@ import { knownBugs, outsideCore } from "./known-bugs.ts";
 const test = suite("raft known bugs");
 const tests = repositoryFiles().filter(({ path }) => /^test\/raft\/.*\.test\.ts$/.test(path));
 
-test("each known bug that the core could have has a test named for it", () => {
+test("every known bug that could affect the core has a test", () => {
   const named = new Set(
     tests.flatMap(({ text }) => [...text.matchAll(/["`]bug (\d+):/g)].map((match) => Number(match[1]))),
   );

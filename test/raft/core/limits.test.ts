@@ -1,4 +1,4 @@
-/** Everything that is limited: windows, pages, and what may wait to be committed. */
+/** Tests the limits on in-flight messages, committed entries per `Ready`, and uncommitted bytes. */
 
 import * as assert from "uvu/assert";
 import { isKronError } from "../../../src/primitives/errors.ts";
@@ -9,7 +9,7 @@ import { bytes, Cluster, texts } from "./cluster.ts";
 
 const test = suite("raft limits");
 
-test("inflights are limited by count and bytes", () => {
+test("limits in-flight messages by count and by bytes", () => {
   const inflights = new Inflights(20, 1_000);
   for (let index = 1; index <= 6; index++) inflights.add(index, 10);
   inflights.freeTo(4);
@@ -32,7 +32,7 @@ for (const [name, config] of [
   ["count", { maxInflightMsgs: 2 }],
   ["bytes", { maxInflightBytes: 2 * (ENTRY_HEADER_BYTES + 1) }],
 ] as const) {
-  test(`10.2.1: a follower has no more than its window on the way, by ${name}`, () => {
+  test(`10.2.1: limits a follower's in-flight window by ${name}`, () => {
     const cluster = new Cluster({ voters: [1, 2] }, { maxSizePerMsg: 1, ...config });
     cluster.elect(1);
     cluster.of(1).node.propose(["a", "b", "c", "d", "e"].map(bytes));
@@ -44,7 +44,7 @@ for (const [name, config] of [
   });
 }
 
-test("a window whose messages were all lost opens again with the next heartbeat", () => {
+test("the next heartbeat reopens a window whose messages were all lost", () => {
   const cluster = new Cluster({ voters: [1, 2] }, { maxInflightMsgs: 1 });
   cluster.elect(1);
   cluster.of(1).node.propose(bytes("a"));
@@ -55,7 +55,7 @@ test("a window whose messages were all lost opens again with the next heartbeat"
   assert.equal(texts(cluster.of(2).applied), ["a", "b"]);
 });
 
-test("bug 37: committed entries come in pages, each once", () => {
+test("bug 37: paginates committed entries without gaps or duplicates", () => {
   for (const maxCommittedSizePerReady of [1, 2 * (ENTRY_HEADER_BYTES + 1), 1e6]) {
     const cluster = new Cluster({ voters: [1] }, { maxCommittedSizePerReady });
     cluster.elect(1);
@@ -71,7 +71,7 @@ test("bug 37: committed entries come in pages, each once", () => {
   }
 });
 
-test("bug 38: what waits to be committed is limited, and given back when it is applied", () => {
+test("bug 38: limits uncommitted bytes and frees them once applied", () => {
   const cluster = new Cluster({ voters: [1, 2] }, { maxUncommittedEntriesSize: 10 });
   cluster.elect(1);
   const { node } = cluster.of(1);
@@ -90,7 +90,7 @@ test("bug 38: what waits to be committed is limited, and given back when it is a
   assert.is(texts(cluster.of(2).applied).length, 101);
 });
 
-test("a configuration that cannot work is refused", () => {
+test("rejects an invalid configuration", () => {
   for (const [config, message] of [
     [{ electionTick: 1 }, /electionTick is greater/],
     [{ heartbeatTick: 0 }, /electionTick is greater/],

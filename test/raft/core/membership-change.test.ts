@@ -1,4 +1,4 @@
-/** Changes of membership in running groups. */
+/** Tests membership changes in a running cluster. */
 
 import * as assert from "uvu/assert";
 import { isKronError } from "../../../src/primitives/errors.ts";
@@ -9,7 +9,7 @@ import { bytes, Cluster, texts } from "./cluster.ts";
 
 const test = suite("raft membership changes");
 
-test("a node joins a group of one with an empty log, and takes its place", () => {
+test("an empty node can join a single-node cluster and replace its founder", () => {
   const cluster = new Cluster({});
   cluster.start(1, MemoryStorage.of({ voters: [1] }, 1));
   cluster.elect(1);
@@ -29,7 +29,7 @@ test("a node joins a group of one with an empty log, and takes its place", () =>
   assert.equal(config, { voters: [2], learners: [] });
 });
 
-test("bug 47: 4.1: no change before an entry of the leader's term is committed", () => {
+test("bug 47: 4.1: allows no change until the leader commits an entry in its term", () => {
   const cluster = new Cluster({ voters: [1, 2, 3] });
   cluster.cut(3);
   cluster.isLost = ({ type, from }) => from === 3 || type === "MsgApp";
@@ -45,7 +45,7 @@ test("bug 47: 4.1: no change before an entry of the leader's term is committed",
   assert.equal(node.status().config.voters, [1, 2, 3, 4]);
 });
 
-test("bug 48: no second change before the first is applied", () => {
+test("bug 48: allows no second change until the first is applied", () => {
   const cluster = new Cluster({ voters: [1, 2, 3] });
   cluster.elect(1);
   const { node, storage } = cluster.of(1);
@@ -56,7 +56,7 @@ test("bug 48: no second change before the first is applied", () => {
   assert.equal(cluster.of(2).node.status().config.voters, [1, 2, 3, 4]);
 });
 
-test("a new voter counts in all later decisions, after a crash too", () => {
+test("a new voter counts toward every later quorum, even after a crash", () => {
   const cluster = new Cluster({});
   cluster.start(1, MemoryStorage.of({ voters: [1] }, 1));
   cluster.start(2, new MemoryStorage());
@@ -68,7 +68,7 @@ test("a new voter counts in all later decisions, after a crash too", () => {
   node.propose(bytes("a"));
   cluster.run();
   assert.equal([storage.lastIndex(), node.status().commit], [4, 3], "the next entry waits for node 2");
-  // The crash takes the commit index, but none of the entries: node 1 could win by the members it had before.
+  // The crash loses the commit index but no entries, so node 1 could win under the old configuration.
   storage.setHardState({ ...storage.initialState().hardState, commit: 2 });
   const { node: restarted } = cluster.start(1, storage);
   cluster.tick(40, 1);
@@ -79,7 +79,7 @@ test("a new voter counts in all later decisions, after a crash too", () => {
   assert.equal([commit, config.voters], [5, [1, 2]]);
 });
 
-test("a new leader commits up to a change that it has not applied", () => {
+test("a new leader commits only up to an unapplied change before going further", () => {
   const cluster = new Cluster({});
   const { storage } = cluster.start(1, MemoryStorage.of({ voters: [1] }, 1));
   const data = encodeConfChange({ type: "ConfChangeAddLearnerNode", nodeId: 2 });
@@ -94,7 +94,7 @@ test("a new leader commits up to a change that it has not applied", () => {
   assert.equal([...new Set(commits)], [1, 2, 3]);
 });
 
-test("a dropped change blocks no later one", () => {
+test("a dropped change doesn't block later ones", () => {
   const cluster = new Cluster({ voters: [1, 2] }, { maxUncommittedEntriesSize: 1 });
   cluster.elect(1);
   const { node } = cluster.of(1);
@@ -110,7 +110,7 @@ test("a dropped change blocks no later one", () => {
   assert.equal(node.status().config.voters, [1, 2, 3]);
 });
 
-test("a change that cannot be made is committed as an empty entry", () => {
+test("commits an invalid change as an empty entry", () => {
   const cluster = new Cluster({ voters: [1] });
   cluster.elect(1);
   const { node, storage } = cluster.of(1);
@@ -120,7 +120,7 @@ test("a change that cannot be made is committed as an empty entry", () => {
   assert.throws(() => node.applyConfChange({ type: "ConfChangeRemoveNode", nodeId: 1 }), /last voter/);
 });
 
-test("4.2.2: a leader that is removed steps down when that is committed", () => {
+test("4.2.2: a leader steps down once its removal commits", () => {
   const cluster = new Cluster({ voters: [1, 2, 3] });
   cluster.elect(1);
   cluster.of(1).node.proposeConfChange({ type: "ConfChangeRemoveNode", nodeId: 1 });
@@ -133,12 +133,12 @@ test("4.2.2: a leader that is removed steps down when that is committed", () => 
   assert.equal(cluster.of(2).node.status().config.voters, [2, 3]);
 });
 
-test("members that do not know of a removal learn it from an election", () => {
+test("a member that missed a removal learns of it during an election", () => {
   const cluster = new Cluster({ voters: [1, 2, 3] });
   cluster.elect(1);
   cluster.of(1).node.proposeConfChange({ type: "ConfChangeRemoveNode", nodeId: 2 });
   cluster.settle();
-  // Node 3 has the change, but the leader dies before it can say that it is committed.
+  // Node 3 has the change, but the leader dies before telling it that the change is committed.
   cluster.isLost = ({ to, type, commit }) => type === "MsgApp" && to === 3 && commit > 1;
   cluster.run();
   assert.equal(
@@ -157,7 +157,7 @@ test("members that do not know of a removal learn it from an election", () => {
   );
 });
 
-test("a removed leader informs new voters that do not know yet that they vote", () => {
+test("a removed leader informs a new voter that doesn't know about its promotion", () => {
   const cluster = new Cluster({});
   cluster.start(1, MemoryStorage.of({ voters: [1] }, 1));
   cluster.start(2, new MemoryStorage());
@@ -166,7 +166,7 @@ test("a removed leader informs new voters that do not know yet that they vote", 
   cluster.run();
   cluster.of(1).node.proposeConfChange({ type: "ConfChangeRemoveNode", nodeId: 1 });
   cluster.run();
-  // A crash takes what node 2 knew to be committed, as that need not be synced.
+  // A crash loses node 2's commit index, which doesn't have to be synced.
   const { storage } = cluster.of(2);
   storage.setHardState({ ...storage.initialState().hardState, commit: 1 });
   cluster.start(2, storage);
@@ -178,7 +178,7 @@ test("a removed leader informs new voters that do not know yet that they vote", 
   assert.is(cluster.of(2).node.status().state, "leader");
 });
 
-test("a learner informs the last voter, which has forgotten it, that the others were removed", () => {
+test("a learner reminds the last voter that the other voters were removed", () => {
   const cluster = new Cluster({ voters: [1, 2], learners: [3] });
   cluster.elect(1);
   cluster.of(1).node.proposeConfChange({ type: "ConfChangeRemoveNode", nodeId: 1 });
@@ -196,12 +196,12 @@ test("a learner informs the last voter, which has forgotten it, that the others 
   assert.is(cluster.of(2).node.status().state, "leader");
 });
 
-test("a learner that is about to get its vote can lead if the leader is lost and its log is the longest", () => {
+test("a learner with a pending promotion can replace a dead leader if it has the longest log", () => {
   const cluster = new Cluster({ voters: [1, 2, 3], learners: [4] });
   cluster.elect(1);
   cluster.tick(3);
   const { node } = cluster.of(1);
-  // All have the change, but only node 4 has the entries after it. No node knows that the change is committed.
+  // Every node has the change, but none knows it's committed. Only node 4 has the entry after it.
   cluster.isLost = ({ type }) => type === "MsgAppResp";
   node.proposeConfChange({ type: "ConfChangeAddNode", nodeId: 4 });
   cluster.run();
@@ -215,7 +215,7 @@ test("a learner that is about to get its vote can lead if the leader is lost and
   assert.equal(texts(cluster.of(3).applied), ["a"]);
 });
 
-test("a node that is added while its leader is lost counts itself once it belongs to the group", () => {
+test("a node that's added as the leader dies counts itself toward the quorum once it's a member", () => {
   const cluster = new Cluster({ voters: [1, 2, 3] });
   cluster.start(4, new MemoryStorage());
   cluster.elect(1);
@@ -237,17 +237,17 @@ test("a node that is added while its leader is lost counts itself once it belong
   assert.equal([state, commit], ["leader", lastIndex]);
 });
 
-test("a candidate that learns of its removal does not lead", () => {
+test("a candidate that learns of its own removal doesn't become leader", () => {
   const cluster = new Cluster({ voters: [1, 2, 3, 4, 5, 6] });
   cluster.elect(1);
   cluster.tick(1);
   const { node } = cluster.of(1);
   const { commit: before } = node.status();
-  // All have the removal; only node 5 hears that it is committed.
+  // Every node has the removal, but only node 5 learns that it's committed.
   cluster.isLost = ({ type, to, commit }) => type === "MsgApp" && to !== 5 && commit > before;
   node.proposeConfChange({ type: "ConfChangeRemoveNode", nodeId: 6 });
   cluster.run();
-  // It has one more entry, and so refuses to vote for the others.
+  // Node 5 also gets an extra entry, so it won't vote for the others.
   cluster.isLost = ({ type, to }) => type === "MsgApp" && to !== 5;
   node.propose(bytes("a"));
   cluster.run();
@@ -255,7 +255,7 @@ test("a candidate that learns of its removal does not lead", () => {
   for (const id of [2, 3, 4, 5, 6]) cluster.of(id).node.forgetLeader();
   cluster.of(6).node.campaign();
   cluster.settle();
-  // Its refusal comes first, and the votes of the others after it.
+  // Deliver node 5's rejection before the other votes.
   const late = cluster.queue.filter(({ to }) => to !== 5);
   cluster.queue = cluster.queue.filter(({ to }) => to === 5);
   cluster.run();

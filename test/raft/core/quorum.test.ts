@@ -5,13 +5,13 @@ import { bytes, Cluster } from "./cluster.ts";
 
 const test = suite("raft quorums");
 
-/** How many must agree, by the size of the group. */
+/** The quorum size, indexed by the number of voters. */
 const majorities = [0, 1, 2, 2, 3, 3, 4, 4];
 const idsTo = (count: number): number[] => Array.from({ length: count }, (_, position) => position + 1);
 
 for (const [size, majority] of majorities.entries()) {
   if (size === 0) continue;
-  test(`bug 8: of ${size} nodes, ${majority} decide`, () => {
+  test(`bug 8: the quorum of ${size} nodes is ${majority}`, () => {
     const voters = idsTo(size);
     for (let agreeing = 0; agreeing <= size; agreeing++) {
       assert.is(
@@ -33,7 +33,7 @@ for (const [size, majority] of majorities.entries()) {
   });
 }
 
-test("bug 35: learners do not count for a quorum", () => {
+test("bug 35: learners don't count toward a quorum", () => {
   const cluster = new Cluster({ voters: [1, 2, 3], learners: [4, 5] });
   cluster.elect(1);
   const { node } = cluster.of(1);
@@ -45,7 +45,7 @@ test("bug 35: learners do not count for a quorum", () => {
   assert.equal([progress.get(4)?.match, progress.get(5)?.match, after], [lastIndex, lastIndex, commit]);
 });
 
-test("without voters nothing is committed, and every vote is won", () => {
+test("an empty voter set doesn't limit the commit index and wins every vote", () => {
   assert.is(
     reachedByQuorum([], () => 0),
     Number.POSITIVE_INFINITY,

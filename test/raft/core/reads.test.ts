@@ -10,7 +10,7 @@ const test = suite("raft reads");
 const three = { voters: [1, 2, 3] };
 
 for (const voters of [[1], [1, 2, 3]]) {
-  test(`bug 45: a new leader of ${voters.length} answers when an entry of its term is committed`, () => {
+  test(`bug 45: a new leader of ${voters.length} serves reads only after committing an entry in its term`, () => {
     const cluster = new Cluster({ voters });
     const { node, reads } = cluster.of(1);
     node.campaign();
@@ -29,7 +29,7 @@ for (const voters of [[1], [1, 2, 3]]) {
   });
 }
 
-test("bug 45: a change of membership left by an earlier leader allows no reads older than the entries after it", () => {
+test("bug 45: committing a previous leader's membership change doesn't allow stale reads", () => {
   const storage = MemoryStorage.of({ voters: [1] });
   const change = encodeConfChange({ type: "ConfChangeUpdateNode", nodeId: 1 });
   storage.append([
@@ -46,7 +46,7 @@ test("bug 45: a change of membership left by an earlier leader allows no reads o
   assert.equal(reads, [{ index: 3, text: "early" }]);
 });
 
-test("a leader that has been replaced answers no read", () => {
+test("a deposed leader serves no reads", () => {
   const cluster = new Cluster(three);
   cluster.elect(1);
   cluster.cut(1);
@@ -60,7 +60,7 @@ test("a leader that has been replaced answers no read", () => {
   assert.equal(cluster.of(1).reads, []);
 });
 
-test("an answer to heartbeats from before a read does not confirm it", () => {
+test("responses to earlier heartbeats don't confirm a read", () => {
   const cluster = new Cluster(three);
   cluster.elect(1);
   const { node, reads } = cluster.of(1);
@@ -78,7 +78,7 @@ test("an answer to heartbeats from before a read does not confirm it", () => {
   );
 });
 
-test("reads that come together share one round of heartbeats", () => {
+test("concurrent reads share one round of heartbeats", () => {
   const cluster = new Cluster(three);
   cluster.elect(1);
   for (const text of ["a", "b", "c"]) cluster.of(1).node.readIndex(bytes(text));
@@ -91,7 +91,7 @@ test("reads that come together share one round of heartbeats", () => {
   );
 });
 
-test("a follower's read is answered through its leader, and dropped without one", () => {
+test("a follower forwards reads to the leader, and drops them if there isn't one", () => {
   const cluster = new Cluster(three);
   cluster.of(2).node.readIndex(bytes("nobody leads"));
   cluster.elect(1);

@@ -1,4 +1,4 @@
-/** Logs and commits: rules of the paper, by section, and what others got wrong. */
+/** Log replication and commit rules. Titles cite sections of the Raft paper and dissertation, or bug numbers from known-bugs.ts. */
 
 import * as assert from "uvu/assert";
 import { isKronError } from "../../../src/primitives/errors.ts";
@@ -16,7 +16,7 @@ const termsOf = (storage: MemoryStorage): number[] =>
   Array.from({ length: storage.lastIndex() }, (_, position) => storage.term(position + 1));
 
 for (const voters of [[1], [1, 2], [1, 2, 3], [1, 2, 3, 4, 5]]) {
-  test(`5.3: entries that a leader of ${voters.length} commits are applied by all, in order`, () => {
+  test(`5.3: all ${voters.length} nodes apply committed entries in order`, () => {
     const cluster = new Cluster({ voters });
     cluster.elect(1);
     for (const text of ["a", "b", "c"]) cluster.of(1).node.propose(bytes(text));
@@ -25,7 +25,7 @@ for (const voters of [[1], [1, 2], [1, 2, 3], [1, 2, 3, 4, 5]]) {
   });
 }
 
-test("bug 1: figure 8: an entry of an earlier term is committed with one of the leader's own, never by itself", () => {
+test("bug 1: figure 8: commits an earlier term's entry only along with one from the current term", () => {
   const voters = [1, 2, 3, 4, 5];
   const cluster = new Cluster({}, { maxSizePerMsg: 0 });
   for (const [position, terms] of [[1, 2], [1, 2], [1], [1], [1, 3]].entries()) {
@@ -45,7 +45,7 @@ test("bug 1: figure 8: an entry of an earlier term is committed with one of the 
   assert.equal([...new Set(commits)], [0, 3]);
 });
 
-test("bug 18: a node alone commits when its own disk has the entry", () => {
+test("bug 18: a single node commits only after persisting the entry", () => {
   const cluster = new Cluster({ voters: [1] });
   cluster.elect(1);
   const { node } = cluster.of(1);
@@ -57,7 +57,7 @@ test("bug 18: a node alone commits when its own disk has the entry", () => {
   assert.equal(texts(workOf(node.ready()).committedEntries), ["a"]);
 });
 
-test("bug 19: a follower confirms entries in the Ready that has them written", () => {
+test("bug 19: a follower acknowledges entries in the same Ready that persists them", () => {
   const { node } = new Cluster(three).of(1);
   node.step({ type: "MsgApp", from: 2, to: 1, term: 1, entries: [entry(1, 1)], commit: 1 });
   const ready = workOf(node.ready());
@@ -66,10 +66,10 @@ test("bug 19: a follower confirms entries in the Ready that has them written", (
     ready.messages.map(({ type, index }) => [type, index]),
     [["MsgAppResp", 1]],
   );
-  assert.is(ready.hardState?.commit, 0, "bug 20: no more than what is on the disk already");
+  assert.is(ready.hardState?.commit, 0, "bug 20: the commit index doesn't run ahead of the disk");
 });
 
-test("bug 19: a follower whose disk has lost confirmed entries stops, and gives the reason", () => {
+test("bug 19: a follower throws if its disk has lost acknowledged entries", () => {
   const { node } = new Cluster(three).of(1);
   const heartbeat = { type: "MsgHeartbeat", from: 2, to: 1, term: 1, commit: 5 } as const;
   assert.throws(
@@ -78,13 +78,13 @@ test("bug 19: a follower whose disk has lost confirmed entries stops, and gives 
   );
 });
 
-test("bug 20: a start is refused if committed entries are missing", () => {
+test("bug 20: refuses to start if committed entries are missing", () => {
   const storage = storageWith([1], [1, 1]);
   storage.setHardState({ term: 1, vote: 0, commit: 3 });
   assert.throws(() => new Cluster({}).start(1, storage), /Entry 3 is committed, but this node's log ends at entry 2/);
 });
 
-test("a restart continues after the applied entries, and is refused if entries in between are missing", () => {
+test("resumes after the applied index on restart, and throws if later entries were compacted", () => {
   const cluster = new Cluster({ voters: [1] });
   cluster.elect(1);
   cluster.of(1).node.propose(["a", "b", "c"].map(bytes));
@@ -102,8 +102,8 @@ test("a restart continues after the applied entries, and is refused if entries i
   assert.throws(() => texted(2), /compacted before they were applied/);
 });
 
-test("a term known from entries alone is stored before it is answered in", () => {
-  // A crash has kept an entry of term 4, and lost the hard state that was written with it.
+test("persists a term recovered from the log before responding in it", () => {
+  // A crash preserved an entry from term 4 but lost the hard state written with it.
   const start = (): RawNode => new Cluster({}).start(1, storageWith([1, 2, 3], [1, 4], 1)).node;
   const node = start();
   assert.is(node.status().term, 4);
@@ -118,26 +118,26 @@ test("a term known from entries alone is stored before it is answered in", () =>
   assert.equal([other.hasReady(), other.ready().hardState], [true, { term: 4, vote: 0, commit: 0 }]);
 });
 
-test("bug 29: an old message removes no later entries", () => {
+test("bug 29: a stale append doesn't truncate later entries", () => {
   const cluster = new Cluster({});
   const { node, storage } = cluster.start(1, storageWith([1, 2, 3], [1, 1, 1, 1]));
   node.step({ type: "MsgApp", from: 2, to: 1, term: 1, index: 1, logTerm: 1, entries: [entry(2, 1)] });
   cluster.settle();
   assert.equal(termsOf(storage), [1, 1, 1, 1]);
-  assert.is(cluster.queue[0]?.index, 2, "it promises what the message was about, and no more");
+  assert.is(cluster.queue[0]?.index, 2, "acknowledges only the entries in the message");
   node.step({ type: "MsgApp", from: 2, to: 1, term: 2, index: 1, logTerm: 1, entries: [entry(2, 1), entry(3, 2)] });
   cluster.settle();
-  assert.equal(termsOf(storage), [1, 1, 2], "5.3: a conflicting entry goes, with all that follow it");
+  assert.equal(termsOf(storage), [1, 1, 2], "5.3: a conflict removes that entry and all later ones");
 });
 
-test("bug 30: a follower commits no further than the entries it knows to be the leader's", () => {
+test("bug 30: a follower commits only entries known to match the leader's", () => {
   const cluster = new Cluster({});
   const { node } = cluster.start(1, storageWith([1, 2, 3], [1, 1, 1]));
   node.step({ type: "MsgApp", from: 2, to: 1, term: 2, index: 1, logTerm: 1, commit: 3 });
   assert.is(node.status().commit, 1);
 });
 
-test("bug 31: entries before the compacted ones count as equal", () => {
+test("bug 31: treats compacted entries as matching", () => {
   const cluster = new Cluster({});
   const { node, storage } = cluster.start(1, storageWith([1, 2, 3], [1, 1, 2, 2]));
   node.step({ type: "MsgApp", from: 2, to: 1, term: 2, index: 4, logTerm: 2, commit: 3 });
@@ -154,7 +154,7 @@ test("bug 31: entries before the compacted ones count as equal", () => {
   assert.is(storage.lastIndex(), 4);
 });
 
-test("bug 32: one refusal skips a whole term, on both sides", () => {
+test("bug 32: one rejection skips whole terms in both logs", () => {
   const cluster = new Cluster({});
   const long = (term: number, count: number): number[] => Array.from({ length: count }, () => term);
   cluster.start(1, storageWith([1, 2], [1, 1, ...long(4, 50)], 5));
@@ -173,7 +173,7 @@ test("bug 32: one refusal skips a whole term, on both sides", () => {
   assert.is(refusals, 1);
 });
 
-test("bug 32: logs that differ in sixty terms come together", () => {
+test("bug 32: logs that diverge over 60 terms converge", () => {
   const cluster = new Cluster({});
   const odd = Array.from({ length: 60 }, (_, position) => 2 * position + 1);
   cluster.start(1, storageWith([1, 2], [...odd, 121], 200));
@@ -182,7 +182,7 @@ test("bug 32: logs that differ in sixty terms come together", () => {
   assert.equal(termsOf(cluster.of(2).storage), [...odd, 121, 201]);
 });
 
-test("bug 33: an old refusal has no effect", () => {
+test("bug 33: ignores a stale rejection", () => {
   const cluster = new Cluster(three);
   cluster.elect(1);
   const { node } = cluster.of(1);
@@ -193,7 +193,7 @@ test("bug 33: an old refusal has no effect", () => {
   assert.equal(node.status().progress.get(2), before);
 });
 
-test("bug 34: a heartbeat commits no more than the follower is known to have", () => {
+test("bug 34: a heartbeat doesn't commit past the follower's match index", () => {
   const cluster = new Cluster(three);
   cluster.cut(3);
   cluster.elect(1);
@@ -210,7 +210,7 @@ test("bug 34: a heartbeat commits no more than the follower is known to have", (
   );
 });
 
-test("bug 36: no changes are accepted during a transfer of the lead, which ends if the target does not respond", () => {
+test("bug 36: drops proposals during a leadership transfer, which times out if the target is unresponsive", () => {
   const cluster = new Cluster(three);
   cluster.elect(1);
   cluster.cut(3);
@@ -227,7 +227,7 @@ test("bug 36: no changes are accepted during a transfer of the lead, which ends 
   assert.equal(texts(cluster.of(2).applied), ["b"]);
 });
 
-test("3.10: a target that is behind gets the missing entries first, and then leads", () => {
+test("3.10: catches up a lagging transfer target before it becomes leader", () => {
   const cluster = new Cluster(three);
   cluster.cut(3);
   cluster.elect(1);
@@ -240,7 +240,7 @@ test("3.10: a target that is behind gets the missing entries first, and then lea
   assert.equal(texts(cluster.of(3).applied), ["a"]);
 });
 
-test("a follower takes no proposals", () => {
+test("a follower rejects proposals", () => {
   const cluster = new Cluster(three);
   cluster.elect(1);
   assert.throws(
@@ -249,7 +249,7 @@ test("a follower takes no proposals", () => {
   );
 });
 
-test("step() refuses what never travels", () => {
+test("step() rejects local message types", () => {
   const { node } = new Cluster(three).of(1);
   assert.throws(() => node.step({ type: "MsgHup", from: 2, to: 1 }), /local-only message/);
 });

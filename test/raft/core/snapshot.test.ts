@@ -1,4 +1,4 @@
-/** Snapshots: rules of the paper, by section, and what others got wrong. */
+/** Snapshot rules. Titles cite sections of the Raft paper, or bug numbers from known-bugs.ts. */
 
 import * as assert from "uvu/assert";
 import type { Entry, Snapshot } from "../../../src/raft/core/entry.ts";
@@ -16,7 +16,7 @@ const snapshotOf = (index: number, term: number, members = voters): Snapshot => 
   metadata: { index, term, confState: { ...NO_MEMBERS, voters: members } },
 });
 
-/** A leader whose follower 3 missed so much that it needs a snapshot. */
+/** Returns a cluster where node 3 is so far behind that it needs a snapshot. */
 function withLaggard(): Cluster {
   const cluster = new Cluster({ voters });
   cluster.elect(1);
@@ -29,7 +29,7 @@ function withLaggard(): Cluster {
   return cluster;
 }
 
-test("7: a follower that needs compacted entries gets the state, then the later entries", () => {
+test("7: a follower that needs compacted entries gets a snapshot, then the later entries", () => {
   const cluster = withLaggard();
   cluster.isLost = () => false;
   cluster.of(1).node.propose(bytes("d"));
@@ -39,7 +39,7 @@ test("7: a follower that needs compacted entries gets the state, then the later 
   assert.is(cluster.of(1).node.status().progress.get(3)?.state, "replicate");
 });
 
-test("a leader sends one snapshot at a time, and tries again after a reported failure", () => {
+test("a leader sends one snapshot at a time and retries after a failure", () => {
   const cluster = withLaggard();
   const sent: string[] = [];
   cluster.isLost = ({ type, to }) => {
@@ -55,7 +55,7 @@ test("a leader sends one snapshot at a time, and tries again after a reported fa
   assert.is(cluster.of(3).node.status().commit, 4);
 });
 
-test("nothing is sent to a silent node, and probing starts again when it is unreachable", () => {
+test("sends no snapshot to an unresponsive node, and probes a node that's reported unreachable", () => {
   const cluster = withLaggard();
   cluster.tick(10);
   cluster.of(1).node.propose(bytes("d"));
@@ -67,7 +67,7 @@ test("nothing is sent to a silent node, and probing starts again when it is unre
   assert.is(cluster.of(1).node.status().progress.get(2)?.state, "replicate");
 });
 
-test("bug 39: a snapshot overtakes no change of membership that is being applied", () => {
+test("bug 39: a snapshot doesn't overtake a membership change that's being applied", () => {
   const cluster = new Cluster({ voters });
   const { node, storage } = cluster.of(1);
   const data = encodeConfChange({ type: "ConfChangeAddNode", nodeId: 4 });
@@ -83,7 +83,7 @@ test("bug 39: a snapshot overtakes no change of membership that is being applied
   assert.equal([node.status().config.voters, node.status().applied, storage.firstIndex()], [[2, 3], 9, 10]);
 });
 
-test("bug 40: an old snapshot leaves the log unchanged", () => {
+test("bug 40: a stale snapshot leaves the log unchanged", () => {
   const cluster = new Cluster({});
   const { node, storage } = cluster.start(1, storageWith(voters, [1, 1, 1, 1]));
   node.step({ type: "MsgApp", from: 2, to: 1, term: 1, index: 4, logTerm: 1, commit: 3 });
@@ -94,16 +94,16 @@ test("bug 40: an old snapshot leaves the log unchanged", () => {
   assert.equal([storage.firstIndex(), storage.lastIndex(), cluster.queue[0]?.index], [1, 4, 3]);
   node.step({ type: "MsgSnap", from: 2, to: 1, term: 1, snapshot: snapshotOf(4, 1) });
   cluster.settle();
-  assert.equal([storage.firstIndex(), node.status().commit], [1, 4], "it only learns that its entries are committed");
+  assert.equal([storage.firstIndex(), node.status().commit], [1, 4], "only the commit index advances");
   storage.createSnapshot(4, cluster.of(1).members);
   storage.compact(4);
   cluster.queue = [];
   node.step({ type: "MsgSnap", from: 2, to: 1, term: 1, snapshot: snapshotOf(2, 1) });
   cluster.settle();
-  assert.equal([node.status().commit, cluster.queue[0]?.index], [4, 4], "whether its entries are still there or not");
+  assert.equal([node.status().commit, cluster.queue[0]?.index], [4, 4], "also after compaction");
 });
 
-test("bug 41: another entry at the place of the snapshot goes, with all others", () => {
+test("bug 41: discards the log if its entry at the snapshot's index conflicts", () => {
   const cluster = new Cluster({});
   const { node, storage } = cluster.start(1, storageWith(voters, [1, 1, 1, 1], 1));
   node.step({ type: "MsgSnap", from: 2, to: 1, term: 2, snapshot: snapshotOf(3, 2) });
@@ -114,7 +114,7 @@ test("bug 41: another entry at the place of the snapshot goes, with all others",
   assert.equal(texts(cluster.of(1).applied), ["4"], "bug 43: the entry after the snapshot is the first to be applied");
 });
 
-test("bug 44: a snapshot comes alone, and of two the later one stays", () => {
+test("bug 44: ignores entries while a snapshot is pending, and keeps the later of two snapshots", () => {
   const cluster = new Cluster({ voters });
   const { node, storage } = cluster.of(1);
   node.step({ type: "MsgSnap", from: 2, to: 1, term: 1, snapshot: snapshotOf(5, 1) });
@@ -124,18 +124,18 @@ test("bug 44: a snapshot comes alone, and of two the later one stays", () => {
   assert.equal(
     ready.messages.map(({ index }) => index),
     [5],
-    "what came with it was not taken, nor confirmed",
+    "the entries were neither accepted nor acknowledged",
   );
   node.step({ type: "MsgSnap", from: 2, to: 1, term: 1, snapshot: snapshotOf(8, 1) });
   storage.applySnapshot(snapshotOf(5, 1));
   for (const message of ready.own) node.step(message);
   node.campaign();
-  assert.is(node.status().state, "follower", "not while the second one is on its way");
+  assert.is(node.status().state, "follower", "doesn't campaign while the second snapshot is pending");
   cluster.settle();
   assert.equal([storage.lastIndex(), node.status().applied, node.status().commit], [8, 8, 8]);
 });
 
-test("a crash may keep the hard state and lose the snapshot that was written with it", () => {
+test("the hard state doesn't commit a snapshot that a crash could still lose", () => {
   const { node } = new Cluster({ voters }).of(1);
   node.step({ type: "MsgSnap", from: 2, to: 1, term: 3, snapshot: snapshotOf(5, 1) });
   assert.equal(node.ready().hardState, { term: 3, vote: 0, commit: 0 });

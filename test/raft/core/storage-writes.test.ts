@@ -1,4 +1,4 @@
-/** Storage and state machine at their own pace. */
+/** Tests asynchronous appends and applies. */
 
 import * as assert from "uvu/assert";
 import type { Entry } from "../../../src/raft/core/entry.ts";
@@ -20,7 +20,7 @@ const only = (messages: readonly Message[], to: number): Message => {
   return found;
 };
 
-test("a group of one commits with the confirmation of its disk, and applies with its own", () => {
+test("a single node commits after the append is acknowledged, and advances after the apply is", () => {
   const cluster = new Cluster({ voters: [1] });
   const { node, storage } = cluster.of(1);
   const append = (): Message => {
@@ -43,7 +43,7 @@ test("a group of one commits with the confirmation of its disk, and applies with
   assert.is(node.status().applied, 1);
 });
 
-test("bug 28: a confirmation of replaced entries does not count for the new ones", () => {
+test("bug 28: an acknowledgment of overwritten entries doesn't count for their replacements", () => {
   const cluster = new Cluster({ voters: [1, 2, 3] });
   const { node, storage } = cluster.of(1);
   const write = (term: number, from: number, entries: readonly Entry[], commit = 0): Message => {
@@ -54,18 +54,18 @@ test("bug 28: a confirmation of replaced entries does not count for the new ones
   const second = write(2, 3, [entry(1, 2), entry(2, 2)], 2);
   storage.append(first.entries);
   for (const response of first.responses) if (response.to === 1) node.step(response);
-  assert.is(node.hasReady(), false, "entries 1 and 2 of term 2 are not on the disk, so none is applied");
-  // Again by the leader of term 1's entries: the same index and, in another term, the same answer.
+  assert.is(node.hasReady(), false, "the term 2 entries aren't on disk yet, so nothing is applied");
+  // Now acknowledge the second write, which has the same indexes in a later term.
   storage.append(second.entries);
   for (const response of second.responses) if (response.to === 1) node.step(response);
   assert.equal(texts(workOf(node.ready()).committedEntries), ["1/2", "2/2"]);
 });
 
-test("bug 28: nor is it when both were written in one term", () => {
+test("bug 28: ignores a stale acknowledgment even when both writes happen in the same term", () => {
   const cluster = new Cluster({ voters: [1, 2, 3] });
   const { node } = cluster.of(1);
   node.step({ type: "MsgApp", from: 2, to: 1, term: 1, entries: [entry(1, 1)] });
-  // The next leader is heard of before the first one's entry is written, and replaces it while that continues.
+  // The new leader appears before the old leader's entry is written, and replaces it mid-write.
   node.step({ type: "MsgHeartbeat", from: 3, to: 1, term: 2 });
   const first = only(node.ready().messages, LOCAL_APPEND_THREAD);
   node.step({ type: "MsgApp", from: 3, to: 1, term: 2, entries: [entry(1, 2)], commit: 1 });
@@ -77,7 +77,7 @@ test("bug 28: nor is it when both were written in one term", () => {
   assert.equal(texts(workOf(node.ready()).committedEntries), ["1/2"]);
 });
 
-test("promises wait for the disk, even without a write", () => {
+test("an append response waits for the disk even when there's nothing new to write", () => {
   const cluster = new Cluster({ voters: [1, 2, 3] });
   const { node } = cluster.of(1);
   node.step({ type: "MsgApp", from: 2, to: 1, term: 1, entries: [entry(1, 1)] });

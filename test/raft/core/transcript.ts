@@ -1,16 +1,16 @@
 /**
- * Whole clusters as text. A transcript is a list of commands, each after `> `, with what each node did below it; lines before
- * the first command say what it shows. The commands are:
+ * Text transcripts of cluster behavior. A transcript starts with a description, followed by commands prefixed with `> `. What each node did
+ * is listed under each command. The commands are:
  *
- *     > cluster voters=1,2,3 learners=4 option=value …   begins anew; nothing is delivered by itself
- *     > lead 1                                           makes a node the leader, without a word about it
- *     > add 4                                            a node with an empty log
- *     > campaign 1 | propose 1 text | read 1 text | transfer 1 2 | forget 1 | tick 1 3 | compact 1 | restart 1
- *     > change 1 +4                                      adds a voter; `-4` removes a node, `~4` makes it a learner
- *     > deliver                                          until nothing is left, or `deliver 2 3`: what is for these, once
- *     > drop 3                                           loses what is on its way to it or from it
- *     > wait 2 3                                         ten ticks, after which they protect no leader
- *     > status 1
+ *   > cluster voters=1,2,3 learners=4 option=value …   Start a new cluster, with manual message delivery
+ *   > lead 1                                           Elect a node without recording the election
+ *   > add 4                                            Start a node with an empty log
+ *   > campaign 1 | propose 1 text | read 1 text | transfer 1 2 | forget 1 | tick 1 3 | compact 1 | restart 1
+ *   > change 1 +4                                      Add a voter (`-4` removes a node, `~4` makes it a learner)
+ *   > deliver                                          Deliver everything (`deliver 2 3`: one round, to these nodes)
+ *   > drop 3                                           Drop the queued messages to and from a node
+ *   > wait 2 3                                         Tick ten times, so that these nodes will grant votes again
+ *   > status 1
  */
 
 import { isKronError } from "../../../src/primitives/errors.ts";
@@ -21,7 +21,7 @@ import { MemoryStorage } from "../memory-storage.ts";
 import type { Work } from "../work.ts";
 import { bytes, Cluster } from "./cluster.ts";
 
-/** `text` with the results of its commands replaced by the current ones. */
+/** Runs the commands in `text` and returns the transcript with their current output. */
 export function replay(text: string): string {
   const lines = text.split("\n");
   const first = lines.findIndex((line) => line.startsWith("> "));

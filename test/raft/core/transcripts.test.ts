@@ -1,6 +1,6 @@
 /**
- * The transcripts of clusters in `test/golden/raft` must match the behaviour of the nodes. After an intended change,
- * `node dist/test/raft/core/transcripts.test.js write` writes them again; check the differences before you commit them.
+ * Checks the transcripts in `test/golden/raft` against the core's behavior. After an intentional change, regenerate them with `node
+ * dist/test/raft/core/transcripts.test.js write` and review the diff before committing.
  */
 
 import { readdirSync, readFileSync, writeFileSync } from "node:fs";
@@ -16,7 +16,7 @@ for (const name of readdirSync(folder)) {
   const path = `${folder}/${name}`;
   const text = readFileSync(path, "utf8");
   if (process.argv[2] === "write") writeFileSync(path, replay(text));
-  test(`${name} matches the behaviour of the nodes`, () => assert.fixture(replay(text), text));
+  test(`reproduces ${name}`, () => assert.fixture(replay(text), text));
 }
 
 test.run();

@@ -1,6 +1,6 @@
 /**
- * Our core beside one by others: the same elections, proposals, cuts, restarts and transfers, and at each point of rest the
- * same terms, votes, leaders and logs. `KRON_SEED=n` repeats one history, `KRON_ROUNDS=n` asks for more.
+ * Runs our core and a reference implementation through the same elections, proposals, partitions, restarts, and transfers. After each step,
+ * both must have the same terms, votes, leaders, and logs. `KRON_SEED=n` replays one history, and `KRON_ROUNDS=n` sets how many to run.
  */
 
 import * as assert from "uvu/assert";
@@ -14,12 +14,12 @@ import { loadOtherCore, type OtherCore } from "./other-core.ts";
 
 const test = suite("differential");
 const core = loadOtherCore();
-const title = "histories end as they do with a core by others";
+const title = "matches the reference implementation on random histories";
 const rounds = process.env.KRON_SEED === undefined ? Number(process.env.KRON_ROUNDS ?? roundsOf(250)) : 1;
 const stepsMax = 40;
 const otherStates = ["follower", "candidate", "leader", "preCandidate"] as const;
 
-if (core === undefined) test.skip(title, "its package cannot be fetched");
+if (core === undefined) test.skip(title, "couldn't download the reference implementation");
 else {
   test(title, () => {
     const first = seedFromEnvironment();
@@ -29,7 +29,7 @@ else {
 
 test.run();
 
-/** One group of nodes in both cores. */
+/** The same cluster, running on both implementations. */
 class Twins {
   readonly #seeded: Seeded;
   readonly #ids: readonly number[];
@@ -97,7 +97,7 @@ class Twins {
         this.#theirs.restart(id);
         break;
       case "transfer":
-        // Asked of a follower, theirs loses the request when its term is an old one.
+        // On a follower with a stale term, the reference implementation loses the request.
         if (ours.status().state !== "leader") break;
         ours.transferLeader(to);
         theirs.transferLeader(String(to));
@@ -106,7 +106,7 @@ class Twins {
 
   #propose(id: number): void {
     const { node } = this.#ours.of(id);
-    // Asked of a follower, theirs forwards the proposal, and ours refuses it.
+    // On a follower, the reference implementation forwards a proposal, while ours rejects it.
     if (node.status().state !== "leader") return;
     const text = `e${this.#told.length}`;
     try {
@@ -132,10 +132,11 @@ class Twins {
     const theirs = this.#ids.map((id) => this.#theirView(id)).join("\n");
     if (ours !== theirs) assert.is(ours, theirs, this.#story());
     for (const id of this.#ids) {
-      // Ours also learns from requests for votes what is committed, which the version that theirs was made from does not.
+      // Ours also learns the commit index from vote requests. The etcd version that the reference was ported from doesn't.
       const { committed } = this.#theirs.of(id).node.raft.raftLog;
       const { commit } = this.#ours.of(id).node.status();
-      if (commit < committed) assert.unreachable(`Node ${id} knows of ${commit}, not ${committed}; ${this.#story()}`);
+      if (commit < committed)
+        assert.unreachable(`Node ${id} has commit index ${commit}, expected at least ${committed}; ${this.#story()}`);
     }
   }
 

@@ -1,4 +1,4 @@
-/** A few nodes of the other core, driven as `Cluster` drives ours: same order of work, same order of messages. */
+/** Drives the reference implementation the way `Cluster` drives ours, with the same order of work and messages. */
 
 import type { OtherCore, OtherMessage, OtherNode, OtherStorage } from "./other-core.ts";
 
@@ -7,10 +7,10 @@ interface Member {
   readonly node: OtherNode;
 }
 
-/** Longest exchange before it is taken for one without an end. */
+/** After this many delivery rounds, we assume that the exchange will never end. */
 const roundsMax = 10_000;
 
-/** Nodes and the messages between them. */
+/** A set of nodes and the messages in flight between them. */
 export class OtherCluster {
   readonly #core: OtherCore;
   readonly #hasPreVote: boolean;
@@ -35,16 +35,16 @@ export class OtherCluster {
     return member;
   }
 
-  /** Starts a node again over what it has stored. */
+  /** Restarts a node from its storage. */
   restart(id: number): void {
     this.#start(String(id), this.of(id).storage);
   }
 
-  /** Delivers messages, and those they cause, until there are none. */
+  /** Delivers messages until the queue is empty. */
   run(): void {
     this.#settle();
     for (let round = 0; this.#queue.length > 0; round += 1) {
-      if (round === roundsMax) throw new Error("The other core's messages have no end");
+      if (round === roundsMax) throw new Error("The reference implementation never stopped sending messages");
       const messages = this.#queue;
       this.#queue = [];
       for (const message of messages) {

@@ -1,7 +1,7 @@
 /**
- * The core of `@coaty/consensus.raft` (Apache-2.0), a port of etcd-io/raft by others, to compare ours with. It is fetched when
- * the tests run and is no dependency: the package brings a database and a messaging framework along, of which its core needs
- * nothing but two names.
+ * Loads the reference implementation: the core of `@coaty/consensus.raft` (Apache-2.0), a third-party port of etcd-io/raft. We download it
+ * at test time instead of depending on it, because the package pulls in a database and a messaging framework. Its core only needs two
+ * stubs.
  */
 
 import { execFileSync } from "node:child_process";
@@ -12,20 +12,20 @@ import { dirname, join } from "node:path";
 
 const packageName = "@coaty/consensus.raft@1.0.0";
 
-/** As much of an entry as is compared. */
+/** The fields of an entry that we compare. */
 export interface OtherEntry {
   readonly term: number;
   readonly index: number;
   readonly data: string | null;
 }
 
-/** A message of theirs; only where it goes matters to us. */
+/** A message. We only need its routing fields. */
 export interface OtherMessage {
   readonly from: string;
   readonly to: string;
 }
 
-/** Their storage. */
+/** The reference implementation's storage. */
 export interface OtherStorage {
   ents: readonly OtherEntry[];
   readonly snapshot: { metadata: { confState: { voters: readonly string[] } } };
@@ -44,7 +44,7 @@ interface OtherReady {
   readonly committedEntries: readonly OtherEntry[];
 }
 
-/** Their node, as far as it is driven. */
+/** The parts of a node that we use. */
 export interface OtherNode {
   readonly raft: {
     readonly term: number;
@@ -63,14 +63,14 @@ export interface OtherNode {
   advance(ready: OtherReady): void;
 }
 
-/** What their core exports and we use. */
+/** The exports that we use. */
 export interface OtherCore {
   readonly RawNode: { NewRawNode(config: object): OtherNode };
   readonly RaftConfig: new (fields: object) => object;
   readonly MemoryStorage: { NewMemoryStorage(): OtherStorage };
 }
 
-/** Fetches the package and loads its core; undefined when it cannot be had. */
+/** Downloads the package and loads its core. Returns undefined if the download fails. */
 export function loadOtherCore(): OtherCore | undefined {
   const folder = mkdtempSync(join(tmpdir(), "kron-other-core-"));
   try {

@@ -1,4 +1,4 @@
-/** A node that comes back and lacks much: what the others do for it must not keep them from anything else. */
+/** Catching up a lagging node must not monopolize the rest of the cluster. */
 
 import { ok } from "uvu/assert";
 import { entryBytes } from "../../../src/raft/core/entry.ts";
@@ -9,7 +9,7 @@ import { ClusterRig } from "./rig.ts";
 const test = suite("catching up");
 const mebi = 1024 * 1024;
 
-test("a leader sends a follower that lacks much a little at a time", async () => {
+test("a leader limits the bytes in flight to a lagging follower", async () => {
   const rig = await ClusterRig.of(3);
   rig.isolate(3);
   const missed = [];
@@ -36,7 +36,7 @@ test("a leader sends a follower that lacks much a little at a time", async () =>
   };
   rig.isolate(3, false);
   await rig.agree(...missed);
-  ok(most > mebi / 8 && most <= mebi, `${most} bytes were on their way at a time`);
+  ok(most > mebi / 8 && most <= mebi, `${most} bytes were in flight at once`);
 });
 
 test.run();

@@ -1,6 +1,6 @@
 /**
- * Nodes that crash and lose what was not synced, links that fail, a leader that changes: what one node has committed stays
- * so on all of them, and in the end all hold the same, with everything that was acknowledged.
+ * Randomly crashes nodes (losing unsynced writes), cuts links, and transfers leadership. Committed entries must never change, and all nodes
+ * must converge on a log that has every acknowledged entry.
  */
 
 import { ok } from "uvu/assert";
@@ -23,7 +23,7 @@ async function disturb(rig: ClusterRig, seeded: Seeded): Promise<void> {
       rig.isolate(node.id, seeded.chance(0.5));
       break;
     case 2:
-      // One way only, which is how half-broken networks behave.
+      // Cut one direction only, like a partly broken network.
       rig.cuts.add(`${node.id}>${seeded.int(1, rig.nodes.length)}`);
       break;
     case 3:
@@ -34,7 +34,7 @@ async function disturb(rig: ClusterRig, seeded: Seeded): Promise<void> {
   }
 }
 
-test("committed entries are never lost or changed, with any crashes", async () => {
+test("never loses or changes committed entries under random faults", async () => {
   for (let seed = 1; seed <= seeds; seed += 1) {
     const seeded = new Seeded(seed);
     const rig = await ClusterRig.of(seed % 2 === 0 ? 5 : 3);

@@ -1,13 +1,13 @@
-/** Nodes whose clocks are off do not lead. */
+/** A node with a skewed clock must not act as leader. */
 
 import { equal, is, ok } from "uvu/assert";
 import { Seeded } from "../../support/seeded.ts";
 import { suite } from "../../support/suite.ts";
 import { ClusterRig } from "./rig.ts";
 
-const test = suite("clocks of a cluster");
+const test = suite("cluster clock skew");
 
-test("a leader whose clock jumps hands over within some heartbeats, and all timers continue", async () => {
+test("a leader whose clock jumps transfers leadership within a second", async () => {
   for (const offMs of [60_000, -60_000]) {
     const rig = await ClusterRig.of(3);
     const before = rig.propose(5);
@@ -19,7 +19,7 @@ test("a leader whose clock jumps hands over within some heartbeats, and all time
   }
 });
 
-test("a node with a wrong clock never gets the lead by transfer, though it may be elected", async () => {
+test("a node with a skewed clock never acts as leader, even if a transfer elects it", async () => {
   const rig = await ClusterRig.of(3);
   const wrong = rig.node(3);
   wrong.clock.offMs = 3_600_000;
@@ -28,18 +28,18 @@ test("a node with a wrong clock never gets the lead by transfer, though it may b
   is(rig.leader.log.node.heir, 2);
   const { term } = rig.leader.log.node.status();
   rig.leader.log.node.transferLeader(3);
-  await rig.until(() => wrong.log.node.status().term > term, "it is elected", 1_000);
-  await rig.until(() => rig.hasLeader, "one of the others leads", 5_000);
+  await rig.until(() => wrong.log.node.status().term > term, "node 3 starts a new term", 1_000);
+  await rig.until(() => rig.hasLeader, "another node leads", 5_000);
   await rig.agree(...rig.propose(3));
   equal(wrong.roles.includes("leads"), false);
 
   wrong.clock.offMs = 0;
   await rig.run(1_000);
   rig.leader.log.node.transferLeader(3);
-  await rig.until(() => rig.hasLeader && rig.leader.id === 3, "it may lead once its clock is right", 2_000);
+  await rig.until(() => rig.hasLeader && rig.leader.id === 3, "node 3 leads once its clock is fixed", 2_000);
 });
 
-test("the last voter leads, even with a wrong clock", async () => {
+test("the only remaining voter leads even with a skewed clock", async () => {
   const rig = await ClusterRig.of(3);
   rig.node(3).clock.offMs = 60_000;
   await rig.run(1_000);
@@ -49,7 +49,7 @@ test("the last voter leads, even with a wrong clock", async () => {
     await rig.run(4_000);
     rig.node(id).kill();
   }
-  await rig.until(() => rig.hasLeader && rig.leader.id === 3, "it leads", 10_000);
+  await rig.until(() => rig.hasLeader && rig.leader.id === 3, "node 3 leads", 10_000);
 });
 
 /** Cuts the power, then boots one node for each entry of `offsetsMs`, with its clock off by that much. The others stay down. */

@@ -1,4 +1,4 @@
-/** When a leader says that something is committed, and has no entries to say it with. */
+/** Tests how a leader batches commit index updates when it has no entries to send them with. */
 
 import { equal, is, ok } from "uvu/assert";
 import { type Message, messageOf } from "../../../src/raft/core/message.ts";
@@ -6,14 +6,14 @@ import { CommitIndexBatcher, commitIndexDelayMs } from "../../../src/raft/log/co
 import { VirtualClock } from "../../../src/testing.ts";
 import { suite } from "../../support/suite.ts";
 
-const test = suite("commit news");
+const test = suite("commit index batcher");
 const entries = [{ term: 1, index: 8, type: "EntryNormal", data: new Uint8Array(1) }] as const;
 
 function append(to: number, commit: number, isEmpty = true): Message {
   return messageOf({ type: "MsgApp", from: 1, to, term: 1, commit, entries: isEmpty ? [] : entries });
 }
 
-test("news alone leave a moment later, the latest of them for each node", async () => {
+test("delays empty appends and sends only the latest to each node", async () => {
   const clock = new VirtualClock();
   const sent: [to: number, commit: number][] = [];
   const batcher = new CommitIndexBatcher(clock, (messages) =>
@@ -30,7 +30,7 @@ test("news alone leave a moment later, the latest of them for each node", async 
   is(sent.length, 2);
 });
 
-test("commit news go with the next entries, and delay no others", async () => {
+test("drops a deferred update when entries follow, and never delays other messages", async () => {
   const clock = new VirtualClock();
   const sent: Message[] = [];
   const batcher = new CommitIndexBatcher(clock, (messages) => sent.push(...messages));

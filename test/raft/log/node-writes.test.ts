@@ -1,4 +1,4 @@
-/** What a node writes to its journal, and when. */
+/** Tests which events cause a node to write to its journal. */
 
 import { equal } from "uvu/assert";
 import type { ReplicaEntry, ReplicaJournal, ReplicaState } from "../../../src/ports.ts";
@@ -10,7 +10,7 @@ import { suite } from "../../support/suite.ts";
 
 const test = suite("node writes");
 
-test("bug 27: a node writes new terms, votes and entries, and no commit index alone", () => {
+test("bug 27: writes for a new term or entry, but not for the commit index alone", () => {
   const writes: [state: ReplicaState, entries: readonly ReplicaEntry[]][] = [];
   const journal: ReplicaJournal = {
     state: { term: 0, vote: 0, commit: 0 },

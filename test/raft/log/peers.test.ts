@@ -1,4 +1,4 @@
-/** What a node notices of the others, with clocks that are moved by hand. */
+/** Tests peer liveness and clock offset tracking, using manually advanced clocks. */
 
 import * as assert from "uvu/assert";
 import type { Clock } from "../../../src/ports.ts";
@@ -8,16 +8,16 @@ import { suite } from "../../support/suite.ts";
 
 const test = suite("peers");
 
-/** Real time is one for all; each clock shows it with an error of its own. */
+/** The true time. Each test clock adds its own offset. */
 let realMs = 0;
 function clockOff(byMs: number): Clock {
   const wakeAfter = (): never => {
-    throw new Error("Nothing waits here");
+    throw new Error("Unexpected call to wakeAfter()");
   };
   return { nowMs: () => 1_700_000_000_000 + realMs + byMs, monotonicMs: () => realMs, wakeAfter };
 }
 
-/** One heartbeat from `leader` to node 2 and back. */
+/** Simulates a heartbeat round trip between `leader` and node 2. */
 function beat(leader: Peers, follower: Peers, round: number, wayMs: number, backMs: number): void {
   const beats = leader.leaving([messageOf({ type: "MsgHeartbeat", term: 5, from: 1, to: 2, index: round })]);
   realMs += wayMs;
@@ -29,7 +29,7 @@ function beat(leader: Peers, follower: Peers, round: number, wayMs: number, back
   leader.heard(answers);
 }
 
-test("clockOf() is right within its error, however uneven the way was", () => {
+test("clockOf() is accurate within its error bound, even with asymmetric latency", () => {
   for (const [wayMs, backMs] of [
     [0, 0],
     [1, 1],
@@ -44,7 +44,7 @@ test("clockOf() is right within its error, however uneven the way was", () => {
   }
 });
 
-test("clockOf() keeps the best measurement for a while, and believes a worse one when the clock has stepped", () => {
+test("clockOf() prefers the most precise sample until it expires or the clock steps", () => {
   const leader = new Peers(clockOff(0));
   beat(leader, new Peers(clockOff(100)), 1, 0, 0);
   beat(leader, new Peers(clockOff(100)), 2, 50, 0);
@@ -56,7 +56,7 @@ test("clockOf() keeps the best measurement for a while, and believes a worse one
   assert.is(leader.clockOf(2)?.offsetMs, 9_000);
 });
 
-test("answers of another term, or to an unknown round, are not used to measure a clock", () => {
+test("ignores clock samples from another term or an unknown round", () => {
   const leader = new Peers(clockOff(0));
   leader.leaving([messageOf({ type: "MsgHeartbeat", term: 5, to: 2, index: 1 })]);
   leader.heard([messageOf({ type: "MsgHeartbeatResp", term: 4, from: 2, index: 1, rejectHint: 1 })]);
@@ -64,7 +64,7 @@ test("answers of another term, or to an unknown round, are not used to measure a
   assert.is(leader.clockOf(2), undefined);
 });
 
-test("clocksOff() uses the median clock, or the earlier of two", () => {
+test("clocksOff() compares against the median clock, or the earlier of two", () => {
   const far = clockOffMsMax + 2;
   const off = (...offsets: readonly number[]): readonly number[] | undefined => {
     const found = clocksOff(new Map(offsets.map((offsetMs, id) => [id, { offsetMs, errorMs: 1 }])), -10 * far);
@@ -81,7 +81,7 @@ test("clocksOff() uses the median clock, or the earlier of two", () => {
   assert.equal(off(0, 9 * far, -far, 1, 2), [1, 2]);
 });
 
-test("isHeard() is true up to the limit", () => {
+test("isHeard() is true until the timeout passes", () => {
   const node = new Peers(clockOff(0));
   assert.not.ok(node.isHeard(2, 1_000));
   node.heard([messageOf({ type: "MsgApp", from: 2 })]);
@@ -91,7 +91,7 @@ test("isHeard() is true up to the limit", () => {
   assert.not.ok(node.isHeard(2, 1_000));
 });
 
-test("hasAnswered() ignores answers to earlier heartbeats", () => {
+test("hasAnswered() ignores responses to earlier heartbeats", () => {
   const leader = new Peers(clockOff(0));
   const sinceMs = realMs + 1;
   beat(leader, new Peers(clockOff(0)), 1, 2, 2);

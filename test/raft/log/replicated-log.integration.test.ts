@@ -1,4 +1,4 @@
-/** The log of a cluster, as the engine sees it. */
+/** Tests the replicated log from the engine's point of view. */
 
 import { throws } from "node:assert/strict";
 import { equal, is, ok } from "uvu/assert";
@@ -9,7 +9,7 @@ import { ClusterRig } from "./rig.ts";
 
 const test = suite("replicated log");
 
-test("a founder alone leads at once, commits by its own disk, and hands back the very entries", async () => {
+test("a single node leads immediately and commits the same objects that were proposed", async () => {
   const rig = new ClusterRig();
   const node = rig.add();
   await node.start();
@@ -22,21 +22,21 @@ test("a founder alone leads at once, commits by its own disk, and hands back the
   equal([node.log.pendingCount, node.log.pendingBytes], [0, 0]);
 });
 
-test("entries reach all nodes in one order, and only the leader takes them", async () => {
+test("replicates entries in order, and rejects proposals on a follower", async () => {
   const rig = await ClusterRig.of(3);
   const entries = rig.propose(50);
   await rig.agree(...entries);
   throws(() => rig.propose(1, rig.node(2)), { code: "KRON_NOT_LEADER", details: { leaderId: 1, leaderHttp: "" } });
 });
 
-test("a committed entry that cannot be read is damage, and not a bad message", async () => {
+test("reports an undecodable committed entry as journal corruption", async () => {
   const node = new ClusterRig().add();
   await node.start();
   const entry = { index: 1, term: 1, type: "EntryNormal", data: Uint8Array.of(0xc1) } as const;
   throws(() => node.log.committed([entry]), { code: "KRON_JOURNAL_CORRUPT" });
 });
 
-test("another node leads within two election timeouts, and continues after the last committed entry", async () => {
+test("fails over within two election timeouts without losing committed entries", async () => {
   const rig = await ClusterRig.of(3);
   const before = rig.propose(10);
   await rig.agree(...before);
@@ -47,7 +47,7 @@ test("another node leads within two election timeouts, and continues after the l
   await rig.agree(...before, ...after);
 });
 
-test("with the edge profile another node leads within 5 s, whenever the leader falls silent", async () => {
+test("fails over within 5 s on the edge profile, whenever the leader dies", async () => {
   const rig = await ClusterRig.of(3, timings.edge);
   for (let round = 0; round < 20; round += 1) {
     await rig.run(40 * round);
@@ -59,19 +59,19 @@ test("with the edge profile another node leads within 5 s, whenever the leader f
   }
 });
 
-test("a node that is about to stop never gets the lead by transfer, though it may be elected", async () => {
+test("a node that's shutting down never acts as leader, even if a transfer elects it", async () => {
   const rig = await ClusterRig.of(3);
   const leaving = rig.node(3);
   leaving.log.node.retire();
   const { term } = rig.leader.log.node.status();
   rig.leader.log.node.transferLeader(3);
-  await rig.until(() => leaving.log.node.status().term > term, "it is elected", 1_000);
-  await rig.until(() => rig.hasLeader, "one of the others leads", 2_000);
+  await rig.until(() => leaving.log.node.status().term > term, "node 3 starts a new term", 1_000);
+  await rig.until(() => rig.hasLeader, "another node leads", 2_000);
   await rig.agree(...rig.propose(3));
   equal(leaving.roles.includes("leads"), false);
 });
 
-test("a leader whose process has ended is replaced without an election timeout", async () => {
+test("fails over without an election timeout when the leader's process is known to have exited", async () => {
   for (const size of [3, 5]) {
     const rig = await ClusterRig.of(size);
     const before = rig.propose(10);
@@ -83,7 +83,7 @@ test("a leader whose process has ended is replaced without an election timeout",
   }
 });
 
-test("a leader that is still running continues, even if others think it has ended", async () => {
+test("keeps a live leader that's wrongly reported as gone", async () => {
   const rig = await ClusterRig.of(3);
   const { term } = rig.leader.log.node.status();
   rig.node(2).log.node.reportGone(1);
@@ -91,7 +91,7 @@ test("a leader that is still running continues, even if others think it has ende
   equal([rig.leader.id, rig.leader.log.node.status().term], [1, term]);
 });
 
-test("a follower whose timers all fire late asks for elections no later than others", async () => {
+test("a follower whose timeouts fire late still campaigns at the normal rate", async () => {
   const rig = await ClusterRig.of(3);
   const follower = rig.node(2);
   follower.clock.lateMs = 60;
@@ -103,11 +103,11 @@ test("a follower whose timers all fire late asks for elections no later than oth
     return true;
   };
   await rig.run(60_000);
-  // One in 1.0 to 1.9 s.
+  // One election every 1.0 to 1.9 s.
   ok(questions > 60 / 1.9, `${questions} elections in a minute`);
 });
 
-test("a leader that is cut off says that outcomes are unknown, and learns them when it is back", async () => {
+test("a partitioned leader reports unknown outcomes, and discards the lost entries when it rejoins", async () => {
   const rig = await ClusterRig.of(3);
   rig.isolate(1);
   const lost = rig.propose(3, rig.node(1));
@@ -124,7 +124,7 @@ test("a leader that is cut off says that outcomes are unknown, and learns them w
   is(rig.node(1).log.pendingCount, 0);
 });
 
-test("a leader that returns in time learns that its entries were replaced", async () => {
+test("a leader that rejoins in time learns that its entries were overwritten", async () => {
   const rig = await ClusterRig.of(3);
   rig.isolate(1);
   rig.propose(3, rig.node(1));
@@ -138,7 +138,7 @@ test("a leader that returns in time learns that its entries were replaced", asyn
   );
 });
 
-test("the lead is handed over without an election timeout, and proposals in between are refused, not lost", async () => {
+test("transfers leadership without an election timeout, and has no leader in the meantime", async () => {
   const rig = await ClusterRig.of(3);
   const entries = rig.propose(5);
   await rig.agree(...entries);
@@ -148,17 +148,17 @@ test("the lead is handed over without an election timeout, and proposals in betw
   is(rig.leader.id, 3);
 });
 
-test("a lead that could not be handed over is taken up again", async () => {
+test("resumes leading after a failed transfer", async () => {
   const rig = await ClusterRig.of(3);
   rig.isolate(3);
   rig.node(1).log.node.transferLeader(3);
-  await rig.until(() => rig.hasLeader, "somebody leads", 2_000);
+  await rig.until(() => rig.hasLeader, "a node leads", 2_000);
   equal([rig.leader.id, rig.node(1).roles.slice(-2)], [1, ["follows nobody", "leads"]]);
   rig.isolate(3, false);
   await rig.agree(...rig.propose());
 });
 
-test("readIndex() waits for earlier commits, also on a follower, and ends at its deadline", async () => {
+test("readIndex() on a follower waits for earlier commits, and rejects at its deadline", async () => {
   const rig = await ClusterRig.of(3);
   const follower = rig.node(2);
   rig.propose(5);
@@ -178,7 +178,7 @@ test("readIndex() waits for earlier commits, also on a follower, and ends at its
   is(code, "KRON_DEADLINE");
 });
 
-test("a full disk on the leader refuses new changes; the others continue without it", async () => {
+test("a leader with a full disk rejects proposals and fails over", async () => {
   const rig = await ClusterRig.of(3);
   const node = rig.node(1);
   node.disk.failIf = (call, path) => (call === "write" && path.endsWith("aof") ? "ENOSPC" : undefined);
@@ -187,39 +187,39 @@ test("a full disk on the leader refuses new changes; the others continue without
   rig.propose(1, node);
   await rig.run(60);
   ok(node.refusals.some(({ code }) => code === "KRON_DISK_FULL"));
-  await rig.until(() => rig.hasLeader && rig.leader.id !== 1, "another node takes the lead", 1_000);
+  await rig.until(() => rig.hasLeader && rig.leader.id !== 1, "another node leads", 1_000);
   const entries = rig.propose(3);
   await rig.run(500);
   node.disk.failIf = undefined;
   await rig.agree(...entries);
 });
 
-test("a vote that takes a disk longer than an election timeout counts in the end", async () => {
+test("elects a leader even when persisting a vote takes longer than an election timeout", async () => {
   for (const slow of [2, 3]) {
     const rig = await ClusterRig.of(3);
     rig.node(slow).slowDown(3 * rig.timing.electionMs);
     rig.node(1).kill();
-    await rig.until(() => rig.hasLeader, "one of them leads", 60_000);
+    await rig.until(() => rig.hasLeader, "a node leads", 60_000);
   }
 });
 
-test("nodes with slow disks are without a leader for as long as the votes take, and no longer", async () => {
+test("slow disks delay an election only by the time spent syncing", async () => {
   const rig = await ClusterRig.of(3);
   const syncMs = 3 * rig.timing.electionMs;
   for (const node of rig.nodes) node.slowDown(syncMs);
   rig.node(1).kill();
-  // Until it is noticed, the votes, and the first entry of the leader.
-  await rig.until(() => rig.hasLeader, "one of them leads", 2 * rig.timing.electionMs + 2 * syncMs + 500);
+  // Allow time to detect the failure, persist the votes, and sync the new leader's first entry.
+  await rig.until(() => rig.hasLeader, "a node leads", 2 * rig.timing.electionMs + 2 * syncMs + 500);
 });
 
-test("a node that was stopped for long leads no more when it wakes up, before it does anything else", async () => {
+test("a leader that resumes after a long suspension steps down before doing anything else", async () => {
   const rig = await ClusterRig.of(3);
   const frozen = rig.node(1);
   frozen.clock.freeze();
   rig.isolate(1);
   await rig.until(() => rig.nodes.some(({ id, log }) => id !== 1 && log.node.isLeading), "a new leader");
   await rig.run(3_000);
-  // Its first act is a change that was requested.
+  // The first thing it sees is a proposal.
   const entries = rig.propose(1, frozen);
   await turns(3);
   equal(

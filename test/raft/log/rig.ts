@@ -1,6 +1,6 @@
 /**
- * A cluster in one process: real journals on simulated disks, the real log, one clock that the test moves, and a network
- * that can be cut. Nothing happens but in `run`, and what happens is the same each time.
+ * A deterministic in-process cluster, with the real replicated log and real journals on simulated disks, a fake clock, and a network that
+ * can be partitioned. Time advances only in `run`.
  */
 
 import { equal, ok } from "uvu/assert";
@@ -20,12 +20,12 @@ import { carried } from "../carried.ts";
 
 const limits = { segmentBytesMin: 64 * 1024, segmentBytesMax: 256 * 1024 };
 
-/** The time of one process, which may be stopped for a while: what should have woken it does so later. */
+/** One process's clock. While the process is suspended, its timeouts are held until it resumes. */
 class ProcessClock implements Clock {
   readonly #clock: TestClock;
-  /** By how much it shows the wrong time. */
+  /** The wall clock's offset from the true time. */
   offMs = 0;
-  /** By how much each wake-up comes late. */
+  /** Extra delay added to every timeout. */
   lateMs = 0;
   #held: (() => void)[] | undefined;
 
@@ -45,7 +45,7 @@ class ProcessClock implements Clock {
     return this.#clock.wakeAfter(delayMs + this.lateMs, () => this.whenRunning(wake));
   }
 
-  /** Does `action` now, or once the process continues. */
+  /** Runs `action` now, or when the process resumes. */
   whenRunning(action: () => void): void {
     if (this.#held === undefined) action();
     else this.#held.push(action);
@@ -62,7 +62,7 @@ class ProcessClock implements Clock {
   }
 }
 
-/** One node, over its lives. */
+/** A node that persists across restarts. */
 export class RigNode implements LogSink, Roles {
   readonly id: number;
   readonly rig: ClusterRig;
@@ -70,11 +70,11 @@ export class RigNode implements LogSink, Roles {
   log!: ReplicatedLog;
   journal!: OpenedReplica;
   isUp = false;
-  /** All entries by index, as they were committed here; over restarts too. */
+  /** Every entry committed on this node, in index order, across restarts. */
   readonly committedText: string[] = [];
   readonly refusals: KronError[] = [];
   readonly roles: string[] = [];
-  /** The objects that came back. */
+  /** The entry objects passed to `committed`. */
   readonly acknowledgedEntries = new Set<Entry>();
   settledCount = 0;
   readonly clock: ProcessClock;
@@ -125,14 +125,14 @@ export class RigNode implements LogSink, Roles {
     this.log.start();
   }
 
-  /** Has each sync of its disk take so long, until it crashes. */
+  /** Makes every sync take `syncMs`, until the next crash. */
   slowDown(syncMs: number): void {
     const { disk, clock } = this;
     const syncData = disk.syncData.bind(disk);
     disk.syncData = (file, done) => void clock.wakeAfter(syncMs, () => syncData(file, done));
   }
 
-  /** The process is gone, and what its disk had not synced may be. */
+  /** Kills the node and, by default, loses its unsynced writes. */
   crash(loss: "old" | "new" = "old"): void {
     this.kill();
     this.disk = this.disk.crash({ sector: () => loss, size: () => loss, names: (count) => count });
@@ -144,12 +144,12 @@ export class RigNode implements LogSink, Roles {
   }
 
   committed(index: number, term: number, entry: Entry): void {
-    ok(this.isUp, "a dead node is told nothing");
+    ok(this.isUp, "a dead node gets no callbacks");
     this.acknowledgedEntries.add(entry);
     this.#note(index, term, entry);
   }
 
-  /** Whatever was committed once stays so, on this node and over its restarts. */
+  /** Records a committed entry, asserting that it never changes, even across restarts. */
   #note(index: number, term: number, entry: Entry): void {
     const text = `${term}:${entry[1]?.[1] ?? "-"}`;
     const known = this.committedText[index - 1];
@@ -167,7 +167,7 @@ export class RigNode implements LogSink, Roles {
   }
 
   failed(): void {
-    ok(false, "the log tells nobody of a failed journal");
+    ok(false, "the log shouldn't report journal failures to its sink");
   }
 
   leading(): void {
@@ -187,16 +187,16 @@ function incarnationOf(id: number): string {
   return id.toString(16).padStart(2, "0").repeat(16);
 }
 
-/** Several nodes. */
+/** A simulated cluster. */
 export class ClusterRig {
   readonly clock = new TestClock();
   readonly timing: Timing;
   readonly nodes: RigNode[] = [];
-  /** Links that carry nothing, as `from>to`. */
+  /** Links that drop all messages, as `from>to`. */
   readonly cuts = new Set<string>();
-  /** May change or drop messages on their way. */
+  /** Return false to drop a message. */
   filter: (message: Message) => boolean = () => true;
-  /** What the nodes take as the time of the last applied entry. */
+  /** The time of the last applied entry, as reported to the nodes. */
   logTimeMs = 0;
   #number = 0;
 
@@ -204,7 +204,7 @@ export class ClusterRig {
     this.timing = timing;
   }
 
-  /** A cluster of `size` voters, all up, that has a leader. */
+  /** Starts a cluster of `size` voters with an elected leader. */
   static async of(size: number, timing?: Timing): Promise<ClusterRig> {
     const rig = new ClusterRig(timing);
     const first = rig.add();
@@ -220,7 +220,7 @@ export class ClusterRig {
     return node;
   }
 
-  /** Makes a node's directory, starts it and has the leader add it as a voter. */
+  /** Creates a node's directory, starts the node, and has the leader add it as a voter. */
   async join(node: RigNode): Promise<void> {
     const { uuid } = this.nodes[0]?.journal ?? { uuid: new Uint8Array(16) };
     const options = { disk: node.disk, acquireLock: () => ({ release: () => undefined }) };
@@ -248,7 +248,7 @@ export class ClusterRig {
     return node;
   }
 
-  /** Takes messages to their nodes in the next turn, in order, as the links allow. */
+  /** Delivers messages in order on the next event loop iteration, unless their link is cut. */
   carry(from: number, messages: readonly Message[]): void {
     const arriving = messages.filter((message) => !this.cuts.has(`${from}>${message.to}`) && this.filter(message));
     setImmediate(() => {
@@ -262,7 +262,7 @@ export class ClusterRig {
     });
   }
 
-  /** Cuts a node off from all others, or joins it again. */
+  /** Partitions a node from all the others, or reconnects it. */
   isolate(id: number, isCut = true): void {
     for (const { id: other } of this.nodes) {
       for (const link of [`${id}>${other}`, `${other}>${id}`]) {
@@ -272,7 +272,7 @@ export class ClusterRig {
     }
   }
 
-  /** Lets time pass, with all that belongs to each moment. */
+  /** Advances time in 20 ms steps, letting the nodes work after each one. */
   async run(ms: number): Promise<void> {
     for (let passed = 0; passed < ms; passed += 20) {
       this.clock.advance(20);
@@ -280,7 +280,7 @@ export class ClusterRig {
     }
   }
 
-  /** Waits in virtual time until `isTrue`. */
+  /** Advances time until `isTrue` returns true. */
   async until(isTrue: () => boolean, what: string, limitMs = 20_000): Promise<void> {
     for (let passed = 0; !isTrue(); passed += 20) {
       ok(passed < limitMs, `${what} within ${limitMs} ms`);
@@ -288,7 +288,7 @@ export class ClusterRig {
     }
   }
 
-  /** Proposes entries with the next numbers on the leader. */
+  /** Proposes sequentially numbered entries, on the leader by default. */
   propose(count = 1, node = this.leader): Entry[] {
     const entries = Array.from({ length: count }, () => {
       this.#number += 1;
@@ -298,7 +298,7 @@ export class ClusterRig {
     return entries;
   }
 
-  /** Waits until all nodes that are up hold the same committed log, and checks that it holds all of `entries`. */
+  /** Waits until all running nodes have the same committed log and it includes `entries`. */
   async agree(...entries: readonly Entry[]): Promise<void> {
     const up = this.nodes.filter(({ isUp }) => isUp);
     const isSettled = (): boolean => {

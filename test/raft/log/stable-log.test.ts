@@ -5,7 +5,7 @@ import { suite } from "../../support/suite.ts";
 
 const test = suite("stable-log");
 
-/** A journal in memory that says which entries were read from it. */
+/** An in-memory journal that records which entries were read. */
 class ReadJournal implements ReplicaJournal {
   readonly state = { term: 1, vote: 1, commit: 0 };
   readonly firstIndex = 1;
@@ -28,11 +28,11 @@ class ReadJournal implements ReplicaJournal {
   }
 
   write(): void {
-    throw new Error("Nobody writes here");
+    throw new Error("Unexpected write");
   }
 }
 
-/** A log that has written `count` entries of `dataBytes`, one at a time, and may hold `bytesMax` of memory. */
+/** Creates a log with a cache of `bytesMax` bytes, and writes `count` entries of `dataBytes` each. */
 function written(count: number, dataBytes: number, bytesMax: number): { journal: ReadJournal; log: StableLog } {
   const journal = new ReadJournal();
   const confState = { voters: [1], learners: [] };
@@ -45,7 +45,7 @@ function written(count: number, dataBytes: number, bytesMax: number): { journal:
   return { journal, log };
 }
 
-/** How many of the newest entries it has without reading them from its journal. */
+/** Counts the newest entries that the log serves without reading the journal. */
 function heldCount({ journal, log }: ReturnType<typeof written>): number {
   const { lastIndex } = journal;
   let count = 0;
@@ -57,17 +57,17 @@ function heldCount({ journal, log }: ReturnType<typeof written>): number {
   return count;
 }
 
-test("entries() has the newest entries in memory, and reads those beyond the limit", () => {
+test("caches the newest entries up to the memory limit", () => {
   const held = heldCount(written(100, 1_000, 30_000));
-  assert.ok(held >= 10 && held <= 30, `${held} are held`);
+  assert.ok(held >= 10 && held <= 30, `${held} entries are cached`);
 });
 
-test("what entries take besides their data counts as well, as it is the most of small ones", () => {
+test("counts per-entry overhead, which dominates for small entries", () => {
   const held = heldCount(written(10_000, 1, 100_000));
-  assert.ok(held >= 100 && held <= 400, `${held} are held`);
+  assert.ok(held >= 100 && held <= 400, `${held} entries are cached`);
 });
 
-test("one entry above the limit is still accepted", () => {
+test("caches the newest entry even if it exceeds the limit", () => {
   assert.is(heldCount(written(3, 50_000, 10_000)), 1);
 });
 

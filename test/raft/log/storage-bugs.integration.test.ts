@@ -1,4 +1,4 @@
-/** Bugs that others have had where logs and votes are stored, by their number in `test/raft/core/known-bugs.ts`. */
+/** Tests for storage bugs found in other Raft implementations, numbered as in `test/raft/core/known-bugs.ts`. */
 
 import { rejects } from "node:assert/strict";
 import { equal, is, ok } from "uvu/assert";
@@ -9,27 +9,27 @@ import { type CrashChoice, type SectorFate, SimDisk } from "../../support/sim-di
 import { suite } from "../../support/suite.ts";
 import { ClusterRig } from "./rig.ts";
 
-const test = suite("known bugs of storage");
+const test = suite("known storage bugs");
 const active = `${directory}/kron.aof`;
 const votePath = `${directory}/kron.vote`;
 
-test("bug 21: entries after a change of segments survive a crash with any part of the directory on disk", async () => {
+test("bug 21: entries written after a segment rotation survive losing unsynced directory changes", async () => {
   const disk = new SimDisk();
   const node = await openNode(disk);
   const state = { term: 2, vote: 1, commit: 0 };
   for (let index = 1; index <= 12; index += 1) await write(node, state, replicaEntry(index, 2, 900));
   ok(
     disk.paths().some((path) => /aof\.[0-9a-f]{16}$/.test(path)),
-    "segments have changed",
+    "the journal rotated",
   );
   const text = textOf(node);
   for (let names = 0; names < 6; names += 1) {
     const choice: CrashChoice = { sector: () => "old", size: () => "old", names: (count) => Math.min(names, count) };
-    is(textOf(await openNode(disk.crash(choice))), text, `${names} changes of names`);
+    is(textOf(await openNode(disk.crash(choice))), text, `${names} directory changes persisted`);
   }
 });
 
-test("bug 22: pages of a write that reach the disk in any order leave a log that opens", async () => {
+test("bug 22: recovers when a write's sectors reach the disk in any order", async () => {
   const disk = new SimDisk();
   const node = await openNode(disk, { limits: { segmentBytesMin: 16_384, segmentBytesMax: 16_384 } });
   await write(node, { term: 2, vote: 1, commit: 0 }, replicaEntry(1, 2));
@@ -46,7 +46,7 @@ test("bug 22: pages of a write that reach the disk in any order leave a log that
   }
 });
 
-test("bug 23: an interrupted write is not damage, and all earlier entries exist", async () => {
+test("bug 23: treats an interrupted write as torn and keeps all earlier entries", async () => {
   const disk = new SimDisk();
   const node = await openNode(disk);
   await write(node, { term: 2, vote: 1, commit: 0 }, replicaEntry(1, 2), replicaEntry(2, 2));
@@ -64,7 +64,7 @@ test("bug 23: an interrupted write is not damage, and all earlier entries exist"
   }
 });
 
-test("bug 25: a vote written by an unknown version is refused, although an older copy could be read", async () => {
+test("bug 25: rejects a vote file from an unknown version, even if the other copy is readable", async () => {
   const disk = new SimDisk();
   const node = await openNode(disk);
   await write(node, { term: 2, vote: 1, commit: 0 });
@@ -83,7 +83,7 @@ test("bug 25: a vote written by an unknown version is refused, although an older
   }
 });
 
-test("bug 26: a torn write of a vote leaves the vote before, or that of the journal", async () => {
+test("bug 26: recovers the vote when one copy is torn, and fails when both are", async () => {
   const disk = new SimDisk();
   const node = await openNode(disk);
   await write(node, { term: 5, vote: 3, commit: 0 });
@@ -107,7 +107,7 @@ test("bug 26: a torn write of a vote leaves the vote before, or that of the jour
   await rejects(openNode(both), { code: "KRON_DIR_UNUSABLE" });
 });
 
-test("bug 50: a node that restarts has the members of its log, without removed ones", async () => {
+test("bug 50: a restarted node recovers its membership from the log, without removed nodes", async () => {
   const rig = await ClusterRig.of(4);
   rig.leader.log.node.proposeConfChange({ type: "ConfChangeRemoveNode", nodeId: 4 });
   await rig.run(500);
@@ -120,7 +120,7 @@ test("bug 50: a node that restarts has the members of its log, without removed o
   for (const id of [1, 2, 3]) equal(rig.node(id).log.node.members, live, `node ${id}`);
 });
 
-test("bug 52: a node with a damaged log does not vote, so its damage cannot spread", async () => {
+test("bug 52: a node with a corrupt log doesn't vote, so the corruption can't spread", async () => {
   const rig = await ClusterRig.of(3);
   const entries = rig.propose(30);
   await rig.agree(...entries);
@@ -133,7 +133,7 @@ test("bug 52: a node with a damaged log does not vote, so its damage cannot spre
   await rejects(damaged.start(), { code: "KRON_JOURNAL_CORRUPT" });
   rig.node(1).crash();
   await rig.run(5_000);
-  ok(!rig.hasLeader, "one whole node of three decides nothing");
+  ok(!rig.hasLeader, "one healthy node out of three isn't a quorum");
   await rig.node(1).start();
   await rig.agree(...entries, ...(await afterLeader(rig)));
 });
@@ -143,7 +143,7 @@ async function afterLeader(rig: ClusterRig): Promise<ReturnType<ClusterRig["prop
   return rig.propose(3);
 }
 
-test("a directory for a node that joins is empty and belongs to the cluster", async () => {
+test("creates an empty directory with the given identity for a joining node", async () => {
   const disk = new SimDisk();
   const identity = { uuid: new Uint8Array(16).fill(3), id: 2, incarnation: new Uint8Array(16).fill(2) };
   createReplica(directory, { disk, acquireLock: () => ({ release: () => undefined }) }, identity);

@@ -5,13 +5,13 @@ import { transformSync } from "esbuild";
 import { repositoryPath } from "../../tooling/source-files.ts";
 import type { Mutant } from "./mutants.ts";
 
-/** The finder of a mutant: a test of a rule, the simulation, or none. */
+/** What killed a mutant: the protocol tests, the simulation, or nothing. */
 export type Verdict = "rules" | "simulation" | "survived";
 
-/** A mutant may never end; the tests take a few seconds at most. */
+/** A mutant may loop forever. The tests normally take a few seconds at most. */
 const timeoutMs = 120_000;
 
-/** A copy of what was built, in which one file at a time is wrong. */
+/** Runs tests against a copy of the build, mutating one file at a time. */
 export class Hunt {
   readonly #root = mkdtempSync(repositoryPath("dist/mutants-"));
 
@@ -21,7 +21,7 @@ export class Hunt {
     }
   }
 
-  /** Lets the tests loose on `mutant`, or on the core as it is, and says which noticed something first. */
+  /** Runs the suites in `order` against `mutant` (or the unmodified core), and returns the first that fails. */
   judge(mutant: Mutant | undefined, order: readonly ("rules" | "simulation")[] = ["rules", "simulation"]): Verdict {
     const spoilt = mutant === undefined ? undefined : this.#spoil(mutant);
     try {
@@ -42,7 +42,7 @@ export class Hunt {
 
   #spoil({ file, from, to }: Mutant): { mend(): void } {
     const source = readFileSync(repositoryPath(`src/raft/core/${file}`), "utf8");
-    if (source.split(from).length !== 2) throw new Error(`${file} does not have once: ${from}`);
+    if (source.split(from).length !== 2) throw new Error(`Expected exactly one match in ${file} for: ${from}`);
     const { code } = transformSync(
       source.replace(from, () => to),
       { loader: "ts", format: "esm" },

@@ -1,4 +1,4 @@
-/** The mutants follow the core: each still finds the line that it spoils. */
+/** Keeps the mutants in sync with the core's source. */
 
 import { readFileSync } from "node:fs";
 import { equal } from "uvu/assert";
@@ -8,7 +8,7 @@ import { mutants } from "./mutants.ts";
 
 const test = suite("mutants");
 
-test("each mutant changes one place of the core", () => {
+test("each mutant matches exactly one place in the core", () => {
   const sourceOf = (file: string): string => readFileSync(repositoryPath(`src/raft/core/${file}`), "utf8");
   const lost = mutants.filter(({ file, from }) => sourceOf(file).split(from).length !== 2);
   equal(

@@ -1,4 +1,4 @@
-/** The tests that have to notice a mutant, in one process. */
+/** Runs the protocol tests that should kill each mutant, in one process. */
 
 import "../core/storage-writes.test.ts";
 import "../core/election.test.ts";

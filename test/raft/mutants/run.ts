@@ -1,7 +1,9 @@
 /**
- * Inserts one wrong line after another into the core of Raft, and prints which test finds it:
- *      npm run mutants -- [--only <part of a sentence>] [--simulation]
- * With `--simulation` only simulated clusters run, which shows how much they find. The exit code is 1 if a mutant survives.
+ * Mutation testing for the Raft core. Applies each mutant in turn and prints which suite killed it:
+ *
+ *   npm run mutants -- [--only <part of a description>] [--simulation]
+ *
+ * `--simulation` runs only the simulator, to show how much it catches. Exits with 1 if a mutant survives.
  */
 
 import { parseArgs } from "node:util";
@@ -15,7 +17,7 @@ const chosen = mutants.filter(({ what }) => what.includes(values.only));
 const hunt = new Hunt();
 let survivors = 0;
 try {
-  if (hunt.judge(undefined, ["rules"]) !== "survived") throw new Error("The tests fail without any mutant");
+  if (hunt.judge(undefined, ["rules"]) !== "survived") throw new Error("The tests fail even without a mutant");
   for (const mutant of chosen) {
     const verdict = hunt.judge(mutant, values.simulation ? ["simulation"] : ["rules", "simulation"]);
     if (verdict === "survived") survivors += 1;

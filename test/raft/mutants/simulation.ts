@@ -1,4 +1,4 @@
-/** The simulated clusters that have to notice a mutant that no test of a rule does. */
+/** Runs the simulations that should kill any mutant that the protocol tests miss. */
 
 import { simulate } from "../sim/simulate.ts";
 

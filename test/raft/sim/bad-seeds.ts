@@ -1,16 +1,16 @@
 /**
- * Seeds that found a fault. They run with every change, but may give another history since the core or the simulation has changed. Add a
- * seed when it finds something, with the fault.
+ * Seeds that once found a bug. They run as regression tests, although changes to the core or the simulator may since have altered the
+ * history they produce. When a seed finds a bug, add it here with a description.
  */
 export const badSeeds: readonly { readonly seed: number; readonly steps: number; readonly found: string }[] = [
-  { seed: 1418, steps: 2_000, found: "a leader that never heard what became of a snapshot" },
-  { seed: 2066, steps: 2_000, found: "voters who had not heard that the others were removed, and elected nobody" },
-  { seed: 853, steps: 2_000, found: "a member that protected a leader that was gone, as it could not campaign itself" },
-  { seed: 2561, steps: 2_000, found: "a removed leader whose longer log kept the others from electing anybody" },
-  { seed: 12169, steps: 300, found: "a new voter that nobody told so, as the leader was removed with that" },
-  { seed: 400015803, steps: 300, found: "entries behind a change of membership committed by who was removed with it" },
-  { seed: 11079, steps: 1_500, found: "an only voter whom the removed leader could not tell that it is one" },
-  { seed: 12183, steps: 1_500, found: "a leader made a learner, whose bytes did not tell the new voter so" },
-  { seed: 73843183, steps: 1_500, found: "a read answered by a new leader before it knew all that was committed" },
-  { seed: 157736206, steps: 1_500, found: "a learner of a later term that let its leader talk, without pre-votes" },
+  { seed: 1418, steps: 2_000, found: "a leader never learned the result of sending a snapshot" },
+  { seed: 2066, steps: 2_000, found: "voters missed the other voters' removal and never elected a leader" },
+  { seed: 853, steps: 2_000, found: "a member that couldn't campaign never forgot a dead leader" },
+  { seed: 2561, steps: 2_000, found: "a removed leader's longer log blocked elections" },
+  { seed: 12169, steps: 300, found: "a new voter never learned of its promotion because the leader was removed" },
+  { seed: 400015803, steps: 300, found: "a removed node committed entries after the membership change" },
+  { seed: 11079, steps: 1_500, found: "a removed leader couldn't tell the sole voter that it was one" },
+  { seed: 12183, steps: 1_500, found: "a demoted leader's encoded messages didn't inform the new voter" },
+  { seed: 73843183, steps: 1_500, found: "a new leader served a read before it knew the commit index" },
+  { seed: 157736206, steps: 1_500, found: "without pre-votes, a learner with a higher term never told its leader" },
 ];

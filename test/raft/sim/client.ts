@@ -10,13 +10,13 @@ interface Write {
 }
 
 interface Read extends Write {
-  /** What the read must see: all that was acknowledged, or read, before it was asked. */
+  /** The lowest index that the read may see: everything acknowledged or read before it was issued. */
   readonly floor: number;
-  /** Where the state has to be before it is answered, once the cluster has said so. */
+  /** The read index, once the cluster has provided it. */
   index?: number;
 }
 
-/** Many clients at once that remember and compare their answers: acknowledged writes stay, and reads never go back. */
+/** Simulates concurrent clients and checks linearizability: a read sees every acknowledged write and never goes backward. */
 export class Client {
   #count = 0;
   readonly #writes = new Map<number, Write>();
@@ -25,7 +25,7 @@ export class Client {
   acknowledged = 0;
   answered = 0;
 
-  /** Sends a write to `node`. Without a known leader, it would only be refused. */
+  /** Sends a write to `node`, unless it has no known leader and would just reject it. */
   write(node: SimNode): void {
     if (node.lead === 0) return;
     const number = ++this.#count;
@@ -44,7 +44,7 @@ export class Client {
     node.core.readIndex(bytesOf(number));
   }
 
-  /** The cluster says where the state has to be for a read. */
+  /** Records a read index from the cluster. */
   placed(node: SimNode, { index, requestCtx }: ReadState): void {
     const read = this.#reads.get(numberOf(requestCtx));
     if (read === undefined || read.node !== node || read.life !== node.life) return;
@@ -52,11 +52,11 @@ export class Client {
     this.#answerReads(node);
   }
 
-  /** A node has applied an entry: if it was asked for it, it acknowledges now. */
+  /** Records that a node applied an entry, which acknowledges the write if it was sent to that node. */
   applied(node: SimNode, { index, type, data }: Entry): void {
     if (type === "EntryNormal" && data.length > 0) {
       const number = numberOf(data);
-      if (number > this.#count) throw new Foul(`Entry ${index} was never asked for`);
+      if (number > this.#count) throw new Foul(`Entry ${index} was never proposed`);
       const write = this.#writes.get(number);
       if (write?.node === node && write.life === node.life) {
         this.#writes.delete(number);
@@ -73,7 +73,9 @@ export class Client {
       if (read.node !== node || read.index === undefined || node.appliedIndex < read.index) continue;
       this.#reads.delete(number);
       if (node.appliedIndex < read.floor) {
-        throw new Foul(`Node ${node.id} answers a read at ${node.appliedIndex}, after ${read.floor} had been seen`);
+        throw new Foul(
+          `Node ${node.id} served a read at index ${node.appliedIndex} after index ${read.floor} had been observed`,
+        );
       }
       this.#floor = Math.max(this.#floor, node.appliedIndex);
       this.answered += 1;

@@ -1,6 +1,6 @@
 /**
- * Nodes that have lost their log and their state, but not their vote. They return by the rule of `src/cluster/replace-state.ts`: after a
- * majority has confirmed that the leader still leads, it reports the end of its log, and the node starts with a state up to there.
+ * Simulates nodes that lose their log and state but keep their vote. They recover as in `src/cluster/replace-state.ts`: the leader confirms
+ * its leadership with a quorum and reports its last index, and the node restarts from a snapshot that reaches at least that far.
  */
 
 import type { ReadState } from "../../../src/raft/core/message.ts";
@@ -8,19 +8,19 @@ import type { SimNode } from "./node.ts";
 import type { World } from "./world.ts";
 
 const askEveryMs = 300;
-/** Longer than the questions of clients, to distinguish them. */
+/** Longer than a client's read context, so the two can be told apart. */
 const contextBytes = 4;
 
-/** A node that waits for its state. What was said to an earlier life of it counts for nothing: it has made new promises since. */
+/** A node waiting for a snapshot. Responses meant for an earlier incarnation are ignored, since it has acknowledged more entries since. */
 interface Damaged {
   readonly node: SimNode;
   readonly life: number;
 }
 
-/** The nodes that wait for their state. */
+/** Tracks damaged nodes until they recover. */
 export class Damage {
   readonly #world: World;
-  /** Who needs an answer, by the number of the question. */
+  /** The nodes waiting for a response, by request number. */
   readonly #questions = new Map<number, Damaged>();
   #lastNumber = 0;
 
@@ -28,7 +28,7 @@ export class Damage {
     this.#world = world;
   }
 
-  /** Destroys what `node` has on its disk but for its vote, unless that would leave too few others to have a leader. */
+  /** Destroys everything on `node`'s disk except its vote, unless the remaining nodes couldn't form a quorum. */
   strike(node: SimNode): void {
     const { nodes, seeded } = this.#world;
     const damaged = [...nodes.values()].filter(({ isDamaged }) => isDamaged).length;
@@ -38,7 +38,7 @@ export class Damage {
     this.#ask({ node, life: node.life });
   }
 
-  /** Whether this answers a question of a damaged node. */
+  /** Handles a read state if it belongs to a damaged node's request, and returns whether it did. */
   takes(leader: SimNode, { requestCtx }: ReadState): boolean {
     if (requestCtx.length !== contextBytes) return false;
     const number = new DataView(requestCtx.buffer, requestCtx.byteOffset).getUint32(0);
@@ -48,7 +48,7 @@ export class Damage {
     return true;
   }
 
-  /** Asks each node that believes it leads, which may be wrong, until there is an answer. */
+  /** Queries a node that thinks it's the leader, which may be wrong, and retries until there's a response. */
   #ask(damaged: Damaged): void {
     const { nodes, seeded, timeline } = this.#world;
     if (!isWaiting(damaged)) return;
@@ -63,7 +63,7 @@ export class Damage {
     timeline.after(askEveryMs, () => this.#ask(damaged));
   }
 
-  /** Begins anew with the state of any node that has applied so much. */
+  /** Restarts the node from the state of any node that has applied `leastIndex`. */
   #restore(damaged: Damaged, leastIndex: number): void {
     const { nodes, seeded, timeline } = this.#world;
     if (!isWaiting(damaged)) return;

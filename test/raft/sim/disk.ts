@@ -2,22 +2,22 @@ import type { Entry, HardState, Snapshot } from "../../../src/raft/core/entry.ts
 import type { Seeded } from "../../support/seeded.ts";
 import { MemoryStorage } from "../memory-storage.ts";
 
-/** One write that has not been synced. */
+/** An unsynced write. */
 type Write =
   | { readonly kind: "hardState"; readonly hardState: HardState }
   | { readonly kind: "entries"; readonly entries: readonly Entry[] }
   | { readonly kind: "snapshot"; readonly snapshot: Snapshot };
 
 /**
- * A disk that forgets. The node reads what it wrote. A crash keeps synced data, and of the rest any part that a real disk might keep: the
- * first writes of the log, the last of them incomplete, and the first writes of the hard state, which is in another place.
+ * A disk that loses unsynced data. The running node always reads its own writes. A crash keeps everything synced, plus what a real disk
+ * might: a prefix of the log writes, possibly ending in a torn one, and an independent prefix of the hard state writes.
  */
 export class SimDisk {
-  /** As the running node sees it. */
+  /** What the running node sees. */
   storage: MemoryStorage;
-  /** As it is after a crash at the worst moment. */
+  /** What would survive a worst-case crash. */
   #durable: MemoryStorage;
-  /** What was written since the last sync, the last of them being number `#written`. */
+  /** The writes since the last sync. The last one is number `#written`. */
   #writes: Write[] = [];
   #written = 0;
 
@@ -38,34 +38,34 @@ export class SimDisk {
     }
   }
 
-  /** The number of the last write, which a sync that begins now will cover. */
+  /** The number of the last write, which a sync starting now would cover. */
   get written(): number {
     return this.#written;
   }
 
-  /** A sync that covers all up to write number `last` is over. */
+  /** Completes a sync that covers writes up to number `last`. */
   syncedTo(last: number): void {
     const count = Math.max(0, this.#writes.length - (this.#written - last));
     for (const write of this.#writes.splice(0, count)) perform(this.#durable, write);
   }
 
-  /** Whether the entry at `index` of `term` would survive a crash, or has been replaced by a snapshot that would. */
+  /** Whether this entry, or a snapshot that covers it, would survive a crash. */
   holds(index: number, term: number): boolean {
     if (index < this.#durable.firstIndex()) return true;
     return index <= this.#durable.lastIndex() && this.#durable.term(index) === term;
   }
 
-  /** The last entry that would survive. */
+  /** The last index that would survive a crash. */
   get durableIndex(): number {
     return this.#durable.lastIndex();
   }
 
-  /** The term that would be remembered. */
+  /** The term that would survive a crash. */
   get durableTerm(): number {
     return this.#durable.initialState().hardState.term;
   }
 
-  /** Puts a state in place of everything but the vote. */
+  /** Replaces everything except the term and vote with a snapshot. */
   replace({ data, metadata: { index, term, confState } }: Snapshot): void {
     const { hardState } = this.#durable.initialState();
     this.storage = MemoryStorage.of(confState, index, term);
@@ -74,7 +74,7 @@ export class SimDisk {
     this.#durable = copyOf(this.storage);
   }
 
-  /** Keeps the node's state in place of the entries before it, but for the last `kept` ones; synced at once. */
+  /** Stores a snapshot and drops the entries it covers, except the last `kept`. Syncs immediately. */
   compact({ data, metadata: { index, confState } }: Snapshot, kept: number): void {
     this.syncedTo(this.#written);
     for (const storage of [this.storage, this.#durable]) {
@@ -83,7 +83,7 @@ export class SimDisk {
     }
   }
 
-  /** Loses power. */
+  /** Simulates power loss. */
   crash(seeded: Seeded): void {
     const ofLog = this.#writes.filter(({ kind }) => kind !== "hardState");
     const ofHardState = this.#writes.filter(({ kind }) => kind === "hardState");

@@ -1,6 +1,6 @@
 /**
- * What a cluster has to get over when all is well: its leader is lost, or hands over to a node that is frozen. As many nodes as a
- * majority needs are left, and have to take writes again, however slow their disks are.
+ * Liveness checks for a healthy cluster that loses its leader, or transfers leadership to a suspended node. A quorum remains, so it must
+ * accept writes again, however slow its disks are.
  */
 
 import { MemoryStorage } from "../memory-storage.ts";
@@ -8,10 +8,10 @@ import type { SimNode } from "./node.ts";
 import { Foul } from "./referee.ts";
 import { tickMs, type World } from "./world.ts";
 
-/** Many elections of simulated time, the slowest of which wait for disks. */
+/** Enough simulated time for many elections, even with slow disks. */
 const replacedMs = 120_000;
 
-/** Takes one node away, and waits until another one has had a write committed. Throws when none has. */
+/** Removes one node and waits for another to commit a write. Throws on timeout. */
 export function loseOne(world: World): void {
   const { seeded, config } = world;
   const leader = calmLeader(world);
@@ -26,7 +26,7 @@ export function loseOne(world: World): void {
   expectLeader(world, lost, String(kind));
 }
 
-/** Waits until another node than `lost` leads, and has had a write committed. */
+/** Waits until a node other than `lost` is leader and has committed a write. */
 function expectLeader(world: World, lost: SimNode | undefined, what: string): void {
   const { timeline, client } = world;
   const before = client.acknowledged;
@@ -36,19 +36,19 @@ function expectLeader(world: World, lost: SimNode | undefined, what: string): vo
     const next = world.leader();
     if (next !== undefined && next !== lost) {
       if (client.acknowledged > before) return;
-      // At most one write at an instant. Otherwise there would be more messages than steps, and time would not advance.
+      // At most one write per instant. Otherwise, messages would outnumber steps and time would never advance.
       if (timeline.nowMs > writtenMs) world.tell(next, () => client.write(next));
       writtenMs = timeline.nowMs;
     }
     if (timeline.nowMs > deadlineMs)
-      throw new Foul(`Nobody leads without node ${lost?.id} (${what}): ${world.describe()}`);
+      throw new Foul(`No leader after losing node ${lost?.id} (${what}): ${world.describe()}`);
     for (let count = 0; count < 50; count++) world.step();
   }
 }
 
 /**
- * Changes the members, and ends the leader soon afterwards, while some messages are lost. It returns with its files, unless enough nodes
- * are left with either result of the change. There must always be a possible leader.
+ * Starts a membership change and crashes the leader soon after, while dropping some messages. The leader restarts unless a quorum remains
+ * under both configurations, so an election is always possible.
  */
 export function loseLeaderInChange(world: World): void {
   const { seeded, timeline, client, network, nodes } = world;
@@ -56,7 +56,7 @@ export function loseLeaderInChange(world: World): void {
   if (leader === undefined) return;
   const { voters, learners } = leader.core.status().config;
   const others = [...nodes.values()].filter(({ id, isUp }) => id !== leader.id && isUp && voters.includes(id));
-  // Three that vote may become four, of which one is lost; four may become three.
+  // Grow from three voters to four, one of which is then lost, or shrink from four to three.
   const isPromotion = learners.length > 0 || voters.length < 4;
   const nodeId = isPromotion ? (learners[0] ?? Math.max(...nodes.keys()) + 1) : seeded.pick(others).id;
   if (isPromotion && !nodes.has(nodeId)) {
@@ -68,7 +68,7 @@ export function loseLeaderInChange(world: World): void {
   network.lossRate = seeded.pick([0, 0.3, 0.6]);
   const { lastIndex } = leader.core.status();
   world.tell(leader, ({ core }) => core.proposeConfChange({ type, nodeId }));
-  // The worst moment is often that in which the first of the others knows that the change is committed.
+  // The worst moment is often when the first follower learns that the change is committed.
   const isSoon = seeded.chance(0.5);
   const endMs = timeline.nowMs + (isSoon ? 1_000 : seeded.int(0, 60));
   const writeRate = seeded.pick([0.02, 0.1, 1]);
@@ -81,10 +81,10 @@ export function loseLeaderInChange(world: World): void {
   leader.crash((disk) => disk.crash(seeded));
   network.lossRate = 0;
   const isForGood = voters.length >= 3;
-  // What it has sent may be lost with it.
+  // Its in-flight messages may be lost too.
   if (isForGood && seeded.chance(0.5)) network.separate([leader.id], [...nodes.keys()], true);
   if (seeded.chance(0.5)) {
-    // The node that was added or removed may be the first to miss the leader.
+    // The added or removed node may be the first to notice that the leader is gone.
     for (const node of nodes.values()) world.tell(node, ({ core }) => core.forgetLeader());
     for (const node of nodes.values()) {
       if (node.id === nodeId || seeded.chance(0.3)) world.tell(node, ({ core }) => core.campaign());
@@ -94,7 +94,7 @@ export function loseLeaderInChange(world: World): void {
   expectLeader(world, isForGood ? leader : undefined, `during ${type} ${nodeId}`);
 }
 
-/** The leader of `votersMin` voters or more, once nothing is under way that could need it. */
+/** Waits for the cluster to be idle and returns its leader, or undefined if there are fewer than `votersMin` voters. */
 function calmLeader(world: World, votersMin = 3): SimNode | undefined {
   const deadlineMs = world.timeline.nowMs + replacedMs;
   for (; world.timeline.nowMs < deadlineMs; world.step()) {
@@ -107,7 +107,7 @@ function calmLeader(world: World, votersMin = 3): SimNode | undefined {
   return undefined;
 }
 
-/** Each gives the node that is lost. */
+/** Ways to lose a node. Each returns the lost node. */
 const losses: readonly ((world: World, leader: SimNode, follower: SimNode) => SimNode)[] = [
   ({ seeded }, leader) => {
     leader.crash((disk) => disk.crash(seeded));
@@ -115,7 +115,7 @@ const losses: readonly ((world: World, leader: SimNode, follower: SimNode) => Si
   },
   freeze,
   ({ network, nodes, config, seeded }, leader) => {
-    // It cannot send, or receives nothing. In the latter case it stops leading only if it checks its quorum.
+    // It can't send, or it can't receive. In the second case, it only steps down if `checkQuorum` is on.
     const others = [...nodes.keys()].filter((id) => id !== leader.id);
     if (config.checkQuorum && seeded.chance(0.5)) network.separate(others, [leader.id], true);
     else network.separate([leader.id], others, true);

@@ -1,13 +1,13 @@
-/** What befalls a cluster: crashes, pauses, cuts, slow disks, compaction, and operators with plans of their own. */
+/** Fault injection: crashes, pauses, partitions, slow disks, compaction, and operator actions. */
 
 import { MemoryStorage } from "../memory-storage.ts";
 import type { SimNode } from "./node.ts";
 import type { World } from "./world.ts";
 
-/** Ids that may ever belong to a cluster. */
+/** The highest node ID that a cluster may use. */
 const idMax = 6;
 
-/** Does one thing to the cluster, by chance. */
+/** Injects one random fault. */
 export function strike(world: World): void {
   const { seeded } = world;
   const node = seeded.pick([...world.nodes.values()]);
@@ -17,7 +17,7 @@ export function strike(world: World): void {
   list[kind]?.(world, node);
 }
 
-/** Ends all faults: from now on everything works. */
+/** Heals the network, speeds up the disks, and restarts crashed nodes. */
 export function cease(world: World): void {
   world.network.heal();
   world.network.lossRate = 0;
@@ -58,7 +58,7 @@ const strikes: readonly ((world: World, node: SimNode) => void)[] = [
     world.diskMsMax = world.seeded.pick([1, 10, 200]);
   },
   (world, node) => {
-    // A second pause does not shorten the first: its end is when the node learns how long it has slept.
+    // A second pause must not shorten the first, because the node catches up on missed ticks when that one ends.
     node.pausedUntilMs = Math.max(node.pausedUntilMs, world.timeline.nowMs + world.seeded.int(10, 3_000));
   },
   compact,
@@ -80,7 +80,7 @@ const strikes: readonly ((world: World, node: SimNode) => void)[] = [
   changeMembers,
 ];
 
-/** The members do not change: removing nodes while others have lost their disks can leave no majority. */
+/** No membership changes here: removing nodes while others have lost their disks could leave no quorum. */
 const damagingStrikes: typeof strikes = [
   ...strikes.filter((one) => one !== changeMembers),
   ...Array.from({ length: 4 }, () => (world: World, node: SimNode) => world.damage?.strike(node)),

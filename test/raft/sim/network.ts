@@ -3,7 +3,7 @@ import type { Seeded } from "../../support/seeded.ts";
 import { carried } from "../carried.ts";
 import type { Timeline } from "./timeline.ts";
 
-/** A network that loses, delays, repeats and reorders, and whose links may be cut in one direction or both. */
+/** A network that drops, delays, duplicates, and reorders messages. Links can be cut in one direction or both. */
 export class Network {
   readonly #seeded: Seeded;
   readonly #timeline: Timeline;
@@ -27,7 +27,7 @@ export class Network {
     if (this.repeatRate > 0 && seeded.chance(this.repeatRate)) this.#carry(arriving);
   }
 
-  /** Cuts the way from one node to another; `heal` mends all. */
+  /** Cuts the link in one direction, until `heal` is called. */
   cut(from: number, to: number): void {
     this.#cut.add(from * 64 + to);
   }
@@ -47,7 +47,7 @@ export class Network {
   }
 
   #carry(message: Message): void {
-    // A few messages take very long, and arrive in another time.
+    // A few messages are delayed much longer, so they arrive stale.
     const delayMs = this.#seeded.chance(0.01) ? this.delayMsMax * 50 : this.delayMsMax;
     this.#timeline.after(1 + Math.floor(this.#seeded.fraction() * delayMs), () => {
       if (!this.#cut.has(message.from * 64 + message.to)) this.#deliver(message);

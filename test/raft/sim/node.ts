@@ -14,31 +14,31 @@ import { SimDisk } from "./disk.ts";
 import type { Referee, Watched } from "./referee.ts";
 import type { Timeline } from "./timeline.ts";
 
-/** What a node of a simulation lives in. */
+/** The simulated environment that a node runs in. */
 export interface Surroundings {
   readonly timeline: Timeline;
   readonly referee: Referee;
-  /** How long a write, a sync or the applying of a page takes this time. */
+  /** Samples the latency of a write, a sync, or applying a batch. */
   latencyMs(): number;
   send(message: Message): void;
-  /** A node has applied an entry, or answers a read. */
+  /** Called when a node applies an entry. */
   applied(node: SimNode, entry: Entry): void;
   read(node: SimNode, read: ReadState): void;
 }
 
-/** A node that does what its core says, on a disk and at a pace that the simulation decides. */
+/** Drives a Raft core, with disk behavior and timing controlled by the simulation. */
 export class SimNode implements Watched {
   readonly id: number;
   readonly disk: SimDisk;
   readonly #world: Surroundings;
   readonly #config: Omit<Config, "id" | "storage">;
   core: RawNode;
-  /** How many times it was started; what was planned for an earlier life is void. */
+  /** Incremented on each crash, which invalidates work scheduled before it. */
   life = 0;
   isUp = true;
-  /** Its disk has nothing left but its vote: it cannot start before `repair`. */
+  /** The disk has lost everything but the vote, so the node can't start until `repair` is called. */
   isDamaged = false;
-  /** Until then it does nothing, as a process that was stopped. */
+  /** The node is suspended until this time. */
   pausedUntilMs = 0;
   members: readonly ConfState[] = [];
   appliedIndex = 0;
@@ -46,9 +46,9 @@ export class SimNode implements Watched {
   lead = 0;
   term = 0;
   #digest = 0;
-  /** Entries that were handed out to be written, in order. */
+  /** Batches from `Ready` that haven't been written yet, in order. */
   #handedOut: Entry[][] = [];
-  /** What the two threads have to do yet. */
+  /** The queues of the append and apply threads. */
   #appends: Message[] = [];
   #applies: Message[] = [];
 
@@ -60,21 +60,21 @@ export class SimNode implements Watched {
     this.core = this.#begin();
   }
 
-  /** Starts it again over what the disk has kept, if that is any good. */
+  /** Restarts from what survived on disk, unless the disk is damaged. */
   restart(): void {
     if (this.isDamaged) return;
     this.isUp = true;
     this.core = this.#begin();
   }
 
-  /** Ends it as a loss of power would. */
+  /** Simulates power loss. */
   crash(survives: (disk: SimDisk) => void): void {
     this.isUp = false;
     this.life += 1;
     survives(this.disk);
   }
 
-  /** Starts it with the state of another node in place of all that its disk had but the vote. */
+  /** Restarts from another node's snapshot, keeping only the term and vote from its own disk. */
   repair(state: Snapshot): void {
     this.disk.replace(state);
     this.isDamaged = false;
@@ -82,7 +82,7 @@ export class SimNode implements Watched {
     this.#world.referee.restores(this.id, this.appliedIndex, this.#digest);
   }
 
-  /** What it has applied, as a snapshot. */
+  /** The applied state as a snapshot. */
   get state(): Snapshot {
     const { appliedIndex: index } = this;
     const data = new Uint8Array(4);
@@ -100,18 +100,18 @@ export class SimNode implements Watched {
     return index < storage.firstIndex() - 1 || index > storage.lastIndex() ? undefined : storage.term(index);
   }
 
-  /** Keeps its own state as a snapshot, and drops entries. */
+  /** Snapshots the applied state and drops old entries. */
   compact(kept: number): void {
     if (this.appliedIndex >= this.disk.storage.firstIndex()) this.disk.compact(this.state, kept);
   }
 
-  /** Lets one tick pass. As in `ClusterNode`, election time stands still while a vote may be being written. */
+  /** As in `ClusterNode`, the election timer is paused while a vote may be being written. */
   tick(): void {
     const isVoting = this.#appends.length > 0 && this.lead === 0;
     if (!isVoting) this.core.tick();
   }
 
-  /** Does what the core asks for, as far as the disk is free. */
+  /** Processes `Ready` batches until there are none left. */
   work(): void {
     while (this.isUp && this.core.hasReady()) {
       const ready = this.core.ready();
@@ -164,7 +164,7 @@ export class SimNode implements Watched {
     }
   }
 
-  /** Writes all that waits, with one sync. As in `ClusterNode`, answers that promise nothing new need no sync. */
+  /** Writes all queued appends with one sync. As in `ClusterNode`, the sync is skipped if there's no new term, vote, entry, or snapshot. */
   #appendNext(): void {
     const batch = this.#appends.length;
     if (batch === 0) return;
@@ -243,7 +243,7 @@ export class SimNode implements Watched {
 
   #apply(entry: Entry): void {
     if (entry.index !== this.appliedIndex + 1)
-      throw new Error(`Node ${this.id} was given entry ${entry.index} out of order`);
+      throw new Error(`Node ${this.id} received entry ${entry.index} out of order`);
     this.#digest = this.#world.referee.applies(this.id, entry, this.#digest);
     this.appliedIndex = entry.index;
     if (entry.type === "EntryConfChange") {

@@ -1,7 +1,6 @@
 /**
- * Watches all nodes of a simulation, and stops it when they break what Raft promises (figure 3): at most one leader a term,
- * one vote a term, logs that match, committed entries that stay on a quorum's disks and in every later leader's log, and
- * nodes that apply the same.
+ * Checks Raft's safety properties (figure 3 in the paper) across all simulated nodes: at most one leader and one vote per term, matching
+ * logs, committed entries that stay on a quorum's disks and in every later leader's log, and identical applied entries.
  */
 
 import type { ConfState, Entry, HardState } from "../../../src/raft/core/entry.ts";
@@ -9,7 +8,7 @@ import { isQuorum } from "../../../src/raft/core/group.ts";
 import type { Message } from "../../../src/raft/core/message.ts";
 import type { SimDisk } from "./disk.ts";
 
-/** Thrown when a promise is broken. */
+/** Thrown when an invariant is violated. */
 export class Foul extends Error {}
 
 interface Known {
@@ -22,13 +21,13 @@ interface Applied {
   readonly digest: number;
 }
 
-/** What the referee may look at of a node. */
+/** The parts of a node that the checker can inspect. */
 export interface Watched {
   readonly id: number;
   readonly disk: SimDisk;
-  /** The members as it has applied them, and those before them: what a leader has committed may go by either. */
+  /** The applied configuration and the one before it. A leader may have committed under either. */
   readonly members: readonly ConfState[];
-  /** The term of the entry at `index` in its log, whether written or not; undefined when there is none. */
+  /** Returns the term at `index`, including unwritten entries, or undefined if there's no such entry. */
   termAt(index: number): number | undefined;
 }
 
@@ -36,12 +35,12 @@ export class Referee {
   readonly #nodes: ReadonlyMap<number, Watched>;
   readonly #leaders = new Map<number, number>();
   readonly #votes = new Map<number, number>();
-  /** Entries by term and index: two logs that share one must be the same before it. */
+  /** Entries by term and index. Two logs that share an entry must be identical up to it. */
   readonly #entries = new Map<number, Known>();
-  /** What was applied first at each index, from `#first` on. */
+  /** The first entry applied at each index, starting at `#first`. */
   readonly #applied: Applied[] = [];
   readonly #first: number;
-  /** The last entry known to be committed, and the term in which it was. */
+  /** The last entry known to be committed, and the term in which it was committed. */
   #committed = { index: 0, term: 0, inTerm: 0 };
 
   constructor(nodes: ReadonlyMap<number, Watched>, firstIndex: number) {
@@ -49,12 +48,12 @@ export class Referee {
     this.#first = firstIndex;
   }
 
-  /** The last index that any node has applied. */
+  /** The highest index that any node has applied. */
   get lastApplied(): number {
     return this.#first + this.#applied.length - 1;
   }
 
-  /** The entries applied, first to last. */
+  /** The applied entries, in order. */
   get history(): readonly Entry[] {
     return this.#applied.map(({ entry }) => entry);
   }
@@ -63,7 +62,7 @@ export class Referee {
     const { id, disk } = node;
     const other = this.#leaders.get(term) ?? id;
     this.#leaders.set(term, id);
-    if (other !== id) throw new Foul(`Election Safety: nodes ${other} and ${id} lead term ${term}`);
+    if (other !== id) throw new Foul(`Election Safety: nodes ${other} and ${id} are both leaders in term ${term}`);
     const { index, term: entryTerm, inTerm } = this.#committed;
     if (inTerm >= term || index < disk.storage.firstIndex()) return;
     if (node.termAt(index) !== entryTerm) {
@@ -78,60 +77,62 @@ export class Referee {
       const known = this.#entries.get(key);
       if (known === undefined) this.#entries.set(key, { previousTerm, entry });
       else if (known.previousTerm !== previousTerm || known.entry.data !== entry.data) {
-        throw new Foul(`Log Matching: node ${id} has another entry ${entry.index} of term ${entry.term}`);
+        throw new Foul(`Log Matching: node ${id} has a different entry ${entry.index} in term ${entry.term}`);
       }
       previousTerm = entry.term;
     }
   }
 
-  /** A message that promises something leaves a node, whose disk must have it. */
+  /** Checks that a node has persisted whatever an outgoing response acknowledges. */
   hears({ id, disk }: Watched, message: Message): void {
     const { type, term, index, reject } = message;
     if (type !== "MsgAppResp" && type !== "MsgVoteResp") return;
-    if (disk.durableTerm < term) throw new Foul(`Node ${id} answers in term ${term}, which is not on its disk`);
-    // What was promised in an earlier term may leave with the write by which a later leader has replaced it: it comes late, and is true.
+    if (disk.durableTerm < term) throw new Foul(`Node ${id} responded in term ${term} before persisting it`);
+    // A response from an earlier term may be released by the same write that overwrites its entries. It's late, but it was true at the
+    // time.
     if (reject || term < disk.durableTerm) return;
     if (type === "MsgAppResp" && disk.durableIndex < index)
-      throw new Foul(`Node ${id} has no entry ${index} on its disk`);
+      throw new Foul(`Node ${id} acknowledged entry ${index} before persisting it`);
   }
 
-  /** A hard state is on disk, so other nodes may be informed of it. */
+  /** Checks that a persisted hard state doesn't change the node's vote within a term. */
   stores(id: number, { term, vote }: Pick<HardState, "term" | "vote">): void {
     const key = term * 64 + id;
     const other = this.#votes.get(key) ?? vote;
     if (vote !== 0) this.#votes.set(key, vote);
-    if (other !== vote) throw new Foul(`Node ${id} has voted for ${other} in term ${term}, and now for ${vote}`);
+    if (other !== vote) throw new Foul(`Node ${id} voted for both ${other} and ${vote} in term ${term}`);
   }
 
-  /** A leader says that all up to `index` is committed. */
+  /** Checks that a leader's commit index is durable on a quorum. */
   commits(node: Watched, index: number, term: number): void {
     const { id, members } = node;
     if (index <= this.#committed.index) return;
     const entryTerm = node.termAt(index) ?? 0;
     const isHeld = (member: number): boolean => this.#nodes.get(member)?.disk.holds(index, entryTerm) === true;
     if (!members.some(({ voters }) => isQuorum(voters, isHeld))) {
-      throw new Foul(`Node ${id} takes entry ${index} for committed, which no quorum has on its disks`);
+      throw new Foul(`Node ${id} committed entry ${index} before a quorum persisted it`);
     }
     this.#committed = { index, term: entryTerm, inTerm: term };
   }
 
-  /** A node applies its next entry. Returns the digest of its state after it. */
+  /** Checks the next entry that a node applies, and returns the digest of its resulting state. */
   applies(id: number, entry: Entry, digest: number): number {
     const next = mix(digest, entry);
     const known = this.#applied[entry.index - this.#first];
     if (known === undefined) {
-      if (entry.index !== this.lastApplied + 1) throw new Foul(`Node ${id} leaves out entries before ${entry.index}`);
+      if (entry.index !== this.lastApplied + 1) throw new Foul(`Node ${id} skipped entries before ${entry.index}`);
       this.#applied.push({ entry, digest: next });
     } else if (known.entry.data !== entry.data || known.entry.term !== entry.term || known.digest !== next) {
-      throw new Foul(`State Machine Safety: node ${id} applies another entry ${entry.index}`);
+      throw new Foul(`State Machine Safety: node ${id} applied a different entry ${entry.index}`);
     }
     return next;
   }
 
-  /** A node takes over a state as of `index`. */
+  /** Checks that a restored snapshot matches the state at `index`. */
   restores(id: number, index: number, digest: number): void {
     const known = index < this.#first ? 0 : this.#applied[index - this.#first]?.digest;
-    if (known !== digest) throw new Foul(`Node ${id} restores a state as of entry ${index} that nobody had`);
+    if (known !== digest)
+      throw new Foul(`Node ${id} restored a snapshot at index ${index} that matches no applied state`);
   }
 }
 

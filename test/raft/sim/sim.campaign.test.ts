@@ -1,16 +1,16 @@
-/** The seeds that every change has to get past. They are always the same, so that a change is what breaks one. */
+/** Fixed seeds that every change must pass, so a failure always points to a code change. */
 
 import { suite } from "../../support/suite.ts";
 import { simulate } from "./simulate.ts";
 
 const seeds = 4_000;
 const parts = 4;
-const test = suite("raft simulation at length", 120_000);
+const test = suite("raft simulation campaign", 120_000);
 
 for (let part = 0; part < parts; part++) {
   const first = (part * seeds) / parts + 1;
   const last = ((part + 1) * seeds) / parts;
-  test(`seeds ${first} to ${last} break no promise`, () => {
+  test(`seeds ${first} to ${last} violate no invariants`, () => {
     for (let seed = first; seed <= last; seed++) {
       try {
         simulate(seed, 250);
@@ -21,7 +21,7 @@ for (let part = 0; part < parts; part++) {
   });
 }
 
-test("1,000 seeds break no promise while nodes lose all but their vote", () => {
+test("1,000 seeds violate no invariants when nodes lose everything but their vote", () => {
   for (let seed = 1; seed <= 1_000; seed++) {
     try {
       simulate(seed, 1_000, "damaging");

@@ -8,24 +8,24 @@ const test = suite("raft simulation");
 /** A sample. sim.campaign.test.ts runs thousands of seeds. */
 const count = 50;
 
-test("a seed run twice leaves the same trace, and another seed another one", () => {
+test("the trace is determined by the seed", () => {
   const [first, second, other] = [simulate(7, 1_000), simulate(7, 1_000), simulate(8, 1_000)];
   assert.equal(first, second);
   assert.is.not(first.trace, other.trace);
 });
 
 for (const { seed, steps, found } of badSeeds) {
-  test(`seed ${seed} finds no longer: ${found}`, () => {
+  test(`regression, seed ${seed}: ${found}`, () => {
     const report = simulate(seed, steps, "orderly");
     assert.ok(report.acknowledged > 0);
   });
 }
 
-test("three of four nodes with very slow disks elect a leader and confirm a write", () => {
+test("three of four nodes with very slow disks elect a leader and acknowledge a write", () => {
   assert.ok(simulate(1595923182, 1_000, "damaging").acknowledged > 0);
 });
 
-test("clusters keep their promises, and come together when all works again", () => {
+test("clusters stay safe under faults and converge afterward", () => {
   const first = seedFromEnvironment();
   console.log(`seeds from ${first}`);
   for (let seed = first; seed < first + count; seed++) {
@@ -37,7 +37,7 @@ test("clusters keep their promises, and come together when all works again", () 
   }
 });
 
-test("nodes that have lost everything except their vote rejoin without breaking a promise", () => {
+test("nodes that lose everything but their vote rejoin safely", () => {
   const first = seedFromEnvironment();
   console.log(`seeds from ${first}`);
   for (let seed = first; seed < first + count; seed++) {

@@ -1,16 +1,16 @@
 /**
- * Runs simulated clusters, each decided by its seed:
+ * Runs deterministic cluster simulations:
  *
- *     npm run sim -- [--seed N] [--seeds N] [--steps M] [--damage]
+ *   npm run sim -- [--seed N] [--seeds N] [--steps M] [--damage]
  *
- * `--seed` alone runs that one twice, and compares the traces; `--seeds` runs as many from it on, or from a fresh one. With `--damage`
- * nodes lose their disks, all but the vote.
+ * `--seed` alone runs that seed twice and compares the traces. `--seeds` runs that many consecutive seeds, starting at `--seed` or a random
+ * one. With `--damage`, nodes lose everything on disk except their vote.
  */
 
 import { parseArgs } from "node:util";
 import { type Report, simulate } from "./simulate.ts";
 
-/** After so many there is enough to look at. */
+/** Stop after this many failures, which is plenty to debug. */
 const failuresMax = 10;
 
 const { values } = parseArgs({
@@ -25,13 +25,13 @@ const first = Number(values.seed ?? Math.floor(Math.random() * 2 ** 31));
 const count = Number(values.seeds ?? 1);
 const steps = Number(values.steps);
 if (![first, count, steps].every((value) => Number.isSafeInteger(value) && value >= 0)) {
-  throw new Error("Expected whole numbers for --seed, --seeds and --steps");
+  throw new Error("Expected non-negative integers for --seed, --seeds, and --steps");
 }
 
 const startedMs = performance.now();
 const sum = { steps: 0, acknowledged: 0, answered: 0, entries: 0 };
 let failed = 0;
-console.log(`seeds from ${first}, ${count} of them, ${steps} steps each`);
+console.log(`seeds: ${count}, starting at ${first}, ${steps} steps each`);
 for (let seed = first; seed < first + count && failed < failuresMax; seed++) {
   try {
     const run = (): Report => simulate(seed, steps, values.damage ? "damaging" : "usual");
@@ -49,16 +49,16 @@ for (let seed = first; seed < first + count && failed < failuresMax; seed++) {
 const seconds = (performance.now() - startedMs) / 1_000;
 const { acknowledged, answered, entries } = sum;
 console.log(
-  `${sum.steps} steps, ${entries} entries, ${acknowledged} writes and ${answered} reads answered, ${seconds.toFixed(1)} s`,
+  `${sum.steps} steps, ${entries} entries, ${acknowledged} writes, ${answered} reads, ${seconds.toFixed(1)} s`,
 );
-// Each cluster counts only if its clients got acknowledged writes, and all of them together only if reads were checked.
+// Guard against a vacuous pass: require an average of one acknowledged write per cluster, and at least one checked read.
 const isEnough = acknowledged > 0 && answered > 0 && acknowledged >= count - failed;
 if (failed > 0) console.log(`FAILED: ${failed} seeds`);
-else console.log(isEnough ? "nothing found wrong" : "FAILED: too little was tried");
+else console.log(isEnough ? "no violations found" : "FAILED: too few operations completed");
 if (failed > 0 || !isEnough) process.exitCode = 1;
 
 function compare(one: Report, other: Report): void {
   console.log(one);
   if (one.trace !== other.trace)
-    throw new Error(`The second run left trace ${other.trace}: something is not decided by the seed`);
+    throw new Error(`The simulation isn't deterministic: the second run produced trace ${other.trace}`);
 }

@@ -3,7 +3,7 @@ import { cease, strike } from "./nemesis.ts";
 import { Foul } from "./referee.ts";
 import { World, type WorldKind } from "./world.ts";
 
-/** What a simulation did. */
+/** A summary of one simulation. */
 export interface Report {
   readonly seed: number;
   readonly steps: number;
@@ -14,14 +14,14 @@ export interface Report {
 }
 
 /**
- * The time in which a healthy cluster must agree: many elections of simulated time. Without pre-votes, nodes that cannot win start most of
- * them, and terms without a winner get up to four times as long.
+ * How long a healthy cluster gets to converge, in simulated time. It allows for many elections: without pre-votes, most are started by
+ * nodes that can't win, and failed elections back off up to fourfold.
  */
 const convergenceMs = 240_000;
 
 /**
- * Lets a cluster live for `steps` steps, then in peace until it has come together; then it loses one node more. Throws what was found
- * wrong.
+ * Runs a cluster under faults for `steps` steps, then without faults until it converges, and then usually removes one more node. Throws if
+ * an invariant is violated.
  */
 export function simulate(seed: number, steps: number, kind: WorldKind = "usual"): Report {
   const world = new World(seed, kind);
@@ -51,24 +51,24 @@ export function simulate(seed: number, steps: number, kind: WorldKind = "usual")
   return { seed, steps: world.steps, trace: world.trace, acknowledged, answered, entries: world.referee.lastApplied };
 }
 
-/** Waits until a leader has written something new, and all members have it. */
+/** Waits until a leader has committed a new write and every member has applied it. */
 function converge(world: World): void {
   const { timeline, client } = world;
   const deadlineMs = timeline.nowMs + convergenceMs;
   const before = client.acknowledged;
   while (!isTogether(world) || client.acknowledged === before) {
-    if (timeline.nowMs > deadlineMs) throw new Foul(`The cluster does not come together: ${world.describe()}`);
+    if (timeline.nowMs > deadlineMs) throw new Foul(`The cluster didn't converge: ${world.describe()}`);
     const leader = world.leader();
     if (leader !== undefined && client.acknowledged === before) world.tell(leader, () => client.write(leader));
     for (let count = 0; count < 50; count++) world.step();
   }
 }
 
-/** Whether all members follow one leader and have applied the same. Who does not belong to it any more is ended by orderly operators, and left alone by others. */
+/** Whether all members follow one leader and have applied the same entries. Also stops removed nodes in an "orderly" world. */
 function isTogether(world: World): boolean {
   const leader = world.leader();
   if (leader === undefined) {
-    // A node that was ended may be needed after all.
+    // A stopped node may be needed after all.
     for (const node of world.nodes.values()) if (!node.isUp) node.restart();
     return false;
   }

@@ -1,4 +1,4 @@
-/** What is to happen, and when: a binary heap whose ties are broken by the order in which things were planned. */
+/** The simulation's event queue: a binary heap ordered by time, with ties broken by insertion order. */
 export class Timeline {
   #at: number[] = [];
   #orders: number[] = [];
@@ -10,7 +10,7 @@ export class Timeline {
     return this.#actions.length;
   }
 
-  /** Plans `action` in `delayMs` from now. */
+  /** Schedules `action` to run in `delayMs`. */
   after(delayMs: number, action: () => void): void {
     const at = this.nowMs + delayMs;
     const order = this.#planned++;
@@ -24,7 +24,7 @@ export class Timeline {
     this.#put(position, at, order, action);
   }
 
-  /** Does what is next, and moves the clock on to it. Returns false when nothing is planned. */
+  /** Advances the clock to the next event and runs it. Returns false if the queue is empty. */
   next(): boolean {
     const action = this.#actions[0];
     if (action === undefined) return false;

@@ -1,7 +1,6 @@
 /**
- * A whole cluster in one process, determined by one seed: cores that are driven as `Ready` asks, on simulated disks, clocks and a network
- * with faults. A referee checks the promises of Raft after each step, and clients compare their answers. At the end all faults stop, and
- * the cluster has to agree and accept requests.
+ * A deterministic in-process cluster: Raft cores driven through `Ready`, on simulated disks, clocks, and a faulty network. Invariants are
+ * checked at every step, and clients check their responses. Finally, the faults stop, and the cluster must converge and accept requests.
  */
 
 import { isKronError } from "../../../src/primitives/errors.ts";
@@ -17,17 +16,18 @@ import { SimNode, type Surroundings } from "./node.ts";
 import { Referee } from "./referee.ts";
 import { Timeline } from "./timeline.ts";
 
-/** Milliseconds that a tick takes; each node's clock is off by a little. */
+/** The nominal tick interval. Each node's clock drifts slightly. */
 export const tickMs = 100;
 const foundingIndex = 1;
 
 /**
- * `usual`: removed nodes continue, and leaders are lost during changes of membership. `orderly`: neither happens, for seeds from before
- * this was possible. `damaging`: nodes lose their disks except for the vote, and the members do not change.
+ * - `usual`: removed nodes keep running, and leaders crash during membership changes.
+ * - `orderly`: neither happens. Used for seeds that predate those faults.
+ * - `damaging`: nodes lose everything on disk except their vote, and membership is fixed.
  */
 export type WorldKind = "usual" | "orderly" | "damaging";
 
-/** How many nodes found a cluster. */
+/** The initial cluster sizes to choose from. */
 const sizes: Readonly<Record<WorldKind, readonly number[]>> = {
   usual: [1, 2, 3, 3, 4, 5, 6, 6],
   orderly: [1, 2, 3, 3, 3, 4, 5, 5],
@@ -36,7 +36,7 @@ const sizes: Readonly<Record<WorldKind, readonly number[]>> = {
 
 type NodeConfig = Omit<Config, "id" | "storage">;
 
-/** A cluster and what surrounds it. */
+/** A simulated cluster and its environment. */
 export class World implements Surroundings {
   readonly seeded: Seeded;
   readonly timeline = new Timeline();
@@ -45,14 +45,14 @@ export class World implements Surroundings {
   readonly referee: Referee;
   readonly client = new Client();
   readonly config: NodeConfig;
-  /** All that has happened, as one number: equal for equal runs. */
+  /** A hash of everything that has happened. Identical runs have the same trace. */
   trace = 0;
   steps = 0;
   diskMsMin = 1;
   diskMsMax = 10;
 
   readonly kind: WorldKind;
-  /** Nodes may lose their disks, all but the vote; undefined: they do not. */
+  /** Defined only if nodes can lose their disks. */
   readonly damage: Damage | undefined;
 
   constructor(seed: number, kind: WorldKind) {
@@ -67,7 +67,7 @@ export class World implements Surroundings {
     for (const id of voters) this.add(id, MemoryStorage.of({ voters }, foundingIndex));
   }
 
-  /** Starts a node that is new to the world. */
+  /** Starts a new node. */
   add(id: number, storage: MemoryStorage): void {
     const node = new SimNode(id, storage, this.config, this);
     this.nodes.set(id, node);
@@ -81,7 +81,7 @@ export class World implements Surroundings {
   send(message: Message): void {
     this.network.send(message);
     if (message.type !== "MsgSnap") return;
-    // As a transport does, which knows whether all chunks were taken, and nothing of what became of them.
+    // Like a real transport, which knows whether all chunks were delivered but not whether they were applied.
     const status = this.seeded.chance(0.5) ? "SnapshotFinish" : "SnapshotFailure";
     const sender = this.nodes.get(message.from);
     const report = (): void => {
@@ -104,13 +104,13 @@ export class World implements Surroundings {
     if (this.damage?.takes(node, read) !== true) this.client.placed(node, read);
   }
 
-  /** Does the next thing, of any kind. */
+  /** Runs the next event. */
   step(): void {
     this.timeline.next();
     this.steps += 1;
   }
 
-  /** Delivers a command to a node; if it is dropped, the caller loses it. */
+  /** Runs a command on a node. It's lost if the node is down or suspended, or drops the proposal. */
   tell(node: SimNode, command: (node: SimNode) => void): void {
     if (!node.isUp || this.isPaused(node)) return;
     try {
@@ -121,7 +121,7 @@ export class World implements Surroundings {
     this.#work(node);
   }
 
-  /** The node that leads the latest term with a leader. */
+  /** Returns the running leader with the highest term. */
   leader(): SimNode | undefined {
     let latest: SimNode | undefined;
     for (const node of this.nodes.values()) {
@@ -130,7 +130,7 @@ export class World implements Surroundings {
     return latest;
   }
 
-  /** The knowledge of each node, for finding out why something did not happen. */
+  /** Dumps each node's status, for debugging liveness failures. */
   describe(): string {
     const lines = [...this.nodes.values()].map(({ isUp, core, appliedIndex }) => {
       const { progress, ...status } = core.status();
@@ -139,7 +139,7 @@ export class World implements Surroundings {
     return `${this.referee.lastApplied} applied\n${lines.join("\n")}`;
   }
 
-  /** Adds numbers to the trace. */
+  /** Mixes numbers into the trace. */
   note(...numbers: readonly number[]): void {
     for (const number of numbers) this.trace = Math.imul(this.trace ^ number, 0x01000193) >>> 0;
   }
@@ -164,7 +164,7 @@ export class World implements Surroundings {
   #tick(node: SimNode, paceMs: number): void {
     const missedMs = node.pausedUntilMs - this.timeline.nowMs;
     if (missedMs > 0) {
-      // It learns of the time it has slept through before it hears anything else.
+      // Catch up on missed ticks before receiving any messages.
       this.timeline.after(missedMs, () => {
         for (let count = 0; node.isUp && count < missedMs / paceMs; count++) node.tick();
         this.#tick(node, paceMs);

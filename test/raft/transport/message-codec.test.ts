@@ -45,7 +45,7 @@ function encode(list: readonly Message[]): Uint8Array {
 const plain = (value: unknown): unknown =>
   JSON.parse(JSON.stringify(value, (_key, inner: unknown) => (inner instanceof Uint8Array ? [...inner] : inner)));
 
-test("messages decode to what they were, with sender and receiver of the connection", () => {
+test("round-trips messages, taking the sender and receiver from the connection", () => {
   equal(plain(decodeMessages(encode(messages), 2, 1)), plain(messages));
 });
 
@@ -64,7 +64,7 @@ test("the example in docs/internals/raft-protocol.md decodes to the documented v
   );
 });
 
-test("bytes that were cut or spoilt are refused or decode to something whole, and never take more than is there", () => {
+test("truncated or corrupted bytes either decode or throw KRON_FRAME_INVALID", () => {
   const bytes = encode(messages);
   for (let length = 1; length < bytes.length; length += 1) {
     const cut = bytes.subarray(0, length);

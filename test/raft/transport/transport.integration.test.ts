@@ -1,4 +1,4 @@
-/** Links between nodes over real sockets: refused connections, messages, and snapshots that are interrupted, damaged or too short. */
+/** Tests the transport over real sockets, including rejected connections and interrupted, corrupt, or truncated snapshot transfers. */
 
 import { rejects } from "node:assert/strict";
 import { createHash } from "node:crypto";
@@ -24,7 +24,7 @@ const tools = { clock: systemClock(), random: systemRandom() };
 const incarnationOf = (id: number): string => `${id}`.repeat(32);
 
 interface End {
-  /** The nodes of which nothing was left. */
+  /** The nodes reported as gone. */
   readonly gone: number[];
   readonly transport: Transport;
   readonly heard: Message[];
@@ -63,7 +63,7 @@ function membersAt(...list: readonly (readonly [id: number, address: string, inc
 
 const beat = (from: number, to: number): Message => messageOf({ type: "MsgHeartbeat", term: 1, from, to });
 
-/** Sends until it has arrived: a link is dialled when it is first needed, and what does not leave is dropped. */
+/** Keeps sending heartbeats until `isDone`, because links are dialed lazily and unsent messages are dropped. */
 async function sendUntil(
   { transport }: End,
   from: number,
@@ -77,14 +77,14 @@ async function sendUntil(
   }, what);
 }
 
-test("bug 9: a node is known by its number, and may be reached at another address than before", async () => {
+test("bug 9: identifies a node by its ID, even if its address has changed", async () => {
   let members = genesis;
   const [one, two] = [await listen(1, () => members), await listen(2, () => members)];
-  // The list has an old address of node 2.
+  // The membership has a stale address for node 2.
   members = membersAt([1, one.transport.address], [2, "127.0.0.1:1"]);
   one.transport.send([beat(1, 2)]);
   await sendUntil(two, 2, 1, () => one.heard.length > 0, "node 1 hears node 2");
-  await sendUntil(one, 1, 2, () => two.heard.length > 0, "node 2 is answered where it is");
+  await sendUntil(one, 1, 2, () => two.heard.length > 0, "node 1 reaches node 2 at its new address");
   equal([one.heard[0]?.from, two.heard[0]?.from], [2, 1]);
   for (const { transport } of [one, two]) await transport.close();
 });
@@ -100,19 +100,19 @@ test("idle connections to the Raft port don't keep a node out", async () => {
   for (const { transport } of [one, two]) await transport.close();
 });
 
-test("a node whose process has ended is reported", async () => {
+test("reports a node whose process has exited", async () => {
   let members = genesis;
   const [one, two] = [await listen(1, () => members), await listen(2, () => members)];
   members = membersAt([1, one.transport.address], [2, two.transport.address]);
   await sendUntil(one, 1, 2, () => two.heard.length > 0, "node 2 hears node 1");
   equal(one.gone, []);
   await two.transport.close();
-  await until(() => one.gone.length > 0, "node 1 finds nothing there");
+  await until(() => one.gone.length > 0, "node 1 reports node 2 as gone");
   is(one.gone[0], 2);
   await one.transport.close();
 });
 
-test("a node that has just joined may need a while to listen before a warning is logged", async () => {
+test("gives a new node time to start listening before logging a warning", async () => {
   const lines: string[] = [];
   let aheadMs = 0;
   const clock = { ...tools.clock, monotonicMs: () => tools.clock.monotonicMs() + aheadMs };
@@ -120,30 +120,30 @@ test("a node that has just joined may need a while to listen before a warning is
   const members = membersAt([1, "127.0.0.1:1"], [2, `127.0.0.1:${await freePort()}`]);
   const one = await listen(1, () => members, { clock, logger });
   one.transport.send([beat(1, 2)]);
-  await until(() => one.gone.length > 1, "node 1 has called twice");
+  await until(() => one.gone.length > 1, "node 1 has dialed twice");
   equal(lines, []);
   aheadMs += 10_000;
-  await until(() => lines.length > 0, "node 1 says that nobody is there");
+  await until(() => lines.length > 0, "node 1 logs a warning");
   equal(lines, ["Cannot reach another node"]);
   await one.transport.close();
 });
 
-test("a node that returns connects to the others, and they connect to it at once", async () => {
+test("reconnects immediately when a restarted node dials in", async () => {
   const port = await freePort();
   let members = genesis;
-  // Nothing is tried again by itself.
+  // This clock disables automatic retries.
   const clock = { ...tools.clock, wakeAfter: () => () => undefined };
   const one = await listen(1, () => members, { clock });
   members = membersAt([1, one.transport.address], [2, `127.0.0.1:${port}`]);
   one.transport.send([beat(1, 2)]);
-  await until(() => one.gone.length > 0, "node 1 finds nothing there");
+  await until(() => one.gone.length > 0, "node 1 reports node 2 as gone");
   const two = await listen(2, () => members, { listen: `127.0.0.1:${port}` });
   two.transport.dialAll();
   await sendUntil(one, 1, 2, () => two.heard.length > 0, "node 2 hears node 1");
   for (const { transport } of [one, two]) await transport.close();
 });
 
-test("a connection on which nothing arrives is replaced, even if the other node is heard", async () => {
+test("replaces a stalled connection even while the peer's own connection works", async () => {
   let members = genesis;
   let aheadMs = 0;
   const clock = { ...tools.clock, monotonicMs: () => tools.clock.monotonicMs() + aheadMs };
@@ -151,7 +151,7 @@ test("a connection on which nothing arrives is replaced, even if the other node 
   const one = await listen(1, () => members, { clock });
   const behind = { listen: `127.0.0.1:${port}`, address: `127.0.0.1:${gatePort}` };
   const two = await listen(2, () => members, behind);
-  // Swallows all that comes over the first connection once it is cut, as a network does that lost it.
+  // A proxy that lets us black-hole the first connection, like a network that silently dropped it.
   const sockets: Socket[] = [];
   const gate = createServer((near) => {
     const far = connect({ host: "127.0.0.1", port });
@@ -166,9 +166,9 @@ test("a connection on which nothing arrives is replaced, even if the other node 
   const before = two.heard.length;
   for (const passedMs of [2_000, 2_000, 2_000]) {
     one.transport.send([beat(1, 2)]);
-    is(sockets.length, 2, "it may still answer");
+    is(sockets.length, 2, "the connection hasn't timed out yet");
     aheadMs += passedMs;
-    // Over a connection of its own, which may go another way.
+    // Node 2 uses its own connection, which may take a different route.
     const heard = one.heard.length;
     await sendUntil(two, 2, 1, () => one.heard.length > heard, "node 1 hears node 2");
   }
@@ -182,14 +182,14 @@ test("a connection on which nothing arrives is replaced, even if the other node 
   for (const { transport } of [one, two]) await transport.close();
 });
 
-test("messages without a receipt, as they follow another one, do not count against a connection", async () => {
+test("doesn't drop a connection over messages sent too close together to be acknowledged", async () => {
   let members = genesis;
   let aheadMs = 0;
   const clock = { ...tools.clock, monotonicMs: () => tools.clock.monotonicMs() + aheadMs };
   const [one, two] = [await listen(1, () => members, { clock }), await listen(2, () => members)];
   members = membersAt([1, one.transport.address], [2, two.transport.address]);
   await sendUntil(one, 1, 2, () => two.heard.length > 0, "node 2 hears node 1");
-  // The receipt is on its way, and little time passes for node 2, which gives no other.
+  // Let the first acknowledgment arrive. Node 2's clock barely advances, so it won't send another.
   await turns(20);
   for (const passedMs of [500, 400, 4_700]) {
     aheadMs += passedMs;
@@ -200,19 +200,19 @@ test("messages without a receipt, as they follow another one, do not count again
   for (const { transport } of [one, two]) await transport.close();
 });
 
-test("bug 24: a node on another disk than its number belongs to is refused, and informed, in both directions", async () => {
+test("bug 24: rejects and notifies a node whose disk was replaced, whichever side dials", async () => {
   let members = genesis;
   const [one, two] = [await listen(1, () => members), await listen(2, () => genesis)];
   members = membersAt([1, one.transport.address], [2, two.transport.address, "f".repeat(32)]);
-  await sendUntil(one, 1, 2, () => two.replaced.length > 0, "node 2 is told by who dialled it");
+  await sendUntil(one, 1, 2, () => two.replaced.length > 0, "node 2 is notified when it's dialed");
   is(two.heard.length, 0);
   is(two.replaced[0]?.code, "KRON_NODE_REPLACED");
-  await sendUntil(two, 2, 1, () => two.replaced.length > 1, "and by whom it dials");
+  await sendUntil(two, 2, 1, () => two.replaced.length > 1, "node 2 is notified when it dials");
   equal([one.heard.length, one.replaced.length], [0, 0]);
   for (const { transport } of [one, two]) await transport.close();
 });
 
-test("bug 42: a snapshot arrives whole, however often its transfer is cut off, or not at all", async () => {
+test("bug 42: resumes interrupted snapshot transfers and rejects a corrupt one", async () => {
   const bytes = Buffer.alloc(3_000_000, "kron snapshot ");
   const sha256 = new Uint8Array(createHash("sha256").update(bytes).digest());
   let opened = 0;
@@ -224,7 +224,7 @@ test("bug 42: a snapshot arrives whole, however often its transfer is cut off, o
       bytes: bytes.length,
       read: (into, position) => {
         chunks += 1;
-        // The first transfers end after a few chunks, as if the file were over.
+        // The first three transfers stop after a few chunks, as if the file had ended.
         if (chunks > 3 && opened < 4) return 0;
         const count = bytes.copy(into, 0, position);
         if (isSpoilt) into[7] = 0;
@@ -242,10 +242,10 @@ test("bug 42: a snapshot arrives whole, however often its transfer is cut off, o
   };
   await fetch("/snapshot");
   ok(disk.contents("/snapshot").equals(bytes));
-  is(opened, 4, "each transfer went on where the last one ended");
+  is(opened, 4, "each transfer resumed where the previous one stopped");
   isSpoilt = true;
   await rejects(fetch("/other"), { code: "KRON_SNAPSHOT_CORRUPT" });
-  is(disk.contents("/other").length, 0, "and nothing is left to continue with");
+  is(disk.contents("/other").length, 0, "the corrupt download is discarded");
   is(disk.openCount, 0);
   await server.transport.close();
 });
