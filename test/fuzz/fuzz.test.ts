@@ -1,4 +1,4 @@
-/** A short run of the fuzzer, always the same one; `npm run fuzz` looks further. */
+/** A fixed sample of `npm run fuzz -- ipc`. */
 
 import { ok } from "uvu/assert";
 import { Seeded } from "../support/seeded.ts";
@@ -7,7 +7,7 @@ import { fuzzRound } from "./ipc-fuzz.ts";
 
 const test = suite("fuzz");
 
-test("spoilt transcripts never get more than a typed error out of a session", async () => {
+test("mutated transcripts cause at most a typed error in an IPC session", async () => {
   const endings = new Set<string>();
   for (let round = 0; round < 1_000; round += 1) endings.add(await fuzzRound(new Seeded(20_261_125 + round)));
   for (const ending of [
@@ -16,7 +16,7 @@ test("spoilt transcripts never get more than a typed error out of a session", as
     "server: KRON_IPC_PROTOCOL",
     "client: KRON_IPC_PROTOCOL",
   ]) {
-    ok(endings.has(ending), `${ending} was among ${[...endings].join(", ")}`);
+    ok(endings.has(ending), `${ending} is missing from ${[...endings].join(", ")}`);
   }
   ok(endings.size > 6, [...endings].join(", "));
 });

@@ -50,7 +50,7 @@ try {
   for (const [label, count] of [...labels].sort()) console.log(`${String(count).padStart(9)}  ${label}`);
   const rounds = [...labels.values()].reduce((sum, count) => sum + count, 0);
   const isEnough = values.round === undefined ? labels.size >= target.minLabels : rounds > 0;
-  console.log(`${rounds} rounds, ${isEnough ? "nothing found" : "FAILED: too little was tried"}`);
+  console.log(`${rounds} rounds, ${isEnough ? "no bugs found" : "FAILED: too few distinct outcomes"}`);
   if (!isEnough) process.exitCode = 1;
 } catch (error) {
   console.log(`Round ${round} failed. Repeat it with: npm run fuzz -- ${name} --seed ${seed} --round ${round}`);

@@ -1,7 +1,7 @@
 /**
- * One round of the fuzzer: a valid transcript, spoilt, goes into a session in pieces of any size while time passes, and
- * the session must not throw, end with anything but a `KronError`, hold more than its limits allow, or send anything
- * but good frames. Afterwards another session has to work as ever.
+ * Fuzzes IPC sessions. Each round mutates a valid transcript and feeds it to a session in random-sized chunks while the clock advances. The
+ * session must not throw, end with anything but a `KronError`, exceed its memory limits, or send an invalid frame. An unrelated session
+ * must still work afterward.
  */
 
 import { ClientStream } from "../../src/ipc/client.ts";
@@ -16,7 +16,7 @@ import type { Seeded } from "../support/seeded.ts";
 import { mutate } from "./mutate.ts";
 import { clientTranscript, serverTranscript } from "./transcripts.ts";
 
-/** What may be in memory at a time, in this round's sessions. */
+/** Memory limits for the sessions under test. */
 const limits = {
   ...defaultLimits,
   inFlightMax: 16,
@@ -24,9 +24,9 @@ const limits = {
   queuedBytesMax: 65_536,
   keptBytesMax: 4_096,
 };
-/** A session may be over its limit by the one answer or batch that took it there. */
+/** A session may overshoot its limit by one response or batch. */
 const slackBytes = 8_192;
-/** Far above what any piece takes; only what runs away reaches it. */
+/** Far longer than any chunk should take, so only a runaway loop exceeds it. */
 const pieceMsMax = 2_000;
 const callsOfClient = 4;
 const foreseen = new Set(["oops", "Failed to send a method's response"]);
@@ -66,10 +66,10 @@ const methods: Readonly<Record<string, IpcMethod>> = {
   refuse: { kind: "link", open: () => Promise.reject(new KronError("KRON_CONFLICT", "No")) },
 };
 
-/** Thrown with all that is needed to see what went wrong. */
+/** Describes the mutations and the failure they caused. */
 export class FuzzFailure extends Error {}
 
-/** Plays one round; returns how the session ended, for the statistics. Throws a `FuzzFailure`. */
+/** Runs one round and returns a label for how the session ended. Throws a `FuzzFailure` if it finds a bug. */
 export async function fuzzRound(chance: Seeded): Promise<string> {
   const isServer = chance.chance(0.6);
   const frames = isServer ? clientTranscript(chance) : serverTranscript(callsOfClient, chance);
@@ -104,7 +104,7 @@ async function play(session: Session, time: HandClock, bytes: Uint8Array, chance
       time.nowMs += chance.pick([1, 1, 500, 500, 3_000, 40_000]);
       session.tick();
     }
-    // A connection reads no more once it is to; neither does this.
+    // Respect backpressure, as a real connection does.
     for (let turn = 0; turn < 1_000 && !session.isEnded && !session.wantsInput; turn += 1)
       await settle(session, chance, 1);
   }
@@ -113,12 +113,12 @@ async function play(session: Session, time: HandClock, bytes: Uint8Array, chance
   check(session, sizeMax);
 }
 
-/** Lets promises settle, and the socket take what there is. */
+/** Lets promises settle, and drains the session's output with the given probability. */
 async function settle(session: Session, chance: Seeded, probability = 0.7): Promise<void> {
   await Promise.resolve();
   if (!chance.chance(probability)) return;
   const bytes = session.takeOutput();
-  // Throws for a frame that is not good.
+  // Throws on an invalid frame.
   if (bytes !== undefined) framesIn(bytes);
   session.sent();
   session.resume();
@@ -134,7 +134,7 @@ function check(session: Session, pieceBytes: number): void {
   if (inFlight !== undefined && inFlight > limits.inFlightMax) throw new Error(`${inFlight} requests in flight`);
 }
 
-/** A client that waits for calls, streams and links from the start. */
+/** Creates a client with calls, streams, and links already pending. */
 function startedClient(): { session: ClientSession; time: HandClock } {
   const rig = newClient({ limits });
   const { requests } = rig.session;
@@ -171,12 +171,12 @@ function startedClient(): { session: ClientSession; time: HandClock } {
 const healthy = openServer({ methods });
 let healthySeq = 0;
 
-/** The other session answers as if nothing had happened. */
+/** Checks that an unrelated session still responds. */
 async function checkHealthy(): Promise<void> {
   healthySeq += 1;
   healthy.session.feed(frame(FRAME_KIND.request, ["later", 0, healthySeq], { seq: healthySeq }));
   for (let turn = 0; turn < 5; turn += 1) await Promise.resolve();
   const [answer] = sent(healthy.session);
   if (answer?.kind !== FRAME_KIND.response || answer.body[0] !== healthySeq)
-    throw new Error("The other session is ill");
+    throw new Error("An unrelated session stopped responding");
 }

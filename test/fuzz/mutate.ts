@@ -1,10 +1,12 @@
-/** Ways to spoil a transcript of frames: some that a checksum catches, and some with checksums made right again. */
+/** Mutations for a transcript of frames. Some break the checksums, and others recompute them. */
 
 import { crc32 } from "node:zlib";
 import { frameHeaderBytes } from "../../src/journal/format/frame.ts";
 import type { Seeded } from "../support/seeded.ts";
 
-/** Changes `frames`, a transcript of one side, in a few places, mostly behind the handshake of `first` frames; returns what was done, for the report of a failure. */
+/**
+ * Mutates one side's transcript in place, usually sparing the `first` handshake frames. Returns the mutations applied, for failure reports.
+ */
 export function mutate(frames: Uint8Array[], first: number, chance: Seeded): string[] {
   const done: string[] = [];
   const times = chance.pick([0, 1, 1, 1, 2, 4, 8]);
@@ -80,7 +82,7 @@ const fields = [
   [28, 4],
 ] as const;
 
-/** One header field set to something, near what it was or far from it, under a good checksum. */
+/** Sets one header field to a nearby or arbitrary value, and recomputes the checksums. */
 function withHeaderField(frame: Uint8Array | undefined, chance: Seeded): Uint8Array {
   const copy = new Uint8Array(frame ?? []);
   if (copy.length < frameHeaderBytes) return copy;
@@ -93,7 +95,7 @@ function withHeaderField(frame: Uint8Array | undefined, chance: Seeded): Uint8Ar
   return resealed(copy);
 }
 
-/** The frame around another body. */
+/** Replaces a frame's body. */
 function withBody(frame: Uint8Array | undefined, body: Uint8Array): Uint8Array {
   const copy = new Uint8Array(frameHeaderBytes + ((body.length + 7) & ~7));
   copy.set((frame ?? new Uint8Array(0)).subarray(0, frameHeaderBytes));
@@ -102,7 +104,7 @@ function withBody(frame: Uint8Array | undefined, body: Uint8Array): Uint8Array {
   return resealed(copy);
 }
 
-/** Both checksums made right, as far as the frame reaches. */
+/** Recomputes both checksums, if the frame is long enough to have them. */
 function resealed(frame: Uint8Array): Uint8Array {
   const copy = new Uint8Array(frame);
   if (copy.length < frameHeaderBytes) return copy;
@@ -112,7 +114,7 @@ function resealed(frame: Uint8Array): Uint8Array {
   return copy;
 }
 
-/** Bytes that look like msgpack for a while: good heads of all kinds, some with lengths that are lies. */
+/** Generates bytes that resemble MessagePack, with valid type tags but sometimes wrong lengths. */
 export function randomMsgpack(chance: Seeded, depth: number): Uint8Array {
   const kind = chance.int(0, 9);
   const nested = (count: number): Uint8Array[] => Array.from({ length: count }, () => randomMsgpack(chance, depth - 1));

@@ -1,4 +1,4 @@
-/** Valid transcripts at random: what a client sends to a server, and what a server answers to a client. */
+/** Generates random valid IPC transcripts for each side of a connection. */
 
 import { errorBody } from "../../src/ipc/protocol.ts";
 import { FRAME_KIND } from "../../src/journal/format/frame.ts";
@@ -7,13 +7,13 @@ import { frame, greeting, helloFrame, proofFrame } from "../ipc/session-rig.ts";
 import type { Seeded } from "../support/seeded.ts";
 
 const methods = ["echo", "later", "never", "fail", "crash", "ticks", "mute", "talk", "refuse", "unknown"] as const;
-/** The channel that each method wants; asked for another now and then. */
+/** The channel that each method expects. Requests occasionally use the wrong one. */
 const channels = { ticks: 1, mute: 1, talk: 2, refuse: 2 } as const;
 
-/** Frames of a client: the handshake, then requests and what belongs to them. */
+/** Generates a client's frames: the handshake, then requests and their follow-ups. */
 export function clientTranscript(chance: Seeded): Uint8Array[] {
   const frames = [helloFrame(), proofFrame("client")];
-  /** The channel of each request, by number from 1. */
+  /** The channel of each request so far. Sequence numbers start at 1. */
   const opened: number[] = [];
   const length = chance.int(0, 30);
   for (let step = 0; step < length; step += 1) {
@@ -52,7 +52,7 @@ function followUp(seq: number, stream: number, chance: Seeded): Uint8Array {
   return frame(FRAME_KIND.cancel, [], fields);
 }
 
-/** Frames of a server for a client that has asked for `calls` calls, then as many streams and links. */
+/** Generates a server's frames for a client that has opened `calls` calls, streams, and links, in that order. */
 export function serverTranscript(calls: number, chance: Seeded): Uint8Array[] {
   const hello = greeting();
   const frames = [hello.subarray(0, hello.length - 80), hello.subarray(hello.length - 80)];

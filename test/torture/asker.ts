@@ -1,4 +1,4 @@
-/** Requests changes from a runtime. It prints each request before it is sent, and its result afterwards. */
+/** Sends changes to Kron, reporting each request before it's sent and its result afterward. */
 
 import {
   type Callback,
@@ -16,21 +16,21 @@ interface Answer {
   readonly runId?: string;
 }
 
-/** Refusals that are part of the game, and leave everything as it was. */
+/** Expected rejections, which change nothing. */
 const refusals: ReadonlySet<KronErrorCode> = new Set([
   ...(["KRON_TIMER_NOT_FOUND", "KRON_TIMER_STATE", "KRON_QUEUE_FULL", "KRON_CONFLICT"] as const),
   ...(["KRON_DISK_FULL", "KRON_NOT_STARTED", "KRON_STOPPED", "KRON_BACKLOG_FULL"] as const),
 ]);
 
-/** After these it is not known whether the change was made. */
+/** After these errors, the change may or may not have taken effect. */
 const unknown: ReadonlySet<KronErrorCode> = new Set([
   ...(["KRON_JOURNAL_FAILED", "KRON_OUTCOME_UNKNOWN", "KRON_NOT_LEADER", "KRON_UNREACHABLE"] as const),
 ]);
 
-/** Of an ask whose place a later one took, nothing took effect either. */
-const replaced = new KronError("KRON_CONFLICT", "Another ask took its place");
+/** A request that's superseded by a later one has no effect either. */
+const replaced = new KronError("KRON_CONFLICT", "Superseded by a later request");
 
-/** The asks of one process. */
+/** Tracks one process's requests. */
 export class Asker {
   readonly #kron: Kron;
   readonly #queued: number[] = [];
@@ -41,12 +41,12 @@ export class Asker {
     this.#kron = kron;
   }
 
-  /** Whether an ask has no answer yet. */
+  /** Whether any request is still pending. */
   get isBusy(): boolean {
     return this.#open > 0;
   }
 
-  /** The runtime is open, so what was queued before is durable. */
+  /** Call once Kron has started, when everything queued before the start is durable. */
   noteOpen(): void {
     for (const ask of this.#queued) tell({ kind: "done", ask, changed: true });
     this.#queued.length = 0;

@@ -1,11 +1,11 @@
-/** What has been asked for and not been answered yet: it may have taken effect, or not. */
+/** Tracks requests that have no response yet, and so may or may not have taken effect. */
 
 import type { AskKind, Fact } from "./facts.ts";
 
-/** One ask. */
+/** A reported request. */
 export type Ask = Extract<Fact, { kind: "asked" }>;
 
-/** The open asks of a directory: those of its present life, and those that earlier ones took with them. */
+/** A directory's pending requests, from both the current process and earlier ones that died. */
 export class Asks {
   readonly #present = new Map<number, Ask>();
   #past: Ask[] = [];
@@ -14,36 +14,36 @@ export class Asks {
     this.#present.set(ask.ask, ask);
   }
 
-  /** Ends an ask of the present life, and gives it. */
+  /** Removes and returns one of the current process's requests. */
   settle(ask: number): Ask | undefined {
     const settled = this.#present.get(ask);
     this.#present.delete(ask);
     return settled;
   }
 
-  /** The process is gone; it can ask for nothing more, but the log may yet hold what it had asked for. */
+  /** Call when the process exits. Its pending requests may still be in the log. */
   endLife(): void {
     this.#past.push(...this.#present.values());
     this.#present.clear();
   }
 
-  /** What became of the asks of earlier lives has been seen. */
+  /** Call once a survey has shown what happened to earlier processes' requests. */
   forgetPast(): void {
     this.#past = [];
   }
 
-  /** Whether the present life has an open ask of this kind. */
+  /** Whether the current process has a pending request of this kind. */
   isAsking(id: string, what: AskKind): boolean {
     for (const ask of this.#present.values()) if (ask.id === id && ask.what === what) return true;
     return false;
   }
 
-  /** Open asks of earlier lives for a timer. */
+  /** Returns a timer's pending requests from earlier processes. */
   past(id: string): Ask[] {
     return this.#past.filter((ask) => ask.id === id);
   }
 
-  /** Open asks of all lives for a timer. */
+  /** Returns a timer's pending requests from all processes. */
   open(id: string): Ask[] {
     return [...this.past(id), ...[...this.#present.values()].filter((ask) => ask.id === id)];
   }

@@ -1,4 +1,4 @@
-/** One directory and its lives, one after another, until all its runs have come to their end. */
+/** Runs a series of processes on one data directory, then lets a final process finish all the remaining runs. */
 
 import { mkdirSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -13,16 +13,16 @@ import { drawDirectoryPlan } from "./runtime-options.ts";
 import { addTo, emptyTally, type Tally } from "./tally.ts";
 import { tear } from "./tear.ts";
 
-/** What was found wrong in a directory. */
+/** The problems found in a directory. */
 export interface Failure {
   readonly seed: number;
-  /** Which life of the directory, from 1; the last one settles. */
+  /** The round that failed, starting at 1. */
   readonly round: number;
   readonly directory: string;
   readonly problems: readonly string[];
 }
 
-/** What came of one directory. */
+/** The result for one directory. */
 export interface ChainResult {
   readonly tally: Tally;
   readonly failure: Failure | undefined;
@@ -30,7 +30,7 @@ export interface ChainResult {
 
 const tearChance = 0.6;
 
-/** Lives `rounds` lives in a directory of its own under `root`, checks after each, and settles it in one more. */
+/** Runs `rounds` processes in a new directory under `root`, checking after each, and then one more to drain it. */
 export async function runChain(root: string, seed: number, rounds: number, keeps: boolean): Promise<ChainResult> {
   const chain = new Chain(root, seed);
   for (let round = 1; round <= rounds + 1; round++) {
@@ -51,14 +51,14 @@ class Chain {
   readonly #random: Seeded;
   readonly #plan: ReturnType<typeof drawDirectoryPlan>;
   readonly #recorder: Recorder;
-  /** The last index that a tear found durable. */
+  /** The highest index known to be durable at the last simulated power loss. */
   #durable = 0;
-  /** Whether something may have been acknowledged and be in the memory of the system only. */
+  /** Whether an acknowledged write might exist only in the page cache. */
   #mayOweSync = false;
-  /** Whether the last process that came as far as to open the directory had a sync that failed. */
+  /** Whether a sync has failed since a process last opened the directory. */
   #mayHaveFailedSync = false;
-  /** All answers and actions, for finding out the cause. */
   readonly #ledger: HistoryLedger;
+  /** Every fact, plan, and injected fault, for debugging. */
   readonly #story: (
     | Fact
     | { readonly kind: "life"; readonly plan: LifePlan }
@@ -75,7 +75,7 @@ class Chain {
     this.#ledger = new HistoryLedger(this.#plan.isPruned);
   }
 
-  /** One life and the checks after it. */
+  /** Runs one process and checks the result. */
   async round(settles: boolean): Promise<string[]> {
     const random = this.#random;
     const plan = settles
@@ -94,7 +94,7 @@ class Chain {
     // The recorder needs each timer's latest rows, so a pruned directory is left to the ledger and the doctor.
     const { isPruned } = this.#plan;
     const problems = [...life.troubles, ...this.#ledger.problems, ...(isPruned ? [] : this.#recorder.problems)];
-    // What the doctor would say of a directory that no process could settle is of no further interest.
+    // If the final process already failed, the doctor's report would only add noise.
     if (problems.length === 0 || !settles) problems.push(...(await this.#askDoctor(life, settles)));
     if (settles && !isPruned && problems.length === 0) {
       this.#recorder.finish();
@@ -104,13 +104,13 @@ class Chain {
     return problems;
   }
 
-  /** Leaves beside the data what there is to know about it. */
+  /** Writes the trace and any problems next to the data directory, for debugging. */
   writeFacts(problems: readonly string[]): void {
     writeFileSync(join(this.home, "facts.jsonl"), this.#story.map((fact) => `${JSON.stringify(fact)}\n`).join(""));
     if (problems.length > 0) writeFileSync(join(this.home, "problems.txt"), `${problems.join("\n")}\n`);
   }
 
-  /** Takes unsynced bytes away, unless it may be that something was acknowledged before it was synced and noted. */
+  /** Simulates power loss by damaging unsynced bytes, unless they might include acknowledged writes. */
   #tear({ facts, wasKilled }: Life): void {
     const has = (test: (fact: Fact) => boolean): boolean => facts.some(test);
     if (has(({ kind }) => kind === "open")) this.#mayOweSync = false;

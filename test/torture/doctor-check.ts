@@ -1,7 +1,4 @@
-/**
- * What `kron doctor --json` says of a directory: asked as a user does, in a process of its own, or, where that
- * would take most of the time, with the same code in this one.
- */
+/** Checks a directory with `kron doctor --json`, either as a subprocess or, when startup time would dominate, in this process. */
 
 import { execFile } from "node:child_process";
 import { fileURLToPath } from "node:url";
@@ -22,19 +19,19 @@ const program = fileURLToPath(new URL("../../lib/kron.js", import.meta.url));
 const reportBytesMax = 64 << 20;
 const nothingThere = 3;
 
-/** What to expect of a directory. */
+/** Which findings are acceptable. */
 export interface Expected {
-  /** It may be that nothing has been written yet. */
+  /** Nothing may have been written yet. */
   readonly mayBeEmpty: boolean;
-  /** A process had a sync that failed, which the doctor has to say until the next start. */
+  /** A sync failed, which the doctor reports until the next start. */
   readonly mayHaveFailedSync: boolean;
   /** See `HistoryLedger.mayReportMissingRows`. */
   readonly mayMissHistory?: boolean;
-  /** All runs have come to their end. */
+  /** All runs have finished. */
   readonly isSettled: boolean;
 }
 
-/** Problems found, as text; empty is good. `place`: the options that say where the log is. */
+/** Returns the problems found. `place` is the CLI flag and value that locate the log. */
 export async function askDoctor(
   place: readonly ["--data-dir" | "--store", string],
   expected: Expected,
@@ -58,7 +55,7 @@ export async function askDoctor(
   if (problems.length === 0 && report.problems.length === 0 && (code !== 0 || report.verdict !== "ok"))
     problems.push(`kron doctor found no problem, but exited with ${code}: ${report.verdict}`);
   if (expected.isSettled && report.runs.unfinished > 0)
-    problems.push(`kron doctor sees ${report.runs.unfinished} unfinished runs`);
+    problems.push(`kron doctor reports ${report.runs.unfinished} unfinished runs`);
   return problems;
 }
 
@@ -96,7 +93,7 @@ async function callDoctor(directory: string): Promise<Answer> {
   }
 }
 
-/** Keeps what it is given to print. */
+/** Captures output instead of printing it. */
 class HeldOutput extends Output {
   text = "";
 

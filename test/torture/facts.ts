@@ -1,31 +1,31 @@
 /**
- * The lines that a tortured process writes to its parent, in order. Each is in the pipe before anything else happens. So everything that
- * was reported before a kill had been acknowledged before it.
+ * The facts that a process under test reports to its parent, one per line. Each is written to the pipe synchronously, so a change that was
+ * reported before a kill was also acknowledged before it.
  */
 
 import type { AttemptOutcome, MissedEvent, RunEvent, RunOutcome, TimerEvent, TimerState } from "../../src/index.ts";
 
-/** What makes a timer due, as far as the recorder has a model of it. */
+/** The checker's model of a timer's schedule. */
 export type Rule =
-  /** Due every `stepMs` on a grid; `isAligned`: to whole multiples of it, as a cron is, else from the creation on. */
+  /** Due every `stepMs`. If `isAligned`, due times are multiples of it, as with cron. Otherwise they count from the timer's creation. */
   | { readonly kind: "grid"; readonly key: string; readonly stepMs: number; readonly isAligned: boolean }
-  /** Due some time after each end, or at each start: its due times cannot be distinguished. */
+  /** Due some time after each run finishes, or at each startup, so the due times can't be predicted. */
   | { readonly kind: "free"; readonly key: string; readonly isReboot: boolean }
   | { readonly kind: "once"; readonly key: string };
 
-/** A change that a process asks for. */
+/** The kinds of request that a process makes. */
 export type AskKind = "schedule" | "pause" | "resume" | "cancel" | "trigger" | "checkpoint";
 
-/** What stands in every payload: it names the definition, and lets a later process register the same one again. */
+/** Every timer's payload. It identifies the definition, and lets a later process register the same one again. */
 export interface Mark {
   readonly mark: string;
   readonly rule: Rule;
-  /** The options but for the payload. */
+  /** The timer's options, except for the payload. */
   readonly options: object;
   readonly fill: string;
 }
 
-/** A finished run, or occurrences that did not run, as the history shows it. */
+/** A history row: a finished run, or occurrences that didn't run. */
 export interface SurveyedRow {
   readonly outcome: RunOutcome;
   readonly runId: string | undefined;
@@ -36,11 +36,11 @@ export interface SurveyedRow {
   readonly dueMs: number;
   readonly attempts: number;
   readonly failures: readonly (readonly [attempt: number, outcome: AttemptOutcome])[];
-  /** The fencing token that the callback gave as part of its result, when the history kept it. */
+  /** The fencing token that the handler returned, if the history retained the result. */
   readonly token: number | undefined;
 }
 
-/** A timer as the runtime shows it. */
+/** A timer as seen through the public API. */
 export interface SurveyedTimer {
   readonly id: string;
   readonly state: TimerState;
@@ -48,7 +48,7 @@ export interface SurveyedTimer {
   readonly rule: Rule;
   readonly nextMs: number | undefined;
   readonly isJittered: boolean;
-  /** Runs under way or waiting, those between two attempts left out. */
+  /** The number of running and waiting runs, not counting those waiting to retry. */
   readonly live: number;
   /** Oldest first. */
   readonly rows: readonly SurveyedRow[];
@@ -60,14 +60,14 @@ export interface FoundRun {
   readonly atMs: number;
 }
 
-/** One line. */
+/** One line of the report. */
 export type Fact =
   | { readonly kind: "loaded" | "open" | "settled" | "checkpointing" | "closing" | "closed" }
-  /** `isSyncedFirst`: nothing is acknowledged before it is synced. */
+  /** `isSyncedFirst` is true if writes are synced before they're acknowledged. */
   | { readonly kind: "options"; readonly isSyncedFirst: boolean }
-  /** The start was refused, or the runtime has failed. */
+  /** Kron failed to start, or failed later. */
   | { readonly kind: "failed"; readonly code: string; readonly message: string }
-  /** The instant of the next survey. */
+  /** Marks the moment that the next survey describes. */
   | { readonly kind: "surveying" }
   | { readonly kind: "survey"; readonly timers: readonly SurveyedTimer[] }
   | {
@@ -83,7 +83,7 @@ export type Fact =
     }
   | { readonly kind: "missed"; readonly event: MissedEvent }
   | { readonly kind: "timer"; readonly event: TimerEvent }
-  /** A callback was called. */
+  /** A handler was called. */
   | {
       readonly kind: "began";
       readonly timerId: string;
@@ -102,11 +102,11 @@ export type Fact =
       readonly mark?: string;
       readonly rule?: Rule;
     }
-  /** The promise of an ask was kept. `changed` false: it was so already. */
+  /** A request succeeded. `changed` is false if it was a no-op. */
   | { readonly kind: "done"; readonly ask: number; readonly changed: boolean; readonly runId?: string }
-  /** The promise was broken in a way that says that nothing was changed. */
+  /** A request was rejected without changing anything. */
   | { readonly kind: "refused"; readonly ask: number; readonly code: string }
-  /** A disk that refuses or fails had its part in this life; `full`: it refused writes. */
+  /** The disk injected a fault: `full` for rejected writes, or `sync` for a failed sync. */
   | { readonly kind: "disk"; readonly trouble: "full" | "sync" }
-  /** What must not happen at all. */
+  /** Something that must never happen. */
   | { readonly kind: "trouble"; readonly message: string };

@@ -1,28 +1,28 @@
 /**
- * A `Disk` over the real one that is slow to sync, refuses writes for a while, fails a sync, or ends the process
- * in the midst of one of its operations. What it says it did, it did.
+ * Wraps the real disk to inject slow syncs, periods of ENOSPC, a failed sync, or a kill in the middle of an operation. It never reports
+ * success for something it didn't do.
  */
 
 import { nodeDisk } from "../../src/journal/fs/node-disk.ts";
 import type { Disk, FileHandle } from "../../src/ports.ts";
 import type { Seeded } from "../support/seeded.ts";
 
-/** What a disk does besides its work. Counts are of operations of the kind they name, from 1. */
+/** The faults to inject. Operations are numbered from 1, separately for each kind. */
 export interface DiskPlan {
-  /** A sync takes up to so much longer. */
+  /** The maximum delay added to a sync. */
   readonly syncDelayMsMax: number;
-  /** Writes from `fromWrite` on are refused, so many times. */
+  /** Rejects `times` operations, starting at write number `fromWrite`. */
   readonly full: { readonly fromWrite: number; readonly times: number } | undefined;
-  /** This sync fails. */
+  /** The sync that fails. */
   readonly failsAtSync: number | undefined;
-  /** The process ends during this operation that changes something. */
+  /** The mutating operation during which the process is killed. */
   readonly diesAtOperation: number | undefined;
 }
 
-/** Told when the plan has struck. */
+/** Called when a fault is injected. */
 export type OnDiskTrouble = (trouble: "full" | "sync") => void;
 
-/** Makes the disk of one process. */
+/** Creates a faulty disk for one process. */
 export function faultyDisk(plan: DiskPlan, random: Seeded, onTrouble: OnDiskTrouble): Disk {
   const faults = new Faults(plan, random, onTrouble);
   return {
@@ -74,30 +74,30 @@ class Faults {
     this.#writes += 1;
     const { full } = this.#plan;
     if (full !== undefined && this.#writes >= full.fromWrite && this.#refusals < full.times) {
-      // A disk that fills up takes what still fits before it says so.
+      // A real disk may write whatever still fits before it reports an error.
       if (part.length > 0 && this.#random.chance(0.5)) nodeDisk.write(file, part, position);
       this.refuse();
     }
     return nodeDisk.write(file, from, position);
   }
 
-  /** Throws what a full disk throws, while it is one. */
+  /** Throws ENOSPC while the disk is supposed to be full. */
   refuse(): void {
     const { full } = this.#plan;
     if (full === undefined || this.#writes < full.fromWrite || this.#refusals >= full.times) return;
     this.#refusals += 1;
     if (this.#refusals === 1) this.#onTrouble("full");
-    throw Object.assign(new Error("ENOSPC: no space left on device, by plan"), { code: "ENOSPC", errno: -28 });
+    throw Object.assign(new Error("ENOSPC: no space left on device (injected)"), { code: "ENOSPC", errno: -28 });
   }
 
   syncFailure(): Error | undefined {
     this.#syncs += 1;
     if (this.#syncs !== this.#plan.failsAtSync) return undefined;
     this.#onTrouble("sync");
-    return Object.assign(new Error("EIO: i/o error, by plan"), { code: "EIO", errno: -5 });
+    return Object.assign(new Error("EIO: i/o error (injected)"), { code: "EIO", errno: -5 });
   }
 
-  /** Does the operation, unless it is the one before or after which the process ends. */
+  /** Runs `operation`. If this is the planned kill point, the process dies just before or just after it. */
   around<T>(operation: () => T): T {
     const isLast = this.#isLast();
     if (isLast && this.#random.chance(0.5)) die();

@@ -14,12 +14,12 @@ function countProblems(search: Omit<Extract<Fact, { kind: "searched" }>, "kind">
   return ledger.problems.length;
 }
 
-test("accepts a run that is found, or reported as pruned", () => {
+test("accepts a run that's found or reported as pruned", () => {
   assert.is(countProblems({ runs: [run] }), 0);
   assert.is(countProblems({ runs: [], prunedUntilMs: 1_000 }), 0);
 });
 
-test("detects a run that is missing, repeated or changed", () => {
+test("detects a missing, duplicated, or changed run", () => {
   assert.is(countProblems({ runs: [] }), 1);
   assert.is(countProblems({ runs: [], prunedUntilMs: 999 }), 1);
   assert.is(countProblems({ runs: [run, run] }), 1);

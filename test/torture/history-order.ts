@@ -1,27 +1,27 @@
-/** The order of a timer's finished occurrences, as far as it is known, and what the history makes of it. */
+/** Tracks the order in which a timer's occurrences finished, and checks the history against it. */
 
 import type { SurveyedRow } from "./facts.ts";
 
-/** The end of a process, at which unreported runs are possible. */
+/** Marks a process exit, where runs may have finished without being reported. */
 const gap = Symbol("gap");
 
-/** One timer's account. */
+/** One timer's reported runs, in order. */
 export class HistoryOrder {
   #items: (string | typeof gap)[] = [];
 
-  /** Adds the newest. */
+  /** Appends a finished run or missed occurrence. */
   add(key: string): void {
     this.#items.push(key);
   }
 
-  /** The process has ended. */
+  /** Call when the process exits. */
   endLife(): void {
     if (this.#items.at(-1) !== gap) this.#items.push(gap);
   }
 
   /**
-   * Compares with the history, of which at least `rowsMax` rows are kept. All reported runs must be there, in order, except for those that
-   * are too old. Unreported ones are allowed only where a process ended.
+   * Checks the history, which retains at least `rowsMax` rows. Every reported run must appear in order, unless it's old enough to be
+   * pruned. Unreported runs are allowed only where a process exited.
    */
   *check(rows: readonly SurveyedRow[], rowsMax: number): Generator<string> {
     const keys = rows.map(rowKey);
@@ -50,12 +50,12 @@ export class HistoryOrder {
   }
 }
 
-/** What names a finished run, or occurrences that passed by. */
+/** Identifies a history row. */
 export function rowKey({ runId, outcome, firstMs, dueMs }: SurveyedRow): string {
   return runId ?? passedKey(outcome, firstMs, dueMs);
 }
 
-/** The name of occurrences that passed by. */
+/** Identifies a range of missed or skipped occurrences. */
 export function passedKey(outcome: string, firstMs: number, dueMs: number): string {
   return `${outcome} ${firstMs} at ${dueMs}`;
 }

@@ -1,32 +1,32 @@
-/** What one process is to do to a directory, and how it ends. Handed to it as JSON. */
+/** The plan for one process: what it does to the directory and how it exits. It's passed to the process as JSON. */
 
 import type { Seeded } from "../support/seeded.ts";
 import type { DiskPlan } from "./faulty-disk.ts";
 import type { DirectoryPlan } from "./runtime-options.ts";
 
-/** When to kill the process: `afterMs` after it was started, or after it reported this step. */
+/** Kills the process `afterMs` after it's spawned, or after it reports the given step. */
 export interface KillPlan {
   readonly when: "spawned" | "loaded" | "open" | "checkpointing" | "closing" | "closed";
   readonly afterMs: number;
 }
 
-/** One life of a directory. */
+/** The plan for one process. */
 export interface LifePlan {
   readonly directory: string;
   readonly seed: number;
   readonly plan: DirectoryPlan;
-  /** Undefined: it ends by its own disk, or by itself. */
+  /** Undefined if the parent doesn't plan to kill the process. */
   readonly kill: KillPlan | undefined;
   readonly disk: DiskPlan | undefined;
-  /** Asks for a shutdown so long after it was open. */
+  /** Shut down this long after opening. */
   readonly closesAfterMs: number | undefined;
-  /** Asks for a checkpoint so long after it was open. */
+  /** Request a checkpoint this long after opening. */
   readonly checkpointsAfterMs: number | undefined;
-  /** Brings everything to an end instead of beginning more, and shuts down. */
+  /** Finish all existing runs without creating more, then shut down. */
   readonly settles: boolean;
 }
 
-/** Draws a life that ends in a kill, or now and then in good order. */
+/** Picks a random plan that ends in a kill, or occasionally in a graceful shutdown. */
 export function drawLife(random: Seeded, directory: string, plan: DirectoryPlan): LifePlan {
   const base = {
     directory,
@@ -43,7 +43,7 @@ export function drawLife(random: Seeded, directory: string, plan: DirectoryPlan)
     kill: { when, afterMs: random.int(least, most) },
   });
   const chance = random.fraction();
-  // A process that dies of its disk is given time to come to that.
+  // Give the faulty disk time to reach its kill point.
   if (dies) return kill("open", 250, 350);
   if (base.disk?.full !== undefined) return kill("open", 200, 500);
   if (chance < 0.05) return kill("spawned", 30, 150);
@@ -54,7 +54,7 @@ export function drawLife(random: Seeded, directory: string, plan: DirectoryPlan)
   return chance < 0.75 ? kill("open", 0, 120) : kill("open", 120, 400);
 }
 
-/** The last life of a directory, in which every run comes to its end. */
+/** The plan for a directory's final process, which finishes every run. */
 export function settlingLife(random: Seeded, directory: string, plan: DirectoryPlan): LifePlan {
   return {
     directory,

@@ -1,4 +1,4 @@
-/** Runs one process on a directory, ends it as planned, and returns its reports. */
+/** Runs one process on a directory, kills it as planned, and collects its reports. */
 
 import { spawn } from "node:child_process";
 import { once } from "node:events";
@@ -7,23 +7,23 @@ import { Deadline } from "../support/deadline.ts";
 import type { Fact } from "./facts.ts";
 import type { LifePlan } from "./life-plan.ts";
 
-/** What became of one life. */
+/** The result of running one process. */
 export interface Life {
   readonly facts: readonly Fact[];
-  /** Ended by force, by its parent or by itself. */
+  /** Whether it died from a signal, sent by either the parent or itself. */
   readonly wasKilled: boolean;
-  /** What it should not have done; empty is good. */
+  /** Any unexpected behavior. */
   readonly troubles: readonly string[];
 }
 
 const workload = fileURLToPath(new URL("./workload.js", import.meta.url));
-/** Whatever was planned, no life is longer; and none may take so long to come to its end. */
+/** The time limit for a process with no planned kill. */
 const lifeMsMax = 60_000;
-/** The plan of a kill may wait for something that does not come, such as the checkpoint of a failed runtime. */
+/** A planned kill may wait for a step that never comes, such as a checkpoint after Kron has failed. */
 const killMsMax = 3_000;
 const errorCharsMax = 8_192;
 
-/** Lives `plan` through. Never rejects for what the process does. */
+/** Runs a process according to `plan`. Misbehavior is returned in `troubles` rather than thrown. */
 export async function live(plan: LifePlan): Promise<Life> {
   const child = spawn(process.execPath, [workload, JSON.stringify(plan)], {
     stdio: ["ignore", "pipe", "pipe", "pipe"],
@@ -58,7 +58,7 @@ export async function live(plan: LifePlan): Promise<Life> {
   last.clear();
   for (const timer of timers) clearTimeout(timer);
   const troubles = [...judgeEnd(plan, facts, code, signal)];
-  if (printed !== "") troubles.push(`It printed: ${printed}`);
+  if (printed !== "") troubles.push(`Unexpected output: ${printed}`);
   return { facts, wasKilled: signal !== null, troubles };
 }
 
@@ -71,10 +71,11 @@ function* judgeEnd(
   const has = (kind: Fact["kind"]): boolean => facts.some((fact) => fact.kind === kind);
   for (const fact of facts) {
     if (fact.kind === "trouble") yield fact.message;
-    if (fact.kind === "failed" && !has("disk")) yield `It failed without cause: ${fact.code} ${fact.message}`;
+    if (fact.kind === "failed" && !has("disk"))
+      yield `The process failed without a disk fault: ${fact.code} ${fact.message}`;
   }
-  if (signal !== null && signal !== "SIGKILL") yield `It was ended by ${signal}`;
+  if (signal !== null && signal !== "SIGKILL") yield `The process was killed by ${signal}`;
   if (signal === null && (code !== 0 || !(has("closed") || has("failed"))))
-    yield `It ended by itself, exit code ${code}`;
-  if (plan.settles && !has("closed")) yield "It did not settle in time";
+    yield `The process exited unexpectedly with code ${code}`;
+  if (plan.settles && !has("closed")) yield "The process didn't finish its runs in time";
 }

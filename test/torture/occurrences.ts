@@ -1,57 +1,57 @@
 /**
- * The occurrences of one timer: the due times of its schedule, and their reported outcomes. The model knows only the step between two due
- * times. It gets each change of the rule with its time. At the end it checks each period with one rule: the due times with an outcome must
- * follow one another step by step, from the first one after the start of the rule to the next due time, or to the change of the rule.
+ * Checks that each of a timer's occurrences has exactly one outcome. The model knows only the interval between due times, and when the
+ * schedule changed. Within each period under one schedule, the due times with outcomes must be consecutive, from the first one after the
+ * period starts up to the next due time or the next schedule change.
  */
 
 import type { Rule } from "./facts.ts";
 
-/** Due times that were accounted for. */
+/** A range of due times that have an outcome. */
 interface Accounted {
   readonly firstMs: number;
   readonly lastMs: number;
   readonly count: number;
-  /** The log's time of the account, by which it belongs to a rule. */
+  /** The log time of the outcome, which determines the period it belongs to. */
   readonly dueMs: number;
-  /** The run, or what became of them instead. */
+  /** The run ID, or a description of the missed or skipped range. */
   readonly what: string;
 }
 
-/** A time under one rule. */
+/** A period under one schedule. */
 export interface Stretch {
-  /** Undefined: none, or not known, or not yet. */
+  /** Undefined if there's no schedule, or it isn't known. */
   rule: Rule | undefined;
-  /** The log's time of the change; undefined if it was not reported. */
+  /** The log time at which the period started, or undefined if that wasn't reported. */
   readonly fromMs: number | undefined;
 }
 
-/** Occurrences of one timer. */
+/** One timer's occurrences. */
 export class Occurrences {
   readonly #stretches: Stretch[] = [];
   readonly #accounted = new Map<string, Accounted>();
-  /** Runs by their due time, under any rule. Two runs of one time would have the same idempotency key. */
+  /** Run IDs by due time, across all schedules. Two runs with the same due time would share an idempotency key. */
   readonly #runAt = new Map<number, string>();
-  /** Stretches that were checked from end to end. */
+  /** The number of periods that were fully checked. */
   checked = 0;
 
-  /** The timer has another rule from now on, or none. */
+  /** Starts a new period. */
   begin(rule: Rule | undefined, fromMs: number | undefined): Stretch {
     const stretch: Stretch = { rule, fromMs };
     this.#stretches.push(stretch);
     return stretch;
   }
 
-  /** The stretch before one. */
+  /** Returns the preceding period. */
   before(stretch: Stretch): Stretch | undefined {
     return this.#stretches[this.#stretches.indexOf(stretch) - 1];
   }
 
-  /** Takes back a `begin`: nothing changed with it. */
+  /** Undoes a `begin` that turned out not to change the schedule. */
   merge(stretch: Stretch): void {
     this.#stretches.splice(this.#stretches.indexOf(stretch), 1);
   }
 
-  /** A run was made of the occurrence. Returns a problem, or undefined. */
+  /** Records that an occurrence became a run. Returns a problem if it already had one. */
   ran(scheduledMs: number, dueMs: number, runId: string): string | undefined {
     if (this.#accounted.has(runId)) return undefined;
     this.#accounted.set(runId, { firstMs: scheduledMs, lastMs: scheduledMs, count: 1, dueMs, what: runId });
@@ -60,16 +60,16 @@ export class Occurrences {
     return other === undefined ? undefined : `the occurrence ${scheduledMs} became ${other} and ${runId}`;
   }
 
-  /** Occurrences were missed or skipped. */
+  /** Records missed or skipped occurrences. */
   passed(outcome: string, firstMs: number, lastMs: number, count: number, dueMs: number): void {
     const what = `${outcome} ${firstMs} at ${dueMs}`;
     this.#accounted.set(what, { firstMs, lastMs, count, dueMs, what });
   }
 
-  /** What does not add up. `nextMs`: when the timer is due next, undefined when it is not or that is not known. */
+  /** Yields any inconsistencies. `nextMs` is the timer's next due time, or undefined if there's none or it's unknown. */
   *check(nextMs: number | undefined): Generator<string> {
     const all = [...this.#accounted.values()].sort((one, other) => one.firstMs - other.firstMs);
-    // What was accounted for in the millisecond of a change belongs to the rule before it, if it fits there.
+    // An outcome recorded in the same millisecond as a change belongs to the earlier period, if it fits there.
     let left: readonly Accounted[] = [];
     for (let i = 0; i < this.#stretches.length; i++) {
       const { rule, fromMs } = this.#stretches[i] as Stretch;
@@ -93,7 +93,7 @@ export class Occurrences {
 
 type Grid = Extract<Rule, { kind: "grid" }>;
 
-/** Returns what does not fit and may belong to the next stretch. */
+/** Yields problems, and returns the ranges that may belong to the next period instead. */
 function* checkGrid(
   { stepMs, isAligned, key }: Grid,
   fromMs: number,
@@ -116,12 +116,12 @@ function* checkGrid(
       }
     }
     if (lastMs !== firstMs + (count - 1) * stepMs) yield `${what}: ${count} occurrences up to ${lastMs} of ${key}`;
-    if (isAligned && firstMs % stepMs !== 0) yield `${what}: ${firstMs} is no due time of ${key}`;
+    if (isAligned && firstMs % stepMs !== 0) yield `${what}: ${firstMs} isn't a due time of ${key}`;
     if (expectedMs === undefined ? firstMs > firstMsMax : firstMs > expectedMs) {
       yield `${expectedMs ?? firstMsMax} has no outcome under ${key}, the next that has is ${firstMs} (${what})`;
     }
     if (expectedMs !== undefined && firstMs < expectedMs) {
-      yield `${what}: ${firstMs} has an outcome already under ${key}, ${expectedMs} was to come`;
+      yield `${what}: ${firstMs} already has an outcome under ${key}; expected ${expectedMs}`;
     }
     expectedMs = lastMs + stepMs;
   }

@@ -1,4 +1,4 @@
-/** Timers drawn at random, so that every kind of schedule and policy meets every other. */
+/** Generates random timers, to exercise every combination of schedule and policy. */
 
 import type { MisfirePolicy } from "../../src/core/model/definition.ts";
 import type { ScheduleOptions } from "../../src/index.ts";
@@ -8,8 +8,8 @@ import type { Mark, Rule } from "./facts.ts";
 type Options = ScheduleOptions;
 
 /**
- * Options with a payload that names them. `mark` must be unique in the life of the directory. The instant of a
- * one-shot is no earlier than `earliestMs`: one at which the timer has had its last occurrence is refused.
+ * Generates options with a payload that identifies them. `mark` must be unique within the directory. A one-time timer's `at` is no earlier
+ * than `earliestMs`, because Kron rejects a time at which the timer last occurred.
  */
 export function drawOptions(random: Seeded, mark: string, earliestMs: number): ScheduleOptions<Mark> {
   const overlap = random.pick(["delay", "skip", "allow", "queue", "replace"] as const);
@@ -35,20 +35,20 @@ export function drawOptions(random: Seeded, mark: string, earliestMs: number): S
   return { ...options, payload: { mark, rule, options, fill: drawFill(random) } };
 }
 
-/** One of thousands: a one-shot between now and a minute from now. */
+/** Generates a one-time timer that's due within a minute, for bulk loads. */
 export function drawBulkOptions(random: Seeded, mark: string): ScheduleOptions<Mark> {
   const after = random.chance(0.5) ? random.int(0, 400) : random.int(400, 60_000);
   const options: Options = { after, retry: false };
   return { ...options, payload: { mark, rule: { kind: "once", key: `after ${after}` }, options, fill: "" } };
 }
 
-/** A one-shot that is never due. */
+/** A one-time timer that's never due during a test. */
 export function oneDayOff(mark: string): ScheduleOptions<Mark> {
   const options: Options = { after: "1d" };
   return { ...options, payload: { mark, rule: { kind: "once", key: "after 1d" }, options, fill: "" } };
 }
 
-/** Text of a random length: mostly short, sometimes many sectors of the disk. */
+/** Generates padding that's usually short, but sometimes spans many sectors. */
 export function drawFill(random: Seeded): string {
   return "x".repeat(random.chance(0.9) ? random.int(0, 200) : random.int(200, 20_000));
 }
@@ -74,7 +74,7 @@ function drawSchedule(random: Seeded, overlap: string, earliestMs: number): { sc
     default: {
       const every = random.chance(0.8) ? random.int(10, 60) : random.int(60, 400);
       const schedule: Options = { every: random.chance(0.5) ? every : `${every}ms` };
-      // Under `delay` the next is due a while after the finish.
+      // With `delay`, the next due time depends on when the run finishes.
       if (overlap === "delay") return { schedule, rule: { kind: "free", key: `delay ${every}`, isReboot: false } };
       return { schedule, rule: { kind: "grid", key: `every ${every}`, stepMs: every, isAligned: false } };
     }

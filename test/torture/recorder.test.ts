@@ -1,4 +1,4 @@
-/** The recorder is only worth something if it sees what is wrong: each thing it is there for, shown to it once. */
+/** Tests the checker itself, by showing it each kind of violation that it's supposed to catch. */
 
 import * as assert from "uvu/assert";
 import type { RunEvent, TimerEvent } from "../../src/index.ts";
@@ -62,7 +62,7 @@ const shown = (rows: readonly SurveyedRow[], nextMs: number, more: Partial<Surve
   timers: [{ id: "t", state: "scheduled", mark: "m1", rule, nextMs, isJittered: false, live: 0, rows, ...more }],
 });
 
-/** A timer from 1,000 on that ran twice. */
+/** A timer that's created at 1,000 and runs twice. */
 const founding: readonly Fact[] = [
   ...[asked(1, "schedule"), timer("TIMER_CREATED", 1_000), done(1)],
   ...[run("RUN_DUE", "r1", 0), run("RUN_STARTED", "r1", 1), began("r1", 1, 10, 1_050)],
@@ -72,7 +72,7 @@ const founding: readonly Fact[] = [
 ];
 const rows = [row("r1", 1_050, 10), row("r2", 1_100, 20)] as const;
 
-/** What is found wrong in lives that end in a kill each, the last of them settled. */
+/** Returns the problems found in a series of process reports. Each process exits, and the last one has finished all runs. */
 function judge(...lives: readonly (readonly Fact[])[]): string[] {
   const recorder = new Recorder(rowsMax);
   for (const facts of lives) {
@@ -90,23 +90,23 @@ function assertFinds(problems: readonly string[], expected: RegExp): void {
   );
 }
 
-test("finds no problems in a correct account", () => {
+test("finds no problems in a consistent trace", () => {
   assert.equal(judge(founding, [shown(rows, 1_150)]), []);
 });
 
-test("accepts unreported changes from the end of a process", () => {
+test("accepts changes that went unreported when a process died", () => {
   const untold = [...rows, row("r3", 1_150, 31, { attempts: 2, failures: [[1, "LOST"]] })];
   const lost = [run("RUN_DUE", "r3", 0), began("r3", 1, 30, 1_150)];
   const retried = [run("RUN_LOST", "r3", 1), began("r3", 2, 31, 1_150)];
   assert.equal(judge([...founding, ...lost], retried, [shown(untold, 1_200)]), []);
 });
 
-test("finds a missing timer, and an unexpected one", () => {
+test("detects a missing timer and an unexpected one", () => {
   assertFinds(judge(founding, [{ kind: "survey", timers: [] }]), /t: is gone, and was active/);
   assertFinds(judge([shown([], 1_150)]), /nobody had asked for it/);
 });
 
-test("takes two changes to another schedule that crossed for one beginning or two, and finds it when they did not", () => {
+test("allows either start time for overlapping schedule changes, but not for sequential ones", () => {
   const other = { kind: "grid", key: "every 16", stepMs: 16, isAligned: false } as const;
   const [second, third] = [asked(2, "schedule", "m2"), asked(3, "schedule", "m3")].map((fact) => ({
     ...fact,
@@ -121,12 +121,12 @@ test("takes two changes to another schedule that crossed for one beginning or tw
   assertFinds(judge([...founding, ...apart, ...runs], [end]), /1126 has no outcome/);
 });
 
-test("finds a definition that was acknowledged and is not there", () => {
+test("detects a lost acknowledged definition", () => {
   const second = [asked(2, "schedule", "m2"), timer("TIMER_UPDATED", 1_120), done(2)];
   assertFinds(judge([...founding, ...second], [shown(rows, 1_150)]), /has definition m1, and m2 was the last/);
 });
 
-test("finds a pause and a cancellation that did not hold, and accepts them unanswered", () => {
+test("detects a lost pause or cancellation, but allows either result if it was never acknowledged", () => {
   const pause = [asked(2, "pause"), timer("TIMER_PAUSED", 1_120), done(2)];
   assertFinds(judge([...founding, ...pause], [shown(rows, 1_150)]), /is scheduled, and was paused/);
   const cancel = [asked(2, "cancel"), timer("TIMER_CANCELLED", 1_120), done(2)];
@@ -136,7 +136,7 @@ test("finds a pause and a cancellation that did not hold, and accepts them unans
   assertFinds(judge([...founding, timer("TIMER_PAUSED", 1_120)], [shown(rows, 1_150)]), /nobody had asked/);
 });
 
-test("finds a finished run that is not in the history, or with another outcome", () => {
+test("detects a finished run that's missing from the history or has a different outcome", () => {
   assertFinds(judge(founding, [shown([rows[0]], 1_150)]), /r2 was told/);
   assertFinds(judge(founding, [shown([rows[1]], 1_150)]), /r1 was told and is not in the history/);
   assertFinds(judge(founding, [shown([], 1_150)]), /r2 was told and is not in the history/);
@@ -158,7 +158,7 @@ test("allows missing rows only when the history is full", () => {
   assertFinds(judge([...founding, ...told], [shown(many.slice(1), nextMs)]), /x0 was told and is not in the history/);
 });
 
-test("finds an attempt that begins twice, out of turn, or after the end", () => {
+test("detects an attempt that starts twice, out of order, or after its run finished", () => {
   assertFinds(judge([...founding, began("r2", 1, 21, 1_100)], [shown(rows, 1_150)]), /r2 attempt 1 began twice/);
   assertFinds(judge([...founding, began("r2", 2, 21, 1_100)], [shown(rows, 1_150)]), /began after its run was SUCC/);
   const early = [began("r3", 1, 30, 1_150), began("r3", 2, 31, 1_150)];
@@ -169,25 +169,25 @@ test("finds an attempt that begins twice, out of turn, or after the end", () => 
   assertFinds(judge(...lives, [shown([...rows, unlost], 1_200)]), /r3 attempt 1 has no end in the history/);
 });
 
-test("finds a run without an outcome", () => {
+test("detects a run without an outcome", () => {
   assertFinds(judge([...founding, run("RUN_DUE", "r3", 0)], [shown(rows, 1_150)]), /r3 has no outcome/);
   assertFinds(judge([...founding, asked(2, "trigger"), done(2, "r9")], [shown(rows, 1_150)]), /r9 was triggered/);
 });
 
-test("finds an occurrence with two runs", () => {
+test("detects an occurrence with two runs", () => {
   const second = [began("r3", 1, 30, 1_100), run("RUN_SUCCEEDED", "r3", 1)];
   const both = [...rows, row("r3", 1_100, 30)];
   assertFinds(judge([...founding, ...second], [shown(both, 1_150)]), /1100 became r2 and r3/);
 });
 
-test("finds two runs with one idempotency key, also after a change of the timer", () => {
+test("detects two runs with the same idempotency key across a schedule change", () => {
   const occurrences = new Occurrences();
   assert.is(occurrences.ran(1_100, 1_100, "r2"), undefined);
   occurrences.begin({ kind: "once", key: "at 1100" }, 1_200);
   assert.match(occurrences.ran(1_100, 1_200, "r3") ?? "", /1100 became r2 and r3/);
 });
 
-test("finds an occurrence without an outcome: the first, one between, and the last", () => {
+test("detects a first, middle, or last occurrence without an outcome", () => {
   const third = [began("r3", 1, 30, 1_200), run("RUN_SUCCEEDED", "r3", 1)];
   assertFinds(
     judge([...founding, ...third], [shown([...rows, row("r3", 1_200, 30)], 1_250)]),
@@ -199,7 +199,7 @@ test("finds an occurrence without an outcome: the first, one between, and the la
   assertFinds(judge(founding, [shown(rows, 1_150, { nextMs: undefined })]), /never due again/);
 });
 
-test("finds occurrences that were lost with a change of the schedule", () => {
+test("detects occurrences lost in a schedule change", () => {
   const change: Fact[] = [{ ...asked(2, "schedule", "m2"), rule: { ...rule, key: "every 70", stepMs: 70 } } as Fact];
   change.push(timer("TIMER_UPDATED", 1_240), done(2));
   const after = (nextMs: number) => [shown(rows, nextMs, { mark: "m2" })];
@@ -221,12 +221,12 @@ test("finds occurrences that were lost with a change of the schedule", () => {
   assert.equal(judge([...founding, missed, ...change], whole), []);
 });
 
-test("accepts an update without an answer that left the schedule unchanged", () => {
+test("accepts an unacknowledged update that left the schedule unchanged", () => {
   const update = [asked(2, "schedule", "m2"), timer("TIMER_UPDATED", 1_160)];
   assert.equal(judge([...founding, ...update], [shown(rows, 1_150, { mark: "m2" })]), []);
 });
 
-test("a torture with too few steps is distinguished from one without findings", () => {
+test("flags a campaign that exercised too little to be meaningful", () => {
   const killedAtOnce = { ...emptyTally(), rounds: 30, kills: 30 };
   assert.equal(findTooLittle(killedAtOnce), ["no facts", "only 0 runs in 30 rounds"]);
   assert.equal(findTooLittle({ ...killedAtOnce, facts: 900, runs: 300 }), []);

@@ -1,10 +1,10 @@
 /**
- * The recorder: takes in what the processes of one directory told, life after life, and compares it with what the
- * next one shows and with itself. It knows nothing of how Kron works, only what it promises:
+ * A black-box checker. It collects the facts reported by a directory's successive processes, and checks them against each other and against
+ * what the next process sees. It knows only Kron's guarantees:
  *
- *   - nothing that was acknowledged is missing, and nothing happened that nobody had asked for;
- *   - every run has one outcome, and no attempt of it begins twice, or before the one before it has ended;
- *   - every occurrence is accounted for once (see `occurrences.ts`).
+ * - Nothing acknowledged is lost, and nothing happens that wasn't requested.
+ * - Every run has one outcome. No attempt starts twice, or before the previous one has finished.
+ * - Every occurrence is accounted for exactly once (see `occurrences.ts`).
  */
 
 import { Asks } from "./asks.ts";
@@ -12,27 +12,27 @@ import type { Fact, SurveyedTimer } from "./facts.ts";
 import { RunBook } from "./run-book.ts";
 import { TimerBook } from "./timer-book.ts";
 
-/** The record of one directory. */
+/** Checks one directory. */
 export class Recorder {
-  /** What does not add up, in the order in which it was found. */
+  /** The violations, in the order they were found. */
   readonly problems: string[] = [];
-  /** Facts taken in. */
+  /** The number of facts checked. */
   facts = 0;
-  /** Stretches of time in which each occurrence was looked for. */
+  /** The number of schedule periods in which every occurrence was checked. */
   stretches = 0;
-  /** Checkpoints that were acknowledged. */
+  /** The number of acknowledged checkpoints. */
   checkpoints = 0;
   readonly runs: RunBook;
   readonly #asks = new Asks();
   readonly #timers = new Map<string, TimerBook>();
   readonly #historyRows: number;
-  /** Whether anything at all was acknowledged, so that the directory cannot be empty. */
+  /** Whether a process has opened the directory, so that it can't be empty. */
   #isFounded = false;
   #last: readonly SurveyedTimer[] = [];
-  /** Facts that came after the instant of a survey, and before its result. */
+  /** Facts that arrived between the start of a survey and its result. */
   #held: Fact[] | undefined;
 
-  /** `historyRows`: rows that the history keeps of a timer at least. */
+  /** `historyRows` is the minimum number of history rows retained per timer. */
   constructor(historyRows: number) {
     this.#historyRows = historyRows;
     this.runs = new RunBook((problem) => this.problems.push(problem));
@@ -42,7 +42,7 @@ export class Recorder {
     return this.#isFounded;
   }
 
-  /** Takes in one fact of the present life. */
+  /** Processes a fact from the current process. */
   take(fact: Fact): void {
     if (fact.kind === "surveying") this.#held = [];
     else if (fact.kind !== "survey" && this.#held !== undefined) this.#held.push(fact);
@@ -88,12 +88,12 @@ export class Recorder {
         this.#isFounded = true;
         break;
       default:
-        // How far the process has come is no matter of record.
+        // Progress reports don't count as checked facts.
         this.facts -= 1;
     }
   }
 
-  /** The process has ended, and there is nothing more to come from it. */
+  /** Call when the process has exited and all its facts have been processed. */
   endLife(): void {
     this.#takeHeld();
     this.#asks.endLife();
@@ -101,7 +101,7 @@ export class Recorder {
     for (const timer of this.#timers.values()) timer.endLife();
   }
 
-  /** All runs have come to their end, and the last survey has seen it: now everything must add up. */
+  /** Runs the final checks. Call after a survey taken once all runs have finished. */
   finish(): void {
     for (const { timerId, runId } of this.runs.unfinished()) {
       this.problems.push(`${timerId}/${runId} has no outcome`);
@@ -117,7 +117,7 @@ export class Recorder {
     if (asked?.what === "schedule") this.#timer(asked.id).scheduled(asked, changed);
     if (asked?.what === "checkpoint") this.checkpoints += 1;
     if (runId !== undefined && !this.runs.has(runId))
-      this.problems.push(`${asked?.id}/${runId} was triggered, not made`);
+      this.problems.push(`${asked?.id}/${runId} was triggered but never created`);
   }
 
   #survey(timers: readonly SurveyedTimer[]): void {

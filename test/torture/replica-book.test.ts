@@ -1,10 +1,10 @@
-/** The book is only worth something if it sees what is wrong: each fault is shown to it once. */
+/** Tests the checker itself, by showing it each kind of violation that it's supposed to catch. */
 
 import { equal, match } from "uvu/assert";
 import { suite } from "../support/suite.ts";
 import { ReplicaBook, type ReplicaFact } from "./replica-book.ts";
 
-const test = suite("torture/replica-book");
+const test = suite("torture/replica-checker");
 
 const job = (fate: "asked" | "made" | "undone"): ReplicaFact => ({ kind: "job", mark: "j", fate });
 const began = (run: string, attempt = 1, token = 7): ReplicaFact => ({ kind: "began", run, attempt, token, mark: "j" });
@@ -33,14 +33,14 @@ function judge(...facts: readonly ReplicaFact[]): string {
   return book.problems.join("; ");
 }
 
-test("finds no problems in a correct account", () => {
+test("finds no problems in a consistent trace", () => {
   equal(judge(job("asked"), job("made"), began("r"), { kind: "heard", mark: "j", token: 7 }, row("r")), "");
   equal(judge(job("undone")), "");
   equal(judge(...created, change("asked", "paused"), change("unchanged", "paused"), timer("paused")), "");
   equal(judge(...created, change("asked", "paused"), change("made", "paused"), timer("paused")), "");
 });
 
-test("finds a key, an id of a run or a token that is used again, and a token that is too small", () => {
+test("detects a reused key, run ID, or fencing token, and a token that goes backward", () => {
   const first = { kind: "numbered", key: "k", runId: "r", token: 7, order: "a", atMs: 1 } as const;
   const second = { ...first, key: "l", runId: "s", token: 8, order: "b", atMs: 3 } as const;
   const ordered = { kind: "ordered", mark: "b", atMs: 2 } as const;
@@ -51,7 +51,7 @@ test("finds a key, an id of a run or a token that is used again, and a token tha
   match(judge(first, ordered, { ...second, token: 6 }), "got the token 6 after 7");
 });
 
-test("misses only the jobs of a time that the database has not lost", () => {
+test("reports a lost job unless the database may have rolled it back", () => {
   const book = new ReplicaBook();
   book.take(job("made"));
   book.isDoubtful = true;
@@ -60,13 +60,13 @@ test("misses only the jobs of a time that the database has not lost", () => {
   equal(book.problems, ["Job j was acknowledged, and never began"]);
 });
 
-test("takes a change without an answer for made or not", () => {
+test("allows either result for an unacknowledged change", () => {
   for (const state of ["scheduled", "paused"] as const) {
     equal(judge(...created, change("asked", "paused"), timer(state)), "");
   }
 });
 
-test("finds finished work that began again, unless its process was killed", () => {
+test("detects finished work that runs again, unless its process was killed", () => {
   const facts = [began("r"), { kind: "finished", by: "p", run: "r", attempt: 1 }, began("r", 2), row("r")] as const;
   match(judge(...facts), "was finished by p, and began again");
   const book = new ReplicaBook();
@@ -76,7 +76,7 @@ test("finds finished work that began again, unless its process was killed", () =
   equal(book.problems, []);
 });
 
-test("finds a job that was lost, that ran twice, or that was rolled back", () => {
+test("detects a job that was lost, ran twice, or ran despite a rollback", () => {
   match(judge(job("asked"), job("made")), "never began");
   match(judge(job("made"), began("r")), "has no outcome");
   match(judge(job("made"), began("r"), began("s"), row("r"), row("s")), "became the runs r and s");
@@ -89,7 +89,7 @@ test("finds a job that was lost, that ran twice, or that was rolled back", () =>
   match(judge(job("made"), began("r"), { kind: "heard", mark: "j", token: 6 }, row("r")), "had ended in attempt 6");
 });
 
-test("finds a job that began again with retry: false, and too many starts in a second", () => {
+test("detects a repeated job with retry: false, and a rate limit violation", () => {
   const once = (mark: string, startedMs: number): ReplicaFact[] => [
     { kind: "began", run: mark, attempt: 1, token: 7, mark: `once ${mark}` },
     { ...(row(mark) as Extract<ReplicaFact, { kind: "row" }>), timer: "null/once:x", startedMs },
@@ -100,25 +100,25 @@ test("finds a job that began again with retry: false, and too many starts in a s
   match(judge(...once("j", 0), { ...began("j", 2), mark: "once j" } as ReplicaFact), "began 2 times");
   const made: ReplicaFact = { kind: "job", mark: "once j", fate: "made", timer: "null/once:x" };
   const dead = { ...once("j", 0)[1], outcome: "DEAD" } as ReplicaFact;
-  equal(judge(made, dead), "", "killed before it called the function");
+  equal(judge(made, dead), "", "killed before the handler was called");
   match(judge(made), "never began");
-  match(judge({ ...made, timer: "null/once:y" }, dead), "never began", "the run is that of another job");
+  match(judge({ ...made, timer: "null/once:y" }, dead), "never began", "the run belongs to another job");
 });
 
-test("finds a missing timer, and one that differs from its acknowledged state", () => {
+test("detects a missing timer, and one that differs from its acknowledged state", () => {
   match(judge(...created), "is not there");
   match(judge(...created, timer("paused")), "was active as m1");
   match(judge(...created, timer("scheduled", "m0")), "was active as m1");
   match(judge(...created, change("asked", "paused"), change("refused", "paused"), timer("paused")), "was active");
 });
 
-test("finds an occurrence without an outcome, and one with two", () => {
+test("detects an occurrence with no outcome or with two", () => {
   equal(judge(row(undefined, 1_000), row(undefined, 2_000)), "");
   match(judge(row(undefined, 1_000), row(undefined, 3_000)), "3000 follows 1000");
   match(judge(row(undefined, 1_000), row(undefined, 1_000)), "1000 follows 1000");
 });
 
-test("a job may vanish only if it was made while the database could lose it", () => {
+test("lets a job vanish only if it was enqueued while the database could lose it", () => {
   for (const isDoubtful of [false, true]) {
     const book = new ReplicaBook();
     book.isDoubtful = isDoubtful;

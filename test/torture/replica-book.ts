@@ -1,30 +1,30 @@
 /**
- * The reports of the replicas of one store, and the comparison with the final history: no acknowledged change is missing, no attempt began
- * twice in any of the processes, and each job became one run. Changes of the time that a database has lost may be missing, but keys and
- * tokens are checked all the same.
+ * Checks the reports from a store's replicas against the final history: no acknowledged change is lost, no attempt starts twice across
+ * processes, and each job becomes one run. Changes that the database itself rolled back may be missing, but keys and fencing tokens are
+ * still checked.
  */
 
 import type { RunOutcome, TimerState } from "../../src/index.ts";
 import { unreachable } from "../../src/primitives/assert.ts";
 
-/** What a timer is after a change: its state, or the mark of its new definition. */
+/** A timer's state after a change, or the mark of its new definition. */
 export type Change = "active" | "paused" | "cancelled" | { readonly mark: string };
 
 /**
- * `undone`: the transaction of a job was rolled back. `unchanged`: the timer has ended, or is as asked already, for example by the same call
- * before its connection was lost.
+ * `undone` means that the job's transaction was rolled back. `unchanged` means that the timer has finished or was already in the requested
+ * state, for example because the same call succeeded before its connection was lost.
  */
 type Fate = "asked" | "made" | "unchanged" | "refused" | "undone";
 
-/** A job that was handed over, with its timer once that is known, or a change of a timer. */
+/** An enqueued job (with its timer ID, once known), or a change to a timer. */
 export type Asked =
   | { readonly kind: "job"; readonly mark: string; readonly fate: Fate; readonly timer?: string }
   | { readonly kind: "change"; readonly id: string; readonly what: Change; readonly fate: Fate };
 
-/** One line of a replica. */
+/** One line of a replica's report. */
 export type ReplicaFact =
   | Asked
-  /** A function was called. `mark`: that of the job, if it is one. */
+  /** A handler was called. `mark` identifies the job, if it is one. */
   | {
       readonly kind: "began";
       readonly run: string;
@@ -32,9 +32,9 @@ export type ReplicaFact =
       readonly token: number;
       readonly mark: string | undefined;
     }
-  /** A job is about to be handed over. */
+  /** A job is about to be enqueued. */
   | { readonly kind: "ordered"; readonly mark: string; readonly atMs: number }
-  /** The numbers of an attempt. `order` is the mark of its job or trigger, if it has one. */
+  /** An attempt's identifiers. `order` is the mark of its job or trigger, if any. */
   | {
       readonly kind: "numbered";
       readonly key: string;
@@ -43,17 +43,17 @@ export type ReplicaFact =
       readonly order: string | undefined;
       readonly atMs: number;
     }
-  /** The application was told that changes are lost, or may be. */
+  /** The app was warned that changes may have been lost. */
   | { readonly kind: "warned" }
-  /** A function has returned in the process `by`. */
+  /** A handler returned in process `by`. */
   | { readonly kind: "finished"; readonly by: string; readonly run: string; readonly attempt: number }
-  /** `finished` gave the result of a job: the token of the attempt that ended it. */
+  /** `finished` resolved with a job's result, which is the fencing token of its last attempt. */
   | { readonly kind: "heard"; readonly mark: string; readonly token: unknown }
-  /** `finished` did not know an acknowledged job. */
+  /** `finished` couldn't find an acknowledged job. */
   | { readonly kind: "vanished"; readonly mark: string }
-  /** A timer as it is in the end. */
+  /** A timer's final state. */
   | { readonly kind: "timer"; readonly id: string; readonly state: TimerState; readonly mark: string | undefined }
-  /** A line of the history in the end. */
+  /** A row of the final history. */
   | {
       readonly kind: "row";
       readonly timer: string;
@@ -62,7 +62,7 @@ export type ReplicaFact =
       readonly token: unknown;
       readonly firstMs: number;
       readonly lastMs: number;
-      /** When its first attempt began. */
+      /** When the first attempt started. */
       readonly startedMs?: number | undefined;
     }
   | { readonly kind: "trouble"; readonly message: string };
@@ -72,39 +72,39 @@ type Numbered = Extract<ReplicaFact, { kind: "numbered" }>;
 type Row = Extract<ReplicaFact, { kind: "row" }>;
 
 interface Known {
-  /** `there`: active or paused. */
+  /** `there` means either active or paused. */
   readonly state: "absent" | "active" | "paused" | "there" | "cancelled";
   readonly mark: string | undefined;
 }
 
 const tickMs = 1_000;
-/** Runs of the task `once` that may begin in a second. None has a second attempt. */
+/** The rate limit of the `once` task, per second. Its runs are never retried. */
 export const onceRate = 10;
 
-/** The facts of one store, in the order in which they came. */
+/** Checks one store's facts in arrival order. */
 export class ReplicaBook {
   readonly problems: string[] = [];
-  /** Functions that were called. */
+  /** The number of handler calls. */
   begun = 0;
-  /** Acknowledged jobs and changes. */
+  /** The number of acknowledged jobs and changes. */
   made = 0;
-  /** Warnings about lost changes. */
+  /** The number of warnings about lost changes. */
   warned = 0;
-  /** Whether the database may lose what happens now. */
+  /** Whether the database may lose writes made now. */
   isDoubtful = false;
-  /** Marks of jobs, and ids of timers, that were asked for or changed in such a time. */
+  /** The job marks and timer IDs that were touched while `isDoubtful` was set. */
   readonly #doubted = new Set<string>();
   readonly #orderedAtMs = new Map<string, number>();
   readonly #numbered: Numbered[] = [];
   readonly #attempts = new Map<string, number>();
-  /** The process in which each attempt has returned. */
+  /** The process in which each attempt returned. */
   readonly #finished = new Map<string, string>();
   readonly #excused = new Set<string>();
   readonly #jobs = new Map<
     string,
     { fate: Fate; begun: number; hasBegun?: true; timer?: string | undefined; run?: string; heard?: unknown }
   >();
-  /** What a timer is, and what it may be while a change has no answer. */
+  /** Each timer's confirmed state, and its possible state while a change is pending. */
   readonly #timers = new Map<string, { readonly sure: Known; readonly perhaps?: Known }>();
   readonly #shown = new Set<string>();
   readonly #rows = new Map<string, Row>();
@@ -156,24 +156,24 @@ export class ReplicaBook {
     }
   }
 
-  /** The process is killed, frozen or cut off, so from now on work that it has finished may be done again. */
+  /** Allows a process's finished work to be repeated, because it's about to be killed, suspended, or partitioned. */
   excuse(name: string): void {
     this.#excused.add(name);
   }
 
-  /** The timers of the jobs that are certainly in the log by now. */
+  /** The timer IDs of the jobs that are definitely in the log. */
   get timersOfJobs(): readonly string[] {
     const sure = [...this.#jobs].filter(([mark, { begun }]) => begun > 0 && !this.#doubted.has(mark));
     return sure.flatMap(([, { timer }]) => timer || []);
   }
 
-  /** The history is complete: all must agree with it. */
+  /** Runs the final checks against the complete history. */
   finish(): void {
     this.#checkNumbers();
     const starts: number[] = [];
     const rowOfTimer = new Map([...this.#rows.values()].map((row) => [row.timer, row]));
     for (const [mark, { fate, timer = "", run, heard, begun, hasBegun }] of this.#jobs) {
-      // The process may have ended just before it called the function. Then only the timer says which run is that of the job.
+      // If the process died just before calling the handler, only the timer ID links the job to its run.
       const row = run === undefined ? rowOfTimer.get(timer) : this.#rows.get(run);
       const isOnce = mark.startsWith("once ");
       if (isOnce && begun > 1) this.problems.push(`Job ${mark} began ${begun} times, with retry: false`);
@@ -214,7 +214,9 @@ export class ReplicaBook {
     }
   }
 
-  /** No key, id of a run or token is used for other work, and a job gets a greater token than all attempts before it was handed over. */
+  /**
+   * Checks that no key, run ID, or fencing token is reused, and that a job's token exceeds those of all attempts before it was enqueued.
+   */
   #checkNumbers(): void {
     const users = new Map<string, string>();
     const use = (number: string, user: string): void => {
@@ -222,7 +224,7 @@ export class ReplicaBook {
       if (before !== user) this.problems.push(`${number} was used for ${before}, and for ${user}`);
       users.set(number, user);
     };
-    /** Each fact that raised the greatest token. */
+    /** The facts that set a new highest token. */
     const greatest: Numbered[] = [];
     for (const fact of this.#numbered.sort((one, other) => one.atMs - other.atMs)) {
       const { key, runId, token, order, atMs } = fact;
@@ -248,11 +250,11 @@ export class ReplicaBook {
 
   #compare({ id, state, mark }: Extract<ReplicaFact, { kind: "timer" }>): void {
     const known = this.#timers.get(id);
-    // Timers that all replicas have are in no book.
+    // Timers shared by all replicas aren't tracked.
     if (known === undefined || this.#doubted.has(id)) return;
     this.#shown.add(id);
     const { sure, perhaps = sure } = known;
-    // Other states say that a run is under way, or that the timer has ended.
+    // Any other state means that a run is in progress or the timer has finished.
     const now = { scheduled: "active", orphaned: "active", paused: "paused", cancelled: "cancelled" }[state as string];
     const fits = (known: Known["state"]): boolean =>
       now === undefined || known === now || (known === "there" && now !== "cancelled");
@@ -290,6 +292,6 @@ export class ReplicaBook {
 
 function after({ state, mark }: Known, what: Change): Known {
   if (typeof what !== "object") return { state: what, mark };
-  // A paused timer stays paused, unless its last run has ended meanwhile.
+  // A paused timer stays paused, unless its last run has finished in the meantime.
   return { state: state === "paused" || state === "there" ? "there" : "active", mark: what.mark };
 }

@@ -1,6 +1,6 @@
 /**
- * One of several processes that share a store or a directory. It enqueues jobs, changes its own timers, and reports acknowledged changes to
- * its parent at once. Started by `replicas.ts`: `node replica.js <plan as JSON>`.
+ * One of several processes that share a database or a data directory. It enqueues jobs, changes its own timers, and immediately reports
+ * each acknowledged change to its parent. `replicas.ts` starts it as `node replica.js <plan as JSON>`.
  */
 
 import { isKronError, Kron, type RunContext, type TenantTimers } from "../../src/index.ts";
@@ -13,15 +13,15 @@ import { drawOptions } from "./random-options.ts";
 import { type Asked, type Change, onceRate } from "./replica-book.ts";
 import { tell } from "./tell.ts";
 
-/** What a replica is to do. */
+/** A replica's configuration. */
 export interface ReplicaPlan {
-  /** Of the store; undefined if the processes share `dataDir`. */
+  /** The database URL, or undefined if the processes share `dataDir`. */
   readonly url: string | undefined;
   readonly dataDir: string;
-  /** No other replica has it. */
+  /** Unique among replicas. */
   readonly name: string;
   readonly seed: number;
-  /** Makes no more requests, waits until all runs have ended, and reports the final state. */
+  /** Make no new requests, wait for all runs to finish, and report the final state. */
   readonly settles: boolean;
 }
 
@@ -30,12 +30,12 @@ const random = new Seeded(seed);
 const database = url === undefined ? undefined : Database.open(url);
 const silent = (): void => undefined;
 const logger = { debug: silent, info: silent, warn: silent, error: silent };
-/** At times it is full for a while. */
+/** Half of the replicas get a disk that's briefly full. */
 const full = settles || random.chance(0.5) ? undefined : { fromWrite: random.int(1, 2_000), times: random.int(1, 10) };
 const diskPlan = { syncDelayMsMax: 0, full, failsAtSync: undefined, diesAtOperation: undefined };
 const skews = [0, 0, -3_600_000, -40_000, 2_000, 40_000, 3_600_000];
 const clock = skewedClock(random.pick(skews));
-/** How long the next callback computes; longer than the lease. */
+/** How long the next handler blocks the event loop. When set, it's longer than the lease. */
 let computeMs = 0;
 /** The heartbeat thread can't copy this kind of pool, so a process that has one must not block past its lease. */
 const hasCustomPool = url !== undefined && random.chance(0.3);
@@ -45,7 +45,7 @@ const kron = new Kron({
     : { store: { ...(hasCustomPool ? { pool: poolWith("stream", url) } : { url }), lease: "2s" }, clock }),
   logger,
   history: { count: 100_000 },
-  // Small enough that owners often copy their state to the database.
+  // Small enough that the leader often writes a snapshot to the database.
   checkpoint: { records: random.int(50, 500), size: 65_536 },
 });
 const tenants = [null, "acme", "globex"] as const;
@@ -53,9 +53,9 @@ type Tenant = (typeof tenants)[number];
 const jobCallers = 3;
 const ownTimers = 3;
 const refusals = ["KRON_TIMER_NOT_FOUND", "KRON_TIMER_STATE", "KRON_CONFLICT", "KRON_QUEUE_FULL", "KRON_DISK_FULL"];
-/** After these it is not known whether something was done. */
+/** After these errors, the request may or may not have taken effect. */
 const unknown = ["KRON_OUTCOME_UNKNOWN", "KRON_DISCONNECTED", "KRON_NOT_LEADER", "KRON_UNREACHABLE", "KRON_STOPPED"];
-/** Reasons to start again, as a service manager would. */
+/** Startup errors to retry, as a service manager would. */
 const notYet = ["KRON_STORE_FAILED", "KRON_UNREACHABLE", "KRON_DIR_LOCKED", "KRON_DISK_FULL"];
 let marks = 0;
 /** Timers that no other process changes. */
@@ -89,7 +89,7 @@ else {
   if (url !== undefined) void repeat(copyState);
 }
 
-/** Tries again while the database is away, or no process can keep the timers. */
+/** Retries while the database is down or no process can become leader. */
 async function start(): Promise<void> {
   for (let attach = false; ; ) {
     try {
@@ -109,13 +109,13 @@ async function repeat(step: () => Promise<void>): Promise<void> {
   }
 }
 
-/** At times replaces the entries in the database by a copy of the state. */
+/** Occasionally writes a snapshot, which replaces entries in the database. */
 async function copyState(): Promise<void> {
-  // It fails in many ways while the database is away.
+  // This can fail in many ways while the database is down.
   if (random.chance(0.01)) await kron.checkpoint().catch(silent);
 }
 
-/** Hands a job over, at times in a transaction, which may be rolled back. */
+/** Enqueues a job, sometimes in a transaction that may be rolled back. */
 async function handOver(): Promise<void> {
   const tenant = random.pick(tenants);
   const task = random.chance(0.1) ? "once" : "work";
@@ -132,7 +132,7 @@ async function handOver(): Promise<void> {
 
 async function handOverWithin(database: Database, tenant: Tenant, task: string, mark: string): Promise<void> {
   const isUndone = random.chance(0.2);
-  const undo = new Error("Undone by plan");
+  const undo = new Error("Deliberate rollback");
   tell({ kind: "job", mark, fate: isUndone ? "undone" : "asked" });
   try {
     const { timerId } = await database.transaction(async (query) => {
@@ -144,12 +144,12 @@ async function handOverWithin(database: Database, tenant: Tenant, task: string, 
     });
     tell({ kind: "job", mark, fate: "made", timer: `${tenant}/${timerId}` });
   } catch (error) {
-    // Other errors are those of a database that is away.
+    // Any other error means that the database is down.
     if (error !== undo) await sleep(20);
   }
 }
 
-/** Tells what `finished` says of a job. */
+/** Reports the result of `finished` for a job. */
 async function hear(mark: string, finished: Promise<{ readonly result: unknown }>): Promise<void> {
   try {
     tell({ kind: "heard", mark, token: (await finished).result });
@@ -181,7 +181,7 @@ async function change(at: number): Promise<void> {
   }
 }
 
-/** Tells that `work` is asked for, and what came of it. */
+/** Reports a request, runs `work`, and reports the result. */
 async function ask(asked: Asked | undefined, work: () => Promise<unknown>): Promise<void> {
   const answer = (fate: Asked["fate"]): void => asked && tell({ ...asked, fate });
   answer("asked");
@@ -192,7 +192,7 @@ async function ask(asked: Asked | undefined, work: () => Promise<unknown>): Prom
     if (!isKronError(error)) return trouble(error);
     if (refusals.includes(error.code)) return answer("refused");
     if (!unknown.includes(error.code)) return trouble(error);
-    // The change may still be made, so another timer takes the place.
+    // The change may still take effect, so switch to a new timer.
     if (asked?.kind === "change") own[own.indexOf(asked.id)] = nextMark();
   }
 }
@@ -212,7 +212,7 @@ async function work({
   tell({ kind: "numbered", key, runId, token, order, atMs: Date.now() });
   tell({ kind: "began", run: runOf(tenant, timerId, runId), attempt, token, mark });
   const finish = (): number => {
-    // After an abort the runtime has already decided to repeat the work. Other timers may time out before the signal arrives.
+    // After an abort, Kron has already decided to repeat the work. Other timers may time out before the signal arrives.
     if (!signal.aborted && (mark !== undefined || timerId === "tick"))
       tell({ kind: "finished", by: name, run: runOf(tenant, timerId, runId), attempt });
     return token;
@@ -220,19 +220,19 @@ async function work({
   if (computeMs > 0) Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, computeMs);
   computeMs = 0;
   if (settles || random.chance(0.5)) return finish();
-  // Some are still under way when a fault comes.
+  // Make some runs long enough to be in progress when a fault hits.
   const workMs = random.int(0, random.chance(0.3) ? 1_000 : 60);
   await Promise.race([sleep(workMs), new Promise((resolve) => signal.addEventListener("abort", resolve))]);
   if (random.chance(0.2)) throw new Error("no luck");
   return finish();
 }
 
-/** Waits until all enqueued jobs have ended, and reports the final state. */
+/** Waits for all enqueued jobs to finish, and reports the final state. */
 async function settle(): Promise<void> {
   const waiting = `select count(*)::int as count, max(error) as error from kron.outbox`;
   while (database !== undefined) {
     const [row] = (await database.query(waiting)).rows;
-    if (row?.error) trouble(new Error(`The outbox has a job that was refused: ${row.error}`));
+    if (row?.error) trouble(new Error(`The outbox contains a rejected job: ${row.error}`));
     if (row?.count === 0) break;
     await sleep(100);
   }
@@ -242,10 +242,10 @@ async function settle(): Promise<void> {
       const isJob = typeof payload === "string";
       const { mark } = (payload ?? {}) as { readonly mark?: string };
       if (!isJob) tell({ kind: "timer", id, state, mark });
-      // One that has ended refuses.
+      // Pausing a finished timer rejects.
       if (!isJob) await timers.pause(id).catch((error) => isKronError(error, "KRON_TIMER_STATE") || trouble(error));
     }
-    // A job is `waiting` while its task has begun as many runs as its rate allows.
+    // A job is `waiting` while its task is at its rate limit.
     const isOpen = ({ state }: { readonly state: string }): boolean => state === "scheduled" || state === "waiting";
     while ((await timers.runs()).length > 0 || (await timers.list()).some(isOpen)) await sleep(100);
     const searched = await countSearchResults(timers);

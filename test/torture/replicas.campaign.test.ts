@@ -1,4 +1,7 @@
-/** A few faults of processes that share a database or a directory; `npm run torture` with `--store` or `--attach` causes more. */
+/**
+ * Injects a few faults into processes that share a database or a data directory. For more, use `npm run torture` with `--store` or
+ * `--attach`.
+ */
 
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -10,7 +13,7 @@ import { suite } from "../support/suite.ts";
 import { failureText, torture } from "./rounds.ts";
 import { findTooLittle, tallyText } from "./tally.ts";
 
-const test = suite("torture of replicas", 500_000);
+const test = suite("replica torture", 500_000);
 const rounds = 8;
 const seed = seedFromEnvironment();
 
@@ -28,12 +31,12 @@ async function check(shared: "directory" | "store"): Promise<void> {
   rmSync(root, { recursive: true, force: true });
 }
 
-test(`${rounds} faults of processes with one directory lose no acknowledged changes, and no attempt starts twice`, () =>
+test(`processes sharing a directory lose no acknowledged changes and start no attempt twice across ${rounds} faults`, () =>
   check("directory"));
 
-if (postgresMissing !== undefined) test.skip("the same with a database", postgresMissing);
+if (postgresMissing !== undefined) test.skip("replicas sharing a database", postgresMissing);
 else {
-  test(`${rounds} faults of replicas and their database lose no acknowledged changes, and no attempt starts twice`, () =>
+  test(`replicas sharing a database lose no acknowledged changes and start no attempt twice across ${rounds} faults`, () =>
     check("store"));
 }
 

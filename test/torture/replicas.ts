@@ -1,6 +1,7 @@
 /**
- * Three processes that share a database or a directory. They and the server are killed, frozen and cut off at random, and started again,
- * while jobs are handed over and timers run. The database is also dumped, read for long, and set back by a restore or a failover. In the end another process waits until all runs have ended, and all must add up.
+ * Runs three processes that share a database or a data directory. While jobs are enqueued and timers run, the processes and the database
+ * are randomly killed, suspended, partitioned, and restarted. The database is also dumped, held open by long transactions, and rolled back
+ * by a restore or a failover. Finally, one more process waits for all runs to finish, and the results must be consistent.
  */
 
 import { type ChildProcess, spawn } from "node:child_process";
@@ -30,12 +31,12 @@ const pauseMsMax = 1_500;
 const stallMs = 500;
 const freezeMsMax = 10_000;
 const readOnlyMsMax = 4_000;
-/** Functions that have to begin after a fault. */
+/** The number of handler calls that shows progress after a fault. */
 const progressMin = 30;
-/** Longer than the lease of the replicas. Then no owner from before a setback answers any more. */
+/** Longer than the replicas' lease, so no leader from before a rollback is still serving. */
 const setbackMs = 4_000;
 
-/** Causes `rounds` faults, and checks the reports of the replicas. */
+/** Injects `rounds` faults and checks the replicas' reports. */
 export async function runReplicas(
   root: string,
   seed: number,
@@ -54,13 +55,13 @@ export async function runReplicas(
   return { tally, failure: problems.length === 0 ? undefined : failure };
 }
 
-/** Faults of a store that stop no process. */
+/** Database-mode faults that don't stop a process. */
 const mishaps = ["broken statements", "read-only", "cleaned", "clock set", "computing"] as const;
 type Mishap = (typeof mishaps)[number];
 
 interface Replica {
   readonly child: ChildProcess;
-  /** Between the process and the database. */
+  /** The proxy between the process and the database. */
   readonly relay: Relay | undefined;
 }
 
@@ -68,9 +69,9 @@ class Fleet {
   readonly tally = emptyTally();
   readonly story: object[] = [];
   readonly #directory: string;
-  /** Undefined if the processes share the directory. */
+  /** Undefined if the processes share a data directory. */
   #server: PostgresServer | undefined;
-  /** Somebody's transaction, which stays open until the next crash or setback. */
+  /** An unrelated transaction that stays open until the next crash or rollback. */
   #transaction: OpenSnapshot | undefined;
   readonly #random: Seeded;
   readonly #book = new ReplicaBook();
@@ -102,7 +103,7 @@ class Fleet {
     return problems;
   }
 
-  /** One fault; at times the next one comes before all is well again. */
+  /** Injects one fault, sometimes without waiting for recovery. */
   async #round(): Promise<void> {
     const random = this.#random;
     const anyone = random.pick([...this.#replicas.keys()]);
@@ -114,16 +115,16 @@ class Fleet {
     const fault = random.pick(["kill", "kill", "freeze", "freeze", ...ofStore, "stop"] as const);
     this.tally.rounds += 1;
     this.#note({ fault, victim });
-    // A frozen owner of a store loses the log with its own ends. Other runs wait 10 s for their process.
+    // A suspended leader loses its lease, along with its own unrecorded results. Other runs wait 10 s for their process.
     if (fault === "kill" || fault === "cut" || (fault === "freeze" && this.#server !== undefined))
       this.#book.excuse(victim);
     if (fault === "crash") for (const name of this.#replicas.keys()) this.#book.excuse(name);
     switch (fault) {
       case "kill":
         this.tally.kills += 1;
-        // Meanwhile other processes finish work whose ends it does not record.
+        // Suspend it first, so that other processes finish work whose results it never records.
         if (random.chance(0.7)) {
-          // On a busy machine they may still be starting. With a store, one may be frozen or cut off.
+          // On a busy machine, they may still be starting. With a database, we can't wait, since one may be suspended or partitioned.
           if (this.#server === undefined) await until(() => this.#starting.size === 0, "all processes have started");
           this.#replicas.get(victim)?.child.kill("SIGSTOP");
           await new Promise((resolve) => setTimeout(resolve, stallMs));
@@ -140,7 +141,7 @@ class Fleet {
         this.#heal();
         this.#replicas.get(victim)?.child.kill("SIGSTOP");
         if (this.#server !== undefined) break;
-        // Nobody takes a directory from a process that is frozen.
+        // A suspended process keeps its directory lock, so there's no failover.
         await new Promise((resolve) => setTimeout(resolve, random.int(0, freezeMsMax)));
         this.#heal();
         break;
@@ -183,7 +184,7 @@ class Fleet {
     switch (mishap) {
       case "broken statements": {
         this.#book.excuse(victim);
-        // Timing decides how many statements there are, and must not change later faults.
+        // Use a separate generator, so that the timing-dependent number of statements doesn't affect later faults.
         const own = new Seeded(random.int(0, 2 ** 30));
         if (relay === undefined) return;
         relay.onRequest = (_chunk, near, far) => void (own.chance(0.1) && own.pick([near, far]).destroy());
@@ -193,11 +194,11 @@ class Fleet {
         for (const name of this.#replicas.keys()) this.#book.excuse(name);
         return this.#refuseWrites(random.int(0, readOnlyMsMax));
       case "cleaned":
-        // A process may write a file meanwhile.
+        // A process may be writing a file concurrently.
         for (const name of readdirSync(this.#temporary))
           rmSync(join(this.#temporary, name), { recursive: true, force: true, maxRetries: 10 });
         return;
-      // A process ignores these two signals until it listens for them.
+      // A process ignores these two signals until it adds listeners for them.
       case "clock set":
         return void child?.kill("SIGWINCH");
       case "computing":
@@ -215,14 +216,14 @@ class Fleet {
     await database.close();
   }
 
-  /** The folder in which the processes have their temporary files. */
+  /** The processes' temporary directory. */
   get #temporary(): string {
     const folder = `${this.#directory}-temporary`;
     mkdirSync(folder, { recursive: true });
     return folder;
   }
 
-  /** Makes a dump that waits while states are copied, restores it in another database, and looks there for the jobs before it. */
+  /** Takes a dump that spans a checkpoint, restores it into another database, and checks that it has all the earlier jobs. */
   async #startFromDump(server: PostgresServer): Promise<void> {
     this.tally.dumps += 1;
     this.#heal();
@@ -231,7 +232,7 @@ class Fleet {
     const text = "select string_agg(concat(epoch, number), ' ') from kron.snapshot where part = -1";
     try {
       const copies = await server.sql(text);
-      await until(async () => (await server.sql(text)) !== copies, "a state is copied");
+      await until(async () => (await server.sql(text)) !== copies, "a snapshot is written");
       const store = server.url.replace(/[^/]*$/, "restored");
       await server.sql("drop database if exists restored; create database restored");
       await server.restore("kron", await server.dump("kron", snapshot), store);
@@ -242,13 +243,13 @@ class Fleet {
         for (const { id } of await (tenant === null ? kron : kron.tenant(tenant)).list()) found.add(`${tenant}/${id}`);
       }
       await kron.shutdown();
-      for (const timer of expected) if (!found.has(timer)) this.#book.problems.push(`A dump lacks the job ${timer}`);
+      for (const timer of expected) if (!found.has(timer)) this.#book.problems.push(`The dump is missing job ${timer}`);
     } finally {
       await snapshot.close();
     }
   }
 
-  /** The database loses its latest changes. At times no process is left that knows of them. */
+  /** Makes the database lose its latest changes, sometimes also killing every process that knew about them. */
   async #setBack(server: PostgresServer, how: "restore" | "failover"): Promise<void> {
     const book = this.#book;
     this.tally.setbacks += 1;
@@ -257,12 +258,12 @@ class Fleet {
     const behind = await Relay.to(server.port);
     const earlier = await (how === "restore" ? server.dump("kron") : server.startStandby(behind.port));
     behind.close();
-    await this.#goOn("before a setback");
+    await this.#goOn("before a rollback");
     const { warned } = book;
     for (const name of this.#replicas.keys()) book.excuse(name);
     if (this.#random.chance(0.5)) for (const name of [...this.#replicas.keys()]) await this.#end(name, "SIGKILL");
     if (typeof earlier === "string") {
-      // A statement of a replica may lock the tables in another order.
+      // The restore can deadlock with a replica's statement that locks the tables in a different order.
       const restore = () =>
         server.restore("kron", earlier).then(
           () => true,
@@ -281,13 +282,13 @@ class Fleet {
     book.isDoubtful = false;
   }
 
-  /** The process that holds the directory, if it is known. */
+  /** Returns the process that holds the directory lock, if known. */
   #holder(): string | undefined {
     const pid = readHolder(join(this.#directory, lockName));
     return [...this.#replicas].find(([, { child }]) => child.pid === pid)?.[0];
   }
 
-  /** No process is frozen or cut off any longer. */
+  /** Resumes all processes and restores their connections. */
   #heal(): void {
     for (const { child, relay } of this.#replicas.values()) {
       child.kill("SIGCONT");
@@ -302,18 +303,18 @@ class Fleet {
     return until(() => problems.length > 0 || this.#book.begun > before + progressMin, `runs continue ${when}`);
   }
 
-  /** Ends all replicas properly, and lets a last one report the final state. */
+  /** Shuts down all replicas gracefully, then starts a final one to report the end state. */
   async #settle(): Promise<void> {
     this.#heal();
     for (const name of this.#replicas.keys()) await this.#end(name, "SIGTERM");
     const last = await this.#start(true);
     let hasEnded = false;
-    // After its last line.
+    // `close` fires only after all output has been read.
     last.once("close", () => {
       hasEnded = true;
     });
     const { problems } = this.#book;
-    await until(() => problems.length > 0 || hasEnded, "all runs come to their end");
+    await until(() => problems.length > 0 || hasEnded, "all runs finish");
     if (problems.length > 0) return;
     this.#book.finish();
     const place =
@@ -352,9 +353,9 @@ class Fleet {
     child.once("exit", (code, signal) => {
       this.#note({ name, code, signal });
       this.#starting.delete(name);
-      // One that is stopped while it has no connection cannot start, and says so.
+      // A process that's stopped while it has no connection fails to start, and exits with an error.
       const isExpected = code === 0 || (!hasReported && !this.#replicas.has(name));
-      if (signal === null && !isExpected) this.#book.problems.push(`${name} ended by itself with ${code}`);
+      if (signal === null && !isExpected) this.#book.problems.push(`${name} exited unexpectedly with code ${code}`);
     });
     return child;
   }
@@ -365,14 +366,14 @@ class Fleet {
     if (replica === undefined) return;
     const { child, relay } = replica;
     let hasEnded = false;
-    // After its last line.
+    // `close` fires only after all output has been read.
     child.once("close", () => {
       hasEnded = true;
     });
     child.kill(signal);
     child.kill("SIGCONT");
     relay?.link.mend();
-    if (child.exitCode === null && child.signalCode === null) await until(() => hasEnded, `${name} ends by ${signal}`);
+    if (child.exitCode === null && child.signalCode === null) await until(() => hasEnded, `${name} exits on ${signal}`);
     relay?.close();
   }
 }

@@ -1,4 +1,4 @@
-/** Many rounds, in several directories at a time. */
+/** Spreads the rounds of a torture test across several directories that run concurrently. */
 
 import { mkdirSync } from "node:fs";
 import { join } from "node:path";
@@ -7,36 +7,36 @@ import { type Failure, runChain } from "./chain.ts";
 import { runReplicas } from "./replicas.ts";
 import { addTo, emptyTally, type Tally } from "./tally.ts";
 
-/** What several processes share at the same time. Undefined: each directory has one process after another. */
+/** What concurrent processes share. If undefined, each directory has one process at a time. */
 export type Shared = "store" | "directory" | undefined;
 
-/** How a torture is run. */
+/** Options for `torture`. */
 export interface TortureOptions {
   readonly rounds: number;
-  /** The first directory has this seed, the next one more, and so on: any of them can be repeated alone. */
+  /** The first directory's seed. Later directories count up from it, so each can be reproduced on its own. */
   readonly seed: number;
-  /** Directories at a time. */
+  /** The number of directories to run concurrently. */
   readonly jobs: number;
-  /** Where the directories are made. */
+  /** The parent of the test directories. */
   readonly root: string;
   readonly shared?: Shared;
-  /** Keep the directories in which nothing was found wrong, too. */
+  /** Keep the directories that passed, too. */
   readonly keeps: boolean;
-  /** Called when a directory is done. */
+  /** Called after each directory finishes. */
   readonly onProgress: (sum: Tally) => void;
 }
 
-/** What came of it. */
+/** The combined results. */
 export interface TortureResult {
   readonly tally: Tally;
   readonly failures: readonly Failure[];
 }
 
-/** Rounds that one directory lives through, besides the one that settles it. */
+/** The number of rounds per directory, not counting the final drain. */
 const chainRoundsMin = 8;
 const chainRoundsMax = 25;
 
-/** Runs the rounds; no further directory is begun once something was found wrong. */
+/** Runs the rounds. After a failure, it starts no new directories. */
 export async function torture(options: TortureOptions): Promise<TortureResult> {
   const { seed, jobs, root, keeps, shared, onProgress } = options;
   mkdirSync(root, { recursive: true });
@@ -62,23 +62,23 @@ export async function torture(options: TortureOptions): Promise<TortureResult> {
   return { tally, failures };
 }
 
-/** What was found wrong, and how to look again. */
+/** Describes a failure and how to reproduce it. */
 export function failureText({ seed, round, directory, problems }: Failure, shared?: Shared): string {
   const listed = problems.slice(0, 20).map((problem) => `  ${problem}`);
   const more = problems.length > listed.length ? [`  … and ${problems.length - listed.length} more`] : [];
   return [
-    `Round ${round} of the directory of seed ${seed}:`,
+    `Round ${round} failed for seed ${seed}:`,
     ...listed,
     ...more,
-    `The files, and the facts in order: ${join(directory, "facts.jsonl")}`,
-    `Again: npm run torture -- --seed ${seed} --rounds ${roundsOf(seed)}${shared === undefined ? "" : ` --${optionOf[shared]}`}`,
+    `Trace (next to the data): ${join(directory, "facts.jsonl")}`,
+    `To reproduce: npm run torture -- --seed ${seed} --rounds ${roundsOf(seed)}${shared === undefined ? "" : ` --${optionOf[shared]}`}`,
   ].join("\n");
 }
 
-/** The options of `npm run torture`. */
+/** The matching flags of `npm run torture`. */
 const optionOf = { store: "store", directory: "attach" } as const;
 
-/** Uses its own random numbers, so that a directory does not depend on earlier ones. */
+/** Uses its own generator, so that a directory doesn't depend on earlier ones. */
 function roundsOf(seed: number): number {
   return new Seeded(seed ^ 0x5eed).int(chainRoundsMin, chainRoundsMax);
 }

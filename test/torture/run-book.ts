@@ -1,4 +1,4 @@
-/** What is known of each run: which attempts began, how they ended, and the one outcome. */
+/** Tracks each run's attempts, their results, and the run's single outcome. */
 
 import type { AttemptOutcome, RunEvent, RunOutcome } from "../../src/index.ts";
 import type { Fact, SurveyedRow } from "./facts.ts";
@@ -8,11 +8,11 @@ type Told = Pick<RunEvent, "type" | "timerId" | "runId" | "attempt">;
 
 interface KnownRun {
   readonly timerId: string;
-  /** Tokens of the attempts whose callback was called. */
+  /** The fencing token of each attempt whose handler was called. */
   readonly begun: Map<number, number>;
   readonly ended: Map<number, AttemptOutcome>;
   outcome: RunOutcome | undefined;
-  /** The life in which an attempt last began. */
+  /** The process in which an attempt last started. */
   life: number;
 }
 
@@ -27,13 +27,13 @@ const outcomes: Readonly<Partial<Record<RunEvent["type"], RunOutcome>>> = {
   RUN_CANCELLED: "CANCELLED",
 };
 
-/** All runs of a directory, over all its lives. */
+/** All of a directory's runs, across processes. */
 export class RunBook {
   readonly #runs = new Map<string, KnownRun>();
   readonly #report: (problem: string) => void;
   #life = 0;
   #lastToken = 0;
-  /** Attempts that ended as lost. */
+  /** The number of attempts that were lost. */
   lost = 0;
 
   constructor(report: (problem: string) => void) {
@@ -48,7 +48,7 @@ export class RunBook {
     return this.#runs.has(runId);
   }
 
-  /** The process has ended. Unreported changes may still have happened. */
+  /** Call when the process exits. Some of its changes may have gone unreported. */
   endLife(): void {
     this.#life += 1;
   }
@@ -58,7 +58,7 @@ export class RunBook {
     const name = `${timerId}/${runId} attempt ${attempt}`;
     if (run.outcome !== undefined) this.#report(`${name} began after its run was ${run.outcome}`);
     if (run.begun.has(attempt)) this.#report(`${name} began twice`);
-    if (run.ended.has(attempt)) this.#report(`${name} began after it had ended as ${run.ended.get(attempt)}`);
+    if (run.ended.has(attempt)) this.#report(`${name} began after it had finished as ${run.ended.get(attempt)}`);
     const last = Math.max(0, ...run.begun.keys());
     if (attempt < last) this.#report(`${name} began after attempt ${last}`);
     if (last > 0 && run.life === this.#life && !run.ended.has(last)) {
@@ -70,26 +70,26 @@ export class RunBook {
     run.life = this.#life;
   }
 
-  /** Takes in an event; true when it is the outcome of the run. */
+  /** Processes an event, and returns true if it's the run's outcome. */
   told({ type, timerId, runId, attempt }: Told): boolean {
-    if (type === "RUN_DUE" && this.#runs.has(runId)) this.#report(`${timerId}/${runId} was made twice`);
+    if (type === "RUN_DUE" && this.#runs.has(runId)) this.#report(`${timerId}/${runId} was created twice`);
     const run = this.#of(runId, timerId);
     if (run.outcome !== undefined) this.#report(`${timerId}/${runId}: ${type} after its run was ${run.outcome}`);
     const end = ends[type];
     if (end !== undefined) {
-      if (run.ended.has(attempt)) this.#report(`${timerId}/${runId} attempt ${attempt} ended twice`);
+      if (run.ended.has(attempt)) this.#report(`${timerId}/${runId} attempt ${attempt} finished twice`);
       run.ended.set(attempt, end);
       if (end === "LOST") this.lost += 1;
     }
     if (type === "RUN_SUCCEEDED" && !run.begun.has(attempt)) {
-      this.#report(`${timerId}/${runId} attempt ${attempt} succeeded and never began`);
+      this.#report(`${timerId}/${runId} attempt ${attempt} succeeded without starting`);
     }
     const outcome = outcomes[type];
     if (outcome !== undefined) run.outcome = outcome;
     return outcome !== undefined;
   }
 
-  /** Compares a row of the history with what is known, and learns from it. */
+  /** Checks a history row against the reports, and records its outcome. */
   row(timerId: string, row: SurveyedRow): void {
     const { runId, outcome, attempts, token } = row;
     if (runId === undefined) return;
@@ -101,11 +101,12 @@ export class RunBook {
     }
     run.outcome = outcome;
     const last = Math.max(0, ...run.begun.keys());
-    if (attempts < last) this.#report(`${name} began attempt ${last}, and the history knows ${attempts}`);
+    if (attempts < last) this.#report(`${name} began attempt ${last}, but the history has only ${attempts}`);
     const failures = new Map(row.failures);
     for (const [attempt, ended] of run.ended) {
       const kept = failures.get(attempt);
-      if (kept !== ended) this.#report(`${name} attempt ${attempt} was ${ended} and is ${kept} in the history`);
+      if (kept !== ended)
+        this.#report(`${name} attempt ${attempt} was reported as ${ended}, but the history has ${kept}`);
     }
     for (let attempt = 1; attempt < attempts + (outcome === "DEAD" ? 1 : 0); attempt++) {
       if (!failures.has(attempt)) this.#report(`${name} attempt ${attempt} has no end in the history`);
@@ -116,7 +117,7 @@ export class RunBook {
     else if (token !== undefined && token !== begunToken) this.#report(`${name} has the result of token ${token}`);
   }
 
-  /** Runs without an outcome. To be called when all have come to their end. */
+  /** Returns the runs without an outcome. Call once all runs should have finished. */
   unfinished(): { timerId: string; runId: string }[] {
     return [...this.#runs].flatMap(([runId, { timerId, outcome }]) =>
       outcome === undefined ? [{ timerId, runId }] : [],

@@ -1,21 +1,21 @@
-/** The options of a tortured runtime: those that last as long as its directory, and those of one life. */
+/** Random options for Kron under test. Some are fixed per directory, and others vary per process. */
 
 import type { KronOptions } from "../../src/index.ts";
 import type { Seeded } from "../support/seeded.ts";
 
-/** What is drawn once for a directory. */
+/** The settings that are fixed for a directory. */
 export interface DirectoryPlan {
-  /** Whether the runtime works through a `Disk` of ours, which may then be faulty. */
+  /** Whether to use the fault-injecting `Disk`. */
   readonly hasOwnDisk: boolean;
-  /** Rows of history kept of a timer. */
+  /** The number of history rows retained per timer. */
   readonly historyRows: number;
-  /** Whether there are thousands of timers at times. */
+  /** Whether to occasionally create thousands of timers. */
   readonly isBulky: boolean;
   /** Whether `history.size` is so small that history is pruned all the time. */
   readonly isPruned: boolean;
 }
 
-/** Draws what stays the same in all lives of one directory. */
+/** Picks the settings shared by all of a directory's processes. */
 export function drawDirectoryPlan(random: Seeded): DirectoryPlan {
   return {
     hasOwnDisk: random.chance(0.6),
@@ -25,7 +25,7 @@ export function drawDirectoryPlan(random: Seeded): DirectoryPlan {
   };
 }
 
-/** Draws the options of one life; without directory, logger and disk. */
+/** Picks one process's options, except for the directory, logger, and disk. */
 export function runtimeOptions(random: Seeded, plan: DirectoryPlan): KronOptions & { readonly durability: string } {
   return {
     durability: random.chance(0.8) ? "always" : random.pick(["group:2ms", "everysec"]),

@@ -1,4 +1,4 @@
-/** All that a runtime shows of its timers and their history, at one instant, through the public API alone. */
+/** Captures all timers and their history at one moment, using only the public API. */
 
 import type { HistoryEntry, Kron } from "../../src/index.ts";
 import type { Fact, FoundRun, Mark, SurveyedRow, SurveyedTimer } from "./facts.ts";
@@ -6,8 +6,8 @@ import type { Fact, FoundRun, Mark, SurveyedRow, SurveyedTimer } from "./facts.t
 const rowsMax = 100_000;
 
 /**
- * Tells the survey. Each history is that of the turn in which it is asked for, but may take several turns to read. So the fact `surveying`
- * marks that turn among the other facts.
+ * Reports a survey. Each history reflects the event loop iteration in which it was requested, but can take longer to read, so the
+ * `surveying` fact marks that moment in the trace.
  */
 export async function survey(kron: Kron, tell: (fact: Fact) => void): Promise<void> {
   const listed = await kron.list();

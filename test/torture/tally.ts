@@ -1,25 +1,25 @@
-/** What a torture amounts to, in numbers. */
+/** Statistics for a torture test. */
 
 import type { Shared } from "./rounds.ts";
 
-/** Counts, of one directory or of all. */
+/** Counters for one directory or a whole campaign. */
 export interface Tally {
   rounds: number;
   kills: number;
   tears: number;
   fullDisks: number;
   failedSyncs: number;
-  /** Of processes that share a database. */
+  /** Process suspensions. */
   freezes: number;
-  /** Connections to their database that were cut for a while. */
+  /** Temporary partitions from the database. */
   cuts: number;
-  /** Of that database. */
+  /** Database crashes. */
   crashes: number;
-  /** Of the faults in `Mishap`. */
+  /** The faults in `Mishap`. */
   mishaps: number;
-  /** Of that database, from each of which a process has started. */
+  /** Database dumps that were restored and checked. */
   dumps: number;
-  /** Failovers to a standby that lacks changes, and restored dumps. */
+  /** Restores, and failovers to a lagging standby. */
   setbacks: number;
   openTransactions: number;
   checkpoints: number;
@@ -27,11 +27,11 @@ export interface Tally {
   facts: number;
   runs: number;
   lost: number;
-  /** Times under one schedule in which every single occurrence was looked for. */
+  /** Schedule periods in which every occurrence was checked. */
   stretches: number;
 }
 
-/** All zero. */
+/** Returns zeroed counters. */
 export function emptyTally(): Tally {
   return {
     rounds: 0,
@@ -59,13 +59,10 @@ export function addTo(sum: Tally, more: Partial<Tally>): void {
   for (const [name, count] of Object.entries(more)) sum[name as keyof Tally] += count;
 }
 
-/** Rounds among which chance leaves none of the troubles out, nearly always. */
+/** After this many rounds, every kind of fault has almost certainly occurred. */
 const roundsForAll = 100;
 
-/**
- * What a torture did not do, or did too seldom to prove anything, as when every process was killed before it had begun; empty
- * when it is worth something.
- */
+/** Lists what a campaign exercised too little to be meaningful, as when every process was killed before it started. */
 export function findTooLittle(tally: Tally, shared?: Shared): string[] {
   const { rounds, runs, kills, facts, crashes, cuts, freezes, mishaps, dumps, setbacks, openTransactions } = tally;
   const isLong = rounds >= roundsForAll;
@@ -94,8 +91,8 @@ const labels: Readonly<Record<keyof Tally, string>> = {
   failedSyncs: "failed syncs",
   freezes: "freezes",
   cuts: "cut connections",
-  crashes: "crashes of the database",
-  mishaps: "mishaps of connections, folders, clocks and callbacks",
+  crashes: "database crashes",
+  mishaps: "connection, temp directory, clock, and handler faults",
   dumps: "dumps",
   setbacks: "failovers or restores that lost changes",
   openTransactions: "open transactions",
@@ -103,10 +100,10 @@ const labels: Readonly<Record<keyof Tally, string>> = {
   facts: "acknowledged facts checked",
   runs: "runs seen",
   lost: "attempts lost",
-  stretches: "stretches of occurrences",
+  stretches: "schedule periods checked",
 };
 
-/** One line for people. */
+/** Formats the nonzero counters on one line. */
 export function tallyText(tally: Tally): string {
   const names = (Object.keys(labels) as (keyof Tally)[]).filter((name) => tally[name] > 0);
   return names.map((name) => `${tally[name]} ${labels[name]}`).join(", ");

@@ -1,21 +1,19 @@
 /**
- * What a loss of power does to a journal, done to the files of a killed process.
+ * Simulates power loss on the journal of a killed process.
  *
- * A kill leaves every written byte in place, because the system still holds it. A loss of power also takes from
- * the active segment whatever was not synced, sector by sector. So only bytes behind the last frame that may
- * have been synced are changed here. That frame is the last of those
+ * A kill preserves every written byte, because the OS still has it. Power loss can also lose any unsynced sector of the active segment. So
+ * we only change bytes after the last frame that may have been synced, which is the latest of:
  *
- *   - that the sidecar calls durable: it is written after each sync and before anybody is told, so under
- *     `always` and `group` nothing that was acknowledged lies behind it (unless its own write was refused: after a
- *     life with a full disk, or with `everysec`, where an acknowledgement precedes the sync, nothing is torn until
- *     another process has opened the directory, which syncs all there is);
- *   - that a frame anywhere in the active segment calls durable, those behind an unreadable one included: a
- *     process may be killed between a sync and the note of it, with the next batch, which knows, written already;
- *   - that an earlier tear, of which the sidecar may have had its share, found in one of these ways;
- *   - that are in a sealed segment: nothing is written to the next before all of one is synced.
+ * - The sync marker's durable index. The marker is written after each sync and before any acknowledgment, so with `always` and `group`,
+ *   nothing acknowledged lies beyond it. That doesn't hold after a full disk or with `everysec`, so in those cases the caller tears nothing
+ *   until another process has opened the directory, which syncs everything.
+ * - The durable index in any frame of the active segment, even after an unreadable one. A process can be killed between a sync and the
+ *   marker update, with the next batch already written.
+ * - The durable index found by an earlier tear, which may have damaged the sync marker.
+ * - The end of the last sealed segment, since a segment is fully synced before the next one is written.
  *
- * Batches begin at sectors of their own, so no sector holds both kinds of bytes. The newest slot of the sidecar may be
- * torn as well: it too is written long before it is synced. Its loss can hide damage, but there is none.
+ * Batches start on sector boundaries, so no sector mixes synced and unsynced bytes. We may also tear the sync marker's newest slot, which
+ * is written long before it's synced. Losing it could hide corruption, but there is none here.
  */
 
 import { closeSync, ftruncateSync, openSync, readFileSync, writeSync } from "node:fs";
@@ -29,7 +27,7 @@ import { readJournalFiles } from "../../src/journal/journal-files.ts";
 import { findDurable } from "../../src/journal/segment-scan.ts";
 import type { Seeded } from "../support/seeded.ts";
 
-/** The bytes of the active segment that a loss of power may take: from `start` (a whole sector) up to `end`. */
+/** The range of the active segment that power loss could affect. `start` is on a sector boundary. */
 interface Unsynced {
   readonly start: number;
   readonly end: number;
@@ -37,11 +35,11 @@ interface Unsynced {
   readonly durable: number;
 }
 
-/** What a loss of power did. */
+/** The result of a simulated power loss. */
 export interface Tear {
-  /** In words. */
+  /** A description for the trace. */
   readonly how: string;
-  /** As `durableBefore` of the next tear. */
+  /** Pass this as `durableBefore` to the next tear. */
   readonly durable: number;
 }
 
@@ -63,8 +61,8 @@ function findUnsynced(directory: string, durableBefore: number): Unsynced | unde
 }
 
 /**
- * Tears a quiet directory; undefined when there was nothing to tear. `durableBefore` is what an earlier tear knew to
- * be durable, which a sidecar that it tore may no longer say; 0 when there was none.
+ * Tears the journal in an idle directory, or returns undefined if there's nothing to tear. `durableBefore` is the durable index from the
+ * previous tear (0 if none), which a torn sync marker may no longer show.
  */
 export function tear(directory: string, random: Seeded, durableBefore: number): Tear | undefined {
   const unsynced = findUnsynced(directory, durableBefore);
@@ -75,7 +73,7 @@ export function tear(directory: string, random: Seeded, durableBefore: number): 
     how(file, unsynced, random);
     const isSidecarTorn = random.chance(0.2) && tearSidecar(directory, random);
     const { start, end, durable } = unsynced;
-    return { how: `${how.name} of ${start} to ${end}${isSidecarTorn ? ", and of the sidecar" : ""}`, durable };
+    return { how: `${how.name} of ${start} to ${end}${isSidecarTorn ? ", plus the sync marker" : ""}`, durable };
   } finally {
     closeSync(file);
   }
@@ -84,7 +82,7 @@ export function tear(directory: string, random: Seeded, durableBefore: number): 
 function statedBehind(path: string, offset: number): number {
   const file = nodeDisk.openRead(path);
   try {
-    // Without a salt every possible header counts, which is the safe choice.
+    // Without a salt, every plausible header counts, which errs on the safe side.
     return findDurable(new FileWindow(nodeDisk, file), offset, undefined).index;
   } finally {
     nodeDisk.close(file);
@@ -97,7 +95,7 @@ function endOfData(bytes: Uint8Array): number {
   return end;
 }
 
-/** Each sector has reached the disk, or is as it was before (zeros), or is neither. */
+/** Leaves each sector intact, zeroed, or filled with garbage. */
 function tearSectors(file: number, { start, end }: Unsynced, random: Seeded): void {
   for (let at = start; at < end; at += sectorBytes) {
     const bytes = Math.min(sectorBytes, end - at);
@@ -107,12 +105,12 @@ function tearSectors(file: number, { start, end }: Unsynced, random: Seeded): vo
   }
 }
 
-/** The file had grown, and its new length was not synced. */
+/** Simulates a file whose new length wasn't synced. */
 function cut(file: number, { start, end }: Unsynced, random: Seeded): void {
   ftruncateSync(file, random.int(start, end));
 }
 
-/** Noise somewhere, of any length. */
+/** Overwrites a random range with noise. */
 function spoil(file: number, { start, end }: Unsynced, random: Seeded): void {
   const at = random.int(start, end - 1);
   const bytes = random.int(1, end - at);
@@ -131,7 +129,7 @@ function tearSidecar(directory: string, random: Seeded): boolean {
     nodeDisk.write(file, noise(before.length, random), at);
     const older = readSidecar(nodeDisk, file, path);
     if (older !== undefined && !older.syncFailed && older.firstIndex === newest.firstIndex) return true;
-    // Entries that only this slot marks as synced were synced before any use.
+    // Undo the tear: what only this slot recorded was synced before it was relied on.
     nodeDisk.write(file, before, at);
     return false;
   } finally {

@@ -1,6 +1,6 @@
 /**
- * The knowledge about one timer: its possible states after all reports, its possible definitions, and the outcomes of its occurrences.
- * After a process ended with open requests, several states may be possible until the next survey.
+ * Tracks one timer's possible states and definitions, and the outcomes of its occurrences. If a process dies with pending requests, several
+ * states remain possible until the next survey.
  */
 
 import type { MissedEvent, TimerEvent, TimerState } from "../../src/index.ts";
@@ -9,7 +9,7 @@ import type { Rule, SurveyedTimer } from "./facts.ts";
 import { HistoryOrder, passedKey } from "./history-order.ts";
 import { Occurrences, type Stretch } from "./occurrences.ts";
 
-/** `done`: a one-shot that had its occurrence. */
+/** `done` is a one-time timer whose occurrence has passed. */
 type Status = "absent" | "active" | "paused" | "done" | "cancelled";
 
 const statusOf: Readonly<Partial<Record<TimerState, Status>>> = {
@@ -24,7 +24,7 @@ const statusOf: Readonly<Partial<Record<TimerState, Status>>> = {
   waiting: "active",
 };
 
-/** One timer of a directory, over all its lives. */
+/** Checks one timer across all of a directory's processes. */
 export class TimerBook {
   readonly id: string;
   readonly occurrences = new Occurrences();
@@ -33,12 +33,12 @@ export class TimerBook {
   readonly #report: (problem: string) => void;
   #statuses: ReadonlySet<Status> = new Set(["absent"]);
   #mark: string | undefined;
-  /** Reported changes of the definition whose call has not returned yet. */
+  /** Reported definition changes whose `schedule` call hasn't returned yet. */
   #unnamed: { readonly type: TimerEvent["type"]; readonly stretch: Stretch }[] = [];
-  /** Changes beside which others were on their way. */
+  /** Changes that overlapped with other pending changes. */
   readonly #crowded = new WeakSet<Stretch>();
   #isOneShot = false;
-  /** Set when an unreported change may have taken effect before the last process ended. */
+  /** Set when an unreported change may have taken effect before the last process exited. */
   #doubtful: Stretch | undefined;
 
   constructor(id: string, asks: Asks, report: (problem: string) => void) {
@@ -79,17 +79,17 @@ export class TimerBook {
     }
   }
 
-  /** The promise of a `schedule` was kept, in the order in which the log took them. */
+  /** Records an acknowledged `schedule` call. Calls arrive in log order. */
   scheduled({ mark, rule }: Ask, changed: boolean): void {
     if (rule === undefined) return;
     if (changed) {
       this.#mark = mark;
       this.#isOneShot ||= rule.kind === "once";
       const change = this.#unnamed.shift();
-      if (change === undefined) this.#report(`${mark} was acknowledged, and no event told of it`);
+      if (change === undefined) this.#report(`${mark} was acknowledged without an event`);
       else this.#name(change.type, change.stretch, rule);
     } else if (this.#mark !== undefined && mark !== this.#mark && this.#unnamed.length === 0) {
-      this.#report(`${mark} was called unchanged, and ${this.#mark} was the last to be acknowledged`);
+      this.#report(`${mark} was reported as unchanged, but the last acknowledged definition is ${this.#mark}`);
     }
   }
 
@@ -100,19 +100,19 @@ export class TimerBook {
     this.#mayBeDone();
   }
 
-  /** A run was made of an occurrence. */
+  /** Records that an occurrence became a run. */
   ran(scheduledMs: number, dueMs: number, runId: string): void {
     const problem = this.occurrences.ran(scheduledMs, dueMs, runId);
     if (problem !== undefined) this.#report(problem);
   }
 
-  /** A run has its outcome. */
+  /** Records that a run finished. */
   finished(runId: string): void {
     this.history.add(runId);
     this.#mayBeDone();
   }
 
-  /** The process is gone. What it had asked for may have become true all the same. */
+  /** Call when the process exits. Its pending requests may still have taken effect. */
   endLife(): void {
     const statuses = new Set(this.#statuses);
     for (const { what } of this.#asks.open(this.id)) {
@@ -129,26 +129,26 @@ export class TimerBook {
     if (mayHaveChanged) this.#doubtful ??= this.occurrences.begin(undefined, undefined);
   }
 
-  /** An update whose call had no answer may have left the schedule as it was, and with it due times that had passed. */
+  /** An unacknowledged update may have kept the same schedule, along with its overdue occurrences. */
   #doubtEndBefore(stretch: Stretch): void {
     const before = this.occurrences.before(stretch);
     const isSame = this.#asks.open(this.id).some(({ rule }) => rule !== undefined && rule.key === before?.rule?.key);
     if (before !== undefined && isSame) before.rule = undefined;
   }
 
-  /** Compares with what the runtime shows, undefined for nothing; from here on there is one possibility. */
+  /** Checks the timer against a survey (`shown` is undefined if it's absent), and narrows down the possible states. */
   survey(shown: SurveyedTimer | undefined, rowsMax: number): void {
     if (shown === undefined) {
       if (!this.#statuses.has("absent")) this.#report(`is gone, and was ${[...this.#statuses].join(" or ")}`);
       return;
     }
-    // A one-shot without a due time shows the state of its unfinished run, which may also be one by hand.
+    // A one-time timer with no due time shows the state of its unfinished run, which may have been triggered manually.
     const showsRun = shown.rule.kind === "once" && shown.nextMs === undefined && statusOf[shown.state] === "active";
     const status = showsRun ? undefined : statusOf[shown.state];
     const markBefore = this.#mark;
-    // A timer that shows a run under way may be anything besides.
+    // A timer with a run in progress could be in any underlying state.
     if (status !== undefined) {
-      // A one-shot is also shown as cancelled when its run was.
+      // A one-time timer also shows as cancelled when its run was cancelled.
       const lastRow = shown.rows.findLast(({ isManual }) => !isManual);
       const hasCancelledRun = status === "cancelled" && shown.rule.kind === "once" && lastRow?.outcome === "CANCELLED";
       const fitting = [...this.#statuses].filter((one) => one === status || (hasCancelledRun && one === "done"));
@@ -169,11 +169,11 @@ export class TimerBook {
     }
   }
 
-  /** The account of all occurrences, once no run is alive. Returns how many stretches were checked. */
+  /** Checks all occurrences once every run has finished. Returns the number of schedule periods checked. */
   finish(shown: SurveyedTimer): number {
     const { nextMs, state, isJittered } = shown;
     for (const problem of this.occurrences.check(isJittered ? undefined : nextMs)) {
-      // A delay that is drawn puts the next due time off; that there is one can still be seen.
+      // Jitter shifts the next due time, but we can still check that there is one.
       if (!isJittered || nextMs === undefined || !problem.includes("nor to come")) this.#report(problem);
     }
     const isDone = ["cancelled", "completed", "dead", "missed"].includes(state);
@@ -189,7 +189,7 @@ export class TimerBook {
   #define(type: TimerEvent["type"], atMs: number): void {
     this.#doubtful = undefined;
     const stretch = this.occurrences.begin(undefined, atMs);
-    // Another one that is on its way was made with the rule in mind that held before this change.
+    // An overlapping change was computed against the schedule from before this one.
     if (this.#asks.open(this.id).filter(({ what }) => what === "schedule").length > 1) this.#crowded.add(stretch);
     this.#unnamed.push({ type, stretch });
   }
@@ -197,18 +197,18 @@ export class TimerBook {
   #name(type: TimerEvent["type"], stretch: Stretch, rule: Rule): void {
     stretch.rule = rule;
     const before = this.occurrences.before(stretch);
-    // An update that leaves the schedule as it was leaves its due times too.
+    // An update that keeps the same schedule also keeps its due times.
     if (type !== "TIMER_UPDATED" || before?.rule?.key !== rule.key) return;
     if (!this.#crowded.has(before)) {
       this.occurrences.merge(stretch);
       return;
     }
-    // A change from another schedule starts new due times, and one from the same schedule keeps them. Both are possible here.
+    // A change from a different schedule restarts the due times, while one from the same schedule keeps them. Either is possible here.
     before.rule = undefined;
     stretch.rule = undefined;
   }
 
-  /** A one-shot ends with its occurrence, in any state before. */
+  /** A one-time timer can finish from any state once its occurrence has passed. */
   #mayBeDone(): void {
     if (this.#isOneShot || this.#asks.open(this.id).some(({ rule }) => rule?.kind === "once")) {
       this.#statuses = new Set([...this.#statuses, "done"]);
@@ -219,7 +219,7 @@ export class TimerBook {
     if (mark === this.#mark) return;
     const open = this.#asks.open(this.id).filter((ask) => ask.mark === mark);
     if (open.length === 0) this.#report(`has definition ${mark}, and ${this.#mark} was the last to be acknowledged`);
-    // Whether it had its effect before the last process ended is known now; when, is not.
+    // We now know that it took effect before the last process exited, but not when.
     if (this.#asks.past(this.id).some((ask) => ask.mark === mark)) {
       this.#mark = mark;
       this.#isOneShot ||= rule.kind === "once";
@@ -229,6 +229,6 @@ export class TimerBook {
 }
 
 function updated(status: Status): Status[] {
-  // What is done begins again, unless its schedule stays the same.
+  // Updating a finished timer reactivates it, unless its schedule is unchanged.
   return status === "done" ? ["done", "active"] : status === "absent" ? [] : [status];
 }

@@ -1,6 +1,6 @@
 /**
- * 100 rounds of torture; `npm run torture` runs as many as one likes (CONTRIBUTING.md says how to repeat one that failed).
- * `KRON_SEED=n` repeats a seed here too.
+ * Runs 100 torture rounds. Use `npm run torture` for more, and see test/README.md for how to reproduce a failure. `KRON_SEED=n` also works
+ * here.
  */
 
 import { mkdtempSync, rmSync } from "node:fs";
@@ -15,7 +15,7 @@ import { addTo, emptyTally, findTooLittle, tallyText } from "./tally.ts";
 const test = suite("torture", 500_000);
 const rounds = 100;
 const seed = seedFromEnvironment();
-/** Chance may keep a trouble out, and a slow machine end most processes before much is done. Then as many more are run. */
+/** A fault may never come up by chance, or a slow machine may kill most processes early. If so, we run more batches, up to this many. */
 const partsMax = 6;
 
 test(`no run is lost, repeated or left without an outcome in ${rounds} rounds`, async () => {

@@ -1,10 +1,10 @@
 /**
- * Kills a runtime at random instants, again and again, and compares what was acknowledged with what is there:
+ * Repeatedly kills Kron at random moments, and checks that everything it acknowledged survives:
  *
- *     npm run torture -- [--rounds N] [--seed N] [--jobs N] [--store | --attach] [--keep]
+ *   npm run torture -- [--rounds N] [--seed N] [--jobs N] [--store | --attach] [--keep]
  *
- * The seed is printed first. It repeats what is asked of the runtime, of the disk and of the kill; when things
- * happen is the machine's affair, so that a failure may need several tries to come again.
+ * The seed is printed first. It determines the requests, disk faults, and kills, but not the timing, so a failure may take several tries to
+ * reproduce.
  */
 
 import { mkdtempSync, rmSync } from "node:fs";
@@ -28,7 +28,7 @@ const { values } = parseArgs({
 });
 const [rounds, seed, jobs] = [Number(values.rounds), Number(values.seed), Number(values.jobs)];
 if (![rounds, jobs].every((count) => Number.isSafeInteger(count) && count > 0) || !Number.isSafeInteger(seed)) {
-  throw new Error("Expected whole numbers for --rounds, --seed and --jobs");
+  throw new Error("Expected integers for --rounds, --seed, and --jobs");
 }
 
 const shared = values.store ? "store" : values.attach ? "directory" : undefined;
@@ -51,9 +51,9 @@ const { tally, failures } = await torture({
 });
 for (const failure of failures) console.log(`\n${failureText(failure, shared)}`);
 const tooLittle = failures.length === 0 ? findTooLittle(tally, shared) : [];
-if (tooLittle.length > 0) console.log(`\nToo little was tried: ${tooLittle.join(", ")}`);
+if (tooLittle.length > 0) console.log(`\nInsufficient coverage: ${tooLittle.join(", ")}`);
 const isGood = failures.length + tooLittle.length === 0;
-console.log(`\n${tallyText(tally)}, in ${seconds()} s: ${isGood ? "nothing found wrong" : "FAILED"}`);
+console.log(`\n${tallyText(tally)}, in ${seconds()} s: ${isGood ? "no problems found" : "FAILED"}`);
 if (!isGood) process.exitCode = 1;
 else if (values.keep) console.log(`kept in ${root}`);
 else rmSync(root, { recursive: true, force: true });

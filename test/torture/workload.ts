@@ -1,6 +1,6 @@
 /**
- * A process that uses a directory as much as possible until it is killed, and reports all acknowledged changes to its parent at once.
- * Started by `life.ts`: `node workload.js <life plan as JSON>`.
+ * Works a data directory as hard as possible until it's killed, and immediately reports each acknowledged change to its parent. `life.ts`
+ * starts it as `node workload.js <plan as JSON>`.
  */
 
 import { isKronError, Kron, type RunContext, type ScheduleOptions } from "../../src/index.ts";
@@ -65,14 +65,14 @@ async function main(): Promise<void> {
       void asker.schedule(`b${n}`, drawBulkOptions(random, nextMark()), callback);
     }
   }
-  // Kept going by the parent's mercy alone.
+  // Runs until the parent kills this process or it shuts down.
   while (kron.state === "running" || kron.state === "failed") {
     for (let n = random.int(0, 4); n > 0; n--) act();
     await sleep(random.int(1, 8));
   }
 }
 
-/** Gives the timers of earlier lives their callback, as an application does that starts again; some are forgotten. */
+/** Re-registers handlers for existing timers, as a restarted app would. Some are left orphaned on purpose. */
 async function adoptAll(): Promise<void> {
   for (const { id, payload } of await kron.list()) {
     if (!life.settles && random.chance(0.1)) continue;
@@ -123,7 +123,7 @@ function act(): void {
 }
 
 function schedule(id: string): Promise<void> {
-  // An instant that was the last occurrence of an earlier life would keep the runtime from starting.
+  // Declaring a time at which the timer last occurred in an earlier process would make startup fail.
   const earliestMs = Date.now() + (kron.state === "new" ? 1 : -100);
   return asker.schedule(id, drawOptions(random, nextMark(), earliestMs), callback);
 }
@@ -133,7 +133,7 @@ function nextMark(): string {
   return `${life.seed}/${markCount}`;
 }
 
-/** Holds all timers, waits until no run is alive and nothing is on its way to the log, and closes. */
+/** Pauses all timers, waits until no runs or writes are pending, and shuts down. */
 async function settle(): Promise<void> {
   for (const { id, state } of await kron.list()) {
     if (!["cancelled", "completed", "dead", "missed"].includes(state))
@@ -144,7 +144,7 @@ async function settle(): Promise<void> {
       return runningCount + waitingCount > 0 || nextRetryAtMs !== undefined;
     });
   for (;;) {
-    // The log keeps its order: when this is durable, so is all that was proposed before it.
+    // The log is ordered, so once this is durable, so is everything proposed before it.
     const wasAlive = asker.isBusy || (await isAlive());
     await asker.schedule("fence", oneDayOff(nextMark()), callback);
     if (!wasAlive && !(await isAlive())) break;
@@ -161,7 +161,7 @@ async function close(): Promise<void> {
     await kron.shutdown({ drain: random.int(0, 50) });
   } catch (error) {
     if (!isKronError(error)) throw error;
-    // Runs that were given up are as good as lost; a disk that fails now has failed before.
+    // Abandoned runs are treated as lost. A disk that fails here has already reported a fault.
     if (error.code !== "KRON_SHUTDOWN_TIMEOUT") tell({ kind: "failed", code: error.code, message: error.message });
   }
   tell({ kind: "closed" });
