@@ -73,7 +73,7 @@ export class CommandError extends Error {
 export function hintOf(error: unknown): string | undefined {
   if (error instanceof CommandError || isKronError(error)) return error.hint;
   const isDenied = error instanceof Error && "code" in error && (error.code === "EACCES" || error.code === "EPERM");
-  return isDenied ? "Run this command as the user who owns these files" : undefined;
+  return isDenied ? "Run this command as the owner of these files" : undefined;
 }
 
 /** The exit code for `error`. */

@@ -288,7 +288,7 @@ test("a runtime is asked, for timers and for runs", async () => {
     kron(["__complete", "fish", "--", "kron", "--data-dir", live, ...args]).stdout;
   assert.is(asked("timer", "status", "fl"), "timers\nflaky\tscheduled\n");
   assert.is(kron(["timer", "trigger", "endless", "--data-dir", live]).exitCode, 0);
-  assert.match(asked("run", "cancel", "run_"), /^run_\w+\trunning, of endless\n/m);
+  assert.match(asked("run", "cancel", "run_"), /^run_\w+\trunning \(endless\)\n/m);
 });
 
 test.run();

@@ -17,7 +17,15 @@ test("--version prints the version of the package", () => {
 test("--help shows every command, the exit codes and examples", () => {
   const { exitCode, stdout, stderr } = kron(["--help"]);
   assert.equal([exitCode, stderr], [0, ""]);
-  for (const word of ["timer, job", "journal", "doctor", "explain", "Exit codes: 0 ok", "Examples:", "--data-dir"]) {
+  for (const word of [
+    "timer, job",
+    "journal",
+    "doctor",
+    "explain",
+    "Exit codes:\n  0  Success",
+    "Examples:",
+    "--data-dir",
+  ]) {
     assert.ok(stdout.includes(word), word);
   }
   const timer = kron(["timer", "--help"]).stdout;
@@ -34,11 +42,11 @@ test("usage errors lead to exit code 2, with a suggestion", () => {
     [["token", "delete", "a"], /Did you mean revoke\?/],
     [
       ["show", "a"],
-      /Did you mean `kron timer status`, `kron runtime status`, `kron server status` or `kron store status`\?/,
+      /Did you mean `kron timer status`, `kron runtime status`, `kron server status`, or `kron store status`\?/,
     ],
-    [["list"], /hint: Did you mean `kron timer list`, `kron run list`, `kron task list` or `kron token list`\?\n$/],
+    [["list"], /hint: Did you mean `kron timer list`, `kron task list`, `kron run list`, or `kron token list`\?\n$/],
     [["rm", "a"], /hint: Did you mean `kron timer cancel`\?\n$/],
-    [["-v"], /got -v\nhint: Did you mean -V\?\n$/],
+    [["-v"], /Unknown option: -v\nhint: Did you mean -V\?\n$/],
     [["explain", "5", "4", "*", "*", "*"], /got 5\nhint: Quote any argument that contains spaces\n$/],
     [["timer", "status", "a", "b"], /got 2\nhint: This command takes one timer at a time/],
     [
@@ -49,7 +57,7 @@ test("usage errors lead to exit code 2, with a suggestion", () => {
     [["timer", "list", "all"], /got 1\nhint: Run `kron help timer list` for usage\n$/],
     [["frobnicate"], /hint: Run `kron help` for usage/],
     [["timer", "list", "--jsno"], /Unknown option: --jsno\nhint: Did you mean --json\?/],
-    [["timer", "list", "--sate", "dead"], /got --sate\nhint: Did you mean --state\?/],
+    [["timer", "list", "--sate", "dead"], /Unknown option: --sate\nhint: Did you mean --state\?/],
     [["timer", "list", "--wide"], /hint: Run `kron help timer list` for usage/],
     [
       ["timer", "list", "--state", "dead,pausd"],
@@ -64,7 +72,7 @@ test("usage errors lead to exit code 2, with a suggestion", () => {
     [["supervise", "a.js", "--port", "8080"], /Unknown option: --port\nhint: Put the program's own options after --/],
     [["supervise", "a.js", "--max-memory-restart=1G"], /hint: Use --max-memory\n/],
     [["start", "a.js"], /Did you mean `kron supervise a.js`\?/],
-    [["timer", "add", "a", "--every", "1h", "pg_dump", "-Fc"], /got -Fc\nhint: .* after --/],
+    [["timer", "add", "a", "--every", "1h", "pg_dump", "-Fc"], /Unknown option: -Fc\nhint: .* after --/],
     [["help", "timer", "lst"], /Did you mean list\?/],
     [["help", "--foo"], /Run `kron help help` for usage/],
     [["timer", "status"], /^kron: Missing required argument "timer"\nhint: Run `kron help timer status` for usage\n$/],

@@ -133,7 +133,7 @@ test("shutdown names the runs that it cut short, and the process ends by itself"
   const { exitCode, stdout, stderr } = await kronAside(["runtime", "shutdown", "--drain", "100ms", ...at]);
   assert.is(exitCode, 7, stderr);
   assert.match(stdout, new RegExp(`^Kron \\(process ${runtime.child.pid}\\) has stopped, interrupting \\d+ runs?:`));
-  assert.match(stdout, /^ {2}run_\w+ of endless$/m);
+  assert.match(stdout, /^ {2}run_\w+ \(endless\)$/m);
   assert.is(await runtime.end(), 0);
   assert.equal(runtime.lines.slice(-2), ["shutdown 100", "exit 0 stopped"]);
   assert.is((json("doctor").runtime as { state: string }).state, "stopped");

@@ -148,7 +148,7 @@ function addChanges(timer: KronCommand): void {
 function addAction(timer: KronCommand, action: (typeof selectionActions)[number]): KronCommand {
   return timer
     .command(`${action} [timer...]`)
-    .optionsGroup("Bulk selection (timers must match every filter):")
+    .optionsGroup("Select timers (all filters apply):")
     .option("--all", "Select every timer")
     .option("--prefix <text>", "Filter by ID prefix")
     .repeated("--tag <tag>", "Filter by tag (repeatable)")

@@ -177,7 +177,7 @@ test("a crontab of the other kind is recognised by its users", () => {
   assert.is(make("@daily mail -s hi ada").problems.length, 0, "a program, too");
   assert.match(
     make("@daily rsync -a /home /backup", { users: "same" }, true).problems[0]?.message ?? "",
-    /got the user name rsync/,
+    /User rsync doesn't exist/,
   );
 });
 

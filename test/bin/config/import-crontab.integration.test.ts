@@ -129,8 +129,8 @@ test("users that only getent knows, as those of LDAP, are found", () => {
   const path = { PATH: `${tools}${delimiter}${process.env.PATH ?? ""}` };
   const { stdout, stderr } = kron(asked(at, at.file, "--system", "--users", "runuser", "--as-config"), path);
   assert.is(stdout, "", "problems do not end in the file of a configuration");
-  assert.match(stderr, /got kron-no-such-user/);
-  assert.not.match(stderr, /got kron-from-ldap/);
+  assert.match(stderr, /User kron-no-such-user doesn't exist/);
+  assert.not.match(stderr, /User kron-from-ldap/);
   const configured = kron(asked(at, at.file, "--system", "--users", "runuser", "--skip-invalid", "--as-config"), path);
   assert.match(configured.stdout, /"HOME": ?"\/home\/kron-from-ldap"/);
   assert.match(configured.stderr, /^skipped: line 2/);

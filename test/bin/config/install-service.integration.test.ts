@@ -66,7 +66,7 @@ test("what would not work is refused before anything is written", () => {
     [["--user", "--run-as", "x"], /--run-as/],
     [["--app", join(directory, "no.js")], /App not found: .*no\.js/],
     [["--app", programPath, "--instances", "many"], /--instances/],
-    [["--instances", "2"], /--app with --instances/],
+    [["--instances", "2"], /--instances requires --app/],
     [["app.js"], /--app app\.js/],
   ] as const) {
     const result = kron(["install-service", "--dry-run", "--config", file, ...args]);
@@ -87,7 +87,7 @@ test("a directory with timers of a crontab has a unit that lets them write", () 
   const unit = (): string => kron(["install-service", "--dry-run", "--data-dir", dataDir]).stdout;
   assert.match(unit(), /^ProtectSystem=strict$/m);
   const made = kron(["import", "crontab", crontab, "--data-dir", dataDir]);
-  assert.match(made.stdout, /These commands write files; .*install-service.* \(line 1\)/, made.stderr);
+  assert.match(made.stdout, /These commands write files, .*install-service.* \(line 1\)/, made.stderr);
   assert.not.match(unit(), /^ProtectSystem=/m);
 });
 

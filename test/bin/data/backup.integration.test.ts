@@ -69,7 +69,10 @@ test("a restored directory shows the same timers and history, and doctor finds n
   const dataDir = fresh();
   const { exitCode, stdout, stderr } = kron(["restore", backupPath, "--data-dir", dataDir]);
   assert.is(exitCode, 0, stderr);
-  assert.match(stdout, /^restored: {2}.*\nas of: {5}entry 33, .*\ntimers: {4}6\njournal: {3}[0-9a-f]{32}, instead of/);
+  assert.match(
+    stdout,
+    /^restored: {2}.*\nas of: {5}entry 33, .*\ntimers: {4}6\njournal: {3}[0-9a-f]{32} \(the original was/,
+  );
   assert.match(stderr, /^note: don't run this copy alongside the original/);
   assert.is(seen(dataDir), seen(example));
   assert.is(kronJson(["doctor", "--data-dir", dataDir]).verdict, "ok");
@@ -199,7 +202,7 @@ test("backups, commands and doctor say that history is damaged, and journal comp
     problems.map(({ code }) => code),
     ["history-damaged"],
   );
-  assert.match(kron(["journal", "compact", "--data-dir", dataDir]).stderr, /has restored 1 row, and 0 are lost/);
+  assert.match(kron(["journal", "compact", "--data-dir", dataDir]).stderr, /1 row restored from the journal, 0 lost/);
   const { entries } = kronJson(["timer", "history", "t", "--data-dir", dataDir]) as { entries: { result: unknown }[] };
   assert.equal(
     entries.map(({ result }) => result),
@@ -269,7 +272,7 @@ test("restore refuses a directory that holds anything, and takes an empty one", 
   const before = fingerprint(example);
   const { exitCode, stderr } = kron(["restore", backupPath, "--data-dir", example]);
   assert.is(exitCode, 1);
-  assert.match(stderr, /it holds .*kron\.aof, kron\.lock.*, …\nhint: /);
+  assert.match(stderr, /it isn't empty \(.*kron\.aof, kron\.lock.*, …\)\nhint: /);
   assert.equal(fingerprint(example), before);
   const file = join(scratchDirectory(), "file");
   writeFileSync(file, "");

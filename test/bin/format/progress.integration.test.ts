@@ -22,7 +22,7 @@ const journal: WorkDone = {
 
 test("the line shows the work, its share, amount, speed and remaining time, as space allows", () => {
   assert.equal(
-    [120, 80, 60, 59, 40, 20].map((width) => progressLine(journal, width, true)),
+    [120, 79, 59, 58, 40, 20].map((width) => progressLine(journal, width, true)),
     [
       `reading the journal   45%  ${"█".repeat(18)}${"░".repeat(22)}  450.0 MiB of 1000.0 MiB  100.0 MiB/s  5s left`,
       `reading the journal   45%  ${"█".repeat(13)}${"░".repeat(17)}  100.0 MiB/s  5s left`,

@@ -68,7 +68,7 @@ test("verify prints the gaps that the server has left", async () => {
   writeFileSync(join(directory, "kron.audit.behind"), "");
   const { stdout } = await batch.run(["audit", "verify", "--data-dir", directory]);
   assert.equal(stdout.trimEnd().split("\n").slice(1), [
-    "gap: record 5 of 2026-06-11T00:00:00Z says: 7 records had no room",
+    "gap: record 5 at 2026-06-11T00:00:00Z: 7 records had no room",
     "gap: the records after 5 couldn't be written to disk",
   ]);
 });

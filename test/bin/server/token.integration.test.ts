@@ -75,8 +75,8 @@ test("what cannot be a token is refused", () => {
   assert.is(refusal("ci", { role, expires: "2h", notBefore: "1h", tenant: "shop" }), "none");
   assert.match(refusal("ci", {}), /^--role is required/);
   assert.match(refusal("", { role }), /^Invalid token name/);
-  assert.match(refusal("ci", { role, tenant: " " }), /^Expected --tenant/);
-  assert.match(refusal("ci", { role, expires: "2026-01-01T00:00Z" }), /to be in the future/);
+  assert.match(refusal("ci", { role, tenant: " " }), /^Invalid --tenant/);
+  assert.match(refusal("ci", { role, expires: "2026-01-01T00:00Z" }), /must be in the future/);
   assert.match(refusal("ci", { role, expires: "1h", notBefore: "1h" }), /later than --not-before/);
   assert.match(refusal("ci", { role, expires: "soon" }), /--expires/);
 });
