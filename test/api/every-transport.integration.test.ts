@@ -1,4 +1,4 @@
-/** The same questions and changes in the process, on the socket, over HTTP, of the files and on the command line. */
+/** Runs the same queries and changes in-process, over the socket, over HTTP, offline against the files, and through the CLI. */
 
 import { cpSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -13,12 +13,12 @@ import { codeOf, freshDirectory, make } from "../support/runtimes.ts";
 import type { Kron, TenantTimers } from "../support/shipped.ts";
 import { suite } from "../support/suite.ts";
 
-const test = suite("api/every-way");
+const test = suite("API parity across transports");
 const rig = new ServerRig();
 const dataDir = join(rig.directory, "data");
 let attached: Kron;
 
-/** More than the table of tags keeps as bytes. */
+/** Too long for the tag table's compact byte encoding. */
 const manyTags = ["a", ...["x", "y", "z"].map((letter) => letter.repeat(99))];
 
 type Way = Pick<TenantTimers, "list" | "status" | "history" | "runs" | "run" | "nextRuns" | "search">;
@@ -59,7 +59,7 @@ async function answersOf(way: Way) {
   };
 }
 
-test("timers, runs and history are the same by every way in", async () => {
+test("every transport returns the same timers, runs and history", async () => {
   const worker = new Worker(rig.address, { token: adminToken, id: "w", logger: quiet });
   worker.task("echo", () => null).task("fail", () => Promise.reject(new Error("no")));
   const working = worker.run();
@@ -101,20 +101,20 @@ test("timers, runs and history are the same by every way in", async () => {
   is(JSON.stringify(each).includes('"result":null,"workerId":"w"'), true);
   equal([await answersOf(root), await answersOf(acme)], expected, "over HTTP");
   const all = [...timers, ...own.timers];
-  equal(await root.list({ allTenants: true }), all, "of all tenants");
-  equal(listed, JSON.parse(JSON.stringify(all, (_, value) => value ?? null)), "on the command line");
+  equal(await root.list({ allTenants: true }), all, "across all tenants");
+  equal(listed, JSON.parse(JSON.stringify(all, (_, value) => value ?? null)), "through the CLI");
 
   const copy = freshDirectory();
   await attached.checkpoint();
   cpSync(dataDir, copy, { recursive: true, filter: (path) => !/\.(sock|lock|service)$/.test(path) });
   const kron = make({ dataDir: copy });
-  equal([await answersOf(kron), await answersOf(kron.tenant("acme"))], expected, "of the files");
+  equal([await answersOf(kron), await answersOf(kron.tenant("acme"))], expected, "offline");
   await kron.start();
-  equal([await answersOf(kron), await answersOf(kron.tenant("acme"))], expected, "in the process");
+  equal([await answersOf(kron), await answersOf(kron.tenant("acme"))], expected, "in-process");
   await kron.shutdown();
 });
 
-test("a run has its process, its lines, its progress and who started it, wherever it executes", async () => {
+test("records a run's process, log lines, progress and initiator wherever it executes", async () => {
   const work: Callback = ({ log, progress }) => {
     log.info("skipped line 17", { token: "hidden", at: new Date(0) });
     progress(1, "all");
@@ -146,7 +146,7 @@ test("a run has its process, its lines, its progress and who started it, whereve
   await Promise.all([worker.shutdown(), working, embedded.shutdown()]);
 });
 
-test("update() changes only the given options, by every way in", async () => {
+test("update() changes only the given options on every transport", async () => {
   const embedded = make();
   await embedded.start();
   using client = new Client(rig.address, { token: adminToken, tenant: "client" });
@@ -175,7 +175,7 @@ test("update() changes only the given options, by every way in", async () => {
   await embedded.shutdown();
 });
 
-test("changeSelection() changes only the timers of its tenant, by every way in", async () => {
+test("changeSelection() affects only the caller's tenant on every transport", async () => {
   const embedded = make();
   await embedded.start();
   using client = new Client(rig.address, { token: adminToken, tenant: "many" });
@@ -209,7 +209,7 @@ test("changeSelection() changes only the timers of its tenant, by every way in",
   equal(stdout, "many␟s:2: would be resumed\n1 of 4 timers would be resumed; 3 more skipped because of the limit\n");
 });
 
-test("update() keeps the callback and the secrets of a timer", async () => {
+test("update() preserves a timer's callback and secrets", async () => {
   const embedded = make({ timezone: "Europe/Rome" });
   await embedded.start();
   for (const kron of [embedded, attached]) {
@@ -225,14 +225,14 @@ test("update() keeps the callback and the secrets of a timer", async () => {
   await embedded.shutdown();
 });
 
-test("the kron: ID prefix is reserved on every way in", async () => {
+test("the kron: ID prefix is reserved on every transport", async () => {
   const embedded = make();
   const id = "kron:dead:run_0000000100";
   is(await codeOf(() => embedded.schedule(id, { task: "t", after: "1h" })), "KRON_ID_INVALID");
   await embedded.start();
   using client = new Client(rig.address, { token: adminToken, tenant: "reserved" });
   for (const way of [embedded, attached.tenant("reserved"), client] as Client[]) {
-    // Generated IDs begin with the task's name where they can.
+    // Generated IDs normally start with the task name, but these names would make an invalid ID.
     for (const task of ["kron", "kron:x", "a␟b"]) match((await way.enqueue(task)).timerId, /^job:/);
     is(await codeOf(() => way.enqueue("kron", null, { id })), "KRON_ID_INVALID");
     is(await codeOf(() => way.enqueue([{ task: "other", id }])), "KRON_ID_INVALID");

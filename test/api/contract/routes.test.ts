@@ -1,4 +1,4 @@
-/** Requests and answers over HTTP, as clients and servers write and read them. */
+/** HTTP request and response encoding, shared by the client and the server. */
 
 import * as assert from "uvu/assert";
 import { fromJson, jsonSchemaOf, toJson } from "../../../src/api/contract/json-codec.ts";
@@ -7,9 +7,9 @@ import { instant, list, nullable, object, optional, text } from "../../../src/ap
 import { isKronError } from "../../../src/primitives/errors.ts";
 import { suite } from "../../support/suite.ts";
 
-const test = suite("api/routes");
+const test = suite("HTTP routes");
 
-test("requestOf() puts members into the path, query or body of a route", () => {
+test("requestOf() maps input fields to the route's path, query string and body", () => {
   assert.equal(requestOf("timer.cancel", { id: "a/b", abort: true }), {
     method: "DELETE",
     path: "/v1/timers/a%2Fb?abort=true",
@@ -28,19 +28,19 @@ test("requestOf() puts members into the path, query or body of a route", () => {
   });
 });
 
-test("requestOf() sends unknown members, so that the server can refuse them", () => {
+test("requestOf() passes unknown fields through so the server can reject them", () => {
   const { body } = requestOf("timer.update", { id: "a", evry: "1h" } as { id: string });
   assert.equal(body, { evry: "1h" });
 });
 
-test("each route has a unique name", () => {
+test("route IDs are unique", () => {
   const ids = Object.values(routes).map(({ id }) => id);
   assert.is(new Set(ids).size, ids.length);
 });
 
 const item = object({ runId: text(), endedAtMs: nullable(instant()), noteText: optional(text()) });
 
-test("fromJson() reads what toJson() has written", () => {
+test("values round-trip through toJson() and fromJson()", () => {
   const value = [
     { runId: "1", endedAtMs: 1_000 },
     { runId: "2", endedAtMs: undefined, noteText: "x" },
@@ -54,7 +54,7 @@ test("fromJson() reads what toJson() has written", () => {
   assert.equal(jsonSchemaOf(item.json).required, ["run_id", "ended_at"]);
 });
 
-test("fromJson() names a member of another type, and ignores unknown and missing ones", () => {
+test("fromJson() rejects a field of the wrong type and ignores unknown or missing fields", () => {
   assert.equal(fromJson(item, { run_id: "1", new_member: 1 }), { runId: "1" });
   try {
     fromJson(item, { run_id: 1 });

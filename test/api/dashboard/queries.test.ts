@@ -1,4 +1,4 @@
-/** The operations for screens, over an engine with virtual time. */
+/** Dashboard queries, run against an engine on a virtual clock. */
 
 import { EventEmitter, once } from "node:events";
 import * as assert from "uvu/assert";
@@ -19,12 +19,12 @@ import { codeOf } from "../../support/runtimes.ts";
 import { ServiceRig } from "../../support/service-rig.ts";
 import { suite } from "../../support/suite.ts";
 
-const test = suite("insight");
+const test = suite("dashboard queries");
 
 const [minute, hour, day] = [60_000, 3_600_000, 86_400_000];
 const startMs = Date.parse(rigStart);
 
-/** A runtime whose timers and jobs fail while `errors` has a message for them. */
+/** A sample app. A timer fails for as long as `errors` holds a message under its ID. */
 class Shop {
   readonly #service = new ServiceRig({ quietTurns: 1 });
   readonly rig: EngineRig = this.#service.rig;
@@ -41,7 +41,7 @@ class Shop {
   }
 
   ask<Name extends InsightName>(name: Name, input = {} as InputOf<Name>): Promise<AnswerOf<Name>> {
-    // As the dashboard does.
+    // The dashboard queries the default tenant.
     return carryOut(this.watched, name, { tenant: "", ...input });
   }
 
@@ -52,7 +52,7 @@ class Shop {
     });
   }
 
-  /** Runs a job of the task `mail`, which fails with `message`. */
+  /** Runs a `mail` job and returns its ID. The job fails if `message` is given. */
   async mail(message?: string): Promise<string> {
     const id = `job-${++this.#jobCount}`;
     await this.rig.add(id, { task: "mail", after: 0, payload: message ?? "", maxAttempts: 1 });
@@ -85,7 +85,7 @@ function sums(counts: StepCounts): Record<string, number> {
   );
 }
 
-test("without timers the overview is empty, and all that is well needs nobody", async () => {
+test("the overview starts empty and reports no issues for healthy timers", async () => {
   const shop = new Shop();
   assert.is((await shop.ask("overview")).isEmpty, true);
   await shop.add("report", { cron: "*/20 * * * *", timezone: "Europe/Rome" });
@@ -99,7 +99,7 @@ test("without timers the overview is empty, and all that is well needs nobody", 
   );
 });
 
-test("a failed timer needs somebody until it has succeeded, also after a day", async () => {
+test("a failed timer needs attention until it succeeds, even days later", async () => {
   const shop = new Shop();
   await shop.add("weekly", { cron: "0 2 * * THU" });
   shop.errors.set("weekly", "no space");
@@ -118,7 +118,7 @@ test("a failed timer needs somebody until it has succeeded, also after a day", a
   assert.equal((await shop.ask("overview")).needs, []);
 });
 
-test("failures are grouped by their error, and a timer that succeeds again says since when", async () => {
+test("groups failures by error and reports when a timer recovered", async () => {
   const shop = new Shop();
   await shop.add("import", { cron: "0 2 * * *" });
   await shop.add("sync", { cron: "*/30 * * * *" });
@@ -147,10 +147,10 @@ test("failures are grouped by their error, and a timer that succeeds again says 
   await shop.rig.clock.advance("30m");
   shop.errors.clear();
   await shop.rig.clock.advance("30m");
-  assert.is((await shop.group()).subjects[1]?.succeedsSinceMs, undefined, "it has failed since");
+  assert.is((await shop.group()).subjects[1]?.succeedsSinceMs, undefined, "it has failed again since recovering");
 });
 
-test("a job that has succeeded since does not stand for those that are still failed", async () => {
+test("a recovered job doesn't hide other jobs that are still dead", async () => {
   const shop = new Shop();
   const first = await shop.mail("mailbox 1 is full");
   await shop.rig.clock.advance("1m");
@@ -161,7 +161,7 @@ test("a job that has succeeded since does not stand for those that are still fai
   assert.equal([subject?.openCount, subject?.last.timerId, subject?.lastOpen?.timerId], [1, second, first]);
 });
 
-test("an error is usual after five days, unless it comes more than twice as often", async () => {
+test("an error becomes the baseline after five days, unless its rate more than doubles", async () => {
   const shop = new Shop();
   const usual: boolean[] = [];
   for (let days = 0; days < 6; days++) {
@@ -180,7 +180,7 @@ test("an error is usual after five days, unless it comes more than twice as ofte
   );
 });
 
-test("jobs that wait for a silent worker name it, until another one has its task", async () => {
+test("waiting jobs point to the unresponsive worker until another worker handles the task", async () => {
   const shop = new Shop();
   const work = new EngineWorkApi(shop.rig.engine, 30_000);
   const register = (id: string) => shop.rig.settle(work.registerWorker({ id, tenant: null, tasks: ["erp"] }));
@@ -200,7 +200,7 @@ test("jobs that wait for a silent worker name it, until another one has its task
   work.close();
 });
 
-test("with very many timers, requests at the same time share one walk", async () => {
+test("concurrent requests share one scan when there are many timers", async () => {
   const counts = async (size: number): Promise<number> => {
     const engine = { data: { timers: { size } } } as Engine;
     let count = 0;
@@ -210,7 +210,7 @@ test("with very many timers, requests at the same time share one walk", async ()
   assert.equal([await counts(19_999), await counts(20_000)], [2, 1]);
 });
 
-test("with very many timers, only 64 different walks are under way at a time", async () => {
+test("allows at most 64 distinct concurrent scans when there are many timers", async () => {
   const engine = { data: { timers: { size: 20_000 } } } as Engine;
   const ask = async (key: number): Promise<number> => walked(engine, null, [key], async () => key);
   const first = Array.from({ length: 64 }, (_, key) => ask(key));
@@ -219,7 +219,7 @@ test("with very many timers, only 64 different walks are under way at a time", a
   assert.equal([await shared, await refused, await ask(64)], [63, "KRON_QUEUE_FULL", 64]);
 });
 
-test("one tenant can neither take all scans nor evict another tenant's cache", async () => {
+test("one tenant can't monopolize scans or evict another tenant's cache", async () => {
   const engine = { data: { timers: { size: 20_000 } } } as Engine;
   const cached = kept(engine, "b", [], () => ({}));
   const scan = (tenant: string, key: number) => codeOf(async () => walked(engine, tenant, [key], async () => key));
@@ -231,7 +231,7 @@ test("one tenant can neither take all scans nor evict another tenant's cache", a
   );
 });
 
-test("of very many timers, only the first request gives up a walk", async () => {
+test("only the first request stops waiting for a slow scan", async () => {
   const engine = { data: { timers: { size: 20_000 } } } as Engine;
   const walk = new EventEmitter();
   const walking = once(walk, "end");
@@ -242,13 +242,13 @@ test("of very many timers, only the first request gives up a walk", async () => 
   assert.equal(await second, [1]);
 });
 
-test("a request does not wait for a walk beyond its time", async () => {
+test("a request stops waiting for a scan at its deadline", async () => {
   const endless = new Promise(() => undefined);
   assert.is(await new WaitLimit(0).within(endless, 0), undefined);
   assert.is(await new WaitLimit(2_000).within(Promise.resolve(1), 0), 1);
 });
 
-test("a timer that fails each night needs somebody all the same", async () => {
+test("a timer that fails every night still needs attention", async () => {
   const shop = new Shop();
   await shop.add("backup", { cron: "0 2 * * *" });
   shop.errors.set("backup", "no space");
@@ -257,7 +257,7 @@ test("a timer that fails each night needs somebody all the same", async () => {
   assert.equal([isUsual, needsSomebody], [true, true]);
 });
 
-test("a restart is named only if the error came first soon after it, and the work had succeeded before", async () => {
+test("blames a restart only for a new error that appears soon after it in previously healthy work", async () => {
   const causeAfter = async (before: readonly (string | undefined)[], waitMs: number): Promise<number | undefined> => {
     const shop = new Shop();
     for (const message of before) await shop.mail(message);
@@ -273,7 +273,7 @@ test("a restart is named only if the error came first soon after it, and the wor
   assert.is(await causeAfter([], minute), undefined);
 });
 
-test("a time without a runtime is shown with what was missed in it", async () => {
+test("shows downtime along with the occurrences it missed", async () => {
   const shop = new Shop();
   await shop.add("feed", { cron: "0 * * * *", misfire: "skip" });
   await shop.rig.clock.advance("90m");
@@ -296,7 +296,7 @@ test("a time without a runtime is shown with what was missed in it", async () =>
   assert.equal((await shop.ask("run.explain", { id: "feed" })).off, off[0]);
 });
 
-test("what a pause has left out needs nobody", async () => {
+test("occurrences missed during a pause don't need attention", async () => {
   const shop = new Shop();
   await shop.add("feed", { cron: "0 * * * *" });
   await shop.rig.settle(shop.rig.commands.pause("feed"));
@@ -305,7 +305,7 @@ test("what a pause has left out needs nobody", async () => {
   assert.equal([(await shop.ask("overview")).needs, (await shop.ask("timeline")).all.missed], [[], undefined]);
 });
 
-test("jobs that wait for more than a minute need somebody, with the reason", async () => {
+test("reports jobs that have waited over a minute, with the reason", async () => {
   const shop = new Shop();
   for (const id of ["a", "b"]) await shop.rig.add(id, { task: "erp", after: 0 });
   await shop.rig.clock.advance(minute);
@@ -321,7 +321,7 @@ test("jobs that wait for more than a minute need somebody, with the reason", asy
   assert.equal([row?.waitingCount, row?.needsSomebody], [2, true]);
 });
 
-test("the timeline counts each run and each due time once, by row and step", async () => {
+test("the timeline counts each run and due time once, by row and step", async () => {
   const shop = new Shop();
   for (let n = 0; n < 50; n++) await shop.add(`renew:${n}`, { cron: "0 3 * * *", tags: ["billing"] });
   await shop.add("hourly", { cron: "30 * * * *" });
@@ -359,7 +359,7 @@ test("the timeline counts each run and each due time once, by row and step", asy
   assert.equal((await shop.ask("overview")).crowd, { atMs: startMs + 3 * hour, count: 50, prefix: "renew:" });
 });
 
-test("a timeline of the past has each of its runs, however many came after it", async () => {
+test("a past timeline shows all of its runs, however many ran later", async () => {
   const shop = new Shop();
   await shop.add("often", { every: "10s" });
   await shop.rig.clock.advance("70m");
@@ -368,7 +368,7 @@ test("a timeline of the past has each of its runs, however many came after it", 
   assert.equal((await shop.ask("timeline", { since: "70m", span: "1m", steps: 6 })).rows, [row]);
 });
 
-test("timers beyond the rows of the timeline share one, but not those that need somebody", async () => {
+test("the timeline merges overflow timers into one row, except those that need attention", async () => {
   const shop = new Shop();
   await Promise.all(Array.from({ length: 300 }, (_, n) => shop.rig.schedule(`t${n}`, { cron: "0 1 * * *" })));
   await shop.add("last", { cron: "0 1 * * *" });
@@ -379,7 +379,7 @@ test("timers beyond the rows of the timeline share one, but not those that need 
   assert.equal(sums(all), { succeeded: 300, dead: 1, due: 301 });
 });
 
-test("the table has failed timers first, groups, filters and pages", async () => {
+test("the timer table sorts failed timers first and supports grouping, filtering and paging", async () => {
   const shop = new Shop();
   for (let n = 0; n < 20; n++) await shop.add(`renew-${n}`, { cron: "0 9 * * *" });
   for (const [id, cron] of [
@@ -407,7 +407,7 @@ test("the table has failed timers first, groups, filters and pages", async () =>
   assert.equal([await idsOf({ show: "paused" }), await idsOf({ match: "W-19" })], [["renew-3"], ["renew-19"]]);
 });
 
-test("a table that has no time left reads the last runs of some more timers with each request", async () => {
+test("the timer table loads recent runs incrementally when it runs out of time", async () => {
   const shop = new Shop();
   for (const letter of "abcdefghijklmno") await shop.add(letter, { cron: "0 1 * * *" });
   await shop.rig.add("job", { task: "mail", after: "1d" });
@@ -425,7 +425,7 @@ test("a table that has no time left reads the last runs of some more timers with
   );
 });
 
-test("subjects that were found earlier do not take a new timer for the one that had its slot", async () => {
+test("cached groups don't mistake a new timer for the previous holder of its index", async () => {
   const { rig, watched: asked } = new Shop();
   await rig.add("first", { task: "mail", cron: "0 1 * * *" });
   const subjects = await Subjects.of(asked, null);
@@ -442,7 +442,7 @@ test("subjects that were found earlier do not take a new timer for the one that 
   assert.equal([timers.insert("acme\u241fother"), await walk()], [slot, 1]);
 });
 
-test("a process that has not said its name is named by what it is", async () => {
+test("unnamed processes get a default name based on their kind", async () => {
   const view = { pid: 7, state: "ready" };
   const apps = () => [{ ...view, instance: 2 }];
   const hosts = () => ["0 /jobs/send mail.js", "0"].map((key) => ({ ...view, key }));
@@ -454,7 +454,7 @@ test("a process that has not said its name is named by what it is", async () => 
   );
 });
 
-test("prefixes are found within a tenant, whatever its name has", () => {
+test("detects ID prefixes within a tenant, even if the tenant's name contains a separator", () => {
   const prefixOf = (tenant: string | null, id: string): string | undefined => {
     const prefixes = new Prefixes(tenant);
     prefixes.readText(id);
@@ -474,7 +474,7 @@ test("prefixes are found within a tenant, whatever its name has", () => {
   assert.equal([prefixOf(null, "t:1\u241fa:b"), prefixOf("t:", "t:1\u241fa:b")], [undefined, undefined]);
 });
 
-test("a run is explained with what came before and after it", async () => {
+test("run.explain includes the runs before and after", async () => {
   const shop = new Shop();
   await shop.add("import", { cron: "0 2 * * *", payload: { mode: "full" } });
   await shop.rig.clock.advance("3d");
@@ -495,7 +495,7 @@ test("a run is explained with what came before and after it", async () => {
   assert.is(await codeOf(() => shop.ask("run.explain", { id: "import", runId: "run_x" })), "KRON_RUN_NOT_FOUND");
 });
 
-test("a running attempt is in the overview, the timeline and its explanation", async () => {
+test("a running attempt appears in the overview, the timeline and run.explain", async () => {
   const shop = new Shop();
   await shop.rig.add("slow", { after: "1m" }, () => new Promise(() => undefined));
   await shop.rig.clock.advance("5m");
@@ -508,7 +508,7 @@ test("a running attempt is in the overview, the timeline and its explanation", a
   assert.is((await shop.ask("run.explain", { id: "slow" })).run?.runId, running[0]?.runId);
 });
 
-test("a sum reads a long history in several requests, newest first, and each row once", async () => {
+test("an aggregate reads a long history incrementally, newest first, visiting each row once", async () => {
   const history = {
     count: 50_000,
     async *read({ above = 0, below = 0 }) {

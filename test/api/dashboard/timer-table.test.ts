@@ -5,11 +5,11 @@ import { isKronError } from "../../../src/primitives/errors.ts";
 import { ServiceRig } from "../../support/service-rig.ts";
 import { suite } from "../../support/suite.ts";
 
-const test = suite("timer.table and timeline across tenants");
+const test = suite("timer table and timeline");
 
 const seconds = [40, 10, 30, 20, 50, 90, 80, 70, 60, 99];
 
-/** Timers `t0` to `t9`, due next after as many seconds as `seconds` says. */
+/** Creates timers `t0` to `t9`, with the intervals in `seconds`. */
 async function ten(): Promise<ServiceRig> {
   const service = new ServiceRig();
   for (const [at, second] of seconds.entries()) await service.rig.add(`t${at}`, { every: second * 1_000 });
@@ -51,7 +51,7 @@ test("a cursor stays valid when its timer no longer exists", async () => {
   equal([found.ids, found.offset], ["t5 t6", 5]);
 });
 
-test("timer.table leaves out payloads", async () => {
+test("timer.table omits payloads", async () => {
   const service = new ServiceRig();
   await service.rig.add("large", { every: "1h", payload: "secret" });
   const table = await page(service, {});
@@ -105,7 +105,7 @@ test("timer.table lists the latest failures, including those awaiting a retry", 
   );
 });
 
-test("timer.table sorts by end and duration, with unfinished timers last", async () => {
+test("timer.table sorts by finish time and duration, with unfinished timers last", async () => {
   const service = await ten();
   const wait = (ms: number) => () => new Promise<void>((resolve) => service.rig.clock.wakeAfter(ms, resolve));
   await service.rig.add("slow", { after: "1s" }, wait(3_000));
@@ -116,7 +116,7 @@ test("timer.table sorts by end and duration, with unfinished timers last", async
   equal((await page(service, { sort: "last", descending: true, limit: 3 })).ids, "slow fast t0");
 });
 
-test("timer.table agrees with a sort of all timers, at every position", async () => {
+test("every timer.table page matches a full sort of the timers", async () => {
   const service = new ServiceRig();
   const all = Array.from({ length: 300 }, (_, at) => ({ id: `x${(at * 7_919) % 300}`, second: 1 + ((at * 31) % 17) }));
   const made = all.map(({ id, second }) => service.rig.schedule(id, { every: second * 1_000 }));
@@ -171,7 +171,7 @@ test("timeline counts the runs due in each step", async () => {
   await service.rig.settle(service.rig.commands.pause("held"));
   const timeline = (await service.call("timeline", { since: "0s", span: "4m", steps: 4 })) as TimelineView;
   is(timeline.stepMs, 60_000);
-  // In each minute the pace twice or three times, and the busy one sixty times, its first after a second.
+  // Per minute, `pace` is due two or three times and `busy` 60 times. Neither is due at time zero.
   equal(timeline.all.due, [2 + 59, 3 + 1 + 60, 3 + 1 + 60, 3 + 60, 3 + 1 + 60]);
   is(timeline.rows[0]?.waitingCount, 0);
 });

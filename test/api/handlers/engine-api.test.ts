@@ -12,7 +12,7 @@ import type { EngineRig } from "../../support/engine-rig.ts";
 import { ServiceRig } from "../../support/service-rig.ts";
 import { suite } from "../../support/suite.ts";
 
-const test = suite("api/engine-api");
+const test = suite("server API");
 const signal = new AbortController().signal;
 const timerEvent = { type: "TIMER_UPDATED", timerId: "a", atMs: 0 } as const;
 const mail = { every: "10s", task: "mail" };
@@ -37,13 +37,13 @@ async function timerOf(api: ServerApi, id: string): Promise<TimerView | undefine
 
 async function refuses(promise: Promise<unknown>, code: KronErrorCode): Promise<void> {
   const error: unknown = await promise.then(
-    () => "nothing was refused",
+    () => "expected a rejection",
     (thrown: unknown) => thrown,
   );
   assert.ok(isKronError(error, code), String(error));
 }
 
-test("schedule() returns its action, accepts only tasks, and with ifAbsent no existing id", async () => {
+test("schedule() reports its action, accepts only task targets, and rejects an existing ID with ifAbsent", async () => {
   const { api, rig } = open();
   assert.equal(await rig.settle(schedule(api, "a", mail)), { timerId: "a", action: "created" });
   assert.is((await rig.settle(schedule(api, "a", mail))).action, "unchanged");
@@ -54,7 +54,7 @@ test("schedule() returns its action, accepts only tasks, and with ifAbsent no ex
   assert.is(await timerOf(api, "b"), undefined);
 });
 
-test("tenants can use the same names, and cannot reach the timers of others", async () => {
+test("tenants can reuse IDs and can't access each other's timers", async () => {
   const { api, rig } = open();
   for (const tenant of [null, "acme", "other"]) {
     await rig.settle(schedule(api, scopedId(tenant, "report"), { ...mail, payload: tenant }));
@@ -75,7 +75,7 @@ test("tenants can use the same names, and cannot reach the timers of others", as
   await refuses(api.ask("run.cancel", { runId: run.runId, tenant: "other" }), "KRON_RUN_NOT_FOUND");
   const report = { runId: run.runId, fencingToken: run.fencingToken, outcome: "succeeded" } as const;
   assert.equal(await rig.settle(api.report("w", "other", [report])), [{ ok: false, reason: "other-tenant" }]);
-  // A worker with the same name but without a tenant is another worker, and may get runs of all tenants.
+  // The same worker ID without a tenant is a different worker, which can claim runs from any tenant.
   assert.equal(await rig.settle(api.report("w", undefined, [report])), [{ ok: false, reason: "not-owner" }]);
   assert.equal(await rig.settle(api.report("w", "acme", [report])), [{ ok: true }]);
   const all = await rig.settle(api.claim(claim));
@@ -89,7 +89,7 @@ test("tenants can use the same names, and cannot reach the timers of others", as
   );
 });
 
-test("pages() gives timers in the order of their ids, with filters", async () => {
+test("pages() returns timers sorted by ID and applies filters", async () => {
   const { api, rig } = open();
   for (const [name, tenant] of [
     ["c", null],
@@ -113,7 +113,7 @@ test("pages() gives timers in the order of their ids, with filters", async () =>
   assert.is((await found({ state: ["waiting"] })).length, 5);
 });
 
-test("trigger() under the same request id gives the same run, also when both are on their way", async () => {
+test("trigger() deduplicates concurrent and repeated calls with the same request ID", async () => {
   const { api, rig } = open();
   await rig.settle(schedule(api, "a", { ...mail, overlap: "allow" }));
   const both = await rig.settle(
@@ -139,10 +139,10 @@ test("trigger() under the same request id gives the same run, also when both are
   await refuses(api.ask("timer.trigger", { id: "a", payload: 1, requestId: "" }), "KRON_OPTION_INVALID");
   await rig.settle(schedule(api, "b", mail));
   const other = await rig.settle(api.ask("timer.trigger", { id: "b", payload: 1, requestId: "r" }));
-  assert.is((await api.ask("run.status", { runId: other.runId }))?.timerId, "b", "another timer is another request");
+  assert.is((await api.ask("run.status", { runId: other.runId }))?.timerId, "b", "request IDs are scoped to a timer");
 });
 
-test("a run that waits for its next attempt can start at once", async () => {
+test("run.retry starts a retrying run's next attempt immediately", async () => {
   const { api, rig } = open();
   await rig.settle(schedule(api, "a", { after: 0, task: "mail", retry: { base: "1h" } }));
   const claim = { workerId: "w", tasks: ["mail"], max: 1, signal };
@@ -159,7 +159,7 @@ test("a run that waits for its next attempt can start at once", async () => {
   assert.equal(await api.ask("run.retry", { ...own, requestId: "r" }), { ...answer, state: "running" });
 });
 
-test("the history of Kron for Python has the fencing token of each attempt", async () => {
+test("Kron for Python's history format includes each attempt's fencing token", async () => {
   const { api, rig } = open();
   await rig.settle(schedule(api, "a", { after: 0, task: "mail", retry: { maxAttempts: 3, base: 1, jitter: false } }));
   const tokens: number[] = [];
@@ -179,7 +179,7 @@ test("the history of Kron for Python has the fencing token of each attempt", asy
   api.close();
 });
 
-test("events() gives readers the events they requested, and slow or late readers the number of lost ones", async () => {
+test("events() filters by query and tells slow or late subscribers how many events they lost", async () => {
   const { api, rig } = open();
   let notified = 0;
   const all = api.events({}, () => {
@@ -210,7 +210,7 @@ test("events() gives readers the events they requested, and slow or late readers
   await rig.clock.settle();
   const slow = all.take();
   assert.ok(slow.lostCount > 0 && slow.events.length === 1_000);
-  assert.equal(own.take(), { events: [], lostCount: 0, isExact: true }, "nothing of what it asked for was lost");
+  assert.equal(own.take(), { events: [], lostCount: 0, isExact: true }, "no matching event was lost");
   all.close();
   api.close();
 });
@@ -237,7 +237,7 @@ test("events() stops buffering once no client has been connected for the reconne
   assert.is(runtime.events.has("timer"), false);
 });
 
-test("a client gets the way in which an attempt was ended by force", async () => {
+test("the event stream reports how a timed-out attempt was terminated", async () => {
   const { api, rig } = open();
   const stream = new EventStream({ api, clock: rig.clock, pass: { refusal: () => undefined } }, {});
   await rig.settle(schedule(api, "a", { ...mail, timeout: "10s", grace: "5s" }));
@@ -251,7 +251,7 @@ test("a client gets the way in which an attempt was ended by force", async () =>
   api.close();
 });
 
-test("events() gives missed events after a reconnect to another process, or the number of lost ones", async () => {
+test("events() replays missed events after reconnecting to another process, or reports the loss", async () => {
   const served = new ServiceRig();
   const { rig, runtime } = served;
   const journal: JournalEvent[] = [];
@@ -269,7 +269,7 @@ test("events() gives missed events after a reconnect to another process, or the 
   const reader = first.events({}, () => undefined);
   const place = reader.position();
   await rig.settle(schedule(first, "a", mail));
-  assert.is(reader.position(), undefined, "it has not taken all there is");
+  assert.is(reader.position(), undefined, "there are unread events");
   const [seen] = reader.take().events;
   first.close();
 
@@ -282,7 +282,7 @@ test("events() gives missed events after a reconnect to another process, or the 
   assert.equal(readers[0]?.take(), { events: [], lostCount: 0, isExact: true });
   await rig.settle(second.ask("timer.resume", { id: "a" }));
   await rig.clock.settle();
-  assert.is(readings, 1, "once for all who come back together");
+  assert.is(readings, 1, "simultaneous reconnects share one replay");
   assert.is(notified.length, 3);
   const allOf = (feed: EventFeed): string[] => {
     const taken = [...feed.take().events, ...feed.take().events];
@@ -304,7 +304,7 @@ test("events() gives missed events after a reconnect to another process, or the 
   second.close();
 });
 
-test("cluster.missing names the missing parts for timers of a cluster", async () => {
+test("cluster.missing lists the programs that a node lacks for its timers", async () => {
   const served = new ServiceRig();
   const api = openApi(served.runtime, { targets: ["task", "command"] });
   for (let n = 0; n < 12; n++) {
@@ -319,12 +319,12 @@ test("cluster.missing names the missing parts for timers of a cluster", async ()
   api.close();
 });
 
-test("metrics() does not count jitter as lateness", async () => {
+test("metrics() doesn't count jitter as lateness", async () => {
   const { api, rig } = open();
   await rig.settle(schedule(api, "spread", { every: "1h", jitter: "30m", task: "mail" }));
   const timer = rig.view("spread");
   const jitter = ((timer.nextRunAtMs ?? 0) - timer.createdAtMs) % 3_600_000;
-  assert.ok(jitter > 1_000, "its first run is spread");
+  assert.ok(jitter > 1_000, "the first run is jittered");
   await rig.clock.advance((timer.nextRunAtMs ?? 0) - rig.clock.nowMs());
   const claims = await rig.settle(api.claim({ workerId: "w", tasks: ["mail"], max: 1, waitMs: 0, signal }));
   assert.is(claims.length, 1);
@@ -357,7 +357,7 @@ test("metrics() and status() count past and current runs", async () => {
   await rig.settle(
     api.report("w", undefined, [{ ...last, outcome: "failed", error: { name: "Error", message: "no" } }]),
   );
-  // It would have been tried again, but for the end of its timer.
+  // The run would have been retried if its timer hadn't been cancelled.
   assert.equal([api.metrics().events.RUN_FAILED, api.metrics().events.RUN_DEAD], [1, 1]);
 });
 

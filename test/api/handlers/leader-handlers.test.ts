@@ -4,11 +4,11 @@ import { LeaderAnswers } from "../../../src/api/handlers/leader-handlers.ts";
 import { KronError } from "../../../src/primitives/errors.ts";
 import { suite } from "../../support/suite.ts";
 
-const test = suite("api/leader-answers");
+const test = suite("leader-only requests");
 const elsewhere = new KronError("KRON_NOT_LEADER", "Another one leads");
 const isWritten = (result: string): boolean => result === "written";
 
-/** A node whose question to the others is answered by `caughtUp`. */
+/** Creates a node that calls `caughtUp` to confirm its leadership with the cluster. */
 function node(caughtUp: (lose: () => void) => Promise<void>): { answers: LeaderAnswers; lose: () => void } {
   let why: KronError | undefined;
   const lose = (): void => {
@@ -17,7 +17,7 @@ function node(caughtUp: (lose: () => void) => Promise<void>): { answers: LeaderA
   return { answers: new LeaderAnswers({ whyNotHere: () => why, caughtUp: () => caughtUp(lose) }), lose };
 }
 
-test("a follower does not answer from its own state, not even that a timer does not exist", async () => {
+test("a follower never responds from its local state", async () => {
   const { answers, lose } = node(async () => undefined);
   lose();
   let asked = 0;
@@ -29,7 +29,7 @@ test("a follower does not answer from its own state, not even that a timer does 
   is(asked, 0);
 });
 
-test("a change is answered at once, and an unchanged state after the others have agreed", async () => {
+test("a write returns immediately, but a no-op or rejection first confirms leadership", async () => {
   let questions = 0;
   const { answers } = node(async () => {
     questions += 1;
@@ -50,7 +50,7 @@ test("a change is answered at once, and an unchanged state after the others have
   is(questions, 2);
 });
 
-test("a leader that was cut off and does not know it yet sends its callers elsewhere", async () => {
+test("a partitioned leader redirects its callers once it loses leadership", async () => {
   const missing = new KronError("KRON_TIMER_NOT_FOUND", "There is none");
   for (const change of [() => Promise.resolve("unchanged"), () => Promise.reject<string>(missing)]) {
     const { answers } = node(async (lose) => {

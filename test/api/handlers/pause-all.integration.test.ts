@@ -1,4 +1,4 @@
-/** A pause of everything over HTTP, in an attached process, on the command line and in the files. */
+/** `pauseAll` over HTTP, from an attached process, through the CLI, and offline. */
 
 import { join } from "node:path";
 import { equal, is, match } from "uvu/assert";
@@ -10,14 +10,14 @@ import { quiet } from "../../support/quiet.ts";
 import { codeOf, make } from "../../support/runtimes.ts";
 import { suite } from "../../support/suite.ts";
 
-const test = suite("api/pause-all");
+const test = suite("global pause");
 const rig = new ServerRig();
 const dataDir = join(rig.directory, "data");
 const kron = (...words: string[]) => kronBeside([...words, "--data-dir", dataDir, "--utc"]);
 
 test.after(() => rig.end());
 
-test("a pause is seen by every way in, holds workers, and can be ended without a runtime", async () => {
+test("a global pause is visible on every transport, blocks workers, and can be lifted offline", async () => {
   await rig.start();
   using root = new Client(rig.address, { token: adminToken });
   using acme = new Client(rig.address, { token: adminToken, tenant: "acme" });
@@ -49,7 +49,7 @@ test("a pause is seen by every way in, holds workers, and can be ended without a
   await root.pauseAll();
   const next = new Worker(rig.address, { token: adminToken, id: "next", logger: quiet }).task("mail", () => "sent");
   const polling = next.run();
-  await until(async () => (await root.workers()).some(({ isWaiting }) => isWaiting), "the worker waits");
+  await until(async () => (await root.workers()).some(({ isWaiting }) => isWaiting), "the worker is polling");
   is((await root.resumeAll()).runCount, 1);
   is((await acme.finished("job")).result, "sent");
   await Promise.all([next.shutdown(), polling]);

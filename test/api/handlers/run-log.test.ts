@@ -7,7 +7,7 @@ import { logDirectory } from "../../logs/log-directory.ts";
 import { ServiceRig } from "../../support/service-rig.ts";
 import { suite } from "../../support/suite.ts";
 
-const test = suite("run.output");
+const test = suite("run output");
 const { path: dataDir, dispose } = logDirectory();
 const limits = { runBytes: 1 << 20, runs: 20, ageMs: 86_400_000, bytes: 1 << 26 };
 const logger = { debug: () => undefined, info: () => undefined, warn: () => undefined, error: () => undefined };
@@ -18,7 +18,7 @@ test.after(() => {
   dispose();
 });
 
-/** A service with one run under way, and a writer of its log. */
+/** Creates a service with one active run, and a writer for that run's log. */
 async function oneRun() {
   const service = new ServiceRig({ dataDir });
   let finish = (): void => undefined;
@@ -32,7 +32,7 @@ async function oneRun() {
 
 const textOf = (items: readonly unknown[]): string => Buffer.concat(items as Uint8Array[]).toString();
 
-test("existing output is sent in pieces", async () => {
+test("streams existing output in chunks", async () => {
   const { service, runId, writer } = await oneRun();
   const text = "a line of output\n".repeat(20_000);
   writer.write(Buffer.from(text));
@@ -44,7 +44,7 @@ test("existing output is sent in pieces", async () => {
   equal(await service.collect("run.output", { timerId: "t", runId: "run_00000000zz" }), []);
 });
 
-test("with follow, new output is sent until the run is over", async () => {
+test("follow streams new output until the run finishes", async () => {
   const { service, runId, writer, finish } = await oneRun();
   const stream = service.open("run.output", { timerId: "t", runId, follow: true });
   writer.write(Buffer.from("first\n"));
@@ -59,7 +59,7 @@ test("with follow, new output is sent until the run is over", async () => {
   ok(textOf(stream.items).endsWith("first\nlast\n"));
 });
 
-test("a slow client is waited for, and a disconnected one is not", async () => {
+test("applies backpressure to a slow client and stops when it disconnects", async () => {
   const { service, runId, writer } = await oneRun();
   writer.write(Buffer.alloc(300_000, "x"));
   writer.close();
@@ -73,7 +73,7 @@ test("a slow client is waited for, and a disconnected one is not", async () => {
   is(stream.items.length, 2);
 });
 
-test("no name leads out of the folder of logs", async () => {
+test("IDs can't escape the log directory", async () => {
   const service = new ServiceRig({ dataDir });
   for (const runId of ["../../kron.token", "run_1", "run_", "x", ""]) {
     const error = await service.collect("run.output", { timerId: "t", runId }).then(

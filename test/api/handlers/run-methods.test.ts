@@ -4,7 +4,7 @@ import { codeOf, isKronError, KronError, type KronErrorCode } from "../../../src
 import { ServiceRig } from "../../support/service-rig.ts";
 import { suite } from "../../support/suite.ts";
 
-const test = suite("run methods");
+const test = suite("run operations");
 
 async function runs(service: ServiceRig, params: unknown = null) {
   const pages = (await service.collect("run.list", params)) as { readonly items: readonly RunView[] }[];
@@ -20,7 +20,7 @@ async function refused(promise: Promise<unknown>, code: KronErrorCode): Promise<
   return error;
 }
 
-/** One active run that ends when aborted, one that waits for a retry, one that waits for its first attempt. */
+/** Creates three runs: one running until it's aborted, one retrying, and one waiting for its first attempt. */
 async function threeRuns(): Promise<ServiceRig> {
   const service = new ServiceRig();
   const { rig } = service;
@@ -34,7 +34,7 @@ async function threeRuns(): Promise<ServiceRig> {
   return service;
 }
 
-test("run.list has every run that has not ended", async () => {
+test("run.list returns every unfinished run", async () => {
   const service = await threeRuns();
   const found = await runs(service);
   equal(
@@ -53,7 +53,7 @@ test("run.list has every run that has not ended", async () => {
   await refused(runs(service, { state: ["finished"] }), "KRON_OPTION_INVALID");
 });
 
-test("thousands of runs come in pages", async () => {
+test("run.list paginates thousands of runs", async () => {
   const service = new ServiceRig({ concurrency: 2_000 });
   await service.rig.add("many", { every: "1d", overlap: "allow" }, () => new Promise(() => undefined));
   const triggered = Array.from({ length: 1_500 }, () => service.rig.commands.trigger("many", undefined, 0));
@@ -65,7 +65,7 @@ test("thousands of runs come in pages", async () => {
   );
 });
 
-test("run.cancel ends waiting runs, and aborts active ones", async () => {
+test("run.cancel cancels pending runs and aborts active ones", async () => {
   const service = await threeRuns();
   const [running, retrying, waiting] = await runs(service);
   for (const run of [waiting, retrying]) {
@@ -80,10 +80,10 @@ test("run.cancel ends waiting runs, and aborts active ones", async () => {
   ok(ends.every(({ outcome, reason }) => outcome === "CANCELLED" && reason === "requested"));
   is(ends.length, 3);
   const next = service.rig.view("flaky").nextRunAtMs ?? 0;
-  is(next - service.rig.clock.nowMs(), 60_000, "a fixed delay continues from the cancellation");
+  is(next - service.rig.clock.nowMs(), 60_000, "the interval restarts from the cancellation");
 });
 
-test("run.cancel refuses runs that are not known", async () => {
+test("run.cancel rejects unknown run IDs", async () => {
   const service = await threeRuns();
   for (const runId of ["run_00000000zz", "run_1", "x", ""]) {
     const error = await refused(service.call("run.cancel", { runId }), "KRON_RUN_NOT_FOUND");
@@ -91,7 +91,7 @@ test("run.cancel refuses runs that are not known", async () => {
   }
 });
 
-test("timer.retry begins the next attempt before its time", async () => {
+test("timer.retry starts the next attempt early", async () => {
   const service = await threeRuns();
   const [, retrying] = await runs(service);
   const answer = await service.call("timer.retry", { id: "flaky" });
@@ -119,7 +119,7 @@ test("timer.retry starts a new run only if the last one is dead", async () => {
   match(error.hint ?? "", /kron timer trigger/);
 });
 
-test("timer.retry does not take the place of runs that fill every slot", async () => {
+test("timer.retry rejects when every slot is busy", async () => {
   const service = new ServiceRig({ concurrency: 1 });
   await service.rig.add("flaky", { every: "1m", retry: { base: "1h", jitter: false } }, () => {
     throw new Error("boom");
@@ -131,7 +131,7 @@ test("timer.retry does not take the place of runs that fill every slot", async (
   is(service.rig.view("flaky").state, "retrying");
 });
 
-test("run.wait answers with the end of a run, before and after it", async () => {
+test("run.wait returns the result whether it's called before or after the run finishes", async () => {
   const service = new ServiceRig();
   await service.rig.add("slow", { every: "1h" }, () => service.rig.sleep(5_000).then(() => "done"));
   const { runId } = await service.rig.settle(service.rig.commands.trigger("slow", undefined, 0));
@@ -143,7 +143,7 @@ test("run.wait answers with the end of a run, before and after it", async () => 
   await refused(service.call("run.wait", { id: "slow", runId: "run_00000000zz" }), "KRON_RUN_NOT_FOUND");
 });
 
-test("run.wait ends when the caller disconnects", async () => {
+test("run.wait aborts when the caller disconnects", async () => {
   const service = new ServiceRig();
   await service.rig.add("endless", { every: "1h" }, () => new Promise(() => undefined));
   const { runId } = await service.rig.settle(service.rig.commands.trigger("endless", undefined, 0));
@@ -151,7 +151,7 @@ test("run.wait ends when the caller disconnects", async () => {
   const waiting = service.call("run.wait", { id: "endless", runId }, controller.signal);
   controller.abort(new KronError("KRON_CANCELLED", "Not wanted any more"));
   await refused(waiting, "KRON_CANCELLED");
-  is(service.runtime.events.has("run"), false, "nobody listens any more");
+  is(service.runtime.events.has("run"), false, "the listener is removed");
 });
 
 test("run.wait rejects for a recurring timer that has never run", async () => {

@@ -10,10 +10,10 @@ import type { RigOptions } from "../../support/engine-rig.ts";
 import { ServiceRig } from "../../support/service-rig.ts";
 import { suite } from "../../support/suite.ts";
 
-const test = suite("api/search");
+const test = suite("search");
 const never = new AbortController().signal;
 
-/** A shop whose mails fail if their address says so. */
+/** A sample app whose `mail` jobs fail if the address starts with "gone". */
 class Shop extends ServiceRig {
   constructor(options: RigOptions = {}) {
     super(options);
@@ -41,14 +41,14 @@ class Shop extends ServiceRig {
   }
 }
 
-/** Lets so many jobs finish that earlier ones are in closed blocks. */
+/** Runs enough jobs to push earlier ones into closed history blocks. */
 async function fill({ rig }: Shop): Promise<void> {
   const job = (n: number) => rig.schedule(`f${n}`, { task: "mail", after: 0, payload: "f".repeat(200) });
   await rig.settle(Promise.all(Array.from({ length: 400 }, (_, n) => job(n))));
   await rig.clock.advance("1s");
 }
 
-test("one search finds the job of a customer from three weeks ago, with the reason why it failed", async () => {
+test("finds a customer's failed job from three weeks ago, along with its error", async () => {
   const shop = new Shop({ limits: { retiredMax: 2 } });
   const payload = { customer: 4711, to: "gone@example.org" };
   await shop.job("mail:1", { payload, tags: ["shop"] });
@@ -70,7 +70,7 @@ test("one search finds the job of a customer from three weeks ago, with the reas
   assert.is(await shop.ids(runId ?? ""), "mail:1");
 });
 
-test("each member of a query narrows the search", async () => {
+test("each query field narrows the search", async () => {
   const shop = new Shop();
   await shop.job("a:1", { payload: { to: "gone@a", lines: [{ sku: "Größe-7", paid: true }] }, tags: ["x", "y"] });
   await shop.rig.clock.advance("2d");
@@ -101,7 +101,7 @@ test("each member of a query narrows the search", async () => {
   for (const [query, ids] of cases) assert.is(await shop.ids(query), ids, JSON.stringify(query));
 });
 
-test("a search finds jobs that are scheduled, wait, run or retry, before those that have finished", async () => {
+test("lists pending and running jobs before finished ones", async () => {
   const shop = new Shop({ concurrency: 2 });
   const tags = ["t"];
   await shop.job("done", { tags });
@@ -138,7 +138,7 @@ test("a search finds jobs that are scheduled, wait, run or retry, before those t
   assert.equal(ids, ["hourly", "runs done", "waits", "retries", "runs", "runs", "runs", ""]);
 });
 
-test("pages with a cursor give each item once", async () => {
+test("cursor pagination returns each item once", async () => {
   const shop = new Shop();
   for (let n = 0; n < 9; n++) await shop.job(`j${n}`, { after: n % 3 === 0 ? 0 : "1h" });
   await shop.rig.add("many", { every: "1h", overlap: "allow" }, () => shop.rig.sleep(60_000));
@@ -155,7 +155,7 @@ test("pages with a cursor give each item once", async () => {
   }
 });
 
-test("a search of a tenant finds nothing of others", async () => {
+test("a tenant's search never matches another tenant's jobs", async () => {
   const shop = new Shop();
   for (const tenant of [null, "acme", "other"]) {
     await shop.job("done", { tags: ["t"] }, tenant);
@@ -184,7 +184,7 @@ test("a search of a tenant finds nothing of others", async () => {
   assert.is(await shop.ids("id:acme␟d*"), "done");
 });
 
-test("a search neither shows nor finds the secrets of a timer", async () => {
+test("never returns or matches a timer's secrets", async () => {
   const shop = new Shop();
   await shop.job("ping", {
     task: undefined,
@@ -195,7 +195,7 @@ test("a search neither shows nor finds the secrets of a timer", async () => {
   assert.equal([items.length, JSON.stringify(items).includes("hidden"), await shop.ids("hidden")], [1, false, ""]);
 });
 
-test("text is found in blocks that the search skips by their bytes, also as a number", async () => {
+test("finds strings and numbers in closed blocks, which are prefiltered by their raw bytes", async () => {
   const shop = new Shop();
   const numbers = [4_711, 70_000, 505_889_732, 2 ** 40, -5_000, 1_234.5];
   for (const number of numbers) await shop.job(`j${numbers.indexOf(number)}`, { payload: { orderNumber: number } });
@@ -208,7 +208,7 @@ test("text is found in blocks that the search skips by their bytes, also as a nu
   );
 });
 
-test("a page ends with a cursor when its time or its size is used up, and others work in between", async () => {
+test("ends a page with a cursor at its time or size limit, and yields to the event loop", async () => {
   const shop = new Shop();
   for (let n = 0; n < 4; n++) await shop.job(`j${n}`, { payload: "x".repeat(150_000) });
   const large = await shop.page({});
@@ -217,7 +217,7 @@ test("a page ends with a cursor when its time or its size is used up, and others
   let [nowMs, pageCount, turnCount] = [0, 0, 0];
   const slow = { ...systemClock(), monotonicMs: () => (nowMs += 1_000) };
   const ask = (input: InputOf<"search">) => {
-    assert.ok(pageCount++ < 100, "each page gets further");
+    assert.ok(pageCount++ < 100, "every page makes progress");
     setImmediate(() => turnCount++);
     return search(shop.runtime, input, never, slow);
   };
@@ -226,7 +226,7 @@ test("a page ends with a cursor when its time or its size is used up, and others
   assert.ok(pageCount > 1 && turnCount > 0);
 });
 
-test("a wrong query is refused with what was expected", async () => {
+test("rejects an invalid query with a helpful message", async () => {
   const shop = new Shop();
   const wrong: readonly (readonly [query: object, message: RegExp])[] = [
     [{ cursor: "7" }, /Invalid cursor/],

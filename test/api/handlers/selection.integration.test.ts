@@ -7,18 +7,18 @@ import { until } from "../../support/deadline.ts";
 import { ServiceRig } from "../../support/service-rig.ts";
 import { suite } from "../../support/suite.ts";
 
-const test = suite("api/selection");
+const test = suite("bulk changes");
 
 type Input = InputOf<"selection.change">;
 
-/** The search pauses in real time, and the log commits in virtual time. */
+/** Drives both clocks, because the search yields in real time while the log commits in virtual time. */
 async function change(service: ServiceRig, input: Input): Promise<OutputOf<"selection.change">> {
   let isOver = false;
   const answer = service.call("selection.change", input).finally(() => {
     isOver = true;
   });
   answer.catch(() => undefined);
-  await until(() => service.rig.clock.settle().then(() => isOver), "the change is answered");
+  await until(() => service.rig.clock.settle().then(() => isOver), "the change completes");
   return (await answer) as OutputOf<"selection.change">;
 }
 
@@ -32,7 +32,7 @@ async function refusalOf(service: ServiceRig, input: Input): Promise<KronError> 
   return error as KronError;
 }
 
-/** A shop with two reports, and jobs that have succeeded, died, or wait for their next attempt. `sent` has the payloads of successes. */
+/** Creates two report timers and jobs that are completed, dead or retrying. `sent` collects the payloads of successful jobs. */
 async function shop() {
   const service = new ServiceRig();
   const { rig } = service;
@@ -51,7 +51,7 @@ async function shop() {
   return world;
 }
 
-test("a timer must fit all members of a selection, and what has ended is selected only by name or state", async () => {
+test("a timer must match every selection field, and finished timers match only by ID or state", async () => {
   const { service } = await shop();
   const found = (input: Omit<Input, "action">) => changedIds(service, { action: "trigger", dryRun: true, ...input });
   equal(await found({ all: true }), ["mail:later", "report:a", "report:b"]);
@@ -66,7 +66,7 @@ test("a timer must fit all members of a selection, and what has ended is selecte
   equal(await found({ all: true, tenant: "acme" }), []);
 });
 
-test("a prefix that begins with a tenant, as ids are shown, selects timers of that tenant", async () => {
+test("a tenant-qualified prefix selects that tenant's timers", async () => {
   const { service } = await shop();
   for (const tenant of ["acme", "globex"]) {
     await service.call("job.enqueue", { jobs: [{ id: "mail:own", task: "nobody" }], tenant });
@@ -78,7 +78,7 @@ test("a prefix that begins with a tenant, as ids are shown, selects timers of th
   equal(await found({ prefix: "acme␟", tenant: "globex" }), 0);
 });
 
-test("a dry run writes nothing, and names the same timers as the change", async () => {
+test("a dry run writes nothing and lists the same timers as the real change", async () => {
   const { service, rig } = await shop();
   for (const action of ["pause", "resume", "trigger", "retry", "cancel"] as const) {
     const before = rig.engine.data.appliedIndex;
@@ -90,7 +90,7 @@ test("a dry run writes nothing, and names the same timers as the change", async 
   assertAuditFindsNothing(rig.store.entries());
 });
 
-test("thousands of timers are changed by one entry, also while they are due", async () => {
+test("changes thousands of timers in one log entry, even while one keeps coming due", async () => {
   const service = new ServiceRig({ concurrency: 4 });
   const { rig } = service;
   const count = 3_000;
@@ -108,7 +108,7 @@ test("thousands of timers are changed by one entry, also while they are due", as
     await rig.clock.advance(30);
     rig.log.commit();
     return changedCount > 0;
-  }, "the change is answered");
+  }, "the change completes");
   await changing;
   is(changedCount, count + 1);
   const cancels = rig.store
@@ -121,7 +121,7 @@ test("thousands of timers are changed by one entry, also while they are due", as
   assertAuditFindsNothing(rig.store.entries());
 });
 
-test("retry runs dead jobs again with their payloads, and begins attempts that wait", async () => {
+test("retry reruns dead jobs with their payloads and starts pending retries early", async () => {
   const world = await shop();
   world.isDown = false;
   const { matchedCount, changedCount, timers } = await change(world.service, { action: "retry", all: true });
@@ -134,7 +134,7 @@ test("retry runs dead jobs again with their payloads, and begins attempts that w
   assertAuditFindsNothing(world.rig.store.entries());
 });
 
-test("retry gives a run that was triggered with a payload the same one again", async () => {
+test("retry reuses the payload that a run was triggered with", async () => {
   const world = await shop();
   await world.service.call("timer.trigger", { id: "mail:dns", payload: "other" });
   await world.rig.clock.advance("1s");
@@ -144,7 +144,7 @@ test("retry gives a run that was triggered with a payload the same one again", a
   equal(world.sent.sort(), ["fine", "other", "smtp"]);
 });
 
-test("retry begins the waiting attempt of a callback", async () => {
+test("retry starts a callback's pending retry early", async () => {
   const service = new ServiceRig();
   const { rig } = service;
   await rig.add("t", { after: 0, retry: { base: "1h" } }, ({ attempt }) => ok(attempt > 1));
@@ -154,7 +154,7 @@ test("retry begins the waiting attempt of a callback", async () => {
   equal(rig.account("t"), ["SUCCEEDED @0"]);
 });
 
-test("trigger follows the overlap policy of each timer", async () => {
+test("trigger honors each timer's overlap policy", async () => {
   const service = new ServiceRig();
   const { rig } = service;
   const policies = ["allow", "delay", "replace", "skip"] as const;
@@ -182,7 +182,7 @@ test("trigger follows the overlap policy of each timer", async () => {
   is(rig.engine.data.runs.size, 0);
 });
 
-test("resume records the pause as missed unless it catches up, and runs a one-shot that is overdue", async () => {
+test("resume records paused occurrences as missed unless catchUp is set, and runs overdue jobs", async () => {
   const service = new ServiceRig();
   const { rig } = service;
   for (const id of ["plain", "catches"]) await rig.add(id, { cron: "* * * * *", timezone: "UTC", misfire: "all" });
@@ -199,7 +199,7 @@ test("resume records the pause as missed unless it catches up, and runs a one-sh
   );
 });
 
-test("a repeated request makes no further runs", async () => {
+test("repeating a request ID creates no extra runs", async () => {
   const { service, rig } = await shop();
   const input = { action: "trigger", prefix: "report:", requestId: "r" } as const;
   const answers = [
@@ -214,14 +214,14 @@ test("a repeated request makes no further runs", async () => {
   equal([rig.history("report:a").length, rig.history("report:b").length], [1, 1]);
 });
 
-test("limit changes the first timers that need it, and counts the others", async () => {
+test("limit changes the first eligible timers and counts the rest", async () => {
   const { service } = await shop();
   const { changedCount, leftCount } = await change(service, { action: "pause", all: true, limit: 2 });
   equal([changedCount, leftCount], [2, 1]);
   equal(await changedIds(service, { action: "pause", all: true, limit: 2 }), ["report:b"]);
 });
 
-test("with next as its cursor, a change continues after the timers that it has changed", async () => {
+test("passing next as the cursor resumes after the timers already changed", async () => {
   const { service } = await shop();
   const pagesOf = async (input: Input): Promise<string[]> => {
     const pages: string[] = [];
@@ -233,7 +233,7 @@ test("with next as its cursor, a change continues after the timers that it has c
     } while (cursor !== undefined);
     return pages;
   };
-  // These jobs die again, and a trigger leaves a timer as it is, so the selections stay the same.
+  // These jobs fail again, and triggering doesn't change a timer's state, so each selection stays the same between pages.
   equal(await pagesOf({ action: "retry", state: ["dead"], limit: 1 }), ["mail:dns", "mail:smtp"]);
   equal(await pagesOf({ action: "trigger", prefix: "report:", limit: 1 }), ["report:a", "report:b"]);
   const ids = ["report:b", "mail:fine", "report:a"];
@@ -241,7 +241,7 @@ test("with next as its cursor, a change continues after the timers that it has c
   match((await refusalOf(service, { action: "trigger", ids, cursor: "mail:dns" })).message, "Invalid cursor");
 });
 
-test("nothing is changed by an empty selection, an unknown id, or too many timers", async () => {
+test("an invalid, unknown or oversized selection changes nothing", async () => {
   const { service, rig } = await shop();
   const ids = Array.from({ length: 10_001 }, (_, at) => `many:${at}`);
   await rig.settle(Promise.all(ids.map((id) => rig.schedule(id, { every: "1h" }, () => undefined))));

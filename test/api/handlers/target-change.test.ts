@@ -1,4 +1,4 @@
-/** A payload that an operator gave to a task never reaches the command that later replaces the task. */
+/** A payload that an operator passed to a task must never reach a command that later replaces that task. */
 
 import * as assert from "uvu/assert";
 import { openApi } from "../../../src/api/handlers/engine-api.ts";
@@ -6,7 +6,7 @@ import { codeOf } from "../../../src/primitives/errors.ts";
 import { ServiceRig } from "../../support/service-rig.ts";
 import { suite } from "../../support/suite.ts";
 
-const test = suite("api/target-change");
+const test = suite("changing a timer's target");
 
 const id = "backup";
 const command = { every: "1h", command: ["sh"] };

@@ -8,7 +8,7 @@ import { suite } from "../../support/suite.ts";
 
 const test = suite("task list");
 
-test("task.list shows which process has each task, and its waiting, running, retrying and dead runs", async () => {
+test("task.list shows each task's processes and its waiting, running, retrying and dead counts", async () => {
   const service = new ServiceRig();
   const { rig } = service;
   equal(await service.call("task.list"), []);
@@ -41,7 +41,7 @@ test("task.list shows which process has each task, and its waiting, running, ret
   ]);
 });
 
-test("task.list counts a dead job once, and only until a retry has begun", async () => {
+test("task.list counts a dead job once, and only until it's retried", async () => {
   const service = new ServiceRig();
   const { rig } = service;
   let failuresLeft = 2;
@@ -66,7 +66,7 @@ test("task.list counts a dead job once, and only until a retry has begun", async
   equal(await deadCounts(), [0, 0]);
 });
 
-test("task.list and timer.get say which limit holds back what waits", async () => {
+test("task.list and timer.get report the limit that's blocking waiting jobs", async () => {
   const service = new ServiceRig();
   const { rig } = service;
   const hang = (): Promise<void> => new Promise(() => undefined);
@@ -94,7 +94,7 @@ test("task.list and timer.get say which limit holds back what waits", async () =
   ]);
 });
 
-test("timer.get says that no process has the task of a due timer", async () => {
+test("timer.get reports when no process handles a due timer's task", async () => {
   const service = new ServiceRig();
   await service.call("job.enqueue", { jobs: [{ task: "mail", id: "mail" }] });
   await service.rig.clock.advance("1m");
@@ -102,7 +102,7 @@ test("timer.get says that no process has the task of a due timer", async () => {
   equal(delayedBy, 'no process handles task "mail"');
 });
 
-test("timer.get says that all slots are taken, for callbacks, tasks and triggered runs", async () => {
+test("timer.get reports when all slots are busy, for callbacks, tasks and triggered runs", async () => {
   const service = new ServiceRig({ concurrency: 1 });
   const { rig } = service;
   const hang = (): Promise<void> => new Promise(() => undefined);
@@ -120,7 +120,7 @@ test("timer.get says that all slots are taken, for callbacks, tasks and triggere
   equal(await Promise.all(["hog", "due", "later", "triggered", "mail"].map(reasonOf)), [null, full, null, full, full]);
 });
 
-test("task.list and timer.get say which limit holds back a retry, once it is due", async () => {
+test("task.list and timer.get report the limit blocking a retry only once it's due", async () => {
   const service = new ServiceRig();
   const { rig } = service;
   const fail = (): never => {

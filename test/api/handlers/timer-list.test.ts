@@ -6,7 +6,7 @@ import { isKronError } from "../../../src/primitives/errors.ts";
 import { ServiceRig } from "../../support/service-rig.ts";
 import { suite } from "../../support/suite.ts";
 
-const test = suite("timer.list");
+const test = suite("timer list");
 
 type TimerPage = Page<TimerRow>;
 
@@ -30,7 +30,7 @@ async function withTimers(count: number, payload?: unknown): Promise<ServiceRig>
   return service;
 }
 
-test("timers arrive whole, as they were viewed", async () => {
+test("returns complete timer views", async () => {
   const service = new ServiceRig();
   const payload = { big: 2n ** 60n, bytes: new Uint8Array([1, 2]), text: "ü" };
   await service.rig.add("cron", { cron: "0 9 * * MON", timezone: "Europe/Rome", history: { count: 5 }, payload });
@@ -55,8 +55,8 @@ test("pages contain every timer once, sorted by ID", async () => {
   is(pages.at(-1)?.next, undefined);
 });
 
-test("a page ends before 256 KiB, and a timer that is larger comes by itself", async () => {
-  // A view contains its payload twice, the second time in `options`.
+test("caps pages at 256 KiB and gives an oversized timer its own page", async () => {
+  // A view includes its payload twice: at the top level and in `options`.
   const service = await withTimers(3, "x".repeat(50 * 1024));
   await service.rig.add("large", { every: "1h", payload: "y".repeat(256 * 1024 - 10) });
   await service.rig.add("small", { every: "1h" });
@@ -67,7 +67,7 @@ test("a page ends before 256 KiB, and a timer that is larger comes by itself", a
   );
 });
 
-test("a payload as deep as any may be is carried", async () => {
+test("returns a payload nested to the maximum depth", async () => {
   const service = new ServiceRig();
   let payload: unknown = "deepest";
   for (let level = 0; level < 28; level++) payload = [payload];
@@ -75,11 +75,11 @@ test("a payload as deep as any may be is carried", async () => {
   equal(rowsOf(await list(service))[0]?.timer.payload, payload);
 });
 
-test("without timers there is one empty page", async () => {
+test("returns one empty page when there are no timers", async () => {
   equal(await list(new ServiceRig()), [{ items: [], next: undefined }]);
 });
 
-test("state and prefix leave out the others", async () => {
+test("filters by state and prefix", async () => {
   const service = await withTimers(30);
   await service.rig.settle(service.rig.commands.pause("timer-7"));
   await service.rig.settle(service.rig.commands.pause("timer-17"));
@@ -88,7 +88,7 @@ test("state and prefix leave out the others", async () => {
   equal(idsOf(await list(service, { state: ["dead"] })), []);
 });
 
-test("limit ends the list, and cursor continues where it ended", async () => {
+test("limit truncates the list and cursor resumes it", async () => {
   const service = await withTimers(25);
   const first = await list(service, { limit: 10 });
   is(idsOf(first).length, 10);
@@ -96,7 +96,7 @@ test("limit ends the list, and cursor continues where it ended", async () => {
   equal([...idsOf(first), ...idsOf(rest)], idsOf(await list(service)));
 });
 
-test("wrong parameters are refused, with what may have been meant", async () => {
+test("rejects invalid parameters and suggests corrections", async () => {
   const service = new ServiceRig();
   for (const [params, hint] of [
     [{ state: ["pausd"] }, /Did you mean "paused"/],
@@ -116,11 +116,11 @@ test("wrong parameters are refused, with what may have been meant", async () => 
   }
 });
 
-test("timers that are added or removed during the walk do not affect others", async () => {
+test("adding or removing timers during a scan doesn't affect the others", async () => {
   const service = await withTimers(2_000);
   const stream = service.open("timer.list", null, 1);
   while (stream.items.length < 1) await turn();
-  is(stream.credit, 0, "the reader has stopped");
+  is(stream.credit, 0, "the stream is out of credit");
   await service.rig.settle(Promise.all([0, 600, 1_999].map((i) => service.rig.commands.cancel(`timer-${i}`, false))));
   await service.rig.add("late", { every: "1h" });
   while (!stream.isOver) {
@@ -133,7 +133,7 @@ test("timers that are added or removed during the walk do not affect others", as
   ok(stayed.every((id) => ids.includes(id)));
 });
 
-test("a walk ends when its client disconnects", async () => {
+test("stops scanning when the client disconnects", async () => {
   const service = await withTimers(2_000);
   const stream = service.open("timer.list", null, 1);
   while (stream.items.length < 1) await turn();
@@ -143,7 +143,7 @@ test("a walk ends when its client disconnects", async () => {
   is(stream.items.length, 1);
 });
 
-test("timers with equal options share them in process, but each has its own instant", async () => {
+test("in-process results share identical options objects, but not across different at values", async () => {
   const service = await withTimers(501);
   for (const year of [2090, 2091]) await service.rig.add(`at ${year}`, { at: `${year}-01-01T00:00:00.000Z` });
   const own = await wholeList(service.runtime, "timer.list", {});

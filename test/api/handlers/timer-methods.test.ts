@@ -3,9 +3,9 @@ import { isKronError, type KronErrorCode } from "../../../src/primitives/errors.
 import { ServiceRig } from "../../support/service-rig.ts";
 import { suite } from "../../support/suite.ts";
 
-const test = suite("timer methods");
+const test = suite("timer operations");
 
-/** What the call is refused with. */
+/** Asserts that the call rejects with `code`, and returns the error's message and hint. */
 async function refusal(service: ServiceRig, name: string, params: unknown, code: KronErrorCode): Promise<string> {
   try {
     await service.call(name, params);
@@ -13,10 +13,10 @@ async function refusal(service: ServiceRig, name: string, params: unknown, code:
     ok(isKronError(error, code), String(error));
     return `${error.message}; ${error.hint}`;
   }
-  throw new Error(`Expected ${name} to be refused`);
+  throw new Error(`Expected ${name} to reject`);
 }
 
-test("timer.get gives a timer, and with orNull no error for an unknown one", async () => {
+test("timer.get returns a timer, or null for an unknown ID with orNull", async () => {
   const service = new ServiceRig();
   await service.rig.add("slow", { every: "1m" }, () => new Promise(() => undefined));
   await service.rig.clock.advance("61s");
@@ -24,7 +24,7 @@ test("timer.get gives a timer, and with orNull no error for an unknown one", asy
   is(await service.call("timer.get", { id: "fast", orNull: true }), null);
 });
 
-test("an unknown id has a hint with the closest existing one", async () => {
+test("suggests the closest match for an unknown ID", async () => {
   const service = new ServiceRig();
   await service.rig.add("nightly", { every: "1h" });
   for (const name of ["timer.get", "timer.pause", "timer.resume", "timer.cancel", "timer.trigger", "timer.next"]) {
@@ -48,7 +48,7 @@ test("pause, resume and cancel change existing timers", async () => {
   match(await refusal(service, "timer.cancel", { id: "a", abort: "yes" }, "KRON_OPTION_INVALID"), /abort/);
 });
 
-test("a change right after the creation of a timer waits for it", async () => {
+test("a change sent right after a timer's creation waits for the creation", async () => {
   const service = new ServiceRig();
   const options = { every: "1h", command: ["true"] };
   const answers = ["schedule", "pause"].map((what) =>
@@ -61,7 +61,7 @@ test("a change right after the creation of a timer waits for it", async () => {
   is(service.rig.view("a").state, "paused");
 });
 
-test("cancel with abort asks the run under way to stop", async () => {
+test("cancel with abort signals the active run to stop", async () => {
   const service = new ServiceRig();
   let aborted: unknown;
   await service.rig.add("a", { every: "1m" }, ({ signal }) => {
@@ -77,7 +77,7 @@ test("cancel with abort asks the run under way to stop", async () => {
   ok(isKronError(aborted, "KRON_CONFLICT"));
 });
 
-test("trigger runs a timer with another payload", async () => {
+test("trigger can override the payload", async () => {
   const service = new ServiceRig();
   const payloads: unknown[] = [];
   await service.rig.add("a", { every: "1h", payload: { own: 1 } }, ({ payload }) => payloads.push(payload));
@@ -88,7 +88,7 @@ test("trigger runs a timer with another payload", async () => {
   equal(payloads, [{ mine: [1n] }, { own: 1 }]);
 });
 
-test("schedule accepts timers with a target, and refuses callbacks with a hint", async () => {
+test("schedule accepts timers with a target and rejects callbacks with a hint", async () => {
   const service = new ServiceRig();
   const options = { cron: "0 * * * *", command: ["true"] };
   equal(await service.call("timer.schedule", { id: "c", options }), { timerId: "c", action: "created" });
@@ -103,7 +103,7 @@ test("schedule accepts timers with a target, and refuses callbacks with a hint",
   await refusal(service, "timer.schedule", { id: "d" }, "KRON_OPTION_INVALID");
 });
 
-test("next gives as many due times as were asked for", async () => {
+test("next returns the requested number of due times", async () => {
   const service = new ServiceRig();
   await service.rig.add("hourly", { cron: "0 * * * *" });
   await service.rig.add("once", { after: "5m" });
@@ -115,7 +115,7 @@ test("next gives as many due times as were asked for", async () => {
   await refusal(service, "timer.next", { id: "once", count: 10_001 }, "KRON_OPTION_INVALID");
 });
 
-test("job.enqueue makes all jobs or none, each once", async () => {
+test("job.enqueue is atomic and deduplicates by ID", async () => {
   const service = new ServiceRig();
   const jobs = [{ task: "mail", payload: 1, id: "a" }, { task: "mail" }];
   const [a, other] = (await service.call("job.enqueue", { jobs })) as { timerId: string; action: string }[];

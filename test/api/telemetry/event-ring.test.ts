@@ -15,7 +15,7 @@ function read(cursor: EventCursor, into: number[], limit = Number.POSITIVE_INFIN
   }
 }
 
-test("each cursor reads or drops every event it wants exactly once, in order", () => {
+test("each cursor reads or drops every matching event exactly once, in order", () => {
   const subscriber = fc.record({ modulus: fc.integer({ min: 1, max: 5 }), maxBacklog: fc.constantFrom(1, 7, 1e6) });
   const step = fc.record({ emitted: fc.constantFrom(0, 1, 20, 5_000), reader: fc.nat(), limit: fc.nat(3_000) });
   fc.assert(
@@ -49,7 +49,7 @@ test("each cursor reads or drops every event it wants exactly once, in order", (
   );
 });
 
-test("a stalled cursor holds a bounded number of events and bytes, and costs other cursors nothing", () => {
+test("a stalled cursor retains a bounded number of events and bytes without affecting other cursors", () => {
   for (const [message, count, maxHeld] of [
     ["small", maxRingEvents + 10, maxRingEvents],
     ["x".repeat(1024 * 1024), 40, 16],

@@ -7,14 +7,14 @@ import { isKronError } from "../../../src/primitives/errors.ts";
 import { ServiceRig } from "../../support/service-rig.ts";
 import { suite } from "../../support/suite.ts";
 
-const test = suite("timer.history and events");
+const test = suite("history and event feeds");
 
 async function history(service: ServiceRig, params: unknown) {
   const pages = (await service.collect("timer.history", params)) as { readonly items: readonly HistoryEntry[] }[];
   return pages.map(({ items }) => items);
 }
 
-test("timer.history gives what kron.history() would, in pages", async () => {
+test("timer.history returns the same entries as kron.history(), in pages", async () => {
   const service = new ServiceRig();
   await service.rig.add("quick", { every: "1s", retry: false }, ({ attempt }) => {
     if (service.rig.clock.nowMs() % 3_000 === 0) throw new Error("boom");
@@ -22,7 +22,7 @@ test("timer.history gives what kron.history() would, in pages", async () => {
   });
   await service.rig.clock.advance("20m");
   const pages = await history(service, { id: "quick", limit: 1_000 });
-  // A page may end early, as no request holds the runtime for long.
+  // Pages can be short, because each request has a time budget.
   ok(pages.length > 1 && pages.every((page) => page.length <= 500));
   equal(pages.flat(), service.rig.history("quick"));
   const since = service.rig.clock.nowMs() - 10_500;
@@ -30,7 +30,7 @@ test("timer.history gives what kron.history() would, in pages", async () => {
   is((await history(service, { id: "quick", before: since, limit: 3 })).flat().length, 3);
 });
 
-test("timer.history refuses ids and options that are not known", async () => {
+test("timer.history rejects unknown IDs and invalid options", async () => {
   const service = new ServiceRig();
   await service.rig.add("a", { every: "1s" });
   equal(await history(service, { id: "a" }), [[]]);
@@ -49,7 +49,7 @@ test("timer.history refuses ids and options that are not known", async () => {
   }
 });
 
-test("events sends only later events, and only of the requested types", async () => {
+test("events streams only new events of the requested types", async () => {
   const service = new ServiceRig();
   await service.rig.add("a", { every: "1m" }, ({ log, progress }) => {
     log.info("hello", { at: 1 });
@@ -68,7 +68,7 @@ test("events sends only later events, and only of the requested types", async ()
   ok(typesOf(all.items).includes("TIMER_PAUSED"));
 });
 
-test("a reader of the log gets the entry after which events begins, and the entry of each event", async () => {
+test("with begin, events reports the starting log index and each event's index", async () => {
   const service = new ServiceRig();
   await service.rig.add("a", { every: "1m" });
   const { data } = service.runtime.engine;
@@ -93,7 +93,7 @@ test("a reader of the log gets the entry after which events begins, and the entr
   is(stream.items.length, items.length + 2);
 });
 
-test("log lines and progress are sent even if their fields cannot be packed", () => {
+test("sends log lines and progress even if their fields can't be serialized", () => {
   const service = new ServiceRig();
   const stream = service.open("events", { types: ["LOG", "PROGRESS", "WARNING", "WRITABLE"] });
   const base = { timerId: "a", runId: "run_0", attempt: 1, atMs: 5 };
@@ -116,7 +116,7 @@ test("log lines and progress are sent even if their fields cannot be packed", ()
   });
 });
 
-test("a client that stops reading loses the oldest events above a limit, and gets their number instead", async () => {
+test("a stalled client loses the oldest events past the limit and receives a count instead", async () => {
   const service = new ServiceRig();
   const stream = service.open("events", { types: ["CLOCK_STEPPED"] }, 1);
   await Promise.resolve();
@@ -132,7 +132,7 @@ test("a client that stops reading loses the oldest events above a limit, and get
   ok(rest.every(({ event }, i) => event.atMs === 5_000 - 4_096 + i));
 });
 
-test("a client may say how many events are kept for it", async () => {
+test("a client can set its own backlog limit", async () => {
   const service = new ServiceRig();
   const stream = service.open("events", { types: ["CLOCK_STEPPED"], keep: 3 }, 0);
   await Promise.resolve();
@@ -146,7 +146,7 @@ test("a client may say how many events are kept for it", async () => {
   );
 });
 
-test("a checkpoint's position never overtakes events that are still waiting", async () => {
+test("a checkpoint's position never overtakes buffered events", async () => {
   const service = new ServiceRig();
   const stream = service.open("events", { types: ["TIMER_CREATED"], begin: true }, 0);
   await Promise.resolve();
@@ -162,7 +162,7 @@ test("a checkpoint's position never overtakes events that are still waiting", as
   equal(items.at(-1), { kind: "begin", index: service.runtime.engine.data.appliedIndex });
 });
 
-test("without listeners no events are sent", async () => {
+test("subscribes only to the requested events, and only while the stream is open", async () => {
   const service = new ServiceRig();
   const { events } = service.runtime;
   is(events.has("run"), false);
@@ -173,7 +173,7 @@ test("without listeners no events are sent", async () => {
   is(events.has("run"), false);
 });
 
-test("a client that disconnects before its feed begins gets no listener", async () => {
+test("a client that disconnects before its feed starts leaves no listener behind", async () => {
   const service = new ServiceRig();
   const stream = service.open("events");
   stream.cancel();
@@ -182,7 +182,7 @@ test("a client that disconnects before its feed begins gets no listener", async 
   is(service.runtime.events.has("run"), false);
 });
 
-test("every type of event belongs to a name under which kron.on() knows it", () => {
+test("every event type maps to a kron.on() event name", () => {
   const names = new Set(Object.values(eventTypes));
   equal([...names].sort(), [
     ...["clock", "error", "log", "missed", "pause", "progress"],

@@ -4,9 +4,9 @@ import { sendStats } from "../../../src/api/telemetry/stats-feed.ts";
 import { FakeStream, ServiceRig } from "../../support/service-rig.ts";
 import { suite } from "../../support/suite.ts";
 
-const test = suite("stats");
+const test = suite("stats feed");
 
-/** A stream of figures, in virtual time. */
+/** Opens a stats stream driven by the virtual clock. */
 async function watch(service: ServiceRig): Promise<FakeStream> {
   const runtime = runtimes.get(service) ?? { ...service.runtime, realClock: service.rig.clock };
   runtimes.set(service, runtime);
@@ -22,7 +22,7 @@ function last(stream: FakeStream): RuntimeStats {
   return stream.items.at(-1) as RuntimeStats;
 }
 
-test("the first figures come at once, then one a second", async () => {
+test("sends stats immediately, then once a second", async () => {
   const service = new ServiceRig();
   await service.rig.add("a", { every: "1h" });
   const stream = await watch(service);
@@ -34,7 +34,7 @@ test("the first figures come at once, then one a second", async () => {
   is(last(stream).monotonicMs - (stream.items[0] as RuntimeStats).monotonicMs, 5_000);
 });
 
-test("timers are counted by state", async () => {
+test("counts timers by state", async () => {
   const service = new ServiceRig();
   await service.rig.add("a", { every: "1h" });
   await service.rig.add("b", { every: "1h" });
@@ -45,7 +45,7 @@ test("timers are counted by state", async () => {
   equal([states.scheduled, states.paused, states.running, states.dead], [1, 1, 1, 0]);
 });
 
-test("runs are counted by outcome from the first reader on", async () => {
+test("counts runs by outcome, starting when the first client subscribes", async () => {
   const service = new ServiceRig();
   const retry = { maxAttempts: 2, base: "1s", jitter: false } as const;
   await service.rig.add("good", { every: "1m", overlap: "skip" });
@@ -59,7 +59,7 @@ test("runs are counted by outcome from the first reader on", async () => {
   equal(last(stream).totals, { started: 2, succeeded: 1, failed: 2, dead: 1, cancelled: 0, missed: 0, skipped: 0 });
 });
 
-test("lateness is that of the last minute, and leaves out runs asked for by hand", async () => {
+test("lateness covers the last minute and excludes manually triggered runs", async () => {
   const service = new ServiceRig({ concurrency: 1 });
   const wait = () => new Promise<void>((resolve) => service.rig.clock.wakeAfter(3_000, resolve));
   await service.rig.add("first", { after: "10s" }, wait);
@@ -79,7 +79,7 @@ test("lateness is that of the last minute, and leaves out runs asked for by hand
   equal(last(stream).lateness, { count: 0, p50Ms: null, p99Ms: null });
 });
 
-test("all readers share one count, which ends with the last of them", async () => {
+test("subscribers share counters, which are discarded when the last one leaves", async () => {
   const service = new ServiceRig();
   await service.rig.add("a", { every: "1s", overlap: "skip" });
   is(service.runtime.events.tap, undefined);
@@ -99,7 +99,7 @@ test("all readers share one count, which ends with the last of them", async () =
   is(last(again).totals.started, 0);
 });
 
-test("a slow reader gets later figures, and none are kept for it", async () => {
+test("a slow subscriber gets current stats instead of a backlog", async () => {
   const service = new ServiceRig();
   await service.rig.add("a", { every: "1s", overlap: "skip" });
   const stream = await watch(service);

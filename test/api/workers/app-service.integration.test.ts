@@ -1,4 +1,4 @@
-/** What an application may ask of the runtime it attaches to, in the right order and in the wrong one. */
+/** The requests that an attached app sends to the leader, both in and out of protocol order. */
 
 import * as assert from "uvu/assert";
 import type { ServedRuntime } from "../../../src/api/handlers/served-runtime.ts";
@@ -19,7 +19,7 @@ import { quiet } from "../../support/quiet.ts";
 import { codeOf } from "../../support/runtimes.ts";
 import { suite } from "../../support/suite.ts";
 
-const test = suite("app service");
+const test = suite("attached app protocol");
 
 const dataDir = scratchDirectory();
 const holder = new Kron({ dataDir, logger: quiet, snapshot: "file" });
@@ -32,19 +32,19 @@ test.after(async () => {
   await holder.shutdown();
 });
 
-test("app.attach must come before other requests about callbacks, and only once", async () => {
+test("app.attach must be sent once, before any other app request", async () => {
   const client = await connect();
   for (const method of ["app.schedule", "app.register", "app.ready", "app.drain"]) {
     assert.is(await codeOf(() => client.call(method, null)), "KRON_IPC_PROTOCOL", method);
   }
   await client.link("app.attach", request());
   assert.is(await codeOf(() => client.link("app.attach", request())), "KRON_IPC_PROTOCOL");
-  // The code is loaded now. It checks whether this connection has attached.
+  // The service is loaded now, so this exercises its own check that the connection has attached.
   const other = await connect();
   assert.is(await codeOf(() => other.call("app.ready")), "KRON_IPC_PROTOCOL");
 });
 
-test("connections during the load of the code share one service", async () => {
+test("connections that arrive while the service is loading share one instance", async () => {
   let services = 0;
   const runtime = {
     engine: { signals: {}, readerFormats: [] },
@@ -52,13 +52,13 @@ test("connections during the load of the code share one service", async () => {
   } as unknown as Required<ServedRuntime>;
   const attach = lazyMethods(runtime, quiet).get("app.attach");
   assert.ok(attach?.kind === "link");
-  // Both requests are invalid, and the service refuses them.
+  // Both requests are invalid, so the service rejects them.
   const asked = [1, 2].map(() => attach.open("nobody", {} as Link, {} as IpcPeer));
   for (const answer of asked) assert.is(await codeOf(async () => answer), "KRON_IPC_PROTOCOL");
   assert.is(services, 1);
 });
 
-test("the parameters of app.attach are checked", async () => {
+test("validates app.attach parameters", async () => {
   const client = await connect();
   for (const params of [
     1,
@@ -76,7 +76,7 @@ test("the parameters of app.attach are checked", async () => {
   }
 });
 
-test("a registration from an app is checked as one in this process", async () => {
+test("validates an attached app's registration like a local one", async () => {
   const client = await attach();
   const changed = (at: number, value: unknown): unknown[] =>
     tuple.map((field, index) => (index === at ? value : field));
@@ -97,7 +97,7 @@ test("a registration from an app is checked as one in this process", async () =>
   assert.equal((await holder.status("t"))?.payload, { n: 1 });
 });
 
-test("app.register takes timers that are on record, and names those that are not", async () => {
+test("app.register accepts active timers and returns the IDs it doesn't recognize", async () => {
   const client = await attach();
   await holder.schedule("here", { every: "1h" }, () => "here");
   await holder.schedule("over", { every: "1h" }, () => "here");
@@ -108,7 +108,7 @@ test("app.register takes timers that are on record, and names those that are not
   }
 });
 
-test("an application that disconnects removes only its own callbacks", async () => {
+test("a disconnecting app loses its active run and takes no new ones after draining", async () => {
   const client = await attach();
   await client.call("app.schedule", packRegistration(read("away", { every: "1h" }), 0));
   await client.call("app.ready", { concurrency: 1 });
@@ -117,11 +117,11 @@ test("an application that disconnects removes only its own callbacks", async () 
       if (type === "RUN_LOST" && timerId === "away") resolve(undefined);
     }),
   );
-  // Nobody at the other end of the link answers.
+  // The client never responds on this link, so the run stays active.
   await holder.trigger("away");
   await client.call("app.drain");
   const { state } = await holder.trigger("away");
-  assert.is(state, "waiting", "it takes no more");
+  assert.is(state, "waiting", "a draining app takes no new runs");
   await client.close();
   await lost;
   assert.ok(isKronError(await client.call("app.ready").then(undefined, (error) => error), "KRON_DISCONNECTED"));
@@ -129,7 +129,7 @@ test("an application that disconnects removes only its own callbacks", async () 
 
 test.run();
 
-/** A process of this machine that has ended. */
+/** Returns `app.attach` parameters for a local process that doesn't exist. */
 function request(): object {
   return { id: newAppId().replace(`/${process.pid}/`, `/${2 ** 22 + 1}/`), tokens: [], format: 1 };
 }

@@ -9,9 +9,9 @@ import { EngineRig } from "../../support/engine-rig.ts";
 import { suite } from "../../support/suite.ts";
 import { nameOf, WorkerRig } from "../../support/worker-rig.ts";
 
-const test = suite("api/engine-work-api");
+const test = suite("worker API");
 
-test("claim() gives a run that is due, report() ends it, and history has the worker", async () => {
+test("claim() returns a due run, and report() records its result in the history", async () => {
   const rig = new EngineRig();
   const work = new WorkerRig(rig);
   await rig.add("t", { every: "10s", task: "mail", payload: { to: "a" } });
@@ -33,7 +33,7 @@ test("claim() gives a run that is due, report() ends it, and history has the wor
   assert.equal(checkState(rig.engine.data), []);
 });
 
-test("claim() waits, and the run that becomes due goes to the worker that has waited longest, at once", async () => {
+test("claim() long-polls, and a due run goes straight to the longest-waiting worker", async () => {
   const rig = new EngineRig();
   const work = new WorkerRig(rig);
   await rig.add("t", { every: "10s", task: "mail" });
@@ -47,11 +47,11 @@ test("claim() waits, and the run that becomes due goes to the worker that has wa
   assert.equal(answers, ["first 1@10"]);
   await rig.clock.advance("60s");
   await Promise.all(all);
-  // The first one has said nothing for the length of its lease, so the run continues elsewhere.
+  // The first worker let its lease expire, so the run moved to the second.
   assert.equal(answers, ["first 1@10", "second 1@40", "other 0@60"]);
 });
 
-test("if a lease is not renewed, it expires, the run continues at once, and the old token is invalid", async () => {
+test("an expired lease retries the run immediately and invalidates the old fencing token", async () => {
   const rig = new EngineRig();
   const work = new WorkerRig(rig);
   await rig.add("t", { after: "1s", task: "mail", retry: { maxAttempts: 1, maxInterruptions: 1 } });
@@ -87,7 +87,7 @@ test("if a lease is not renewed, it expires, the run continues at once, and the 
   assert.equal(checkState(rig.engine.data), []);
 });
 
-test("a result that came in time counts if the process stood still before it was read", async () => {
+test("accepts a result that arrived on time but was read after an event loop stall", async () => {
   const rig = new EngineRig();
   const work = new WorkerRig(rig);
   const { clock } = rig;
@@ -102,7 +102,7 @@ test("a result that came in time counts if the process stood still before it was
   assert.equal(await work.succeed("w", second), ["not-active"]);
 });
 
-test("a worker whose lease has expired gets no runs, though its request still waits", async () => {
+test("a worker with an expired lease gets no runs from its pending poll", async () => {
   const rig = new EngineRig();
   const work = new WorkerRig(rig);
   await rig.add("t", { after: "1s", task: "mail", retry: { maxAttempts: 2, backoff: "fixed", base: "1s" } });
@@ -115,7 +115,7 @@ test("a worker whose lease has expired gets no runs, though its request still wa
   assert.is((await alive)[0]?.attempt, 2);
 });
 
-test("a worker that registers again with a shorter lease has it for its current runs too", async () => {
+test("re-registering with a shorter lease also applies to a worker's current runs", async () => {
   const rig = new EngineRig();
   const work = new WorkerRig(rig);
   await rig.add("t", { after: 0, task: "mail" });
@@ -126,7 +126,7 @@ test("a worker that registers again with a shorter lease has it for its current 
   await rig.clock.advance("1m");
   await introduce(10_000);
   await rig.clock.advance("9s");
-  assert.is(rig.view("t").state, "running", "it has just been heard of");
+  assert.is(rig.view("t").state, "running", "registering counts as a heartbeat");
   await rig.clock.advance("2s");
   assert.is(rig.view("t").state, "retrying");
   assert.equal(
@@ -135,7 +135,7 @@ test("a worker that registers again with a shorter lease has it for its current 
   );
 });
 
-test("workers that were silent while the disk was full are lost when it accepts changes again", async () => {
+test("workers that went unresponsive while the disk was full are marked lost once it's writable", async () => {
   const rig = new EngineRig();
   const work = new WorkerRig(rig);
   const introduce = (id: string, tasks: string[]) =>
@@ -152,7 +152,7 @@ test("workers that were silent while the disk was full are lost when it accepts 
   );
 });
 
-test("heartbeats renew leases, and a restart leaves them with their workers", async () => {
+test("heartbeats renew leases, and leases survive a restart", async () => {
   const rig = new EngineRig();
   const work = new WorkerRig(rig);
   await rig.add("t", { after: "1s", task: "mail" });
@@ -168,7 +168,7 @@ test("heartbeats renew leases, and a restart leaves them with their workers", as
   assert.is(rig.view("t").state, "completed");
 });
 
-test("a claim() whose worker has disconnected leaves its runs to others", async () => {
+test("runs claimed by a disconnected worker go to other workers", async () => {
   const rig = new EngineRig();
   const work = new WorkerRig(rig);
   await rig.add("t", { every: "10s", task: "mail" });
@@ -179,7 +179,7 @@ test("a claim() whose worker has disconnected leaves its runs to others", async 
   await rig.clock.advance("10s");
   const late = new AbortController();
   const claiming = work.ask("late", { signal: late.signal });
-  // Its claim is on the way to the log.
+  // Abort while the claim is being written to the log.
   queueMicrotask(() => queueMicrotask(() => queueMicrotask(() => late.abort())));
   assert.equal(await rig.settle(claiming), []);
   const claim = await work.claimOne("w");
@@ -187,7 +187,7 @@ test("a claim() whose worker has disconnected leaves its runs to others", async 
   assert.equal(checkState(rig.engine.data), []);
 });
 
-test("claim() under the same request id gives the same attempts, as far as they are still the worker's", async () => {
+test("repeating a claim() request ID returns the attempts that the worker still holds", async () => {
   const rig = new EngineRig();
   const work = new WorkerRig(rig);
   for (const id of ["a", "b"]) await rig.add(id, { every: "10s", task: "mail" });
@@ -200,13 +200,13 @@ test("claim() under the same request id gives the same attempts, as far as they 
   assert.equal(await work.claim("w", { max: 5, requestId: "r" }), claims.slice(1));
 });
 
-test("claim() with the same request id gives no runs that are being released", async () => {
+test("repeating a claim() request ID omits runs that are being released", async () => {
   const rig = new EngineRig();
   const work = new WorkerRig(rig);
   await rig.add("t", { after: 0, task: "mail" });
   const claim = await work.claimOne("w", { requestId: "r" });
   rig.log.isHeld = true;
-  // Its connection was lost before it had the answer, and it asks again over a new one.
+  // The connection drops before the response arrives, and the worker retries on a new one.
   const released = work.report("w", { ...nameOf(claim), outcome: "released" });
   await rig.clock.settle();
   const again = work.ask("w", { requestId: "r" });
@@ -216,7 +216,7 @@ test("claim() with the same request id gives no runs that are being released", a
   assert.is((await work.claimOne("w")).attempt, 1);
 });
 
-test("a repeated claim() during the first one gets the same answer, and writes nothing", async () => {
+test("a duplicate claim() sent while the first is in flight gets the same response and writes nothing", async () => {
   const rig = new EngineRig();
   const work = new WorkerRig(rig);
   await rig.add("a", { after: "10s", task: "mail" });
@@ -232,13 +232,13 @@ test("a repeated claim() during the first one gets the same answer, and writes n
   const claims = await rig.settle(first);
   assert.is(claims.length, 1);
   await rig.clock.advance("15s");
-  // Now occurrences were skipped. This is proposed with the next request for work.
+  // Some occurrences have now been skipped. The next claim proposes that record.
   await work.succeed("other", running);
   assert.equal(await rig.settle(again), claims);
   assert.ok(rig.store.entries().length < 20, `${rig.store.entries().length} entries`);
 });
 
-test("report() with the same request id accepts the rest of the results, in any number of log entries", async () => {
+test("repeating a report() request ID accepts the remaining results, across multiple log entries", async () => {
   const rig = new EngineRig();
   const work = new WorkerRig(rig);
   for (let n = 0; n < 20; n++) await rig.add(`t${n}`, { after: 0, task: "mail" });
@@ -255,7 +255,7 @@ test("report() with the same request id accepts the rest of the results, in any 
   assert.equal([rig.engine.data.runs.size, rig.history("t19")[0]?.outcome], [0, "SUCCEEDED"]);
 });
 
-test("claim() gives no more than 4 MiB of payloads at a time, and the rest with the next answer", async () => {
+test("claim() caps each response at about 4 MiB of payloads", async () => {
   const rig = new EngineRig();
   const work = new WorkerRig(rig);
   const payload = "x".repeat(250_000);
@@ -276,7 +276,7 @@ test("claim() distributes due runs among the waiting workers", async () => {
   );
 });
 
-test("the worker of a cancelled or late run gets a request to stop, and has its grace", async () => {
+test("a worker is told to stop a cancelled or timed-out run, and gets its grace period", async () => {
   const rig = new EngineRig();
   const work = new WorkerRig(rig);
   await rig.add("t", { after: 0, task: "mail", timeout: "10s", grace: "5s", retry: false });
@@ -299,7 +299,7 @@ test("the worker of a cancelled or late run gets a request to stop, and has its 
   assert.is(rig.history("u")[0]?.outcome, "CANCELLED");
 });
 
-test("a cancelled run is given to no other worker when it is released", async () => {
+test("a cancelled run isn't reassigned when it's released", async () => {
   const rig = new EngineRig();
   const work = new WorkerRig(rig);
   await rig.add("t", { after: 0, task: "mail" });
@@ -344,7 +344,7 @@ test("heartbeat() drops progress of more than 4 KiB, but renews the lease", asyn
   assert.is(await tell("x".repeat(4_093)), "kept");
 });
 
-test("a timer for workers waits without a limit, and its misfire policy applies to missed occurrences", async () => {
+test("a worker's timer waits indefinitely and applies its misfire policy to missed occurrences", async () => {
   const rig = new EngineRig();
   const work = new WorkerRig(rig);
   await rig.add("often", { every: "1m", task: "mail", overlap: "skip" });
