@@ -1,4 +1,4 @@
-/** The public `Client`: what each call sends, and what it makes of the answer. */
+/** The public `Client`: the request each method sends, and how it parses the response. */
 
 import * as assert from "uvu/assert";
 import { Client, isKronError, type KronError } from "../../src/client.ts";
@@ -37,7 +37,7 @@ const run = {
   lease_ends_at: null,
 };
 
-/** What `call` sent, with `json` as the answer. */
+/** Runs `call` against a server that responds with `json`, and returns the result along with the request it sent. */
 async function sent(json: unknown, call: () => Promise<unknown>) {
   replies.push({ json });
   const result = await call();
@@ -45,7 +45,7 @@ async function sent(json: unknown, call: () => Promise<unknown>) {
   return { result, line: `${asked?.method} ${asked?.path}`, body: asked?.body };
 }
 
-test("schedule() sends options in the names of the wire, and leaves the payload alone", async () => {
+test("schedule() converts options to snake_case but leaves the payload untouched", async () => {
   const payload = { camelCase: { next_at: 1 } };
   const options = { cron: "0 8 * * *", dayMatch: "and", retry: { maxAttempts: 5 }, task: "mail", payload } as const;
   const { result, line, body } = await sent(timer, () => client.schedule("a/b ü", options));
@@ -65,14 +65,14 @@ test("schedule() sends options in the names of the wire, and leaves the payload 
   });
 });
 
-test("instants can be dates, and ifAbsent creates a timer only if there is none", async () => {
+test("schedule() serializes dates and sends ifAbsent as a query parameter", async () => {
   const options = { at: new Date(0), task: "mail" };
   const { line, body } = await sent(timer, () => client.schedule("once", options, { ifAbsent: true }));
   assert.is(line, "PUT /v1/timers/once?if_absent=true");
   assert.equal(body, { at: "1970-01-01T00:00:00.000Z", task: "mail" });
 });
 
-test("each change of a timer has its request, and says whether it changed anything", async () => {
+test("pause(), resume(), cancel() and update() send the right requests and report whether anything changed", async () => {
   const changed = { timer_id: "a", changed: true };
   assert.equal(await sent(changed, () => client.pause("a")), {
     result: { timerId: "a", changed: true },
@@ -90,7 +90,7 @@ test("each change of a timer has its request, and says whether it changed anythi
   assert.equal(body, { every: "1m", timeout: null });
 });
 
-test("a trigger has a request id, so that it makes one run however often it is sent", async () => {
+test("trigger() reuses its request ID when it retries", async () => {
   replies.push("hangUp");
   const answer = { timer_id: "a", run_id: "run_1", state: "waiting" };
   const { result } = await sent(answer, () => client.trigger("a", { payload: 5 }));
@@ -100,7 +100,7 @@ test("a trigger has a request id, so that it makes one run however often it is s
   assert.is(first?.request_id, second?.request_id);
 });
 
-test("a job has its id before it is sent, so that it is made once however often that is", async () => {
+test("enqueue() generates the job ID up front and reuses it when it retries", async () => {
   replies.push("hangUp");
   const answer = [{ timer_id: "mail:1", action: "created" }];
   const job = await sent(answer, () => client.enqueue("mail", { createdAt: 1 }, { maxAttempts: 2 }));
@@ -113,7 +113,7 @@ test("a job has its id before it is sent, so that it is made once however often 
   assert.equal(several.body, { jobs: [{ task: "mail", id: "mail:1" }] });
 });
 
-test("lists are read to their end, page by page", async () => {
+test("list() follows pagination links to the end", async () => {
   const link = '</v1/timers?limit=1000&cursor=a%2Bb>; rel="next"';
   replies.push({ json: [timer], headers: { link } }, { json: [timer, timer] });
   const timers = await client.list({ state: "waiting", prefix: "d" });
@@ -125,7 +125,7 @@ test("lists are read to their end, page by page", async () => {
   ]);
 });
 
-test("runs, workers and the server have the field names of the library", async () => {
+test("converts runs and workers to the library's field names", async () => {
   const runs = await sent([run], () => client.runs({ timerId: "digest" }));
   assert.is(runs.line, "GET /v1/runs?limit=1000&all_tenants=false&timer_id=digest");
   const [first] = runs.result as Awaited<ReturnType<typeof client.runs>>;
@@ -150,12 +150,12 @@ test("runs, workers and the server have the field names of the library", async (
   assert.equal((await sent(due, () => client.nextRuns("a", 1))).result, [new Date(1_000)]);
 });
 
-test("a client of a tenant says so with each request", async () => {
+test("a tenant client sends its tenant ID with each request", async () => {
   using shop = new Client(server.address, { token: "secret", tenant: "shop" });
   assert.is((await sent(null, () => shop.status("a"))).line, "GET /v1/timers/a?tenant_id=shop");
 });
 
-test("a token may end in the line feed of its file, and an empty one is refused as such", async () => {
+test("trims a token's trailing newline and rejects empty or malformed tokens", async () => {
   using other = new Client(server.address, { token: "from-a-file\n" });
   await sent(null, () => other.status("digest"));
   assert.is(server.asked.at(-1)?.token, "Bearer from-a-file");
@@ -166,7 +166,7 @@ test("a token may end in the line feed of its file, and an empty one is refused 
   );
 });
 
-test("what cannot be sent is refused here", async () => {
+test("rejects invalid arguments without sending a request", async () => {
   const wrong: readonly [string, () => Promise<unknown>][] = [
     ["KRON_PAYLOAD_INVALID", () => client.trigger("a", { payload: new Uint8Array(1) })],
     ["KRON_PAYLOAD_INVALID", () => client.trigger("a", { payload: [1n] })],

@@ -1,4 +1,4 @@
-/** The entry `kron-scheduler/client` as it ships: without the packages that a runtime needs. */
+/** The published `kron-scheduler/client` entry point must not pull in the scheduler's dependencies. */
 
 import { readFileSync } from "node:fs";
 import { dirname, join } from "node:path";
@@ -6,16 +6,16 @@ import * as assert from "uvu/assert";
 import { suite } from "../support/suite.ts";
 import { importedModules, repositoryPath } from "../tooling/source-files.ts";
 
-const test = suite("client entry");
+const test = suite("client entry point");
 
-test("loads no third-party package", () => {
+test("imports no third-party packages", () => {
   const texts = new Map<string, string>();
   const packages = new Set<string>();
   const load = (path: string): void => {
     if (texts.has(path)) return;
     const text = readFileSync(path, "utf8");
     texts.set(path, text);
-    // What is imported when it is needed does not count.
+    // Dynamic imports don't count.
     for (const name of importedModules(text.replace(/\bimport\([^)]*\)/g, ""))) {
       if (name.startsWith(".")) load(join(dirname(path), name));
       else if (!name.startsWith("node:")) packages.add(name);

@@ -1,10 +1,10 @@
-/** An HTTP server that answers as a test says, and remembers what it was asked. */
+/** A scriptable HTTP server that records the requests it receives. */
 
 import { once } from "node:events";
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from "node:http";
 import type { AddressInfo } from "node:net";
 
-/** A request that came. */
+/** A request that the server received. */
 export interface Asked {
   readonly method: string;
   readonly path: string;
@@ -13,7 +13,7 @@ export interface Asked {
   readonly socketPort: number;
 }
 
-/** What is answered: a status and JSON, or `hangUp` and nothing; undefined for no answer at all. */
+/** A response to send. `hangUp` drops the connection, and undefined never responds. */
 export type Reply =
   | {
       readonly status?: number;
@@ -24,7 +24,7 @@ export type Reply =
   | "hangUp"
   | undefined;
 
-/** A server for one test. */
+/** An HTTP server on a free local port. */
 export class HttpDouble {
   readonly asked: Asked[] = [];
   /** `127.0.0.1:port`. */

@@ -15,7 +15,7 @@ import { suite } from "../support/suite.ts";
 import { repositoryPath } from "../tooling/source-files.ts";
 import { HttpDouble, type Reply } from "./http-double.ts";
 
-const test = suite("http link");
+const test = suite("HTTP client retries and failover");
 
 const open: { close(): unknown }[] = [];
 test.afterEach(async () => {
@@ -76,12 +76,12 @@ async function failureOf(work: Promise<unknown>): Promise<KronError> {
   throw new Error(`Expected a KronError, got ${String(error)}`);
 }
 
-/** An address at which nothing listens, and which no other test process can take. */
+/** Returns an address that nothing listens on and that no other test process can take. */
 async function deadAddress(): Promise<string> {
   return `127.0.0.1:${await freePort()}`;
 }
 
-test("requests carry token and JSON, one after another over one connection", async () => {
+test("sends the token and a JSON body, and reuses the connection", async () => {
   const server = await serve(() => ({ json: { fine: true } }));
   const link = linkTo(`${server.address}/kron`);
   assert.equal(await link.request(get), { fine: true });
@@ -92,7 +92,7 @@ test("requests carry token and JSON, one after another over one connection", asy
   assert.is(first?.socketPort, second?.socketPort);
 });
 
-test("a follower's refusal leads to the leader, which is remembered", async () => {
+test("follows a follower's redirect and caches the leader's address", async () => {
   const leader = await serve(() => ({ json: "done" }));
   const notLeader = { status: 409, json: { error: "not_leader", leader_id: 2, leader_http: leader.address } };
   const follower = await serve(() => notLeader);
@@ -102,7 +102,7 @@ test("a follower's refusal leads to the leader, which is remembered", async () =
   assert.equal([follower.asked.length, leader.asked.length], [1, 2]);
 });
 
-test("during an election it waits for a leader; nodes that point at each other are not asked in a loop", async () => {
+test("keeps retrying through an election in which nodes redirect to each other", async () => {
   const nodes: HttpDouble[] = [];
   let asked = 0;
   const answer = (): Reply => {
@@ -116,7 +116,7 @@ test("during an election it waits for a leader; nodes that point at each other a
   assert.is(asked, 5);
 });
 
-test("a lost leader is looked for at the given addresses", async () => {
+test("falls back to the configured addresses when the leader goes away", async () => {
   const gone = await HttpDouble.listen(() => ({ json: "old" }));
   let leader = gone.address;
   const node = await serve(() =>
@@ -129,7 +129,7 @@ test("a lost leader is looked for at the given addresses", async () => {
   assert.is(await link.request(get), "new");
 });
 
-test("a follower that still names a killed leader is asked until there is another", async () => {
+test("retries a follower that redirects to a dead leader until a new one is elected", async () => {
   const dead = await deadAddress();
   let refusals = 6;
   const follower = await serve(() => {
@@ -141,10 +141,10 @@ test("a follower that still names a killed leader is asked until there is anothe
 
   refusals = 40;
   const many = Array.from({ length: 16 }, () => link.request(post));
-  assert.equal(new Set(await Promise.all(many)), new Set(["new"]), "also when many send each other there");
+  assert.equal(new Set(await Promise.all(many)), new Set(["new"]), "also with many concurrent requests");
 });
 
-test("an address where nothing listens is skipped, and an error follows if none is left", async () => {
+test("skips unreachable addresses and fails when none is left", async () => {
   const dead = await deadAddress();
   const server = await serve(() => ({ json: 1 }));
   assert.is(await linkTo(dead, server.address).request(post), 1);
@@ -153,13 +153,13 @@ test("an address where nothing listens is skipped, and an error follows if none 
   assert.match(error.message, dead);
 });
 
-test("a server without encryption is not looked for with https", async () => {
+test("suggests http:// when an https:// server doesn't speak TLS", async () => {
   const { address } = await serve(() => ({ json: 1 }));
   const { hint } = await failureOf(linkTo(`https://${address.replace(/^.*\//, "")}`).request(get));
   assert.match(hint ?? "", "http://");
 });
 
-test("a certificate that is refused says what to do", async () => {
+test("explains how to fix a rejected certificate", async () => {
   const read = (name: string) => readFileSync(repositoryPath(`test/data/tls/${name}.pem`));
   const server = createSecureServer({ cert: read("server"), key: read("server.key") }).listen(0, "0.0.0.0");
   open.push(server);
@@ -173,7 +173,7 @@ test("a certificate that is refused says what to do", async () => {
   assert.match(named.hint ?? "", "listed in the server's certificate");
 });
 
-test("a server that only closes connections may have TLS", async () => {
+test("suggests https:// when a server drops every connection", async () => {
   let connections = 0;
   const server = createServer((socket) => {
     connections += 1;
@@ -189,7 +189,7 @@ test("a server that only closes connections may have TLS", async () => {
   assert.match(hint ?? "", `connect to https://${to}`);
 });
 
-test("a server that has answered meanwhile has no TLS", async () => {
+test("doesn't suggest https:// once the server has responded over plain HTTP", async () => {
   let count = 0;
   const server = await serve(() => (count++ === 0 ? "hangUp" : { status: 503, text: "busy" }));
   const failure = failureOf(linkTo(server.address).request(get));
@@ -198,7 +198,7 @@ test("a server that has answered meanwhile has no TLS", async () => {
   assert.equal([code, hint], ["KRON_DEADLINE", undefined]);
 });
 
-test("a server that takes requests and never answers is left for another", async () => {
+test("fails over from an unresponsive server", async () => {
   const frozen = await serve(() => undefined);
   const server = await serve(() => ({ json: "here" }));
   const link = linkTo(frozen.address, server.address);
@@ -211,10 +211,10 @@ test("a server that takes requests and never answers is left for another", async
 
   const response = linkTo(frozen.address, server.address).request({ ...get, answerMs });
   await expire(answerMs, () => frozen.asked.length === 2);
-  assert.is(await response, "here", "within one request");
+  assert.is(await response, "here", "a repeatable request fails over transparently");
 });
 
-test("a leader that only the other nodes reach is asked by way of them, and not waited for again and again", async () => {
+test("forwards through a follower when the leader is unreachable, and keeps doing so", async () => {
   const leader = await serve(() => undefined);
   const refusal = { status: 409, json: { error: "not_leader", leader_http: leader.address } };
   const follower = await serve(({ path }) => (path.endsWith("?forward=true") ? { json: "done" } : refusal));
@@ -224,13 +224,13 @@ test("a leader that only the other nodes reach is asked by way of them, and not 
     const response = link.request({ ...post, isRepeatable: true, answerMs });
     await expire(answerMs, () => leader.asked.length > before);
     assert.is(await response, "done");
-    assert.is(await link.request({ ...post, answerMs }), "done", "nothing was done by who refused it");
+    assert.is(await link.request({ ...post, answerMs }), "done", "a redirected request is safe to resend");
     assert.is(leader.asked.length, before + 1);
   }
 });
 
-test("a request that must not be repeated goes to another node if no connection could be made", async () => {
-  // Takes connections, and never speaks TLS, so that nothing can be sent.
+test("a non-repeatable request fails over if it never connected", async () => {
+  // Accepts connections but never completes the TLS handshake, so nothing can be sent.
   let isAccepted = false;
   const silent = createServer((socket) => {
     isAccepted = true;
@@ -246,7 +246,7 @@ test("a request that must not be repeated goes to another node if no connection 
   assert.is(await response, "here");
 });
 
-test("a lost answer is asked for again only when the second request does no more than the first", async () => {
+test("retries after a lost response only if the request is repeatable", async () => {
   let asked = 0;
   const server = await serve(() => {
     asked += 1;
@@ -258,7 +258,7 @@ test("a lost answer is asked for again only when the second request does no more
   assert.is(asked, 3);
 });
 
-test("a change may have been made if the server ends before its answer, and the error says this", async () => {
+test("reports an unknown outcome if the server exits before responding", async () => {
   const server = await HttpDouble.listen(() => void server.close());
   const link = linkTo(server.address);
   const error = await failureOf(link.request({ ...post, isRepeatable: true }));
@@ -267,17 +267,17 @@ test("a change may have been made if the server ends before its answer, and the 
   assert.is((await failureOf(link.request({ ...post, isRepeatable: true }))).code, "KRON_UNREACHABLE");
 });
 
-test("a request that waited for a connection counts as sent when its answer is lost", async () => {
+test("a request that queued for a connection counts as sent if its response is lost", async () => {
   const server = await serve(({ path }) => (path === "/v1/last" ? "hangUp" : { json: "done" }));
   const link = linkTo(server.address);
-  // As many as there may be connections.
+  // Fill the connection pool.
   const others = Array.from({ length: 64 }, () => link.request(post));
   assert.is((await failureOf(link.request({ ...post, path: "/v1/last" }))).code, "KRON_OUTCOME_UNKNOWN");
   await Promise.all(others);
   assert.is(server.asked.length, 65);
 });
 
-test("a lost answer is not an answer", async () => {
+test("treats a KRON_OUTCOME_UNKNOWN response like a lost response", async () => {
   const lost = await serve(() => ({ status: 504, json: { error: "…", code: "KRON_OUTCOME_UNKNOWN" } }));
   const other = await serve(() => ({ json: "done" }));
   assert.is(await linkTo(lost.address, other.address).request({ ...post, isRepeatable: true }), "done");
@@ -285,13 +285,13 @@ test("a lost answer is not an answer", async () => {
   assert.equal([failure.code, lost.asked.length, other.asked.length], ["KRON_OUTCOME_UNKNOWN", 2, 1]);
 });
 
-test("a node that opens its directory again gets the request again, even for changes", async () => {
+test("retries even a non-repeatable request when the node is catching up", async () => {
   const replies: Reply[] = [{ status: 503, json: { error: "…", code: "KRON_NODE_BEHIND" } }, { json: "done" }];
   const server = await serve(() => replies.shift());
   assert.is(await linkTo(server.address).request(post), "done");
 });
 
-test("a busy server gets the request again; its refusals have code, hint and status", async () => {
+test("retries 408 and 503, and maps other failures to errors with a code, hint and status", async () => {
   const replies: Reply[] = [
     { status: 408, json: { error: "the request took too long to arrive" } },
     { status: 503, text: "<html>Bad gateway</html>" },
@@ -312,7 +312,7 @@ test("a busy server gets the request again; its refusals have code, hint and sta
   assert.match((await failureOf(link.request(get))).hint ?? "", "Check the server address");
 });
 
-test("a request ends at its deadline, or when it is taken back, and its connection with it", async () => {
+test("a request fails at its deadline or when its signal aborts", async () => {
   const server = await serve(() => undefined);
   const link = linkTo(server.address);
   const failure = failureOf(link.request(get));

@@ -1,4 +1,4 @@
-/** A server for workers that is controlled by a test. It implements the wire of a `TaskWorker` without a network or a state machine. */
+/** A test-controlled server for `TaskWorker`. It implements `WorkerWire` with no network or state machine. */
 
 import type {
   Claim,
@@ -16,30 +16,30 @@ interface Waiting {
   readonly answer: (claims: readonly Claim[]) => void;
 }
 
-/** What a test sees, and decides. */
+/** Records what the worker sends, and lets the test script the responses. */
 export class ScriptedServer implements WorkerWire {
   readonly registered: WorkerIntroduction[] = [];
   readonly reported: Report[] = [];
   readonly progress: ProgressReport[] = [];
   readonly wishes: WorkRequest[] = [];
   heartbeats = 0;
-  /** What the worker said last that it has. */
+  /** The run IDs that the worker listed in its last heartbeat. */
   held: readonly string[] = [];
   isClosed = false;
-  /** What every request fails with while it is set. */
+  /** While this is set, every request fails with it. */
   trouble: KronError | undefined;
-  /** Whether answers to claims are lost on their way. */
+  /** Whether to drop claim responses. */
   losesClaims = false;
   knows = true;
   stop: StopOrder[] = [];
-  /** Fencing tokens of which reports are refused. */
+  /** Reports with these fencing tokens are rejected. */
   readonly fenced = new Set<number>();
   readonly #due: Claim[] = [];
   readonly #waiting: Waiting[] = [];
   readonly #answers = new Map<string, readonly Claim[]>();
   #lastToken = 0;
 
-  /** Has `count` runs of a task become due; returns them. */
+  /** Makes `count` runs of `task` due, and returns them. */
   offer(task: string, count = 1, more: Partial<Claim> = {}): Claim[] {
     const claims = Array.from({ length: count }, () => {
       this.#lastToken += 1;

@@ -13,7 +13,7 @@ function shown(server: unknown): string {
   return texts.join(", ");
 }
 
-test("addresses are read as people write them", () => {
+test("parses common address formats", () => {
   assert.is(shown("http://127.0.0.1:7379/"), "127.0.0.1:7379");
   assert.is(shown("127.0.0.1:7379"), "127.0.0.1:7379");
   assert.is(shown("localhost"), "localhost:7379");
@@ -25,7 +25,7 @@ test("addresses are read as people write them", () => {
   assert.is(shown(["a:1", "http://b:2"]), "a:1, b:2");
 });
 
-test("an invalid address is refused, and not printed if it may contain a secret", () => {
+test("rejects an invalid address without echoing credentials", () => {
   const wrong = ["", 5, [], ["a:1", "ftp://b:1"], "ftp://a", "http://", "a b", "http://me:secret@a", "http://a?x=1"];
   for (const server of wrong) {
     try {
@@ -35,11 +35,11 @@ test("an invalid address is refused, and not printed if it may contain a secret"
       assert.not.match(error.message, "secret");
       continue;
     }
-    assert.unreachable(`${JSON.stringify(server)} was taken`);
+    assert.unreachable(`${JSON.stringify(server)} was accepted`);
   }
 });
 
-test("the named leader is called with the same protocol, and only at an address", () => {
+test("a leader redirect keeps the protocol and must be a usable host and port", () => {
   const [from] = readAddresses("https://a:1/kron");
   assert.ok(from);
   assert.equal(leaderAddress("10.0.0.2:7379", from), { isSecure: true, host: "10.0.0.2", port: 7379, basePath: "" });

@@ -1,4 +1,4 @@
-/** A whole server in this process, which can be stopped and started again at the same address. */
+/** A complete in-process server that can be restarted on the same address. */
 
 import { EventEmitter } from "node:events";
 import { mkdtempSync, rmSync } from "node:fs";
@@ -10,17 +10,17 @@ import { ServerNode } from "../../src/runtime/modes/server-node.ts";
 
 const ignore = (): void => undefined;
 
-/** For servers and workers whose output is not checked. */
+/** A logger that discards everything. */
 export const silent = { debug: ignore, info: ignore, warn: ignore, error: ignore };
 
-/** Lets in an admin. */
+/** A token with the admin role. */
 export const adminToken = "token-of-an-admin";
 
-/** A server of a directory of its own. */
+/** A server with its own temporary directory. */
 export class ServerRig {
   readonly directory = mkdtempSync(join(tmpdir(), "kron-server-"));
   #node: ServerNode | undefined;
-  /** `127.0.0.1:port`, from the first start on. */
+  /** `127.0.0.1:port`. The port is assigned on the first start. */
   address = "127.0.0.1:0";
 
   async start(): Promise<void> {

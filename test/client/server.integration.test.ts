@@ -1,4 +1,4 @@
-/** Client and Worker with a real server. */
+/** `Client` and `Worker` against a real server. */
 
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -10,7 +10,7 @@ import { codeOf } from "../support/runtimes.ts";
 import { suite } from "../support/suite.ts";
 import { adminToken, ServerRig, silent } from "./server-rig.ts";
 
-const test = suite("client and worker with a server");
+const test = suite("client and worker against a server");
 const rig = new ServerRig();
 const workers: Worker[] = [];
 let client: Client;
@@ -33,7 +33,7 @@ function workerOf(options: WorkerOptions = {}): Worker {
   return worker;
 }
 
-/** The newest occurrence of a timer, once there is one. */
+/** Waits until the timer has a history entry, and returns the newest. */
 async function ended(id: string) {
   for (;;) {
     const [newest] = await client.history(id);
@@ -42,7 +42,7 @@ async function ended(id: string) {
   }
 }
 
-test("jobs have the tags of a worker's task, also after a restart of the server, but not those of another tenant", async () => {
+test("jobs inherit the tags of a worker's task across server restarts, but not from other tenants", async () => {
   await client.enqueue("parcel", 1, { id: "parcel:early", tags: ["own"] });
   const worker = workerOf().task("parcel", { tags: ["post", "eu"] }, () => undefined);
   assert.is(await worker.runOnce(), true);
@@ -73,7 +73,7 @@ test("jobs have the tags of a worker's task, also after a restart of the server,
   assert.equal(await tagsOfJobs(), ["", "post,eu", "post,eu,own"]);
 });
 
-test("a search in a URL takes late=true, and says what is wrong with tags and outcomes", async () => {
+test("the search endpoint accepts late=true and explains invalid tags and outcomes", async () => {
   const get = async (path: string): Promise<string> => {
     const answer = await fetch(`http://${rig.address}/v1/${path}`, {
       headers: { authorization: `Bearer ${adminToken}` },
@@ -86,7 +86,7 @@ test("a search in a URL takes late=true, and says what is wrong with tags and ou
   assert.is(await codeOf(() => client.changeSelection("pause", { tags: ["a,b"] })), "KRON_OPTION_INVALID");
 });
 
-test("a run is executed, and its result is in the history", async () => {
+test("a worker executes a run and its result appears in the history", async () => {
   const id = "digest";
   const worker = workerOf();
   const seen: RunContext[] = [];
@@ -110,7 +110,7 @@ test("a run is executed, and its result is in the history", async () => {
   await running;
 });
 
-test("each schedule() with after counts once, and the id of another task is refused", async () => {
+test("each schedule() with after runs once, and another task's ID is rejected", async () => {
   const worker = workerOf();
   const keys = new Set<string>();
   worker.task("index", ({ idempotencyKey }) => void keys.add(idempotencyKey));
@@ -145,7 +145,7 @@ test("each schedule() with after counts once, and the id of another task is refu
   assert.is(await codeOf(() => client.schedule("page", { task: "invoice", after: 0 })), "KRON_ID_TAKEN");
 });
 
-test("null is a payload and a result, and none is undefined", async () => {
+test("distinguishes null from undefined in payloads and results", async () => {
   const seen: unknown[] = [];
   const worker = workerOf().task("echo", ({ payload }) => {
     seen.push(payload);
@@ -162,7 +162,7 @@ test("null is a payload and a result, and none is undefined", async () => {
   assert.equal(results, seen);
 });
 
-test("a worker that has the task executes its jobs", async () => {
+test("a worker executes the jobs of its registered tasks", async () => {
   const worker = workerOf().task("double", ({ payload }) => Number(payload) * 2);
   void worker.run();
   const job = await client.enqueue<number, number>("double", 21);
@@ -179,7 +179,7 @@ test("a worker that has the task executes its jobs", async () => {
   assert.is((await client.enqueue("double", 1, { id: "one" })).action, "unchanged");
 });
 
-test("a worker is given no more than the limits of its tasks allow, and their schemas check its payloads", async () => {
+test("a worker's tasks enforce their concurrency limits, rate limits and payload schemas", async () => {
   const worker = workerOf();
   const payload = z.object({ size: z.number() });
   const counts = { began: 0, under: 0, most: 0 };
@@ -211,7 +211,7 @@ test("a worker is given no more than the limits of its tasks allow, and their sc
   for (const { timerId } of jobs.slice(4)) await client.cancel(timerId);
 });
 
-test("retry.when of a worker's task decides about each error", async () => {
+test("a worker calls retry.when for each error", async () => {
   const when = (_error: unknown, attempt: number): number | false => (attempt === 2 ? false : 1);
   const worker = workerOf().task("judged", { retry: { when } }, ({ attempt }) => {
     throw new TypeError(`Attempt ${attempt}`);
@@ -228,7 +228,7 @@ test("a worker's middleware wraps its tasks", async () => {
   assert.is((await (await client.enqueue("wrapped")).finished()).result, "wrapped(result)");
 });
 
-test("a run that is cancelled learns of it", async () => {
+test("cancelling a run aborts its signal on the worker", async () => {
   const id = "long";
   const worker = workerOf({ lease: "6s" });
   let reason: unknown;
@@ -251,7 +251,7 @@ test("a run that is cancelled learns of it", async () => {
   assert.is(isKronError(reason) ? reason.code : reason, "KRON_CANCELLED");
 });
 
-test("a run continues during a restart of the server, and its result arrives afterwards", async () => {
+test("a run survives a server restart and reports its result afterward", async () => {
   const id = "lasting";
   const worker = workerOf();
   let finish: () => void = () => undefined;
@@ -266,7 +266,7 @@ test("a run continues during a restart of the server, and its result arrives aft
   assert.equal([outcome, attempts], ["SUCCEEDED", 1]);
 });
 
-test("finished() waits for a job or run, also during a restart of the server", async () => {
+test("finished() waits for a job or run, even across a server restart", async () => {
   const job = await client.enqueue("greet", "ada");
   const end = job.finished();
   const signal = AbortSignal.timeout(1);
@@ -288,7 +288,7 @@ test("finished() waits for a job or run, also during a restart of the server", a
   other.close();
 });
 
-test("events arrive as they happen, and continue after a restart of the server", async () => {
+test("events() streams live and resumes after a server restart", async () => {
   const seen: string[] = [];
   const worker = workerOf().task("tell", () => undefined);
   void worker.run();
@@ -314,7 +314,7 @@ test("events arrive as they happen, and continue after a restart of the server",
   for await (const _ of client.events({ signal })) assert.unreachable();
 });
 
-test("a worker that was frozen for longer than its lease is fenced: another has done its run", async () => {
+test("a worker suspended past its lease is fenced after another worker completes its run", async () => {
   const [module, go] = [join(rig.directory, "tasks.mjs"), join(rig.directory, "go")];
   const waits = `while (!existsSync(${JSON.stringify(go)})) await new Promise((resolve) => setTimeout(resolve, 10));`;
   writeFileSync(
@@ -339,7 +339,7 @@ test("a worker that was frozen for longer than its lease is fenced: another has 
   assert.is((await client.history("slow")).length, 1);
 });
 
-test("runOnce() takes no further runs after its own", async () => {
+test("runOnce() claims exactly one run", async () => {
   const worker = new Worker(rig.address, { token: adminToken, logger: silent }).task("single", () => undefined);
   await client.enqueue([{ task: "single" }, { task: "single" }]);
   assert.equal([await worker.runOnce(), await worker.runOnce({ wait: "1s" })], [true, true]);

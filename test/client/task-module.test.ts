@@ -6,14 +6,14 @@ import { suite } from "../support/suite.ts";
 const test = suite("task module");
 const task = (): undefined => undefined;
 
-test("tasks are members of the default export, and functions that are exported by name", () => {
+test("finds tasks in the default export's properties and in named function exports", () => {
   const names = (exports: object): string[] => [...tasksOf(exports, "tasks.js").keys()];
   assert.equal(names({ default: { "send-mail": task }, resize: task, limit: 5 }), ["send-mail", "resize"]);
-  // What `import` gives for a module of the older kind.
+  // This is what `import` returns for a CommonJS module.
   assert.equal(names({ default: { a: task }, a: task, "module.exports": { a: task } }), ["a"]);
 });
 
-test("a module without tasks, or with something else among them, is refused", async () => {
+test("rejects a module that's missing, has no tasks, or has a task that isn't a function", async () => {
   const wrong = [{}, { limit: 5 }, { default: task }, { default: { a: 5 } }, { default: {} }];
   for (const exports of wrong) {
     assert.throws(

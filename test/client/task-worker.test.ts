@@ -19,7 +19,7 @@ interface Started {
 const succeeded: AttemptEnd = { kind: "succeeded", result: undefined };
 const unreachable = new KronError("KRON_UNREACHABLE", "Nothing answers");
 
-/** A worker whose runs end when the test says so, or at once with `ends`. */
+/** Creates a worker whose runs finish when the test calls `done`, or immediately if the second argument is true. */
 function rig(more: Partial<TaskWorkerParts> = {}, ends = false) {
   const clock = new VirtualClock();
   const server = new ScriptedServer();
@@ -55,7 +55,7 @@ function codeOf(error: unknown): string | undefined {
   return isKronError(error) ? error.code : undefined;
 }
 
-test("a run is claimed, executed and reported with its fencing token", async () => {
+test("claims, executes and reports a run with its fencing token", async () => {
   const { clock, server, started, worker } = rig();
   await worker.register();
   worker.work();
@@ -71,7 +71,7 @@ test("a run is claimed, executed and reported with its fencing token", async () 
   assert.ok(server.isClosed);
 });
 
-test("an error thrown by a task is reported with its name, message and code", async () => {
+test("reports a handler's error with its name, message and code", async () => {
   const { clock, server, started, worker } = rig();
   worker.work();
   server.offer("mail");
@@ -85,7 +85,7 @@ test("an error thrown by a task is reported with its name, message and code", as
   await worker.stop(0);
 });
 
-test("the number of active runs stays within the limit, and all are executed", async () => {
+test("executes every run without exceeding the concurrency limit", async () => {
   const { clock, server, started, worker } = rig();
   worker.work();
   server.offer("mail", 11);
@@ -99,7 +99,7 @@ test("the number of active runs stays within the limit, and all are executed", a
   await worker.stop(0);
 });
 
-test("tasks that end at once are claimed and reported in batches", async () => {
+test("claims and reports fast jobs in batches", async () => {
   const { clock, server, worker } = rig({ concurrency: 500 }, true);
   server.offer("mail", 10_000);
   worker.work();
@@ -109,7 +109,7 @@ test("tasks that end at once are claimed and reported in batches", async () => {
   await worker.stop(0);
 });
 
-test("a long run keeps its lease by heartbeats", async () => {
+test("heartbeats keep a long run's lease alive", async () => {
   const { clock, server, started, worker } = rig();
   worker.work();
   server.offer("mail");
@@ -123,7 +123,7 @@ test("a long run keeps its lease by heartbeats", async () => {
   assert.is(server.heartbeats, heartbeats);
 });
 
-test("an idle worker sends no heartbeats: its wish for work is its sign of life", async () => {
+test("an idle worker sends no heartbeats, because polling shows it's alive", async () => {
   const { clock, server, worker } = rig();
   worker.work();
   await clock.advance("10m");
@@ -131,7 +131,7 @@ test("an idle worker sends no heartbeats: its wish for work is its sign of life"
   await worker.stop(0);
 });
 
-test("signals are aborted when the server was not heard of for the length of the lease, and no sooner", async () => {
+test("aborts runs exactly when the server has been unreachable for a full lease", async () => {
   const { clock, server, started, worker } = rig();
   worker.work();
   server.offer("mail");
@@ -141,7 +141,7 @@ test("signals are aborted when the server was not heard of for the length of the
   assert.is(started[0]?.aborted, undefined);
   await clock.advance(20);
   assert.is(codeOf(started[0]?.aborted), "KRON_LEASE_LOST");
-  // The server decides whether it was in time after all.
+  // The result is still reported. The server decides whether it's too late.
   started[0]?.done(succeeded);
   await clock.advance("1m");
   assert.is(server.reported.length, 0);
@@ -151,7 +151,7 @@ test("signals are aborted when the server was not heard of for the length of the
   await worker.stop(0);
 });
 
-test("a worker outlives a server that is away, says so once each time, and continues when it is back", async () => {
+test("survives server outages, logs each one once, and resumes afterward", async () => {
   const { clock, server, started, lines, worker } = rig();
   server.trouble = unreachable;
   const registering = worker.register();
@@ -171,7 +171,7 @@ test("a worker outlives a server that is away, says so once each time, and conti
   await worker.stop(1_000);
 });
 
-test("register() rejects when the server will never take the worker", async () => {
+test("register() rejects on a permanent error", async () => {
   const { server, worker } = rig();
   server.trouble = new KronError("KRON_UNAUTHORIZED", "Unknown token");
   const error = await worker.register().catch((thrown: unknown) => thrown);
@@ -179,7 +179,7 @@ test("register() rejects when the server will never take the worker", async () =
   await worker.stop(0);
 });
 
-test("a lost answer with runs is requested again with the same request id", async () => {
+test("retries a lost claim response with the same request ID", async () => {
   const { clock, server, started, worker } = rig();
   server.losesClaims = true;
   worker.work();
@@ -194,12 +194,12 @@ test("a lost answer with runs is requested again with the same request id", asyn
   await worker.stop(1_000);
 });
 
-test("after a freeze, a worker releases its new runs and stops its old ones", async () => {
+test("after a suspension, aborts active runs and releases stale claims", async () => {
   const { clock, server, started, worker } = rig({ concurrency: 2 });
   worker.work();
   server.offer("mail");
   await clock.settle();
-  // Frozen: neither the answer to its wish nor its heartbeats go anywhere, and time passes.
+  // Simulate a suspension: time passes while no poll response or heartbeat gets through.
   const frozen = server.offer.bind(server);
   server.trouble = unreachable;
   await clock.advance("31s");
@@ -213,7 +213,7 @@ test("after a freeze, a worker releases its new runs and stops its old ones", as
   await worker.stop(1_000);
 });
 
-test("a cancelled run learns of it with a heartbeat, by its fencing token", async () => {
+test("a heartbeat response cancels the run with the matching fencing token", async () => {
   const { clock, server, started, worker } = rig();
   worker.work();
   const [first, second] = server.offer("mail", 2);
@@ -225,14 +225,14 @@ test("a cancelled run learns of it with a heartbeat, by its fencing token", asyn
   assert.is(started[1]?.aborted, undefined);
   for (const { done } of started) done({ kind: "failed", error: new Error("stopped") });
   await worker.stop(1_000);
-  // After a restart, the server does not know that the first run was cancelled, and would execute it again.
+  // Without `noRetry`, a restarted server wouldn't know the first run was cancelled and would retry it.
   assert.equal(
     server.reported.map((report) => report.outcome === "failed" && report.noRetry === true),
     [true, false],
   );
 });
 
-test("a run gets an abort at its timeout, and if it ignores that, its slot is free after the grace", async () => {
+test("aborts a run at its timeout, and frees its slot after the grace period if it keeps going", async () => {
   const { clock, server, started, worker } = rig({ concurrency: 1 });
   worker.work();
   server.offer("mail", 2, { timeoutMs: 1_000 });
@@ -244,14 +244,14 @@ test("a run gets an abort at its timeout, and if it ignores that, its slot is fr
   assert.is(started.length, 1);
   await clock.advance(1);
   assert.is(started.length, 2);
-  // It may still end, and report this.
+  // The abandoned run can still finish and report its result.
   started[0]?.done(succeeded);
   started[1]?.done(succeeded);
   await worker.stop(1_000);
   assert.is(server.reported.length, 2);
 });
 
-test("progress is sent within a second, the latest of each run", async () => {
+test("sends each run's latest progress within a second", async () => {
   const { clock, server, started, worker } = rig();
   worker.work();
   const [claim] = server.offer("mail");
@@ -265,7 +265,7 @@ test("progress is sent within a second, the latest of each run", async () => {
   await worker.stop(1_000);
 });
 
-test("a server that forgot the worker is introduced to it again", async () => {
+test("re-registers when the server no longer knows the worker", async () => {
   const { clock, server, started, worker } = rig();
   worker.work();
   server.offer("mail");
@@ -277,7 +277,7 @@ test("a server that forgot the worker is introduced to it again", async () => {
   await worker.stop(1_000);
 });
 
-test("stop() lets runs end, and takes no more", async () => {
+test("stop() drains active runs and claims no more", async () => {
   const { clock, server, started, worker } = rig();
   worker.work();
   server.offer("mail");
@@ -292,7 +292,7 @@ test("stop() lets runs end, and takes no more", async () => {
   assert.is(server.reported.length, 1);
 });
 
-test("stop() aborts what goes on for too long, then gives it up and says so", async () => {
+test("stop() aborts runs at the drain timeout, then abandons them and rejects", async () => {
   const { clock, server, started, worker } = rig();
   worker.work();
   server.offer("mail");
@@ -305,7 +305,7 @@ test("stop() aborts what goes on for too long, then gives it up and says so", as
   assert.is(clock.pendingWaits, 0);
 });
 
-test("stop() does not wait for ever for a server that is away", async () => {
+test("stop() doesn't wait forever for an unreachable server", async () => {
   const { clock, server, started, worker } = rig();
   worker.work();
   server.offer("mail");
@@ -318,7 +318,7 @@ test("stop() does not wait for ever for a server that is away", async () => {
   assert.is(clock.pendingWaits, 0);
 });
 
-test("a result that cannot be carried is left out, and the log says why", async () => {
+test("omits a result that can't be sent and logs why", async () => {
   const { clock, server, started, lines, worker } = rig();
   worker.work();
   server.offer("mail", 3);
@@ -335,7 +335,7 @@ test("a result that cannot be carried is left out, and the log says why", async 
   await worker.stop(0);
 });
 
-test("one invalid report does not delay the others", async () => {
+test("one invalid report doesn't block the others", async () => {
   const { clock, server, started, lines, worker } = rig();
   const { report } = server;
   server.report = (id, reports) => {

@@ -1,4 +1,4 @@
-/** The public `Worker` over HTTP, against a server that says what a test wants. */
+/** The public `Worker` over HTTP, against a scripted server. */
 
 import * as assert from "uvu/assert";
 import { isKronError, KronError, type RunContext, Worker, type WorkerOptions } from "../../src/client.ts";
@@ -31,7 +31,7 @@ const run = {
   timeout_ms: 0,
 };
 
-/** A server that gives out `runs`, one for each wish, and then lets wishes wait. */
+/** Starts a server that returns one of `runs` per poll, then leaves further polls hanging. */
 async function serve(runs: unknown[], more: (asked: Asked) => Reply | undefined = () => undefined) {
   const reported: unknown[] = [];
   const double = await HttpDouble.listen((asked) => {
@@ -56,7 +56,7 @@ function workerOf(double: HttpDouble, options: WorkerOptions = {}): Worker {
   return worker;
 }
 
-test("a task is given the context that callbacks are given, and its result goes back", async () => {
+test("passes the standard run context to a handler and reports its result", async () => {
   const { double, reported } = await serve([run]);
   const worker = workerOf(double);
   const seen: RunContext<{ to: string }>[] = [];
@@ -80,7 +80,7 @@ test("a task is given the context that callbacks are given, and its result goes 
   assert.is(double.asked[0]?.token, "Bearer secret");
 });
 
-test("run() works until shutdown(), which takes the wish for work back", async () => {
+test("run() processes jobs until shutdown() cancels the pending poll", async () => {
   const { double, reported } = await serve([run, { ...run, fencing_token: 42 }]);
   const worker = workerOf(double);
   let ended = 0;
@@ -101,14 +101,14 @@ test("run() works until shutdown(), which takes the wish for work back", async (
   assert.ok(isKronError(error, "KRON_STOPPED"));
 });
 
-test("run() rejects when the server says at the start that it will never take the worker", async () => {
+test("run() rejects if registration fails permanently", async () => {
   const { double } = await serve([], () => ({ status: 401, json: { error: "unauthorized" } }));
   const worker = workerOf(double).task("mail", () => undefined);
   const error: unknown = await worker.run().catch((thrown: unknown) => thrown);
   assert.ok(isKronError(error, "KRON_UNAUTHORIZED"));
 });
 
-test("runOnce() is false without a run in time, and when the worker is stopped", async () => {
+test("runOnce() returns false if no run arrives in time or the worker shuts down", async () => {
   const { double } = await serve([], ({ path }) =>
     path === "/v1/workers/poll" && double.asked.length === 2 ? { json: { runs: [] } } : undefined,
   );
@@ -119,7 +119,7 @@ test("runOnce() is false without a run in time, and when the worker is stopped",
   assert.is(await waiting, false);
 });
 
-test("progress and cancellation go along with heartbeats", async () => {
+test("heartbeats carry progress updates and cancellations", async () => {
   const stop = [{ run_id: run.run_id, fencing_token: 41, reason: "requested" }];
   const { double, reported } = await serve([run], ({ path }) =>
     path === "/v1/workers/heartbeat" ? { json: { ok: true, known: true, stop } } : undefined,
@@ -141,7 +141,7 @@ test("progress and cancellation go along with heartbeats", async () => {
   assert.is((reported[0] as { error: { code: string } }).error.code, "KRON_CANCELLED");
 });
 
-test("wrong options of a worker are reported when it is created", () => {
+test("rejects invalid options and task definitions immediately", () => {
   const wrong: (() => unknown)[] = [
     () => new Worker("ftp://a"),
     () => new Worker("a", { token: "two words" }),
