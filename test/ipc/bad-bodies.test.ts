@@ -1,6 +1,6 @@
 /**
- * The list of bad inputs, "msgpack", number by number, as the parameters of a request to a server and as the answer to
- * a client: each is refused before the decoder sees it, or read as what it is, and nothing else breaks.
+ * Malformed MessagePack, sent as request parameters to a server and as a response to a client. Each input must either be rejected before it
+ * reaches the decoder or be decoded correctly.
  */
 
 import { equal, is } from "uvu/assert";
@@ -8,7 +8,7 @@ import { FRAME_KIND } from "../../src/journal/format/frame.ts";
 import { suite } from "../support/suite.ts";
 import { frame, newServer, openClient, openServer, sent, verdict } from "./session-rig.ts";
 
-const test = suite("ipc bad bodies");
+const test = suite("malformed IPC bodies");
 
 const bytes = (...parts: readonly (number | string | Uint8Array)[]): Buffer =>
   Buffer.concat(
@@ -17,7 +17,9 @@ const bytes = (...parts: readonly (number | string | Uint8Array)[]): Buffer =>
 const text = (value: string): Buffer => Buffer.concat([Buffer.of(0xa0 | Buffer.byteLength(value)), Buffer.from(value)]);
 const hex = (digits: string): Buffer => Buffer.from(digits.replaceAll(" ", ""), "hex");
 
-/** How a server takes `["echo", 0, params]`, whose last field is given as bytes; what was called goes to `calls`. */
+/**
+ * Sends `["echo", 0, params]` to a server, with `params` as raw bytes, and returns the verdict. Decoded parameters are pushed to `calls`.
+ */
 function asParams(params: Uint8Array, calls: unknown[] = []): string {
   const { session, reports } = openServer({
     methods: {
@@ -31,11 +33,11 @@ function asParams(params: Uint8Array, calls: unknown[] = []): string {
     },
   });
   session.feed(frame(FRAME_KIND.request, bytes(0x93, "echo", 0, params), { seq: 1 }));
-  equal(reports, [], "nothing was unforeseen");
+  equal(reports, [], "no unexpected errors");
   return verdict(session);
 }
 
-/** How a client takes an answer of these bytes. */
+/** Sends `value` to a client as a response, and returns the verdict. */
 function asAnswer(value: Uint8Array): string {
   const { session } = openClient();
   session.requests.begin({
@@ -54,7 +56,7 @@ function asAnswer(value: Uint8Array): string {
   return verdict(session);
 }
 
-/** How a server takes it as the whole body of HELLO. */
+/** Sends `body` to a server as the entire HELLO body, and returns the verdict. */
 function asHello(body: Uint8Array): string {
   const { session } = newServer();
   session.feed(frame(FRAME_KIND.hello, body, { term: 0 }));
@@ -68,7 +70,7 @@ function refused(body: Uint8Array): void {
   is(asHello(body), body.length > 4_096 ? "KRON_IPC_PROTOCOL length" : refusal);
 }
 
-/** What is read is `value`, and the connection continues. */
+/** Asserts that `body` decodes to `value` and the connection stays open. */
 function read(body: Uint8Array, value: unknown): void {
   const calls: unknown[] = [];
   is(asParams(body, calls), "continues");
@@ -76,50 +78,54 @@ function read(body: Uint8Array, value: unknown): void {
   is(asAnswer(body), "continues");
 }
 
-test("27: array32, map32, str32, bin32 and ext32 with a length of 2^32 - 1", () => {
+test("rejects array32, map32, str32, bin32 and ext32 with a length of 2^32 - 1", () => {
   for (const head of ["dd", "df", "db", "c6", "c9"]) {
     refused(hex(`${head} ff ff ff ff`));
     refused(hex(`${head} ff ff ff ff 01 01 01 01`));
   }
 });
 
-test("28: an array32 of 16 M elements with 5 following bytes", () => {
+test("rejects an array32 that claims 16 million elements but has 5 bytes", () => {
   refused(hex("dd 01 00 00 00 01 01 01 01 01"));
 });
 
-test("29, 30: 100,000 nested arrays, 50,000 nested maps", () => {
+test("rejects deeply nested arrays and maps", () => {
   refused(Buffer.alloc(100_000, 0x91));
   refused(Buffer.concat(Array.from({ length: 50_000 }, () => hex("81 a1 61"))));
   read(Buffer.concat([Buffer.alloc(39, 0x91), Buffer.of(1)]), nested(39));
-  is(asParams(Buffer.concat([Buffer.alloc(40, 0x91), Buffer.of(1)])), "KRON_IPC_PROTOCOL body", "40 in a tuple is 41");
+  is(
+    asParams(Buffer.concat([Buffer.alloc(40, 0x91), Buffer.of(1)])),
+    "KRON_IPC_PROTOCOL body",
+    "the request tuple adds a 41st level",
+  );
 });
 
-test("31, 32: __proto__ as a key is refused; constructor and prototype are names as any other", () => {
+test("rejects __proto__ as a key but allows constructor and prototype", () => {
   refused(bytes(0x81, "__proto__", 0x81, "polluted", 1));
   is(asParams(bytes(0x81, "constructor", 0x81, "prototype", 0x80)), "continues");
   read(bytes(0x81, "prototype", 1), { prototype: 1 });
   is(({} as { polluted?: unknown }).polluted, undefined);
 });
 
-test("33: the reserved byte 0xc1", () => refused(hex("c1")));
+test("rejects the reserved byte 0xc1", () => refused(hex("c1")));
 
-test("34: a key that comes twice, in a small map and in a large one", () => {
+test("rejects duplicate keys in small and large maps", () => {
   refused(bytes(0x82, "a", 1, "a", 2));
   const large = Array.from({ length: 40 }, (_, index) => bytes(`k${index % 39}`, index));
   refused(bytes(hex("de 00 28"), ...large));
 });
 
-test("35: keys that are integers, nil, maps, binary", () => {
+test("rejects keys that aren't strings", () => {
   for (const key of ["01", "c0", "80", "90", "c4 01 61", "c3", "ca 00 00 00 00"]) refused(bytes(0x81, hex(key), 1));
 });
 
-test("36: invalid UTF-8 and a lone surrogate", () => {
+test("rejects invalid UTF-8 and lone surrogates", () => {
   for (const broken of ["a1 ff", "a2 c3 28", "a3 ed a0 80", "a2 c0 80", "a4 f5 80 80 80", "a1 e2"])
     refused(hex(broken));
   refused(bytes(0x81, hex("a1 ff"), 1));
 });
 
-test("37: 2^64 - 1, 2^53 + 1 and -2^63 are read as what they are; as a deadline they are refused", () => {
+test("decodes 64-bit integers exactly but rejects them as deadlines", () => {
   read(hex("cf ff ff ff ff ff ff ff ff"), 2n ** 64n - 1n);
   read(hex("cf 00 20 00 00 00 00 00 01"), 2n ** 53n + 1n);
   read(hex("d3 80 00 00 00 00 00 00 00"), -(2n ** 63n));
@@ -128,7 +134,7 @@ test("37: 2^64 - 1, 2^53 + 1 and -2^63 are read as what they are; as a deadline 
   }
 });
 
-test("38: NaN, infinities and -0 are numbers where any are, and refused as a deadline", () => {
+test("decodes NaN, Infinity and -0, but rejects non-finite or negative deadlines", () => {
   read(hex("cb 7f f8 00 00 00 00 00 00"), Number.NaN);
   read(hex("cb 7f f0 00 00 00 00 00 00"), Number.POSITIVE_INFINITY);
   read(hex("cb 80 00 00 00 00 00 00 00"), -0);
@@ -138,14 +144,14 @@ test("38: NaN, infinities and -0 are numbers where any are, and refused as a dea
   is(asDeadline(hex("cb 80 00 00 00 00 00 00 00")), "continues", "-0 is 0");
 });
 
-test("39: timestamps with too many nanoseconds, or of 5 bytes", () => {
+test("rejects timestamps with too many nanoseconds or an invalid length", () => {
   refused(hex("d7 ff ee 6b 28 00 00 00 00 00"));
   refused(hex("c7 0c ff 3b 9a ca 00 00 00 00 00 00 00 00 00"));
   refused(hex("c7 05 ff 00 00 00 00 00"));
   read(hex("d6 ff 00 00 00 01"), new Date(1_000));
 });
 
-test("40: msgpackr's own extensions: records, errors, regular expressions, sets, structures", () => {
+test("rejects msgpackr's extension types, such as records, errors, regular expressions and sets", () => {
   for (const type of ["72", "65", "78", "73", "70", "69", "62", "42", "74", "00", "01"]) {
     if (type !== "00") refused(hex(`d4 ${type} 00`));
     refused(hex(`c7 02 ${type} 91 00`));
@@ -153,12 +159,12 @@ test("40: msgpackr's own extensions: records, errors, regular expressions, sets,
   }
 });
 
-test("undefined is accepted only in results", () => {
+test("accepts undefined only in results", () => {
   is(asAnswer(hex("d4 00 00")), "continues");
   is(asParams(hex("d4 00 00")), "KRON_IPC_PROTOCOL body");
 });
 
-test("41, 42: bytes after the value, and no value", () => {
+test("rejects trailing bytes and empty bodies", () => {
   refused(bytes(1, 1));
   is(asHello(hex("")), "KRON_IPC_PROTOCOL body");
   is(asParams(hex("")), "KRON_IPC_PROTOCOL body");
@@ -167,7 +173,7 @@ test("41, 42: bytes after the value, and no value", () => {
   is(verdict(session), "KRON_IPC_PROTOCOL body");
 });
 
-test("every body that is cut short is refused, at every length", () => {
+test("rejects a body truncated at any length", () => {
   const whole = bytes(
     0x83,
     "a",

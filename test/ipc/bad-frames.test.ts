@@ -1,7 +1,6 @@
 /**
- * The list of bad inputs, "Frames/IPC", number by number, against the session of a server, or of a client if it can be deceived. Cases that
- * need real sockets are in sockets.test.ts. Numbers without a literal meaning here have the closest case. Numbers 16, 17 and 20, about time
- * and pressure, are in pressure.test.ts.
+ * Malformed frames, fed to a server session, or to a client session where a server could send them. Cases that need real sockets are in
+ * sockets.integration.test.ts, and those about timing and backpressure are in pressure.test.ts.
  */
 
 import { equal, is, ok } from "uvu/assert";
@@ -29,20 +28,20 @@ import {
   verdict,
 } from "./session-rig.ts";
 
-const test = suite("ipc bad frames");
+const test = suite("malformed IPC frames");
 
 const echo = { echo: { kind: "unary", call: (params: unknown) => params } } as const;
 const request = (seq: number, fields = {}): Uint8Array =>
   frame(FRAME_KIND.request, ["echo", 0, "x"], { seq, ...fields });
 
-/** Bytes changed after all checksums were made. */
+/** Returns a copy with one byte changed and the checksums left as they were. */
 function spoilt(bytes: Uint8Array, at: number, byte: number): Uint8Array {
   const copy = new Uint8Array(bytes);
   copy[at] = byte;
   return copy;
 }
 
-/** How a server that has let the client in takes `bytes`, after request 1 was answered. */
+/** Feeds `bytes` to an authenticated server session that has served request 1, and returns the verdict. */
 function judged(...bytes: readonly Uint8Array[]): string {
   const { session } = openServer({ methods: echo });
   session.feed(request(1));
@@ -54,26 +53,26 @@ function judged(...bytes: readonly Uint8Array[]): string {
   return verdict(session);
 }
 
-/** The same for a server that knows nothing of the client yet. */
+/** Feeds `bytes` to a server session before the handshake, and returns the verdict. */
 function judgedAtTheDoor(bytes: Uint8Array): string {
   const { session } = newServer({ methods: echo });
   session.feed(bytes);
   return verdict(session);
 }
 
-test("the frames that the others are made from are good", () => {
+test("accepts the baseline frames that the other tests corrupt", () => {
   is(judged(request(2)), "continues");
   is(judgedAtTheDoor(helloFrame()), "continues");
 });
 
-test("1: wrong magic", () => {
+test("rejects a wrong magic number", () => {
   is(judged(spoilt(request(2), 0, 0x4c)), "KRON_IPC_PROTOCOL magic");
-  is(judgedAtTheDoor(Buffer.from("GE")), "KRON_IPC_PROTOCOL magic", "two bytes of a stranger are enough");
-  is(judgedAtTheDoor(Buffer.from("G")), "KRON_IPC_PROTOCOL magic", "or one");
+  is(judgedAtTheDoor(Buffer.from("GE")), "KRON_IPC_PROTOCOL magic", "two wrong bytes are enough");
+  is(judgedAtTheDoor(Buffer.from("G")), "KRON_IPC_PROTOCOL magic", "so is one");
   is(judgedAtTheDoor(Uint8Array.of(0x4b)), "continues");
 });
 
-test("2: version 0, 2, 255 of the frame; and no common version of the protocol", () => {
+test("rejects unknown frame versions and incompatible protocol ranges", () => {
   for (const version of [0, 2, 255]) is(judged(request(2, { version })), "KRON_IPC_PROTOCOL version");
   const versions = (min: number, max: number): Uint8Array =>
     helloFrame(helloBody({ ...hello, protocolMin: min, protocolMax: max }));
@@ -82,7 +81,7 @@ test("2: version 0, 2, 255 of the frame; and no common version of the protocol",
   is(judgedAtTheDoor(versions(0, 9)), "continues");
 });
 
-test("3: kind 0, unknown kinds, kinds of the journal and of nodes, and kinds that only the other side may send", () => {
+test("rejects frame kinds that are unknown, belong to the journal or Raft, or go in the wrong direction", () => {
   const ofNodes = [FRAME_KIND.nodeHello, FRAME_KIND.raft, FRAME_KIND.nodeAnswer];
   for (const kind of [0, 1, 2, 15, 29, 255, ...ofNodes])
     is(judged(frame(kind, [], { seq: 2 })), "KRON_IPC_PROTOCOL kind");
@@ -100,7 +99,7 @@ test("3: kind 0, unknown kinds, kinds of the journal and of nodes, and kinds tha
   is(verdict(session), "KRON_IPC_PROTOCOL order");
 });
 
-test("4, 5: a length of 2^32 - 1, and one more than is allowed, before any of it has come", () => {
+test("rejects an oversized length from the header alone", () => {
   const headOf = (bytes: number, kind: number = FRAME_KIND.request): Uint8Array =>
     withLength(frame(kind, ["echo", 0, "x"], { seq: 2 }), bytes).subarray(0, 40);
   is(judged(headOf(0xffff_ffff)), "KRON_IPC_PROTOCOL length");
@@ -115,13 +114,13 @@ test("4, 5: a length of 2^32 - 1, and one more than is allowed, before any of it
   is(verdict(session), "KRON_IPC_PROTOCOL length");
 });
 
-test("6: a length shorter than the body", () => {
+test("rejects a length shorter than the body", () => {
   const longer = frame(FRAME_KIND.request, ["echo", 0, "0123456789abcdef"], { seq: 2 });
-  // The header is valid; only the checksum of the body shows the damage.
+  // The header is valid, so only the body checksum reveals the damage.
   is(judged(withLength(longer, 8)), "KRON_IPC_PROTOCOL body-checksum");
 });
 
-test("7, 8: a wrong checksum of header or body", () => {
+test("rejects a bad header or body checksum", () => {
   for (let at = 4; at < 40; at += 1) {
     const good = request(2);
     is(judged(spoilt(good, at, (good[at] as number) ^ 1)), "KRON_IPC_PROTOCOL header-checksum");
@@ -129,21 +128,21 @@ test("7, 8: a wrong checksum of header or body", () => {
   for (const at of [40, 44]) is(judged(spoilt(request(2), at, 0)), "KRON_IPC_PROTOCOL body-checksum");
 });
 
-test("9: padding that is not zero", () => {
+test("rejects nonzero padding", () => {
   const good = request(2);
   is(judged(spoilt(good, good.length - 1, 1)), "KRON_IPC_PROTOCOL body-checksum");
-  is(judged(paddedWith(["echo", 0, "x"], 1)), "KRON_IPC_PROTOCOL padding", "with a checksum that covers it");
+  is(judged(paddedWith(["echo", 0, "x"], 1)), "KRON_IPC_PROTOCOL padding", "even with a valid checksum");
   is(judged(paddedWith(["echo", 0, "x"], 0)), "continues");
 });
 
-test("10, 11: a request's number comes again, or one is left out", () => {
+test("rejects repeated or skipped sequence numbers", () => {
   is(judged(request(1)), "KRON_IPC_PROTOCOL seq");
   is(judged(request(3)), "KRON_IPC_PROTOCOL seq");
   is(judged(request(0)), "KRON_IPC_PROTOCOL seq");
   is(judged(request(2), request(4)), "KRON_IPC_PROTOCOL seq");
 });
 
-test("12: numbers up to 2^48 - 1 are read, and a client without free numbers reports it", () => {
+test("parses sequence numbers up to 2^48 - 1, and a client that runs out reports an overload", () => {
   is(judged(request(seqMax)), "KRON_IPC_PROTOCOL seq");
   const { session } = openClient({ seqMax: 2 });
   const failures: string[] = [];
@@ -167,7 +166,7 @@ test("12: numbers up to 2^48 - 1 are read, and a client without free numbers rep
   equal(failures, ["KRON_IPC_OVERLOADED"]);
 });
 
-test("13: another epoch than the session's, lower or higher", () => {
+test("rejects an epoch other than the session's", () => {
   for (const term of [0, epoch - 1, epoch + 1]) is(judged(request(2, { term })), "KRON_IPC_PROTOCOL epoch");
   is(judgedAtTheDoor(helloFrame(undefined, { term: 1 })), "KRON_IPC_PROTOCOL epoch");
   const { session } = openClient();
@@ -175,14 +174,14 @@ test("13: another epoch than the session's, lower or higher", () => {
   is(verdict(session), "KRON_IPC_PROTOCOL epoch");
 });
 
-test("14, 15: prev, durable or flags (compression would be one of them) that are not 0", () => {
+test("rejects nonzero prev, durable and flags fields", () => {
   for (const fields of [{ prev: 1 }, { durable: 1 }, { flags: 1 }, { flags: 2 }, { flags: 0x8000 }]) {
     is(judged(request(2, fields)), "KRON_IPC_PROTOCOL reserved");
     is(judgedAtTheDoor(helloFrame(undefined, fields)), "KRON_IPC_PROTOCOL reserved");
   }
 });
 
-test("21: a request, or anything else, before HELLO, and before the proof", () => {
+test("rejects any other frame before the handshake completes", () => {
   const { welcome, challenge, hello: first, ...others } = FRAME_KIND;
   for (const kind of Object.values(others).filter((value) => value > first && value <= others.close)) {
     const fields = { term: 0, seq: kind === others.error ? 1 : 0 };
@@ -203,7 +202,7 @@ test("21: a request, or anything else, before HELLO, and before the proof", () =
   ok(challenge > 0);
 });
 
-test("22: HELLO or the proof a second time", () => {
+test("rejects a second HELLO or proof", () => {
   is(judged(helloFrame()), "KRON_IPC_PROTOCOL epoch");
   is(judged(helloFrame(undefined, { term: epoch })), "KRON_IPC_PROTOCOL order");
   is(judged(proofFrame("client")), "KRON_IPC_PROTOCOL order");
@@ -212,21 +211,21 @@ test("22: HELLO or the proof a second time", () => {
   is(verdict(session), "KRON_IPC_PROTOCOL order");
 });
 
-test("23: HELLO for another port", () => {
+test("rejects a HELLO meant for another port", () => {
   is(judgedAtTheDoor(helloFrame(helloBody({ ...hello, port: 4711 }))), "KRON_IPC_FOREIGN");
   const { session } = newServer({ port: 4711 });
   session.feed(helloFrame(helloBody({ ...hello, port: 4711 })));
   is(verdict(session), "continues");
 });
 
-test("24: two clients with one session id: the epoch of another connection is refused", () => {
+test("rejects the epoch of another connection", () => {
   is(judged(request(2, { term: epoch + 1 })), "KRON_IPC_PROTOCOL epoch");
   const { session } = newServer({ methods: echo });
   session.feed(request(1));
   is(verdict(session), "KRON_IPC_PROTOCOL epoch");
 });
 
-test("25: an answer to a request that was never made, or was answered; and any frame for it", () => {
+test("rejects frames for a request that was never made", () => {
   for (const [kind, body, channel] of [
     [FRAME_KIND.response, [1], 0],
     [FRAME_KIND.error, ["KRON_CONFLICT", "no", null, null], 0],
@@ -240,19 +239,23 @@ test("25: an answer to a request that was never made, or was answered; and any f
     is(verdict(session), "KRON_IPC_PROTOCOL order");
   }
   for (const kind of [FRAME_KIND.cancel, FRAME_KIND.credit, FRAME_KIND.messages, FRAME_KIND.close]) {
-    is(judged(frame(kind, [], { seq: 2 })), "KRON_IPC_PROTOCOL order", "a number that was not used yet");
+    is(judged(frame(kind, [], { seq: 2 })), "KRON_IPC_PROTOCOL order", "an unused sequence number");
   }
-  is(judged(frame(FRAME_KIND.cancel, [], { seq: 1 })), "continues", "one that has just been answered is no breach");
+  is(
+    judged(frame(FRAME_KIND.cancel, [], { seq: 1 })),
+    "continues",
+    "cancelling a request that just completed is allowed",
+  );
 });
 
-test("25: a frame of another channel than its request's, while that is under way", () => {
+test("rejects a frame on a different channel than its in-flight request", () => {
   const { session } = openServer({ methods: { mute: { kind: "stream", open: () => undefined } } });
   session.feed(frame(FRAME_KIND.request, ["mute", 0, null, 4], { seq: 1, stream: 1 }));
   session.feed(frame(FRAME_KIND.cancel, [], { seq: 1, stream: 0 }));
   is(verdict(session), "KRON_IPC_PROTOCOL order");
 });
 
-test("25: late messages for a link that was abandoned while it opened are no violation", () => {
+test("ignores late messages for a link that was abandoned while opening", () => {
   const { session } = openClient();
   const heard: string[] = [];
   const exchange: LinkExchange = {
@@ -281,7 +284,7 @@ test("25: late messages for a link that was abandoned while it opened are no vio
   equal(heard, []);
 });
 
-test("25: a stream that sends more than it has credit for", () => {
+test("rejects a stream that exceeds its credit", () => {
   const { session } = openClient();
   const stream = new ClientStream(session.requests, { method: "s", params: null, window: 2 }, () => undefined);
   session.requests.begin(stream);
@@ -289,7 +292,7 @@ test("25: a stream that sends more than it has credit for", () => {
   is(verdict(session), "KRON_IPC_PROTOCOL credit");
 });
 
-test("26: one number with two bodies: numbers are never used twice, so no request is repeated", () => {
+test("never executes a second request with the same sequence number", () => {
   const called: unknown[] = [];
   const { session } = openServer({ methods: { note: { kind: "unary", call: (params) => called.push(params) } } });
   session.feed(frame(FRAME_KIND.request, ["note", 0, "a"], { seq: 1 }));
@@ -298,7 +301,7 @@ test("26: one number with two bodies: numbers are never used twice, so no reques
   is(verdict(session), "KRON_IPC_PROTOCOL seq");
 });
 
-test("fields of bodies that are missing, too many or of the wrong type", () => {
+test("rejects bodies with missing, extra or mistyped fields", () => {
   for (const body of [[], ["echo"], ["echo", 0], ["echo", 0, 1, 2], [1, 0, 1], ["echo", -1, 1], ["echo", 1.5, 1]]) {
     is(judged(frame(FRAME_KIND.request, body, { seq: 2 })), "KRON_IPC_PROTOCOL");
   }
@@ -317,7 +320,7 @@ test("fields of bodies that are missing, too many or of the wrong type", () => {
   is(judgedAtTheDoor(helloFrame([...good, "of a later version"])), "continues");
 });
 
-test("a client that does not know the token is refused, and so is a server", () => {
+test("both sides reject a peer that doesn't know the token", () => {
   const { session } = newServer({ methods: echo });
   session.feed(helloFrame());
   session.feed(proofFrame("client", new Uint8Array(32)));
@@ -325,7 +328,7 @@ test("a client that does not know the token is refused, and so is a server", () 
   const reflected = newServer();
   reflected.session.feed(helloFrame());
   reflected.session.feed(proofFrame("server"));
-  is(verdict(reflected.session), "KRON_UNAUTHORIZED", "the server's own proof, sent back");
+  is(verdict(reflected.session), "KRON_UNAUTHORIZED", "the server's own proof, reflected");
 
   const client = newClient();
   const before = sent(client.session);
@@ -341,24 +344,24 @@ test("a client that does not know the token is refused, and so is a server", () 
   const challenge = greeting();
   changed.session.feed(frame(FRAME_KIND.challenge, [1, "uuid-1", "supervised", 815, serverHello.nonce]));
   changed.session.feed(challenge.subarray(challenge.length - 80));
-  is(verdict(changed.session), "KRON_UNAUTHORIZED", "the proof covers all that the server says");
+  is(verdict(changed.session), "KRON_UNAUTHORIZED", "the proof covers the entire challenge");
   is(token.length, 32);
 });
 
 test.run();
 
-/** The frame with another length in its header, whose checksum is right all the same. */
+/** Returns the frame with a different length and a valid header checksum. */
 function withLength(bytes: Uint8Array, length: number): Uint8Array {
   return resealed(bytes, (view) => view.setUint32(4, length, true));
 }
 
-/** A request with `byte` at the end of its padding, under good checksums. */
+/** Returns a request whose last padding byte is `byte`, with valid checksums. */
 function paddedWith(body: unknown, byte: number): Uint8Array {
   const packed = packCopy(body);
   const whole = new Uint8Array(Math.ceil(packed.length / 8) * 8);
   whole.set(packed);
-  ok(whole.length > packed.length, "there is padding");
+  ok(whole.length > packed.length, "the body needs padding");
   whole[whole.length - 1] = byte;
-  // Sealed as a body that fills its padding, then made shorter: the checksum is the same.
+  // Checksum the body together with its padding, then shorten the length. The body checksum stays valid.
   return withLength(frame(FRAME_KIND.request, whole, { seq: 2 }), packed.length);
 }

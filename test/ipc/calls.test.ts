@@ -6,7 +6,7 @@ import { KronError } from "../../src/primitives/errors.ts";
 import { suite } from "../support/suite.ts";
 import { rejection, serve } from "./ipc-rig.ts";
 
-const test = suite("ipc calls");
+const test = suite("IPC calls");
 
 const count: IpcMethod = {
   kind: "stream",
@@ -39,7 +39,7 @@ test("results and stream items preserve undefined, while parameters turn it into
   await rig.stop();
 });
 
-test("a call gets the answer of its method, now or later, or its error with all that belongs to it", async () => {
+test("a call returns its method's sync or async result, or its error with all fields", async () => {
   const rig = await serve({
     now: { kind: "unary", call: (params) => ({ got: params }) },
     later: { kind: "unary", call: async (params, { peer }) => [params, peer.pid] },
@@ -68,7 +68,7 @@ test("a call gets the answer of its method, now or later, or its error with all 
   await rig.stop();
 });
 
-test("a stream gives its items in order, as fast as they are taken", async () => {
+test("a stream delivers items in order, at the consumer's pace", async () => {
   const rig = await serve({ count });
   const client = await rig.connect();
   const items: unknown[] = [];
@@ -124,7 +124,7 @@ test("a link carries messages both ways until one side closes it", async () => {
   await rig.stop();
 });
 
-test("two links and a stream that speak in the same turn do not mix", async () => {
+test("keeps concurrent links and streams separate", async () => {
   const rig = await serve({
     count,
     talk: {

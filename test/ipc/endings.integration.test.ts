@@ -1,4 +1,4 @@
-/** How things end: deadlines, cancellation, lost connections, closed links, and a server that goes. */
+/** The ways a call, stream or link can end: deadlines, cancellation, lost connections, closed links and server shutdown. */
 
 import { spawn } from "node:child_process";
 import { once } from "node:events";
@@ -10,7 +10,7 @@ import { isKronError, KronError } from "../../src/primitives/errors.ts";
 import { suite } from "../support/suite.ts";
 import { makeDirectory, rejection, serve } from "./ipc-rig.ts";
 
-const test = suite("ipc endings");
+const test = suite("IPC cancellation and disconnects");
 
 const codeOf = async (promise: Promise<unknown>): Promise<string> => {
   const error = await rejection(promise);
@@ -18,7 +18,7 @@ const codeOf = async (promise: Promise<unknown>): Promise<string> => {
 };
 const never = new Promise<never>(() => undefined);
 
-/** A method that never answers, and the reasons for which its signal was aborted. */
+/** Creates a method that never responds. `aborted` resolves to the error code of its next abort. */
 function stubborn(): { method: IpcMethod; aborted: () => Promise<string>; started: () => Promise<void> } {
   const reasons: string[] = [];
   let calls = 0;
@@ -49,7 +49,7 @@ function stubborn(): { method: IpcMethod; aborted: () => Promise<string>; starte
   };
 }
 
-test("a deadline ends a call on both sides, and the connection continues", async () => {
+test("a deadline fails a call on both sides and leaves the connection open", async () => {
   const slow = stubborn();
   const rig = await serve({ slow: slow.method, echo: { kind: "unary", call: (params) => params } });
   const client = await rig.connect();
@@ -60,7 +60,7 @@ test("a deadline ends a call on both sides, and the connection continues", async
   await rig.stop();
 });
 
-test("a signal takes a call back, before it is sent, while it runs, and not after its answer", async () => {
+test("a signal cancels a call before or during execution, and has no effect afterward", async () => {
   const slow = stubborn();
   const rig = await serve({ slow: slow.method, echo: { kind: "unary", call: (params) => params } });
   const client = await rig.connect();
@@ -82,7 +82,7 @@ test("a signal takes a call back, before it is sent, while it runs, and not afte
   await rig.stop();
 });
 
-test("a client that disconnects aborts its requests, and a server that ends rejects them", async () => {
+test("a client disconnect aborts its requests, and a server shutdown rejects them", async () => {
   const slow = stubborn();
   const rig = await serve({ slow: slow.method });
   const leaving = await rig.connect();
@@ -101,18 +101,18 @@ test("a client that disconnects aborts its requests, and a server that ends reje
   await rig.server.close();
   const error = (await waiting) as KronError;
   is(error.code, "KRON_DISCONNECTED");
-  is((error.cause as KronError).code, "KRON_STOPPED", "and why");
+  is((error.cause as KronError).code, "KRON_STOPPED", "the cause gives the reason");
   is(((await closed) as KronError).code, "KRON_STOPPED");
   is(
     ((await new Promise<unknown>((resolve) => staying.onClose(resolve))) as KronError).code,
     "KRON_STOPPED",
-    "told late",
+    "a listener added after the close is still called",
   );
   is(rig.server.connectionCount, 0);
   await rig.stop();
 });
 
-test("a server closes an unwanted client, with or without a reason", async () => {
+test("a server can disconnect a client, with or without a reason", async () => {
   const rig = await serve({
     leave: {
       kind: "unary",
@@ -128,7 +128,7 @@ test("a server closes an unwanted client, with or without a reason", async () =>
   await rig.stop();
 });
 
-test("close() disconnects a client that reads nothing, within its limit", async () => {
+test("close() drops a client that isn't reading after the close timeout", async () => {
   const rig = await serve(
     { big: { kind: "unary", call: () => "x".repeat(2_000_000) } },
     { limits: { closeMs: 30, queuedBytesMax: 64_000_000 } },
@@ -153,7 +153,7 @@ test("close() disconnects a client that reads nothing, within its limit", async 
   await rig.stop();
 });
 
-test("a reader that stops early cancels the stream, and an error of the method ends it", async () => {
+test("breaking out of a stream cancels it, and a method's error terminates it", async () => {
   let stream: IpcStream | undefined;
   const rig = await serve({
     ticks: {
@@ -213,7 +213,7 @@ async function drain(items: AsyncIterable<unknown>): Promise<void> {
   for await (const _ of items);
 }
 
-test("a link ends for both when either closes it, its listener throws, it cannot open, or the connection goes", async () => {
+test("a link closes on both sides after a close, a listener error, a failed open or a disconnect", async () => {
   const links: Link[] = [];
   const ends: (KronError | undefined)[] = [];
   let notify: () => void = () => undefined;
@@ -258,7 +258,11 @@ test("a link ends for both when either closes it, its listener throws, it cannot
   const gone = new Promise<unknown>((resolve) => theirs.link.onClose(resolve));
   links.at(-1)?.close();
   is(await gone, undefined);
-  is(await new Promise<unknown>((resolve) => theirs.link.onClose(resolve)), undefined, "told late");
+  is(
+    await new Promise<unknown>((resolve) => theirs.link.onClose(resolve)),
+    undefined,
+    "a listener added after the close is still called",
+  );
 
   const broken = await client.link("open", "broken");
   const failed = new Promise<unknown>((resolve) => broken.link.onClose(resolve));
@@ -273,24 +277,24 @@ test("a link ends for both when either closes it, its listener throws, it cannot
   const lost = new Promise<unknown>((resolve) => last.link.onClose(resolve));
   wait = ended();
   await client.close();
-  is(await lost, undefined, "this side closed in order");
+  is(await lost, undefined, "this side closed cleanly");
   await wait;
   is(ends.at(-1)?.code, "KRON_DISCONNECTED");
   await rig.stop();
 });
 
-test("messages without a listener are kept up to a limit", async () => {
+test("buffers messages up to a limit until a listener is added", async () => {
   const rig = await serve({ open: { kind: "link", open: () => null } }, { limits: { keptBytesMax: 10_000 } });
   const client = await rig.connect();
   const { link } = await client.link("open");
   const closed = new Promise<unknown>((resolve) => link.onClose(resolve));
   for (let message = 0; message < 20; message += 1) link.send(["x".repeat(1_000)]);
   is(((await closed) as KronError).code, "KRON_IPC_OVERLOADED");
-  is(await codeOf(client.call("nothing")), "KRON_IPC_METHOD_UNKNOWN", "the connection continues");
+  is(await codeOf(client.call("nothing")), "KRON_IPC_METHOD_UNKNOWN", "the connection stays open");
   await rig.stop();
 });
 
-test("what cannot be carried is refused where it is sent, and answers of 10 MB arrive whole", async () => {
+test("the sender rejects oversized or unserializable values, and 10 MB responses arrive intact", async () => {
   const rig = await serve({
     big: { kind: "unary", call: (params) => "x".repeat(params as number) },
     odd: { kind: "unary", call: () => new Map([[1, 2]]) },
@@ -305,7 +309,7 @@ test("what cannot be carried is refused where it is sent, and answers of 10 MB a
   await rig.stop();
 });
 
-test("more calls than the server takes at a time wait for each other; each has its answer", async () => {
+test("queues calls beyond the server's in-flight limit", async () => {
   const asked: unknown[] = [];
   let most = 0;
   let now = 0;
@@ -346,11 +350,11 @@ test("more calls than the server takes at a time wait for each other; each has i
   leave.abort();
   for (const error of await Promise.all(blocked)) is((error as KronError).code, "KRON_CANCELLED");
   is(await client.call("slow", "last"), "last");
-  ok(!asked.includes("waits"), "what was given up in time is never asked");
+  ok(!asked.includes("waits"), "a call that's abandoned while queued is never sent");
   await rig.stop();
 });
 
-test("many large calls at once wait for the socket instead of filling the memory", async () => {
+test("applies backpressure to many large concurrent calls", async () => {
   const rig = await serve({ size: { kind: "unary", call: (params) => (params as string).length } });
   const client = await rig.connect();
   const text = "x".repeat(1_000_000);
@@ -360,7 +364,7 @@ test("many large calls at once wait for the socket instead of filling the memory
   await rig.stop();
 });
 
-test("with keepAlive: false neither server nor client keeps a process running", async () => {
+test("with keepAlive: false, neither server nor client keeps the process alive", async () => {
   const rig = await serve({});
   const own = makeDirectory();
   const module = (path: string): string => JSON.stringify(new URL(path, import.meta.url).href);

@@ -1,4 +1,4 @@
-/** A server and clients over a real socket in a directory of their own, and what tests of them need. */
+/** Helpers for testing an IPC server and its clients over a real socket in a temporary directory. */
 
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -8,15 +8,15 @@ import { type IpcMethod, IpcServer, type IpcServerOptions } from "../../src/ipc/
 import type { Logger } from "../../src/ports.ts";
 import { systemClock, systemRandom } from "../../src/system/system.ts";
 
-/** The clock of all that has to do with real sockets. */
+/** Tests that use real sockets need the real clock. */
 export const clock = systemClock();
 
-/** A logger that keeps all lines. */
+/** A logger that records every line. */
 export interface KeptLog extends Logger {
   readonly lines: { readonly level: string; readonly message: string; readonly fields: object }[];
 }
 
-/** Makes a logger that keeps its lines. */
+/** Creates a logger that records every line. */
 export function keptLog(): KeptLog {
   const lines: KeptLog["lines"] = [];
   const log = (level: string) => (fields: object, message: string) => {
@@ -25,7 +25,7 @@ export function keptLog(): KeptLog {
   return { lines, debug: log("debug"), info: log("info"), warn: log("warn"), error: log("error") };
 }
 
-/** A directory with a server, and how to get rid of both. */
+/** A running server. `stop` closes it and its clients, and removes its directory. */
 export interface Rig {
   readonly directory: string;
   readonly server: IpcServer;
@@ -34,12 +34,12 @@ export interface Rig {
   stop(): Promise<void>;
 }
 
-/** An empty private directory. */
+/** Creates an empty private directory. */
 export function makeDirectory(): string {
   return mkdtempSync(join(tmpdir(), "kron-ipc-"));
 }
 
-/** Serves `methods` in a new directory, or in `directory`. */
+/** Serves `methods` from `directory`, which defaults to a new one. */
 export async function serve(
   methods: Readonly<Record<string, IpcMethod>>,
   options: Partial<IpcServerOptions> = {},
@@ -72,7 +72,7 @@ export async function serve(
   };
 }
 
-/** What `promise` is rejected with; throws when it is not. */
+/** Returns the rejection reason of `promise`, or throws if it resolves. */
 export async function rejection(promise: Promise<unknown>): Promise<unknown> {
   try {
     await promise;

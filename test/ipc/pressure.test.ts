@@ -1,7 +1,4 @@
-/**
- * Slow clients and greedy ones, against the session of a server: numbers 16, 17 and 20 of the list of bad inputs,
- * "Frames/IPC"; and the limits of streams, links and what waits to be sent.
- */
+/** Slow and greedy clients against a server session, and the limits on streams, links and the send queue. */
 
 import { setFlagsFromString } from "node:v8";
 import { runInNewContext } from "node:vm";
@@ -11,12 +8,12 @@ import { FRAME_KIND } from "../../src/journal/format/frame.ts";
 import { suite } from "../support/suite.ts";
 import { frame, helloFrame, newServer, openClient, openServer, sent, verdict } from "./session-rig.ts";
 
-const test = suite("ipc pressure");
+const test = suite("IPC backpressure");
 
 const echo = { echo: { kind: "unary", call: (params: unknown) => params } } as const;
 const request = (seq: number): Uint8Array => frame(FRAME_KIND.request, ["echo", 0, "x"], { seq });
 
-test("16: one byte a second", () => {
+test("disconnects a client that sends one byte per second", () => {
   const { session, time } = openServer({ methods: echo });
   const bytes = request(1);
   let fed = 0;
@@ -29,7 +26,7 @@ test("16: one byte a second", () => {
   is(fed, 10, "a frame gets 10 s");
 });
 
-test("16: each frame has its own time, and slow complete frames are allowed", () => {
+test("the timeout applies per frame, so a series of slow frames is allowed", () => {
   const { session, time } = openServer({ methods: echo });
   for (let seq = 1; seq <= 20; seq += 1) {
     const bytes = request(seq);
@@ -41,10 +38,10 @@ test("16: each frame has its own time, and slow complete frames are allowed", ()
   time.nowMs += 3_600_000;
   session.tick();
   is(verdict(session), "continues");
-  is(session.wakeAtMs, Number.POSITIVE_INFINITY, "nothing is waited for");
+  is(session.wakeAtMs, Number.POSITIVE_INFINITY, "no timeout is pending");
 });
 
-test("17: a header, then silence; nothing; HELLO, then silence", () => {
+test("times out a client that stalls after a header, before HELLO or after HELLO", () => {
   const half = openServer({ methods: echo });
   half.session.feed(request(1).subarray(0, 40));
   is(half.session.wakeAtMs, half.time.nowMs + 10_000);
@@ -72,7 +69,7 @@ test("17: a header, then silence; nothing; HELLO, then silence", () => {
   is(verdict(shy.session), "KRON_IPC_PROTOCOL slow");
 });
 
-test("20: with 1 MiB to be sent no more requests are read, and none is lost", () => {
+test("stops reading requests while 1 MiB is queued to send, without losing any", () => {
   const big = "x".repeat(100_000);
   const { session } = openServer({ methods: { big: { kind: "unary", call: () => big } } });
   const bytes = Buffer.concat(
@@ -80,9 +77,9 @@ test("20: with 1 MiB to be sent no more requests are read, and none is lost", ()
   );
   session.feed(bytes);
   ok(!session.wantsInput);
-  ok(session.queuedBytes < 1_200_000, `${session.queuedBytes} bytes wait`);
+  ok(session.queuedBytes < 1_200_000, `${session.queuedBytes} bytes are queued`);
   ok(session.unreadBytes > 0);
-  is(session.wakeAtMs, Number.POSITIVE_INFINITY, "the client is not blamed for what we do not read");
+  is(session.wakeAtMs, Number.POSITIVE_INFINITY, "the frame timeout is suspended while the server isn't reading");
   const answered: number[] = [];
   for (let round = 0; round < 100 && answered.length < 100; round += 1) {
     answered.push(...sent(session).map(({ seq }) => seq));
@@ -94,7 +91,7 @@ test("20: with 1 MiB to be sent no more requests are read, and none is lost", ()
   );
 });
 
-test("20: a client with the maximum number of requests is refused more, each by its number", () => {
+test("rejects each request beyond the in-flight limit", () => {
   const never = new Promise(() => undefined);
   const { session } = openServer({
     methods: { wait: { kind: "unary", call: () => never } },
@@ -113,24 +110,24 @@ test("20: a client with the maximum number of requests is refused more, each by 
       [1, "KRON_CANCELLED"],
       [5, "KRON_IPC_OVERLOADED"],
     ],
-    "what was taken back and is still worked on counts",
+    "a cancelled request counts until its method returns",
   );
   is(session.inFlight, 2);
 });
 
-test("what waits to be sent has an end: the connection is closed, and the client learns why", () => {
+test("closes the connection with an error when the send queue overflows", () => {
   const { session } = openServer({
     methods: { big: { kind: "unary", call: async () => "x".repeat(1_000_000) } },
     limits: { queuedBytesMax: 3_000_000 },
   });
   for (let seq = 1; seq <= 5; seq += 1) session.feed(frame(FRAME_KIND.request, ["big", 0, null], { seq }));
   return Promise.resolve().then(() => {
-    ok(session.queuedBytes < 1_000, "what waited is gone");
+    ok(session.queuedBytes < 1_000, "the queue was discarded");
     is(verdict(session), "KRON_IPC_OVERLOADED");
   });
 });
 
-test("a client with a constant excess of requests keeps no memory of answered ones", async () => {
+test("a client with a permanent backlog doesn't retain completed requests", async () => {
   const { session } = openClient();
   const asked: WeakRef<object>[] = [];
   const ask = (): void => {
@@ -146,15 +143,15 @@ test("a client with a constant excess of requests keeps no memory of answered on
     session.feed(frame(FRAME_KIND.response, [null], { seq }));
     sent(session);
   }
-  // What a weak reference was made to lives for the rest of the turn.
+  // A WeakRef keeps its target alive until the current job ends.
   await new Promise(setImmediate);
   setFlagsFromString("--expose-gc");
   runInNewContext("gc")();
   const kept = asked.filter((params) => params.deref() !== undefined).length;
-  ok(kept < 100, `${kept} are kept`);
+  ok(kept < 100, `${kept} are retained`);
 });
 
-test("a stream can be given only so much credit", () => {
+test("limits a stream's credit", () => {
   const { session } = openServer({
     methods: { mute: { kind: "stream", open: () => undefined } },
     limits: { windowMax: 10 },

@@ -1,4 +1,6 @@
-/** The exchange that docs/internals/ipc-protocol.md shows in hexadecimal, decoded, and made again byte for byte by both sessions. */
+/**
+ * Checks the hex dump in docs/internals/ipc-protocol.md: it must decode as documented, and both sessions must reproduce it byte for byte.
+ */
 
 import { readFileSync } from "node:fs";
 import { equal, is } from "uvu/assert";
@@ -8,9 +10,9 @@ import { suite } from "../support/suite.ts";
 import { repositoryPath } from "../tooling/source-files.ts";
 import { epoch, framesIn, newClient, newServer } from "./session-rig.ts";
 
-const test = suite("ipc protocol example");
+const test = suite("IPC protocol example");
 
-/** The bytes of each block of the document that begins with an arrow, in order. */
+/** Returns the bytes of each `client →` or `server →` block in the document, in order. */
 function documented(): { readonly from: string; readonly bytes: Buffer }[] {
   const text = readFileSync(repositoryPath("docs/internals/ipc-protocol.md"), "utf8");
   return text
@@ -48,7 +50,7 @@ test("the example decodes to the documented values", () => {
   equal(frames[8]?.body, ["KRON_TIMER_NOT_FOUND", "No timer", null, null]);
 });
 
-test("both sides send the bytes of the example when they get those of the other", async () => {
+test("a real exchange reproduces the example byte for byte", async () => {
   const server = newServer({
     methods: { status: { kind: "unary", call: () => ({ state: "active" }) }, cancel: { kind: "unary", call: missing } },
   });

@@ -1,4 +1,4 @@
-/** The port on which the processes of a store reach each other. */
+/** The TLS port that processes sharing a store use to reach each other. */
 
 import type { AddressInfo } from "node:net";
 import { is } from "uvu/assert";
@@ -8,7 +8,7 @@ import { until } from "../support/deadline.ts";
 import { openIdleSockets } from "../support/idle-sockets.ts";
 import { suite } from "../support/suite.ts";
 
-const test = suite("ipc/secure-socket");
+const test = suite("IPC over TLS");
 
 test("connections that never finish the TLS handshake are limited, and don't displace one that has", async () => {
   const key = new Uint8Array(32);

@@ -1,4 +1,4 @@
-/** Sessions without sockets: frames made by hand go in, frames come out, and time is a number. */
+/** Helpers for testing sessions without sockets, using handcrafted frames and a manual clock. */
 
 import { crc32 } from "node:zlib";
 import { ClientSession, type ClientSessionOptions } from "../../src/ipc/client-session.ts";
@@ -26,15 +26,15 @@ import {
 import { isKronError } from "../../src/primitives/errors.ts";
 import { proofOf } from "../../src/system/net/proof.ts";
 
-/** The token that both sides know, unless a test says otherwise. */
+/** The default shared token. */
 export const token = new Uint8Array(32).fill(7);
-/** The epoch of the server's session. */
+/** The server session's epoch. */
 export const epoch = 42;
-/** The nonces of the two sides. */
+/** Fixed nonces keep the handshake deterministic. */
 export const clientNonce = new Uint8Array(32).fill(0xc1);
 export const serverNonce = new Uint8Array(32).fill(0x5e);
 
-/** What a client says when nothing else is asked for. */
+/** The default client HELLO. */
 export const hello: ClientHello = {
   protocolMin: 1,
   protocolMax: 1,
@@ -43,7 +43,7 @@ export const hello: ClientHello = {
   nonce: clientNonce,
 };
 
-/** What a server says. */
+/** The default server challenge. */
 export const serverHello: ServerHello = {
   protocol: 1,
   uuid: "uuid-1",
@@ -52,7 +52,7 @@ export const serverHello: ServerHello = {
   nonce: serverNonce,
 };
 
-/** A frame with these header fields around a body: any value, or bytes as they are. */
+/** Builds a frame. A `Uint8Array` body is used as is, and any other value is packed. */
 export function frame(kind: number, body: unknown, fields: Partial<FrameHeader> = {}): Uint8Array {
   const packed = body instanceof Uint8Array ? body : packCopy(body);
   const bytes = new Uint8Array(frameBytes(packed.length));
@@ -60,18 +60,18 @@ export function frame(kind: number, body: unknown, fields: Partial<FrameHeader> 
   return bytes;
 }
 
-/** HELLO as the rigs send it; `hello` may be another. */
+/** Builds a HELLO frame. */
 export function helloFrame(body: unknown = helloBody(hello), fields: Partial<FrameHeader> = {}): Uint8Array {
   return frame(FRAME_KIND.hello, body, { term: 0, ...fields });
 }
 
-/** The proof of a client, or of a server, that knows `key`. */
+/** Builds the proof frame that `role` would send if its token were `key`. */
 export function proofFrame(role: "client" | "server", key = token): Uint8Array {
   const challenge = packCopy(challengeBody(serverHello));
   return frame(FRAME_KIND.proof, [proofOf(key, role, packCopy(helloBody(hello)), challenge)]);
 }
 
-/** A frame that came out. */
+/** A decoded outgoing frame. */
 export interface Sent {
   readonly kind: number;
   readonly seq: number;
@@ -80,7 +80,7 @@ export interface Sent {
   readonly body: readonly unknown[];
 }
 
-/** The frames in `bytes`, all of which must be good. */
+/** Decodes the frames in `bytes`. Throws on an invalid header. */
 export function framesIn(bytes: Uint8Array): Sent[] {
   const frames: Sent[] = [];
   for (let at = 0; at < bytes.length; ) {
@@ -95,7 +95,7 @@ export function framesIn(bytes: Uint8Array): Sent[] {
   return frames;
 }
 
-/** What a session wants to send now, decoded. */
+/** Drains and decodes a session's output. */
 export function sent(session: Session): Sent[] {
   const bytes = session.takeOutput();
   const frames = bytes === undefined ? [] : framesIn(bytes);
@@ -103,7 +103,10 @@ export function sent(session: Session): Sent[] {
   return frames;
 }
 
-/** What ended a session: its code and fault; fails when it continues, or ended without telling the other side why. */
+/**
+ * Returns "continues" for an open session, and otherwise the error code and fault that closed it. If the session didn't send the error to
+ * its peer, a suffix makes the comparison fail.
+ */
 export function verdict(session: Session): string {
   if (!session.isEnded) return "continues";
   const { endError } = session;
@@ -114,21 +117,21 @@ export function verdict(session: Session): string {
   return `${endError.code}${typeof fault === "string" ? ` ${fault}` : ""}${isTold ? "" : ", and nobody was told"}`;
 }
 
-/** Time by hand. */
+/** A clock that the test advances by assignment. */
 export interface HandClock {
   nowMs: number;
 }
 
-/** What a server's session is made of. */
+/** Options for a server session under test. */
 export interface ServerRigOptions {
   readonly methods?: Readonly<Record<string, IpcMethod>>;
   readonly limits?: Partial<IpcLimits>;
   readonly port?: number;
-  /** For data that belongs to only one session. */
+  /** Collects the unexpected errors that the session reports. */
   readonly reports?: unknown[];
 }
 
-/** A session of a server, before anything has come. */
+/** Creates a server session that hasn't received anything yet. */
 export function newServer(options: ServerRigOptions = {}): {
   session: ServerSession;
   time: HandClock;
@@ -151,19 +154,19 @@ export function newServer(options: ServerRigOptions = {}): {
   return { session, time, reports };
 }
 
-/** The same, with the client let in. */
+/** Creates a server session that has completed the handshake. */
 export function openServer(options: ServerRigOptions = {}): ReturnType<typeof newServer> {
   const rig = newServer(options);
   rig.session.feed(helloFrame());
   rig.session.feed(proofFrame("client"));
   const kinds = sent(rig.session).map(({ kind }) => kind);
   if (kinds.join() !== [FRAME_KIND.challenge, FRAME_KIND.proof, FRAME_KIND.welcome].join()) {
-    throw new Error(`Expected to be let in, got ${kinds}`);
+    throw new Error(`Handshake failed with frames: ${kinds}`);
   }
   return rig;
 }
 
-/** A client's session, before the server has said anything. */
+/** Creates a client session that hasn't received anything yet. */
 export function newClient(options: Partial<ClientSessionOptions> = {}): {
   session: ClientSession;
   time: HandClock;
@@ -186,14 +189,14 @@ export function newClient(options: Partial<ClientSessionOptions> = {}): {
   return { session, time, opened };
 }
 
-/** What a server that knows `key` answers to HELLO. */
+/** Builds the challenge and proof that a server with token `key` sends in response to HELLO. */
 export function greeting(key = token, body: readonly unknown[] = challengeBody(serverHello)): Uint8Array {
   const challenge = packCopy(body);
   const proof = proofOf(key, "server", packCopy(helloBody(hello)), challenge);
   return Buffer.concat([frame(FRAME_KIND.challenge, challenge), frame(FRAME_KIND.proof, [proof])]);
 }
 
-/** A client's session that has been let in. */
+/** Creates a client session that has completed the handshake. */
 export function openClient(options: Partial<ClientSessionOptions> = {}): ReturnType<typeof newClient> {
   const rig = newClient(options);
   rig.session.feed(greeting());
@@ -203,7 +206,7 @@ export function openClient(options: Partial<ClientSessionOptions> = {}): ReturnT
   return rig;
 }
 
-/** The frame with its header changed, and the header's checksum made right again. */
+/** Applies `change` to a copy of the frame's header and recomputes the header checksum. */
 export function resealed(bytes: Uint8Array, change: (header: DataView) => void): Uint8Array {
   const copy = new Uint8Array(bytes);
   const view = new DataView(copy.buffer);

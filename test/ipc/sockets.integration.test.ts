@@ -1,6 +1,6 @@
 /**
- * Real sockets and files: other files in place of the socket, permissions of the token, who answers; and numbers 18, 19 and 20 of the list
- * of bad inputs, "Frames/IPC", over a real connection.
+ * Tests that need real sockets and files: stale or foreign files at the socket path, token permissions, impostor servers and abusive
+ * clients.
  */
 
 import { spawn } from "node:child_process";
@@ -31,7 +31,7 @@ import { suite } from "../support/suite.ts";
 import { clock, makeDirectory, type Rig, rejection, serve } from "./ipc-rig.ts";
 import { frame, framesIn, hello } from "./session-rig.ts";
 
-const test = suite("ipc sockets");
+const test = suite("IPC sockets");
 
 const echo = { echo: { kind: "unary", call: (params: unknown) => params } } as const;
 const socketIn = (directory: string): string => join(directory, "kron.sock");
@@ -42,7 +42,7 @@ async function codeOf(promise: Promise<unknown>): Promise<string> {
   return isKronError(error) ? error.code : String(error);
 }
 
-test("the socket and the token are for their owner only, and the socket goes when the server does", async () => {
+test("creates the socket and token for their owner only, and removes the socket on close", async () => {
   const rig = await serve(echo);
   equal(rig.server.endpoint, { kind: "unix", path: socketIn(rig.directory) });
   is(lstatSync(socketIn(rig.directory)).mode & 0o777, 0o600);
@@ -52,10 +52,10 @@ test("the socket and the token are for their owner only, and the socket goes whe
   ok(!existsSync(socketIn(rig.directory)));
   is(await codeOf(dial(rig.directory)), "KRON_UNREACHABLE");
   rmSync(rig.directory, { recursive: true });
-  is(await codeOf(dial(rig.directory)), "KRON_UNREACHABLE", "no directory at all");
+  is(await codeOf(dial(rig.directory)), "KRON_UNREACHABLE", "the directory doesn't exist");
 });
 
-test("a socket that a killed process left is taken over; a live one is not", async () => {
+test("replaces a killed process's stale socket but not a live one", async () => {
   const directory = makeDirectory();
   const script = `require("net").createServer(() => {}).listen(process.argv[1], () => console.log("up"))`;
   const child = spawn(process.execPath, ["-e", script, socketIn(directory)], { stdio: ["ignore", "pipe", "inherit"] });
@@ -63,14 +63,14 @@ test("a socket that a killed process left is taken over; a live one is not", asy
   is(await codeOf(serve(echo, {}, directory)), "KRON_IPC_ENDPOINT");
   child.kill("SIGKILL");
   await once(child, "exit");
-  ok(existsSync(socketIn(directory)), "it was left behind");
+  ok(existsSync(socketIn(directory)), "the socket was left behind");
   is(await codeOf(dial(directory)), "KRON_UNREACHABLE");
   const rig = await serve(echo, {}, directory);
   is(await (await rig.connect()).call("echo", 1), 1);
   await rig.stop();
 });
 
-test("a socket that a killed process left is taken over, also if this process stands still meanwhile", async () => {
+test("replaces a stale socket even if the event loop stalls during the probe", async () => {
   const directory = makeDirectory();
   const script = `require("net").createServer().listen(process.argv[1], () => process.kill(process.pid, "SIGKILL"))`;
   await once(spawn(process.execPath, ["-e", script, socketIn(directory)]), "exit");
@@ -81,7 +81,7 @@ test("a socket that a killed process left is taken over, also if this process st
     wakeAfter: (delayMs, wake) => {
       if (aheadMs > 0) return clock.wakeAfter(delayMs, wake);
       aheadMs = 60_000;
-      // Before anything that came on a socket is read.
+      // Fire the timeout before any socket I/O is processed.
       queueMicrotask(wake);
       return () => undefined;
     },
@@ -91,7 +91,7 @@ test("a socket that a killed process left is taken over, also if this process st
   await rig.stop();
 });
 
-test("a file, a directory or a symbolic link where the socket belongs is refused by both sides, and stays", async () => {
+test("both sides reject a file, directory or symlink at the socket path, and leave it in place", async () => {
   const elsewhere = await serve(echo);
   for (const put of [
     (path: string) => writeFileSync(path, "mine"),
@@ -111,7 +111,7 @@ test("a file, a directory or a symbolic link where the socket belongs is refused
   await elsewhere.stop();
 });
 
-test("a path that is too long for a unix socket leads to a port of the loopback interface", async () => {
+test("falls back to a loopback port when the path is too long for a Unix socket", async () => {
   const parent = makeDirectory();
   const directory = join(parent, "é".repeat(40));
   mkdirSync(directory, { mode: 0o700 });
@@ -132,7 +132,7 @@ test("a path that is too long for a unix socket leads to a port of the loopback 
   rmSync(parent, { recursive: true });
 });
 
-test("a handshake cannot be passed on to another port", async () => {
+test("rejects a handshake relayed from another port", async () => {
   const parent = makeDirectory();
   const directory = join(parent, "x".repeat(100));
   mkdirSync(directory, { mode: 0o700 });
@@ -158,7 +158,7 @@ test("a handshake cannot be passed on to another port", async () => {
   rmSync(parent, { recursive: true });
 });
 
-test("54: a token that others may read, that is not ours, too short, or no file, is refused by both sides", async () => {
+test("both sides reject a token file with the wrong mode, owner, size or type", async () => {
   const rig = await serve(echo);
   const path = join(rig.directory, "kron.token");
   const good = readFileSync(path);
@@ -185,7 +185,7 @@ test("54: a token that others may read, that is not ours, too short, or no file,
   }
   try {
     readToken(rig.directory, 123_456);
-    ok(false, "not ours");
+    ok(false, "a token owned by another user should be rejected");
   } catch (error) {
     ok(isKronError(error, "KRON_TOKEN_INVALID"));
   }
@@ -193,7 +193,7 @@ test("54: a token that others may read, that is not ours, too short, or no file,
   await rig.stop();
 });
 
-test("a directory that others may enter, a symbolic link to one, or none, is refused", async () => {
+test("rejects a directory that's accessible to others, a symlink, or missing", async () => {
   const rig = await serve(echo);
   chmodSync(rig.directory, 0o750);
   is(await codeOf(dial(rig.directory)), "KRON_DIR_UNUSABLE");
@@ -207,7 +207,7 @@ test("a directory that others may enter, a symbolic link to one, or none, is ref
   is(await codeOf(serve(echo, {}, join(rig.directory, "missing"))), "KRON_DIR_UNUSABLE");
 });
 
-test("the directory of another user is refused, with the user to run as", () => {
+test("rejects another user's directory and names the user to run as", () => {
   const directory = makeDirectory();
   const { uid } = lstatSync(directory);
   throws(
@@ -216,7 +216,7 @@ test("the directory of another user is refused, with the user to run as", () => 
   );
 });
 
-/** A server that is none of ours in the socket's place: `answer` gets each connection. */
+/** Replaces the rig's server with one that passes each connection to `answer`. Returns a cleanup function. */
 async function impostor(rig: Rig, answer: (socket: Socket) => void): Promise<() => void> {
   await rig.server.close();
   const sockets = new Set<Socket>();
@@ -233,7 +233,7 @@ async function impostor(rig: Rig, answer: (socket: Socket) => void): Promise<() 
   };
 }
 
-test("a server that does not know the token is refused, and gets only HELLO", async () => {
+test("rejects a server that doesn't know the token, without sending it a proof", async () => {
   const other = await serve(echo);
   const rig = await serve(echo);
   const heard: Buffer[] = [];
@@ -254,7 +254,7 @@ test("a server that does not know the token is refused, and gets only HELLO", as
   await other.stop();
 });
 
-test("another program at the socket that answers wrongly, disconnects or is silent does not block a client", async () => {
+test("a client doesn't hang on a foreign server that sends garbage, disconnects or never responds", async () => {
   const rig = await serve(echo);
   let answer: (socket: Socket) => void = (socket) => socket.write("HTTP/1.1 400 Bad Request\r\n\r\n");
   const stop = await impostor(rig, (socket) => answer(socket.resume()));
@@ -268,7 +268,7 @@ test("another program at the socket that answers wrongly, disconnects or is sile
   stop();
 });
 
-test("19: a client that closes its half in the middle of a frame ends alone", async () => {
+test("a client that half-closes mid-frame doesn't affect other clients", async () => {
   const rig = await serve(echo);
   const good = await rig.connect();
   for (const bytes of [Buffer.alloc(0), Buffer.from("KN"), Buffer.from([0x4b, 0x4e, 1, 16, 0, 0, 0, 0, 0])]) {
@@ -282,7 +282,7 @@ test("19: a client that closes its half in the middle of a frame ends alone", as
   await rig.stop();
 });
 
-test("18: thousands of idle connections, or of one byte, take a bounded part of the server, for a bounded time", async () => {
+test("limits the number and lifetime of unauthenticated connections", async () => {
   const rig = await serve(echo, { limits: { unauthenticatedMax: 8, helloMs: 300 } });
   const good = await rig.connect();
   let most = 0;
@@ -308,16 +308,16 @@ test("18: thousands of idle connections, or of one byte, take a bounded part of 
   const codes = (await Promise.all(told)).flat().sort();
   equal(codes, Array(8).fill("KRON_IPC_PROTOCOL"), "four are evicted, and the others time out");
   await calm();
-  ok(most <= 9, `${most} connections at a time`);
+  ok(most <= 9, `${most} concurrent connections`);
   is(await (await rig.connect()).call("echo", "there is room again"), "there is room again");
   await rig.stop();
 });
 
-test("a client that was frozen while it connected finds the server unreachable, and may try again", async () => {
+test("a client suspended during the handshake gets KRON_UNREACHABLE", async () => {
   const rig = await serve(echo, { limits: { helloMs: 50 } });
   const behind = join(rig.directory, "behind.sock");
   renameSync(socketIn(rig.directory), behind);
-  // What the client sends does not arrive.
+  // Discard everything the client sends.
   const frozen = createServer((client) => void connect(behind).pipe(client.resume()));
   await once(frozen.listen(socketIn(rig.directory)), "listening");
   is(await codeOf(dial(rig.directory)), "KRON_UNREACHABLE");
@@ -325,7 +325,7 @@ test("a client that was frozen while it connected finds the server unreachable, 
   await rig.stop();
 });
 
-test("the number of connections has a limit, and later clients get an error", async () => {
+test("rejects clients beyond the connection limit", async () => {
   const rig = await serve(echo, { limits: { connectionsMax: 2 } });
   const first = await rig.connect();
   await rig.connect();
@@ -335,7 +335,7 @@ test("the number of connections has a limit, and later clients get an error", as
   await rig.stop();
 });
 
-/** A client that has been let in, and from then on does with its socket what the test likes. */
+/** Completes the handshake, then returns the raw socket. */
 async function rawClient(directory: string): Promise<{ socket: Socket; term: number }> {
   const socket = connect(socketIn(directory));
   let term = 0;
@@ -365,7 +365,7 @@ async function rawClient(directory: string): Promise<{ socket: Socket; term: num
   return { socket, term };
 }
 
-test("20: after 100,000 requests without reading answers, the server stops reading until the client continues", async () => {
+test("stops reading from a client that sends 100,000 requests without reading the responses", async () => {
   let calls = 0;
   const call = (): string => {
     calls += 1;
@@ -380,9 +380,9 @@ test("20: after 100,000 requests without reading answers, the server stops readi
   );
   socket.write(Buffer.concat(requests));
   const good = await rig.connect();
-  // Turns of the server's loop, in each of which it could have taken another 64 KiB of requests.
+  // Each round trip gives the server a chance to read another 64 KiB of requests.
   for (let turn = 0; turn < 300; turn += 1) is(await good.call("echo", turn), turn);
-  ok(calls < 20_000, `${calls} were carried out`);
+  ok(calls < 20_000, `${calls} were executed`);
   let seen = 0;
   await new Promise<void>((resolve) => {
     const reader = new FrameReader(() => 1_000);
@@ -390,7 +390,7 @@ test("20: after 100,000 requests without reading answers, the server stops readi
       reader.push(bytes);
       for (let next = reader.next(); next !== undefined; next = reader.next()) {
         seen += 1;
-        if (next.seq !== seen) throw new Error(`Expected the answer to ${seen}, got ${next.seq}`);
+        if (next.seq !== seen) throw new Error(`Expected the response to request ${seen}, got ${next.seq}`);
       }
       if (seen === count) resolve();
     });
@@ -401,7 +401,7 @@ test("20: after 100,000 requests without reading answers, the server stops readi
   await rig.stop();
 });
 
-test("an error that a client cannot do anything about says so in its hint", async () => {
+test("suggests starting the app when nothing is listening", async () => {
   const error = (await rejection(dial(makeDirectory()))) as KronError;
   is(error.code, "KRON_UNREACHABLE");
   ok(error.hint?.includes("Start your app"));

@@ -1,4 +1,4 @@
-/** Errors on the wire: what survives, what is left out, and what is made of strangers. */
+/** Error serialization: which fields survive, which are dropped, and how unknown errors are handled. */
 
 import { equal, is, ok } from "uvu/assert";
 import { errorBody, readError, toKronError } from "../../src/ipc/protocol.ts";
@@ -7,15 +7,15 @@ import { AssertionError } from "../../src/primitives/assert.ts";
 import { isKronError, KronError } from "../../src/primitives/errors.ts";
 import { suite } from "../support/suite.ts";
 
-const test = suite("ipc errors");
+const test = suite("IPC errors");
 
-/** What the other side makes of `error`. */
+/** Round-trips `error` through the wire format. */
 function across(error: KronError): KronError {
   const bytes = packCopy(errorBody(error));
   return readError(unpackValue(bytes, 0, bytes.length) as readonly unknown[]);
 }
 
-test("code, message, hint and details arrive, and so does their absence", () => {
+test("preserves code, message, hint and details, including their absence", () => {
   const full = across(new KronError("KRON_CONFLICT", "No", { hint: "Ask again", details: { at: 1, list: ["a"] } }));
   equal(
     [full.code, full.message, full.hint, full.details],
@@ -26,7 +26,7 @@ test("code, message, hint and details arrive, and so does their absence", () => 
   ok(isKronError(bare));
 });
 
-test("details that cannot be carried or are too large are left out; long texts are cut; lone surrogates go", () => {
+test("drops unserializable or oversized details, truncates long messages and replaces lone surrogates", () => {
   const odd = across(new KronError("KRON_CONFLICT", "No", { details: { map: new Map([[1, 2]]) } }));
   is(odd.details, undefined);
   is(across(new KronError("KRON_CONFLICT", "No", { details: { x: "x".repeat(20_000) } })).details, undefined);
@@ -35,13 +35,13 @@ test("details that cannot be carried or are too large are left out; long texts a
   is(long.hint, "\ufffd!");
 });
 
-test("a code of a later version becomes KRON_INTERNAL, and is kept in the details", () => {
+test("maps an unknown code to KRON_INTERNAL and preserves it in the details", () => {
   const later = readError(["KRON_OF_TOMORROW", "Something", null, { a: 1 }]);
   equal([later.code, later.details], ["KRON_INTERNAL", { a: 1, code: "KRON_OF_TOMORROW" }]);
   is(readError(["toString", "x", null, null]).code, "KRON_INTERNAL");
 });
 
-test("tuples of another shape are breaches", () => {
+test("a malformed error tuple is a protocol violation", () => {
   for (const body of [[], ["KRON_CONFLICT"], [1, "x", null, null], ["K", 1, null, null], ["K", "x", 1, null]]) {
     try {
       readError(body);
@@ -50,10 +50,10 @@ test("tuples of another shape are breaches", () => {
       ok(isKronError(error, "KRON_IPC_PROTOCOL"), JSON.stringify(body));
     }
   }
-  is(readError(["KRON_CONFLICT", "x", null, [1]]).details, undefined, "details that are no map are ignored");
+  is(readError(["KRON_CONFLICT", "x", null, [1]]).details, undefined, "details that aren't a map are ignored");
 });
 
-test("every thrown value becomes a KronError, and a failed assertion still ends the process", async () => {
+test("converts any thrown value to a KronError, and rethrows failed assertions as uncaught", async () => {
   is(toKronError(new TypeError("oops")).message, "oops");
   is(toKronError("text").message, "text");
   const mute = toKronError({
