@@ -22,7 +22,7 @@ const event = eventOf(null);
 const first = nextRecord(emptyChain, event, "n1", Date.UTC(2026, 5, 10, 10));
 const second = nextRecord(first, { ...event, actor: 'é \u0001 " \u2028' }, "n1", Date.UTC(2026, 5, 10, 10, 0, 0, 120));
 
-test("hashOf() gives the hashes that logs of other programs hold", () => {
+test("hashOf() matches the hashes in logs written by other implementations", () => {
   const one = {
     seq: 1,
     ts: "2026-06-10T10:00:00.123456789Z",
@@ -44,7 +44,7 @@ test("hashOf() gives the hashes that logs of other programs hold", () => {
   assert.is(hashOf(two), "a9c8628fbe99a5a184c0bd143d69c31c25f0a970b47fc6717bbb1484c6a46909");
 });
 
-test("a hash is that of the sorted fields, made by hand", () => {
+test("a record's hash is the SHA-256 of its sorted fields", () => {
   const { hash, ...fields } = second;
   const sorted = Object.entries({ ...fields, ts: "2026-06-10T10:00:00.120+00:00" }).sort(([a], [b]) =>
     a < b ? -1 : 1,
@@ -53,7 +53,7 @@ test("a hash is that of the sorted fields, made by hand", () => {
   assert.is(hash, createHash("sha256").update(text, "utf8").digest("hex"));
 });
 
-test("nextRecord() writes short times, and strings that can be read back", () => {
+test("nextRecord() writes compact timestamps and keeps hostile strings parseable", () => {
   assert.equal([first.ts, second.ts], ["2026-06-10T10:00:00Z", "2026-06-10T10:00:00.120Z"]);
   const long = "\u0001".repeat(5_000);
   const hostile = { ...event, action: long, actor: long, tenant: long, reason: `\ud800${long}` };
@@ -62,14 +62,14 @@ test("nextRecord() writes short times, and strings that can be read back", () =>
   assert.type(readAuditLine(line), "object");
 });
 
-test("check() follows a golden log line by line", () => {
+test("check() verifies the golden log line by line", () => {
   const chain = new AuditChain();
   const lines = readFileSync(repositoryPath("test/golden/audit/kron.audit.jsonl"), "utf8").trimEnd().split("\n");
   for (const [index, line] of lines.entries()) assert.is(chain.check(line, index + 1).kind, "good", line);
   assert.is(chain.end?.seq, 4);
 });
 
-test("a bit that is turned anywhere in a log shows", () => {
+test("detects a bit flip in any byte of a log", () => {
   const log = readFileSync(repositoryPath("test/golden/audit/kron.audit.jsonl"));
   const disk = new SimDisk();
   const unseen: number[] = [];
@@ -78,7 +78,7 @@ test("a bit that is turned anywhere in a log shows", () => {
     spoilt.writeUInt8(log.readUInt8(at) ^ (1 << (at % 8)), at);
     disk.put(currentPath, spoilt);
     try {
-      // Without its last byte, the last record counts as one that was not finished.
+      // If the final newline is damaged, the last record looks like a torn write.
       if (readAll(disk).summary.unfinishedBytes === 0) unseen.push(at);
     } catch (error) {
       assert.ok(isKronError(error, "KRON_AUDIT_TAMPERED"), String(error));
@@ -87,24 +87,24 @@ test("a bit that is turned anywhere in a log shows", () => {
   assert.equal(unseen, []);
 });
 
-test("check() names the change that was made to a log", () => {
+test("check() identifies how a log was tampered with", () => {
   const third = nextRecord(second, event, "n1", 0);
   const log = [first, second, third].map(auditLine);
   const [a = "", b = "", c = ""] = log;
   const cases: readonly (readonly [string, readonly string[], string])[] = [
     ["a record is missing", [a, c], "record seq=3 sequence mismatch, expected 2"],
-    ["a record is there twice", [a, a], "record seq=1 sequence mismatch, expected 2"],
+    ["a record is duplicated", [a, a], "record seq=1 sequence mismatch, expected 2"],
     ["a field was changed", [a, b.replace('"status":200', '"status":403')], "record seq=2 hash mismatch"],
-    ["the first does not begin a chain", [b.replace('"seq":2', '"seq":1')], "record seq=1 prev_hash mismatch"],
-    ["a record was written anew", [a, rewritten(second, { actor: "me" }), c], "record seq=3 prev_hash mismatch"],
+    ["the first record doesn't start a chain", [b.replace('"seq":2', '"seq":1')], "record seq=1 prev_hash mismatch"],
+    ["a record was rewritten", [a, rewritten(second, { actor: "me" }), c], "record seq=3 prev_hash mismatch"],
     ["a field was added", [a.replace("{", '{"actor":"me",')], "line=1 invalid record: not in canonical form"],
     [
-      "a field was taken away",
+      "a field was removed",
       [a.replace('"node_id":"n1",', "")],
       "line=1 invalid record: a field is missing or has the wrong type",
     ],
     ["spaces were added", [`${a} `], "line=1 invalid record: not in canonical form"],
-    ["a line holds a value", ["5"], "line=1 invalid record: a field is missing or has the wrong type"],
+    ["a line isn't an object", ["5"], "line=1 invalid record: a field is missing or has the wrong type"],
   ];
   for (const [what, lines, want] of cases) {
     const chain = new AuditChain();
@@ -113,7 +113,7 @@ test("check() names the change that was made to a log", () => {
   }
   const cut = new AuditChain().check(a.slice(0, 50), 7);
   assert.match(cut.kind === "bad" ? cut.fault : "", /^line=7 invalid json: /);
-  assert.is(new AuditChain().check(c, 1).kind, "good", "a log may begin later, when older files were taken away");
+  assert.is(new AuditChain().check(c, 1).kind, "good", "a log can start mid-chain if older files were removed");
 });
 
 function rewritten(record: AuditRecord, change: Partial<AuditRecord>): string {

@@ -1,4 +1,4 @@
-/** An audit log on a disk that tests can make fail, and readers of what it left. */
+/** Helpers for writing and reading an audit log on a simulated disk. */
 
 import type { Logger } from "../../../src/ports.ts";
 import type { AuditEvent, AuditRecord } from "../../../src/server/audit/audit-record.ts";
@@ -7,12 +7,12 @@ import { type AuditReadOptions, type AuditSummary, readAudit } from "../../../sr
 import { VirtualClock } from "../../../src/testing.ts";
 import type { SimDisk } from "../../support/sim-disk.ts";
 
-/** The directory of all logs of these tests. */
+/** The audit log's directory on the simulated disk. */
 export const directory = "/data";
-/** The file that is written to. */
+/** The active log file. */
 export const currentPath = `${directory}/kron.audit.jsonl`;
 
-/** An event with its own `reason`. */
+/** Returns a sample event with the given `reason`. */
 export const eventOf = (reason: string | null): AuditEvent => ({
   action: "timer.create",
   outcome: "ok",
@@ -23,14 +23,14 @@ export const eventOf = (reason: string | null): AuditEvent => ({
   reason,
 });
 
-/** A log, its clock, and what it has said. */
+/** An audit writer, its clock, and the messages it has logged. */
 export interface Rig {
   readonly log: AuditWriter;
   readonly clock: VirtualClock;
   readonly said: string[];
 }
 
-/** Opens the log on `disk`. */
+/** Opens an audit log on `disk`. */
 export function openLog(disk: SimDisk, options: Partial<AuditOptions> = {}): Rig {
   const clock = new VirtualClock();
   const said: string[] = [];
@@ -40,7 +40,7 @@ export function openLog(disk: SimDisk, options: Partial<AuditOptions> = {}): Rig
   return { log: new AuditWriter({ ...common, ...options }), clock, said };
 }
 
-/** Everything in a log that is proven, and the summary; throws as `readAudit` does. */
+/** Reads and verifies the log, returning its records and summary. Throws the same errors as `readAudit`. */
 export function readAll(disk: SimDisk, options?: AuditReadOptions): { records: AuditRecord[]; summary: AuditSummary } {
   const records: AuditRecord[] = [];
   const reading = readAudit(disk, directory, options);
@@ -51,5 +51,5 @@ export function readAll(disk: SimDisk, options?: AuditReadOptions): { records: A
   }
 }
 
-/** The reasons of the events in the log. */
+/** Returns the `reason` of every record in the log. */
 export const reasonsOf = (disk: SimDisk): (string | null)[] => readAll(disk).records.map(({ reason }) => reason);

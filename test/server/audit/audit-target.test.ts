@@ -51,7 +51,7 @@ test("a request's record names its target, whether or not it succeeds, but never
   }
 });
 
-test("a long list is shortened, and its length is recorded", () => {
+test("truncates a long list of targets and records its length", () => {
   const ids = Array.from({ length: 500 }, (_, index) => `t${index}`);
   match(auditTarget({ ids }, null) ?? "", /^timer_count=500 timer=t0 .* timer=t9$/);
 });

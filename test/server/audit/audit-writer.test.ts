@@ -10,10 +10,10 @@ import { currentPath, directory, eventOf, openLog, readAll, reasonsOf } from "./
 const test = suite("audit writer");
 const refused = "Cannot write to the audit log; the server will keep running and retry";
 
-/** Resolves once what this turn of the event loop has begun is written. */
+/** Waits for the next event loop iteration, by which time pending writes have been issued. */
 const turn = (): Promise<void> => new Promise((resolve) => setImmediate(resolve));
 
-test("flushed() resolves only after the sync, and later records share the next one", async () => {
+test("flushed() resolves only after the sync, and records added meanwhile share the next sync", async () => {
   const disk = new SimDisk();
   const { log } = openLog(disk);
   disk.holdSyncs = true;
@@ -37,7 +37,7 @@ test("flushed() resolves only after the sync, and later records share the next o
   assert.is(reasonsOf(disk).length, 1_001);
 });
 
-test("a log continues where it ended, over files that are full", async () => {
+test("continues the chain across restarts and file rotation", async () => {
   const disk = new SimDisk();
   for (let start = 0; start < 3; start += 1) {
     const { log } = openLog(disk, { fileBytesMax: 2_000 });
@@ -58,10 +58,10 @@ test("a log continues where it ended, over files that are full", async () => {
     Array.from({ length: 15 }, (_, index) => index + 16),
   );
   disk.drop(`${directory}/kron.audit.0000000000000001.jsonl`);
-  assert.is(readAll(disk).summary.firstSeq, 8, "older files may be taken away");
+  assert.is(readAll(disk).summary.firstSeq, 8, "older files can be removed");
 });
 
-test("a log removes its oldest files when it is too large, and the rest proves that", async () => {
+test("prunes the oldest files at the size limit and records the pruning", async () => {
   const disk = new SimDisk();
   const { log } = openLog(disk, { bytesMax: 8_000 });
   for (let count = 0; count < 100; count += 1) {
@@ -76,10 +76,10 @@ test("a log removes its oldest files when it is too large, and the rest proves t
   const [oldest = ""] = auditPaths(disk, directory);
   disk.drop(oldest);
   const cut = readAll(disk).summary;
-  assert.ok(cut.firstSeq > cut.expiredSeq + 1, "what somebody else has taken away is not accounted for");
+  assert.ok(cut.firstSeq > cut.expiredSeq + 1, "a file removed by someone else isn't accounted for");
 });
 
-test("a log that another program has begun is continued", async () => {
+test("continues a log started by another implementation", async () => {
   const disk = new SimDisk();
   disk.put(currentPath, readFileSync(repositoryPath("test/golden/audit/kron.audit.jsonl")));
   const { log } = openLog(disk);
@@ -89,7 +89,7 @@ test("a log that another program has begun is continued", async () => {
   assert.equal([records.length, records[4]?.prev_hash, records[4]?.reason], [5, records[3]?.hash, "ours"]);
 });
 
-test("after any power loss during the last write, all flushed records exist and the chain continues", async () => {
+test("flushed records survive a power loss during a write, and the chain continues", async () => {
   const fates: readonly SectorFate[] = ["new", "old", "garbage"];
   let torn = 0;
   for (let round = 0; round < 60; round += 1) {
@@ -100,7 +100,7 @@ test("after any power loss during the last write, all flushed records exist and 
       log.record(eventOf(`kept ${count}`));
       await log.flushed();
     }
-    // A disk writes a sector whole or not at all; one that holds nothing yet may come to hold anything.
+    // Sector writes are atomic, but a sector that was never synced can end up holding garbage.
     const syncedSectors = flushedCount === 0 ? 0 : Math.ceil(disk.contents(currentPath).length / simSectorBytes);
     disk.holdSyncs = true;
     for (let count = 0; count < 8; count += 1) {
@@ -124,14 +124,14 @@ test("after any power loss during the last write, all flushed records exist and 
   assert.ok(torn > 10, `${torn} torn writes`);
 });
 
-test("an unfinished write is moved to a file, and the log has a record of it", async () => {
+test("moves a torn write to a separate file and records the recovery", async () => {
   const disk = new SimDisk();
   const { log } = openLog(disk);
   log.record(eventOf("a"));
   await log.close();
   const whole = disk.contents(currentPath);
   disk.put(currentPath, Buffer.concat([whole, Buffer.from('{"seq":2,"ts":')]));
-  assert.is(readAll(disk).summary.unfinishedBytes, 14, "who only reads leaves it, and says so");
+  assert.is(readAll(disk).summary.unfinishedBytes, 14, "a reader reports the torn write without repairing it");
   const next = openLog(disk);
   await next.log.close();
   assert.is(next.said[0], "Found a torn write at the end of the audit log and moved it to a separate file");
@@ -142,7 +142,7 @@ test("an unfinished write is moved to a file, and the log has a record of it", a
   assert.is(readAll(disk).summary.gaps[0]?.reason, reason);
 });
 
-test("with a disk fault at any call, no record is lost or repeated, and no request waits for the repair", async () => {
+test("a disk fault at any call never loses or duplicates a record, or blocks requests", async () => {
   let failures = 0;
   for (let call = 1; call < 80; call += 1) {
     const disk = new SimDisk();
@@ -159,10 +159,10 @@ test("with a disk fault at any call, no record is lost or repeated, and no reque
     assert.not(readAll(disk).summary.isBehind, `call ${call}`);
     if (said.includes(refused)) failures += 1;
   }
-  assert.ok(failures > 10, `${failures} failures were met`);
+  assert.ok(failures > 10, `${failures} faults were hit`);
 });
 
-test("a log that cannot be opened is reported as such, with any error of the disk", () => {
+test("reports any disk error during open as KRON_DIR_UNUSABLE", () => {
   const before = new SimDisk();
   before.put(currentPath, Buffer.from("x"));
   for (let call = 1; call < 30; call += 1) {
@@ -176,7 +176,7 @@ test("a log that cannot be opened is reported as such, with any error of the dis
   }
 });
 
-test("records that the disk refused until the end are a gap, also after the next start", async () => {
+test("records that couldn't be written before exit show up as a gap after a restart", async () => {
   for (const end of ["close", "crash"]) {
     let disk = new SimDisk();
     const { log, said } = openLog(disk);
@@ -196,7 +196,7 @@ test("records that the disk refused until the end are a gap, also after the next
   }
 });
 
-test("records that wait for a full disk have a limit, and lost ones are counted", async () => {
+test("bounds the buffer while the disk is full and counts dropped records", async () => {
   const disk = new SimDisk();
   const { log, said } = openLog(disk);
   log.record(eventOf("before"));
@@ -214,7 +214,7 @@ test("records that wait for a full disk have a limit, and lost ones are counted"
   assert.equal(said, [refused, "The audit log is writable again"]);
 });
 
-test("cutting, moving or emptying the file under a running server is noticed", async () => {
+test("detects the file being truncated or moved while the server is running", async () => {
   const deeds: Readonly<Record<string, (disk: SimDisk) => void>> = {
     "record seq=4 sequence mismatch, expected 2": (disk) => {
       const text = disk.contents(currentPath).toString();

@@ -16,7 +16,7 @@ const refused: AuditEvent = {
   reason: "unknown token",
 };
 
-test("requests without a token take about a megabyte a day, and each of them is counted", async () => {
+test("counts every unauthenticated request in about a megabyte of log per day", async () => {
   const disk = new SimDisk();
   const { log, clock } = openLog(disk);
   const condensed = new CondensedAudit(log, clock);
@@ -39,7 +39,7 @@ test("requests without a token take about a megabyte a day, and each of them is 
   assert.is(records.at(-1)?.reason, "known");
 });
 
-test("counted requests are recorded at the end, and those with a valid token always in full", async () => {
+test("flushes pending counts on close and never condenses authenticated requests", async () => {
   const disk = new SimDisk();
   const { log, clock } = openLog(disk);
   const condensed = new CondensedAudit(log, clock);

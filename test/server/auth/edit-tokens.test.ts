@@ -15,7 +15,7 @@ import {
 import { SimDisk } from "../../support/sim-disk.ts";
 import { suite } from "../../support/suite.ts";
 
-const test = suite("edit tokens");
+const test = suite("token editing");
 const path = "/data/kron.tokens.json";
 const nowMs = Date.UTC(2026, 0, 1);
 const hourMs = 3_600_000;
@@ -31,12 +31,12 @@ const newToken = (name: string, more: Partial<NewToken> = {}): NewToken => ({
 const made = (...names: string[]): EditableTokens =>
   names.reduce((tokens, name) => withToken(tokens, newToken(name), `secret-${name}`, nowMs, undefined), noTokens);
 
-test("makeSecret() gives 43 characters after a prefix", () => {
+test("a generated secret is a prefix plus 43 characters", () => {
   const random: Random = { bytes: (count) => new Uint8Array(count).fill(0xff) };
   assert.is(makeSecret(random), `kron_${"_".repeat(42)}8`);
 });
 
-test("withToken() writes a digest and the limits, and keeps unknown fields", () => {
+test("withToken() stores a digest and validity period, and preserves unknown fields", () => {
   const old = { name: "old", token: "plain", role: "admin", note: "keep me" };
   const disk = new SimDisk();
   disk.put(path, Buffer.from(JSON.stringify({ comment: "ours", tokens: [old] })));
@@ -58,7 +58,7 @@ test("withToken() writes a digest and the limits, and keeps unknown fields", () 
   });
 });
 
-test("withToken() refuses a name that is taken, unless the old one is given an end", () => {
+test("withToken() rejects a duplicate name unless the old token gets an expiry", () => {
   const tokens = made("a", "b");
   assert.throws(
     () => withToken(tokens, newToken("a"), "new", nowMs, undefined),
@@ -77,19 +77,19 @@ test("withToken() refuses a name that is taken, unless the old one is given an e
   assert.equal(
     again.entries.map(({ expiresAtMs }) => expiresAtMs - nowMs),
     [hourMs, Number.POSITIVE_INFINITY, 2 * hourMs, Number.POSITIVE_INFINITY],
-    "no end is put off",
+    "an expiry is never extended",
   );
   assert.is(withToken(again, newToken("c"), "c", nowMs, undefined).entries.length, 5);
 });
 
-test("withoutToken() takes all of a name away", () => {
+test("withoutToken() removes every token with the name", () => {
   const tokens = withToken(made("a", "b"), newToken("a"), "new", nowMs, hourMs);
   const without = withoutToken(tokens, "a");
   assert.equal([without.removed, without.tokens.entries.map(({ name }) => name)], [2, ["b"]]);
   assert.is(withoutToken(tokens, "c").removed, 0);
 });
 
-test("writeTokens() leaves the old file or the new one, with any disk fault or power loss", () => {
+test("writeTokens() is atomic under disk faults and power loss", () => {
   const before = new SimDisk();
   writeTokens(before, path, made("a"));
   const calls = before.calls;
@@ -116,12 +116,12 @@ test("writeTokens() leaves the old file or the new one, with any disk fault or p
       if (found === "a") kept += 1;
     }
     writeTokens(disk, path, made("c"));
-    assert.is(namesOn(disk), "c", "what an interrupted write left is in nobody's way");
+    assert.is(namesOn(disk), "c", "leftovers from an interrupted write don't block the next one");
   }
   assert.ok(kept > 0);
 });
 
-test("readEditable() refuses a file that the server would refuse", () => {
+test("readEditable() rejects a file that the server would reject", () => {
   const disk = new SimDisk();
   assert.is(readEditable(disk, path), undefined);
   disk.put(path, Buffer.from("{}"));

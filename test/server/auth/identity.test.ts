@@ -2,10 +2,10 @@ import * as assert from "uvu/assert";
 import { allows, type Role, roles } from "../../../src/server/auth/identity.ts";
 import { suite } from "../../support/suite.ts";
 
-const test = suite("identity");
+const test = suite("roles");
 
-test("allows() is the matrix of roles, cell by cell", () => {
-  // Rows: the role of the token; columns: what is required, in the order of `required`.
+test("allows() implements the role matrix", () => {
+  // Each row is a token's role. The columns are the required roles, in the order of `required`.
   const required: readonly Role[] = ["reader", "worker", "operator", "admin", "raft"];
   const matrix: Readonly<Record<Role, string>> = {
     reader: "x....",

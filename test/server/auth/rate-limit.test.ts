@@ -7,7 +7,7 @@ import { suite } from "../../support/suite.ts";
 
 const test = suite("rate limit");
 
-test("take() allows the burst, then the refill, and gives the time until then", async () => {
+test("take() allows a burst, then returns the time until the next refill", async () => {
   const clock = new VirtualClock();
   const limiter = makeRateLimiter({ perSecond: 2, burst: 3, keysMax: 10 }, clock);
   for (let count = 0; count < 3; count += 1) assert.equal(limiter.take("a"), { ok: true });
@@ -17,10 +17,10 @@ test("take() allows the burst, then the refill, and gives the time until then", 
   assert.equal(limiter.take("a"), { ok: false, retryAfterMs: 1 });
   await clock.advance(1);
   assert.equal(limiter.take("a"), { ok: true });
-  assert.equal(limiter.take("a"), { ok: false, retryAfterMs: 500 }, "a refusal takes nothing");
+  assert.equal(limiter.take("a"), { ok: false, retryAfterMs: 500 }, "a rejected call consumes nothing");
 });
 
-test("take() gives no more than the burst after a long pause", async () => {
+test("take() doesn't accumulate more than the burst while idle", async () => {
   const clock = new VirtualClock();
   const limiter = makeRateLimiter({ perSecond: 1, burst: 2, keysMax: 10 }, clock);
   limiter.take("a");
@@ -31,7 +31,7 @@ test("take() gives no more than the burst after a long pause", async () => {
   );
 });
 
-test("in any span of time a key gets at most the burst and the refill", async () => {
+test("a key never exceeds the burst plus the refill over any interval", async () => {
   const step = fc.record({ pauseMs: fc.integer({ min: 0, max: 700 }), cost: fc.integer({ min: 1, max: 5 }) });
   await fc.assert(
     fc.asyncProperty(fc.array(step, { minLength: 1, maxLength: 40 }), async (steps) => {
@@ -55,7 +55,7 @@ test("in any span of time a key gets at most the burst and the refill", async ()
   );
 });
 
-test("many new keys share one allowance, and release none that has reached its limit", async () => {
+test("excess keys share one allowance and can't evict a throttled key", async () => {
   const clock = new VirtualClock();
   const limiter = makeRateLimiter({ perSecond: 1, burst: 2, keysMax: 2 }, clock);
   for (const key of ["held", "held", "other", "other"]) limiter.take(key);
@@ -64,10 +64,10 @@ test("many new keys share one allowance, and release none that has reached its l
   assert.not(limiter.take("held").ok);
   await clock.advance(2_000);
   const areTaken = ["new 5", "new 5", "new 6", "new 6"].every((key) => limiter.take(key).ok);
-  assert.ok(areTaken, "keys whose allowance is whole again make room");
+  assert.ok(areTaken, "fully refilled keys are evicted to make room");
 });
 
-test("addressKey() gives one key to all addresses that one may have", () => {
+test("addressKey() normalizes IPv4-mapped addresses and groups IPv6 by /64", () => {
   const cases: readonly (readonly [string, string])[] = [
     ["192.0.2.7", "192.0.2.7"],
     ["::ffff:192.0.2.7", "192.0.2.7"],

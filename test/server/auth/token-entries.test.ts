@@ -4,7 +4,7 @@ import { digestOf, readTokenEntries, type TokenEntry, whyNoName } from "../../..
 import { suite } from "../../support/suite.ts";
 
 const test = suite("token entries");
-// Of "test", from the standard's examples on the web.
+// The SHA-256 of "test".
 const digest = "9f86d081884c7d659a2feaa0c55ad015a3bf4f1b2b0b822cd15d6c15b0f00a08";
 
 function entriesOf(...tokens: unknown[]): readonly TokenEntry[] {
@@ -18,7 +18,7 @@ function reasonOf(text: string): string {
   return read.kind === "refused" ? read.reason : "read";
 }
 
-test("readTokenEntries() reads digests in either case, tokens in clear, limits and tenants", () => {
+test("parses digests in either case, plaintext tokens, validity periods and tenants", () => {
   assert.equal(
     entriesOf(
       { name: "ci", token_sha256: digest.toUpperCase(), role: "operator", tenant_id: "shop", note: "ignored" },
@@ -56,7 +56,7 @@ test("readTokenEntries() reads digests in either case, tokens in clear, limits a
   assert.is(digestOf("test"), digest);
 });
 
-test("readTokenEntries() refuses all of a file for one bad entry, and says which", () => {
+test("rejects the whole file for one invalid entry, and names the entry", () => {
   const good = { name: "good", token: "x", role: "reader" };
   const bad = (entry: unknown): string => reasonOf(JSON.stringify({ tokens: [good, entry] }));
   const cases: readonly (readonly [reason: string, want: string | RegExp])[] = [
@@ -96,12 +96,12 @@ test("readTokenEntries() refuses all of a file for one bad entry, and says which
   }
 });
 
-test("readTokenEntries() never quotes a token that it could not read", () => {
+test("never includes a token in an error message", () => {
   assert.not.match(reasonOf('{"tokens":[{"token":"kron_verysecret" "role":"admin"}]}'), /verysecret/);
   assert.not.match(reasonOf('{"tokens":[{"name":"a","role":"admin","token":"kron_very secret"}]}'), /very/);
 });
 
-test("whyNoName() takes letters of all scripts", () => {
+test("token names can use letters from any script", () => {
   assert.equal(["ci", "Ōsaka 大阪", "a:b/c"].map(whyNoName), [undefined, undefined, undefined]);
   assert.ok([" a", "a\n", "\u202eabc", 5].every((name) => whyNoName(name) !== undefined));
 });

@@ -15,7 +15,7 @@ const test = suite("token file");
 const directory = mkdtempSync(join(tmpdir(), "kron-tokens-"));
 test.after(() => rmSync(directory, { recursive: true }));
 
-/** A token file, its reader, and what the reader has said. */
+/** A token file on disk, and the messages that its `TokenFile` has logged. */
 class ServerApi {
   readonly path = join(mkdtempSync(join(directory, "api-")), "kron.tokens.json");
   readonly clock = new VirtualClock();
@@ -28,7 +28,7 @@ class ServerApi {
     return new TokenFile({ path: this.path, clusterToken, ...tools });
   }
 
-  /** Writes the file with a modification time `agoMs` ago. */
+  /** Writes the file and backdates its modification time by `agoMs`. */
   write(content: string | readonly object[], agoMs = 60_000, mode = 0o600): void {
     writeFileSync(this.path, typeof content === "string" ? content : JSON.stringify({ tokens: content }), { mode });
     chmodSync(this.path, mode);
@@ -41,7 +41,7 @@ const hashed = (name: string, token: string, more: object = {}): object => {
   return { name, token_sha256: digestOf(token), role: "reader", ...more };
 };
 
-test("authenticate() gives the caller, or the reason for a refusal", () => {
+test("authenticate() returns the caller or the reason for rejection", () => {
   const api = new ServerApi();
   api.write([hashed("a", "token-a", { tenant_id: "t" }), { name: "b", token: "token-b", role: "worker" }]);
   const file = api.open("cluster");
@@ -62,7 +62,7 @@ test("authenticate() gives the caller, or the reason for a refusal", () => {
   for (const [header, want] of cases) assert.equal(file.authenticate(header), want, String(header));
 });
 
-test("authenticate() keeps to the limits of a token, and finds its successor of the same secret", async () => {
+test("authenticate() honors validity periods, even when two tokens share a secret", async () => {
   const api = new ServerApi();
   const at = (ms: number): string => new Date(api.clock.nowMs() + ms).toISOString();
   api.write([
@@ -79,7 +79,7 @@ test("authenticate() keeps to the limits of a token, and finds its successor of 
   assert.equal(actors, ["unknown token", "unknown token", "old", "old", "unknown token", "new"]);
 });
 
-test("without a token file the cluster token has the role admin, and without both all requests are refused", () => {
+test("without a token file, only the cluster token is accepted, as an admin", () => {
   assert.equal(new ServerApi().open("cluster").authenticate("Bearer cluster"), {
     actor: "legacy-admin-token",
     role: "admin",
@@ -88,13 +88,13 @@ test("without a token file the cluster token has the role admin, and without bot
   assert.equal(new ServerApi().open().authenticate("Bearer cluster"), { refusal: "unknown token" });
 });
 
-test("a changed file is used at once, and an invalid one refuses all requests until it is corrected", async () => {
+test("reloads a changed file, and rejects all requests while it's invalid", async () => {
   const api = new ServerApi();
   api.write([hashed("a", "a"), hashed("b", "b")]);
   const file = api.open("cluster");
   const getsIn = (token: string): boolean => "actor" in file.authenticate(`Bearer ${token}`);
   api.write([hashed("b", "b")], 50_000);
-  assert.ok(getsIn("a"), "not every request looks at the file");
+  assert.ok(getsIn("a"), "the file isn't checked on every request");
   await api.clock.advance(2);
   assert.equal([getsIn("a"), getsIn("b")], [false, true]);
   api.write('{"tokens":[', 40_000);
@@ -114,7 +114,7 @@ test("a changed file is used at once, and an invalid one refuses all requests un
   ]);
 });
 
-test("a token that was made a moment ago lets its bearer in at once", () => {
+test("accepts a newly created token immediately", () => {
   const api = new ServerApi();
   const file = api.open("cluster");
   const getsIn = (token: string): boolean => "actor" in file.authenticate(`Bearer ${token}`);
@@ -123,10 +123,10 @@ test("a token that was made a moment ago lets its bearer in at once", () => {
   assert.equal([getsIn("a"), getsIn("cluster"), getsIn("b")], [true, false, false]);
   api.write([hashed("a", "a"), hashed("b", "b")], 0);
   assert.equal([getsIn("b"), getsIn("a"), getsIn("c")], [true, true, false]);
-  assert.is(api.said.length, 2, "the file is read once for each version");
+  assert.is(api.said.length, 2, "the file is read once per change");
 });
 
-test("a file that may be half written is used again after five seconds, without refusing anyone before", async () => {
+test("keeps the previous tokens for five seconds while the file may be partially written", async () => {
   const api = new ServerApi();
   api.write([hashed("a", "a")]);
   const file = api.open();
@@ -141,7 +141,7 @@ test("a file that may be half written is used again after five seconds, without 
   assert.is(api.said.length, 1);
 });
 
-test("a file that others could have changed, or from which they could take tokens, is refused at the start", () => {
+test("rejects an insecure, malformed or oversized file at startup", () => {
   const plain = [{ name: "a", token: "a", role: "admin" }];
   const cases: readonly (readonly [(api: ServerApi) => void, RegExp])[] = [
     [(api) => api.write([hashed("a", "a")], 0, 0o620), /writable by other users/],
@@ -167,7 +167,7 @@ test("a file that others could have changed, or from which they could take token
   }
   const api = new ServerApi();
   api.write([hashed("a", "a")], 0, 0o644);
-  assert.ok("actor" in api.open().authenticate("Bearer a"), "digests may be read by others");
+  assert.ok("actor" in api.open().authenticate("Bearer a"), "a file that holds only digests can be world-readable");
 });
 
 test.run();

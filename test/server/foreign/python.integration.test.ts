@@ -1,7 +1,7 @@
 /**
- * The Client and Worker of the Kron for Python against our server. They come from the package index as sources that take
- * minutes to compile (`python3 -m pip wheel --no-deps kron-scheduler==0.1.1`): where pip has a wheel in its cache, they are
- * used unchanged, elsewhere a stand-in that sends the same.
+ * Runs Kron for Python's `Client` and `Worker` against our server. The package is published as source and takes minutes to compile
+ * (`python3 -m pip wheel --no-deps kron-scheduler==0.1.1`), so we use it only if pip has a cached wheel. Otherwise we use a stand-in that
+ * sends the same requests.
  */
 
 import { execFile } from "node:child_process";
@@ -14,7 +14,7 @@ import { suite } from "../../support/suite.ts";
 import { repositoryPath } from "../../tooling/source-files.ts";
 import { startRig } from "../http/http-rig.ts";
 
-const test = suite("http, clients of Kron for Python");
+const test = suite("Kron for Python clients");
 const run = promisify(execFile);
 const wheel = await cachedWheel();
 
@@ -24,9 +24,9 @@ const hasPython = await run("python3", ["-c", "import sys; assert sys.version_in
 );
 
 if (!hasPython) {
-  test.skip("its Client and Worker work unchanged", "no python3 of 3.9 or later");
+  test.skip("the Python client and worker work unchanged", "requires Python 3.9 or later");
 } else {
-  test(`its Client and Worker work unchanged (${wheel === undefined ? "a stand-in" : "the real ones"})`, async () => {
+  test(`the Python client and worker work unchanged (${wheel === undefined ? "stand-in" : "real package"})`, async () => {
     const folder = wheel === undefined ? repositoryPath("test/server/foreign/stand-in") : await install(wheel);
     const rig = await startRig();
     try {
@@ -70,7 +70,7 @@ async function install(found: string): Promise<string> {
   return folder;
 }
 
-/** Where pip keeps one that it has built; undefined also when there is no Python here. */
+/** Returns the path of pip's cached wheel, or undefined if there isn't one or Python isn't installed. */
 async function cachedWheel(): Promise<string | undefined> {
   try {
     const { stdout } = await run("python3", ["-m", "pip", "cache", "list", "kron_scheduler", "--format", "abspath"]);

@@ -1,4 +1,4 @@
-/** Every route with every kind of token. The expected roles are listed here again. */
+/** Calls every route with every kind of token. The expected roles are deliberately restated here rather than imported. */
 
 import { request } from "node:http";
 import * as assert from "uvu/assert";
@@ -8,9 +8,12 @@ import { suite } from "../../support/suite.ts";
 import { startRig } from "./http-rig.ts";
 import { openTestApi } from "./open-api.ts";
 
-const test = suite("http, access");
+const test = suite("HTTP access control");
 
-/** Readers may read and operators may make changes, except here. A token of a tenant is let in, too, unless it says `server`, or asks for the tenants. */
+/**
+ * Routes that don't follow the default of `reader` for GET and `operator` for everything else. Tenant tokens are also accepted, except on
+ * `server` routes and `listTenants`.
+ */
 const exceptions: Readonly<Record<string, Role | "server" | "anyone">> = {
   registerWorker: "worker",
   heartbeat: "worker",
@@ -36,9 +39,9 @@ const who: Readonly<Record<Role | "server" | "anyone", readonly Role[]>> = {
   raft: [],
 };
 
-test("each route accepts only the roles that it is for", async () => {
+test("each route accepts only its intended roles", async () => {
   const inner = await openTestApi();
-  // An admin is let in to all routes, this one too.
+  // Stub out shutdown, because the admin token is allowed to call it.
   const rig = await startRig({ api: { ...inner.api, shutdown: () => undefined } });
   try {
     for (const route of Object.values(routes)) await checkRoute(rig.port, route);
@@ -62,7 +65,7 @@ async function checkRoute(port: number, route: Route): Promise<void> {
   }
 }
 
-/** The status of a refusal for this caller; "in" for any other result. */
+/** Returns 401 or 403 if the caller is denied, and "in" for any other response. */
 function judged(port: number, { method, path }: Route, token: string | undefined): Promise<number | "in"> {
   const headers = {
     "content-type": "application/json",
@@ -72,11 +75,11 @@ function judged(port: number, { method, path }: Route, token: string | undefined
     const options = { host: "127.0.0.1", port, method, path: path.replaceAll(/:\w+/g, "none"), headers, agent: false };
     const sent = request(options, ({ statusCode = 0 }) => {
       resolve(statusCode === 401 || statusCode === 403 ? statusCode : "in");
-      // Events never end.
+      // The event stream never ends on its own.
       sent.destroy();
     });
     sent.once("error", reject);
-    // No route takes this member, so nothing is changed where a body is asked for.
+    // No route accepts this field, so routes that take a body change nothing.
     sent.end(method === "GET" || method === "DELETE" ? undefined : '{"no_such_member":true}');
   });
 }

@@ -1,4 +1,4 @@
-/** Addresses to listen on, and names by which a server may be called. */
+/** Listen addresses, and the Host and Origin headers that a server accepts. */
 
 import * as assert from "uvu/assert";
 import { addressText, parseAddress } from "../../../src/core/options/option-parser.ts";
@@ -7,9 +7,9 @@ import { isOurHost, isOwnOrigin } from "../../../src/server/http/gate.ts";
 import { checkIsPrivate, isLoopback, resolveHost } from "../../../src/server/http/node-server.ts";
 import { suite } from "../../support/suite.ts";
 
-const test = suite("http, addresses");
+const test = suite("HTTP addresses");
 
-test("parseAddress() reads what addressText() writes", () => {
+test("addresses round-trip through parsing and formatting", () => {
   for (const text of ["127.0.0.1:7379", "localhost:0", "[::1]:65535", "kron.example:80"]) {
     assert.is(addressText(parseAddress(text, "--http")), text);
   }
@@ -22,7 +22,7 @@ test("parseAddress() reads what addressText() writes", () => {
   }
 });
 
-test("only what this machine alone can reach needs no encryption", () => {
+test("only loopback addresses are exempt from TLS by default", () => {
   for (const ip of ["127.0.0.1", "127.8.8.8", "::1", "::ffff:127.0.0.1"]) assert.ok(isLoopback(ip), ip);
   for (const ip of ["0.0.0.0", "::", "10.0.0.1", "128.0.0.1", "::ffff:10.0.0.1", "fe80::1"]) {
     assert.not.ok(isLoopback(ip), ip);
@@ -32,7 +32,7 @@ test("only what this machine alone can reach needs no encryption", () => {
   }
 });
 
-test("resolveHost() gives addresses, and refuses unknown names", async () => {
+test("resolveHost() returns an IP address and rejects unknown names", async () => {
   assert.is(await resolveHost("127.0.0.1"), "127.0.0.1");
   assert.ok(isLoopback(await resolveHost("localhost")));
   await resolveHost("nobody.invalid").then(
@@ -41,7 +41,7 @@ test("resolveHost() gives addresses, and refuses unknown names", async () => {
   );
 });
 
-test("a server answers to addresses, to localhost and to its own names", () => {
+test("accepts IP addresses, localhost and configured names in the Host header", () => {
   const names = new Set(["kron.example"]);
   const ours = ["127.0.0.1", "127.0.0.1:7379", "[::1]:7379", "10.1.2.3", "localhost:1", "Kron.Example:7379", undefined];
   for (const host of ours) assert.ok(isOurHost(host, names), host);
@@ -50,7 +50,7 @@ test("a server answers to addresses, to localhost and to its own names", () => {
   }
 });
 
-test("a page may ask only the server that it came from", () => {
+test("rejects cross-origin requests", () => {
   assert.ok(isOwnOrigin(undefined, "kron.example"));
   assert.ok(isOwnOrigin("https://kron.example:7379", "kron.example:7379"));
   for (const origin of ["null", "http://evil.example", "https://kron.example", "kron.example:7379"]) {

@@ -1,4 +1,4 @@
-/** Requests that are wrong, hostile or broken: each is refused as JSON, and the server continues. */
+/** Invalid, hostile and malformed requests. Each must get a JSON error and leave the server running. */
 
 import { connect, createServer, Socket } from "node:net";
 import * as assert from "uvu/assert";
@@ -7,7 +7,7 @@ import { httpLimits, limitEachAddress } from "../../../src/server/http/node-serv
 import { suite } from "../../support/suite.ts";
 import { type Answer, type HttpRig, type Question, startRig } from "./http-rig.ts";
 
-const test = suite("http, bad requests");
+const test = suite("bad HTTP requests");
 let rig: HttpRig;
 
 test.before(async () => {
@@ -20,20 +20,20 @@ interface Wrong extends Question {
   readonly method?: string;
   readonly path: string;
   readonly status: number;
-  /** What `error` holds. */
+  /** The expected `error` field of the response. */
   readonly error: string | RegExp;
 }
 
 const timer = { name: "t", task: "send", every: "1h" };
 const tooMuch = /too many arrays and objects/;
 
-/** Sent as they are, each over its own connection. */
+/** Each is sent verbatim on its own connection. */
 const wrongRequests: readonly Wrong[] = [
   { what: "no token", path: "/v1/timers", status: 401, error: "unauthorized" },
   { what: "an empty token", path: "/v1/timers", token: "", status: 401, error: "unauthorized" },
   { what: "an unknown token", path: "/v1/timers", token: "0".repeat(64), status: 401, error: "unauthorized" },
   {
-    what: "a token in another scheme",
+    what: "a different authorization scheme",
     path: "/v1/timers",
     headers: { authorization: "Basic YTpi" },
     status: 401,
@@ -41,15 +41,15 @@ const wrongRequests: readonly Wrong[] = [
   },
   { what: "an unknown path without a token", path: "/v1/secrets", status: 401, error: "unauthorized" },
   { what: "an unknown path", path: "/v1/secrets", token: "admin", status: 404, error: "not found" },
-  { what: "another case", path: "/V1/Timers", token: "admin", status: 404, error: "not found" },
+  { what: "a path in the wrong case", path: "/V1/Timers", token: "admin", status: 404, error: "not found" },
   { what: "a doubled slash", path: "/v1//timers", token: "admin", status: 404, error: "not found" },
-  { what: "a slash at the end", path: "/v1/timers/", token: "admin", status: 404, error: "not found" },
-  { what: "dots", path: "/x/../v1/timers", token: "admin", status: 404, error: "not found" },
+  { what: "a trailing slash", path: "/v1/timers/", token: "admin", status: 404, error: "not found" },
+  { what: "dot segments", path: "/x/../v1/timers", token: "admin", status: 404, error: "not found" },
   { what: "a semicolon", path: "/v1/timers;x=1", token: "admin", status: 404, error: "not found" },
   { what: "an encoded letter, without a token", path: "/v1/%74imers", status: 401, error: "unauthorized" },
-  { what: "a broken escape", path: "/v1/timers/%zz", token: "admin", status: 400, error: /not a valid url/ },
+  { what: "an invalid percent escape", path: "/v1/timers/%zz", token: "admin", status: 400, error: /not a valid url/ },
   {
-    what: "a method that a path has not",
+    what: "an unsupported method",
     method: "PUT",
     path: "/v1/timers",
     token: "admin",
@@ -59,7 +59,7 @@ const wrongRequests: readonly Wrong[] = [
   { what: "an unusual method", method: "PROPFIND", path: "/v1/timers", token: "admin", status: 405, error: /method/ },
   { what: "a foreign host", path: "/healthz", headers: { host: "evil.example" }, status: 421, error: /host/ },
   {
-    what: "a post from another site",
+    what: "a cross-site POST",
     method: "POST",
     path: "/v1/timers",
     token: "admin",
@@ -70,7 +70,7 @@ const wrongRequests: readonly Wrong[] = [
   },
   { what: "an opaque origin", path: "/healthz", headers: { origin: "null" }, status: 403, error: /cross-site/ },
   {
-    what: "a body that is not JSON by its type",
+    what: "a content type other than JSON",
     method: "POST",
     path: "/v1/timers",
     token: "admin",
@@ -80,7 +80,7 @@ const wrongRequests: readonly Wrong[] = [
     error: /application\/json/,
   },
   {
-    what: "a hundred thousand arrays in one another",
+    what: "100,000 nested arrays",
     method: "POST",
     path: "/v1/timers",
     token: "admin",
@@ -98,7 +98,7 @@ const wrongRequests: readonly Wrong[] = [
     error: tooMuch,
   },
   {
-    what: "half of a JSON text",
+    what: "truncated JSON",
     method: "POST",
     path: "/v1/timers",
     token: "admin",
@@ -108,7 +108,7 @@ const wrongRequests: readonly Wrong[] = [
   },
   { what: "no body", method: "POST", path: "/v1/timers", token: "admin", status: 422, error: /one timer ID/ },
   {
-    what: "an id and another name",
+    what: "conflicting id and name fields",
     method: "POST",
     path: "/v1/timers",
     token: "admin",
@@ -127,7 +127,7 @@ const wrongRequests: readonly Wrong[] = [
     error: /9007199254740993/,
   },
   {
-    what: "a member that changes prototypes",
+    what: "a __proto__ key",
     method: "POST",
     path: "/v1/timers",
     token: "admin",
@@ -136,7 +136,7 @@ const wrongRequests: readonly Wrong[] = [
     error: /./,
   },
   {
-    what: "a member that is not known",
+    what: "an unknown field",
     method: "POST",
     path: "/v1/timers",
     token: "admin",
@@ -145,7 +145,7 @@ const wrongRequests: readonly Wrong[] = [
     error: /"evry"/,
   },
   {
-    what: "a wrong type",
+    what: "a field of the wrong type",
     method: "POST",
     path: "/v1/workers/poll",
     token: "worker",
@@ -154,10 +154,10 @@ const wrongRequests: readonly Wrong[] = [
     error: /tasks in the body must be array/,
   },
   { what: "an unknown parameter", path: "/v1/timers?limt=1", token: "reader", status: 400, error: /"limt"/ },
-  { what: "a parameter twice", path: "/v1/timers?limit=1&limit=2", token: "reader", status: 400, error: /integer/ },
-  { what: "a page that is too long", path: "/v1/timers?limit=100000", token: "reader", status: 400, error: /<= 1000/ },
+  { what: "a duplicate parameter", path: "/v1/timers?limit=1&limit=2", token: "reader", status: 400, error: /integer/ },
+  { what: "an excessive page size", path: "/v1/timers?limit=100000", token: "reader", status: 400, error: /<= 1000/ },
   {
-    what: "a name of 64 KiB",
+    what: "a 64 KiB name",
     method: "POST",
     path: "/v1/timers",
     token: "admin",
@@ -166,7 +166,7 @@ const wrongRequests: readonly Wrong[] = [
     error: /more than 200/,
   },
   {
-    what: "a name with a line in it",
+    what: "a name with a newline",
     method: "POST",
     path: "/v1/timers",
     token: "admin",
@@ -175,7 +175,7 @@ const wrongRequests: readonly Wrong[] = [
     error: /U\+000A/,
   },
   {
-    what: "a name that is written backwards",
+    what: "a name with a right-to-left override",
     method: "POST",
     path: "/v1/timers",
     token: "admin",
@@ -184,7 +184,7 @@ const wrongRequests: readonly Wrong[] = [
     error: /U\+202E/,
   },
   {
-    what: "a year that no calendar has",
+    what: "an out-of-range year",
     method: "POST",
     path: "/v1/timers",
     token: "admin",
@@ -202,7 +202,7 @@ const wrongRequests: readonly Wrong[] = [
     error: /command target/,
   },
   {
-    what: "a command from the admin of a tenant",
+    what: "a command from a tenant admin",
     method: "POST",
     path: "/v1/timers",
     token: "admin@acme",
@@ -210,14 +210,14 @@ const wrongRequests: readonly Wrong[] = [
     status: 403,
     error: /command target/,
   },
-  { what: "the tenant of others", path: "/v1/timers?tenant_id=b", token: "reader@acme", status: 400, error: /tenant/ },
+  { what: "another tenant's ID", path: "/v1/timers?tenant_id=b", token: "reader@acme", status: 400, error: /tenant/ },
 ];
 
 for (const { what, method = "GET", path, status, error, ...question } of wrongRequests) {
   test(`${what}: ${status}`, async () => assertRefused(await rig.ask(method, path, question), status, error));
 }
 
-test("any JSON is a payload, with any names of members", async () => {
+test("a payload can use field names such as constructor and toString", async () => {
   const payload = '{"constructor":{"prototype":{"a":1}},"toString":null}';
   const body = `{"name":"any","task":"x","every":"1h","payload":${payload}}`;
   const { status, text } = await rig.ask("POST", "/v1/timers", { token: "admin", body });
@@ -225,7 +225,7 @@ test("any JSON is a payload, with any names of members", async () => {
   assert.ok(text.includes(payload), text);
 });
 
-test("a name that would be a picture in a page is a name", async () => {
+test("returns a name containing HTML unchanged, as JSON with nosniff", async () => {
   const name = '<img src=x onerror="alert(1)">\u{1f600}';
   const made = await rig.ask("POST", "/v1/timers", { token: "admin", body: { ...timer, name } });
   assert.equal([made.status, (made.json as { id: string }).id], [200, name]);
@@ -235,30 +235,34 @@ test("a name that would be a picture in a page is a name", async () => {
   assert.is(found.headers["x-content-type-options"], "nosniff");
 });
 
-test("a body that says it is too large is refused before it comes", async () => {
+test("rejects an oversized Content-Length before the body arrives", async () => {
   const answer = await raw(`POST /v1/timers HTTP/1.1\r\n${head}content-length: 1073741824\r\n\r\n`);
   assert.match(answer, /^HTTP\/1\.1 413 .*"the body is too large"/s);
 });
 
-test("a body without end is refused when it is too large", async () => {
+test("rejects a chunked body once it exceeds the limit", async () => {
   const full = `${bodyBytesMax.toString(16)}\r\n${"x".repeat(bodyBytesMax)}\r\n`;
-  // One byte more, and nothing after it: a client that still writes may find the connection closed before it has read the answer.
+  // Send exactly one extra byte. A client that keeps writing could see the connection close before it reads the response.
   const answer = await raw(`POST /v1/timers HTTP/1.1\r\n${head}transfer-encoding: chunked\r\n\r\n${full}1\r\nx\r\n`);
   assert.match(answer, /^HTTP\/1\.1 413 .*"the body is too large"/s);
 });
 
-/** Sent byte by byte, as no client of HTTP would. */
+/** Written directly to the socket, because no HTTP client would send them. */
 const broken: readonly (readonly [what: string, bytes: string, status: number])[] = [
-  ["no HTTP", "\x16\x03\x01\x02\x00\r\n\r\n", 400],
-  ["two lengths", `POST /v1/timers HTTP/1.1\r\nhost: [::1]\r\ncontent-length: 2\r\ncontent-length: 3\r\n\r\n{}`, 400],
+  ["not HTTP", "\x16\x03\x01\x02\x00\r\n\r\n", 400],
   [
-    "a length and chunks",
+    "two Content-Length headers",
+    `POST /v1/timers HTTP/1.1\r\nhost: [::1]\r\ncontent-length: 2\r\ncontent-length: 3\r\n\r\n{}`,
+    400,
+  ],
+  [
+    "both Content-Length and chunked encoding",
     `POST /v1/timers HTTP/1.1\r\nhost: [::1]\r\ncontent-length: 2\r\ntransfer-encoding: chunked\r\n\r\n0\r\n\r\n`,
     400,
   ],
   ["no host", "GET /healthz HTTP/1.1\r\n\r\n", 400],
   ["a NUL in the path", "GET /v1/tim\0ers HTTP/1.1\r\nhost: [::1]\r\n\r\n", 400],
-  ["headers of 16 KiB", `GET /healthz HTTP/1.1\r\nhost: [::1]\r\nx: ${"y".repeat(16_384)}\r\n\r\n`, 431],
+  ["16 KiB of headers", `GET /healthz HTTP/1.1\r\nhost: [::1]\r\nx: ${"y".repeat(16_384)}\r\n\r\n`, 431],
   ["2,001 headers", `GET /healthz HTTP/1.1\r\nhost: [::1]\r\n${"a:b\r\n".repeat(2_001)}\r\n`, 431],
 ];
 
@@ -270,17 +274,17 @@ for (const [what, bytes, status] of broken) {
   });
 }
 
-test("brackets in strings do not count as arrays", async () => {
+test("brackets in strings don't count toward the nesting limit", async () => {
   const payload = [`\\"${"[{".repeat(1_000)}\\`, { a: "\\" }, "]"];
   const { status, json } = await rig.ask("POST", "/v1/timers", { token: "admin", body: { ...timer, payload } });
   assert.equal([status, (json as { payload: unknown }).payload], [200, payload]);
 });
 
-test("the server still answers", async () => {
+test("the server is still healthy afterward", async () => {
   assert.is((await rig.ask("GET", "/healthz")).status, 200);
 });
 
-test("a request that does not arrive is given up", async () => {
+test("times out an incomplete request", async () => {
   const hasty = await startRig({ limits: { ...httpLimits, headersMs: 20, requestMs: 40, lookEveryMs: 10 } });
   try {
     assert.match(await raw("GET /healthz HT", hasty.port), /^HTTP\/1\.1 408 /);
@@ -291,7 +295,7 @@ test("a request that does not arrive is given up", async () => {
   }
 });
 
-test("one address cannot take all connections; a proxy on this machine may", () => {
+test("limits connections per address, except from loopback", () => {
   const server = createServer();
   const refused: string[] = [];
   limitEachAddress(server, 2, (address) => refused.push(address));
@@ -303,24 +307,24 @@ test("one address cannot take all connections; a proxy on this machine may", () 
   const [first] = [connectFrom("203.0.113.7"), connectFrom("::ffff:203.0.113.7")];
   assert.ok(connectFrom("203.0.113.7").destroyed);
   assert.ok(connectFrom("203.0.113.7").destroyed);
-  assert.equal(refused, ["203.0.113.7"], "it is told once");
-  assert.not.ok(connectFrom("203.0.113.8").destroyed, "others come in");
+  assert.equal(refused, ["203.0.113.7"], "reported only once");
+  assert.not.ok(connectFrom("203.0.113.8").destroyed, "other addresses can connect");
   for (let count = 0; count < 5; count++) assert.not.ok(connectFrom("127.0.0.1").destroyed);
   first?.emit("close");
   assert.not.ok(connectFrom("203.0.113.7").destroyed);
   assert.ok(connectFrom("203.0.113.7").destroyed);
 });
 
-test("a caller with too many requests learns when to try again, and fills no log", async () => {
+test("rate-limited callers get Retry-After and can't flood the audit log", async () => {
   const strict = await startRig({ limit: { perSecond: 0.001, burst: 2, keysMax: 10 } });
   try {
     const statuses: number[] = [];
     for (let index = 0; index < 4; index++) statuses.push((await strict.ask("GET", "/v1/timers")).status);
     assert.equal(statuses, [401, 401, 429, 429]);
     assert.is(strict.audited.length, 2);
-    assert.is((await strict.ask("GET", "/readyz")).status, 200, "nor does who looks after the server hear less");
+    assert.is((await strict.ask("GET", "/readyz")).status, 200, "health checks aren't rate limited");
     const known = await strict.ask("GET", "/v1/timers", { token: "reader" });
-    assert.is(known.status, 200, "others at the same address are not held back");
+    assert.is(known.status, 200, "authenticated callers at the same address aren't affected");
     await strict.ask("GET", "/v1/timers", { token: "reader" });
     const held = await strict.ask("GET", "/v1/timers", { token: "reader" });
     assert.is(held.status, 429);
@@ -328,7 +332,7 @@ test("a caller with too many requests learns when to try again, and fills no log
     const forbidden: number[] = [];
     for (let index = 0; index < 3; index++)
       forbidden.push((await strict.ask("GET", "/v1/timers", { token: "worker" })).status);
-    assert.equal(forbidden, [403, 403, 429], "nor does one who may not do that");
+    assert.equal(forbidden, [403, 403, 429], "forbidden requests are rate limited too");
   } finally {
     await strict.close();
   }
@@ -346,14 +350,14 @@ function assertRefused({ status, json, headers, text }: Answer, expected: number
   else assert.match(told, error);
 }
 
-/** Sends `bytes`, then `more` again and again while the server takes it; resolves with all that came back. */
+/** Writes `bytes` to a new connection and resolves to the raw response. */
 function raw(bytes: string, port = rig.port): Promise<string> {
   return new Promise((resolve, reject) => {
     const socket = connect(port, "127.0.0.1");
     let text = "";
     socket.on("data", (chunk: Buffer) => {
       text += chunk.toString();
-      // The server may continue reading what it has refused; it has said all there is.
+      // The JSON error is complete. Don't wait for the server, which may still be draining the request.
       if (text.includes("}")) socket.destroy();
     });
     socket.on("close", () => resolve(text));

@@ -10,7 +10,7 @@ import { openIdleSockets } from "../../support/idle-sockets.ts";
 import { suite } from "../../support/suite.ts";
 import { follow, type HttpRig, startRig } from "./http-rig.ts";
 
-const test = suite("http, connection limits");
+const test = suite("HTTP connection limits");
 const get = (path: string, headers = ""): string => `GET ${path} HTTP/1.1\r\nhost: localhost\r\n${headers}\r\n`;
 const authorization = "authorization: Bearer reader\r\n";
 
@@ -75,7 +75,7 @@ test("pipelining works up to a limit, beyond which the connection is closed", ()
     await client.closed;
   }));
 
-test("an Upgrade header is ignored, also on a pipelined request", () =>
+test("ignores an Upgrade header, even on a pipelined request", () =>
   withLimits({}, async (rig) => {
     const client = open(rig);
     const offer = (protocol: string): string => `connection: Upgrade\r\nupgrade: ${protocol}\r\n`;

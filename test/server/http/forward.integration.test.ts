@@ -1,4 +1,4 @@
-/** Two HTTP servers over two nodes of a cluster. The first one leads. */
+/** HTTP servers on a two-node cluster in which the first node is the leader. */
 
 import * as assert from "uvu/assert";
 import { KronError } from "../../../src/primitives/errors.ts";
@@ -7,7 +7,7 @@ import { until } from "../../support/deadline.ts";
 import { suite } from "../../support/suite.ts";
 import { type HttpRig, startRig } from "./http-rig.ts";
 
-const test = suite("http, requests sent on to the leader");
+const test = suite("forwarding to the leader");
 const timer = { name: "t", task: "mail", every: "1h" };
 let nodes: readonly [TcpNode, TcpNode];
 let leader: HttpRig;
@@ -15,7 +15,7 @@ let follower: HttpRig;
 
 test.before(async () => {
   const first = await TcpNode.start();
-  await until(() => first.isLeading, "the founder leads");
+  await until(() => first.isLeading, "the first node is the leader");
   const second = await TcpNode.start({ join: [first.log.address] });
   nodes = [first, second];
   leader = await startRig({ cluster: first.log });
@@ -32,7 +32,7 @@ test.after(async () => {
   await nodes[1].remove();
 });
 
-test("with forward=true any node gives the answer of the leader, and records who asked", async () => {
+test("with forward=true, a follower relays the leader's response and audits the caller", async () => {
   const ask = (query: string, body: object) => follower.ask("POST", `/v1/timers${query}`, { token: "operator", body });
   const made = await ask("?forward=true&tenant_id=acme", timer);
   assert.is(made.status, 200, made.text);
@@ -41,21 +41,21 @@ test("with forward=true any node gives the answer of the leader, and records who
   const refused = await ask("?forward=true", { ...timer, every: "soon" });
   assert.is(refused.status, 400);
   assert.match(refused.text, /KRON_DURATION_INVALID.*"hint"/);
-  assert.is((await ask("", timer)).status, 409, "without it, the follower says that it does not lead");
+  assert.is((await ask("", timer)).status, 409, "without forward=true, the follower redirects");
   assert.equal(
     follower.audited.map(({ actor, status }) => `${actor} ${status}`),
     ["operator 200", "operator 400", "operator 409"],
   );
 });
 
-test("a forwarded request has the rights of its token", async () => {
+test("a forwarded request is limited to its token's permissions", async () => {
   const body = { name: "c", every: "1h", command: ["true"] };
   assert.is((await follower.ask("POST", "/v1/timers?forward=true", { token: "operator", body })).status, 403);
   const foreign = await follower.ask("POST", "/v1/timers/t/pause?forward=true", { token: "operator@other" });
   assert.is(foreign.status, 404);
 });
 
-test("a forwarded poll gets a run, and ends on the leader when its worker leaves", async () => {
+test("a forwarded poll receives runs, and is cancelled on the leader when the worker disconnects", async () => {
   const body = { worker_id: "w", tasks: ["now"], max: 1, wait_ms: 60_000 };
   const poll = (signal: AbortSignal) =>
     follower.ask("POST", "/v1/workers/poll?forward=true", { token: "worker", body, signal });
@@ -70,13 +70,13 @@ test("a forwarded poll gets a run, and ends on the leader when its worker leaves
   assert.match((await polled).text, /"timer_id":"n".*"attempt":1/);
 });
 
-test("a leader that takes a request and is lost leaves the outcome unknown", async () => {
+test("the outcome is unknown if the leader dies after receiving a request", async () => {
   nodes[0].log.answerRequests("resumeTimer", () => new Promise(() => void nodes[0].stop()));
   const { status, json } = await follower.ask("POST", "/v1/timers/t/resume?forward=true", { token: "operator" });
   assert.equal([status, (json as { code: string }).code], [504, "KRON_OUTCOME_UNKNOWN"]);
 });
 
-test("without a leader in reach, the follower says that it does not lead", async () => {
+test("the follower responds with not_leader when no leader is reachable", async () => {
   const { status, json } = await follower.ask("POST", "/v1/timers?forward=true", { token: "operator", body: timer });
   assert.equal([status, (json as { error: string }).error], [409, "not_leader"]);
 });

@@ -1,4 +1,4 @@
-/** What a server says of itself: whether it is alive, ready and leads, and what has happened. */
+/** Health, readiness, leadership and metrics endpoints. */
 
 import * as assert from "uvu/assert";
 import type { ServerApi } from "../../../src/api/handlers/engine-api.ts";
@@ -7,7 +7,7 @@ import { suite } from "../../support/suite.ts";
 import { type HttpRig, startRig } from "./http-rig.ts";
 import { openTestApi, type TestApi } from "./open-api.ts";
 
-const test = suite("http, the server itself");
+const test = suite("server health and status");
 const timer = { name: "t", task: "work", every: "1h" };
 let inner: TestApi;
 
@@ -24,7 +24,7 @@ async function withRig(rig: HttpRig, work: () => Promise<void>): Promise<void> {
   }
 }
 
-test("a server that takes no changes is alive, and not ready", async () => {
+test("a read-only server is live but not ready", async () => {
   const status = { ...inner.api.status(), state: "read-only", reason: "The disk is full" } as const;
   const api: ServerApi = { ...inner.api, status: () => status };
   const rig = await startRig({ api });
@@ -33,11 +33,11 @@ test("a server that takes no changes is alive, and not ready", async () => {
     const { status: code, json } = await rig.ask("GET", "/readyz");
     assert.is(code, 503);
     assert.equal((json as { reason: string }).reason, "The disk is full");
-    assert.equal(rig.audited, [], "probes are not worth a record");
+    assert.equal(rig.audited, [], "probes aren't audited");
   });
 });
 
-test("a follower names the leader", async () => {
+test("a follower responds with the leader's address", async () => {
   const details = { leaderId: 2, leaderHttp: "10.0.0.2:7379" };
   const ask = () => Promise.reject(new KronError("KRON_NOT_LEADER", "Expected the leader", { details }));
   const rig = await startRig({ api: { ...inner.api, ask } });
@@ -47,7 +47,7 @@ test("a follower names the leader", async () => {
   });
 });
 
-test("a node leaves by its number, and joins by itself", async () => {
+test("removes a node by its ID, and directs joins to kron server join", async () => {
   const rig = await startRig({ api: inner.api });
   await withRig(rig, async () => {
     const ask = (path: string, body: object) => rig.ask("POST", `/v1/cluster/${path}`, { token: "admin", body });
@@ -61,7 +61,7 @@ test("a node leaves by its number, and joins by itself", async () => {
   });
 });
 
-test("reads wait until the node has caught up, unless they may be stale", async () => {
+test("reads wait for the node to catch up unless consistency=stale", async () => {
   const caughtUp = () => Promise.reject(new KronError("KRON_DEADLINE", "No leader confirmed a read"));
   const rig = await startRig({ api: { ...inner.api, caughtUp } });
   await withRig(rig, async () => {
@@ -74,12 +74,16 @@ test("reads wait until the node has caught up, unless they may be stale", async 
       );
       assert.is((await rig.ask("GET", `${path}?consistency=stale`, { token: "reader" })).status, 200, path);
     }
-    assert.is((await rig.ask("GET", "/v1/cluster/status", { token: "reader" })).status, 200, "it must answer always");
+    assert.is(
+      (await rig.ask("GET", "/v1/cluster/status", { token: "reader" })).status,
+      200,
+      "cluster status is always available",
+    );
     assert.is((await rig.ask("GET", "/v1/timers?consistency=newest", { token: "reader" })).status, 400);
   });
 });
 
-test("an internal error gives no details to the caller", async () => {
+test("hides the details of an internal error from the caller", async () => {
   const pages = () => {
     throw new TypeError("secret detail");
   };
@@ -90,7 +94,7 @@ test("an internal error gives no details to the caller", async () => {
   });
 });
 
-test("metrics have what happened", async () => {
+test("metrics report request and timer counts", async () => {
   const rig = await startRig({ api: inner.api });
   await withRig(rig, async () => {
     await rig.ask("POST", "/v1/timers", { token: "operator", body: { ...timer, name: "counted" } });

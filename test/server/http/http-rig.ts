@@ -1,4 +1,4 @@
-/** A server over an API, with a token for each role, and requests to it. */
+/** Helpers for starting an HTTP server with a token for each role, and for sending it requests. */
 
 import { once } from "node:events";
 import { type IncomingHttpHeaders, type IncomingMessage, request } from "node:http";
@@ -11,50 +11,50 @@ import { HttpServer, type HttpServerParts } from "../../../src/server/http/http-
 import { systemClock } from "../../../src/system/system.ts";
 import { openTestApi, silent, type TestApi } from "./open-api.ts";
 
-/** What is asked. A body that is no text is sent as JSON. */
+/** Request options. A body that isn't a string is sent as JSON. */
 export interface Question {
-  /** `reader`, or `reader@acme` for one of a tenant. */
+  /** A role name such as `reader`, or `reader@acme` for a tenant token. */
   readonly token?: string | undefined;
   readonly body?: unknown;
   readonly headers?: Readonly<Record<string, string>>;
   readonly signal?: AbortSignal;
-  /** Sends the headers of Kron for Python. */
+  /** Sends the same headers as Kron for Python. */
   readonly isPython?: boolean;
 }
 
-/** What was answered. */
+/** A buffered HTTP response. */
 export interface Answer {
   readonly status: number;
   readonly headers: IncomingHttpHeaders;
   readonly text: string;
-  /** The JSON of the text; undefined when it is none. */
+  /** The parsed body, or undefined if it isn't JSON. */
   readonly json: unknown;
 }
 
-/** A server to be asked. */
+/** A running test server. */
 export interface HttpRig {
   readonly server: HttpServer;
   readonly api: ServerApi;
   readonly port: number;
-  /** The events of the audit log. */
+  /** The events recorded in the audit log. */
   readonly audited: readonly AuditEvent[];
-  /** The nodes that were to leave. */
+  /** The IDs of the nodes that the server was asked to remove. */
   readonly removed: readonly number[];
   ask(method: string, path: string, question?: Question): Promise<Answer>;
   close(): Promise<void>;
 }
 
-/** What may be different. */
+/** Overrides for `startRig`. */
 export interface RigOptions
   extends Partial<Pick<HttpServerParts, "credentials" | "clock" | "api" | "limits" | "cluster">> {
-  /** Default `byName`. */
+  /** Defaults to `byName`. */
   readonly authenticator?: Authenticator;
   readonly limit?: RateLimit;
 }
 
 const plenty: RateLimit = { perSecond: 1e6, burst: 1e6, keysMax: 1_000 };
 
-/** The name of the role is the token; `@` and a tenant may follow. */
+/** Accepts a role name as the token, optionally followed by `@` and a tenant. */
 export const byName: Authenticator = {
   authenticate(authorization) {
     const [, name = "", tenant = null] = /^Bearer (\w+)(?:@(\w+))?$/.exec(authorization ?? "") ?? [];
@@ -63,7 +63,7 @@ export const byName: Authenticator = {
   },
 };
 
-/** Starts a server on a free port of this machine. */
+/** Starts a server on a free local port. */
 export async function startRig(options: RigOptions = {}): Promise<HttpRig> {
   const { clock = systemClock(), limit = plenty, credentials, limits, authenticator = byName } = options;
   const own = options.api === undefined ? await openTestApi({ targets: ["task", "command"] }) : undefined;
@@ -106,7 +106,7 @@ export async function startRig(options: RigOptions = {}): Promise<HttpRig> {
   };
 }
 
-/** One request over a connection of its own. Rejects when there is no answer. */
+/** Sends one request on a new connection. Rejects if there's no response. */
 export function ask(port: number, method: string, path: string, question: Question = {}): Promise<Answer> {
   const { token, body, headers, signal, isPython = false } = question;
   const text = body === undefined || typeof body === "string" ? body : JSON.stringify(body);
@@ -148,7 +148,7 @@ function parsed(text: string): unknown {
   }
 }
 
-/** A stream of events, read as it comes. */
+/** Opens an event stream and accumulates its text. */
 export async function follow(port: number, path: string, headers: Readonly<Record<string, string>> = {}) {
   const all = { authorization: "Bearer reader", ...headers };
   const sent = request({ host: "127.0.0.1", port, path, headers: all, agent: false }).end();
@@ -158,12 +158,12 @@ export async function follow(port: number, path: string, headers: Readonly<Recor
   response.setEncoding("utf8").on("data", (chunk) => {
     text += chunk;
   });
-  // The request may be given up on purpose.
+  // Tests abort the stream on purpose.
   response.on("error", () => undefined);
   return {
     response,
     text: () => text,
-    /** The `id` that came last. */
+    /** Returns the most recent event ID. */
     lastId: () => [...text.matchAll(/^id: (.+)$/gm)].at(-1)?.[1] ?? "",
     async until(pattern: RegExp): Promise<void> {
       while (!pattern.test(text)) await once(response, "data");

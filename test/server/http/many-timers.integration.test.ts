@@ -1,4 +1,4 @@
-/** Changes of definitions, and lists of any length. */
+/** Updating timers, and listing large numbers of them. */
 
 import { connect } from "node:net";
 import * as assert from "uvu/assert";
@@ -9,7 +9,7 @@ import { systemClock } from "../../../src/system/system.ts";
 import { suite } from "../../support/suite.ts";
 import { type Answer, type HttpRig, type Question, startRig } from "./http-rig.ts";
 
-const test = suite("http, timers of many");
+const test = suite("HTTP timer updates and lists");
 let rig: HttpRig;
 
 test.before(async () => {
@@ -25,7 +25,7 @@ async function statusOf(method: string, path: string, question: Question): Promi
   return (await rig.ask(method, path, question)).status;
 }
 
-test("PATCH changes only the named options: null removes one, and another schedule replaces the old one", async () => {
+test("PATCH changes only the given options: null clears one, and a new schedule replaces the old", async () => {
   await put("operator", "patched", {
     every: null,
     cron: "0 9 * * *",
@@ -43,11 +43,11 @@ test("PATCH changes only the named options: null removes one, and another schedu
   assert.is((first.retry as { max_attempts: number }).max_attempts, 7);
   const second = await patch({ every: "2h", timeout: null });
   assert.equal([second.cron, second.every, second.timeout], [undefined, "2h", undefined]);
-  assert.is((second.retry as { max_attempts: number }).max_attempts, 7, "it stays");
+  assert.is((second.retry as { max_attempts: number }).max_attempts, 7, "retry is unchanged");
   assert.is(await statusOf("PATCH", "/v1/timers/none", { token: "operator", body: {} }), 404);
 });
 
-test("two simultaneous changes of different options both take effect", async () => {
+test("concurrent updates to different options both take effect", async () => {
   await put("operator", "twice", {});
   await Promise.all(
     [{ timeout: "1m" }, { overlap: "skip" }].map((body) =>
@@ -59,7 +59,7 @@ test("two simultaneous changes of different options both take effect", async () 
   assert.equal([timeout, overlap], ["1m", "skip"]);
 });
 
-test("a change of one option undoes no other change that is being made", async () => {
+test("an update doesn't overwrite a concurrent change", async () => {
   await put("operator", "both", { payload: 1 });
   const identity = { actor: "test", role: "operator", tenant: null } as const;
   const call = { identity, caller: {} as Caller, tenant: undefined, nulls: [], isPython: false };
@@ -77,11 +77,11 @@ test("a change of one option undoes no other change that is being made", async (
   assert.equal(
     [await cancel, refusal],
     [{ timerId: "both", changed: true }, "KRON_TIMER_STATE"],
-    "nor brings back what was cancelled",
+    "an update doesn't revive a cancelled timer",
   );
 });
 
-test("a timer that has ended is not changed without another schedule, as it would be due at once", async () => {
+test("updating a finished timer requires a new schedule, since it would otherwise be due immediately", async () => {
   await put("operator", "ended", { every: null, at: "2099-01-01T00:00:00Z" });
   await rig.ask("DELETE", "/v1/timers/ended", { token: "operator" });
   const path = "/v1/timers/ended";
@@ -89,7 +89,7 @@ test("a timer that has ended is not changed without another schedule, as it woul
   assert.is(await statusOf("PATCH", path, { token: "operator", body: { after: "1h" } }), 200);
 });
 
-test("a follower does not report that a timer is missing", async () => {
+test("a follower responds with not_leader rather than not found", async () => {
   const elsewhere = new KronError("KRON_NOT_LEADER", "Another one leads");
   const follower = await startRig({ api: { ...rig.api, ask: () => Promise.reject(elsewhere) } });
   const { status, json } = await follower.ask("PATCH", "/v1/timers/none", { token: "operator", body: { payload: 1 } });
@@ -97,7 +97,7 @@ test("a follower does not report that a timer is missing", async () => {
   await follower.close();
 });
 
-test("a change without its own form accepts the members of its operation", async () => {
+test("a route without its own body schema accepts its operation's fields", async () => {
   await put("operator", "held", { every: "1h" });
   await rig.ask("POST", "/v1/timers/held/pause", { token: "operator" });
   const resume = (body?: object) => rig.ask("POST", "/v1/timers/held/resume", { token: "operator", body });
@@ -106,14 +106,14 @@ test("a change without its own form accepts the members of its operation", async
   assert.equal((await resume()).json, { timer_id: "held", changed: false });
 });
 
-test("with if_absent a name that is taken is refused", async () => {
+test("if_absent rejects an ID that's already taken", async () => {
   const body = { task: "work", every: "1h" };
   const path = "/v1/timers/once?if_absent=true";
   assert.is(await statusOf("PUT", path, { token: "operator", body }), 200);
   assert.is(await statusOf("PUT", path, { token: "operator", body }), 409);
 });
 
-test("pages lead from one to the next, and a long list is sent whole to clients that know no chunks", async () => {
+test("paginates with Link headers, and doesn't chunk a long list for a client that sends Connection: close", async () => {
   const total = 1_050;
   const nameOf = (index: number): string => `t${String(index).padStart(5, "0")}`;
   const options = { task: "work", every: "1h" };
@@ -133,7 +133,7 @@ test("pages lead from one to the next, and a long list is sent whole to clients 
   assert.is((JSON.parse(body) as unknown[]).length, total);
 });
 
-test("since takes the words of a search", async () => {
+test("since accepts the same time expressions as search", async () => {
   await rig.api.ask("timer.schedule", { id: "words␟t", options: { task: "work", every: "1h" } });
   const ask = (path: string) => rig.ask("GET", `/v1/timers${path}`, { token: "reader@words" });
   const paths = ["?since=yesterday", "?since=2h", "?since=2100-01-01", "?since=2000-01-01T00:00:00Z"];
@@ -145,7 +145,7 @@ test("since takes the words of a search", async () => {
   assert.is((await ask("?since=soon")).status, 400);
 });
 
-test("a list leaves long payloads out unless it is asked for them, and then comes in pages of bounded size", async () => {
+test("lists omit large payloads unless requested, and then cap the page size", async () => {
   const payload = "x".repeat(200 * 1024);
   const keys = Array.from({ length: 12 }, (_, index) => `long␟t${index}`);
   await Promise.all(
@@ -174,12 +174,15 @@ test("a list leaves long payloads out unless it is asked for them, and then come
     "Kron for Python gets them all",
   );
   const page = await list("?payloads=true&limit=1000");
-  assert.ok(page.items.length < keys.length && page.answer.headers.link !== undefined, "a page of a megabyte or so");
+  assert.ok(
+    page.items.length < keys.length && page.answer.headers.link !== undefined,
+    "pages are capped at about a megabyte",
+  );
 });
 
 test.run();
 
-/** The bytes that the server sends to a client that closes the connection after each request. */
+/** Sends `request` with `Connection: close` and returns the raw response. */
 function untilClosed(request: string): Promise<string> {
   return new Promise((resolve, reject) => {
     const socket = connect(rig.port, "127.0.0.1").setEncoding("latin1");

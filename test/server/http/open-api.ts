@@ -1,4 +1,4 @@
-/** The api of a runtime in a directory of its own, with everything behind it as it is in a server. */
+/** Opens a real `ServerApi` over a temporary data directory. */
 
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -12,16 +12,16 @@ import { Embedded } from "../../../src/runtime/local/engine-host.ts";
 import { embeddedService, outputEvents } from "../../../src/runtime/local/local-service.ts";
 import { systemZones } from "../../../src/system/zone-source.ts";
 
-/** An API and how to close it. */
+/** An open API. `close` also removes its directory. */
 export interface TestApi {
   readonly api: ServerApi;
   close(): Promise<void>;
 }
 
-/** Nobody reads what the server of a test logs. */
+/** A logger that discards everything. */
 export const silent: Logger = { debug: ignore, info: ignore, warn: ignore, error: ignore };
 
-/** Opens a new directory. */
+/** Opens an API over a new data directory. */
 export async function openTestApi(options: ApiOptions = {}): Promise<TestApi> {
   const dataDir = mkdtempSync(join(tmpdir(), "kron-api-"));
   const events = new EventHub({ has: () => false, emit: ignore });
@@ -50,5 +50,5 @@ export async function openTestApi(options: ApiOptions = {}): Promise<TestApi> {
 }
 
 function ignore(): void {
-  // Nobody wants to know.
+  // Intentionally empty.
 }

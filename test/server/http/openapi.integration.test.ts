@@ -1,4 +1,4 @@
-/** The OpenAPI document against the server that hands it out: requests made of it, and answers held against it. */
+/** Checks the server against its own OpenAPI document, by generating requests from the document and validating the responses. */
 
 import { readFileSync } from "node:fs";
 import { Ajv, type ValidateFunction } from "ajv";
@@ -13,7 +13,7 @@ import { repositoryPath } from "../../tooling/source-files.ts";
 import { type Answer, type HttpRig, startRig } from "./http-rig.ts";
 import { valuesOf } from "./schema-values.ts";
 
-const test = suite("http, the OpenAPI document");
+const test = suite("OpenAPI document");
 let rig: HttpRig;
 let document: Document;
 
@@ -34,7 +34,7 @@ const ajv = new Ajv({ strict: false, validateFormats: false });
 const checks = new Map<object, ValidateFunction>();
 const seed = seedFromEnvironment();
 
-/** Those that never end, or end the server. */
+/** Operations that never finish or that stop the server. */
 const special: ReadonlySet<string> = new Set(["events", "shutdown"]);
 
 test.before(async () => {
@@ -43,7 +43,7 @@ test.before(async () => {
 });
 test.after(() => rig.close());
 
-test("it has exactly all routes", () => {
+test("documents exactly the routes that are served", () => {
   const told = Object.entries(document.paths).flatMap(([path, operations]) =>
     Object.keys(operations).map((method) => `${method.toUpperCase()} ${path}`),
   );
@@ -53,16 +53,16 @@ test("it has exactly all routes", () => {
   assert.equal(served.sort(), expected.sort(), "each operation with a route is served");
 });
 
-test("every refusal that a route may meet is described with it", async () => {
+test("documents every error status that a route can return", async () => {
   const guide = readFileSync(repositoryPath("docs/guide/http-api.md"), "utf8");
-  // Nothing is described for a method that a path does not have.
+  // 405 applies to methods that a path doesn't support, so no operation lists it.
   const statuses = [...guide.matchAll(/^\| ([45]\d\d) /gm)].map(([, status]) => status).filter((one) => one !== "405");
   assert.ok(statuses.length > 10);
   const { responses = {} } = document.paths["/v1/timers"]?.post ?? {};
   for (const status of statuses) assert.ok(status !== undefined && status in responses, status);
 });
 
-test("each role has exactly the rights of the table", async () => {
+test("each role can call exactly the routes that the table allows", async () => {
   const allowed: Readonly<Record<string, readonly string[]>> = {
     anyone: roles,
     reader: ["admin", "operator", "reader"],
@@ -74,7 +74,7 @@ test("each role has exactly the rights of the table", async () => {
   for (const { method, path, role, mediaType } of Object.values(routes)) {
     if (mediaType === "text/event-stream") continue;
     for (const token of roles) {
-      // An unknown parameter: every admitted caller is refused, and nothing is done.
+      // The unknown parameter gives authorized callers a 400, so nothing is executed.
       const { status } = await rig.ask(method, `${path.replace(/:\w+/g, "x")}?nobody=1`, { token });
       const isLetIn = allowed[role]?.includes(token) === true;
       assert.is(status, isLetIn ? 400 : 403, `${method} ${path} with ${token}`);
@@ -84,7 +84,7 @@ test("each role has exactly the rights of the table", async () => {
   }
 });
 
-test("every answer matches the document", async () => {
+test("every response matches the document", async () => {
   const operations = new Map(
     Object.entries(document.paths).flatMap(([path, methods]) =>
       Object.entries(methods).map(([method, operation]) => [`${method.toUpperCase()} ${path}`, operation] as const),
@@ -127,10 +127,10 @@ function pathsOf(path: string, { parameters }: Operation): fc.Arbitrary<string> 
   });
 }
 
-/** Mostly as the schema has them, at times anything else. */
+/** Generates mostly valid bodies, and occasionally arbitrary JSON. */
 function bodiesOf({ requestBody }: Operation): fc.Arbitrary<unknown> {
   const schema = requestBody?.content["application/json"]?.schema ?? {};
-  // Nobody wants to wait in a test.
+  // Keep polls from blocking.
   const fitting = valuesOf(schema).map((body) => quick(body));
   return fc.oneof({ arbitrary: fitting, weight: 5 }, { arbitrary: fc.jsonValue({ maxDepth: 2 }), weight: 1 });
 }
@@ -142,10 +142,10 @@ function quick(body: unknown): unknown {
 
 function assertDescribed(operation: Operation, { status, headers, text, json }: Answer): void {
   const response = operation.responses[status];
-  assert.ok(response, `${operation.operationId} answered ${status}, which the document does not know: ${text}`);
+  assert.ok(response, `${operation.operationId} returned undocumented status ${status}: ${text}`);
   const type = String(headers["content-type"]).replace("; charset=utf-8", "");
   const described = Object.entries(response.content).find(([name]) => name.replace("; charset=utf-8", "") === type);
-  assert.ok(described, `${operation.operationId} answered ${type}`);
+  assert.ok(described, `${operation.operationId} returned undocumented content type ${type}`);
   if (type !== "application/json") return;
   const [, { schema }] = described;
   const actual = "$ref" in schema ? document.components.schemas.Refusal : schema;

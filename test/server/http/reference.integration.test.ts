@@ -1,4 +1,4 @@
-/** What clients and workers of Kron for Python rely on: paths, bodies, statuses and texts. */
+/** The paths, bodies, statuses and messages that Kron for Python's clients and workers rely on. */
 
 import { once } from "node:events";
 import { request } from "node:http";
@@ -7,7 +7,7 @@ import * as assert from "uvu/assert";
 import { suite } from "../../support/suite.ts";
 import { type HttpRig, startRig } from "./http-rig.ts";
 
-const test = suite("http, as Kron for Python spoke it");
+const test = suite("Kron for Python HTTP compatibility");
 let rig: HttpRig;
 
 test.before(async () => {
@@ -16,19 +16,18 @@ test.before(async () => {
 });
 test.after(() => rig.close());
 
-/** As its client sends it, with null for all that was not given. */
+/** Builds a request body the way the Python client does, with null for every unset option. */
 function newTimer(name: string, more: object = {}): object {
   const unset = { cron: null, every: null, after: null, at: null };
   return { name, task: "send", payload: { to: "all" }, ...unset, timezone: "UTC", max_attempts: 3, ...more };
 }
 
-/** The members of `value` that `names` names. */
 function pick(value: unknown, ...names: readonly string[]): object {
   const object = value as Readonly<Record<string, unknown>>;
   return Object.fromEntries(names.map((name) => [name, object[name]]));
 }
 
-test("a timer is created, and answered as a summary", async () => {
+test("creating a timer returns its summary", async () => {
   const { status, json } = await rig.ask("POST", "/v1/timers", {
     token: "operator",
     body: newTimer("summary", { every: "15m" }),
@@ -45,7 +44,7 @@ test("a timer is created, and answered as a summary", async () => {
   assert.match((json as { next_run_at: string }).next_run_at, /^\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{3}Z$/);
 });
 
-test("other programs without a User-Agent, such as those with node:http, get the usual form", async () => {
+test("other clients without a User-Agent, such as node:http, get the standard format", async () => {
   const path = "/v1/timers/usual";
   const stateFor = async (method: string, target: string, headers: object, body?: object) => {
     const sent = { authorization: "Bearer operator", "content-type": "application/json", ...headers };
@@ -77,13 +76,13 @@ test("status returns a summary, and null for a missing timer", async () => {
   assert.equal([history.status, history.json], [200, []]);
 });
 
-test("the list is an array sorted by name, sent as a whole", async () => {
+test("lists timers as an array sorted by name, with a Content-Length", async () => {
   for (const name of ["list-b", "list-a"])
     await rig.ask("POST", "/v1/timers", { token: "admin", body: newTimer(name, { after: "1h" }) });
   const { json, headers } = await rig.ask("GET", "/v1/timers", { token: "reader" });
   const names = (json as { id: string }[]).map(({ id }) => id).filter((id) => id.startsWith("list-"));
   assert.equal(names, ["list-a", "list-b"]);
-  // Its client reads to the end of the connection, and does not know chunks.
+  // The Python client reads until the connection closes and doesn't support chunked encoding.
   assert.ok(headers["content-length"] !== undefined);
 });
 
@@ -115,7 +114,7 @@ test("a worker registers, polls, and reports success", async () => {
   assert.equal(types, ["TIMER_CREATED", "RUN_CLAIMED", "RUN_SUCCEEDED"]);
 });
 
-test("late reports and those of other workers are refused with the texts of Kron for Python", async () => {
+test("rejects stale or foreign reports with Kron for Python's messages", async () => {
   const body = newTimer("late", { task: "late", after: "0s" });
   await rig.ask("POST", "/v1/timers", { token: "operator", body });
   const polled = await rig.ask("POST", "/v1/workers/poll", {
@@ -134,14 +133,14 @@ test("late reports and those of other workers are refused with the texts of Kron
   assert.equal(await report(id, "w1", token), [400, "IPC unavailable: run not active"]);
 });
 
-test("a request without a valid token is refused", async () => {
+test("rejects a missing token or an insufficient role", async () => {
   const without = await rig.ask("GET", "/v1/timers");
   assert.equal([without.status, without.json], [401, { error: "unauthorized" }]);
   const reader = await rig.ask("POST", "/v1/timers", { token: "reader", body: newTimer("x", { after: "1s" }) });
   assert.equal([reader.status, reader.json], [403, { error: "forbidden", required_role: "operator" }]);
 });
 
-test("wrong schedules are refused with the reason", async () => {
+test("rejects invalid schedules and explains why", async () => {
   const refused = async (more: object): Promise<readonly [number, string]> => {
     const { status, json } = await rig.ask("POST", "/v1/timers", { token: "operator", body: newTimer("x", more) });
     return [status, (json as { error: string }).error];
@@ -156,7 +155,7 @@ test("wrong schedules are refused with the reason", async () => {
   assert.is(wrong.status, 422);
 });
 
-test("a shutdown needs no body", async () => {
+test("shutdown doesn't require a body", async () => {
   const { status, json } = await rig.ask("POST", "/v1/runtime/shutdown", { token: "admin" });
   assert.equal([status, json], [200, { shutdown: "requested" }]);
 });

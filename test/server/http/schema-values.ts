@@ -1,4 +1,4 @@
-/** Values that a JSON schema lets through, as far as our schemas use its words. */
+/** Generates values that match a JSON Schema. Supports only the keywords that our schemas use. */
 
 import { fc } from "../../support/fast-check.ts";
 
@@ -15,10 +15,10 @@ interface Schema {
   readonly maxLength?: number;
 }
 
-/** Texts that mean something to one option or another. */
+/** Strings that are valid for at least some options. */
 const words = ["a", "b", "run_1", "1h", "30s", "*/5 * * * *", "2027-01-01T00:00:00Z", "UTC", "send", ""] as const;
 
-/** Makes such values, small ones. */
+/** Returns a generator of small values that match `schema`. */
 export function valuesOf(schema: Schema): fc.Arbitrary<unknown> {
   const { type, anyOf } = schema;
   if (schema.enum !== undefined) return fc.constantFrom(...schema.enum);
@@ -51,7 +51,7 @@ function objectsOf({ properties, required = [] }: Schema): fc.Arbitrary<unknown>
   if (properties === undefined)
     return fc.dictionary(fc.string({ maxLength: 5 }), fc.jsonValue({ maxDepth: 1 }), { maxKeys: 2 });
   const members = Object.entries(properties).map(([name, schema]) => [name, valuesOf(schema)] as const);
-  // A few members at a time: with all of them, next to no timer would be one that can be.
+  // Pick only a few optional fields. With all of them set, almost no timer would be valid.
   const few = fc.subarray(Object.keys(properties), { maxLength: Math.min(3, members.length) });
   return fc.tuple(fc.record(Object.fromEntries(members)), few).map(([whole, chosen]) => {
     const names = new Set([...required, ...chosen]);

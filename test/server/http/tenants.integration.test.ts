@@ -1,11 +1,11 @@
-/** Tenants over HTTP: none can see timers of another, with any name. */
+/** Tenant isolation over HTTP: no ID, however it's spelled, reaches another tenant's timers. */
 
 import { get } from "node:http";
 import * as assert from "uvu/assert";
 import { suite } from "../../support/suite.ts";
 import { type Answer, type HttpRig, startRig } from "./http-rig.ts";
 
-const test = suite("http, tenants");
+const test = suite("HTTP tenant isolation");
 let rig: HttpRig;
 
 test.beforeEach(async () => {
@@ -13,7 +13,7 @@ test.beforeEach(async () => {
 });
 test.afterEach(() => rig.close());
 
-/** `operator@acme` and the like; without a tenant the token sees all of them. */
+/** `token` looks like `operator@acme`. A token without a tenant can access every tenant. */
 const ask = (token: string, method: string, path: string, body?: unknown): Promise<Answer> =>
   rig.ask(method, path, { token, body });
 
@@ -33,7 +33,7 @@ async function poll(
 const namesOf = ({ json }: Answer): unknown[] =>
   (json as { id: string; tenant_id: string | null }[]).map(({ id, tenant_id }) => [tenant_id, id]);
 
-test("the same name is another timer for each tenant, and for those without one", async () => {
+test("each tenant, including the default one, has its own ID namespace", async () => {
   for (const tenant of ["@acme", "@globex", ""])
     await create(`operator${tenant}`, "daily", `task${tenant}`.replace("@", "-"));
   const taskOf = async (token: string): Promise<unknown> =>
@@ -50,7 +50,7 @@ test("the same name is another timer for each tenant, and for those without one"
   assert.is(await taskOf("reader@globex"), "task-globex");
 });
 
-test("no route shows or changes anything of another tenant", async () => {
+test("no route reveals or changes another tenant's data", async () => {
   await create("operator@acme", "secret", "send", { payload: { card: "4711" } });
   const { run_id: runId } = (await ask("operator@acme", "POST", "/v1/timers/secret/trigger", {})).json as {
     run_id: string;
@@ -91,7 +91,7 @@ test("no route shows or changes anything of another tenant", async () => {
   assert.is((await ask("reader@acme", "GET", "/v1/timers/secret")).text, before);
 });
 
-test("a token of a tenant cannot name another one, in query or body", async () => {
+test("a tenant token can't specify another tenant in the query or body", async () => {
   const asked = [
     await ask("reader@acme", "GET", "/v1/timers?tenant_id=globex"),
     await ask("operator@acme", "POST", "/v1/timers", { id: "a", task: "send", every: "1d", tenant_id: "globex" }),
@@ -109,7 +109,7 @@ test("a token of a tenant cannot name another one, in query or body", async () =
   assert.equal(namesOf(await ask("reader", "GET", "/v1/timers")), [["acme", "a"]]);
 });
 
-test("jobs belong to the tenant that makes them, and are made all or not at all", async () => {
+test("enqueue is scoped to the caller's tenant and is atomic", async () => {
   const enqueue = (token: string, jobs: readonly object[], more: object = {}) =>
     ask(token, "POST", "/v1/jobs", { jobs, ...more });
   const job = { task: "send", id: "once", max_attempts: 5, payload: { to: "ada" } };
@@ -141,7 +141,7 @@ test("jobs belong to the tenant that makes them, and are made all or not at all"
   );
 });
 
-test("workers are given runs of their tenant alone, and cannot end those of others", async () => {
+test("workers can claim and complete only their own tenant's runs", async () => {
   for (const tenant of ["@acme", "@globex", ""])
     await create(`operator${tenant}`, "due", "send", { every: undefined, after: "0s" });
   const [acme, ...more] = await poll("worker@acme");
@@ -150,7 +150,7 @@ test("workers are given runs of their tenant alone, and cannot end those of othe
     const body = { worker_id: worker, fencing_token: acme?.fencing_token };
     return ask(token, "POST", `/v1/runs/${acme?.run_id}/succeed`, body);
   };
-  // A worker of the same name is another one there.
+  // The same worker ID under another tenant is a different worker.
   assert.is((await end("worker@globex")).status, 400);
   assert.is((await end("worker")).status, 400);
   assert.equal((await poll("worker")).map(({ tenant_id: tenant }) => tenant).sort(), ["globex", null].sort());
@@ -160,7 +160,7 @@ test("workers are given runs of their tenant alone, and cannot end those of othe
   assert.equal([await workersOf("reader@acme"), await workersOf("reader@globex")], [1, 0]);
 });
 
-test("a worker whose token has no tenant can choose one", async () => {
+test("a worker whose token has no tenant can select one", async () => {
   for (const tenant of ["@acme", "@globex"]) {
     await create(`operator${tenant}`, "due", "send", { every: undefined, after: "0s" });
   }
@@ -177,7 +177,7 @@ test("a worker whose token has no tenant can choose one", async () => {
   assert.equal(ended.json, { ok: true });
 });
 
-test("a tenant's figures are its own, in metrics and in the status", async () => {
+test("metrics and status are scoped to the caller's tenant", async () => {
   await create("operator@acme", "a", "send");
   for (const name of ["b", "c"]) await create("operator@globex", name, "send");
   await ask("operator@acme", "POST", "/v1/timers/a/trigger", {});
@@ -194,7 +194,7 @@ test("a tenant's figures are its own, in metrics and in the status", async () =>
   assert.not.match((await ask("reader@acme", "GET", "/metrics")).text, /journal|http|events/);
 });
 
-test("a token that may not define commands may not give them payloads", async () => {
+test("a token that can't define commands can't pass payloads to them either", async () => {
   const command = { every: "1d", command: ["cat"], tenant_id: "acme" };
   assert.is((await ask("admin", "PUT", "/v1/timers/report", command)).status, 200);
   const trigger = (token: string, body: object) => ask(token, "POST", "/v1/timers/report/trigger?tenant_id=acme", body);
@@ -205,8 +205,8 @@ test("a token that may not define commands may not give them payloads", async ()
   assert.is((await trigger("admin", { payload: "ls" })).status, 200);
 });
 
-test("a tenant gets no events of another tenant", async () => {
-  // From here on events are kept, also for readers that come later.
+test("a tenant never receives another tenant's events", async () => {
+  // Subscribing once turns on buffering, so later subscribers can replay these events.
   rig.api.events({}, () => undefined).close();
   for (const name of ["first", "last"]) {
     for (const tenant of ["acme", "globex"]) await create(`operator@${tenant}`, `${name}-of-${tenant}`, "send");
@@ -221,7 +221,7 @@ test("a tenant gets no events of another tenant", async () => {
   }
 });
 
-/** A stream of events, from the first kept one to one that contains `text`. */
+/** Reads the event stream from the oldest buffered event until it contains `text`. */
 function eventsUntil(token: string, text: string): Promise<string> {
   return new Promise((resolve, reject) => {
     const options = { port: rig.port, path: "/v1/events?after=0-0", headers: { authorization: `Bearer ${token}` } };

@@ -1,4 +1,4 @@
-/** Encryption: which versions and certificates are taken, and how certificates are renewed while the server runs. */
+/** TLS versions, client certificates, and certificate renewal on a running server. */
 
 import { copyFileSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { request } from "node:https";
@@ -18,7 +18,7 @@ import { suite } from "../../support/suite.ts";
 import { repositoryPath } from "../../tooling/source-files.ts";
 import { type HttpRig, startRig } from "./http-rig.ts";
 
-const test = suite("http, tls");
+const test = suite("HTTPS");
 
 const pathOf = (name: string): string => repositoryPath(`test/data/tls/${name}.pem`);
 const pem = (name: string): Buffer => readFileSync(pathOf(name));
@@ -30,11 +30,11 @@ function filesOf(name: string, requiresClient = false) {
 interface Secured {
   readonly status: number | undefined;
   readonly protocol: string | null;
-  /** The name in the certificate of the server. */
+  /** The common name in the server's certificate. */
   readonly name: unknown;
 }
 
-/** One request over TLS. Rejects when the two do not come together. */
+/** Sends one request over TLS. Rejects if the handshake fails. */
 function askSecurely({ port }: HttpRig, options: object = {}): Promise<Secured> {
   return new Promise((resolve, reject) => {
     const sent = request({ host: "localhost", port, path: "/healthz", agent: false, ca: pem("ca"), ...options });
@@ -68,20 +68,23 @@ test("a server with a certificate accepts only TLS 1.3", () =>
   withRig(readCredentials(filesOf("server")), async (rig) => {
     assert.equal(await askSecurely(rig), { status: 200, protocol: "TLSv1.3", name: "server" });
     assert.ok(await isRefused(askSecurely(rig, { maxVersion: "TLSv1.2" })));
-    assert.ok(await isRefused(rig.ask("GET", "/healthz")), "in the clear");
+    assert.ok(await isRefused(rig.ask("GET", "/healthz")), "plain HTTP");
     const offer = { connection: "Upgrade", upgrade: "h2c" };
-    assert.is((await askSecurely(rig, { headers: offer })).status, 200, "with another protocol offered");
+    assert.is((await askSecurely(rig, { headers: offer })).status, 200, "with an Upgrade header");
   }));
 
-test("where clients need a certificate, it has to be of our authority", () =>
+test("a required client certificate must be signed by the configured CA", () =>
   withRig(readCredentials(filesOf("server", true)), async (rig) => {
     const known = { cert: pem("client"), key: pem("client.key") };
     assert.is((await askSecurely(rig, known)).status, 200);
-    assert.ok(await isRefused(askSecurely(rig)), "without one");
-    assert.ok(await isRefused(askSecurely(rig, { cert: pem("stranger"), key: pem("stranger.key") })), "of another");
+    assert.ok(await isRefused(askSecurely(rig)), "no certificate");
+    assert.ok(
+      await isRefused(askSecurely(rig, { cert: pem("stranger"), key: pem("stranger.key") })),
+      "a certificate from another CA",
+    );
   }));
 
-test("new files are taken while the server runs, and broken ones are not", async () => {
+test("reloads renewed certificates while running and ignores invalid ones", async () => {
   const folder = mkdtempSync(join(tmpdir(), "kron-tls-"));
   const files = { ...filesOf("server"), certPath: join(folder, "cert.pem"), keyPath: join(folder, "key.pem") };
   const put = (name: string): void => {
@@ -105,7 +108,7 @@ test("new files are taken while the server runs, and broken ones are not", async
     assert.is((await askSecurely(rig)).name, "server");
     assert.equal(current().cert, pem("server"));
     put("renewed");
-    assert.equal(current().cert, pem("server"), "nobody looks for each connection");
+    assert.equal(current().cert, pem("server"), "the files aren't reread for every connection");
     await clock.advance(60_000);
     assert.is(told[1], "Reloaded the TLS certificate");
     assert.is((await askSecurely(rig)).name, "renewed");
@@ -115,7 +118,7 @@ test("new files are taken while the server runs, and broken ones are not", async
   rmSync(folder, { recursive: true });
 });
 
-test("readCredentials() refuses a key that does not fit", () => {
+test("rejects a key that doesn't match the certificate", () => {
   try {
     readCredentials({ ...filesOf("server"), keyPath: pathOf("client.key") });
     assert.unreachable();

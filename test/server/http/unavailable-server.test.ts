@@ -1,4 +1,4 @@
-/** The answers while a node opens its directory again. */
+/** The placeholder server that responds while a node reopens its data directory. */
 
 import { connect, createServer } from "node:net";
 import * as assert from "uvu/assert";
@@ -7,9 +7,9 @@ import { systemClock } from "../../../src/system/system.ts";
 import { freePort } from "../../support/free-port.ts";
 import { suite } from "../../support/suite.ts";
 
-const test = suite("stand-in");
+const test = suite("unavailable server");
 
-test("every request gets a hint to try again, and the health check succeeds", async () => {
+test("responds with 503 and Retry-After, but passes the health check", async () => {
   const port = await freePort();
   const unavailable = await UnavailableServer.listen({ host: "127.0.0.1", port }, undefined, systemClock());
   const refused = await fetch(`http://127.0.0.1:${port}/v1/timers`, { method: "POST", body: "{}" });
@@ -17,20 +17,20 @@ test("every request gets a hint to try again, and the health check succeeds", as
   assert.is(((await refused.json()) as { code: string }).code, "KRON_NODE_BEHIND");
   assert.is((await fetch(`http://127.0.0.1:${port}/healthz`)).status, 200);
   await unavailable.close();
-  // The address is free again at once.
+  // The port is released immediately.
   const server = createServer();
   await new Promise<void>((resolve) => server.listen(port, "127.0.0.1", resolve));
   await new Promise((resolve) => server.close(resolve));
 });
 
-test("requests from before are answered before the server takes over", async () => {
+test("close() responds to in-flight requests first", async () => {
   const port = await freePort();
   const unavailable = await UnavailableServer.listen({ host: "127.0.0.1", port }, undefined, systemClock());
   const silent = connect(port, "127.0.0.1");
   const asked = fetch(`http://127.0.0.1:${port}/readyz`);
   await unavailable.close();
   assert.is((await asked).status, 503);
-  // Who asks nothing is not waited for.
+  // Idle connections are dropped rather than waited for.
   await new Promise((resolve) => silent.once("close", resolve).resume());
 });
 

@@ -1,4 +1,4 @@
-/** Waiting requests for work and events, and what happens to the answers for disconnected callers. */
+/** Long polls and event streams, including callers that disconnect or lose their token while waiting. */
 
 import { once } from "node:events";
 import { readFileSync } from "node:fs";
@@ -15,7 +15,7 @@ import { suite } from "../../support/suite.ts";
 import { repositoryPath } from "../../tooling/source-files.ts";
 import { type Answer, byName, follow, type HttpRig, startRig } from "./http-rig.ts";
 
-const test = suite("http, waiting");
+const test = suite("long polling");
 let rig: HttpRig;
 
 test.beforeEach(async () => {
@@ -29,12 +29,12 @@ function dueNow(name: string): Promise<Answer> {
   return rig.ask("POST", "/v1/timers", { token: "operator", body: { name, task: "send", after: "0s" } });
 }
 
-/** Resolves once a worker waits: its request is under way then. */
+/** Resolves once a worker's poll is waiting on the server. */
 async function untilWaiting(): Promise<void> {
   while (rig.api.metrics().workersWaiting === 0) await new Promise(setImmediate);
 }
 
-test("a poll with max answers all that is due, without it one run or null", async () => {
+test("a poll returns an array of runs with max, and a single run or null without it", async () => {
   for (const name of ["a", "b", "c"]) await dueNow(name);
   const two = await rig.ask("POST", "/v1/workers/poll", { token: "worker", body: { ...poll, max: 2 } });
   assert.is((two.json as { runs: unknown[] }).runs.length, 2);
@@ -46,13 +46,13 @@ test("a poll with max answers all that is due, without it one run or null", asyn
   assert.equal(empty.json, { runs: [] });
 });
 
-test("a request for the end of an unfinished run gets null", async () => {
+test("waiting for an unfinished run returns null on timeout", async () => {
   await rig.ask("POST", "/v1/timers", { token: "operator", body: { name: "later", task: "send", after: "1h" } });
   const { status, text } = await rig.ask("GET", "/v1/finished/later?wait_ms=1", { token: "reader" });
   assert.equal([status, text], [200, "null"]);
 });
 
-test("a poll that waits is answered by the run that becomes due", async () => {
+test("a waiting poll returns as soon as a run is due", async () => {
   const waiting = rig.ask("POST", "/v1/workers/poll", { token: "worker", body: poll });
   await untilWaiting();
   await dueNow("later");
@@ -71,14 +71,14 @@ test("an abandoned poll releases its runs", async () => {
   assert.is((next.json as { timer_id: string }).timer_id, "kept");
 });
 
-test("close() answers waiting requests with nothing", async () => {
+test("close() completes waiting polls with null", async () => {
   const waiting = rig.ask("POST", "/v1/workers/poll", { token: "worker", body: poll });
   await untilWaiting();
   await rig.server.close(10_000);
   assert.is((await waiting).text, "null");
 });
 
-test("no request begins to wait after close()", () => {
+test("no request can start waiting after close()", () => {
   const waiting = new WaitingCallers();
   const [before, after] = [new AbortController(), new AbortController()];
   waiting.add(before);
@@ -88,7 +88,7 @@ test("no request begins to wait after close()", () => {
   assert.equal([before.signal.aborted, after.signal.aborted], [true, true]);
 });
 
-test("one request of a connection waits, and later ones are answered with it", async () => {
+test("only the first of several pipelined polls waits", async () => {
   const socket = connect(rig.port, "127.0.0.1");
   const body = JSON.stringify(poll);
   const asked =
@@ -107,11 +107,11 @@ test("one request of a connection waits, and later ones are answered with it", a
   assert.match(text, /"timer":"first".*\r\n\r\nnull.*\r\n\r\nnull/s);
 });
 
-test("a poll may wait though the answer before it is still on its way", async () => {
+test("a poll can wait while the previous response is still being written", async () => {
   const [cert, key] = ["server.pem", "server.key.pem"].map((name) =>
     readFileSync(repositoryPath(`test/data/tls/${name}`)),
   );
-  // Only with encryption does Node take its time to say that an answer has left.
+  // Node reports a finished response late enough to trigger this only over TLS.
   const secured = await startRig({ api: rig.api, credentials: { cert, key, requiresClient: false } });
   const socket = connectSecurely({ port: secured.port, host: "127.0.0.1", rejectUnauthorized: false });
   const body = JSON.stringify(poll);
@@ -132,7 +132,7 @@ test("a poll may wait though the answer before it is still on its way", async ()
   assert.match(text, /"timer":"behind"/);
 });
 
-/** A second server for the same API. `token.now` replaces the token of each request, as a changed file would. */
+/** Starts a second server on the same API. Setting `token.now` overrides every request's token, to simulate a change to the token file. */
 async function startChanging(api = rig.api) {
   const clock = new VirtualClock();
   const token = { now: undefined as string | undefined, checks: 0 };
@@ -145,7 +145,7 @@ async function startChanging(api = rig.api) {
   return { clock, token, server: await startRig({ api, clock, authenticator }) };
 }
 
-test("after its token is revoked or limited, a waiting request gets no runs, events or results", async () => {
+test("a waiting request gets no runs, events or results once its token is revoked or restricted", async () => {
   for (const now of ["revoked", "raft", "admin@acme"]) {
     const { clock, token, server } = await startChanging();
     const name = `secret-${now}`;
@@ -172,7 +172,7 @@ test("after its token is revoked or limited, a waiting request gets no runs, eve
   }
 });
 
-test("waiting requests end when their token is revoked, also if nothing happens, and go on if it has more rights", async () => {
+test("idle waiting requests end when their token is revoked, but not when it gains permissions", async () => {
   const { clock, token, server } = await startChanging();
   const waiting = server.ask("POST", "/v1/workers/poll", { token: "worker@acme", body: { ...poll, wait_ms: 60_000 } });
   const reader = await follow(server.port, "/v1/events");
@@ -191,7 +191,7 @@ test("waiting requests end when their token is revoked, also if nothing happens,
   await server.close();
 });
 
-test("a body that comes after its token was revoked or limited changes nothing", async () => {
+test("rejects a body that arrives after its token was revoked or restricted", async () => {
   for (const [now, status] of [
     ["revoked", 401],
     ["operator", 403],
@@ -211,7 +211,7 @@ test("a body that comes after its token was revoked or limited changes nothing",
   }
 });
 
-test("a long list is cut when its token is revoked", async () => {
+test("truncates a streaming list when its token is revoked", async () => {
   await dueNow("first");
   const pages: ServerApi["pages"] = async function* (...asked) {
     for await (const { items } of rig.api.pages(...asked)) {
@@ -227,7 +227,7 @@ test("a long list is cut when its token is revoked", async () => {
   await server.close();
 });
 
-test("to be given what one has waited for takes no second request from the allowance", async () => {
+test("a poll counts against the rate limit only once", async () => {
   const strict = await startRig({ api: rig.api, limit: { perSecond: 0.001, burst: 1, keysMax: 10 } });
   await dueNow("one");
   const { status, json } = await strict.ask("POST", "/v1/workers/poll", { token: "worker", body: poll });
@@ -235,7 +235,7 @@ test("to be given what one has waited for takes no second request from the allow
   await strict.close();
 });
 
-test("events arrive as they happen, continue after the last one seen, and end with the server", async () => {
+test("the event stream is live, resumes from Last-Event-ID, and ends when the server closes", async () => {
   const first = await follow(rig.port, "/v1/events?timer_id=told&type=TIMER_CREATED,TIMER_PAUSED");
   await dueNow("told");
   await dueNow("another");
@@ -255,5 +255,5 @@ test("events arrive as they happen, continue after the last one seen, and end wi
 test.run();
 
 function ignore(): void {
-  // Kron has stopped the request on purpose.
+  // The test aborted the request on purpose.
 }
