@@ -1,4 +1,4 @@
-/** Sends the requests of the dashboard's page. */
+/** Sends the same requests as the dashboard's browser code. */
 
 import { once } from "node:events";
 import type { Server } from "node:http";
@@ -6,7 +6,7 @@ import type { AddressInfo } from "node:net";
 import type { Refused } from "../../src/ui/browser-protocol.ts";
 import { type Answer, ask, type Question } from "../server/http/http-rig.ts";
 
-/** A page of the dashboard at `path`. */
+/** A simulated browser tab with the dashboard open at `path`. */
 export class Page {
   readonly port: number;
   readonly path: string;
@@ -27,20 +27,20 @@ export class Page {
     return ask(this.port, "POST", `${this.path}?${query}`, { ...this.question, body, headers: all });
   }
 
-  /** The answer of an operation. Rejects if it is refused. */
+  /** Calls an operation and returns its result. Rejects on any status other than 200. */
   async call<Output>(name: string, input: object = {}): Promise<Output> {
     const { status, json, text } = await this.post(`call=${name}`, input);
     if (status !== 200) throw new Error(`${name}: ${status} ${text}`);
     return json as Output;
   }
 
-  /** The status and the code with which a request is refused. */
+  /** Sends a request that should fail, and returns its status and error code. */
   async refusal(query: string, body: unknown = {}, headers: Question["headers"] = {}): Promise<string> {
     const { status, json } = await this.post(query, body, headers);
     return `${status} ${(json as Partial<Refused> | null)?.error?.code}`;
   }
 
-  /** The lines of the stream. */
+  /** Yields each JSON line of the live update stream. */
   async *pulses(): AsyncGenerator<Record<string, unknown>, void> {
     const { token, headers } = this.question;
     const all = { "x-kron": "1", ...headers, ...(token !== undefined && { authorization: `Bearer ${token}` }) };
@@ -51,7 +51,7 @@ export class Page {
   }
 }
 
-/** Makes a server listen on a free port. */
+/** Starts `server` on a free port and returns the port. */
 export async function portOf(server: Server): Promise<number> {
   await once(server.listen(0, "127.0.0.1"), "listening");
   return (server.address() as AddressInfo).port;

@@ -1,4 +1,4 @@
-/** `dashboard()`, and with it all that the handler does for each way in. */
+/** `dashboard()`, and the request handling that every way of serving the dashboard shares. */
 
 import { once } from "node:events";
 import { createServer, type IncomingMessage } from "node:http";
@@ -65,13 +65,13 @@ test.after(async () => {
   await kron.shutdown();
 });
 
-test("dashboard() needs authorize, and refuses wrong options", async () => {
+test("dashboard() requires authorize and rejects invalid options", async () => {
   const wrong = [undefined, {}, { authorize, hostNames: "a" }, { authorize, title: 1 }, { authorize, open: true }];
   for (const options of wrong) assert.is(await codeOf(() => dashboard(kron, options as never)), "KRON_OPTION_INVALID");
   assert.is(await codeOf(() => dashboard({} as Kron, { authorize })), "KRON_OPTION_INVALID");
 });
 
-test("the page and its files are served under any path, and can be cached", async () => {
+test("serves the page and its assets under any path, with caching", async () => {
   for (const path of ["/", "/a/b", "/a/b/"]) {
     const page = new Page(port, path);
     const files = [...(await page.get()).text.matchAll(/(?:href|src)="(.*?)"/g)].map(([, url]) => url);
@@ -84,7 +84,7 @@ test("the page and its files are served under any path, and can be cached", asyn
   assert.is((await as("").get("?file=../package.json")).status, 404);
 });
 
-test("each answer has a strict Content-Security-Policy, and the page has no inline script", async () => {
+test("every response has a strict Content-Security-Policy, and the page has no inline scripts", async () => {
   const page = await as("").get();
   for (const { headers } of [page, await as("reader").post("session"), await as("").post("session")]) {
     const policy = String(headers["content-security-policy"]);
@@ -103,14 +103,14 @@ test("each answer has a strict Content-Security-Policy, and the page has no inli
   assert.not.match(page.text, /<script[^>]*>[^<]|<style| on\w+=/);
 });
 
-test("a stranger gets no data", async () => {
+test("an unauthenticated visitor gets no data", async () => {
   for (const query of ["session", "pulse", "login", ...callable.map((name) => `call=${name}`)]) {
     assert.is(await as("").refusal(query), "401 KRON_UNAUTHORIZED", query);
   }
   assert.is((await as("").get("?call=overview")).text, (await as("").get()).text);
 });
 
-test("a mistake in authorize lets nobody in, and its error is only logged", async () => {
+test("denies access when authorize throws or returns an invalid value, and only logs the error", async () => {
   for (const user of ["noTenant", "admin", "noRole", "nullRole", "noName", "nothing"]) {
     assert.is(await as(user).refusal("session"), "500 KRON_INTERNAL", user);
   }
@@ -120,7 +120,7 @@ test("a mistake in authorize lets nobody in, and its error is only logged", asyn
   assert.ok(logged.includes("Dashboard request failed"));
 });
 
-test("reading is the default role", async () => {
+test("the default role is read-only", async () => {
   const { canChange, title, source } = (await as("reader").post("session")).json as Session;
   assert.equal([canChange, title, source], [false, "shop", dataDir]);
   for (const name of ["timer.pause", "timer.trigger", "timer.cancel", "run.cancel", "all.pause"]) {
@@ -132,7 +132,7 @@ test("reading is the default role", async () => {
   await as("operator").call("timer.resume", { id: "report" });
 });
 
-test("no viewer can decide what is executed", async () => {
+test("no dashboard user can control what gets executed", async () => {
   for (const name of ["timer.schedule", "timer.update", "job.enqueue", "runtime.shutdown", "constructor"]) {
     assert.is(await as("operator").refusal(`call=${name}`, { id: "x", options: {} }), "400 KRON_OPTION_INVALID");
   }
@@ -147,7 +147,7 @@ test("no viewer can decide what is executed", async () => {
   assert.equal([entry?.startedBy, payload], ["ada", 1]);
 });
 
-test("requests from other sites are refused, also with the viewer's cookie", async () => {
+test("rejects cross-site requests, even with a valid cookie", async () => {
   const foreign = [
     { origin: "https://evil.test" },
     { "sec-fetch-site": "cross-site" },
@@ -166,14 +166,14 @@ test("requests from other sites are refused, also with the viewer's cookie", asy
   assert.is.not((await kron.status("report"))?.state, "paused");
 });
 
-test("a site cannot pass for a proxy, also if the application allows it every header", async () => {
+test("another site can't pose as a proxy by setting X-Forwarded-Host", async () => {
   const statusFrom = async (host: string): Promise<number> =>
     (await as("operator").post("session", {}, { origin: `http://${host}`, "x-forwarded-host": host })).status;
   assert.is(await statusFrom("203.0.113.7"), 403);
   assert.is(await statusFrom("shop.test:8080"), 200);
 });
 
-test("a stream that the browser has left is not ended, as a session would be saved then and undo a logout", async () => {
+test("doesn't end an abandoned stream, since session middleware would then save and undo a logout", async () => {
   let answered: Promise<void> | undefined;
   let endCount = 0;
   const own = createServer((request, response) => {
@@ -191,7 +191,7 @@ test("a stream that the browser has left is not ended, as a session would be sav
   assert.is(endCount, 0);
 });
 
-test("an unknown host name is refused without HTTPS", async () => {
+test("rejects an unknown host name over plain HTTP", async () => {
   const statusAt = async (origin: string, host = new URL(origin).host): Promise<number> =>
     (await as("reader").post("session", {}, { host, origin, "sec-fetch-site": "same-origin" })).status;
   assert.is(await statusAt("http://evil.test"), 421);
@@ -202,7 +202,7 @@ test("an unknown host name is refused without HTTPS", async () => {
   }
 });
 
-test("a tenant reaches only its own timers", async () => {
+test("a tenant can access only its own timers", async () => {
   const acme = as("acme");
   const idsOf = ({ rows }: TimerTable): string[] => rows.map(({ id }) => id);
   assert.equal(idsOf(await acme.call("timer.table", { tenant: "other" })), ["own"]);
@@ -232,7 +232,7 @@ test("a tenant reaches only its own timers", async () => {
   await acme.call("all.resume");
 });
 
-test("secrets stay redacted in every answer, and markup is only data", async () => {
+test("redacts secrets in every response and returns markup as plain data", async () => {
   for (const id of ["hook", "echo"]) await (await kron.trigger(id)).finished();
   const reader = as("reader");
   const ofTimer = ["timer.get", "timer.history", "run.explain"];
@@ -250,13 +250,13 @@ test("secrets stay redacted in every answer, and markup is only data", async () 
   assert.equal((await reader.call<RunExplained>("run.explain", { id: "echo" })).output, ["red", "plain"]);
 });
 
-test("a wrong or large body is refused", async () => {
+test("rejects an invalid or oversized body", async () => {
   for (const body of ["{", "[]", { limit: 0 }, { after: 1 }, { match: "x".repeat(2 ** 20) }]) {
     assert.is(await as("reader").refusal("call=timer.table", body), "400 KRON_OPTION_INVALID");
   }
 });
 
-test("it works in Fastify, which has read the body", async () => {
+test("works under Fastify, which consumes the body first", async () => {
   const app = fastify();
   app.all("/kron", dashboard(kron, { authorize: (request: FastifyRequest) => request.id !== "" }));
   const address = await app.listen({ host: "127.0.0.1", port: 0 });
@@ -266,7 +266,7 @@ test("it works in Fastify, which has read the body", async () => {
   await app.close();
 });
 
-test("fetch gives the page, answers and the stream", async () => {
+test("the fetch handler serves the page, calls and the stream", async () => {
   const { fetch } = dashboard(kron, { authorize: (request: Request) => request.headers.has("cookie") });
   const post = (query: string, body = "", headers: object = { cookie: "1" }): Promise<Response> =>
     fetch(
@@ -280,7 +280,7 @@ test("fetch gives the page, answers and the stream", async () => {
   await reader?.cancel();
 });
 
-test("an attached process shows the same, and an open page lets its server close", async () => {
+test("works in an attached process, and an open page doesn't keep the server from closing", async () => {
   const attached = new Kron({ dataDir: join(dataDir), logger: quiet });
   const handle = dashboard(attached, { authorize: () => true });
   const own = createServer((request, response) => void handle(request, response));

@@ -1,4 +1,4 @@
-/** `kron ui`. */
+/** The `kron ui` command. */
 
 import { existsSync, readFileSync, statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -35,12 +35,12 @@ async function open(...flags: string[]) {
   return { ui, url, link, stranger, page: new Page(stranger.port, "/", { token }) };
 }
 
-test("without a runtime and its files it says so", async () => {
+test("exits with code 3 when there's no Kron data to show", async () => {
   const { exitCode, stderr } = await kronBeside(["ui", "--data-dir", freshDirectory()]);
   assert.is(exitCode, 3, stderr);
 });
 
-test("a link works once, only on this machine, and is for reading", async () => {
+test("the login link is single-use, local and read-only by default", async () => {
   const kron = await startApplication();
   const { ui, url, link, stranger, page } = await open();
   assert.is(url.hostname, "127.0.0.1");
@@ -84,13 +84,13 @@ else {
   });
 }
 
-test("it shows the files while no runtime is running, and then changes nothing", async () => {
+test("serves read-only data from disk while Kron isn't running", async () => {
   const { ui, page } = await open("--allow-changes");
   const isLive = async (): Promise<boolean> => (await page.call<Pulse>("pulse")).isLive;
   assert.equal([await isLive(), (await page.call<Overview>("overview")).timerCount], [false, 1]);
   assert.is(await page.refusal("call=timer.pause", { id: "report" }), "503 KRON_STOPPED");
   const kron = await startApplication();
-  await until(isLive, "the runtime is found");
+  await until(isLive, "the dashboard connects");
   await page.call("timer.pause", { id: "report" });
   assert.is((await kron.status("report"))?.state, "paused");
   await kron.shutdown();
@@ -99,8 +99,7 @@ test("it shows the files while no runtime is running, and then changes nothing",
   await ui.ended();
 });
 
-const inStore =
-  "with a store it shows each tenant, pauses everything, and reads the database after the application has ended";
+const inStore = "with a store, shows each tenant, pauses everything, and reads the database after the app exits";
 if (postgresMissing !== undefined) test.skip(inStore, postgresMissing);
 else {
   test(inStore, async () => {

@@ -1,4 +1,4 @@
-/** The dashboard at `/ui` of a server. */
+/** The dashboard that a server hosts at `/ui`. */
 
 import { once } from "node:events";
 import { readFileSync } from "node:fs";
@@ -34,7 +34,7 @@ test.before(async () => {
   for (const [name, role] of Object.entries(all)) {
     tokens.set(name, JSON.parse((await token("create", name, "--role", ...role)).stdout).token);
   }
-  await until(async () => (await as("acme").post("session")).status === 200, "the tokens are read");
+  await until(async () => (await as("acme").post("session")).status === 200, "the tokens are loaded");
   for (const [name, id] of [
     ["operator", "report"],
     ["acme", "own"],
@@ -49,7 +49,7 @@ test.before(async () => {
 
 test.after(() => rig.end());
 
-test("the page needs no token, and its calls need one that may read", async () => {
+test("the page loads without a token, but its calls need read access", async () => {
   for (const path of ["/ui", "/ui/"]) assert.is((await new Page(port(), path).get()).status, 200);
   for (const name of ["wrong", "worker"]) assert.is(await as(name).refusal("call=overview"), "401 KRON_UNAUTHORIZED");
   assert.is(((await as("wrong").post("session")).json as Session).login, "token");
@@ -58,7 +58,7 @@ test("the page needs no token, and its calls need one that may read", async () =
   assert.is(await as("reader").refusal("session", {}, { origin: "https://evil.test" }), "403 KRON_FORBIDDEN");
 });
 
-test("a token has its role and its tenant, and its calls are in the audit log", async () => {
+test("enforces a token's role and tenant, and audits its calls", async () => {
   assert.is(await as("reader").refusal("call=timer.pause", { id: "report" }), "403 KRON_FORBIDDEN");
   assert.is(await as("acme").refusal("call=timer.pause", { id: "report" }), "404 KRON_TIMER_NOT_FOUND");
   assert.equal(
@@ -77,7 +77,7 @@ test("a token has its role and its tenant, and its calls are in the audit log", 
   assert.equal(pauses.sort(), ["acme error timer=report", "operator ok timer=report", "reader forbidden timer=report"]);
 });
 
-test("one tenant can't use up the open dashboards, and pipelined ones don't leak", async () => {
+test("one tenant can't use up the dashboard connection limit, and pipelined streams don't leak", async () => {
   const request = `POST /ui?pulse HTTP/1.1\r\nhost: localhost\r\nx-kron: 1\r\nauthorization: Bearer ${tokens.get("acme")}\r\n\r\n`;
   const sockets: Socket[] = [];
   const isAccepted = async (pipelined: number): Promise<boolean> => {
@@ -98,7 +98,7 @@ test("one tenant can't use up the open dashboards, and pipelined ones don't leak
   }
 });
 
-test("an open page ends when its token is revoked, and when the server stops", async () => {
+test("the live stream ends when its token is revoked or the server stops", async () => {
   const [revoked, other] = [as("reader").pulses(), as("operator").pulses()];
   for (const pulses of [revoked, other]) assert.is((await pulses.next()).value?.isLive, true);
   await token("revoke", "reader");
