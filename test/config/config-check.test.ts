@@ -1,4 +1,4 @@
-/** The allowed content of a configuration. All errors are reported at once. */
+/** Config validation, which reports every problem at once. */
 
 import * as assert from "uvu/assert";
 import type { ConfigProblem } from "../../src/config/config-timers.ts";
@@ -8,7 +8,7 @@ import { isKronError } from "../../src/primitives/errors.ts";
 import { systemZones } from "../../src/system/zone-source.ts";
 import { suite } from "../support/suite.ts";
 
-const test = suite("config check");
+const test = suite("config validation");
 const zones = systemZones();
 
 type Given = { flags?: Record<string, string>; environment?: Record<string, string> };
@@ -29,12 +29,12 @@ function problems(exported: unknown, given: Given = {}): readonly ConfigProblem[
 
 const paths = (exported: unknown, given?: Given): string[] => problems(exported, given).map(({ path }) => path);
 
-test("defineConfig() gives its argument back", () => {
+test("defineConfig() returns its argument", () => {
   const config = { timers: { backup: { every: "1h", command: ["true"] } } } as const;
   assert.is(defineConfig(config), config);
 });
 
-test("checkConfig() takes every option of the runtime that a file can give", () => {
+test("checkConfig() accepts every option that a file can set", () => {
   const { runtime, drainMs, logLevel, name, timezone } = check({
     dataDir: "d",
     baseDir: "b",
@@ -60,7 +60,7 @@ test("checkConfig() takes every option of the runtime that a file can give", () 
   assert.equal([empty.drainMs, empty.logLevel, empty.timezone, empty.timers], [10_000, undefined, undefined, []]);
 });
 
-test("flags go before the environment, that before the file", () => {
+test("flags override environment variables, which override the file", () => {
   const file = { drain: "1s", concurrency: 1, durability: "everysec", timezone: "UTC" };
   const environment = {
     KRON_DRAIN: "2s",
@@ -88,14 +88,14 @@ test("flags go before the environment, that before the file", () => {
   assert.equal([config.drainMs, concurrency, dataDir, profile], [3_000, 2, "/h", "edge"]);
 });
 
-test("a wrong flag or variable is reported by its own name", () => {
+test("reports an invalid flag or environment variable by its own name", () => {
   const environment = { KRON_CONCURRENCY: "many", KRON_TZ: "Mars" };
   assert.equal(paths({}, { environment, flags: { drain: "5x", logLevel: "loud" } }).sort(), [
     ...["--drain", "--log-level", "KRON_CONCURRENCY", "KRON_TZ"],
   ]);
 });
 
-test("all errors are reported at once, each with its path", () => {
+test("reports all problems at once, each with its path", () => {
   const wrong = {
     concurrensy: 5,
     logger: {},
@@ -129,14 +129,14 @@ test("all errors are reported at once, each with its path", () => {
     ],
     ...["timers.typo.evry", "timers.both.cron", "timers.both.module", "timers.both.cwd", "timers.shell.shell"],
   ])
-    assert.ok(told.has(path), `${path} of ${[...told].join(" ")}`);
+    assert.ok(told.has(path), `${path} is missing from ${[...told].join(" ")}`);
   assert.not(told.has("timers.fine"));
-  assert.not(told.has("timers.shell.command"), "a string is right once shell is");
+  assert.not(told.has("timers.shell.command"), "a string command is valid when shell is set");
   assert.match(found[0]?.hint ?? "", /concurrency/);
   assert.match(found[1]?.hint ?? "", /new Kron/);
 });
 
-test("a timer with a callback, or timers in another form than an object, are refused", () => {
+test("rejects callback timers and malformed timer definitions", () => {
   assert.match(
     problems({ timers: { a: { every: "5s" } } })[0]?.message ?? "",
     /^Missing target: .* module, command, http, or task/,
@@ -151,7 +151,7 @@ test("a timer with a callback, or timers in another form than an object, are ref
   assert.equal(paths({ timers: { a: { every: "5s", command: ["x"], payload: () => 1 } } }), ["timers.a.payload"]);
 });
 
-test("cron timers without a zone of their own get that of the configuration", () => {
+test("cron timers default to the config's time zone", () => {
   const { timers } = check({
     timezone: "Europe/Riga",
     timers: {
@@ -164,7 +164,7 @@ test("cron timers without a zone of their own get that of the configuration", ()
   assert.equal(zonesOf, ["Europe/Riga", "UTC", false]);
 });
 
-test("a single problem is reported in full, with its hint", () => {
+test("reports a single problem in full, with its hint", () => {
   try {
     check({ drian: "5s" });
     assert.unreachable();

@@ -1,4 +1,4 @@
-/** Finding and loading configurations in each of their formats, with real files. */
+/** Finding and loading real config files in each format. */
 
 import { chmodSync, mkdirSync, mkdtempSync, realpathSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -37,10 +37,10 @@ async function refusal(path?: string): Promise<KronError> {
     assert.ok(isKronError(error, "KRON_CONFIG_INVALID"), String(error));
     return error;
   }
-  return assert.unreachable("it was loaded") as never;
+  return assert.unreachable("the config should have been rejected") as never;
 }
 
-test("JSON, ESM and CommonJS are loaded, and a directory without any has none", async () => {
+test("loads JSON, ESM and CommonJS, and returns undefined when there's no config", async () => {
   assert.is(await load(), undefined);
   const samples: readonly (readonly [string, string])[] = [
     ["kron.config.json", '\uFEFF{"concurrency":1}'],
@@ -55,7 +55,7 @@ test("JSON, ESM and CommonJS are loaded, and a directory without any has none", 
   }
 });
 
-test("a changed file is read again, CommonJS too", async () => {
+test("reloads a changed ESM or CommonJS file", async () => {
   for (const [name, before] of [
     ["kron.config.mjs", "export default "],
     ["kron.config.js", "module.exports = "],
@@ -70,14 +70,14 @@ test("a changed file is read again, CommonJS too", async () => {
 
 const stripsTypes = Boolean((process.features as { readonly typescript?: unknown }).typescript);
 
-test("TypeScript is loaded where Node strips types, and else it is said what to do", async () => {
+test("loads TypeScript if Node can strip types, and otherwise suggests .mjs", async () => {
   write("package.json", '{"type":"module"}');
   write("kron.config.ts", "const many: number = 1;\nexport default { concurrency: many };");
   if (stripsTypes) assert.equal(await load(), { concurrency: 1 });
   else assert.match((await refusal()).hint ?? "", /kron\.config\.mjs/);
 });
 
-test("defineConfig() is found beside the configuration, and it is said how when it is not", async () => {
+test("resolves kron-scheduler relative to the config, and explains how to install it if it's missing", async () => {
   const text = 'import { defineConfig } from "kron-scheduler";\nexport default defineConfig({ concurrency: 1 });';
   write("kron.config.mjs", text);
   assert.match((await refusal()).hint ?? "", /Run `npm install \/.*` in .*without defineConfig/);
@@ -86,7 +86,7 @@ test("defineConfig() is found beside the configuration, and it is said how when 
   assert.equal(await load(), { concurrency: 1 });
 });
 
-test("two configurations, none where one was asked for, and other formats are refused", async () => {
+test("rejects a missing file, an unsupported format or multiple configs", async () => {
   assert.match((await refusal("absent.json")).message, /Config file not found/);
   assert.match((await refusal(".")).message, /not a regular file/);
   assert.match((await refusal(write("kron.config.yaml", "a: 1"))).message, /got \.yaml/);
@@ -97,14 +97,14 @@ test("two configurations, none where one was asked for, and other formats are re
   assert.match(error.hint ?? "", /--config/);
 });
 
-test("files that cannot be loaded are reported with the reason", async () => {
+test("reports why a file failed to load", async () => {
   assert.match((await refusal(write("a.json", '{"a":}'))).message, /Invalid JSON in .*a\.json/);
   assert.match((await refusal(write("b.mjs", "throw new Error('boom');"))).message, /Cannot load .*b\.mjs: boom/);
   assert.match((await refusal(write("c.mjs", "export const x = 1;"))).message, /no default export/);
   assert.match((await refusal(write("d.mjs", "export default {"))).message, /Cannot load .*d\.mjs: /);
 });
 
-test("a file that every user can write is refused", async () => {
+test("rejects a world-writable file", async () => {
   const path = write("kron.config.json", "{}");
   chmodSync(path, 0o666);
   const error = await refusal();
@@ -112,7 +112,7 @@ test("a file that every user can write is refused", async () => {
   assert.is(error.hint, `chmod o-w ${path}`);
 });
 
-test("a file that never loads is given up", async () => {
+test("times out a file that never finishes loading", async () => {
   const path = write("kron.config.mjs", "await new Promise(() => undefined);");
   const virtual = new VirtualClock("2026-01-01T00:00:00Z");
   const loading = loadConfigFile({ path, directory, clock: virtual });
@@ -125,7 +125,7 @@ test("a file that never loads is given up", async () => {
   ]);
 });
 
-test("paths in a file are relative to it, those of flags and variables to the working directory", async () => {
+test("resolves paths in the file relative to it, and flags and environment variables relative to the working directory", async () => {
   mkdirSync(join(directory, "etc"));
   const path = write("etc/kron.config.json", '{"dataDir":"data","baseDir":"../jobs"}');
   const read = (flags: Record<string, string>, environment: Record<string, string>) =>

@@ -1,4 +1,4 @@
-/** Marks and changes of a sync, against a store in memory. */
+/** Syncing configured timers to an in-memory store, and the marks that record which config owns each timer. */
 
 import { mkdtempSync, readFileSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -21,7 +21,7 @@ import { Recurrences } from "../../src/engine/scheduling/recurrences.ts";
 import { systemZones } from "../../src/system/zone-source.ts";
 import { suite } from "../support/suite.ts";
 
-const test = suite("sync");
+const test = suite("config sync");
 const recurrences = new Recurrences(systemZones());
 const every: ScheduleOptions = { every: "1h", command: ["true"] };
 let dataDir = "";
@@ -37,7 +37,7 @@ function configured(options: Record<string, ScheduleOptions>): readonly Configur
   return readConfigTimers(options, undefined, recurrences).timers;
 }
 
-/** A store that fails before its change number `failAt`. */
+/** Returns a store that throws after applying `failAt` changes. */
 function store(failAt = Number.POSITIVE_INFINITY): TimerStore & { readonly applied: string[] } {
   const applied: string[] = [];
   return {
@@ -73,7 +73,7 @@ function run(
 const kinds = ({ steps }: SyncResult): string[] => steps.map(({ kind, id }) => `${kind} ${id}`);
 const marked = (source = "main"): string[] => [...(readMarks(dataDir).get(source)?.keys() ?? [])].sort();
 
-test("timers are made, marked, and left alone the next time, without a write", async () => {
+test("creates and marks timers, and a second sync writes nothing", async () => {
   assert.equal(kinds(await run({ a: every, b: every })), ["create a", "create b"]);
   assert.equal(marked(), ["a", "b"]);
   const { mtimeMs, ino, mode } = statSync(join(dataDir, marksName));
@@ -93,7 +93,7 @@ test("a dry run changes nothing", async () => {
   assert.equal(marked(), []);
 });
 
-test("only marked timers are pruned, and only on request", async () => {
+test("prunes only marked timers, and only when asked to", async () => {
   await run({ a: every, b: every });
   timers.set("by-hand", { ...(configured({ x: every })[0] as ConfiguredTimer), id: "by-hand", anchorMs: 0 });
   assert.equal(kinds(await run({ a: every })), ["unchanged a", "keep b"]);
@@ -103,18 +103,18 @@ test("only marked timers are pruned, and only on request", async () => {
   assert.equal(marked(), ["a"]);
 });
 
-test("an interrupted sync can be continued, and can prune its timers", async () => {
+test("the timers of an interrupted sync can still be pruned", async () => {
   await run({ a: every, b: every, c: every }, {}, store(2)).then(
     () => assert.unreachable(),
     (error: Error) => assert.is(error.message, "killed"),
   );
   assert.equal([...timers.keys()], ["a", "b"]);
-  assert.equal(marked(), ["a", "b", "c"], "marks come first");
+  assert.equal(marked(), ["a", "b", "c"], "marks are written first");
   assert.equal(kinds(await run({}, { prune: true })), ["prune a", "prune b", "forget c"]);
   assert.is(timers.size, 0);
 });
 
-test("after an interrupted update, its timers can still be pruned", async () => {
+test("the timers of an interrupted update can still be pruned", async () => {
   const other = { ...every, every: "2h" };
   for (const failAt of [0, 1]) {
     await run({ a: every, z: every });
@@ -123,7 +123,7 @@ test("after an interrupted update, its timers can still be pruned", async () => 
   }
 });
 
-test("timers that were created again in another way are not pruned", async () => {
+test("doesn't prune a timer that was recreated outside the config", async () => {
   await run({ a: every }, {}, store(0)).catch(() => undefined);
   timers.set("a", { ...(configured({ a: { ...every, every: "3h" } })[0] as ConfiguredTimer), anchorMs: 0 });
   assert.equal(kinds(await run({}, { prune: true })), ["keep a"]);
@@ -131,29 +131,29 @@ test("timers that were created again in another way are not pruned", async () =>
   assert.equal(marked(), []);
 });
 
-test("two configurations keep out of each other's way, unless one adopts", async () => {
+test("one config can't take another's timers without adopt", async () => {
   await run({ a: every });
   const other = { source: "other" };
   const refused = await run({ a: every, b: every }, other);
   assert.equal(kinds(refused), ["refuse a", "create b"]);
   assert.is(refused.isDone, false);
-  assert.is(timers.size, 1, "one that cannot be had stops all");
+  assert.is(timers.size, 1, "one conflict stops the whole sync");
   assert.is((await run({ a: every, b: every }, { ...other, onRefused: "skip" })).isDone, true);
   assert.equal([marked(), marked("other")], [["a"], ["b"]]);
   await run({ a: every, b: every }, { ...other, adopt: true });
   assert.equal([marked(), marked("other")], [[], ["a", "b"]]);
 });
 
-test("a one-shot that ran and was forgotten is not made again", async () => {
+test("doesn't recreate a one-time timer that ran and was evicted", async () => {
   const once: ScheduleOptions = { after: "1h", command: ["true"] };
   await run({ a: once });
   timers.clear();
   assert.equal(kinds(await run({ a: once })), ["finished a"]);
-  assert.equal(kinds(await run({ a: once })), ["finished a"], "it stays remembered");
+  assert.equal(kinds(await run({ a: once })), ["finished a"], "on later syncs too");
   assert.equal(kinds(await run({ a: { ...once, after: "2h" } })), ["create a"]);
 });
 
-test("secrets that are never shown are compared when they are set", async () => {
+test("leaves it to the store to compare redacted secrets", async () => {
   const hidden = (at: TimerStore): TimerStore => ({
     ...at,
     recorded: async (ids) =>
@@ -171,10 +171,10 @@ test("secrets that are never shown are compared when they are set", async () => 
   assert.equal(at.applied, []);
   const done = await run(declared, {}, hidden(at));
   assert.equal(at.applied, ["has-secret", "other"]);
-  assert.equal(kinds(done), ["update has-secret", "unchanged other"], "the store says which was not the same");
+  assert.equal(kinds(done), ["update has-secret", "unchanged other"], "the store reports which timer changed");
 });
 
-test("marks that cannot be read stop a sync with a way out", async () => {
+test("an unreadable marks file stops the sync with a recovery hint", async () => {
   for (const text of [
     "{",
     "[]",
