@@ -5,10 +5,10 @@ import { outsideRequests } from "../../src/system/async-context.ts";
 import { make, removeDirectories } from "../support/runtimes.ts";
 import { suite } from "../support/suite.ts";
 
-const test = suite("no-request");
+const test = suite("async context");
 test.after(removeDirectories);
 
-test("callbacks, listeners and loggers have no context, neither of a request nor what another one has entered", async () => {
+test("handlers, listeners and loggers don't inherit async context from callers or from each other", async () => {
   const user = new AsyncLocalStorage<string>();
   const seen = new Set<string>();
   const enter = (what: string): void => {
@@ -35,7 +35,7 @@ test("callbacks, listeners and loggers have no context, neither of a request nor
   assert.equal([...seen].sort(), ["abort: none", "callback: none", "event: none", "logger: none"]);
 });
 
-test("each call has a resource of its own, so hooks that keep a context there or by its id share none", () => {
+test("each call gets its own async resource and ID, so hooks can't share context through them", () => {
   const [one, other] = [1, 2].map(() => outsideRequests(() => [executionAsyncId(), executionAsyncResource()]));
   assert.is.not(one?.[0], other?.[0]);
   assert.is.not(one?.[1], other?.[1]);

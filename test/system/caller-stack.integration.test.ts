@@ -1,4 +1,4 @@
-/** Stack traces of the package as it ships. */
+/** Stack traces from the published package. */
 
 import assert from "node:assert/strict";
 import { spawnSync } from "node:child_process";
@@ -23,10 +23,10 @@ async function stackOf(call: () => unknown): Promise<string[]> {
   } catch (error) {
     return `${(error as Error).stack}`.split("\n").filter((line) => line.startsWith("    at "));
   }
-  return assert.fail(`${call} has not thrown`);
+  return assert.fail(`${call} didn't throw`);
 }
 
-test("an error begins with the line of the application, whether it is made during the call or later", async () => {
+test("an error's stack starts at the caller's line, whether it's thrown synchronously or later", async () => {
   const dataDir = scratchDirectory();
   const kron = new Kron({ dataDir, ipc: false, snapshot: "file" });
   const task = kron.task("mail", nothing);
@@ -56,7 +56,7 @@ test("an error begins with the line of the application, whether it is made durin
   await kron.shutdown();
 });
 
-test("stack traces have the names of private methods", async () => {
+test("stack traces keep private method names", async () => {
   const shipped = (await import(repositoryPath("dist/lib/index.js"))) as typeof Package;
   const kron = new shipped.Kron({ dataDir: scratchDirectory(), ipc: false, snapshot: "file" });
   await kron.start();
@@ -72,7 +72,7 @@ test("stack traces have the names of private methods", async () => {
   assert.doesNotMatch(stack, /#\w\w? /);
 });
 
-test("an uncaught error shows a line of the application, or only the line of Kron that made it", () => {
+test("an uncaught error prints the app's line, or at most a single line of Kron's source", () => {
   const folder = scratchDirectory();
   const printed = (name: string, line: string): string => {
     const path = JSON.stringify(repositoryPath("dist/lib/index.js"));

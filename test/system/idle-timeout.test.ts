@@ -1,11 +1,11 @@
-/** When a process that speaks every second is taken for frozen. */
+/** Detecting that a process has stopped sending its once-a-second heartbeat. */
 
 import * as assert from "uvu/assert";
 import { Silence } from "../../src/system/waiting.ts";
 import { VirtualClock } from "../../src/testing.ts";
 import { suite } from "../support/suite.ts";
 
-const test = suite("system/silence");
+const test = suite("idle timeout");
 
 function listen() {
   const clock = new VirtualClock();
@@ -14,7 +14,7 @@ function listen() {
   return { clock, silence, heard };
 }
 
-test("a process that sends is alive, and one that is silent for long is reported once", async () => {
+test("stays quiet while messages arrive, and fires once after they stop", async () => {
   const { clock, silence, heard } = listen();
   for (let second = 0; second < 120; second++) {
     silence.noteMessage();
@@ -26,7 +26,7 @@ test("a process that sends is alive, and one that is silent for long is reported
   assert.is(heard.silences, 1);
 });
 
-test("a look that comes an hour late is one look: the machine slept, or this process was held up", () => {
+test("counts checks rather than elapsed time, so a suspended machine doesn't cause a timeout", () => {
   const wakes: (() => void)[] = [];
   const clock = new VirtualClock();
   clock.wakeAfter = (_delayMs, wake) => {
@@ -44,7 +44,7 @@ test("a look that comes an hour late is one look: the machine slept, or this pro
   assert.is(silences, 1);
 });
 
-test("no callbacks are called after stop()", async () => {
+test("never fires after stop()", async () => {
   const { clock, silence, heard } = listen();
   silence.stop();
   await clock.advance(120_000);

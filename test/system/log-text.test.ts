@@ -3,7 +3,7 @@ import { KronError } from "../../src/primitives/errors.ts";
 import { type LogLine, logText } from "../../src/system/logger.ts";
 import { suite } from "../support/suite.ts";
 
-const test = suite("log text");
+const test = suite("text log format");
 const places = { directory: "/srv/shop", kron: "/srv/shop/node_modules/kron-scheduler/dist/" };
 
 function textOf(message: string, fields: object): string[] {
@@ -11,7 +11,7 @@ function textOf(message: string, fields: object): string[] {
   return logText(line, places);
 }
 
-test("a failure names its error and place, then the frames of the application", () => {
+test("a failure shows its error and location, followed by the app's stack frames", () => {
   const error = [
     "Error: payment gateway down",
     "    at charge (file:///srv/shop/app.mjs:12:9)",
@@ -25,12 +25,12 @@ test("a failure names its error and place, then the frames of the application", 
   ]);
 });
 
-test("frames of Kron are kept if there are no others", () => {
+test("keeps Kron's frames when there are no others", () => {
   const frame = "    at f (/srv/shop/node_modules/kron-scheduler/dist/lib/a.js:1:2)";
   equal(textOf("m", { timerId: "a", error: `Error: x\n${frame}` }).length, 2);
 });
 
-test("an expected error has its hint in place of the frames of Kron", () => {
+test("an expected error shows its hint instead of Kron's frames", () => {
   const err = new KronError("KRON_DISK_FULL", "The disk is full", { hint: "Free some space" });
   err.stack = "KronError: The disk is full\n    at f (/srv/shop/node_modules/kron-scheduler/dist/lib/a.js:1:2)";
   equal(textOf("A write failed", { err }), [
@@ -40,7 +40,7 @@ test("an expected error has its hint in place of the frames of Kron", () => {
   equal(textOf("A write failed", { cause: err }), ["kron: A write failed cause='The disk is full'"]);
 });
 
-test("a wrong call of Node.js by Kron is logged with its frames, although it has a code", () => {
+test("keeps the frames of an internal error even though it has a code", () => {
   const frame = "    at f (/srv/shop/node_modules/kron-scheduler/dist/lib/a.js:1:2)";
   for (const code of ["ERR_INVALID_ARG_TYPE", "KRON_INTERNAL"]) {
     const err = Object.assign(new TypeError("x"), { code, stack: `TypeError: x\n${frame}` });
@@ -48,7 +48,7 @@ test("a wrong call of Node.js by Kron is logged with its frames, although it has
   }
 });
 
-test("other lines say that they are Kron's, with their fields and hint", () => {
+test("other lines get a kron: prefix, their fields and their hint", () => {
   equal(textOf("The disk is full", { dataDir: "/srv/my data", free: 3, hint: "Make room" }), [
     "kron: The disk is full dataDir='/srv/my data' free=3",
     "  hint: Make room",
@@ -56,7 +56,7 @@ test("other lines say that they are Kron's, with their fields and hint", () => {
   equal(textOf("A\u001b[2Jb", { err: undefined }), ["kron: A·[2Jb"]);
 });
 
-test("a line about a timer names it once", () => {
+test("mentions a timer's ID only once", () => {
   equal(textOf("A due timer waits", { timerId: "a", reason: "full" }), ["a: A due timer waits reason=full"]);
   equal(textOf('Timer "a" cannot run yet', { timerId: "a" }), ['Timer "a" cannot run yet']);
 });

@@ -8,7 +8,7 @@ import { suite } from "../support/suite.ts";
 const test = suite("logger");
 const loggerUrl = new URL("../../src/system/logger.js", import.meta.url).href;
 
-/** What a process of its own writes to stderr when it runs `code` with a default logger at hand. */
+/** Runs `code` in a child process with `defaultLogger` imported, and returns its stderr. */
 function stderrOf(code: string, level?: string): Promise<string> {
   const script = `import { defaultLogger } from ${JSON.stringify(loggerUrl)};\n${code}`;
   const env = { ...process.env, KRON_LOG_LEVEL: level };
@@ -27,7 +27,7 @@ async function linesOf(code: string, level?: string): Promise<Record<string, unk
     .map((line) => JSON.parse(line) as Record<string, unknown>);
 }
 
-test("defaultLogger() writes JSON lines to stderr, from warn on", async () => {
+test("defaultLogger() writes JSON lines to stderr at warn level and above", async () => {
   const lines = await linesOf(`
     const logger = defaultLogger();
     logger.info({}, "too light");
@@ -50,12 +50,12 @@ test("defaultLogger() writes JSON lines to stderr, from warn on", async () => {
   assert.is(lines[1]?.index, "1152921504606846976");
 });
 
-test("defaultLogger() writes fields that JSON has no way to say as text", async () => {
+test("defaultLogger() falls back to a string for fields that JSON can't represent", async () => {
   const [line] = await linesOf(`const a = { b: 1 }; a.a = a; defaultLogger().warn(a, "round");`);
   assert.equal([line?.msg, line?.fields], ["round", "<ref *1> { b: 1, a: [Circular *1] }"]);
 });
 
-test("defaultLogger() leaves frames of Kron and Node.js out of the error of an attempt", async () => {
+test("defaultLogger() strips internal frames from an attempt's error", async () => {
   const error = "Error: no\n    at charge (/srv/app.js:1:2)\n    at run (node:async_hooks:206:9)";
   const [line] = await linesOf(`defaultLogger().warn({ error: ${JSON.stringify(error)} }, "failed");`);
   assert.is(line?.error, "Error: no\n    at charge (/srv/app.js:1:2)");
@@ -69,7 +69,7 @@ test("defaultLogger() loses no lines when a pipe is full", async () => {
   assert.is(lines.length, 500);
 });
 
-test("defaultLogger() does not throw when stderr is closed", async () => {
+test("defaultLogger() doesn't throw when stderr is closed", async () => {
   const text = await stderrOf(`
     const { closeSync } = await import("node:fs");
     closeSync(2);
@@ -77,7 +77,7 @@ test("defaultLogger() does not throw when stderr is closed", async () => {
   assert.is(text, "");
 });
 
-test("defaultLogger() writes text with priorities to the journal of systemd, line by line", async () => {
+test("defaultLogger() writes plain text with a priority on each line under systemd", async () => {
   const text = await stderrOf(`
     const { fstatSync } = await import("node:fs");
     const { dev, ino } = fstatSync(2);
@@ -94,7 +94,7 @@ test("defaultLogger() writes text with priorities to the journal of systemd, lin
   assert.match(lines[4] ?? "", /^\{.*"msg":"elsewhere"\}$/);
 });
 
-test("defaultLogger() writes in the format that KRON_LOG_FORMAT names", async () => {
+test("defaultLogger() honors KRON_LOG_FORMAT", async () => {
   const text = await stderrOf(`
     const log = (KRON_LOG_FORMAT) => defaultLogger({ KRON_LOG_FORMAT }).warn({}, "said");
     for (const format of ["text", "Journal", "json", "xml"]) log(format);`);
@@ -104,7 +104,7 @@ test("defaultLogger() writes in the format that KRON_LOG_FORMAT names", async ()
   assert.match(refusal ?? "", /Unknown KRON_LOG_FORMAT \\"xml\\"/);
 });
 
-test("defaultLogger() loses no line of a process that ends at once", async () => {
+test("defaultLogger() loses no lines when the process exits immediately", async () => {
   const lines = await linesOf(`defaultLogger().warn({}, "last words"); process.exit(0);`);
   assert.equal(
     lines.map(({ msg }) => msg),
@@ -112,7 +112,7 @@ test("defaultLogger() loses no line of a process that ends at once", async () =>
   );
 });
 
-test("defaultLogger() follows KRON_LOG_LEVEL", async () => {
+test("defaultLogger() honors KRON_LOG_LEVEL", async () => {
   const code = `const logger = defaultLogger(); logger.debug({}, "d"); logger.error({}, "e");`;
   assert.is((await linesOf(code, "DEBUG")).length, 2);
   assert.is((await linesOf(code, "silent")).length, 0);
@@ -121,7 +121,7 @@ test("defaultLogger() follows KRON_LOG_LEVEL", async () => {
   assert.is(second?.msg, "e");
 });
 
-test("logger: false turns logging off, in a runtime and in a worker", async () => {
+test("logger: false disables logging in both Kron and Worker", async () => {
   const codeWith = (logger: string): string => `
     const { Kron, Worker } = await import(${JSON.stringify(libraryPath)});
     new Worker("http://127.0.0.1:1", { token: "token", logger: ${logger} });
@@ -134,7 +134,7 @@ test("logger: false turns logging off, in a runtime and in a worker", async () =
   assert.is(await stderrOf(codeWith("false"), "debug"), "");
 });
 
-test("a runtime and a worker both reject an invalid logger", async () => {
+test("Kron and Worker both reject an invalid logger", async () => {
   for (const logger of [true, null, { warn: console.warn }] as never[]) {
     assert.is(await codeOf(() => new Kron({ logger })), "KRON_OPTION_INVALID");
     assert.is(await codeOf(() => new Worker("http://127.0.0.1:1", { token: "token", logger })), "KRON_OPTION_INVALID");

@@ -4,15 +4,15 @@ import { AssertionError } from "../../src/primitives/assert.ts";
 import { nextTurn, systemClock, systemRandom, waitMsMax } from "../../src/system/system.ts";
 import { suite } from "../support/suite.ts";
 
-const test = suite("system");
+const test = suite("system clock and randomness");
 
-test("nowMs() is whole milliseconds of the wall clock", () => {
+test("nowMs() returns wall-clock time in integer milliseconds", () => {
   const before = Date.now();
   const nowMs = systemClock().nowMs();
   assert.ok(Number.isInteger(nowMs) && nowMs >= before && nowMs <= Date.now());
 });
 
-test("monotonicMs() does not go back and has a fraction", () => {
+test("monotonicMs() never decreases and has sub-millisecond precision", () => {
   const clock = systemClock();
   let last = clock.monotonicMs();
   let hasFraction = false;
@@ -25,7 +25,7 @@ test("monotonicMs() does not go back and has a fraction", () => {
   assert.ok(hasFraction);
 });
 
-test("monotonicMs() is the same in all threads", async () => {
+test("monotonicMs() is consistent across threads", async () => {
   const clock = systemClock();
   const url = JSON.stringify(new URL("../../src/system/system.js", import.meta.url).href);
   const beforeMs = clock.monotonicMs();
@@ -36,11 +36,11 @@ test("monotonicMs() is the same in all threads", async () => {
   const thereMs = await new Promise<number>((resolve) => worker.on("message", resolve));
   const afterMs = clock.monotonicMs();
   await worker.terminate();
-  // What both may be wrong by, as each has to find out where its own clock began.
+  // Allow for a small error, since each thread has to estimate its own clock's origin.
   assert.ok(beforeMs - 0.1 < thereMs && thereMs < afterMs + 0.1, `${beforeMs} < ${thereMs} < ${afterMs}`);
 });
 
-test("wakeAfter() wakes once, not before its time", async () => {
+test("wakeAfter() fires once, and not early", async () => {
   const clock = systemClock();
   const startMs = clock.monotonicMs();
   let wakes = 0;
@@ -50,12 +50,12 @@ test("wakeAfter() wakes once, not before its time", async () => {
       resolve();
     });
   });
-  // Node counts whole milliseconds, so it may be up to one early.
+  // Node's timers have millisecond resolution, so this can fire up to 1 ms early.
   assert.ok(clock.monotonicMs() - startMs >= 4);
   assert.is(wakes, 1);
 });
 
-test("wakeAfter() can be cancelled, before and after", async () => {
+test("a wakeAfter() can be cancelled repeatedly, even after it fires", async () => {
   const clock = systemClock();
   let wakes = 0;
   const cancel = clock.wakeAfter(0, () => {
@@ -72,7 +72,7 @@ test("wakeAfter() can be cancelled, before and after", async () => {
   assert.is(wakes, 0);
 });
 
-test("wakeAfter() keeps the process running by default", () => {
+test("wakeAfter() keeps the process alive by default", () => {
   const clock = systemClock();
   const timers = (): number => process.getActiveResourcesInfo().filter((name) => name === "Timeout").length;
   const before = timers();
@@ -87,7 +87,7 @@ test("wakeAfter() keeps the process running by default", () => {
   assert.is(timers(), before);
 });
 
-test("wakeAfter() takes no wait that Node would misread", () => {
+test("wakeAfter() rejects delays that setTimeout would mishandle", () => {
   for (const delayMs of [-1, Number.NaN, waitMsMax + 1, Number.POSITIVE_INFINITY])
     assert.throws(
       () => systemClock().wakeAfter(delayMs, () => undefined),
@@ -95,7 +95,7 @@ test("wakeAfter() takes no wait that Node would misread", () => {
     );
 });
 
-test("bytes() gives unlike bytes in memory of their own", () => {
+test("bytes() returns fresh random bytes in their own buffer", () => {
   const random = systemRandom();
   const one = random.bytes(32);
   assert.is(one.length, 32);
@@ -104,7 +104,7 @@ test("bytes() gives unlike bytes in memory of their own", () => {
   assert.is(random.bytes(0).length, 0);
 });
 
-test("nextTurn() resolves after promises that settle by themselves", async () => {
+test("nextTurn() resolves after pending microtasks", async () => {
   const order: string[] = [];
   const turn = nextTurn().then(() => order.push("turn"));
   let chain = Promise.resolve();
@@ -113,7 +113,7 @@ test("nextTurn() resolves after promises that settle by themselves", async () =>
   assert.equal(order, ["promises", "turn"]);
 });
 
-test("random bytes are given out once, also when only a few are wanted", () => {
+test("small requests for random bytes never repeat", () => {
   const random = systemRandom();
   const seen = new Set<string>();
   for (let n = 0; n < 1_000; n++) {

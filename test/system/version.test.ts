@@ -2,9 +2,9 @@ import * as assert from "uvu/assert";
 import { checkNode } from "../../src/system/version.ts";
 import { suite } from "../support/suite.ts";
 
-const test = suite("version");
+const test = suite("Node.js version check");
 
-test("checkNode() says which Node is needed where this one is too old", () => {
+test("checkNode() names the supported versions when Node is too old", () => {
   checkNode();
   assert.throws(
     () => checkNode(null, "v18.20.8"),

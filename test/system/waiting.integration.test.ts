@@ -3,7 +3,7 @@ import { until, within } from "../../src/system/waiting.ts";
 import { VirtualClock } from "../../src/testing.ts";
 import { suite } from "../support/suite.ts";
 
-const test = suite("system/waiting");
+const test = suite("waiting with a deadline");
 
 /** Resolves after `ms`. */
 const after = (clock: VirtualClock, ms: number): Promise<void> =>
@@ -11,7 +11,7 @@ const after = (clock: VirtualClock, ms: number): Promise<void> =>
     clock.wakeAfter(ms, resolve);
   });
 
-test("within() says whether a promise settles in time", async () => {
+test("within() reports whether a promise settles in time", async () => {
   for (const [tookMs, isInTime] of [
     [999, true],
     [1_001, false],
@@ -23,7 +23,7 @@ test("within() says whether a promise settles in time", async () => {
   }
 });
 
-test("within() reads results first if the process stood still beyond the end", async () => {
+test("within() allows time for pending results after an event loop stall past the deadline", async () => {
   for (const [tookMs, isInTime] of [
     [1_500, true],
     [2_500, false],
@@ -37,7 +37,7 @@ test("within() reads results first if the process stood still beyond the end", a
   }
 });
 
-test("until() reads messages first if the process stood still beyond the end", async () => {
+test("until() allows time for pending messages after an event loop stall past the deadline", async () => {
   for (const [tookMs, isInTime] of [
     [1_000, true],
     [2_000, false],

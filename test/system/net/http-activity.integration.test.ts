@@ -9,13 +9,13 @@ import { until } from "../../support/deadline.ts";
 import { codeOf, freshDirectory, make } from "../../support/runtimes.ts";
 import { suite } from "../../support/suite.ts";
 
-const test = suite("system/http-activity");
+const test = suite("HTTP activity tracking");
 
 function requestText(headers = ""): string {
   return `GET / HTTP/1.1\r\nHost: test\r\n${headers}\r\n`;
 }
 
-/** Runs `body` with tracking on, and a client that is connected to `server`. */
+/** Runs `body` with tracking enabled and a client connected to `server`. */
 async function withClient(server: Server, body: (client: Socket) => Promise<void>): Promise<void> {
   const stop = trackHttpActivity();
   if (!server.listening) await once(server.listen(0, "127.0.0.1"), "listening");
@@ -34,7 +34,7 @@ async function send(server: Server, client: Socket, headers?: string): Promise<S
   return (await once(server, "request"))[1] as ServerResponse;
 }
 
-test("a request is open until its response ends, on a connection that stays open", async () => {
+test("a request counts as open until its response ends, even on a keep-alive connection", async () => {
   const server = createServer();
   await withClient(server, async (client) => {
     const listenerCounts = new Set<unknown>();

@@ -4,7 +4,7 @@ import { UnauthenticatedConnections } from "../../../src/system/net/unauthentica
 import { VirtualClock } from "../../../src/testing.ts";
 import { suite } from "../../support/suite.ts";
 
-const test = suite("system/unauthenticated-connections");
+const test = suite("unauthenticated connections");
 
 function socketFrom(remoteAddress: string | undefined, remotePort?: number): Socket {
   return Object.defineProperties(new Socket(), {

@@ -2,7 +2,7 @@ import * as assert from "uvu/assert";
 import { processName } from "../../../src/system/process/process-name.ts";
 import { suite } from "../../support/suite.ts";
 
-const test = suite("system/process-name");
+const test = suite("process name");
 
 function named(script: string, env: Record<string, string> = {}, host = "web-1", title = "node"): string {
   const { name, host: shown } = processName(
@@ -12,7 +12,7 @@ function named(script: string, env: Record<string, string> = {}, host = "web-1",
   return `${name}@${shown}`;
 }
 
-test("processName() takes the name from the variable, the title, the package or the script", () => {
+test("processName() uses the environment, process title, package name or script name", () => {
   const shop = { npm_package_name: "shop" };
   assert.equal(
     [
@@ -28,7 +28,7 @@ test("processName() takes the name from the variable, the title, the package or 
   );
 });
 
-test("processName() replaces the number of a container by the name that its platform gives", () => {
+test("processName() replaces a container ID with the platform's app name", () => {
   const env = { FLY_APP_NAME: "shop" };
   assert.equal(
     [named("a.js", env, "3f2a9c1b7d4e"), named("a.js", env), named("a.js", {}, "3f2a9c1b7d4e")],

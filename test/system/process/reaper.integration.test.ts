@@ -1,4 +1,4 @@
-/** No child outlives its owner, with real processes: the owner is killed in each phase, and the reaper too. */
+/** Checks, with real processes, that no child outlives its parent. The tests kill the parent in each phase, and the reaper too. */
 
 import { type ChildProcess, spawn } from "node:child_process";
 import { fileURLToPath } from "node:url";
@@ -9,20 +9,20 @@ import { until } from "../../support/deadline.ts";
 import { isAlive } from "../../support/processes.ts";
 import { suite } from "../../support/suite.ts";
 
-const test = suite("supervisor/reaper");
+const test = suite("reaper");
 const ownerPath = fileURLToPath(new URL("../../supervisor/reaper-owner.js", import.meta.url));
 
 interface Owner {
   readonly process: ChildProcess;
-  /** The last reported process with this name. */
+  /** Returns the most recently reported PID for `name`. */
   pid(name: "child" | "reaper"): number;
   lines(): string[];
-  /** Resolves when it has printed this. */
+  /** Resolves once the parent has printed `line`. */
   said(line: string): Promise<void>;
 }
 
 const plain = "echo up; exec sleep 300";
-/** Prints that it is up, after which SIGTERM does nothing to it, nor to what it executes. */
+/** Ignores SIGTERM from the moment it prints "up". Its subprocesses do too. */
 const stubborn = "trap '' TERM; echo up; while :; do sleep 1; done";
 const busy = "trap '' TERM; echo up; while :; do :; done";
 
@@ -47,7 +47,7 @@ function own(phase: string, text: string, graceMs = 300): Owner {
     process: owner,
     pid,
     lines,
-    said: async (line) => void (await until(() => lines().includes(line), `the owner says ${line}`)),
+    said: async (line) => void (await until(() => lines().includes(line), `the parent prints ${line}`)),
   };
 }
 
@@ -59,11 +59,11 @@ async function bothGone(owner: Owner): Promise<void> {
 }
 
 test.after(() => {
-  // Nothing is left when the tests pass.
+  // There's nothing to clean up unless a test failed.
   for (const pid of new Set(started)) if (isAlive(pid)) process.kill(pid, "SIGKILL");
 });
 
-test("a child ends when its owner is killed", async () => {
+test("a child exits when its parent is killed", async () => {
   const owner = own("watched", plain);
   await owner.said("up");
   await owner.said("ready");
@@ -72,7 +72,7 @@ test("a child ends when its owner is killed", async () => {
   await bothGone(owner);
 });
 
-test("a child that ignores SIGTERM is killed after the grace", async () => {
+test("a child that ignores SIGTERM is killed after the grace period", async () => {
   const owner = own("watched", stubborn);
   await owner.said("up");
   await owner.said("ready");
@@ -80,7 +80,7 @@ test("a child that ignores SIGTERM is killed after the grace", async () => {
   await bothGone(owner);
 });
 
-test("a child in an endless loop is killed after the grace", async () => {
+test("a CPU-bound child is killed after the grace period", async () => {
   const owner = own("watched", busy);
   await owner.said("up");
   await owner.said("ready");
@@ -88,7 +88,7 @@ test("a child in an endless loop is killed after the grace", async () => {
   await bothGone(owner);
 });
 
-test("grandchildren of the group end too", async () => {
+test("grandchildren in the process group are killed too", async () => {
   const owner = own("watched", "sleep 300 & echo grandchild $!; echo up; wait");
   await owner.said("up");
   await owner.said("ready");
@@ -104,29 +104,29 @@ test("grandchildren of the group end too", async () => {
   await until(() => !isAlive(grandchild), "the grandchild is gone");
 });
 
-test("an owner killed right after the word about its child, before the reaper can have read it", async () => {
+test("a child is reaped if its parent dies before the reaper has read the child's PID", async () => {
   const owner = own("early", plain);
   await new Promise((resolve) => owner.process.once("close", resolve));
   await bothGone(owner);
 });
 
 if (process.platform === "linux") {
-  test("an owner killed between the start of its child and the word about it", async () => {
+  test("a child is reaped if its parent dies between spawning and registering it", async () => {
     const owner = own("expected", plain);
     await new Promise((resolve) => owner.process.once("close", resolve));
     await bothGone(owner);
   });
 } else {
-  test.skip("an owner killed between the start of its child and the word about it", "there is no /proc here");
+  test.skip("a child is reaped if its parent dies between spawning and registering it", "requires /proc");
 }
 
-test("a child ends when its owner exits without a word", async () => {
+test("a child is reaped when its parent exits without cleaning up", async () => {
   const owner = own("exit", stubborn);
   await new Promise((resolve) => owner.process.once("close", resolve));
   await bothGone(owner);
 });
 
-test("a child that was released is left alone", async () => {
+test("a released child is left alone", async () => {
   const owner = own("released", plain);
   await owner.said("up");
   await owner.said("ready");
@@ -137,26 +137,26 @@ test("a child that was released is left alone", async () => {
   process.kill(child, "SIGKILL");
 });
 
-test("close() ends all watched processes, and the reaper", async () => {
+test("close() stops all watched processes and the reaper", async () => {
   const owner = own("closed", plain);
   await owner.said("ready");
   await bothGone(owner);
   owner.process.kill("SIGKILL");
 });
 
-test("a reaper that was killed is started again and gets the list of children", async () => {
+test("a killed reaper is restarted with the current list of children", async () => {
   const owner = own("watched", plain);
   await owner.said("up");
   await owner.said("ready");
   const first = owner.pid("reaper");
   process.kill(first, "SIGKILL");
-  await until(() => owner.pid("reaper") !== first, "there is another reaper");
+  await until(() => owner.pid("reaper") !== first, "a new reaper has started");
   assert.is(owner.lines().filter((line) => line.startsWith("warned")).length, 1);
   owner.process.kill("SIGKILL");
   await bothGone(owner);
 });
 
-test("a reaper takes no notice of the signals that end a service", async () => {
+test("the reaper ignores SIGTERM, SIGINT and SIGHUP", async () => {
   const owner = own("watched", plain);
   await owner.said("up");
   await owner.said("ready");
@@ -165,7 +165,7 @@ test("a reaper takes no notice of the signals that end a service", async () => {
   await bothGone(owner);
 });
 
-test("without process groups it does nothing and reports this once", () => {
+test("does nothing and warns once on a platform without process groups", () => {
   const warnings: string[] = [];
   const silent = (): void => undefined;
   const logger = { debug: silent, info: silent, error: silent, warn: (_: object, text: string) => warnings.push(text) };

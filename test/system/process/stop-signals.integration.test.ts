@@ -11,13 +11,13 @@ import { suite } from "../../support/suite.ts";
 
 const test = suite("stop signals");
 
-/** A process with a runtime `kron` that executes a script. */
+/** Runs `script` in a child process that has a `kron` instance in scope. */
 function processWith(dataDir: string, script: string): LiveProcess {
   const start = `import { Kron } from ${JSON.stringify(libraryPath)}; const kron = new Kron({ dataDir: ${JSON.stringify(dataDir)} });`;
   return new LiveProcess(spawn(process.execPath, ["--input-type=module", "-e", start + script], { stdio: "pipe" }));
 }
 
-/** An application that prints when its only run begins; the run ends on a command. */
+/** Starts an app with a single run, which prints when it starts and finishes on input from stdin. */
 function app(dataDir = scratchDirectory(), attach = false): LiveProcess {
   const script = `
     await kron.schedule("slow", { after: 0 }, async () => {
@@ -29,7 +29,7 @@ function app(dataDir = scratchDirectory(), attach = false): LiveProcess {
   return processWith(dataDir, script);
 }
 
-test("start({ signals: true }) lets runs end at Ctrl-C, and then the process", async () => {
+test("start({ signals: true }) drains runs on Ctrl-C, then exits", async () => {
   const running = app();
   await running.line(/begun/);
   const ended = once(running.child, "close");
@@ -40,7 +40,7 @@ test("start({ signals: true }) lets runs end at Ctrl-C, and then the process", a
   equal(running.lines, ["begun", "done"]);
 });
 
-test("a second signal ends the process at once", async () => {
+test("a second signal exits immediately", async () => {
   const running = app();
   await running.line(/begun/);
   const ended = once(running.child, "close");
@@ -50,7 +50,7 @@ test("a second signal ends the process at once", async () => {
   equal(await ended, [143, null]);
 });
 
-test("the application's own listener is called once, and ends the process when it is done", async () => {
+test("an app's own signal listener is called once and decides when to exit", async () => {
   for (const method of ["on", "once"]) {
     const running = processWith(
       scratchDirectory(),
@@ -111,7 +111,7 @@ test("under Next.js, a failed start hands the signals back to the framework", as
   equal(await running.end(), 7);
 });
 
-test("after a signal, requests can make jobs until the application has closed its web server", async () => {
+test("after a signal, requests can enqueue jobs until the app closes its web server", async () => {
   const running = processWith(
     scratchDirectory(),
     `const { createServer } = await import("node:http");
@@ -133,7 +133,7 @@ test("after a signal, requests can make jobs until the application has closed it
   equal(running.stderr, "");
 });
 
-test("runs may end although a listener sends the signal again when it is done, as that of NestJS", async () => {
+test("runs still drain when a listener re-raises the signal, as NestJS does", async () => {
   const running = processWith(
     scratchDirectory(),
     `const close = async () => {
@@ -160,7 +160,7 @@ test("runs may end although a listener sends the signal again when it is done, a
   equal(running.lines, ["begun", "closed", "sent again", "done"]);
 });
 
-test("a second signal ends the process at once although a listener has left since the first one", async () => {
+test("a second signal exits immediately even if a listener was removed after the first", async () => {
   const running = processWith(
     scratchDirectory(),
     `const close = async () => {
@@ -185,7 +185,7 @@ test("a second signal ends the process at once although a listener has left sinc
   equal(await running.end(), 130);
 });
 
-test("the process ends if a listener sends the signal again just as the runtime has shut down", async () => {
+test("exits when a listener re-raises the signal just as the shutdown completes", async () => {
   const running = processWith(
     scratchDirectory(),
     `const close = () => undefined;
@@ -205,7 +205,7 @@ test("the process ends if a listener sends the signal again just as the runtime 
   equal(await running.end(), 0);
 });
 
-test("the package signal-exit, which only listens for the end, does not keep the process", async () => {
+test("signal-exit's passive listener doesn't keep the process alive", async () => {
   const running = processWith(
     scratchDirectory(),
     `const { onExit } = await import("signal-exit");
@@ -220,7 +220,7 @@ test("the package signal-exit, which only listens for the end, does not keep the
   equal(running.lines, ["ready", "exit 0"]);
 });
 
-test("an attached process lets its runs end although it has lost the runtime", async () => {
+test("an attached process drains its runs even after losing the leader", async () => {
   const dataDir = scratchDirectory();
   const holder = processWith(dataDir, `await kron.start(); console.log("holds");`);
   await holder.line(/holds/);
@@ -235,9 +235,9 @@ test("an attached process lets its runs end although it has lost the runtime", a
   equal(attached.lines, ["begun", "done"]);
 });
 
-test("a signal during a start leaves time to all others that listen to it", async () => {
+test("a signal during startup doesn't cut short other instances or listeners", async () => {
   const dataDir = JSON.stringify(scratchDirectory());
-  // A start that hangs would end the process after 2 s; here after 0 s.
+  // A hung start normally forces an exit after 2 s. Shorten that to zero.
   const prepared = `
     const { setTimeout } = globalThis;
     globalThis.setTimeout = (call, ms) => setTimeout(call, ms === 2000 ? 0 : ms);
@@ -267,8 +267,8 @@ test("a signal during a start leaves time to all others that listen to it", asyn
   }
 });
 
-test("a signal during a start that waits for others ends the process without an error", async () => {
-  // Never answers, as a frozen database.
+test("a signal during a blocked startup exits cleanly", async () => {
+  // Never responds, like a hung database.
   const server = createServer((socket) => void socket.on("error", () => undefined));
   await once(server.listen(0, "127.0.0.1"), "listening");
   const address = `127.0.0.1:${(server.address() as AddressInfo).port}`;
