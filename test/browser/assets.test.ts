@@ -4,14 +4,14 @@ import { icon, script, style } from "../../src/ui/assets.js";
 import { suite } from "../support/suite.ts";
 import { repositoryFiles } from "../tooling/source-files.ts";
 
-const test = suite("files of the dashboard");
+const test = suite("dashboard assets");
 
-test("all of them together take at most 100 kB with gzip", () => {
+test("total at most 100 kB gzipped", () => {
   const bytes = [script, style, icon].reduce((sum, text) => sum + gzipSync(text).length, 0);
   assert.ok(bytes > 20_000 && bytes <= 100_000, `${bytes} bytes`);
 });
 
-test("they name no other server", () => {
+test("reference no external servers", () => {
   const addresses = [script, style, icon].join(" ").match(/(?:https?:)?\/\/[a-z0-9-]+\.[a-z][^\s"'`)]*/g) ?? [];
   assert.equal(
     addresses.filter((address) => !address.startsWith("http://www.w3.org/")),
@@ -19,7 +19,7 @@ test("they name no other server", () => {
   );
 });
 
-test("no source makes markup of a text", () => {
+test("never turn strings into HTML or code", () => {
   const sources = repositoryFiles().filter(({ path }) => path.startsWith("browser/"));
   assert.ok(sources.length > 20);
   const unsafe = sources.filter(({ text }) => /innerHTML|outerHTML|insertAdjacentHTML|\beval\(/i.test(text));

@@ -1,4 +1,4 @@
-/** The Chromium of this machine, driven by playwright-core, which brings no browser of its own. */
+/** Drives the locally installed Chromium with playwright-core, which doesn't bundle a browser. */
 
 import { existsSync } from "node:fs";
 import { type Browser, chromium } from "playwright-core";
@@ -9,14 +9,14 @@ const places = [
   "/Applications/Google Chrome.app/Contents/MacOS/Google Chrome",
 ];
 
-/** Undefined if none is installed. */
+/** The path to Chromium, or undefined if it isn't installed. */
 export const chromiumPath = places.find((path) => path !== undefined && existsSync(path));
 
-/** Starts it without a window. */
+/** Launches headless Chromium. */
 export function startChromium(): Promise<Browser> {
-  if (chromiumPath === undefined) throw new Error("Expected Chromium: install it, or set CHROMIUM to its path");
+  if (chromiumPath === undefined) throw new Error("Chromium not found. Install it, or set CHROMIUM to its path.");
   return chromium.launch({ executablePath: chromiumPath, args: ["--font-render-hinting=none"] });
 }
 
-/** A viewer in Berlin. */
+/** Page options for a user in Berlin. */
 export const inBerlin = { timezoneId: "Europe/Berlin", locale: "en-GB" } as const;

@@ -1,4 +1,4 @@
-/** Makes the pictures of the timeline in the README, from a real Kron: `node dist/test/browser/picture.js`. */
+/** Takes the README's timeline screenshot from a real Kron. Run `node dist/test/browser/picture.js`. */
 
 import { removeDirectories } from "../support/runtimes.ts";
 import { repositoryPath } from "../tooling/source-files.ts";
@@ -20,5 +20,5 @@ await browser.close();
 await shop.close();
 removeDirectories();
 console.log(
-  "The picture ships in the package. Make it smaller: pngquant --nofs --strip --force --ext .png docs/images/ui-timeline.png",
+  "The screenshot ships in the package, so compress it: pngquant --nofs --strip --force --ext .png docs/images/ui-timeline.png",
 );

@@ -1,4 +1,4 @@
-/** The dashboard in Chromium, behind the proxies and middleware that people put in front of it. */
+/** The dashboard in Chromium, behind common proxies and middleware. */
 
 import { createServer, request as forward, type IncomingMessage, type RequestListener } from "node:http";
 import { join } from "node:path";

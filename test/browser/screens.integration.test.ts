@@ -1,6 +1,6 @@
 /**
- * The dashboard in a real Chromium, against a real Kron (`shop.ts`). One browser and one shop serve all tests, in their order. Each test
- * also fails if the page has thrown, has broken its Content-Security-Policy, or has asked another server.
+ * The dashboard in a real Chromium, against a real Kron (`shop.ts`). The tests share one browser and one shop, and depend on their order. A
+ * test also fails if the page throws, violates its Content-Security-Policy, or contacts another server.
  */
 
 import { readFileSync } from "node:fs";
@@ -96,7 +96,7 @@ const screens: readonly (readonly [route: string, ...texts: string[]])[] = [
 ];
 
 for (const [route, ...texts] of screens) {
-  test(`#/${route} says what has happened, fits 360 pixels, and axe-core finds nothing in either theme`, async () => {
+  test(`#/${route} shows the expected content, fits 360 pixels, and passes axe-core in both themes`, async () => {
     await open(route);
     for (const text of texts) await sees(text);
     await isAccessible();
@@ -109,7 +109,7 @@ for (const [route, ...texts] of screens) {
   });
 }
 
-test("silent workers and the nodes of a cluster are shown", async () => {
+test("shows unresponsive workers and cluster nodes", async () => {
   const node = { address: "10.0.0.1:7380", http: "", isUp: true, term: 2, match: 9, lag: 0, clockOffsetMs: 0 };
   const json: ProcessList = {
     processes: [
@@ -136,7 +136,7 @@ test("silent workers and the nodes of a cluster are shown", async () => {
       ],
     },
   };
-  // A real cluster would take longer to start than all other tests here.
+  // Stub the response, because a real cluster would take longer to start than the rest of this suite.
   await page.route(/call=process\.list/, (route) => route.fulfill({ json }));
   await open("processes");
   for (const text of [
@@ -150,7 +150,7 @@ test("silent workers and the nodes of a cluster are shown", async () => {
   await page.unrouteAll();
 });
 
-test("a tenant with only a job is told so, and a long id loses its middle in a sentence", async () => {
+test("shows a job-only tenant's job count, and elides the middle of a long ID", async () => {
   const id = `order/${"0123456789".repeat(10)}/last`;
   await shop.kron.tenant("jobs").enqueue("erp-order", {}, { id });
   await open("timers?tenant=jobs");
@@ -161,7 +161,7 @@ test("a tenant with only a job is told so, and a long id loses its middle in a s
   await shop.kron.tenant("jobs").cancel(id);
 });
 
-test("the keyboard alone opens views, rows, the search, and the marks of the timeline", async () => {
+test("views, rows, search and timeline marks are all keyboard accessible", async () => {
   await open("now");
   await page.keyboard.press("3");
   await sees("1,000 timers");
@@ -184,7 +184,7 @@ test("the keyboard alone opens views, rows, the search, and the marks of the tim
   await link("marketplace-feed").waitFor();
 });
 
-test("the address has the zone and the filters, and Back returns to the place in a list", async () => {
+test("the URL stores the time zone and filters, and Back restores the scroll position and focus", async () => {
   await open("timers");
   await page.getByLabel("Time zone").selectOption("UTC");
   await sees("Every day at 02:00, Berlin time");
@@ -208,7 +208,7 @@ test("the address has the zone and the filters, and Back returns to the place in
   );
 });
 
-test("the theme that the viewer has chosen stays", async () => {
+test("the chosen theme survives a reload", async () => {
   const paper = () => page.evaluate("getComputedStyle(document.documentElement).backgroundColor");
   await button("Toggle theme").click();
   await page.reload();
@@ -218,7 +218,7 @@ test("the theme that the viewer has chosen stays", async () => {
   assert.is(await paper(), "rgb(251, 251, 250)");
 });
 
-test("the workbench marks the wrong part of an expression", async () => {
+test("the cron editor highlights the invalid part of an expression", async () => {
   await open("cron?in=America/New_York");
   await page.getByLabel("Cron expression").fill("0 25 * * *");
   assert.is(await page.locator("mark").textContent(), "25");
@@ -228,7 +228,7 @@ test("the workbench marks the wrong part of an expression", async () => {
   await page.waitForURL(/cron=0%209/);
 });
 
-test("ids, payloads, errors and log lines are text, never markup", async () => {
+test("renders IDs, payloads, errors and log lines as text, never as HTML", async () => {
   const markup = `<img src=x onerror="document.title='broken'">`;
   const id = "<b>#?%&מחר";
   await shop.kron.schedule(id, { cron: "0 0 1 1 *", retry: false, payload: { markup } }, ({ log }) => {
@@ -247,7 +247,7 @@ test("ids, payloads, errors and log lines are text, never markup", async () => {
   await page.getByText("Cancelled.", { exact: true }).waitFor();
 });
 
-test("a new row waits behind a button while the pointer is in the list, and the old rows stay the same elements", async () => {
+test("holds back new rows while the pointer is over the list, and reuses existing row elements", async () => {
   await open("timers?q=s");
   const row = await page.locator("tbody tr").nth(3).elementHandle();
   await row?.hover();
@@ -260,7 +260,7 @@ test("a new row waits behind a button while the pointer is in the list, and the 
   await shop.kron.cancel("soon");
 });
 
-test("a timer is paused, resumed and run, and its run is cancelled", async () => {
+test("pauses, resumes and triggers a timer, then cancels its run", async () => {
   await open("timer/vacuum");
   await confirm("Pause…", "Pause");
   await page.getByText("Paused.", { exact: true }).waitFor();
@@ -274,7 +274,7 @@ test("a timer is paused, resumed and run, and its run is cancelled", async () =>
   await heading("vacuum was cancelled");
 });
 
-test("everything is paused and resumed, with the effect in numbers before each click", async () => {
+test("previews the effect of pausing and resuming everything", async () => {
   await open("now");
   await button("Pause all…").click();
   const { passedCount, runCount } = await shop.kron.pauseAll({ until: "2026-10-24T10:41:00+02:00", dryRun: true });
@@ -292,7 +292,7 @@ test("everything is paused and resumed, with the effect in numbers before each c
   assert.equal(await shop.kron.pauses(), []);
 });
 
-test("a group of failures is muted, and run again", async () => {
+test("mutes and retries a failure group", async () => {
   await open("failures");
   const group = page.getByRole("listitem").filter({ hasText: "vatId" });
   await group.getByRole("button", { name: "Mute" }).click();
@@ -305,7 +305,7 @@ test("a group of failures is muted, and run again", async () => {
   await group.getByText("Nothing left to retry.").waitFor();
 });
 
-test("a run is repeated with another payload, and wrong JSON is refused in the dialog", async () => {
+test("reruns with a different payload, and rejects invalid JSON in the dialog", async () => {
   await open("search?q=4711");
   await page.locator("main li a").click();
   await button("Edit payload and run…").click();
@@ -325,7 +325,7 @@ test("a run is repeated with another payload, and wrong JSON is refused in the d
   await button("Copied").waitFor();
 });
 
-test("the result of a click stays in an address that names no run, and a job that ran again is not counted twice", async () => {
+test("an action's result stays visible on a URL without a run ID, and a rerun job isn't counted twice", async () => {
   await shop.clock.advance("1s");
   await open(/#\/([^?]*)/.exec(page.url())?.[1] ?? "");
   await confirm("Run again…", "Run again");
@@ -336,7 +336,7 @@ test("the result of a click stays in an address that names no run, and a job tha
   await heading("3 runs mention");
 });
 
-test("without a connection nothing is cleared and nothing can be changed, until it is back", async () => {
+test("keeps its data and disables actions while disconnected", async () => {
   await open("timer/vacuum");
   await shop.unplug();
   await sees("Offline since 09:4");
@@ -348,7 +348,7 @@ test("without a connection nothing is cleared and nothing can be changed, until 
   assert.ok(await button("Run now").isEnabled());
 });
 
-test("a hidden tab ends its stream, and continues when it is seen again", async () => {
+test("a hidden tab closes its stream and reopens it when shown", async () => {
   const show = (isShown: boolean) =>
     page.evaluate(`Object.defineProperty(document, "hidden", { value: ${!isShown}, configurable: true });
       document.dispatchEvent(new Event("visibilitychange"))`);
@@ -357,7 +357,7 @@ test("a hidden tab ends its stream, and continues when it is seen again", async 
   await Promise.all([page.waitForRequest(isPulse), show(true)]);
 });
 
-test("a reader has no buttons that change something, and a stranger sees only the login", async () => {
+test("a reader gets no action buttons, and an anonymous visitor sees only the login", async () => {
   shop.access = "reader";
   await page.reload();
   for (const route of ["now", "failures", "timer/stock-import", "run/stock-import"]) {
@@ -373,7 +373,7 @@ test("a reader has no buttons that change something, and a stranger sees only th
   await heading("stock-import failed");
 });
 
-test("after a logout the page shows nothing, though its stream is open and the application redirects to its login", async () => {
+test("shows the login after a logout, even if the stream is open and the app responds with a redirect", async () => {
   const isCall = ({ search }: URL): boolean => search !== "";
   let isOut = true;
   await page.route(isCall, (route) =>
@@ -382,7 +382,7 @@ test("after a logout the page shows nothing, though its stream is open and the a
   try {
     await page.goto(`${shop.url}#/timers`);
     await heading("Log in to Kron");
-    // Not before the click: a call of the page would get in, and the button would be gone.
+    // Stay logged out until the click navigates. Otherwise a background call could succeed and remove the button.
     page.once("framenavigated", () => {
       isOut = false;
     });
@@ -393,11 +393,11 @@ test("after a logout the page shows nothing, though its stream is open and the a
   }
 });
 
-test("a job failed last night: somebody finds it among 1,000 timers, understands it, and runs it again", async () => {
+test("a user finds last night's failure among 1,000 timers, diagnoses it and reruns it", async () => {
   await tour();
 });
 
-test("the same among 100,000 timers, a night later", async () => {
+test("the same flow works a night later with 100,000 timers", async () => {
   await shop.failAgain();
   await shop.grow(100_000);
   await open("timers");
@@ -405,7 +405,7 @@ test("the same among 100,000 timers, a night later", async () => {
   await tour();
 });
 
-test("kron ui lets in who has its link, and shows the files while no runtime is running", async () => {
+test("kron ui requires its login link, and shows data from disk while Kron isn't running", async () => {
   const dataDir = freshDirectory();
   const kron = make({ dataDir });
   await kron.schedule("report", { cron: "0 3 1 1 *" }, silent);
@@ -426,7 +426,7 @@ test("kron ui lets in who has its link, and shows the files while no runtime is 
   await ui.ended();
 });
 
-test("a server asks for a token, and then shows the view that was shared", async () => {
+test("a server prompts for a token, then opens the shared view", async () => {
   const rig = new ServerRig();
   try {
     await rig.start();
@@ -487,11 +487,11 @@ async function tour(): Promise<void> {
 }
 
 async function open(route: string): Promise<void> {
-  // A test that has failed may have left a dialog.
+  // A failed test may have left a dialog open.
   await page.keyboard.press("Escape");
   await page.mouse.move(0, 0);
   await page.goto(`${shop.url}#/${route}`);
-  // The page hears of a new address in a later task. Until then, the screen before does not say that it is busy.
+  // The page handles a new URL in a later task. Until then, the previous screen isn't marked as busy.
   await page.evaluate("new Promise((resolve) => requestAnimationFrame(() => setTimeout(resolve)))");
   await page.locator("main:not([aria-busy=true]) h1").waitFor();
 }
@@ -512,7 +512,7 @@ function link(name: string): Locator {
   return page.getByRole("link", { name, exact: true });
 }
 
-/** Opens a dialog, says yes, and waits until it has closed. */
+/** Opens a dialog, confirms it, and waits for it to close. */
 async function confirm(opener: string, yes: string): Promise<void> {
   await button(opener).click();
   await button(yes).click();

@@ -1,9 +1,9 @@
 /**
- * A shop with a week behind it: a real Kron on a virtual clock, and its dashboard on a port. The browser's tests and the picture in the README
- * show it. It is Saturday, 24 October 2026, 09:41 in Berlin, and clocks go back in the coming night.
+ * A sample shop with a week of history: a real Kron on a virtual clock, with its dashboard on a local port. It backs the browser tests and
+ * the README screenshot. The time is 09:41 on Saturday, October 24, 2026, in Berlin, and daylight saving time ends tonight.
  *
- * In the last night the supplier was away from 01:45 to 03:10, so `stock-import` has failed. Kron was off from 04:12 to 04:47. Since then no
- * process has the task `erp-order`.
+ * Last night the supplier was down from 01:45 to 03:10, so `stock-import` failed. Kron was down from 04:12 to 04:47, and no process has
+ * handled the `erp-order` task since.
  */
 
 import { once } from "node:events";
@@ -17,7 +17,7 @@ import { freshDirectory, silent } from "../support/runtimes.ts";
 const minuteMs = 60_000;
 const hourMs = 60 * minuteMs;
 
-/** An instant of October 2026 in Berlin, before the clocks change. */
+/** Returns the timestamp of a Berlin summer time in October 2026. */
 function at(day: number, hour: number, minute = 0): number {
   return Date.UTC(2026, 9, day, hour - 2, minute);
 }
@@ -54,15 +54,15 @@ const busy: readonly Row[] = [
   ["warm-cache", "catalogue", "*/10 * * * *", 0.1],
 ];
 
-/** The shop. */
+/** Call `open` to simulate the week and start the dashboard. */
 export class Shop {
-  /** No callback needs real time. The clock would otherwise wait for the connections of the browser. */
+  /** No handler does real I/O. Without the short timeout, the clock would wait on the browser's connections. */
   readonly clock = new VirtualClock(at(16, 23), { workTimeout: "100ms" });
-  /** What `authorize` answers. */
+  /** The value that `authorize` returns. */
   access: DashboardAccess = { role: "operator", name: "ada" };
-  /** The payloads with which `stock-import` has succeeded. */
+  /** The payloads of successful `stock-import` runs. */
   readonly imported: unknown[] = [];
-  /** Whether `invoice-pdf` can handle an order without a company. */
+  /** Whether `invoice-pdf` has been fixed to handle orders without a company. */
   isMended = false;
   kron: Kron;
   readonly #dataDir = freshDirectory();
@@ -74,7 +74,7 @@ export class Shop {
   #seed = 1;
   #jobCount = 100_000;
 
-  /** `isBusy`: with as many runs as a picture needs, which takes longer. */
+  /** `isBusy` simulates enough traffic for a realistic screenshot, which takes longer. */
   constructor(isBusy = false) {
     this.#isBusy = isBusy;
     this.kron = this.#newKron();
@@ -85,12 +85,12 @@ export class Shop {
     });
   }
 
-  /** The address of the dashboard, which is below a path. */
+  /** The dashboard's URL. It's deliberately mounted under a subpath. */
   get url(): string {
     return `http://127.0.0.1:${this.#port}/admin/kron`;
   }
 
-  /** Lives through the week. */
+  /** Simulates the week, then starts listening. */
   async open(): Promise<void> {
     const { clock } = this;
     await this.#start(nightly);
@@ -111,7 +111,7 @@ export class Shop {
     await this.listen();
   }
 
-  /** Adds timers of subscriptions until there are `count` in all. Most are due at the next midnight. */
+  /** Adds subscription timers until there are `count` timers in total. Two in five are due at the next midnight. */
   async grow(count: number): Promise<void> {
     for (let first = this.#timerCount; first < count; first += 5_000) {
       const numbers = Array.from({ length: Math.min(5_000, count - first) }, (_, index) => first + index);
@@ -124,19 +124,19 @@ export class Shop {
     this.#timerCount = count;
   }
 
-  /** Lives until the next morning. The supplier is away in this night, too. */
+  /** Advances to the next morning, through another supplier outage. */
   async failAgain(): Promise<void> {
     this.#awayMs = [at(25, 1, 45), at(25, 4, 10)];
     await this.clock.advanceTo(at(25, 10, 41));
   }
 
-  /** Opens the port; the second time the same one. */
+  /** Starts listening. Later calls reuse the same port. */
   async listen(port = this.#port): Promise<void> {
     await once(this.#server.listen(port, "127.0.0.1"), "listening");
     this.#port = (this.#server.address() as AddressInfo).port;
   }
 
-  /** Closes the port, and cuts all connections. */
+  /** Stops listening and drops all connections. */
   async unplug(): Promise<void> {
     const closed = once(this.#server.close(), "close");
     this.#server.closeAllConnections();
@@ -211,7 +211,7 @@ export class Shop {
     return nowMs >= this.#awayMs[0] && nowMs < this.#awayMs[1];
   }
 
-  /** Customers order, more by day than by night. */
+  /** Simulates customer orders, with more traffic by day than at night. */
   async #work(untilMs: number): Promise<void> {
     const { clock } = this;
     const stepMs = this.#isBusy ? 5 * minuteMs : hourMs;
@@ -249,7 +249,7 @@ export class Shop {
     return `${isGone ? "gone" : "buyer"}${Math.floor(this.#random() * 1_000)}@mail.example`;
   }
 
-  /** Takes about this long. Short runs end together, so that the clock has to stop less often. */
+  /** Waits roughly `minutes`. Short runs get no jitter, so they finish together and the clock stops less often. */
   #take(minutes: number): Promise<void> {
     const share = minutes < 0.1 ? 1 : 0.85 + 0.3 * this.#random();
     return new Promise((resolve) => this.clock.wakeAfter(minutes * minuteMs * share, resolve));

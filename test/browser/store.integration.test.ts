@@ -1,4 +1,4 @@
-/** The dashboard over PostgreSQL in a real Chromium: `kron ui --store`, and `dashboard()` of the second of two processes. */
+/** The dashboard on PostgreSQL in a real Chromium, served both by `kron ui --store` and by `dashboard()` in a second process. */
 
 import { once } from "node:events";
 import { createServer } from "node:http";
@@ -16,7 +16,7 @@ import { quiet } from "../support/quiet.ts";
 import { suite } from "../support/suite.ts";
 import { chromiumPath, inBerlin, startChromium } from "./chromium.ts";
 
-const test = suite("dashboard over a store", 240_000);
+const test = suite("dashboard on PostgreSQL", 240_000);
 const missing = postgresMissing ?? (chromiumPath === undefined ? "Chromium is not installed" : undefined);
 const stores = new Stores(test);
 
@@ -37,7 +37,7 @@ async function shows(page: Page, route: string, text: string): Promise<void> {
 
 test.skipRest(missing);
 
-test("all screens show each tenant, also a new one, and continue after the owner is killed", async () => {
+test("every screen works for existing and new tenants, and survives a failover", async () => {
   const store = `${stores.url}?schema=shown`;
   const owner = await startApplication(stores.url, "shown", "1h", ["acme"]);
   const kron = new Kron({ store: { url: stores.url, schema: "shown", lease: "1h" }, logger: quiet });
@@ -77,7 +77,7 @@ test("all screens show each tenant, also a new one, and continue after the owner
       await page.getByRole("button", { name: "Pause all…" }).click();
       await page.getByLabel("Reason").fill("move");
       await page.getByRole("button", { name: "Pause all", exact: true }).click();
-      await until(async () => (await kron.pauses()).length === 1, "the pause");
+      await until(async () => (await kron.pauses()).length === 1, "the pause takes effect");
       await shows(page, "now?tenant=acme", "Paused until");
       await Promise.all([kron.resumeAll(), kron.tenant("acme").resumeAll()]);
     }
