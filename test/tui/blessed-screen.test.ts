@@ -9,7 +9,7 @@ import { suite } from "../support/suite.ts";
 
 const test = suite("blessed screen");
 
-/** A screen over streams that only look like a terminal. */
+/** A screen on fake terminal streams. */
 class Fake {
   readonly clock = new VirtualClock();
   readonly stdin = Object.assign(new PassThrough(), {
@@ -35,14 +35,14 @@ class Fake {
     );
   }
 
-  /** What was written since the last time. */
+  /** Returns the output since the previous call. */
   async written(): Promise<string> {
-    // blessed writes what a turn has brought when the turn is over.
+    // blessed flushes its output at the end of the event loop iteration.
     await new Promise((resolve) => setImmediate(resolve));
     return String(this.stdout.read() ?? "");
   }
 
-  /** What `rows` bring to the terminal. */
+  /** Draws `rows` and returns the resulting output. */
   async shown(...rows: readonly Row[]): Promise<string> {
     await this.written();
     this.screen.show(rows);
@@ -70,7 +70,7 @@ test.beforeEach(() => {
 });
 test.afterEach(() => fake.screen.leave());
 
-test("keys are read by their names", async () => {
+test("decodes keys to their names", async () => {
   equal(await fake.keys("aÄZ7\r\n\t\u007f\b\u0003\u001a 😀"), [
     ...["a", "Ä", "Z", "7", "enter", "enter", "tab", "backspace", "backspace", "ctrl-c", "ctrl-z", " ", "😀"],
   ]);
@@ -82,7 +82,7 @@ test("keys are read by their names", async () => {
   ]);
 });
 
-test("a sequence may come in pieces, and an escape by itself is the key", async () => {
+test("reassembles split escape sequences and treats a lone escape as a key", async () => {
   equal(await fake.keys("\u001b", "[", "A"), ["up"]);
   equal(await fake.keys("\u001b"), ["escape"]);
   equal(await fake.keys("\u001bq"), ["escape", "q"]);
@@ -90,20 +90,20 @@ test("a sequence may come in pieces, and an escape by itself is the key", async 
   equal(await fake.keys("\u001b["), []);
 });
 
-test("an unknown escape sequence types nothing, with any length", async () => {
+test("ignores unknown escape sequences of any length", async () => {
   equal(await fake.keys("\u001b[999~a\u001b[?1;2c\u001b[27;5;9~\u001b[I"), ["a"]);
   equal(await fake.keys(`\u001b[${"1;".repeat(100)}`, "ma"), ["a"]);
   equal(await fake.keys("\u0000\u0085a"), ["a"]);
 });
 
-test("clicks, the wheel and pastes are distinguished, also when they arrive together", async () => {
+test("distinguishes clicks, wheel events and pastes, even in a single chunk", async () => {
   equal(await fake.keys("\u001b[<0;10;5M\u001b[<0;10;5m\u001b[<64;1;1M\u001b[<65;1;1Mx"), [
     ...["click 9,4", "wheelup", "wheeldown", "x"],
   ]);
   equal(await fake.keys("\u001b[200~q\u001b[A\u001b[20", "1~x"), ["paste q", "x"]);
 });
 
-test("only cells that have changed are written", async () => {
+test("writes only the cells that changed", async () => {
   match(await fake.shown(row("abcdefgh"), row("ABCDEFGH")), /abcdefgh.*ABCDEFGH/s);
   is(await fake.shown(row("abcdefgh"), row("ABCDEFGH")), "");
   const changed = await fake.shown(row("abcdefgh"), row("ABCDxFGH"));
@@ -111,13 +111,13 @@ test("only cells that have changed are written", async () => {
   not.match(changed, /[A-H]F|bc/);
 });
 
-test("a line with wide letters is written as a whole, each letter once", async () => {
+test("rewrites a whole line if it has wide characters", async () => {
   match(await fake.shown(row("日本 ab ")), /日本 ab /);
   match(await fake.shown(row("日本 ac ")), /日本 ac /);
   match(await fake.shown(row("e\u0301 😀 ab ")), /e\u0301 😀 ab /);
 });
 
-test("tones are shown in the colours of each depth", async () => {
+test("maps tones to colors at each color depth", async () => {
   const line = row(["bad", "bad"], ["dim", "dim"], "xy");
   for (const [depth, bad, dim] of [
     ["none", "1", "2"],
@@ -128,22 +128,22 @@ test("tones are shown in the colours of each depth", async () => {
     ok((await one.shown(line)).includes(`\u001b[${bad}mbad\u001b[m\u001b[${dim}mdim\u001b[mxy`), depth);
     one.screen.leave();
   }
-  // No colours, and yet one can see what is selected.
+  // The selection is visible even without color.
   ok((await fake.shown({ ...line, look: "selected" })).includes("\u001b[7mbaddimxy\u001b[m"));
 });
 
-test("rows from before a resize do not make the lines short", async () => {
+test("stale rows from before a resize don't truncate later lines", async () => {
   const one = new Fake("256");
   await one.shown(row("12345678"));
   one.stdout.columns = 12;
   one.stdout.emit("resize");
-  // The wait for the background ends, and the last rows are drawn again.
+  // The background color query times out, which redraws the last rows.
   await one.clock.advance(200);
   match(await one.shown(row("12345678wide")), "wide");
   one.screen.leave();
 });
 
-test("the terminal is asked for its background, and gets a dark one if it does not answer", async () => {
+test("queries the terminal's background color and paints a dark one if there's no response", async () => {
   const line = row(["bad", "bad"], "xy   ");
   for (const [answer, colours] of [
     [["\u001b]11;rgb:ffff/ff", "ff/ffff\u001b", "\\a"], "38;5;124"],
@@ -160,22 +160,22 @@ test("the terminal is asked for its background, and gets a dark one if it does n
   }
 });
 
-test("a terminal without Unicode gets ASCII of the same width", async () => {
+test("falls back to same-width ASCII without Unicode support", async () => {
   const plain = new Fake("none", { LANG: "C" });
   ok((await plain.shown(row("›▁█│●✗…ü"))).includes(">_#|ox~?"));
   plain.screen.leave();
 });
 
-test("after a change of size, everything is written again", async () => {
+test("redraws everything after a resize", async () => {
   await fake.shown(row("abcdefgh"));
   Object.assign(fake.stdout, { columns: 4, rows: 1 }).emit("resize");
   is(fake.resizes, 1);
-  // Rows of the old size may still be on their way.
+  // Rows laid out for the old size can still arrive.
   match(await fake.shown(row("abcdefgh"), row("ABCDEFGH")), /abcd(?!e)/);
   equal([fake.screen.columns, fake.screen.rows], [4, 1]);
 });
 
-test("leave() gives back what enter() has taken, and both may be called again", async () => {
+test("leave() restores the terminal, and enter() and leave() can be called again", async () => {
   const listeners = (): number[] =>
     ["exit", "uncaughtException", "SIGTERM", "SIGINT"].map((name) => process.listenerCount(name));
   const taken = await fake.written();

@@ -5,7 +5,7 @@ import { repositoryPath } from "../tooling/source-files.ts";
 import { pictureOf, picturePath, pictures } from "./picture.ts";
 import { goldenPath } from "./screens.ts";
 
-const test = suite("pictures of the live view");
+const test = suite("terminal UI screenshots");
 
 const screens = readdirSync(repositoryPath("test/golden/tui")).map((name) =>
   readFileSync(repositoryPath(`test/golden/tui/${name}`), "utf8"),
@@ -15,15 +15,15 @@ test("docs/operations/tui.md matches the golden screens", () => {
   const text = readFileSync(repositoryPath("docs/operations/tui.md"), "utf8");
   const shown = [...text.matchAll(/^```text\n( kron [\s\S]*?\n)```$/gm)].map(([, picture = ""]) => picture);
   equal(shown.length, 9);
-  for (const picture of shown) ok(screens.includes(picture), `no golden screen is like this one:\n${picture}`);
+  for (const picture of shown) ok(screens.includes(picture), `no golden screen matches:\n${picture}`);
 });
 
 for (const { screen, columns, rows, path } of pictures) {
-  test(`${path} is a picture of the screen as it is (node dist/test/tui/regenerate.js)`, () => {
+  test(`${path} is up to date (node dist/test/tui/regenerate.js)`, () => {
     equal(readFileSync(picturePath(path), "utf8"), pictureOf(screen, columns, rows));
   });
 
-  test(`${path} has every word of the golden screen in its place, and is well formed`, () => {
+  test(`${path} is well formed and contains the golden screen's text`, () => {
     const svg = readFileSync(picturePath(path), "utf8");
     const golden = readFileSync(goldenPath(screen, columns, rows), "utf8");
     const words = [...svg.matchAll(/<text [^>]*>([^<]*)<\/text>/g)].map(([, text = ""]) => text);
@@ -34,7 +34,7 @@ for (const { screen, columns, rows, path } of pictures) {
   });
 }
 
-test("README.md shows a picture that is there", () => {
+test("README.md references a generated screenshot", () => {
   const text = readFileSync(repositoryPath("README.md"), "utf8");
   const [shown] = [...text.matchAll(/!\[[^\]]+\]\(([^)]+\.svg)\)/g)].map(([, path]) => path);
   ok(

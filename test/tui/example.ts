@@ -1,4 +1,4 @@
-/** Invented data of a runtime for the live view, the same for every test and every golden screen. */
+/** Sample data for the terminal UI, shared by every test and golden screen. */
 
 import type { RuntimeStats } from "../../src/api/contract/results.ts";
 import type { RunOutcome } from "../../src/core/model/outcome.ts";
@@ -18,30 +18,30 @@ import type {
   TimersWindow,
 } from "../../src/tui/source.ts";
 
-/** When it is: 2026-11-24 12:03:04 in Riga. */
+/** 2026-11-24 12:03:04 in Riga. */
 export const nowMs = Date.UTC(2026, 10, 24, 10, 3, 4);
 
-// Made once: each zone has a formatter that takes long to make.
+// Created once, because a zone's formatter is expensive to build.
 const zone = systemZones().get("Europe/Riga");
 const minute = 60_000;
 const hour = 60 * minute;
 
-/** A model of this size, after all `events` in order. */
+/** Creates a model of the given size and applies `events`. */
 export function modelOf(columns: number, rows: number, ...events: readonly TuiEvent[]): Model {
   return after(initialModel(zone, nowMs, columns, rows), ...events);
 }
 
-/** The model that `events` make of `model`. */
+/** Applies `events` to `model` in order. */
 export function after(model: Model, ...events: readonly TuiEvent[]): Model {
   return events.reduce((held, event) => update(held, event).model, model);
 }
 
-/** Keys that are pressed one after another. */
+/** Converts key names to key events. */
 export function keys(...names: readonly string[]): TuiEvent[] {
   return names.map((key) => ({ kind: "key", key }));
 }
 
-/** The figures of second number `second`; work comes and goes in waves. */
+/** Returns the stats at `second`. The load rises and falls in waves. */
 export function statsAt(second: number): RuntimeStats {
   const sum = (count: (second: number) => number): number => {
     let total = 0;
@@ -121,7 +121,7 @@ export function statsAt(second: number): RuntimeStats {
   };
 }
 
-/** Two minutes of figures. */
+/** Two minutes of stats events. */
 export const twoMinutes: readonly TuiEvent[] = [
   { kind: "connected" },
   ...Array.from({ length: 120 }, (_, at): TuiEvent => ({ kind: "stats", stats: statsAt(at + 1) })),
@@ -149,7 +149,7 @@ function outcomesOf(letters: string): RunOutcome[] {
   return [...letters].map((letter) => outcomes[letter as keyof typeof outcomes]);
 }
 
-/** The timers that have names of their own, and enough others to fill any screen. */
+/** A few named timers, followed by enough filler to overflow any screen. */
 export const timers: readonly TimerListRow[] = [
   ...named.map(([id, schedule, state, inMs, outcomes], at): TimerListRow => {
     const hasRun = outcomes !== "";
@@ -181,13 +181,13 @@ export const timers: readonly TimerListRow[] = [
   }),
 ];
 
-/** A window of `total` timers, of which the first are those above. */
+/** Returns the first page of a list of `total` timers. */
 export function windowOf(model: Model, total = 1_284): TimersWindow {
   const rows = timers.slice(0, timersQuery(model).limit);
   return { rows, offset: 0, total, scanMs: 1 };
 }
 
-/** The answers to what the list of timers asks. */
+/** Returns the response events for the timer list's queries. */
 export function timersTold(model: Model): TuiEvent[] {
   const window = windowOf(model);
   const ids = window.rows.map(({ id }) => id);
@@ -210,7 +210,7 @@ const run = (more: Partial<RunFacts> & Pick<RunFacts, "runId" | "timerId">): Run
   ...more,
 });
 
-/** Who has each task. */
+/** Tasks and the processes that handle them. */
 export const tasks: readonly TaskFacts[] = [
   ["encode", ["pid 4720", "pid 4733"], 12, 4, 0, 0, "concurrency"] as const,
   ["remind", ["pid 4720", "pid 4733"], 0, 1, 2, 1, null] as const,
@@ -236,7 +236,7 @@ const event = (type: string, timerId: string | undefined, text: string, agoMs: n
   runId,
 });
 
-/** What has happened. */
+/** Recent events. */
 export const events: readonly EventFacts[] = [
   event("RUN_DUE", "charge-cards", "", 20_000, "run_00000a1b2c"),
   event("RUN_STARTED", "charge-cards", "attempt 1", 20_000, "run_00000a1b2c"),
@@ -255,7 +255,7 @@ export const events: readonly EventFacts[] = [
   event("RUN_SUCCEEDED", "clean-uploads", 'attempt 1 in 25.0ms {"removed":4}', 2_000, "run_00000a1b1x"),
 ];
 
-/** How far runs say they are. */
+/** Progress updates for two of the runs. */
 export const progress: TuiEvent = {
   kind: "events",
   timerId: undefined,
@@ -265,7 +265,7 @@ export const progress: TuiEvent = {
   ],
 };
 
-/** What is due in the next hour: a pace, and two stampedes. */
+/** Returns a forecast for the next hour: a steady baseline and two spikes. */
 export function timelineOf(buckets: number): Forecast {
   const bucketMs = hour / buckets;
   const counts = Array.from({ length: buckets }, (_, at) => {
@@ -299,7 +299,7 @@ function stackOf(error: string): string[] {
   ];
 }
 
-/** The timers that failed last. */
+/** The most recent failures. */
 export const failures = {
   kind: "failures" as const,
   query: 3,
@@ -315,7 +315,7 @@ export const failures = {
   },
 };
 
-/** A timer that has its troubles. */
+/** The detail view of a failing timer. */
 export const detail: DetailFacts = {
   timer: timers[4] as TimerFacts,
   lines: [
@@ -350,7 +350,9 @@ export const detail: DetailFacts = {
   errorLines: stackOf(boom),
 };
 
-/** The same figures of a runtime that leads a cluster of four, of which one is catching up and one is away. */
+/**
+ * Returns the stats as seen by `nodeId` in a four-node cluster. Node 1 is the leader, node 3 is unresponsive, and node 4 is catching up.
+ */
 export function clusteredStats(nodeId = 1): RuntimeStats {
   const stats = statsAt(120);
   const nodeOf = (id: number, more: Partial<NodeFacts>): NodeFacts => ({

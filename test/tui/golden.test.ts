@@ -12,21 +12,21 @@ const test = suite("golden screens");
 
 for (const name of Object.keys(screens)) {
   for (const [columns, rows] of sizes) {
-    test(`${name} at ${columns}×${rows} looks as it did (node dist/test/tui/regenerate.js)`, () => {
+    test(`${name} at ${columns}×${rows} matches its golden file (node dist/test/tui/regenerate.js)`, () => {
       const path = goldenPath(name, columns, rows);
-      assert.ok(existsSync(path), `${path} is not there`);
+      assert.ok(existsSync(path), `${path} doesn't exist`);
       assert.fixture(screenText(name, columns, rows), readFileSync(path, "utf8"));
     });
   }
 }
 
-test("no golden screen is left over", () => {
+test("there are no stale golden files", () => {
   const known = Object.keys(screens).flatMap((name) => sizes.map(([columns, rows]) => goldenPath(name, columns, rows)));
   const there = readdirSync(repositoryPath("test/golden/tui")).map((name) => repositoryPath(`test/golden/tui/${name}`));
   assert.equal(there.sort(), known.sort());
 });
 
-test("every screen fills every size exactly, however small", () => {
+test("every screen exactly fills a terminal of any size", () => {
   for (const [name, make] of Object.entries(screens)) {
     for (const columns of [1, 20, 59, 79, 80, 81, 100, 121, 240]) {
       for (const rows of [1, 3, 5, 10, 24, 70]) {
@@ -39,7 +39,7 @@ test("every screen fills every size exactly, however small", () => {
   }
 });
 
-test("the title of the timers is not cut where the filter has wide letters", () => {
+test("the timer list's title isn't truncated when the filter has wide characters", () => {
   const model = after(modelOf(80, 24), ...keys("2", "/", ..."日本"));
   assert.match(layout(model, 80, 24).map(textOf)[2] ?? "", /\/日本 +$/);
 });

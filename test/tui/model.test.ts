@@ -22,15 +22,15 @@ import {
   twoMinutes,
 } from "./example.ts";
 
-const test = suite("tui model");
+const test = suite("terminal UI model");
 
-/** The list of timers, live and filled. */
+/** Returns a connected model that's showing a loaded timer list. */
 function listed(columns = 80, rows = 24): Model {
   const model = after(modelOf(columns, rows, ...twoMinutes), ...keys("2"));
   return after(model, ...timersTold(model));
 }
 
-/** What pressing these keys asks to be done. */
+/** Presses the keys and returns the resulting effects. */
 function effectsOf(model: Model, ...names: readonly string[]): unknown[] {
   const effects: unknown[] = [];
   let held = model;
@@ -42,7 +42,7 @@ function effectsOf(model: Model, ...names: readonly string[]): unknown[] {
   return effects;
 }
 
-/** A made-up runtime with so many timers, which answers what the list asks. */
+/** Responds to the list's current query as if there were `total` timers. */
 function answered(model: Model, total: number): Model {
   const query = timersQuery(model);
   const { cursor, before, limit } = query;
@@ -58,7 +58,7 @@ function answered(model: Model, total: number): Model {
   return after(model, { kind: "timers", query, answer: window });
 }
 
-test("only visible data is requested", () => {
+test("requests only the data that's visible", () => {
   const model = modelOf(80, 24, ...twoMinutes);
   equal(wantsOf(model), { failures: 10 });
   equal(Object.keys(wantsOf(after(model, ...keys("2")))), ["timers"]);
@@ -70,13 +70,13 @@ test("only visible data is requested", () => {
   is(wantsOf(after(listed(), ...keys("enter"))).detail, "backup-database");
 });
 
-test("the first screen shows failed timers with the reason, and Enter shows the whole error", () => {
+test("the overview lists failed timers, and Enter shows the full error", () => {
   const model = after(modelOf(80, 24, ...twoMinutes), failures);
   const textsOf = (shown: Model): string => layout(shown, 80, 24).map(textOf).join("\n");
   ok(/› rates-ecb +18s ago {2}Error: 503 from the bank/.test(textsOf(model)));
   const error = after(model, ...keys("down", "enter"));
   ok(/┌ sync-crm ─[\s\S]*TypeError: .*[\s\S]*jobs\.js:31:18/.test(textsOf(error)));
-  // Long lines continue in the next one.
+  // Long lines wrap.
   equal(
     textsOf(error)
       .replace(/[\s│]/g, "")
@@ -85,13 +85,13 @@ test("the first screen shows failed timers with the reason, and Enter shows the 
   );
   is(after(error, ...keys("escape")).overlay.kind, "none");
   is(after(error, ...keys("enter")).detail?.id, "sync-crm");
-  // The one that is selected stays so when another fails.
+  // The selection follows its timer when the list is reordered.
   const [newest, ...others] = failures.answer.failures;
   const later = after(error, { ...failures, answer: { failures: [...others, newest as FailureFacts], scanMs: 0 } });
   is(later.failures?.cursor, 0);
 });
 
-test("an open timer shows all of its last error on Enter", () => {
+test("Enter in the detail view shows the full last error", () => {
   const model = after(listed(), ...keys("enter"), { kind: "detail", query: "backup-database", answer: detail });
   const error = after(model, ...keys("enter")).overlay;
   equal(error.kind === "error" && error.lines, detail.errorLines);
@@ -99,14 +99,14 @@ test("an open timer shows all of its last error on Enter", () => {
   is(after(fine, ...keys("enter")).overlay.kind, "none");
 });
 
-test("the sorted column has an arrow", () => {
+test("marks the sort column with an arrow", () => {
   const heads = (model: Model): string => layout(model, 80, 24).map(textOf)[3] ?? "";
   ok(/TIMER ▲/.test(heads(listed())));
   ok(/TIMER ▼/.test(heads(after(listed(), ...keys("S")))));
   ok(/NEXT ▲/.test(heads(after(listed(), ...keys("s")))));
 });
 
-test("a hundred thousand timers are walked through with windows of three screens", () => {
+test("scrolls through 100,000 timers while holding at most three screens of rows", () => {
   let model = answered(after(modelOf(80, 24, ...twoMinutes), ...keys("2")), 100_000);
   const seen: string[] = [];
   for (let at = 0; at < 300; at++) {
@@ -123,7 +123,7 @@ test("a hundred thousand timers are walked through with windows of three screens
   equal([model.timers.selectedId, model.timers.offset, model.timers.top], ["000000", 0, 0]);
 });
 
-test("the end of the list is a key away, and so is its start", () => {
+test("G and g jump to the end and start of the list", () => {
   const start = answered(after(modelOf(80, 24, ...twoMinutes), ...keys("2")), 100_000);
   const end = answered(after(start, ...keys("G")), 100_000);
   is(end.timers.selectedId, "099999");
@@ -131,7 +131,7 @@ test("the end of the list is a key away, and so is its start", () => {
   is(answered(after(end, ...keys("g")), 100_000).timers.selectedId, "000000");
 });
 
-test("a tall terminal reaches the end of the list too, by a key and row by row", () => {
+test("a tall terminal can reach the end of the list by jumping or scrolling", () => {
   for (const rows of [80, 150, 250]) {
     let model = answered(after(modelOf(80, rows, ...twoMinutes), ...keys("2")), 1_000);
     is(answered(after(model, ...keys("G")), 1_000).timers.selectedId, "000999", `${rows} rows`);
@@ -140,7 +140,7 @@ test("a tall terminal reaches the end of the list too, by a key and row by row",
   }
 });
 
-test("the selection stays on its item when the list changes", () => {
+test("the selection follows its item when the list changes", () => {
   const model = after(listed(), ...keys("down", "down"));
   is(model.timers.selectedId, "clean-uploads");
   const query = timersQuery(model);
@@ -149,7 +149,7 @@ test("the selection stays on its item when the list changes", () => {
   equal([moved.timers.selectedId, moved.timers.cursor], ["clean-uploads", 1]);
 });
 
-test("an answer that is no longer needed is dropped", () => {
+test("ignores a response to an outdated query", () => {
   const model = listed();
   const query = timersQuery(model);
   const other = after(model, ...keys("s"));
@@ -158,7 +158,7 @@ test("an answer that is no longer needed is dropped", () => {
   is(after(other, { kind: "timers", query, answer: window }), other);
 });
 
-test("a search begins with Enter, drops the answers of earlier ones, and shows an item in full", () => {
+test("search runs on Enter, ignores stale responses, and opens an item's details", () => {
   const typing = after(listed(), ...keys("4", "/", ..."dead"));
   is(typing.view, "runs");
   const asked = after(typing, ...keys("enter"));
@@ -170,7 +170,7 @@ test("a search begins with Enter, drops the answers of earlier ones, and shows a
   is(after(told(1), ...keys("/", "enter", "escape")).view, "runs");
 });
 
-test("a filter is typed, kept, and taken back", () => {
+test("a filter can be typed, applied and cleared", () => {
   const model = after(listed(), ...keys("/", "a", "q", "backspace", "b"));
   equal([model.timers.filter, timersQuery(model).match], ["ab", "ab"]);
   is(after(model, ...keys("enter")).timers.filter, "ab");
@@ -178,7 +178,7 @@ test("a filter is typed, kept, and taken back", () => {
   is(after(model, ...keys("enter", "escape")).timers.filter, "");
 });
 
-test("sorting and states go round", () => {
+test("cycles through sort orders and state filters", () => {
   const model = after(listed(), ...keys("s", "s"));
   equal([model.timers.sort, model.timers.descending], ["last", true]);
   is(after(model, ...keys("S")).timers.descending, false);
@@ -186,7 +186,7 @@ test("sorting and states go round", () => {
   is(after(listed(), ...keys(..."fffffffffff")).timers.state, undefined);
 });
 
-test("what hurts is asked about, and only y is a yes", () => {
+test("risky actions need confirmation, and only y confirms", () => {
   const trigger = { kind: "act", action: { kind: "timer.trigger", timerId: "backup-database" } };
   equal(effectsOf(listed(), "t"), []);
   equal(effectsOf(listed(), "t", "y"), [trigger]);
@@ -198,13 +198,13 @@ test("what hurts is asked about, and only y is a yes", () => {
   equal(effectsOf(listed(), "L", "y"), [{ kind: "act", action: { kind: "supervisor.reload" } }]);
 });
 
-test("pausing needs no confirmation, and a paused timer is resumed", () => {
+test("p toggles a timer's pause without confirmation", () => {
   equal(effectsOf(listed(), "p"), [{ kind: "act", action: { kind: "timer.pause", timerId: "backup-database" } }]);
   const paused = after(listed(), ...keys("down", "down", "down", "down", "down"));
   equal(effectsOf(paused, "p"), [{ kind: "act", action: { kind: "timer.resume", timerId: "reindex-search" } }]);
 });
 
-test("cancelling applies to the selected run, even when it moves", () => {
+test("cancel applies to the selected run, even after it moves", () => {
   let model = after(
     listed(),
     ...keys("4"),
@@ -217,12 +217,12 @@ test("cancelling applies to the selected run, even when it moves", () => {
   ]);
 });
 
-test("a missing runtime gets no requests", () => {
+test("sends no actions while disconnected", () => {
   const model = after(listed(), { kind: "lost", why: "gone" });
   equal(effectsOf(model, "t", "y", "p", "C", "y"), []);
 });
 
-test("the palette finds commands and timers by their letters", () => {
+test("the palette matches commands and timers by partial name", () => {
   equal(effectsOf(listed(), ":", "q", "u", "enter"), [{ kind: "quit" }]);
   is(after(listed(), ...keys(":", ..."timel", "enter")).view, "timeline");
   is(after(listed(), ...keys(":", ..."mail-d", "enter")).detail?.id, "mail-digest");
@@ -230,7 +230,7 @@ test("the palette finds commands and timers by their letters", () => {
   is(after(listed(), ...keys(":", ..."xyz", "enter")).notice?.isBad, true);
 });
 
-test("the palette pauses and resumes everything, beginning with a dry run", () => {
+test("the palette pauses and resumes everything, starting with a dry run", () => {
   const typed = [":", ..."pause a", "enter", ...'for:2h reason:"a move"', "enter", ":", ..."resume a", "enter"];
   equal(JSON.parse(JSON.stringify(effectsOf(listed(), ...typed))), [
     { kind: "act", action: { kind: "all.pause", input: { for: "2h", reason: "a move", dryRun: true } } },
@@ -238,7 +238,7 @@ test("the palette pauses and resumes everything, beginning with a dry run", () =
   ]);
 });
 
-test("the palette changes a selection after a dry run and a question", () => {
+test("the palette changes a selection after a dry run and a confirmation", () => {
   const typed = [":", ..."retry m", "enter", ...'task:mail state:dead error:"no route"', "enter"];
   const input = { action: "retry", task: "mail", state: ["dead"], error: "no route", dryRun: true };
   equal(JSON.parse(JSON.stringify(effectsOf(listed(), ...typed))), [
@@ -251,13 +251,13 @@ test("the palette changes a selection after a dry run and a question", () => {
   equal(effectsOf(after(listed(), ...keys("/"), question), "y"), []);
 });
 
-test("rates are computed from totals, even if some figures are missing", () => {
+test("computes rates from totals, even if some samples are missing", () => {
   const model = modelOf(80, 24, { kind: "stats", stats: statsAt(1) }, { kind: "stats", stats: statsAt(3) });
   const [runsPerSecond] = model.runsPerSecond;
   is(runsPerSecond, (statsAt(3).totals.started - statsAt(1).totals.started) / 2);
 });
 
-test("a new runtime, and a long silence, make no rate", () => {
+test("computes no rate across a restart or a long gap", () => {
   const first = statsAt(10);
   const next = statsAt(11);
   const restarted = { ...next, status: { ...next.status, pid: 1 } };
@@ -265,13 +265,13 @@ test("a new runtime, and a long silence, make no rate", () => {
   is(modelOf(80, 24, { kind: "stats", stats: first }, { kind: "stats", stats: statsAt(20) }).runsPerSecond.length, 0);
 });
 
-test("a runtime is lost once, and found again by its figures", () => {
+test("keeps the original disconnect time, and reconnects when stats arrive", () => {
   const lost = after(listed(), { kind: "lost", why: "gone" }, { kind: "tick", nowMs: nowMs + 5_000 });
   equal(after(lost, { kind: "lost", why: "still gone" }).link, { kind: "lost", sinceMs: nowMs, why: "still gone" });
   equal(after(lost, { kind: "stats", stats: statsAt(121) }).link, { kind: "live" });
 });
 
-test("a runtime that does not answer is neither live nor missing", () => {
+test("distinguishes an unresponsive scheduler from a live or stopped one", () => {
   const text = (model: Model): string => layout(model, 80, 24).map(textOf).join("\n");
   const frozen = after(listed(), { kind: "tick", nowMs: nowMs + 12_000 });
   match(text(frozen), "✗ no response for 12s");
@@ -285,7 +285,7 @@ test("a runtime that does not answer is neither live nor missing", () => {
   );
 });
 
-test("events that are paused stay where they are, and those that come are counted", () => {
+test("pausing the event feed freezes it and counts new events", () => {
   const shown = after(listed(), ...keys("6"), { kind: "events", timerId: undefined, items: events });
   const paused = after(shown, ...keys(" "), { kind: "events", timerId: undefined, items: events.slice(0, 2) });
   equal([paused.events.items.length, paused.events.unseen], [events.length, 2]);
@@ -293,21 +293,21 @@ test("events that are paused stay where they are, and those that come are counte
   is(after(shown, { kind: "events", timerId: undefined, items: many }).events.items.length, 500);
 });
 
-test("a detail shows its own timer only", () => {
+test("the detail view ignores responses for other timers", () => {
   const opened = after(listed(), ...keys("enter"));
   is(after(opened, { kind: "detail", query: "other", answer: detail }).detail?.facts, undefined);
   is(after(opened, { kind: "noDetail", id: "backup-database", why: "gone" }).detail?.trouble, "gone");
   is(after(opened, ...keys("escape")).view, "timers");
 });
 
-test("a click selects, and a second one opens", () => {
+test("one click selects a row and a second opens it", () => {
   const clicked = after(listed(), { kind: "hit", hit: { kind: "row", index: 3 } });
   is(clicked.timers.selectedId, "mail-digest");
   is(after(clicked, { kind: "hit", hit: { kind: "row", index: 3 } }).detail?.id, "mail-digest");
   is(after(clicked, { kind: "hit", hit: { kind: "view", view: "apps" } }).view, "apps");
 });
 
-test("a cluster has its own tab, and a runtime without one says so", () => {
+test("shows the cluster tab only for a cluster", () => {
   const alone = modelOf(80, 24, ...twoMinutes);
   is(after(alone, ...keys("7")).view, "overview");
   is(after(alone, ...keys("left")).view, "events");
@@ -318,7 +318,7 @@ test("a cluster has its own tab, and a runtime without one says so", () => {
   is(after(clustered, ...keys("left")).view, "cluster");
 });
 
-test("a smaller screen keeps the selection visible", () => {
+test("shrinking the screen keeps the selection visible", () => {
   const model = after(listed(160, 50), ...keys(...Array.from({ length: 40 }, () => "down")));
   const { timers: pane } = after(model, { kind: "resize", columns: 80, rows: 12 });
   ok(pane.cursor >= pane.top && pane.cursor < pane.top + 6, `${pane.cursor} of ${pane.top}`);

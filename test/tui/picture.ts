@@ -1,4 +1,4 @@
-/** Screens of the live view as SVG, for documents: what a terminal of all colours shows, cell by cell. */
+/** Renders terminal UI screens as SVG for the docs, cell by cell, in 256 colors. */
 
 import { displayWidth } from "../../src/text/format.ts";
 import { cellCode, type RowLook, type Tone } from "../../src/text/palette.ts";
@@ -7,7 +7,7 @@ import { repositoryPath } from "../tooling/source-files.ts";
 import { screenRows } from "./screens.ts";
 import { xtermColour } from "./xterm-colour.ts";
 
-/** The pictures that documents show: which screen, of which size, and the file. */
+/** The screenshots that the docs use. */
 export const pictures: readonly {
   readonly screen: string;
   readonly columns: number;
@@ -24,10 +24,10 @@ const margin = 12;
 const fontSize = 14;
 
 const boldTones: ReadonlySet<Tone> = new Set(["strong", "title"]);
-// Blocks are drawn, as fonts leave gaps between them.
+// Block characters are drawn as rectangles, because fonts leave gaps between them.
 const eighths = "▁▂▃▄▅▆▇█";
 
-/** The picture of a screen by its name in `screens`. */
+/** Renders the named entry of `screens` as SVG. */
 export function pictureOf(screen: string, columns: number, rows: number): string {
   const width = round(columns * cellWidth + 2 * margin);
   const height = rows * cellHeight + 2 * margin;
@@ -44,7 +44,7 @@ export function pictureOf(screen: string, columns: number, rows: number): string
   ].join("\n");
 }
 
-/** Where a picture is kept. */
+/** Resolves a screenshot's path against the repository root. */
 export function picturePath(path: string): string {
   return repositoryPath(path);
 }
@@ -68,7 +68,7 @@ function drawRow({ spans, look }: Row, at: number, columns: number): string[] {
   return drawn;
 }
 
-/** Words with their place and width, so that columns stay columns in any font. */
+/** Gives each run of words an explicit position and width, so columns line up in any font. */
 function drawText(text: string, column: number, y: number, tone: Tone): string[] {
   const weight = boldTones.has(tone) ? ' font-weight="bold"' : "";
   return [...text.matchAll(/\S+(?: \S+)*/g)].map((words) => {
@@ -80,7 +80,7 @@ function drawText(text: string, column: number, y: number, tone: Tone): string[]
 }
 
 function drawBlocks(text: string, column: number, y: number, tone: Tone): string[] {
-  // Equal blocks beside each other are one.
+  // Merge adjacent blocks of the same height.
   let from = 0;
   return (text.match(/(.)\1*/gu) ?? []).map((run) => {
     const height = round((cellHeight * (eighths.indexOf(run[0] ?? "") + 1)) / 8);
@@ -91,7 +91,7 @@ function drawBlocks(text: string, column: number, y: number, tone: Tone): string
   });
 }
 
-/** The colour of a tone on a dark background, or that of a highlighted row. */
+/** Returns a tone's color on a dark background, or a row's highlight color if `look` is given. */
 function colourOf(tone: Tone, look?: RowLook): string {
   const [index = tone === "strong" ? 231 : 253] = /(?<=;5;)\d+/.exec(cellCode(tone, "256", "dark", look)) ?? [];
   return `#${xtermColour(Number(index)).toString(16).padStart(6, "0")}`;

@@ -7,7 +7,7 @@ import type { Answer, DataName, EventFacts, EventsQuery, Query, Source, TimersQu
 import { suite } from "../support/suite.ts";
 import { statsAt } from "./example.ts";
 
-const test = suite("tui feeder");
+const test = suite("terminal UI poller");
 
 const query: TimersQuery = {
   sort: "id",
@@ -19,15 +19,15 @@ const query: TimersQuery = {
   limit: 10,
 };
 
-/** A runtime that the test plays. */
+/** A test-controlled data source. */
 class FakeSource implements Source {
   readonly asked: string[] = [];
   scanMs = 0;
-  /** Holds back the answers to `timers` until it is called. */
+  /** Releases the response that's being held while `isHeld` is set. */
   release: (() => void) | undefined;
   isHeld = false;
   eventCount = 0;
-  /** Events that have been read. */
+  /** The number of events consumed so far. */
   read = 0;
   readonly signals: AbortSignal[] = [];
   lose: (why: string) => void = () => undefined;
@@ -72,7 +72,7 @@ class FakeSource implements Source {
   }
 }
 
-/** A feeder in virtual time, and its events. */
+/** Creates a poller on a virtual clock and records the events it dispatches. */
 function rig(connect: () => Promise<Source> = () => Promise.reject(new Error("nobody is there"))) {
   const clock = new VirtualClock();
   const told: TuiEvent[] = [];
@@ -83,7 +83,7 @@ function rig(connect: () => Promise<Source> = () => Promise.reject(new Error("no
   return { clock, told, feeder, source, count };
 }
 
-test("needed data is requested once a second, and other data never", async () => {
+test("polls the wanted data once a second, and nothing else", async () => {
   const { clock, feeder, source, count } = rig();
   await clock.advance("5s");
   equal(source.asked, []);
@@ -96,17 +96,17 @@ test("needed data is requested once a second, and other data never", async () =>
   await feeder.stop();
 });
 
-test("a runtime with an expensive answer gets a long pause", async () => {
+test("backs off when a query is expensive", async () => {
   const { clock, feeder, source, count } = rig();
   source.scanMs = 200;
   feeder.want({ timers: query });
   await clock.advance("12500ms");
-  // 200 ms every 4 s: 5 % of its time.
+  // 200 ms every 4 s is 5% of the scheduler's time.
   is(count("timers"), 4);
   await feeder.stop();
 });
 
-test("one request is open at a time, and the next one is for current needs", async () => {
+test("sends one request at a time, and skips superseded queries", async () => {
   const { clock, feeder, source } = rig();
   source.isHeld = true;
   feeder.want({ timers: query });
@@ -121,7 +121,7 @@ test("one request is open at a time, and the next one is for current needs", asy
   await feeder.stop();
 });
 
-test("events are read at the pace of a screen", async () => {
+test("consumes events no faster than the screen can show them", async () => {
   const { clock, feeder, source, told } = rig();
   source.eventCount = 1_000_000;
   feeder.want({ events: { timerId: undefined, types: undefined } });
@@ -135,7 +135,7 @@ test("events are read at the pace of a screen", async () => {
   await feeder.stop();
 });
 
-test("a runtime that ends is reported, looked for, and then gets the same requests again", async () => {
+test("reports a lost connection, reconnects, and repeats its queries", async () => {
   const next = new FakeSource();
   let tries = 0;
   const { clock, feeder, source, told, count } = rig(async () => {
@@ -159,7 +159,7 @@ test("a runtime that ends is reported, looked for, and then gets the same reques
   is(next.isClosed, true);
 });
 
-test("a missing timer is reported, and the connection stays", async () => {
+test("reports a missing timer without disconnecting", async () => {
   const { clock, feeder, told, count } = rig();
   feeder.want({ detail: "nobody" });
   await clock.advance("1ms");
@@ -169,7 +169,7 @@ test("a missing timer is reported, and the connection stays", async () => {
   await feeder.stop();
 });
 
-test("it leaves no open requests or timers when it stops", async () => {
+test("leaves no requests or timers behind when it stops", async () => {
   const { clock, feeder } = rig();
   feeder.want({ timers: query, runs: true, events: { timerId: undefined, types: undefined } });
   await clock.advance("1ms");
@@ -177,7 +177,7 @@ test("it leaves no open requests or timers when it stops", async () => {
   is(clock.pendingWaits <= 1, true, `${clock.pendingWaits}`);
 });
 
-test("files are shown until a runtime answers, with the process that uses them, and then closed", async () => {
+test("shows offline data and the lock holder until it connects, then closes the offline source", async () => {
   const clock = new VirtualClock();
   const [files, live] = [new FakeSource(), new FakeSource()];
   const told: unknown[] = [];

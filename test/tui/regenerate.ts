@@ -1,4 +1,4 @@
-/** Writes the golden screens and their pictures again, and prints the differences: node dist/test/tui/regenerate.js */
+/** Regenerates the golden screens and screenshots, and prints the diff. Run `node dist/test/tui/regenerate.js`. */
 
 import { spawnSync } from "node:child_process";
 import { writeFileSync } from "node:fs";

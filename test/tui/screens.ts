@@ -1,4 +1,4 @@
-/** The golden screens: what each shows, in which sizes, and where it is kept. */
+/** Defines the golden screens. */
 
 import { layout } from "../../src/tui/layout/layout.ts";
 import { type Row, textOf } from "../../src/tui/layout/row.ts";
@@ -22,7 +22,7 @@ import {
   twoMinutes,
 } from "./example.ts";
 
-/** The sizes in which each is kept. */
+/** Each screen has a golden file at each of these sizes. */
 export const sizes: readonly (readonly [columns: number, rows: number])[] = [
   [80, 24],
   [160, 50],
@@ -47,7 +47,7 @@ const detailLive: Make = (columns, rows) =>
     { kind: "events", timerId: "rates-ecb", items: events.filter(({ timerId }) => timerId === "rates-ecb") },
   );
 
-/** Every screen by its name. */
+/** The model for each screen, by name. */
 export const screens: Readonly<Record<string, Make>> = {
   overview: live,
   "overview-error": told(...keys("enter")),
@@ -86,19 +86,19 @@ export const screens: Readonly<Record<string, Make>> = {
   palette: told(...keys(":", "c", "a")),
 };
 
-/** Where a screen is kept. */
+/** Returns the path of a screen's golden file. */
 export function goldenPath(name: string, columns: number, rows: number): string {
   return repositoryPath(`test/golden/tui/${name}-${columns}x${rows}.txt`);
 }
 
-/** The rows of a screen, with their tones. */
+/** Lays out a screen as styled rows. */
 export function screenRows(name: string, columns: number, rows: number): readonly Row[] {
   const make = screens[name];
-  if (make === undefined) throw new Error(`Expected a screen, got ${name}`);
+  if (make === undefined) throw new Error(`Unknown screen: ${name}`);
   return layout(make(columns, rows), columns, rows);
 }
 
-/** The screen as text, without the spaces at the ends of lines. */
+/** Renders a screen as plain text, without trailing spaces. */
 export function screenText(name: string, columns: number, rows: number): string {
   const lines = screenRows(name, columns, rows).map((row) => textOf(row).trimEnd());
   return `${lines.join("\n")}\n`;

@@ -1,4 +1,4 @@
-/** A real terminal, which tmux gives us: what is typed into it, and what it shows. */
+/** Drives a real terminal through tmux. */
 
 import { spawnSync } from "node:child_process";
 import { existsSync, readFileSync } from "node:fs";
@@ -9,21 +9,21 @@ import { until } from "../support/deadline.ts";
 const kronProgram: readonly string[] = [process.execPath, programPath];
 let terminals = 0;
 
-/** Whether there is a tmux to test with. */
+/** Whether tmux is installed. */
 export function hasTmux(): boolean {
   return spawnSync("tmux", ["-V"], { stdio: "ignore" }).status === 0;
 }
 
-/** How a terminal is made. */
+/** Options for a `Terminal`. */
 export interface TerminalOptions {
   readonly columns?: number;
   readonly rows?: number;
   readonly env?: Readonly<Record<string, string>>;
-  /** What runs in it, before the arguments; `kron` where it is not given. */
+  /** The command to run, without its arguments. Defaults to `kron`. */
   readonly program?: readonly string[];
 }
 
-/** A terminal with a shell that runs `kron`, says how it ended, and stays. */
+/** A terminal whose shell runs `kron`, prints the exit code, and stays open. */
 export class Terminal {
   readonly #socket: string;
 
@@ -39,7 +39,7 @@ export class Terminal {
     const script = `echo before; ${variables.join(" ")} ${command}; code=$?; stty -a; echo "ended with $code"; exec sleep 1000`;
     this.#tmux("-f", "/dev/null", "new-session", "-d", "-x", String(columns), "-y", String(rows), script);
     open.add(this);
-    // The server of tmux is no child of this process, and would outlive it if it is killed.
+    // The tmux server isn't our child, so it would outlive this process if we were killed.
     this.#tmux(
       "run-shell",
       "-b",
@@ -47,12 +47,12 @@ export class Terminal {
     );
   }
 
-  /** What is on the screen, or a word about the terminal in `#{…}`. */
+  /** The current contents of the screen. */
   get screen(): string {
     return this.#tmux("capture-pane", "-p");
   }
 
-  /** Whether the other screen is shown, which full-screen programs use. */
+  /** Whether the alternate screen is active. */
   get isOther(): boolean {
     return this.#tmux("display-message", "-p", "#{alternate_on}").trim() === "1";
   }
@@ -65,12 +65,12 @@ export class Terminal {
     return this.#tmux("display-message", "-p", "#{mouse_any_flag}").trim() === "1";
   }
 
-  /** Presses keys by the names that tmux gives them. */
+  /** Presses keys, using tmux's key names. */
   press(...names: readonly string[]): void {
     this.#tmux("send-keys", ...names);
   }
 
-  /** Types text as it is. */
+  /** Types `text` literally. */
   type(text: string): void {
     this.#tmux("send-keys", "-l", "--", text);
   }
@@ -79,7 +79,7 @@ export class Terminal {
     this.#tmux("resize-window", "-x", String(columns), "-y", String(rows));
   }
 
-  /** Resolves with the screen once it shows what `pattern` looks for, or not any more. */
+  /** Waits until the screen matches `pattern`, or stops matching if `isShown` is false, and returns the screen. */
   async shows(pattern: RegExp, isShown = true): Promise<string> {
     const look = (): string | undefined => {
       const { screen } = this;
@@ -88,7 +88,7 @@ export class Terminal {
     return await until(look, () => `${isShown ? "there is" : "there is no"} ${pattern} in\n${this.screen}`);
   }
 
-  /** The process of `kron` in it. */
+  /** The PID of the program running in the terminal. */
   get pid(): number {
     const shell = this.#tmux("display-message", "-p", "#{pane_pid}").trim();
     const path = `/proc/${shell}/task/${shell}/children`;
@@ -96,7 +96,7 @@ export class Terminal {
       ? readFileSync(path, "utf8")
       : spawnSync("pgrep", ["-P", shell], { encoding: "utf8" }).stdout;
     const pid = Number(children.trim());
-    // 0 would stand for all that belongs to this test.
+    // Signaling PID 0 would hit this test's whole process group.
     if (!(pid > 1)) throw new Error(`Expected one process in the terminal, got "${children}"`);
     return pid;
   }

@@ -6,7 +6,7 @@ import { Supervised } from "../supervisor/supervised.ts";
 import { suite } from "../support/suite.ts";
 import { hasTmux, Terminal } from "./tmux.ts";
 
-const test = suite("kron top");
+const test = suite("kron tui");
 
 const dataDir = join(scratchDirectory(), "data");
 let runtime: LiveProcess;
@@ -14,7 +14,7 @@ let terminal: Terminal;
 
 const tui = ["tui", "--data-dir", dataDir];
 
-/** The terminal is as it was before: its own screen, its cursor, its lines; and no mouse. */
+/** Asserts that the main screen, cursor, line mode and mouse reporting are back to normal. */
 function assertGivenBack(): void {
   is(terminal.isOther, false);
   is(terminal.hasCursor, true);
@@ -35,13 +35,13 @@ test.before(async () => {
 test.afterEach(() => terminal?.close());
 test.after(async () => await runtime?.kill());
 
-test("without a terminal it names other commands, and without a runtime it reports that", () => {
+test("suggests other commands when there's no terminal", () => {
   const { exitCode, stderr } = kron(tui);
   is(exitCode, 2);
   match(stderr, /needs a terminal[\s\S]*kron runtime status/);
 });
 
-realTerminal("it shows the runtime, its timers, and one of them, and gives the terminal back", async () => {
+realTerminal("shows the overview, timer list and timer details, then restores the terminal", async () => {
   terminal = new Terminal(tui);
   const overview = await terminal.shows(/● live[\s\S]*scheduled +30\d/);
   match(overview, /\[1 Overview\]/);
@@ -59,7 +59,7 @@ realTerminal("it shows the runtime, its timers, and one of them, and gives the t
   assertGivenBack();
 });
 
-realTerminal("without a runtime it shows the files, and connects to one that comes", async () => {
+realTerminal("shows data from disk while Kron is stopped, and connects when it starts", async () => {
   const stopped = join(scratchDirectory(), "stopped");
   const before = await startRuntime(stopped, 3);
   await before.kill();
@@ -79,12 +79,12 @@ realTerminal("without a runtime it shows the files, and connects to one that com
   await after.kill();
 });
 
-realTerminal("kron cluster says when the runtime is no node of one", async () => {
+realTerminal("kron cluster reports when Kron isn't part of a cluster", async () => {
   terminal = new Terminal(["cluster", "--data-dir", dataDir]);
   await terminal.shows(/isn't part of a cluster[\s\S]*ended with 1/);
 });
 
-realTerminal("it triggers, pauses and resumes, and shows what came of it", async () => {
+realTerminal("triggers, pauses and resumes a timer, and shows the results", async () => {
   terminal = new Terminal(["top", "--data-dir", dataDir]);
   await terminal.shows(/● live/);
   terminal.type("2/quick");
@@ -104,7 +104,7 @@ realTerminal("it triggers, pauses and resumes, and shows what came of it", async
   await terminal.shows(/SUCCEEDED .*manual/);
 });
 
-realTerminal("it cancels a run, and has a timer's last run tried again", async () => {
+realTerminal("cancels a run and retries a timer's last run", async () => {
   terminal = new Terminal(tui);
   await terminal.shows(/● live/);
   terminal.type("2/endless");
@@ -120,7 +120,7 @@ realTerminal("it cancels a run, and has a timer's last run tried again", async (
   await terminal.shows(/\[endless\][\s\S]*run_\w+ attempt 1 of 3/);
   terminal.press("x", "y");
   await terminal.shows(/History[\s\S]*CANCELLED/);
-  // It fails at its first attempt, and would wait an hour for its second.
+  // `flaky` fails its first attempt and would wait an hour for the second.
   terminal.type("2/");
   terminal.press("C-u");
   terminal.type("flaky");
@@ -138,7 +138,7 @@ realTerminal("it cancels a run, and has a timer's last run tried again", async (
   await terminal.shows(/SUCCEEDED .*manual +2 attempts[\s\S]*attempt 1 +FAILED .*Error: boom/);
 });
 
-realTerminal("it resizes, and every view is there", async () => {
+realTerminal("handles a resize and renders every view", async () => {
   terminal = new Terminal(tui);
   await terminal.shows(/● live/);
   terminal.resize(140, 40);
@@ -161,7 +161,7 @@ realTerminal("it resizes, and every view is there", async () => {
   await terminal.shows(/Compacted: .* before, .* after/);
 });
 
-realTerminal("it says that the runtime has gone, shows what it said last, and finds it again", async () => {
+realTerminal("keeps the last data on screen when Kron exits, and reconnects", async () => {
   terminal = new Terminal(tui);
   await terminal.shows(/● live[\s\S]*scheduled +30\d/);
   await runtime.kill();
@@ -175,7 +175,7 @@ realTerminal("it says that the runtime has gone, shows what it said last, and fi
   ok(!/Disconnected|Kron isn't running/.test(found));
 });
 
-realTerminal("it shows a supervised app with its restarts and memory, and has it replaced", async () => {
+realTerminal("shows a supervised app's restarts and memory, and reloads it", async () => {
   const supervised = await Supervised.ready();
   terminal = new Terminal(["tui", "--data-dir", supervised.dataDir]);
   await terminal.shows(/supervised .*● live/);
@@ -194,9 +194,9 @@ realTerminal("it shows a supervised app with its restarts and memory, and has it
 for (const [name, signal] of [
   ["SIGTERM", "SIGTERM"],
   ["SIGHUP", "SIGHUP"],
-  ["an error that nobody caught", "SIGUSR2"],
+  ["an uncaught error", "SIGUSR2"],
 ] as const) {
-  realTerminal(`it gives the terminal back at ${name}`, async () => {
+  realTerminal(`restores the terminal on ${name}`, async () => {
     const throws = "data:text/javascript,process.on('SIGUSR2',()=>{throw%20new%20Error('boom')})";
     terminal = new Terminal(tui, { env: { NODE_OPTIONS: `--import=${throws}` } });
     await terminal.shows(/● live/);

@@ -1,7 +1,7 @@
 const normal = [0x000000, 0xcd0000, 0x00cd00, 0xcdcd00, 0x0000ee, 0xcd00cd, 0x00cdcd, 0xe5e5e5];
 const bright = [0x7f7f7f, 0xff0000, 0x00ff00, 0xffff00, 0x5c5cff, 0xff00ff, 0x00ffff, 0xffffff];
 
-/** One of the 256 colours of xterm, as 0xRRGGBB. */
+/** Converts an xterm 256-color index to 0xRRGGBB. */
 export function xtermColour(index: number): number {
   if (index < 16) return [...normal, ...bright][index] ?? 0;
   if (index >= 232) return (8 + 10 * (index - 232)) * 0x010101;
