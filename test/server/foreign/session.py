@@ -1,4 +1,4 @@
-"""What a program does that uses the Client and Worker of kron-scheduler 0.1.1 for Python; prints a line of JSON for each step."""
+"""Exercises the Client and Worker of kron-scheduler 0.1.1 for Python, and prints one JSON line per step."""
 
 import json
 import sys

@@ -1,7 +1,7 @@
-"""Client and Worker as those of kron-scheduler 0.1.1 speak to a server, where the package itself is not installed.
+"""A stand-in for the Client and Worker of kron-scheduler 0.1.1, which takes minutes to compile.
 
-It takes minutes to compile. What matters to a server is repeated here: one connection for each request, names that are not
-encoded, answers read to the end of the connection, and a worker that asks for 30 s and sends no signs of life.
+It reproduces the behavior that matters to a server: one connection per request, unescaped names in URLs, responses read until
+the connection closes, and a worker that requests a 30-second lease and never sends heartbeats.
 """
 
 import json
