@@ -4,9 +4,9 @@ import { Kind } from "../../../src/core/model/record.ts";
 import { definitionOf, StateLab } from "../../support/state-lab.ts";
 import { suite } from "../../support/suite.ts";
 
-const test = suite("apply-clock");
+const test = suite("applying clock records");
 
-test("only timers scheduled by the distrusted clock move, and a repeated record moves nothing", () => {
+test("shifts only timers scheduled under the distrusted clock, and ignores a repeated record", () => {
   const lab = new StateLab();
   const { atMs, state } = lab;
   lab.create("old", definitionOf(), atMs + 1_000);

@@ -1,6 +1,6 @@
 /**
- * Random logs, sensible and hostile, against what must hold after every entry: the invariants of the state, an
- * independent account of occurrences and runs, and equal digests for equal logs.
+ * Model-based tests over random logs, both realistic and hostile. After every entry, the state must satisfy its invariants and agree with
+ * an independent model of occurrences and runs. Replaying a log must produce the same digests.
  */
 
 import { inspect } from "node:util";
@@ -21,7 +21,7 @@ import { recentRows } from "../../support/recent-rows.ts";
 import { roundsOf } from "../../support/seeded.ts";
 import { suite } from "../../support/suite.ts";
 
-const test = suite("apply-model");
+const test = suite("applying random logs");
 class Model {
   readonly limits: StateLimits;
   readonly state: State;
@@ -30,7 +30,7 @@ class Model {
   readonly #records: RandomRecords;
   readonly #runs: Run[] = [];
   readonly #finished = new Set<number>();
-  /** Which creation of a timer a slot holds, and the latest occurrence it consumed. */
+  /** The latest consumed occurrence, by timer index. */
   readonly #consumed = new Map<number, number>();
   #latestToken = 0;
 
@@ -46,7 +46,7 @@ class Model {
   }
 
   step(draw: Draw, hostile: boolean): void {
-    // The clock mostly continues, sometimes jumps, and sometimes is set back.
+    // The clock usually ticks forward, but sometimes jumps ahead or steps back.
     const made = this.#records;
     made.atMs = Math.max(0, made.atMs + (draw.of([0, 1, 5, 20, 3_600_000, -30, -4_000_000]) ?? 0));
     const count = draw.below(4) === 0 ? 1 + draw.below(3) : 1;
@@ -66,7 +66,7 @@ class Model {
     this.#expect(checkState(state).length === 0, `${checkState(state)}`);
     assert.is(applied.outcomes.length, entry.length - 1);
     applied.outcomes.forEach((outcome, index) => {
-      // A run is its own outcome, as it stands after the entry: whether it ended here shows at its last record.
+      // A run outcome is the run object itself, in its state after the whole entry, so only the run's last record can have finished it.
       const isLast = !applied.outcomes.includes(outcome, index + 1);
       const record = entry[index + 1] as LogRecord;
       sequence += 1;
@@ -80,17 +80,17 @@ class Model {
     assert.equal(
       Array.from(state.runs.values(), ({ id }) => id).sort(byNumber),
       this.#liveRuns(),
-      "a run is live until its one outcome",
+      "a run stays live until it has an outcome",
     );
     for (const slot of this.#consumed.keys()) if (!state.timers.has(slot)) this.#consumed.delete(slot);
   }
 
-  /** Refused records count as records and change nothing else. */
+  /** Rejected records advance the log position and change nothing else. */
   #expectUnchanged(before: ReturnType<typeof heads> & { digest: string }): void {
     const after = heads(this.state);
     const { digest: digestBefore, ...head } = before;
     Object.assign(this.state, { ...head, latestToken: undefined });
-    this.#expect(digest(this.state) === digestBefore, "a refused record changes nothing");
+    this.#expect(digest(this.state) === digestBefore, "a rejected record changes nothing");
     Object.assign(this.state, after);
   }
 
@@ -102,14 +102,14 @@ class Model {
   }
 
   #expectDueTimesGrow(record: LogRecord, nexts: ReadonlyMap<number, number>): void {
-    // That is what the last of these is for.
+    // These records may legitimately move a due time backward.
     if (record[0] === Kind.TIMER_CREATED || record[0] === Kind.TIMER_UPDATED || record[0] === Kind.TIMER_REWOUND)
       return;
     const { timers } = this.state;
     for (let slot = 0; slot < timers.slotCount; slot++) {
       const before = nexts.get(timers.reference(slot)) ?? 0;
       const after = timers.nextAtMs.get(slot);
-      if (before !== 0 && after !== 0) assert.ok(after >= before, "a due time went back");
+      if (before !== 0 && after !== 0) assert.ok(after >= before, "a due time moved backward");
     }
   }
 
@@ -126,13 +126,13 @@ class Model {
     }
     if (outcome.kind !== "run") return;
     if (record[0] === Kind.RUN_DUE || record[0] === Kind.RUN_TRIGGERED) {
-      assert.is(outcome.id, sequence, "a run is named by the record that made it");
+      assert.is(outcome.id, sequence, "a run's ID is the sequence number of the record that created it");
       this.#runs.push(outcome);
       this.#records.noteRun(outcome);
       if (record[0] === Kind.RUN_DUE) this.#consume(outcome.slot, record[2], record[2]);
     }
     if (outcome.token === sequence) {
-      assert.ok(sequence > this.#latestToken, "tokens grow");
+      assert.ok(sequence > this.#latestToken, "fencing tokens increase");
       this.#latestToken = sequence;
     }
     assert.not.ok(this.#finished.has(outcome.id), "a finished run never changes again");
@@ -151,13 +151,13 @@ class Model {
     const latest = this.#consumed.get(slot) ?? 0;
     const number = timers.definition.get(slot);
     const repeats = number !== 0 && !isOneShot(definitions.get(number));
-    // Later records of the entry may have changed what the timer is by now.
+    // A later record in the same entry may have changed the definition, so the check only applies to single-record entries.
     const isNew = repeats ? firstMs > latest : firstMs !== latest;
     this.#expect(isNew || !this.#isAlone, `occurrence ${firstMs} comes after ${latest}`);
     this.#consumed.set(slot, Math.max(latest, lastMs));
   }
 
-  /** Whether the entry at hand has one record only. */
+  /** Whether the current entry has exactly one record. */
   get #isAlone(): boolean {
     return this.log.at(-1)?.length === 2;
   }
@@ -190,7 +190,7 @@ const howOften = { numRuns: Number(process.env.KRON_ROUNDS ?? roundsOf(100)), in
 
 function replayed(limits: StateLimits, log: readonly Entry[], digests: readonly string[]): void {
   const state = new State(limits);
-  // As a journal would give it back: other objects, equal values.
+  // Clone the entries, since a real journal returns equal values but not the same objects.
   const copies = structuredClone(log) as Entry[];
   copies.forEach((entry, index) => {
     apply(state, index + 1, 0, entry);
@@ -198,7 +198,7 @@ function replayed(limits: StateLimits, log: readonly Entry[], digests: readonly 
   });
 }
 
-test("random logs keep every invariant, and equal logs give equal digests", () => {
+test("random logs preserve every invariant and replay to the same digests", () => {
   fc.assert(
     fc.property(limitsOf, drawsOf, (limits, draws) => {
       const model = new Model(limits);
@@ -210,7 +210,7 @@ test("random logs keep every invariant, and equal logs give equal digests", () =
   );
 });
 
-test("hostile records of the right shape are refused or do no harm", () => {
+test("well-formed hostile records are either rejected or harmless", () => {
   fc.assert(
     fc.property(limitsOf, drawsOf, (limits, draws) => {
       const model = new Model(limits);
@@ -224,7 +224,7 @@ test("hostile records of the right shape are refused or do no harm", () => {
   );
 });
 
-test("the random logs reach every possible outcome", () => {
+test("the random logs cover every common run record and rejection code", () => {
   const seen = new Map<string, number>();
   const draws = fc.sample(drawsOf, { numRuns: roundsOf(400), seed: 11 });
   for (const numbers of draws) {
@@ -244,13 +244,13 @@ test("the random logs reach every possible outcome", () => {
     const taken = [...seen].filter(([name]) => name.startsWith(`${kind} `) && !name.includes("KRON_"));
     assert.ok(
       taken.some(([, count]) => count > roundsOf(20)),
-      `${kind} is hardly ever taken: ${JSON.stringify([...seen])}`,
+      `record kind ${kind} is rarely accepted: ${JSON.stringify([...seen])}`,
     );
   }
   for (const code of ["KRON_QUEUE_FULL", "KRON_TIMERS_FULL", "KRON_TIMER_NOT_FOUND", "KRON_TIMER_STATE"]) {
     assert.ok(
       [...seen.keys()].some((name) => name.endsWith(code)),
-      `${code} never comes`,
+      `${code} never occurs`,
     );
   }
 });

@@ -3,9 +3,9 @@ import { Kind } from "../../../src/core/model/record.ts";
 import { definitionOf, StateLab } from "../../support/state-lab.ts";
 import { suite } from "../../support/suite.ts";
 
-const test = suite("apply-rewound");
+const test = suite("applying clock corrections");
 
-test("TIMER_REWOUND goes back to an earlier due time, and remembers what ran ahead of its time", () => {
+test("a clock correction moves the due time back and records which occurrences ran early", () => {
   const lab = new StateLab();
   const timer = lab.create("a", definitionOf(), 11_000);
   const slot = lab.slot("a");
@@ -20,7 +20,7 @@ test("TIMER_REWOUND goes back to an earlier due time, and remembers what ran ahe
   assert.equal([lab.nextAtMs("a"), timers.lastScheduledAtMs.get(slot)], [21_000, 20_000]);
   assert.equal([timers.lastDueAtMs.get(slot), timers.busyUntilMs.get(slot)], [20_000, 20_000]);
   assert.equal(timers.aheadOf(slot), { fromMs: 5_000_000, toMs: 5_000_000 });
-  // Ahead by nearly the same once more, then by something else.
+  // The clock runs ahead again, first to about the same time and then to a different one.
   lab.atMs = 5_010_000;
   lab.succeed(lab.due(timer, 21_000, 5_010_000));
   lab.succeed(lab.due(timer, 5_010_000, 5_011_000));
@@ -38,7 +38,7 @@ test("TIMER_REWOUND goes back to an earlier due time, and remembers what ran ahe
   assert.is(timers.aheadOf(slot), undefined);
 });
 
-test("TIMER_REWOUND forgets early occurrences after their time, and skips none in between", () => {
+test("a clock correction drops early occurrences whose time has passed, so nothing in between is skipped", () => {
   const lab = new StateLab();
   const timer = lab.create("a", definitionOf(), 30_000);
   lab.atMs = 30_000;
@@ -53,7 +53,7 @@ test("TIMER_REWOUND forgets early occurrences after their time, and skips none i
   assert.equal(lab.state.timers.aheadOf(lab.slot("a")), { fromMs: 90_000, toMs: 90_000 });
 });
 
-test("TIMER_REWOUND of an interval under way lets its finish decide, by the clock of now", () => {
+test("a clock correction during a fixed-delay run lets the run's result set the next due time", () => {
   const lab = new StateLab();
   const timer = lab.create("a", definitionOf({ overlap: "delay" }), 11_000);
   lab.atMs = 5_000_000;

@@ -8,14 +8,14 @@ import type { Run } from "../../../src/core/model/run.ts";
 import { boom, boomWith, cronOf, definitionOf, onceOf, StateLab } from "../../support/state-lab.ts";
 import { suite } from "../../support/suite.ts";
 
-const test = suite("apply-run");
+const test = suite("applying run records");
 const fixedDelay = definitionOf({ overlap: "delay" });
 
 function update(lab: StateLab, timer: number, definition: TimerDefinition, nextAtMs = -1): void {
   assert.is(lab.do([Kind.TIMER_UPDATED, timer, encodeDefinition(definition), 0, nextAtMs, null]).kind, "timer");
 }
 
-test("RUN_DUE makes a run that starts at once or waits, and moves the timer on", () => {
+test("RUN_DUE creates a running or waiting run and advances the timer", () => {
   const lab = new StateLab();
   const timer = lab.create("a", definitionOf(), 11_000);
   lab.atMs = 11_005;
@@ -40,7 +40,7 @@ test("RUN_DUE makes a run that starts at once or waits, and moves the timer on",
   assert.is(timers.liveRuns.get(slot), 2);
 });
 
-test("RUN_DUE is refused for an occurrence that is not the next one", () => {
+test("RUN_DUE is rejected for any occurrence but the next", () => {
   const lab = new StateLab();
   const timer = lab.create("a", definitionOf(), 11_000);
   const ended = lab.create("ended", cronOf("0 0 1 1 * 2020"), 0);
@@ -59,7 +59,7 @@ test("RUN_DUE is refused for an occurrence that is not the next one", () => {
   assert.is(lab.state.runs.size, 1);
 });
 
-test("a one-shot has one occurrence", () => {
+test("a one-time timer has a single occurrence", () => {
   const lab = new StateLab();
   const timer = lab.create("a", onceOf(), 11_000);
   lab.refused([Kind.RUN_DUE, timer, 11_000, 12_000, 0, 1], "KRON_CONFLICT");
@@ -67,7 +67,7 @@ test("a one-shot has one occurrence", () => {
   assert.is(lab.nextAtMs("a"), 0);
 });
 
-test("unless overlap is allowed there is one active run and one that waits", () => {
+test("allows one active and one waiting run unless overlap is allowed", () => {
   for (const overlap of ["delay", "skip", "queue", "replace"] as const) {
     const lab = new StateLab();
     const timer = lab.create("a", definitionOf({ overlap }), 11_000);
@@ -83,7 +83,7 @@ test("unless overlap is allowed there is one active run and one that waits", () 
   }
 });
 
-test("with overlap allowed only concurrency limits the attempts under way", () => {
+test("limits running attempts only by concurrency when overlap is allowed", () => {
   const lab = new StateLab();
   const timer = lab.create("a", definitionOf({ overlap: "allow", concurrency: 2 }), 11_000);
   const first = lab.due(timer, 11_000, 12_000);
@@ -100,7 +100,7 @@ test("with overlap allowed only concurrency limits the attempts under way", () =
   assert.is(lab.state.runningCount, 11);
 });
 
-test("more live runs than 16 bits can count are still counted", () => {
+test("live run counters don't overflow at 16 bits", () => {
   const lab = new StateLab();
   const timer = lab.create("a", definitionOf({ overlap: "allow" }), 1);
   const records = Array.from({ length: 65_537 }, (_, i): LogRecord => [Kind.RUN_DUE, timer, i + 1, i + 2, 0, 0]);
@@ -109,7 +109,7 @@ test("more live runs than 16 bits can count are still counted", () => {
   assert.is(lab.state.timers.waitingRuns.get(lab.slot("a")), 65_537);
 });
 
-test("RUN_TRIGGERED makes a run that consumes no occurrence", () => {
+test("RUN_TRIGGERED creates a run without consuming an occurrence", () => {
   const lab = new StateLab();
   const timer = lab.create("a", definitionOf(), 11_000);
   lab.do([Kind.TIMER_PAUSED, timer]);
@@ -124,7 +124,7 @@ test("RUN_TRIGGERED makes a run that consumes no occurrence", () => {
   assert.ok(lab.history("a")[0]?.isManual);
 });
 
-test("RUN_STARTED is taken once, for the attempt that comes next", () => {
+test("RUN_STARTED is accepted once, and only for the next attempt", () => {
   const lab = new StateLab();
   const timer = lab.create("a", definitionOf(), 11_000);
   const run = lab.due(timer, 11_000, 12_000, 0);
@@ -137,7 +137,7 @@ test("RUN_STARTED is taken once, for the attempt that comes next", () => {
   lab.refused([Kind.RUN_STARTED, run.id, 2], "KRON_CONFLICT");
 });
 
-test("only the current token ends an attempt, and a finished run never changes again", () => {
+test("only the current fencing token can finish an attempt, and a finished run is immutable", () => {
   const lab = new StateLab();
   const timer = lab.create("a", definitionOf(), 11_000);
   const waiting = lab.due(timer, 11_000, 12_000, 0);
@@ -162,7 +162,7 @@ test("only the current token ends an attempt, and a finished run never changes a
   assert.is(lab.history("a").length, 1);
 });
 
-test("a success is kept with its result, its note and the attempts that failed before it", () => {
+test("records a success with its result, result note, and earlier failures", () => {
   const lab = new StateLab();
   const timer = lab.create("a", definitionOf({ overlap: "allow" }), 11_000);
   lab.run([Kind.RUN_SUCCEEDED, lab.due(timer, 11_000, 12_000).id, 2, 7, 0, { ok: true }, null]);
@@ -182,7 +182,7 @@ test("a success is kept with its result, its note and the attempts that failed b
   assert.is(outcomeOf(lab.state.timers.lastOutcome.get(slot)), "SUCCEEDED");
 });
 
-test("a failure is retried while attempts are left, and the run is dead after the last", () => {
+test("retries a failure while attempts remain, then marks the run dead", () => {
   const lab = new StateLab();
   const timer = lab.create("a", definitionOf(), 11_000);
   const run = lab.due(timer, 11_000, 12_000);
@@ -209,7 +209,7 @@ test("a failure is retried while attempts are left, and the run is dead after th
   assert.is(lab.state.runningCount, 0);
 });
 
-test("interrupted attempts do not count as failed, and have a limit of their own", () => {
+test("interruptions have their own limit and don't count as failures", () => {
   const lab = new StateLab();
   const retry = { ...defaultRetry, maxAttempts: 2, maxInterruptions: 2 };
   const timer = lab.create("a", definitionOf({ retry, overlap: "allow" }), 11_000);
@@ -222,16 +222,16 @@ test("interrupted attempts do not count as failed, and have a limit of their own
   interrupt(run);
   lab.run([Kind.RUN_STARTED, run.id, 4]);
   assert.is(run.interruptions, 2);
-  assert.is(lab.fail(run, 30_000).state, "finished", "two of its attempts have failed");
+  assert.is(lab.fail(run, 30_000).state, "finished", "two attempts have failed");
   const other = lab.due(timer, 12_000, 13_000);
   for (const attempt of [2, 3]) {
     interrupt(other);
     lab.run([Kind.RUN_STARTED, other.id, attempt]);
   }
-  assert.is(interrupt(other).state, "finished", "it was interrupted once too often");
+  assert.is(interrupt(other).state, "finished", "the interruption limit is exceeded");
 });
 
-test("a failure with no time to retry at, or of a cancelled timer, is the end of the run", () => {
+test("a failure finishes the run if it has no retry time or its timer is cancelled", () => {
   const lab = new StateLab();
   const timer = lab.create("a", definitionOf({ overlap: "allow" }), 11_000);
   assert.is(lab.fail(lab.due(timer, 11_000, 12_000), 0).state, "finished");
@@ -241,7 +241,7 @@ test("a failure with no time to retry at, or of a cancelled timer, is the end of
   assert.is(lab.status("a"), Status.CANCELLED);
 });
 
-test("a retry that was promised comes even when the timer is changed to fewer attempts", () => {
+test("a scheduled retry still runs after maxAttempts is lowered", () => {
   const lab = new StateLab();
   const timer = lab.create("a", definitionOf(), 11_000);
   const run = lab.due(timer, 11_000, 12_000);
@@ -252,7 +252,7 @@ test("a retry that was promised comes even when the timer is changed to fewer at
   assert.is(lab.history("a")[0]?.outcome, "DEAD");
 });
 
-test("RUN_CANCELLED ends a run in any state", () => {
+test("RUN_CANCELLED finishes a run in any state", () => {
   const lab = new StateLab();
   const timer = lab.create("a", definitionOf({ overlap: "allow" }), 11_000);
   const waiting = lab.due(timer, 11_000, 12_000, 0);
@@ -267,7 +267,7 @@ test("RUN_CANCELLED ends a run in any state", () => {
   assert.equal(lab.history("a")[2]?.detail, { reason: "requested" });
 });
 
-test("how an attempt was ended by force is kept, with its error's details", () => {
+test("records how an attempt was forcibly terminated, along with the error details", () => {
   const lab = new StateLab();
   const timer = lab.create("a", definitionOf({ overlap: "allow" }), 11_000);
   const failed = lab.due(timer, 11_000, 12_000);
@@ -285,7 +285,7 @@ test("how an attempt was ended by force is kept, with its error's details", () =
   assert.equal(lab.history("a")[0]?.detail, { reason: "requested", ending: "thread-terminated" });
 });
 
-test("a fixed delay continues from the end of the run, with any outcome", () => {
+test("a fixed delay restarts when the run finishes, whatever the outcome", () => {
   const lab = new StateLab();
   const timer = lab.create("a", fixedDelay, 11_000);
   const first = lab.due(timer, 11_000, 0);
@@ -298,7 +298,7 @@ test("a fixed delay continues from the end of the run, with any outcome", () => 
   assert.is(lab.nextAtMs("a"), 26_000);
 });
 
-test("a fixed delay continues when the clock was set back during a run", () => {
+test("a fixed delay survives a backward clock step during a run", () => {
   const lab = new StateLab();
   const timer = lab.create("a", fixedDelay, 11_000);
   const run = lab.due(timer, 11_000, 0);
@@ -307,17 +307,17 @@ test("a fixed delay continues when the clock was set back during a run", () => {
   assert.is(lab.nextAtMs("a"), 11_001);
 });
 
-test("a fixed delay continues when the record of the finish names no due time", () => {
+test("a fixed delay continues when the result record has no next due time", () => {
   const lab = new StateLab();
   const timer = lab.create("a", fixedDelay, 11_000);
   const run = lab.due(timer, 11_000, 0);
   update(lab, timer, definitionOf({ overlap: "delay", retry: noRetry }));
-  // Proposed before the update was known, when another attempt was still to come.
+  // This record was proposed before the update applied, when the run still had an attempt left.
   lab.fail(run, 30_000, 0);
   assert.is(lab.nextAtMs("a"), 12_000);
 });
 
-test("the end of an earlier run never sets a due time before a later one", () => {
+test("an earlier run's result can't set the due time before a later occurrence", () => {
   const lab = new StateLab();
   const timer = lab.create("a", definitionOf({ overlap: "allow" }), 11_000);
   const early = lab.due(timer, 11_000, 12_000);
@@ -326,7 +326,7 @@ test("the end of an earlier run never sets a due time before a later one", () =>
   assert.is(lab.nextAtMs("a"), 12_001);
 });
 
-test("the finish of a run gives a cron timer no due time", () => {
+test("finishing a run doesn't set a cron timer's due time", () => {
   const lab = new StateLab();
   const timer = lab.create("a", cronOf("0 0 1 1 * 2020"), 11_000);
   lab.succeed(lab.due(timer, 11_000, 0), 15_000);
@@ -334,7 +334,7 @@ test("the finish of a run gives a cron timer no due time", () => {
   assert.is(lab.status("a"), Status.ACTIVE);
 });
 
-test("a one-shot is completed or dead with its only run; a run by hand does not count", () => {
+test("a one-time timer takes its status from its scheduled run, not from manual runs", () => {
   const lab = new StateLab();
   const retry = { ...defaultRetry, maxAttempts: 1 };
   const good = lab.create("good", onceOf(), 11_000);
@@ -349,7 +349,7 @@ test("a one-shot is completed or dead with its only run; a run by hand does not 
   assert.is(lab.status("stopped"), Status.RUN_CANCELLED);
 });
 
-test("the run of a one-shot that has been given another time does not end it", () => {
+test("a one-time timer rescheduled during its run stays active when that run finishes", () => {
   const lab = new StateLab();
   const timer = lab.create("a", onceOf(), 11_000);
   const run = lab.due(timer, 11_000, 0);
@@ -359,7 +359,7 @@ test("the run of a one-shot that has been given another time does not end it", (
   assert.is(lab.nextAtMs("a"), 20_000);
 });
 
-test("a one-shot cancelled during its run stays cancelled", () => {
+test("a one-time timer cancelled during its run stays cancelled", () => {
   const lab = new StateLab();
   const timer = lab.create("a", onceOf(), 11_000);
   const run = lab.due(timer, 11_000, 0);
@@ -369,7 +369,7 @@ test("a one-shot cancelled during its run stays cancelled", () => {
   assert.ok(lab.state.retired.has(lab.slot("a")));
 });
 
-test("a run remembers the first four and the latest sixteen of its failures", () => {
+test("a run retains its first 4 and last 16 failures", () => {
   const lab = new StateLab();
   const timer = lab.create("a", definitionOf({ retry: { ...defaultRetry, maxAttempts: 30 } }), 11_000);
   const run = lab.due(timer, 11_000, 12_000);

@@ -9,7 +9,7 @@ import { readTarget } from "../../../src/core/options/target-options.ts";
 import { cronOf, definitionOf, onceOf, StateLab } from "../../support/state-lab.ts";
 import { suite } from "../../support/suite.ts";
 
-const test = suite("apply-timer");
+const test = suite("applying timer records");
 
 function creation(id: string, definition: TimerDefinition, nextAtMs: number): LogRecord {
   return [Kind.TIMER_CREATED, id, encodeDefinition(definition), 0, nextAtMs, null];
@@ -19,7 +19,7 @@ function change(timer: number, definition: TimerDefinition, nextAtMs: number, pa
   return [Kind.TIMER_UPDATED, timer, encodeDefinition(definition), 7, nextAtMs, payload];
 }
 
-test("TIMER_CREATED fills the columns and shares equal definitions by number", () => {
+test("TIMER_CREATED populates the columns and deduplicates equal definitions", () => {
   const lab = new StateLab();
   lab.create("a", definitionOf(), 11_000, { n: 1 });
   const { timers, definitions } = lab.state;
@@ -34,7 +34,7 @@ test("TIMER_CREATED fills the columns and shares equal definitions by number", (
   assert.is(timers.payload(lab.slot("b")), undefined);
 });
 
-test("TIMER_CREATED with an id that cannot be held is refused", () => {
+test("TIMER_CREATED is rejected for an ID that can't be stored", () => {
   const lab = new StateLab();
   for (const id of ["", "a".repeat(201), "ā".repeat(101), "\ud800"]) {
     lab.refused(creation(id, definitionOf(), 11_000), "KRON_ID_INVALID");
@@ -42,20 +42,20 @@ test("TIMER_CREATED with an id that cannot be held is refused", () => {
   assert.is(lab.state.timers.size, 0);
 });
 
-test("an occurrence that is due keeps its rule until it is accounted for", () => {
+test("rejects a schedule change or cancellation until the due occurrence has an outcome", () => {
   const lab = new StateLab();
   const timer = lab.create("a", definitionOf(), 11_000);
   lab.atMs = 11_000;
   const every2s = definitionOf({ schedule: { kind: "every", everyMs: 2_000 } });
   lab.refused(change(timer, every2s, 13_000), "KRON_CONFLICT");
   lab.refused([Kind.TIMER_CANCELLED, timer], "KRON_CONFLICT");
-  assert.is(lab.do(change(timer, definitionOf({ retry: noRetry }), -1)).kind, "timer", "its due time stays");
+  assert.is(lab.do(change(timer, definitionOf({ retry: noRetry }), -1)).kind, "timer", "the due time is unchanged");
   lab.do([Kind.RUN_MISSED, timer, 11_000, 11_000, 1, 12_000, "updated"]);
   assert.is(lab.do(change(timer, every2s, 13_000)).kind, "timer");
   assert.is(lab.do([Kind.TIMER_CANCELLED, timer]).kind, "timer");
 });
 
-test("a second TIMER_CREATED of an id is refused unless the timer is cancelled", () => {
+test("TIMER_CREATED is rejected for an existing ID unless that timer is cancelled", () => {
   const lab = new StateLab();
   const timer = lab.create("a", definitionOf(), 11_000);
   lab.refused(creation("a", definitionOf(), 12_000), "KRON_CONFLICT");
@@ -64,7 +64,7 @@ test("a second TIMER_CREATED of an id is refused unless the timer is cancelled",
   assert.is(lab.nextAtMs("a"), 11_000);
 });
 
-test("a definition number that is not held is refused, and a refused definition is not kept", () => {
+test("rejects an unknown definition number, and doesn't store a rejected record's definition", () => {
   const lab = new StateLab();
   for (const number of [1, 0, -1, 0.5, 2 ** 40]) {
     lab.refused([Kind.TIMER_CREATED, "a", number, 0, 11_000, null], "KRON_CONFLICT");
@@ -76,7 +76,7 @@ test("a definition number that is not held is refused, and a refused definition 
   assert.is(lab.state.timers.size, 1);
 });
 
-test("creating a cancelled timer again with the definition only it uses keeps that definition", () => {
+test("recreating a cancelled timer preserves a definition that only that timer uses", () => {
   const lab = new StateLab();
   const timer = lab.create("a", definitionOf(), 11_000);
   lab.do([Kind.TIMER_CANCELLED, timer]);
@@ -86,7 +86,7 @@ test("creating a cancelled timer again with the definition only it uses keeps th
   assert.is(lab.state.retired.size, 0);
 });
 
-test("creating a cancelled timer again starts new due times and keeps its history", () => {
+test("recreating a cancelled timer resets its due times and keeps its history", () => {
   const lab = new StateLab();
   const timer = lab.create("a", definitionOf(), 11_000);
   lab.succeed(lab.due(timer, 11_000, 12_000));
@@ -99,7 +99,7 @@ test("creating a cancelled timer again starts new due times and keeps its histor
   assert.is(definitions.size, 1);
 });
 
-test("TIMER_CREATED of a one-shot without a due time is refused", () => {
+test("TIMER_CREATED is rejected for a one-time timer without a due time", () => {
   const lab = new StateLab();
   lab.refused(creation("a", onceOf(), 0), "KRON_OPTION_INVALID");
   lab.refused(creation("a", definitionOf({ schedule: { kind: "after", afterMs: 5 } }), 0), "KRON_OPTION_INVALID");
@@ -107,7 +107,7 @@ test("TIMER_CREATED of a one-shot without a due time is refused", () => {
   assert.is(lab.nextAtMs("b"), 0);
 });
 
-test("an interval without a due time and without a run to wait for is due one period from now", () => {
+test("an interval timer with no due time and no live run is due one period from now", () => {
   const lab = new StateLab();
   const timer = lab.create("a", definitionOf(), 0);
   assert.is(lab.nextAtMs("a"), 11_000);
@@ -117,14 +117,14 @@ test("an interval without a due time and without a run to wait for is due one pe
   assert.is(lab.nextAtMs("a"), 20_000);
 });
 
-test("a period of any length keeps due times within the range of instants", () => {
+test("a huge interval still produces a valid due time", () => {
   const lab = new StateLab();
   lab.create("a", definitionOf({ schedule: { kind: "every", everyMs: Number.MAX_SAFE_INTEGER } }), 0);
   assert.ok(Number.isSafeInteger(lab.nextAtMs("a")));
   assert.ok(lab.nextAtMs("a") < 8.64e15);
 });
 
-test("no more timers are created than the limit", () => {
+test("rejects new timers beyond the limit", () => {
   const lab = new StateLab({ retiredMax: 10, timersMax: 2 });
   lab.create("a", definitionOf(), 11_000);
   const second = lab.create("b", definitionOf({ overlap: "allow" }), 11_000);
@@ -134,7 +134,7 @@ test("no more timers are created than the limit", () => {
   lab.create("b", definitionOf(), 11_000);
 });
 
-test("TIMER_UPDATED with -1 changes definition and payload, and neither due time nor status", () => {
+test("TIMER_UPDATED with -1 changes the definition and payload, but not the due time or status", () => {
   const lab = new StateLab();
   const timer = lab.create("a", definitionOf(), 11_000, "old");
   lab.do([Kind.TIMER_PAUSED, timer]);
@@ -150,7 +150,7 @@ test("TIMER_UPDATED with -1 changes definition and payload, and neither due time
   assert.is(lab.state.timers.payload(slot), undefined);
 });
 
-test("TIMER_UPDATED with a due time starts a finished one-shot again and leaves a paused timer paused", () => {
+test("TIMER_UPDATED with a due time reactivates a finished job but doesn't resume a paused timer", () => {
   const lab = new StateLab();
   const once = lab.create("once", onceOf(), 10_000);
   lab.succeed(lab.due(once, 10_000, 0));
@@ -166,7 +166,7 @@ test("TIMER_UPDATED with a due time starts a finished one-shot again and leaves 
   assert.is(lab.nextAtMs("paused"), 15_000);
 });
 
-test("TIMER_UPDATED cannot set a due time in the past of the timer", () => {
+test("TIMER_UPDATED can't move a recurring timer back to a consumed occurrence", () => {
   const lab = new StateLab();
   const timer = lab.create("a", definitionOf(), 11_000);
   lab.succeed(lab.due(timer, 11_000, 12_000));
@@ -176,12 +176,12 @@ test("TIMER_UPDATED cannot set a due time in the past of the timer", () => {
   const once = lab.create("once", onceOf(), 10_000);
   lab.succeed(lab.due(once, 10_000, 0));
   lab.refused(change(once, onceOf(), 0), "KRON_OPTION_INVALID");
-  // An earlier instant is another occurrence, and its being late is for the misfire policy to judge.
+  // For a one-time timer, an earlier time is a new occurrence. The misfire policy decides whether it's too late.
   lab.do(change(once, onceOf(), 9_000));
   assert.is(lab.nextAtMs("once"), 9_000);
 });
 
-test("TIMER_UPDATED to a past instant that was already executed completes the timer", () => {
+test("TIMER_UPDATED to a one-time occurrence that already ran completes the timer", () => {
   const lab = new StateLab();
   const timer = lab.create("a", definitionOf(), 11_000);
   lab.succeed(lab.due(timer, 11_000, 12_000));
@@ -194,10 +194,10 @@ test("TIMER_UPDATED to a past instant that was already executed completes the ti
   const dead = lab.create("dead", onceOf({ retry: noRetry }), 10_000);
   lab.fail(lab.due(dead, 10_000, 0), 0);
   lab.do(change(dead, onceOf(), 10_000));
-  assert.is(lab.status("dead"), Status.DEAD, "how it ended stays as it was");
+  assert.is(lab.status("dead"), Status.DEAD, "the final status is unchanged");
 });
 
-test("TIMER_UPDATED keeps the due time only under the same rule", () => {
+test("TIMER_UPDATED can keep the due time only if the schedule is unchanged", () => {
   const lab = new StateLab();
   const timer = lab.create("a", onceOf(), 11_000);
   lab.refused(change(timer, definitionOf(), -1), "KRON_CONFLICT");
@@ -206,7 +206,7 @@ test("TIMER_UPDATED keeps the due time only under the same rule", () => {
   assert.is(lab.nextAtMs("a"), 12_000);
 });
 
-test("an interval that changes to one counted from the end of runs is due again, even without a run", () => {
+test("a timer switched to a fixed delay during a manual run is due again once that run finishes", () => {
   const lab = new StateLab();
   const timer = lab.create("a", definitionOf(), 11_000);
   const run = lab.run([Kind.RUN_TRIGGERED, timer, 1, null]);
@@ -216,7 +216,7 @@ test("an interval that changes to one counted from the end of runs is due again,
   assert.is(lab.nextAtMs("a"), 11_000);
 });
 
-test("pause and resume change an active timer and a paused one, and refuse any other", () => {
+test("only an active timer can be paused, and only a paused timer can be resumed", () => {
   const lab = new StateLab();
   const timer = lab.create("a", definitionOf(), 11_000);
   lab.refused([Kind.TIMER_RESUMED, timer], "KRON_TIMER_STATE");
@@ -231,7 +231,7 @@ test("pause and resume change an active timer and a paused one, and refuse any o
   assert.match(lab.refused([Kind.TIMER_RESUMED, timer], "KRON_TIMER_STATE"), "has finished");
 });
 
-test("TIMER_CANCELLED ends a timer once, and only a new creation starts it again", () => {
+test("a cancelled timer rejects cancellations, updates, and new runs", () => {
   const lab = new StateLab();
   const timer = lab.create("a", definitionOf(), 11_000);
   lab.do([Kind.TIMER_CANCELLED, timer]);
@@ -244,7 +244,7 @@ test("TIMER_CANCELLED ends a timer once, and only a new creation starts it again
   lab.refused([Kind.RUN_MISSED, timer, 11_000, 11_000, 1, 12_000, "late"], "KRON_CONFLICT");
 });
 
-test("RUN_MISSED and RUN_SKIPPED_OVERLAP account for occurrences and move on", () => {
+test("RUN_MISSED and RUN_SKIPPED_OVERLAP record occurrences and advance the timer", () => {
   const lab = new StateLab();
   const timer = lab.create("a", definitionOf(), 1_000);
   const { timers } = lab.state;
@@ -264,7 +264,7 @@ test("RUN_MISSED and RUN_SKIPPED_OVERLAP account for occurrences and move on", (
   assert.is(missed?.lastScheduledAtMs, 3_000);
 });
 
-test("occurrences are passed by only in order, once, and in a number that is possible", () => {
+test("rejects missed ranges that are out of order, repeated, or have an impossible count", () => {
   const lab = new StateLab();
   const timer = lab.create("a", definitionOf(), 1_000);
   const missed = (first: number, last: number, count: number, next: number): LogRecord =>
@@ -286,7 +286,7 @@ test("occurrences are passed by only in order, once, and in a number that is pos
   lab.refused(missed(1_000, 2_000, 2, 3_000), "KRON_CONFLICT");
 });
 
-test("a one-shot with a missed occurrence has ended, as it has no second one", () => {
+test("a one-time timer finishes when its only occurrence is missed", () => {
   const lab = new StateLab();
   const timer = lab.create("a", onceOf(), 1_000);
   lab.refused([Kind.RUN_MISSED, timer, 1_000, 1_000, 1, 2_000, "late"], "KRON_CONFLICT");
@@ -296,7 +296,7 @@ test("a one-shot with a missed occurrence has ended, as it has no second one", (
   assert.ok(lab.state.retired.has(lab.slot("a")));
 });
 
-test("timerBefore names the timer of the record before, unless that was refused", () => {
+test("timerBefore refers to the previous record's timer, unless that record was rejected", () => {
   const lab = new StateLab();
   const pause: LogRecord = [Kind.TIMER_PAUSED, timerBefore];
   const kinds = (...records: LogRecord[]) => lab.entry(...records).outcomes.map(({ kind }) => kind);
@@ -309,7 +309,7 @@ test("timerBefore names the timer of the record before, unless that was refused"
   assert.equal([lab.status("a"), lab.status("b")], [Status.ACTIVE, Status.PAUSED]);
 });
 
-test("a cron rule that has come to its end stays active without a due time", () => {
+test("an exhausted cron timer stays active with no due time", () => {
   const lab = new StateLab();
   const timer = lab.create("a", cronOf("0 0 1 1 * 2020"), 1_000);
   lab.do([Kind.RUN_MISSED, timer, 1_000, 1_000, 1, 0, "late"]);
@@ -317,7 +317,7 @@ test("a cron rule that has come to its end stays active without a due time", () 
   assert.is(lab.nextAtMs("a"), 0);
 });
 
-test("a timer is forgotten without its history, and its reference is stale", () => {
+test("evicting a timer keeps its history and invalidates its reference", () => {
   const lab = new StateLab({ retiredMax: 2 });
   const timers = ["a", "b", "c"].map((id) => lab.create(id, onceOf(), 10_000));
   const slot = lab.slot("a");
@@ -338,13 +338,13 @@ test("a timer is forgotten without its history, and its reference is stale", () 
   }
 });
 
-test("TIMERS_FORGOTTEN forgets only timers that have ended", () => {
+test("an eviction record evicts only finished timers", () => {
   const lab = new StateLab();
   const miss = (timer: number) => lab.do([Kind.RUN_MISSED, timer, 10_000, 10_000, 1, 0, "late"]);
   const [a, b, c] = ["a", "b", "c"].map((id) => lab.create(id, onceOf(), 10_000)) as [number, number, number];
   for (const timer of [a, b]) miss(timer);
   assert.is(lab.state.retired.size, 2);
-  // One that has not ended, or ended and was forgotten, is left as it is.
+  // Unfinished and already evicted timers are ignored.
   lab.entry([Kind.TIMERS_FORGOTTEN, [a, c, a]]);
   assert.equal(
     ["a", "b", "c"].map((id) => lab.state.timers.slotOf(id) !== undefined),
@@ -353,7 +353,7 @@ test("TIMERS_FORGOTTEN forgets only timers that have ended", () => {
   assert.equal(checkState(lab.state), []);
 });
 
-test("a timer that is forgotten leaves only its id", () => {
+test("an evicted timer leaves only a tombstone", () => {
   const lab = new StateLab();
   const timer = lab.create("a", onceOf(), 10_000);
   const run = lab.due(timer, 10_000, 0);
@@ -363,7 +363,7 @@ test("a timer that is forgotten leaves only its id", () => {
   assert.is(lab.state.definitions.size, 0);
 });
 
-test("a timer with a live run is not forgotten before that run is finished, and then it is", () => {
+test("a timer isn't evicted until its live runs finish", () => {
   const lab = new StateLab({ retiredMax: 1 });
   const timers = ["a", "b", "c"].map((id) => lab.create(id, definitionOf(), 10_000));
   const runs = timers.map((timer) => lab.due(timer, 10_000, 11_000));
@@ -375,7 +375,7 @@ test("a timer with a live run is not forgotten before that run is finished, and 
   assert.is(lab.state.retired.size, 1);
 });
 
-test("a run by hand keeps a finished one-shot from being forgotten", () => {
+test("a manual run keeps a finished one-time timer from being evicted", () => {
   const lab = new StateLab({ retiredMax: 1 });
   const first = lab.create("a", onceOf(), 10_000);
   lab.succeed(lab.due(first, 10_000, 0));

@@ -7,11 +7,11 @@ import { defaultWorkerLimits } from "../../../src/core/state/worker-table.ts";
 import { boom, definitionOf, StateLab } from "../../support/state-lab.ts";
 import { suite } from "../../support/suite.ts";
 
-const test = suite("apply-worker");
+const test = suite("applying worker and request records");
 const task = definitionOf({ target: { kind: "task", task: "mail" } });
 const commandTarget = { kind: "command", command: ["true"], cwd: undefined, env: {}, shell: false } as const;
 
-/** A state with a timer for workers that is due, and worker `w`. */
+/** Creates a state with a due task timer and a registered worker, `w`. */
 function labWithWorker(parts: Parameters<typeof definitionOf>[0] = {}): {
   lab: StateLab;
   timer: number;
@@ -23,7 +23,7 @@ function labWithWorker(parts: Parameters<typeof definitionOf>[0] = {}): {
   return { lab, timer, worker: lab.state.workers.withId("w")?.number ?? 0 };
 }
 
-test("RUN_CLAIMED begins the run that the record before it made; its number is the fencing token", () => {
+test("RUN_CLAIMED starts the run created by the previous record, using its sequence number as the fencing token", () => {
   const { lab, timer, worker } = labWithWorker();
   const { outcomes } = lab.entry([Kind.RUN_DUE, timer, 10_000, 11_000, 0, 0], [Kind.RUN_CLAIMED, 0, 1, worker]);
   const [run] = outcomes;
@@ -36,7 +36,7 @@ test("RUN_CLAIMED begins the run that the record before it made; its number is t
   assert.equal(lab.history("a")[0]?.detail, { worker: "w", token: 4 });
 });
 
-test("RUN_CLAIMED by worker 0 is an attempt of the runtime itself, under no lease", () => {
+test("RUN_CLAIMED by worker 0 starts a local attempt with no lease", () => {
   const { lab, timer } = labWithWorker();
   const { outcomes } = lab.entry([Kind.RUN_DUE, timer, 10_000, 11_000, 0, 0], [Kind.RUN_CLAIMED, 0, 1, 0]);
   const [run] = outcomes;
@@ -47,7 +47,7 @@ test("RUN_CLAIMED by worker 0 is an attempt of the runtime itself, under no leas
   assert.is(lab.history("a")[0]?.detail, undefined);
 });
 
-test("RUN_DUE with start 2 starts only a task, in the runtime itself or under a lease", () => {
+test("RUN_DUE with start 2 starts only tasks, either locally or under a lease", () => {
   const { lab, timer, worker } = labWithWorker();
   const local = lab.create("b", definitionOf(), 10_000);
   assert.match(lab.refused([Kind.RUN_DUE, local, 10_000, 11_000, 0, 2], "KRON_CONFLICT"), /this kind of target/);
@@ -60,7 +60,7 @@ test("RUN_DUE with start 2 starts only a task, in the runtime itself or under a 
   assert.equal([leased.worker, lab.state.leasedCount, lab.state.workers.runningCount], [worker, 1, 1]);
 });
 
-test("an application may begin callbacks and tasks, counts as no worker, and is forgotten when it is lost without a run", () => {
+test("an attached app can run callbacks, isn't counted as a worker, and is removed if lost while idle", () => {
   const { lab, worker } = labWithWorker();
   const { workers } = lab.state;
   const local = lab.create("b", definitionOf(), 10_000);
@@ -86,8 +86,8 @@ for (const [boot, hasStopped, isKept] of [
   ["other", false, false],
   [`␟${"x".repeat(200)}`, false, false],
 ] as const) {
-  const whose = `${boot.slice(0, 6)}, which has ${hasStopped ? "" : "not "}stopped`;
-  test(`RUNTIME_STARTED gives ${isKept ? "the" : "no"} attempts to the process of the runtime ${whose}`, () => {
+  const whose = `${boot.slice(0, 6)} ${hasStopped ? "after" : "without"} a clean stop`;
+  test(`RUNTIME_STARTED ${isKept ? "assigns" : "assigns no"} running attempts to previous runtime ${whose}`, () => {
     const lab = new StateLab();
     lab.do([Kind.RUNTIME_STARTED, boot]);
     const targets = [{}, { target: commandTarget }];
@@ -99,7 +99,7 @@ for (const [boot, hasStopped, isKept] of [
   });
 }
 
-test("WORKER_REGISTERED is refused above the maximum number of workers", () => {
+test("WORKER_REGISTERED is rejected at the worker limit", () => {
   const { lab } = labWithWorker();
   for (let n = 1; n < defaultWorkerLimits.aliveMax; n++) lab.state.workers.register(workerOf(n));
   assert.match(lab.refused([Kind.WORKER_REGISTERED, "late", [], 1_000], "KRON_WORKERS_FULL"), /worker limit/);
@@ -109,7 +109,7 @@ function workerOf(n: number) {
   return { number: 1_000 + n, id: `worker-${n}`, tasks: [], leaseMs: 1_000, registeredAtMs: 0, seenAtMs: 0 };
 }
 
-test("RUN_CLAIMED is refused for runs without a task, and for unknown workers", () => {
+test("RUN_CLAIMED is rejected for non-task runs, unknown workers, and the wrong attempt", () => {
   const { lab, timer, worker } = labWithWorker();
   const local = lab.create("b", definitionOf(), 10_000);
   const waiting = lab.due(timer, 10_000, 11_000, 0);
@@ -127,7 +127,7 @@ test("RUN_CLAIMED is refused for runs without a task, and for unknown workers", 
   assert.match(lab.refused([Kind.WORKER_HEARTBEAT, worker], "KRON_CONFLICT"), /unknown/);
 });
 
-test("RUN_LEASE_EXPIRED counts as a failure, and keeps the worker of the attempt", () => {
+test("RUN_LEASE_EXPIRED counts as a failure and records the attempt's worker", () => {
   const { lab, timer, worker } = labWithWorker();
   const run = lab.due(timer, 10_000, 11_000, 0);
   lab.run([Kind.RUN_CLAIMED, run.id, 1, worker]);
@@ -145,7 +145,7 @@ test("RUN_LEASE_EXPIRED counts as a failure, and keeps the worker of the attempt
   assert.is(lab.history("a")[0]?.detail?.worker, "w");
 });
 
-test("a repeated request to hasten a run is refused with that run", () => {
+test("a duplicate request to advance a retry is rejected with the original run's ID", () => {
   const { lab, timer, worker } = labWithWorker();
   const run = lab.due(timer, 10_000, 11_000, 0);
   lab.fail(lab.run([Kind.RUN_CLAIMED, run.id, 1, worker]), 50_000);
@@ -155,7 +155,7 @@ test("a repeated request to hasten a run is refused with that run", () => {
   assert.is(repeated?.kind === "refused" && repeated.earlier?.[0], run.id);
 });
 
-test("RUN_RELEASED undoes an attempt that was never begun, but for its token", () => {
+test("RUN_RELEASED rolls back an attempt that never executed, given its current token", () => {
   const { lab, timer, worker } = labWithWorker();
   const run = lab.due(timer, 10_000, 11_000, 0);
   lab.refused([Kind.RUN_RELEASED, run.id, 0], "KRON_CONFLICT");
@@ -174,18 +174,14 @@ test("RUN_RELEASED undoes an attempt that was never begun, but for its token", (
   lab.run([Kind.RUN_CLAIMED, run.id, 2, worker]);
   lab.atMs = 0;
   lab.run([Kind.RUN_RELEASED, run.id, run.token]);
-  assert.is(
-    run.retryAtMs,
-    1,
-    "with the clock at 0, as a board without a battery starts, there is another attempt all the same",
-  );
+  assert.is(run.retryAtMs, 1, "the retry is still scheduled when the clock reads 0, as on a board with no RTC battery");
   const local = lab.create("b", definitionOf(), 10_000);
   const running = lab.due(local, 10_000, 11_000);
   lab.run([Kind.RUN_RELEASED, running.id, running.token]);
-  assert.equal([running.state, lab.state.runningCount], ["waiting", 0], "the runtime can give one back, too");
+  assert.equal([running.state, lab.state.runningCount], ["waiting", 0], "a local attempt can be released too");
 });
 
-test("RUN_HASTENED has the next attempt come before its time, never later", () => {
+test("advancing a retry moves it earlier, never later", () => {
   const { lab, timer, worker } = labWithWorker();
   const run = lab.due(timer, 10_000, 11_000, 0);
   assert.match(lab.refused([Kind.RUN_HASTENED, run.id], "KRON_CONFLICT"), /isn't waiting/);
@@ -197,7 +193,7 @@ test("RUN_HASTENED has the next attempt come before its time, never later", () =
   assert.is(lab.run([Kind.RUN_HASTENED, run.id]).retryAtMs, 11_000);
 });
 
-test("a run continues without workers if its timer no longer needs them", () => {
+test("a run retries locally once its timer no longer targets a task", () => {
   const { lab, timer, worker } = labWithWorker();
   const run = lab.due(timer, 10_000, 11_000, 0);
   lab.run([Kind.RUN_CLAIMED, run.id, 1, worker]);
@@ -209,7 +205,7 @@ test("a run continues without workers if its timer no longer needs them", () => 
   assert.is(lab.history("a")[0]?.detail?.worker, undefined);
 });
 
-test("WORKER_REGISTERED accepts a valid id once; a lost worker returns with the same number", () => {
+test("WORKER_REGISTERED validates the ID, and a lost worker re-registers with the same number", () => {
   const { lab, worker } = labWithWorker();
   lab.refused([Kind.WORKER_REGISTERED, "", [], 1_000], "KRON_ID_INVALID");
   lab.atMs = 20_000;
@@ -222,7 +218,7 @@ test("WORKER_REGISTERED accepts a valid id once; a lost worker returns with the 
   assert.equal([number, tasks, leaseMs, isLost, registeredAtMs], [worker, ["print"], 5_000, false, 10_000]);
 });
 
-test("REQUEST_NOTED: a repeated request is refused with its earlier result, and changes nothing", () => {
+test("a duplicate request is rejected with its original result and changes nothing", () => {
   const { lab, timer, worker } = labWithWorker();
   const claimed = lab.entry(
     [Kind.REQUEST_NOTED, "r", 2],
@@ -241,13 +237,13 @@ test("REQUEST_NOTED: a repeated request is refused with its earlier result, and 
   );
   const [, refused, after] = again.outcomes;
   assert.ok(refused?.kind === "refused");
-  // The run and the token it had: one run, although two records were about it.
+  // One run ID and token pair, even though two records referred to that run.
   assert.equal(refused.earlier, [4, 5]);
   assert.is(after?.kind, "timer");
   assert.is(lab.state.runs.size, 1);
 });
 
-test("REQUEST_NOTED: a request that changed no run may be made again, and covers no more than its entry", () => {
+test("a request ID is stored only if the request changed a run, and is scoped to its own entry", () => {
   const { lab, timer } = labWithWorker();
   lab.entry([Kind.REQUEST_NOTED, "r", 9], [Kind.TIMER_PAUSED, timer]);
   lab.entry([Kind.REQUEST_NOTED, "r", 9], [Kind.TIMER_RESUMED, timer], [Kind.REQUEST_NOTED, "s", 1]);
@@ -256,7 +252,7 @@ test("REQUEST_NOTED: a request that changed no run may be made again, and covers
   assert.equal(lab.state.requests.get("r")?.runs, [lab.state.recordCount, 0]);
 });
 
-test("a reader of the log gets each record in order, including those of a request", () => {
+test("apply() reports each record to its observer in order, including request markers", () => {
   const { lab, timer } = labWithWorker();
   const told: string[] = [];
   const { state } = lab;

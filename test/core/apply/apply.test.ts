@@ -9,9 +9,9 @@ import { isKronError } from "../../../src/primitives/errors.ts";
 import { cronOf, definitionOf, StateLab } from "../../support/state-lab.ts";
 import { suite } from "../../support/suite.ts";
 
-const test = suite("apply");
+const test = suite("applying log entries");
 
-test("apply counts entries and records, refused ones too, and reports changed slots", () => {
+test("counts entries and records, including rejected ones, and reports which timers changed", () => {
   const lab = new StateLab();
   const applied = lab.entry(
     [Kind.TIMER_CREATED, "a", encodeDefinition(definitionOf()), 0, 11_000, null],
@@ -29,14 +29,14 @@ test("apply counts entries and records, refused ones too, and reports changed sl
   assert.equal([state.appliedIndex, state.appliedTerm, state.recordCount, state.atMs], [1, 0, 4, 10_000]);
 });
 
-test("an entry without records has its place in the log, and keeps the time", () => {
+test("an empty entry advances the log position but not the time", () => {
   const { state } = new StateLab();
   apply(state, 1, 1, [10_000, [Kind.CLOCK_STEPPED, 5]]);
   apply(state, 2, 2, [0]);
   assert.equal([state.appliedIndex, state.appliedTerm, state.atMs], [2, 2, 10_000]);
 });
 
-test("entries come in order without gaps, and terms never decrease", () => {
+test("requires consecutive indexes and non-decreasing terms", () => {
   const { state } = new StateLab();
   apply(state, 1, 3, [5]);
   assert.throws(() => apply(state, 1, 3, [5]), /in order, without gaps/);
@@ -46,7 +46,7 @@ test("entries come in order without gaps, and terms never decrease", () => {
   assert.equal([state.appliedIndex, state.appliedTerm], [2, 4]);
 });
 
-test("an entry with an unreadable definition changes nothing", () => {
+test("an entry with a corrupt definition changes nothing", () => {
   const lab = new StateLab();
   const timer = lab.create("a", definitionOf(), 11_000);
   const before = digest(lab.state);
@@ -62,7 +62,7 @@ test("an entry with an unreadable definition changes nothing", () => {
   }
 });
 
-test("a record of no kind is a mistake of the program", () => {
+test("throws on an unknown record kind", () => {
   const lab = new StateLab();
   const timer = lab.create("a", definitionOf(), 11_000);
   const nothing = { outcomes: [], slots: [], runs: [], retired: [], forgotten: [] };
@@ -71,7 +71,7 @@ test("a record of no kind is a mistake of the program", () => {
   assert.throws(() => applyTimer(lab.state, 5, [99, timer] as unknown as TimerRecord, nothing), /Unexpected value 99/);
 });
 
-test("the state has the runtime that wrote last, and whether it closed the log", () => {
+test("tracks the latest runtime and whether it stopped cleanly", () => {
   const lab = new StateLab();
   lab.do([Kind.RUNTIME_STARTED, "boot-1"]);
   assert.is(lab.state.boot, "boot-1");
@@ -80,7 +80,7 @@ test("the state has the runtime that wrote last, and whether it closed the log",
   assert.not.ok(lab.state.isRunning);
 });
 
-test("a start of the runtime may pass over numbers, so that those of lost entries do not come again", () => {
+test("RUNTIME_STARTED can skip sequence numbers so that those of lost entries aren't reused", () => {
   const lab = new StateLab();
   const timer = lab.create("a", definitionOf(), 11_000);
   const before = lab.state.recordCount;
@@ -89,7 +89,7 @@ test("a start of the runtime may pass over numbers, so that those of lost entrie
   assert.is(lab.due(timer, 11_000, 12_000).id, before + 1_002);
 });
 
-test("a start of the runtime makes @reboot timers due, once until they have run", () => {
+test("RUNTIME_STARTED makes @reboot timers due, unless they're already due", () => {
   const lab = new StateLab();
   const timer = lab.create("a", cronOf("@reboot"), 0);
   lab.create("other", cronOf("0 0 1 1 * 2020"), 0);
@@ -107,7 +107,7 @@ test("a start of the runtime makes @reboot timers due, once until they have run"
   assert.is(lab.nextAtMs("a"), 20_000);
 });
 
-test("a start never makes a cancelled or forgotten @reboot timer due", () => {
+test("RUNTIME_STARTED ignores cancelled and evicted @reboot timers", () => {
   const lab = new StateLab({ retiredMax: 1 });
   const timers = ["a", "b", "c"].map((id) => lab.create(id, cronOf("@reboot"), 0));
   for (const timer of timers.slice(0, 2)) lab.do([Kind.TIMER_CANCELLED, timer]);
@@ -116,7 +116,7 @@ test("a start never makes a cancelled or forgotten @reboot timer due", () => {
   assert.is(lab.nextAtMs("b"), 0);
 });
 
-test("a start after the clock was set back does not repeat an occurrence", () => {
+test("a restart after a backward clock step doesn't repeat an @reboot occurrence", () => {
   const lab = new StateLab();
   const timer = lab.create("a", cronOf("@reboot"), 0);
   lab.do([Kind.RUNTIME_STARTED, "boot-1"]);

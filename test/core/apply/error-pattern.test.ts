@@ -2,9 +2,9 @@ import * as assert from "uvu/assert";
 import { cutText, errorPattern } from "../../../src/core/apply/error-pattern.ts";
 import { suite } from "../../support/suite.ts";
 
-const test = suite("error-pattern");
+const test = suite("error patterns");
 
-test("errorPattern() leaves out what differs from job to job", () => {
+test("errorPattern() masks values that vary between jobs", () => {
   assert.is(errorPattern('Order 4711 of "Ada" failed.\n  at line 3'), "Order … of … failed.");
   assert.is(errorPattern("Can't reach ada@example.org at 10.0.0.7:25"), "Can't reach … at …");
   assert.is(errorPattern("No user 'bob' (9b1deb4d-3b7d-4bad-9bdd-2b0d7b3dcb6d)"), "No user … (…)");
@@ -15,7 +15,7 @@ test("errorPattern() keeps status codes and exit codes", () => {
   assert.is(errorPattern("Expected exit code 0, got 2"), "Expected exit code 0, got 2");
 });
 
-test("errorPattern() tells commands apart, and what they have said", () => {
+test("errorPattern() keeps the command name and the pattern of its output", () => {
   assert.is(
     errorPattern('Expected exit code 0 of "./backup.sh", got exit code 1: "No room for \\"shop\\" on sda1"'),
     "Expected exit code 0 of ./backup.sh, got exit code 1: No room for … on …",
@@ -26,7 +26,7 @@ test("errorPattern() tells commands apart, and what they have said", () => {
   );
 });
 
-test("cutText() cuts no character in two", () => {
+test("truncation doesn't split surrogate pairs", () => {
   assert.is(cutText("abcd", 4), "abcd");
   assert.is(cutText("ab😀cd", 4), "ab…");
 });

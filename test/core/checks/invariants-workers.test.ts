@@ -5,9 +5,9 @@ import type { Run } from "../../../src/core/model/run.ts";
 import { definitionOf, StateLab } from "../../support/state-lab.ts";
 import { suite } from "../../support/suite.ts";
 
-const test = suite("invariants-workers");
+const test = suite("worker invariants");
 
-/** A state in which worker `w` has a run; all is well with it until a test spoils it. */
+/** Creates a valid state in which worker `w` holds a lease on one run. */
 function leased(): { lab: StateLab; run: Run } {
   const lab = new StateLab();
   const timer = lab.create("a", definitionOf({ target: { kind: "task", task: "mail" } }), 10_000);
@@ -17,7 +17,7 @@ function leased(): { lab: StateLab; run: Run } {
   return { lab, run };
 }
 
-test("checkState() finds leases without a worker, and workers with a wrong count", () => {
+test("detects leases held by unknown workers, and incorrect lease counts", () => {
   const { lab, run } = leased();
   const worker = lab.state.workers.get(2);
   assert.ok(worker !== undefined);
@@ -36,7 +36,7 @@ test("checkState() finds leases without a worker, and workers with a wrong count
   ]);
 });
 
-test("checkState() finds a token that the timer has not heard of, and a worker that its id does not lead to", () => {
+test("detects a token newer than its timer's last token, and a worker missing from the ID index", () => {
   const { lab, run } = leased();
   lab.state.timers.lastToken.set(run.slot, 1);
   assert.equal(checkState(lab.state), [`run ${run.id} has token ${run.token}, but its timer's last token is 1`]);

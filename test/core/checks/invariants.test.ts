@@ -9,13 +9,13 @@ import type { State } from "../../../src/core/state/state.ts";
 import { boom, cronOf, definitionOf, onceOf, StateLab } from "../../support/state-lab.ts";
 import { suite } from "../../support/suite.ts";
 
-const test = suite("invariants");
+const test = suite("state invariants");
 
 interface Scene {
   readonly lab: StateLab;
   readonly state: State;
   readonly timers: State["timers"];
-  /** The slot of "a", an interval with a running, a retrying and a waiting run; "gone" left an empty slot. */
+  /** Index of "a", an interval timer with a running, a retrying, and a waiting run. The evicted timer "gone" left an unused index. */
   readonly slot: number;
   readonly running: Run;
   readonly retrying: Run;
@@ -35,7 +35,7 @@ function scene(): Scene {
   return { lab, state, timers: state.timers, slot: lab.slot("a"), running, retrying, waiting };
 }
 
-/** Damages a valid state, and expects a matching message. */
+/** Corrupts a valid state and asserts that `checkState` reports a problem matching `message`. */
 function finds(message: RegExp, damage: (scene: Scene) => unknown): void {
   const made = scene();
   assert.equal(checkState(made.state), []);
@@ -51,7 +51,7 @@ function damaged<T extends object>(target: T, change: object): void {
   Object.assign(target, change);
 }
 
-test("counters that do not agree with the runs are found", () => {
+test("detects counters that are invalid or don't match the runs", () => {
   finds(/live run count of 4, but should have 3/, ({ timers, slot }) => timers.liveRuns.add(slot, 1));
   finds(/running run count of 0, but should have 1/, ({ timers, slot }) => timers.runningRuns.add(slot, -1));
   finds(/waiting run count of 2, but should have 1/, ({ timers, slot }) => timers.waitingRuns.add(slot, 1));
@@ -62,7 +62,7 @@ test("counters that do not agree with the runs are found", () => {
   finds(/invalid column value -1/, ({ timers, slot }) => timers.deadCount.add(slot, -1));
 });
 
-test("runs under a wrong name, of no timer, or made by no record are found", () => {
+test("detects runs with an invalid ID, timer, or fencing token", () => {
   finds(/run 99 is stored under another ID/, ({ running }) => damaged(running, { id: 99 }));
   finds(/has no timer/, ({ running }) => damaged(running, { timer: 2 ** 24 * 7 }));
   finds(/has no timer/, ({ running, lab }) => damaged(running, { slot: lab.slot("done") }));
@@ -75,7 +75,7 @@ test("runs under a wrong name, of no timer, or made by no record are found", () 
   finds(/shares its fencing token/, ({ running, retrying }) => damaged(retrying, { token: running.token }));
 });
 
-test("runs with contradictory state and attempts are found", () => {
+test("detects runs whose state contradicts their attempts", () => {
   finds(/is waiting but has already started/, ({ waiting }) => damaged(waiting, { attempt: 1 }));
   finds(/is waiting but has already started/, ({ waiting }) => damaged(waiting, { token: 9 }));
   finds(/is waiting but has already started/, ({ waiting }) => damaged(waiting, { retryAtMs: 9 }));
@@ -98,7 +98,7 @@ test("runs with contradictory state and attempts are found", () => {
   });
 });
 
-test("more attempts than the policy has are found, unless they were promised under an earlier one", () => {
+test("detects attempts beyond the retry limit, unless an earlier policy allowed them", () => {
   const made = scene();
   const { timers, slot, state } = made;
   const number = state.definitions.addUser(definitionOf({ overlap: "allow", retry: noRetry }));
@@ -109,7 +109,7 @@ test("more attempts than the policy has are found, unless they were promised und
   assert.equal(checkState(state), []);
 });
 
-test("more attempts under way than the rules allow are found, unless the rules are newer", () => {
+test("detects running attempts beyond the concurrency limit, unless the limit changed after they started", () => {
   finds(/has 2 running attempts \(limit: 1\)/, ({ timers, slot, state, retrying }) => {
     const number = state.definitions.addUser(definitionOf({ overlap: "skip" }));
     state.definitions.dropUser(timers.definition.get(slot));
@@ -121,30 +121,30 @@ test("more attempts under way than the rules allow are found, unless the rules a
   const lab = new StateLab();
   const timer = lab.create("a", definitionOf({ overlap: "allow" }), 11_000);
   for (const at of [11_000, 12_000, 13_000]) lab.due(timer, at, at + 1_000);
-  // The lab checks the state after each entry, this one included.
+  // `StateLab` checks the invariants after every entry, including this one.
   lab.do([Kind.TIMER_UPDATED, timer, encodeDefinition(definitionOf()), 0, -1, null]);
   assert.is(lab.state.runningCount, 3);
 });
 
-test("timers that cannot be found are found", () => {
+test("detects broken timer lookups and an incorrect timer count", () => {
   finds(/can't be found by its ID/, ({ timers }) => damaged(timers, { slotOf: () => undefined }));
   finds(/can't be found by its reference/, ({ timers, slot }) => damaged(timers, { reference: () => slot + 5 }));
   finds(/timer count is 3, but should be 2/, ({ timers }) => Object.defineProperty(timers, "size", { value: 3 }));
 });
 
-test("definitions counted wrongly or kept for no timer are found", () => {
+test("detects miscounted, unused, and missing definitions", () => {
   finds(/reference count of 2, but should have 1/, ({ state }) => state.definitions.addUser(onceOf()));
   finds(/isn't used by any timer/, ({ state }) => state.definitions.addUser(cronOf("* * * * *")));
   finds(/timer "a" has no definition/, ({ timers, slot }) => timers.definition.set(slot, 77));
 });
 
-test("remains of a forgotten timer are found", () => {
+test("detects data left behind by an evicted timer", () => {
   finds(/unused timer index 1 has leftover column values/, ({ timers }) => timers.nextAtMs.set(1, 5));
   finds(/unused timer index 1 has a leftover payload/, ({ timers }) => timers.payloads.set(1, 5));
   finds(/unused timer index 1 is marked retired/, ({ state }) => state.retired.add(1, 1));
 });
 
-test("impossible statuses and due times are found", () => {
+test("detects impossible statuses and due times", () => {
   finds(/has the unknown status 0/, ({ timers, slot }) => timers.status.set(slot, 0));
   finds(/has the unknown status 8/, ({ timers, slot }) => timers.status.set(slot, 8));
   finds(/unknown last outcome/, ({ timers, slot }) => timers.lastOutcome.set(slot, 6));

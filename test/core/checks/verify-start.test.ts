@@ -1,4 +1,4 @@
-/** Audits that begin at a state, as one that a snapshot holds, and not at the first entry. */
+/** Verification that starts from an existing state, such as a snapshot, rather than from the first entry. */
 
 import * as assert from "uvu/assert";
 import { apply } from "../../../src/core/apply/apply.ts";
@@ -15,14 +15,14 @@ import { Draw, RandomRecords } from "../../support/random-records.ts";
 import { boom, cronOf, onceOf } from "../../support/state-lab.ts";
 import { suite } from "../../support/suite.ts";
 
-const test = suite("audit-begin");
+const test = suite("log verification from a snapshot");
 
 const recurrences = new Recurrences(systemZones());
 const limits = { retiredMax: 2 };
 const minuteMs = 60_000;
 const everyMinute = encodeDefinition(cronOf("* * * * *"));
 
-/** The audit of a log from the state that its first `begin` entries make. */
+/** Applies the first `begin` entries, then verifies the rest. */
 function auditFrom(begin: number, entries: readonly Entry[]): LogAudit {
   const state = new State(limits);
   for (const [at, entry] of entries.slice(0, begin).entries()) apply(state, at + 1, 0, entry);
@@ -34,7 +34,7 @@ function auditFrom(begin: number, entries: readonly Entry[]): LogAudit {
 
 const problemsOf = ({ findings }: LogAudit): string[] => findings.problems.map(({ code, index }) => `${code} ${index}`);
 
-test("an audit that begins at a state follows the runs and occurrences that it finds there", () => {
+test("picks up live runs and due times from the starting state", () => {
   const entries: Entry[] = [
     [0, [Kind.TIMER_CREATED, "a", everyMinute, 0, minuteMs, null]],
     [minuteMs, [Kind.RUN_DUE, 0, minuteMs, 2 * minuteMs, 0, 1], [Kind.RUN_FAILED, 2, 2, 1, minuteMs, 0, boom]],
@@ -50,7 +50,7 @@ test("an audit that begins at a state follows the runs and occurrences that it f
   assert.equal(problemsOf(auditFrom(2, entries)), ["occurrence-left-out 4"]);
 });
 
-test("earlier promises are allowed in an audit that begins later", () => {
+test("allows a retry that was scheduled before the starting state", () => {
   const once = encodeDefinition(cronOf("* * * * *", { retry: { ...defaultRetry, maxAttempts: 1 } }));
   const entries: Entry[] = [
     [0, [Kind.TIMER_CREATED, "a", everyMinute, 0, minuteMs, null]],
@@ -61,7 +61,7 @@ test("earlier promises are allowed in an audit that begins later", () => {
   assert.equal(problemsOf(auditFrom(3, entries)), []);
 });
 
-test("a timer that was led back to before its latest occurrence may be due again", () => {
+test("allows a one-time timer to be rescheduled before its latest occurrence", () => {
   const entries: Entry[] = [
     [0, [Kind.TIMER_CREATED, "a", encodeDefinition(onceOf()), 5 * minuteMs, 5 * minuteMs, null]],
     [5 * minuteMs, [Kind.RUN_DUE, 0, 5 * minuteMs, 0, 0, 1], [Kind.RUN_SUCCEEDED, 2, 2, 1, 0, null, null]],
@@ -72,7 +72,7 @@ test("a timer that was led back to before its latest occurrence may be due again
   assert.equal(problemsOf(auditFrom(3, entries)), []);
 });
 
-test("an audit from any position finds no problems that a complete audit does not find", () => {
+test("starting partway through a log reports no problems that a full verification wouldn't", () => {
   const numbers = fc.array(fc.nat({ max: 1_000_000 }), { minLength: 8, maxLength: 300 });
   fc.assert(
     fc.property(numbers, fc.boolean(), fc.nat({ max: 100 }), (drawn, hostile, percent) => {

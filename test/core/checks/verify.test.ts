@@ -16,7 +16,7 @@ import { Draw, RandomRecords } from "../../support/random-records.ts";
 import { boom, cronOf, definitionOf, onceOf, StateLab } from "../../support/state-lab.ts";
 import { suite } from "../../support/suite.ts";
 
-const test = suite("audit");
+const test = suite("log verification");
 
 const zones = systemZones();
 const crons = new Crons();
@@ -29,7 +29,7 @@ const minuteMs = 60_000;
 const hourMs = 3_600_000;
 const dayMs = 24 * hourMs;
 
-/** A log that is audited as it is written. */
+/** Builds a log and verifies each entry as it's appended. */
 class Lab {
   readonly state: State;
   readonly audit: LogAudit;
@@ -49,7 +49,7 @@ class Lab {
     return this.entry([Kind.TIMER_CREATED, id, encodeDefinition(definition), anchorMs, nextAtMs, null]);
   }
 
-  /** The codes of all problems once the log has ended; notes in brackets. */
+  /** Finishes verification and returns the problem codes, followed by the note codes in parentheses. */
   codes(): string[] {
     this.audit.finish();
     const { problems, notes } = this.audit.findings;
@@ -62,7 +62,7 @@ const fixedDelay = definitionOf({ overlap: "delay" });
 const zoned = (expression: string): TimerDefinition =>
   cronOf(expression, { schedule: { kind: "cron", expression, timezone: "Europe/Riga", dst: "vixie", dayMatch: "or" } });
 
-test("an instant that was executed under the old rule is not expected again", () => {
+test("doesn't expect an occurrence again if the previous schedule consumed it", () => {
   const lab = new Lab().create("a", definitionOf(), 1_000);
   lab.atMs = 1_000;
   lab.entry([Kind.RUN_MISSED, 0, 1_000, 1_000, 1, 2_000, "late"]);
@@ -70,7 +70,7 @@ test("an instant that was executed under the old rule is not expected again", ()
   assert.equal(lab.codes(), []);
 });
 
-test("an orderly log has no findings and is counted", () => {
+test("reports no problems for a healthy log, and tallies its records", () => {
   const lab = new Lab().create("cron", everyMinute, minuteMs).create("rate", definitionOf(), 1_000);
   lab.entry([Kind.RUNTIME_STARTED, "a"]);
   lab.atMs = minuteMs;
@@ -103,7 +103,7 @@ test("an orderly log has no findings and is counted", () => {
   assert.equal([startCount, crashCount], [2, 1]);
 });
 
-test("an occurrence that was left out, or is not one, is a problem", () => {
+test("reports skipped and off-schedule occurrences", () => {
   const left = new Lab().create("a", everyMinute, minuteMs).entry([Kind.RUN_DUE, 0, minuteMs, 3 * minuteMs, 0, 0]);
   assert.equal(left.codes(), ["occurrence-left-out"]);
   assert.equal(left.audit.findings.problems[0], {
@@ -120,7 +120,7 @@ test("an occurrence that was left out, or is not one, is a problem", () => {
   assert.equal(beyond.codes(), ["occurrence-left-out", "timer-stuck"]);
 });
 
-test("the first occurrence of each kind of schedule is checked", () => {
+test("checks the first occurrence of every kind of schedule", () => {
   const after = definitionOf({ schedule: { kind: "after", afterMs: 500 } });
   const good = new Lab().create("at", onceOf(), 7, 7).create("after", after, 507, 7).create("delay", fixedDelay, 1_000);
   good.create("rate", definitionOf(), 1_007, 7).create("boot", cronOf("@reboot"), 0);
@@ -136,13 +136,13 @@ test("the first occurrence of each kind of schedule is checked", () => {
   ]);
 });
 
-test("a count of occurrences is compared with the schedule's", () => {
+test("checks a missed range's count against the schedule", () => {
   const lab = new Lab().create("a", everyMinute, minuteMs);
   lab.entry([Kind.RUN_MISSED, 0, minuteMs, 3 * minuteMs, 2, 4 * minuteMs, "late"]);
   assert.equal(lab.codes(), ["wrong-count"]);
 });
 
-test("changes that drop a due occurrence are a problem, changes in the same breath are not", () => {
+test("reports a change that drops a due occurrence, unless the same entry accounts for it", () => {
   const updated: LogRecord = [Kind.TIMER_UPDATED, 0, 1, 5 * minuteMs, 6 * minuteMs, null];
   const { lab, findings, timers } = beside();
   const created: LogRecord = [Kind.TIMER_CREATED, "a", everyMinute, 0, 2 * minuteMs, null];
@@ -166,7 +166,7 @@ test("changes that drop a due occurrence are a problem, changes in the same brea
   assert.equal(twice.create("a", everyMinute, minuteMs).codes(), []);
 });
 
-test("a fixed delay counts from the finish, also when a start of the runtime or an update waits for it", () => {
+test("measures a fixed delay from the end of the run, even across an update", () => {
   const lab = new Lab().create("a", fixedDelay, 1_000);
   lab.atMs = 1_000;
   lab.entry([Kind.RUN_DUE, 0, 1_000, 0, 0, 1]).entry([Kind.RUN_SUCCEEDED, 2, 2, 5, 2_500, null, null]);
@@ -176,13 +176,13 @@ test("a fixed delay counts from the finish, also when a start of the runtime or 
   assert.equal(lab.codes(), []);
 });
 
-test("an interval that continued without a change is no problem", () => {
+test("accepts an interval timer whose next due time is derived rather than recorded", () => {
   const lab = new Lab().create("a", definitionOf(), 1_000).entry([Kind.RUN_DUE, 0, 1_000, 0, 0, 1]);
   lab.entry([Kind.RUN_SUCCEEDED, 2, 2, 5, 0, null, null]);
   assert.equal(lab.codes(), []);
 });
 
-test("@reboot timers are due at each start", () => {
+test("expects @reboot timers to be due at startup", () => {
   const lab = new Lab().entry([Kind.RUNTIME_STARTED, "a"]).create("boot", cronOf("@reboot"), 0);
   lab.create("other", everyMinute, minuteMs);
   lab.atMs = 5_000;
@@ -191,18 +191,18 @@ test("@reboot timers are due at each start", () => {
   assert.equal(lab.codes(), []);
 });
 
-test("a clock that went back is noted", () => {
+test("notes a backward clock step", () => {
   const lab = new Lab().create("a", everyMinute, minuteMs);
   lab.atMs = 10;
   lab.entry([Kind.CLOCK_STEPPED, 0]);
   lab.atMs = 4;
-  // An entry without records has no time.
+  // An empty entry's timestamp is ignored.
   assert.equal(lab.entry().codes(), []);
   assert.equal(lab.entry([Kind.CLOCK_STEPPED, 0]).codes(), ["(clock-went-back)"]);
 });
 
-test("other zone rules are noted once a timer, and omissions are still found", () => {
-  // Riga was at UTC+3 in 1970. The log comes from a machine whose rules had UTC+2, an hour later.
+test("notes differing time zone rules once per timer, and still reports skipped occurrences", () => {
+  // Riga was at UTC+3 in 1970. This log comes from a machine whose rules said UTC+2, so its times are an hour later.
   const first = 7 * hourMs;
   const lab = new Lab().create("a", zoned("0 9 * * *"), first);
   for (let day = 0; day < 3; day++)
@@ -223,7 +223,7 @@ test("other zone rules are noted once a timer, and omissions are still found", (
   assert.equal(far.codes(), ["occurrence-left-out"]);
 });
 
-test("a zone that this machine does not know is noted, a fault of the rule is passed on", () => {
+test("notes an unknown time zone, but rethrows unexpected errors", () => {
   const unknown: RecurrenceOf = () => {
     throw new KronError("KRON_ZONE_INVALID", "Expected an IANA time zone");
   };
@@ -236,21 +236,21 @@ test("a zone that this machine does not know is noted, a fault of the rule is pa
   assert.throws(() => new Lab(broken).create("a", everyMinute, minuteMs), /fault/);
 });
 
-test("records about timers that are forgotten at once are counted", () => {
+test("counts records for timers that are evicted immediately", () => {
   const lab = new Lab(recurrenceOf, { retiredMax: 0 }).create("a", onceOf(), 7, 7);
   lab.entry([Kind.RUN_MISSED, 0, 7, 7, 1, 0, "late"]);
   assert.equal(lab.codes(), []);
   assert.is(lab.audit.timers.tally.missed, 1);
 });
 
-test("a log without its first entries is audited from its beginning", () => {
+test("verifies a log whose first entries are missing", () => {
   const lab = new Lab();
   lab.audit.take(17, 0, [5, [Kind.TIMER_PAUSED, 3]]);
   assert.equal(lab.codes(), []);
   assert.equal([...lab.audit.refused], [["TIMER_PAUSED", 1]]);
 });
 
-test("an attempt that was given back may begin again, though the timer allows fewer by now", () => {
+test("allows a released attempt to restart after maxAttempts is lowered", () => {
   const target = { kind: "task", task: "mail" } as const;
   const once = { ...definitionOf({ schedule: { kind: "at" }, target }) };
   const lab = new Lab().entry([Kind.WORKER_REGISTERED, "w", ["mail"], 1_000]).create("a", once, minuteMs, minuteMs);
@@ -263,7 +263,7 @@ test("an attempt that was given back may begin again, though the timer allows fe
   assert.equal(lab.codes(), []);
 });
 
-/** A state with one live run, and audits that have not seen how it came to be. */
+/** Creates a state with one live run, and verifiers that haven't seen the records behind it. */
 function beside(): { run: Run; lab: StateLab; findings: Findings; runs: RunAudit; timers: TimerAudit } {
   const lab = new StateLab();
   const findings = new Findings();
@@ -275,7 +275,7 @@ function beside(): { run: Run; lab: StateLab; findings: Findings; runs: RunAudit
 
 const codesOf = ({ problems }: Findings): string[] => problems.map(({ code }) => code);
 
-test("RunAudit finds what apply would never do: attempts out of turn, too many of them, tokens that shrink", () => {
+test("reports out-of-order attempts, excess attempts, and non-increasing fencing tokens", () => {
   const { run, findings, runs } = beside();
   runs.take(1, [Kind.RUNTIME_STOPPED], run);
   runs.take(1, [Kind.RUN_STARTED, run.id, 1], run);
@@ -293,7 +293,7 @@ test("RunAudit finds what apply would never do: attempts out of turn, too many o
   assert.equal(codesOf(findings).slice(6), ["attempt-out-of-turn", "attempt-out-of-turn", "attempts-exceeded"]);
 });
 
-test("RunAudit finds runs that vanish or appear without a record", () => {
+test("reports runs that appear or disappear without a record", () => {
   const { run, lab, findings, runs } = beside();
   runs.finish();
   assert.equal(codesOf(findings), ["run-unaccounted"]);
@@ -304,7 +304,7 @@ test("RunAudit finds runs that vanish or appear without a record", () => {
   assert.match(findings.problems[1]?.message ?? "", /^Run run_\w+ disappeared without an outcome$/);
 });
 
-test("RunAudit allows the attempts that were granted before an update took them away", () => {
+test("allows a retry that was scheduled before maxAttempts was lowered", () => {
   const lab = new Lab().create("a", everyMinute, minuteMs).entry([Kind.RUN_DUE, 0, minuteMs, 2 * minuteMs, 0, 1]);
   lab.entry([Kind.RUN_FAILED, 2, 2, 5, 9, 0, boom]);
   const once = encodeDefinition(cronOf("* * * * *", { retry: { ...defaultRetry, maxAttempts: 1 } }));
@@ -312,7 +312,7 @@ test("RunAudit allows the attempts that were granted before an update took them 
   assert.equal(lab.codes(), []);
 });
 
-test("TimerAudit finds an occurrence consumed out of turn, and a state that says otherwise", () => {
+test("reports occurrences consumed out of order, and a state that disagrees with the log", () => {
   const { run, findings, timers } = beside();
   timers.take(1, 0, [Kind.RUN_DUE, 0, minuteMs, 2 * minuteMs, 0, 1], run);
   assert.equal(codesOf(findings), ["occurrence-out-of-turn"]);
@@ -325,7 +325,7 @@ test("TimerAudit finds an occurrence consumed out of turn, and a state that says
   assert.is(codesOf(findings).at(-1), "occurrence-out-of-turn");
 });
 
-test("TimerAudit finds timers that will never be due again", () => {
+test("reports timers that will never be due again", () => {
   const lab = new StateLab();
   lab.create("once", onceOf(), 7);
   lab.create("cron", everyMinute, 0);
@@ -340,7 +340,7 @@ test("TimerAudit finds timers that will never be due again", () => {
   );
 });
 
-test("Findings keep the first and count all", () => {
+test("caps the findings it stores, but counts them all", () => {
   const findings = new Findings();
   for (let index = 1; index <= findingsKept + 5; index++) {
     findings.problem("wrong-count", index, undefined, "");
@@ -350,7 +350,7 @@ test("Findings keep the first and count all", () => {
   assert.equal([findings.notes.length, findings.noteCount], [findingsKept, findingsKept + 5]);
 });
 
-test("with any log, the account agrees with the state", () => {
+test("the verifier agrees with the state for any log", () => {
   const scheduleFaults = new Set([
     ...["occurrence-left-out", "occurrence-off-rule", "occurrence-dropped", "wrong-count", "timer-stuck"],
   ]);
@@ -379,7 +379,7 @@ test("with any log, the account agrees with the state", () => {
   );
 });
 
-test("an interrupted attempt is made again, even if the timer now has fewer attempts", () => {
+test("allows an interrupted attempt to be retried after maxAttempts is lowered", () => {
   const lab = new Lab().create("a", everyMinute, minuteMs).entry([Kind.RUN_DUE, 0, minuteMs, 2 * minuteMs, 0, 1]);
   lab.entry([Kind.RUN_FAILED, 2, 2, 10, 9, 0, boom], [Kind.RUN_STARTED, 2, 2]);
   const once = cronOf("* * * * *", { retry: { ...defaultRetry, maxAttempts: 1, maxInterruptions: 5 } });

@@ -22,7 +22,7 @@ import { isKronError } from "../../../src/primitives/errors.ts";
 import { fc } from "../../support/fast-check.ts";
 import { suite } from "../../support/suite.ts";
 
-const test = suite("definition");
+const test = suite("timer definitions");
 
 const plain: TimerDefinition = {
   schedule: { kind: "every", everyMs: 10_000 },
@@ -44,10 +44,10 @@ const cron: ScheduleSpec = {
   dayMatch: "or",
 };
 
-/** Small values, so that equal definitions are drawn now and then. */
+/** Biased toward small values, so that equal definitions are sometimes generated. */
 const ms = fc.oneof(fc.nat(2), fc.nat(3_155_760_000_000));
 const choice = <T>(choices: readonly T[]): fc.Arbitrary<T> => fc.constantFrom(...choices);
-/** Records with the usual prototype; those without one are not what `assert.equal` takes for equal. */
+/** Avoids null prototypes, which `assert.equal` doesn't consider equal to plain objects. */
 function record<T>(model: { [K in keyof T]: fc.Arbitrary<T[K]> }): fc.Arbitrary<T> {
   return fc.record(model, { noNullPrototype: true });
 }
@@ -83,7 +83,7 @@ const definitions: fc.Arbitrary<TimerDefinition> = record({
   concurrency: fc.nat(3),
 });
 
-test("decodeDefinition() reads back what encodeDefinition() wrote, through msgpack", () => {
+test("definitions round-trip through MessagePack", () => {
   const packr = new Packr({ useRecords: false, variableMapSize: true });
   fc.assert(
     fc.property(definitions, (definition) => {
@@ -94,7 +94,7 @@ test("decodeDefinition() reads back what encodeDefinition() wrote, through msgpa
   );
 });
 
-test("encodeDefinition() is compact and never changes", () => {
+test("the encoding is compact and stable", () => {
   const plainFields = [
     [1, 10_000],
     [0],
@@ -163,7 +163,7 @@ test("definitionKey() is equal exactly when definitions are equal", () => {
   );
 });
 
-test("decodeDefinition() refuses data of the wrong shape", () => {
+test("decodeDefinition() rejects malformed data", () => {
   const good = encodeDefinition({ ...plain, schedule: cron }) as unknown[];
   const withField = (index: number, value: unknown): unknown[] => good.map((old, at) => (at === index ? value : old));
   const wrong: readonly unknown[] = [
@@ -220,7 +220,7 @@ test("decodeDefinition() refuses data of the wrong shape", () => {
   );
 });
 
-test("a history policy is kept, with any of its parts", () => {
+test("round-trips a history policy with any combination of fields", () => {
   const policies = [{}, { count: 5 }, { ageMs: 60_000 }, { count: 1, ageMs: 1 }];
   const definitions = policies.map((history) => ({ ...plain, history }));
   for (const definition of definitions) {
@@ -235,7 +235,7 @@ test("a history policy is kept, with any of its parts", () => {
     );
 });
 
-test("a limit for interruptions is kept, with any target", () => {
+test("round-trips maxInterruptions for any target", () => {
   const retry = { ...defaultRetry, maxInterruptions: 0 };
   for (const more of [{}, { target: { kind: "task", task: "mail" } as const }, { history: { count: 5 } }]) {
     const definition: TimerDefinition = { ...plain, ...more, retry };
@@ -243,7 +243,7 @@ test("a limit for interruptions is kept, with any target", () => {
   }
 });
 
-test("options left to a task are kept", () => {
+test("round-trips which options are inherited from the task", () => {
   const target = { kind: "task", task: "mail" } as const;
   for (const retry of [defaultRetry, { ...defaultRetry, maxAttempts: 7, maxInterruptions: 0 }]) {
     const definition: TimerDefinition = { ...plain, target, retry, timeoutMs: 5, graceMs: 6, taskDecides: 7 };
@@ -255,14 +255,14 @@ test("options left to a task are kept", () => {
   }
 });
 
-test("decodeDefinition() refuses a definition from before the first release", () => {
+test("decodeDefinition() rejects the pre-release format", () => {
   assert.throws(
     () => decodeDefinition([1, [1, 1_000], [0]]),
     (error: unknown) => isKronError(error, "KRON_DATA_VERSION"),
   );
 });
 
-test("an unknown schedule cannot pass unseen", () => {
+test("encodeDefinition() throws on an unknown schedule kind", () => {
   assert.throws(() => encodeDefinition({ ...plain, schedule: { kind: "soon" } as never }), /Unexpected value/);
 });
 

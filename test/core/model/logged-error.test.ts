@@ -13,9 +13,9 @@ import { codePoint } from "../../support/code-points.ts";
 import { fc } from "../../support/fast-check.ts";
 import { suite } from "../../support/suite.ts";
 
-const test = suite("logged-error");
+const test = suite("logged errors");
 
-test("an error is kept with name, message, stack and a code that is a string", () => {
+test("records the name, message, stack, and string code", () => {
   const error = Object.assign(new TypeError("bad"), { code: "E_BAD" });
   const [name, message, stack, code] = toLoggedError(error);
   assert.equal([name, message, code], ["TypeError", "bad", "E_BAD"]);
@@ -24,7 +24,7 @@ test("an error is kept with name, message, stack and a code that is a string", (
   assert.is(toLoggedError(Object.assign(new Error("x"), { stack: undefined }))[2], null);
 });
 
-test("a logged error can be read back and logged again unchanged", () => {
+test("a logged error round-trips unchanged", () => {
   const plain = fromLoggedError(["TypeError", "bad", "TypeError: bad\n    at x", "E_BAD"]);
   assert.ok(plain instanceof Error && !(plain instanceof KronError));
   assert.equal(toLoggedError(plain), ["TypeError", "bad", "TypeError: bad\n    at x", "E_BAD"]);
@@ -38,12 +38,12 @@ test("a logged error can be read back and logged again unchanged", () => {
   }
 });
 
-test("the message includes the cause if it is an error", () => {
+test("appends the cause to the message if it's an Error", () => {
   assert.is(toLoggedError(new Error("top", { cause: new Error("below") }))[1], "top (cause: below)");
   assert.is(toLoggedError(new Error("top", { cause: "text" }))[1], "top");
 });
 
-test("the message includes the errors of an AggregateError, also as a cause", () => {
+test("appends an AggregateError's errors to the message, even when it's the cause", () => {
   const refused = [new Error("connect ECONNREFUSED ::1:80"), new Error("connect ECONNREFUSED 127.0.0.1:80")];
   const both = "connect ECONNREFUSED ::1:80; connect ECONNREFUSED 127.0.0.1:80";
   const cause = new AggregateError(refused);
@@ -51,13 +51,13 @@ test("the message includes the errors of an AggregateError, also as a cause", ()
   assert.is(toLoggedError(new AggregateError([refused[0], 7], "All failed"))[1], `All failed; ${refused[0]?.message}`);
 });
 
-test("an error of another realm is an error", () => {
+test("recognizes errors from another realm", () => {
   const [name, message, stack] = toLoggedError(runInNewContext("new RangeError('far')"));
   assert.equal([name, message], ["RangeError", "far"]);
   assert.ok(stack !== null);
 });
 
-test("anything else that is thrown is described", () => {
+test("describes thrown values that aren't errors", () => {
   const circular: Record<string, unknown> = {};
   circular.self = circular;
   for (const [thrown, message] of [
@@ -82,14 +82,14 @@ test("anything else that is thrown is described", () => {
   }
 });
 
-test("long strings are cut between code points, with the number of missing characters", () => {
+test("truncates long strings at a code point boundary, and says how much was cut", () => {
   assert.is(toLoggedError("a".repeat(4_096))[1], "a".repeat(4_096));
   assert.is(toLoggedError("a".repeat(4_100))[1], `${"a".repeat(4_096)}… (4 more characters)`);
   assert.is(toLoggedError(`${"a".repeat(4_095)}😀b`)[1], `${"a".repeat(4_095)}… (3 more characters)`);
   assert.is(toLoggedError(`${"a".repeat(4_094)}😀b`)[1], `${"a".repeat(4_094)}😀… (1 more characters)`);
 });
 
-test("every text can be written as UTF-8 and read back, for every thrown value", () => {
+test("produces well-formed strings for any thrown value", () => {
   assert.is(toLoggedError("\ud800x\udc00")[1], "\ufffdx\ufffd");
   fc.assert(
     fc.property(fc.anything(), fc.string({ unit: codePoint }), (thrown, text) => {
@@ -105,7 +105,7 @@ test("every text can be written as UTF-8 and read back, for every thrown value",
 const withDetails = (details: unknown): Error => Object.assign(new Error("x"), { details });
 const detailsOf = (details: unknown): unknown => toLoggedError(withDetails(details))[4];
 
-test("details that are plain data are kept, as a copy", () => {
+test("copies details that are plain data", () => {
   const details = { exitCode: 2, signal: null, stderr: "no space", limits: { bytes: [1, 2] } };
   const logged = toLoggedError(new KronError("KRON_CONFLICT", "x", { details }));
   assert.is(logged.length, 5);
@@ -114,7 +114,7 @@ test("details that are plain data are kept, as a copy", () => {
   assert.equal((logged[4] as typeof details).limits.bytes, [1, 2]);
 });
 
-test("without details the error is as short as ever", () => {
+test("omits the details field when there are no usable details", () => {
   for (const details of [undefined, null, {}, 5, "text", [1], new Uint8Array(3), new Map(), { only: undefined }]) {
     assert.is(toLoggedError(withDetails(details)).length, 4, String(details));
   }
@@ -122,7 +122,7 @@ test("without details the error is as short as ever", () => {
   assert.is(toLoggedError({ details: { a: 1 } }).length, 4, "not an error");
 });
 
-test("members that cannot be kept are left out, and so are those that do not fit", () => {
+test("drops detail properties that aren't plain data or don't fit", () => {
   const big = "x".repeat(detailsBytesMax);
   assert.equal(detailsOf({ a: 1, b: undefined, c: () => 1, d: new Date(0), big, e: "last" }), { a: 1, e: "last" });
   const many = Object.fromEntries(Array.from({ length: 1_000 }, (_, n) => [`m${n}`, "x".repeat(100)]));
@@ -134,8 +134,8 @@ test("members that cannot be kept are left out, and so are those that do not fit
   });
 });
 
-test("up to 2 KiB are kept, and not a byte more", () => {
-  // One byte for the object, two for its key, three before a string of that length.
+test("limits details to exactly 2 KiB", () => {
+  // Overhead: one byte for the map, two for the key, and three for the string header.
   const text = "x".repeat(detailsBytesMax - 6);
   assert.equal(detailsOf({ k: text }), { k: text });
   assert.is(detailsOf({ k: `${text}x` }), undefined);
@@ -143,7 +143,7 @@ test("up to 2 KiB are kept, and not a byte more", () => {
   assert.not.ok(isLoggedDetails({ k: `${text}x` }));
 });
 
-test("details that change with each read, or throw, never break the error", () => {
+test("still records the error when its details throw or change between reads", () => {
   let reads = 0;
   const shifty = {
     get a(): unknown {
@@ -170,7 +170,7 @@ test("details that change with each read, or throw, never break the error", () =
   assert.equal(toLoggedError(withDetails(hostile)).slice(0, 2), ["Error", "x"]);
 });
 
-test("all kept details can be written to the log", () => {
+test("recorded details are always valid for the log", () => {
   fc.assert(
     fc.property(
       fc.anything({ withBigInt: true, withDate: true, withMap: true, withNullPrototype: true }),
@@ -182,7 +182,7 @@ test("all kept details can be written to the log", () => {
   );
 });
 
-test("withDetailsOf() takes the details of the other error, if it has any", () => {
+test("withDetailsOf() copies the other error's details, if it has any", () => {
   const error = toLoggedError("mine");
   assert.is(withDetailsOf(error, toLoggedError("other")), error);
   assert.equal(withDetailsOf(error, toLoggedError(withDetails({ a: 1 }))), ["Error", "mine", null, null, { a: 1 }]);

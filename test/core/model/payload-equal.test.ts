@@ -2,7 +2,7 @@ import * as assert from "uvu/assert";
 import { isEqualPayload } from "../../../src/core/model/payload.ts";
 import { suite } from "../../support/suite.ts";
 
-const test = suite("payload equal");
+const test = suite("payload equality");
 
 const values: readonly unknown[] = [
   null,
@@ -23,7 +23,7 @@ const values: readonly unknown[] = [
   { a: { b: [1, null] } },
 ];
 
-test("isEqualPayload() holds for a payload and its copy, and for no two different ones", () => {
+test("a payload equals its copy and nothing else", () => {
   for (const [i, a] of values.entries()) {
     for (const [j, b] of values.entries()) {
       assert.is(isEqualPayload(a, structuredClone(b)), i === j, `${JSON.stringify(a)} and ${JSON.stringify(b)}`);
@@ -31,7 +31,7 @@ test("isEqualPayload() holds for a payload and its copy, and for no two differen
   }
 });
 
-test("isEqualPayload() treats null and undefined as equal, and ignores the order of keys", () => {
+test("treats null and undefined as equal, and ignores key order", () => {
   assert.ok(isEqualPayload(null, undefined));
   assert.ok(isEqualPayload(undefined, null));
   assert.not.ok(isEqualPayload(undefined, 0));
@@ -39,7 +39,7 @@ test("isEqualPayload() treats null and undefined as equal, and ignores the order
   assert.ok(isEqualPayload({ a: 1, b: 2 }, { b: 2, a: 1 }));
 });
 
-test("isEqualPayload() does not take an array or bytes for an object with the same members", () => {
+test("distinguishes arrays and byte arrays from objects with the same keys", () => {
   assert.not.ok(isEqualPayload([1], { 0: 1 }));
   assert.not.ok(isEqualPayload({ 0: 1 }, [1]));
   assert.not.ok(isEqualPayload(new Uint8Array([1]), { 0: 1 }));

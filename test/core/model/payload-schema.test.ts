@@ -3,7 +3,7 @@ import { parsePayload, readSchema, type SchemaResult, type StandardSchema } from
 import { isKronError } from "../../../src/primitives/errors.ts";
 import { suite } from "../../support/suite.ts";
 
-const test = suite("payload-schema");
+const test = suite("payload schemas");
 
 function schemaOf(answer: SchemaResult<unknown> | Promise<SchemaResult<unknown>>): StandardSchema {
   return { "~standard": { version: 1, vendor: "test", validate: () => answer } };
@@ -17,12 +17,12 @@ function errorOf(answer: SchemaResult<unknown>): unknown[] {
   }
 }
 
-test("a payload becomes the output of the schema, at once or later", async () => {
+test("returns the schema's output, whether validation is sync or async", async () => {
   is(parsePayload(schemaOf({ value: 6 }), 5, "mail"), 6);
   is(await parsePayload(schemaOf(Promise.resolve({ value: 6 })), 5, "mail"), 6);
 });
 
-test("a payload that does not fit is refused with the place of each issue, up to twenty", () => {
+test("rejects an invalid payload with the path of each issue, up to 20", () => {
   const path = ["to", { key: "list" }, 3, Symbol("x")];
   equal(errorOf({ issues: [{ message: "too long", path }, { message: "odd" }] }), [
     'Expected payload.to.list[3]["Symbol(x)"] to match the schema for task "mail": too long',
@@ -39,7 +39,7 @@ test("a payload that does not fit is refused with the place of each issue, up to
   is((many as { issues: unknown[] }).issues.length, 20);
 });
 
-test("an invalid schema is refused", () => {
+test("rejects an invalid schema", () => {
   const schema = schemaOf({ value: 5 });
   is(readSchema(schema), schema);
   const callable = Object.assign(() => 5, schema) as unknown;

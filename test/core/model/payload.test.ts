@@ -7,7 +7,7 @@ import { isKronError, type KronError } from "../../../src/primitives/errors.ts";
 import { fc } from "../../support/fast-check.ts";
 import { suite } from "../../support/suite.ts";
 
-const test = suite("payload");
+const test = suite("payload validation");
 
 const packr = new Packr({ useRecords: false, variableMapSize: true });
 
@@ -27,7 +27,7 @@ function nested(depth: number): unknown {
   return value;
 }
 
-test("checkPayload() measures what msgpack takes, on both sides of every boundary", () => {
+test("checkPayload() matches the MessagePack size on both sides of every encoding boundary", () => {
   const numbers = [0, 127, 128, 255, 256, 65_535, 65_536, 2 ** 32 - 1, 2 ** 32, 2 ** 53, 1.5, 1e300, Number.MIN_VALUE];
   const negatives = [-1, -32, -33, -128, -129, -32_768, -32_769, -(2 ** 31), -(2 ** 31) - 1, -(2 ** 53), -0.5];
   const texts = [0, 1, 31, 32, 255, 256, 65_535, 65_536].map((length) => "x".repeat(length));
@@ -43,7 +43,7 @@ test("checkPayload() measures what msgpack takes, on both sides of every boundar
   assert.is(checkPayload(large, "payload", 2 ** 20), packr.pack(large).length);
 });
 
-test("checkPayload() measures any plain data as msgpackr packs it, and it reads back the same", () => {
+test("checkPayload() matches msgpackr's size for any plain data, and the data round-trips", () => {
   const leaf = fc.oneof(
     fc.string({ unit: "grapheme" }),
     fc.integer(),
@@ -70,13 +70,13 @@ test("checkPayload() measures any plain data as msgpackr packs it, and it reads 
   );
 });
 
-test("members that are undefined are left out, as in JSON", () => {
+test("omits undefined properties, like JSON", () => {
   const given = { to: "ada", cc: undefined, lines: [{ text: "Tea", note: undefined }] };
   checkPayload(given, "payload");
   assert.equal(copyPayload(given), { to: "ada", lines: [{ text: "Tea" }] });
 });
 
-test("checkPayload() names the path of a refused value", () => {
+test("checkPayload() reports the path of an invalid value", () => {
   class Account {}
   const cases: readonly (readonly [unknown, string])[] = [
     [undefined, "Expected payload to be plain data, got undefined"],
@@ -112,7 +112,7 @@ test("checkPayload() names the path of a refused value", () => {
   }
 });
 
-test("checkPayload() takes plain objects of another realm", () => {
+test("checkPayload() accepts plain objects from another realm", () => {
   assert.is(checkPayload(runInNewContext("({ a: [1] })"), "payload"), 5);
 });
 
@@ -133,7 +133,7 @@ test("a shared object is not a cycle", () => {
   assert.is(checkPayload([shared, shared], "payload"), 9);
 });
 
-test("checkPayload() holds the limit of bytes on both sides", () => {
+test("checkPayload() enforces the size limit to the byte", () => {
   assert.is(checkPayload("x".repeat(payloadBytesMax - 5), "payload"), payloadBytesMax);
   const error = refusal("x".repeat(payloadBytesMax - 4));
   assert.is(error.message, "The payload is too large (limit: 262144 bytes)");
@@ -143,8 +143,8 @@ test("checkPayload() holds the limit of bytes on both sides", () => {
   assert.equal(refusal(new Uint8Array(3), 4).details, { path: "payload", bytesMax: 4 });
 });
 
-test("checkPayload() stops early at values that expand endlessly", () => {
-  // Each level holds the next one ten times: 10^25 members, if anyone were to visit them.
+test("checkPayload() bails out early on huge or exponentially expanding values", () => {
+  // Each level references the next ten times, so a full traversal would visit 10^25 elements.
   let bomb: unknown = [];
   for (let level = 0; level < 25; level++) bomb = new Array(10).fill(bomb);
   assert.match(refusal(bomb).message, /limit: 262144 bytes/);

@@ -13,7 +13,7 @@ import { isKronError } from "../../../src/primitives/errors.ts";
 import { boom, boomWith, definitionOf } from "../../support/state-lab.ts";
 import { suite } from "../../support/suite.ts";
 
-const test = suite("record-shape");
+const test = suite("record validation");
 const definition = encodeDefinition(definitionOf());
 const good: readonly (readonly unknown[])[] = [
   [Kind.RUNTIME_STARTED, "boot"],
@@ -72,7 +72,7 @@ function refuses(
   );
 }
 
-test("every kind has a shape, and a record of each is taken as it is", () => {
+test("every record kind has a schema that accepts a valid record", () => {
   for (const kind of Object.values(Kind)) assert.ok(recordFields(kind) !== undefined, String(kind));
   assert.is(recordFields(99), undefined);
   const entry = [5, ...good];
@@ -80,7 +80,7 @@ test("every kind has a shape, and a record of each is taken as it is", () => {
   assert.equal(checkEntry([0], "here"), [0]);
 });
 
-test("a field too few or too many is refused, for every kind", () => {
+test("rejects too few or too many fields for every kind", () => {
   for (const record of good) {
     const fields = recordFields(record[0] as number) ?? [];
     const needed = fields.filter(([, , isOptional]) => isOptional !== true).length;
@@ -93,20 +93,20 @@ test("a field too few or too many is refused, for every kind", () => {
   }
 });
 
-test("invalid entries and records are refused", () => {
+test("rejects malformed entries and records", () => {
   for (const data of [null, {}, "x", [], [-1], [1.5], ["1"], [instantMsMax + 1], [Number.NaN], [null, good[0]]]) {
     refuses(data, /Bad entry at kron\.aof:40: expected \[atMs/);
   }
   for (const record of [null, 1, "x", {}]) refuses([5, record], /record 0 is not a tuple/);
 });
 
-test("every unknown kind gives a hint to use a newer version", () => {
+test("reports an unknown record kind as a version mismatch", () => {
   for (const kind of [0, 99, "20", null, undefined, {}, Object.create(null), [20]]) {
     refuses([5, good[1], [kind]], /a record of kind .* at kron\.aof:40/, "KRON_DATA_VERSION");
   }
 });
 
-test("an invalid field is named, with its value", () => {
+test("names the invalid field and its value", () => {
   for (const [record, message] of [
     [[Kind.RUNTIME_STARTED, 5], /record 0 \(RUNTIME_STARTED\) has a bad boot: expected a well-formed string, got 5/],
     [[Kind.CLOCK_STEPPED, 0.5], /bad deltaMs: expected an integer/],
@@ -137,7 +137,7 @@ test("an invalid field is named, with its value", () => {
   }
 });
 
-test("the ending is optional, and only valid ones are accepted", () => {
+test("the termination method is optional, but must be a known value", () => {
   const failed = [Kind.RUN_FAILED, 1, 1, 0, 0, 0, boom];
   const cancelled = [Kind.RUN_CANCELLED, 1, "requested", 0];
   for (const ending of ["thread-terminated", "process-terminated", "process-killed", "given-up"]) {
@@ -154,7 +154,7 @@ test("the ending is optional, and only valid ones are accepted", () => {
   refuses([5, [...failed, null, 2]], /bad interrupted: expected 0 or 1/);
 });
 
-test("details of an error are an object of plain data, and small", () => {
+test("error details must be a small object of plain data", () => {
   const failed = (details: unknown) => [5, [Kind.RUN_FAILED, 1, 1, 0, 0, 0, [...boom, details]]];
   checkEntry(failed({}), "here");
   for (const details of [null, undefined, [], "text", 1, new Date(0), { at: new Date(0) }, { text: "x".repeat(2_048) }])
@@ -162,7 +162,7 @@ test("details of an error are an object of plain data, and small", () => {
   refuses([5, [Kind.RUN_FAILED, 1, 1, 0, 0, 0, [...boom, {}, 1]]], /bad error/);
 });
 
-test("a later format asks for a newer version, in a check and in apply(), which then changes nothing", () => {
+test("both validation and apply() reject a newer format, leaving the state unchanged", () => {
   const later: Entry = [5, [Kind.CLOCK_STEPPED, 1], [Kind.FORMAT_RAISED, formatMax + 1]];
   refuses(later, /can't read format \d+ in the log/, "KRON_DATA_VERSION");
   assert.throws(() => refuseLater(1, 0, later), /can't read format/);
@@ -175,11 +175,11 @@ test("a later format asks for a newer version, in a check and in apply(), which 
   refuseLater(1, 0, [5, [Kind.FORMAT_RAISED, 0]]);
 });
 
-test("a log from before the first release is refused", () => {
+test("rejects a pre-release log", () => {
   refuses([5, [Kind.TIMER_CREATED, "a", [1, [3], [0]], 0, 0, null]], /pre-release version/, "KRON_DATA_VERSION");
 });
 
-test("docs/internals/journal-format.md has a row for each kind of record, with its fields", () => {
+test("docs/internals/journal-format.md lists every record kind and its fields", () => {
   const page = readFileSync("docs/internals/journal-format.md", "utf8").replaceAll(/ \([^)\n]*\)/g, "");
   const fieldsOf = (kind: number): string | undefined =>
     recordFields(kind)

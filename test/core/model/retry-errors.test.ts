@@ -3,9 +3,9 @@ import { fromLoggedError, toLoggedError } from "../../../src/core/model/logged-e
 import { isNonRetriable, NonRetriableError, RetryAfterError, retryDelayMs } from "../../../src/core/model/retry.ts";
 import { suite } from "../../support/suite.ts";
 
-const test = suite("retry-errors");
+const test = suite("retry errors");
 
-test("errors with a retry instruction are recognised by their logged form", () => {
+test("recognizes NonRetriableError and RetryAfterError in their logged form", () => {
   const cause = new Error("stolen");
   assert.ok(isNonRetriable(toLoggedError(new NonRetriableError("The card is stolen", { cause }))));
   assert.not.ok(isNonRetriable(toLoggedError(cause)));
@@ -15,8 +15,8 @@ test("errors with a retry instruction are recognised by their logged form", () =
   assert.throws(() => new RetryAfterError("Busy", "soon"), /delay/);
 });
 
-test("a subclass keeps its retry instruction, also with a name and details of its own", () => {
-  // More details than the log keeps.
+test("subclasses keep their retry behavior even with a custom name and details", () => {
+  // More details than the log can store.
   const details = Object.fromEntries(Array.from({ length: 100 }, (_, i) => [`field${i}`, "x".repeat(50)]));
   class CardDeclined extends NonRetriableError {
     override name = "CardDeclined";
@@ -28,12 +28,12 @@ test("a subclass keeps its retry instruction, also with a name and details of it
   }
   const declined = toLoggedError(new CardDeclined("No"));
   assert.equal([declined[0], isNonRetriable(declined), declined[4]?.field0], ["CardDeclined", true, details.field0]);
-  // This is how an error comes from a thread or another process.
+  // Errors from a thread or another process go through this round trip.
   assert.ok(isNonRetriable(toLoggedError(fromLoggedError(declined))));
   assert.equal(toLoggedError(new Throttled("Busy", "90s"))[4], { retryAfterMs: 90_000, status: 429 });
 });
 
-test("the header of an answer asks for the least time to wait, in seconds, up to a day", () => {
+test("a Retry-After header in seconds sets a minimum delay, capped at one day", () => {
   const after = (details?: object): number =>
     retryDelayMs(toLoggedError(Object.assign(new Error("429"), { details })), 30_000);
   assert.equal(
@@ -41,7 +41,7 @@ test("the header of an answer asks for the least time to wait, in seconds, up to
     [30_000, 120_000, 30_000, 86_400_000],
   );
   assert.equal([after({ retryAfter: "9".repeat(400) }), after({ retryAfter: "0000000060" })], [86_400_000, 60_000]);
-  // Dates are left to the policy, as are times that are none.
+  // HTTP dates and invalid delays fall back to the retry policy.
   assert.equal([after({ retryAfter: "Sun, 06 Nov 2026 08:49:37 GMT" }), after({ retryAfterMs: -1 })], [30_000, 30_000]);
 });
 

@@ -10,7 +10,7 @@ import {
 import { fc } from "../../support/fast-check.ts";
 import { suite } from "../../support/suite.ts";
 
-const test = suite("retry");
+const test = suite("retry delays");
 
 function delays(policy: RetryPolicy, count: number): number[] {
   return Array.from({ length: count }, (_, index) => delayMs(policy, index + 2, 1));
@@ -25,19 +25,19 @@ test("delayMs() follows the backoff up to the cap", () => {
   assert.equal(delays({ ...policy, maxDelayMs: 0 }, 2), [0, 0]);
 });
 
-test("the default waits 30 s, doubling to an hour", () => {
+test("the default delay starts at 30 s and doubles up to one hour", () => {
   assert.equal(delays(defaultRetry, 9), [3e4, 6e4, 12e4, 24e4, 48e4, 96e4, 192e4, 36e5, 36e5]);
   assert.is(defaultRetry.maxAttempts, 3);
   assert.is(noRetry.maxAttempts, 1);
 });
 
-test("a run that is interrupted continues at once, and from the third time on after a growing delay", () => {
+test("an interrupted run restarts immediately twice, then backs off exponentially", () => {
   const after = (policy: RetryPolicy) => [1, 2, 3, 4, 5].map((count) => interruptionDelayMs(policy, count, 1));
   assert.equal(after(defaultRetry), [0, 0, 30_000, 60_000, 120_000]);
   assert.equal(after({ ...defaultRetry, backoff: "fixed", baseMs: 10 }), [0, 0, 10, 20, 40]);
 });
 
-test("a run may be interrupted ten times, or as its policy says, and never when it is attempted once", () => {
+test("the interruption limit defaults to 10, or to 0 when retries are disabled", () => {
   assert.is(interruptionsMaxOf(defaultRetry), 10);
   assert.is(interruptionsMaxOf(noRetry), 0);
   assert.is(interruptionsMaxOf({ ...noRetry, maxInterruptions: 3 }), 3);
@@ -48,7 +48,7 @@ test("the first attempt is never delayed", () => {
   assert.is(delayMs({ ...defaultRetry, jitter: true }, 0, 7), 0);
 });
 
-test("a million attempts do not overflow", () => {
+test("the delay doesn't overflow after a million attempts", () => {
   for (const backoff of ["fixed", "linear", "exponential"] as const) {
     const policy = { ...defaultRetry, backoff, maxDelayMs: 3_155_760_000_000 };
     assert.ok(delayMs(policy, 1_000_000, 1) <= policy.maxDelayMs);
@@ -56,18 +56,18 @@ test("a million attempts do not overflow", () => {
   }
 });
 
-test("an unknown backoff cannot pass unseen", () => {
+test("throws on an unknown backoff", () => {
   const policy = { ...defaultRetry, backoff: "quadratic" as "fixed" };
   assert.throws(() => delayMs(policy, 2, 1), /Unexpected value quadratic/);
 });
 
-test("the jitter is the same for the same seed, in every version", () => {
+test("jitter is deterministic and stable across versions", () => {
   const policy: RetryPolicy = { ...defaultRetry, jitter: true, backoff: "fixed", baseMs: 1e6, maxDelayMs: 1e6 };
   const drawn = [1, 2, 2 ** 32, 2 ** 32 + 1, Number.MAX_SAFE_INTEGER].map((seed) => delayMs(policy, 2, seed));
   assert.equal(drawn, [255_120, 341_370, 837_528, 975_635, 804_413]);
 });
 
-test("the jitter spreads evenly over the whole delay, both ends included", () => {
+test("jitter is uniform from zero to the full delay, inclusive", () => {
   const policy: RetryPolicy = { ...defaultRetry, jitter: true, backoff: "fixed", baseMs: 9, maxDelayMs: 9 };
   for (const [seedStep, attemptStep] of [
     [1, 0],
@@ -80,12 +80,12 @@ test("the jitter spreads evenly over the whole delay, both ends included", () =>
       counts[delay] = (counts[delay] ?? 0) + 1;
     }
     assert.is(counts.length, 10);
-    // The standard deviation is 95; six of them would be one chance in a thousand million.
+    // The standard deviation is 95, and a six-sigma result is about one in a billion.
     for (const count of counts) assert.ok(Math.abs(count - 10_000) < 570, String(counts));
   }
 });
 
-test("delayMs() is a whole number between 0 and the full delay, with every policy", () => {
+test("delayMs() returns an integer between 0 and the full delay for any policy", () => {
   const policies = fc.record({
     maxAttempts: fc.integer({ min: 1, max: 1_000 }),
     backoff: fc.constantFrom("fixed" as const, "linear" as const, "exponential" as const),

@@ -12,13 +12,13 @@ import {
 import { definitionOf, StateLab } from "../../support/state-lab.ts";
 import { suite } from "../../support/suite.ts";
 
-const test = suite("core/run-notes");
+const test = suite("run logs and progress");
 
 const kept = (message: unknown, fields?: unknown) =>
   keepLine({ atMs: 5, attempt: 1, level: "info", message: message as string, fields });
 const fieldsOf = (fields: unknown) => viewLine(kept("", fields)).fields;
 
-test("keepLine() hides secrets in the message and in the fields", () => {
+test("redacts secrets in a log line's message and fields", () => {
   assert.is(
     kept("GET /?token=abc { password: 'abc', to: 'ada' }")[3],
     "GET /?token=[redacted] { password: [redacted], to: 'ada' }",
@@ -27,7 +27,7 @@ test("keepLine() hides secrets in the message and in the fields", () => {
   assert.equal(fieldsOf(fields), { user: { password: "[redacted]" }, err: "TypeError: db://ada:[redacted]@host" });
 });
 
-test("keepLine() takes any value, within limits", () => {
+test("accepts any value as a message or fields, and enforces size limits", () => {
   assert.equal([kept("x".repeat(1_000))[3].length, kept("x".repeat(5_000))[3].length, kept(7)[3]], [1_000, 1_001, "7"]);
   assert.equal([new Error("no"), [1n], null, 5].map(fieldsOf), [
     { value: "Error: no" },
@@ -46,13 +46,13 @@ test("keepLine() takes any value, within limits", () => {
   assert.equal([keptProgress(1, undefined), keptProgress(0, 5)], [{ fraction: 1 }, { fraction: 0, note: "5" }]);
 });
 
-test("joinLogs() drops lines after the first ten until the rest fits", () => {
+test("joinLogs() keeps the first ten lines and drops the next oldest until the log fits", () => {
   const lines = Array.from({ length: 33 }, (_, n) => kept(String(n).padEnd(1_000)));
   const log = joinLogs({ lines: lines.slice(0, 20), droppedCount: 1 }, { lines: lines.slice(20), droppedCount: 2 });
   assert.equal([log.lines, log.droppedCount], [lines.toSpliced(10, 1), 4]);
 });
 
-test("isKeptLine() and viewLine() accept only what they can show", () => {
+test("rejects malformed stored lines, and ignores fields that aren't a JSON object", () => {
   const wrong = [
     "a",
     [5, 1, "info", "m", "{}", 0],
@@ -66,12 +66,12 @@ test("isKeptLine() and viewLine() accept only what they can show", () => {
   for (const json of ["[1]", "{"]) assert.is(viewLine([5, 1, "info", "m", json]).fields, undefined);
 });
 
-test("parseProcess() reverses processText()", () => {
+test("a process label round-trips", () => {
   const process = { name: "@acme/shop:web", host: "fe80::1", pid: 7 };
   assert.equal([parseProcess(processText(process)), parseProcess("")], [process, undefined]);
 });
 
-test("RUN_LOGGED is refused for a run that has ended", () => {
+test("RUN_LOGGED is rejected for a finished run", () => {
   const lab = new StateLab();
   const run = lab.due(lab.create("t", definitionOf(), 1_000), 1_000, 0);
   lab.do([Kind.RUN_LOGGED, run.id, [], 0, 0.5]);

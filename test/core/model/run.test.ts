@@ -7,9 +7,9 @@ import { fc } from "../../support/fast-check.ts";
 import { cronOf, definitionOf, onceOf } from "../../support/state-lab.ts";
 import { suite } from "../../support/suite.ts";
 
-const test = suite("run");
+const test = suite("run IDs and statuses");
 
-test("formatRunId() sorts as the ids do", () => {
+test("formatted run IDs sort in numeric order", () => {
   assert.is(formatRunId(1), "run_0000000001");
   assert.is(formatRunId(36 ** 10 - 1), "run_zzzzzzzzzz");
   fc.assert(
@@ -20,7 +20,7 @@ test("formatRunId() sorts as the ids do", () => {
   );
 });
 
-test("formatRunId() gives the id in base 36, whichever id it had before", () => {
+test("formatRunId() encodes in base 36, regardless of earlier calls", () => {
   const base = fc.constantFrom(0, 36 ** 5 - 50, 2 ** 51, 36 ** 10 - 50);
   fc.assert(
     fc.property(base, fc.array(fc.nat(100)), (first, steps) => {
@@ -31,14 +31,14 @@ test("formatRunId() gives the id in base 36, whichever id it had before", () => 
   );
 });
 
-test("parseRunId() reads only the output of formatRunId()", () => {
+test("parseRunId() accepts only the output of formatRunId()", () => {
   fc.assert(fc.property(fc.maxSafeNat(), (id) => assert.is(parseRunId(formatRunId(id)), id)));
   const bad = ["", "run_", "1", "run_1", "run_00000000001", "run_000000000A", "RUN_0000000001", " run_0000000001"];
   for (const text of [...bad, "run_0000000001 ", "run_00000000-1", "run_zzzzzzzzzzzz", `run_${"z".repeat(99)}`])
     assert.is(parseRunId(text), undefined, text);
 });
 
-test("outcomes have codes from 1 that lead back to them; 0 is none", () => {
+test("outcome codes start at 1 and round-trip, and 0 means no outcome", () => {
   for (const outcome of ["SUCCEEDED", "DEAD", "CANCELLED", "MISSED", "SKIPPED_OVERLAP"] as const) {
     assert.is(outcomeOf(outcomeCode(outcome)), outcome);
   }
@@ -47,25 +47,25 @@ test("outcomes have codes from 1 that lead back to them; 0 is none", () => {
   assert.is(outcomeOf(6), undefined);
 });
 
-test("active and paused timers are not done, all others are", () => {
+test("every status except active and paused counts as finished", () => {
   const done = Object.values(Status).map((status) => isDone(status));
   assert.equal(done, [false, false, true, true, true, true, true]);
 });
 
-test("kindName() knows every kind and no other number", () => {
+test("kindName() names every record kind and nothing else", () => {
   for (const [name, kind] of Object.entries(Kind)) assert.is(kindName(kind), name);
   assert.is(kindName(0), undefined);
   assert.is(new Set(Object.values(Kind)).size, Object.values(Kind).length);
 });
 
-test("at and after are due once, cron and every are not", () => {
+test("at and after are one-time schedules, but cron and every aren't", () => {
   assert.ok(isOneShot(onceOf()));
   assert.ok(isOneShot(definitionOf({ schedule: { kind: "after", afterMs: 1 } })));
   assert.not.ok(isOneShot(definitionOf()));
   assert.not.ok(isOneShot(cronOf("* * * * *")));
 });
 
-test("idempotencyKeyOf() names the due time, or the run if it was triggered", () => {
+test("the idempotency key uses the due time, or the run ID for a manual run", () => {
   const run = { timerId: "t", runId: formatRunId(1), scheduledAtMs: 1 };
   assert.is(idempotencyKeyOf({ ...run, isManual: false }), "t:1970-01-01T00:00:00.001Z");
   assert.is(idempotencyKeyOf({ ...run, isManual: true }), "t:run_0000000001");

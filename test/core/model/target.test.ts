@@ -8,9 +8,9 @@ import { targets } from "../../support/random-targets.ts";
 import { definitionOf } from "../../support/state-lab.ts";
 import { suite } from "../../support/suite.ts";
 
-const test = suite("target");
+const test = suite("target encoding");
 
-test("decodeTarget() reads back what encodeTarget() wrote, through msgpack", () => {
+test("targets round-trip through MessagePack", () => {
   const packr = new Packr({ useRecords: false, variableMapSize: true });
   fc.assert(
     fc.property(targets, (target) => {
@@ -24,7 +24,7 @@ test("decodeTarget() reads back what encodeTarget() wrote, through msgpack", () 
   );
 });
 
-test("definitionKey() is equal exactly when targets are, with any strings", () => {
+test("definition keys are equal exactly when targets are, for arbitrary strings", () => {
   fc.assert(
     fc.property(targets, targets, (a, b) => {
       const [one, other] = [definitionOf({ target: a }), definitionOf({ target: b })];
@@ -38,7 +38,7 @@ test("definitionKey() is equal exactly when targets are, with any strings", () =
   );
 });
 
-test("definitionKey() distinguishes strings that are equal when joined", () => {
+test("definitionKey() distinguishes targets whose strings would concatenate identically", () => {
   const command = (argv: string[], parts: object = {}): TargetSpec => ({
     kind: "command",
     command: argv,
@@ -81,10 +81,10 @@ test("definitionKey() distinguishes strings that are equal when joined", () => {
     http({ success: [[200, 204]] }),
   ];
   assert.is(new Set(all.map((target) => definitionKey(definitionOf({ target })))).size, all.length);
-  assert.is(targetKey({ kind: "callback" }), "", "which nearly all timers have");
+  assert.is(targetKey({ kind: "callback" }), "", "the most common target has an empty key");
 });
 
-test("encodeTarget() never changes", () => {
+test("the encoding is stable", () => {
   assert.equal(encodeTarget({ kind: "callback" }), [0]);
   assert.equal(
     encodeTarget({
@@ -118,7 +118,7 @@ test("encodeTarget() never changes", () => {
   ]);
 });
 
-test("decodeTarget() refuses data of another shape, and names the expected one", () => {
+test("decodeTarget() rejects malformed data and says what it expected", () => {
   const module = [1, "./a.js", "run", 0, 0, 0, 0];
   const command = [2, ["a"], null, [], 0];
   const http = [3, "GET", "http://a", [], null, []];
@@ -166,7 +166,7 @@ test("decodeTarget() refuses data of another shape, and names the expected one",
   }
 });
 
-test("names of the log that objects know too are names like any other", () => {
+test("treats __proto__ and constructor as ordinary environment variable names", () => {
   const target = decodeTarget([2, ["a"], null, ["__proto__", "x", "constructor", "y"], 0]);
   assert.ok(target.kind === "command");
   assert.equal(Object.keys(target.env), ["__proto__", "constructor"]);

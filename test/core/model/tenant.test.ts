@@ -11,10 +11,10 @@ import {
 import { isKronError } from "../../../src/primitives/errors.ts";
 import { suite } from "../../support/suite.ts";
 
-const test = suite("tenant");
+const test = suite("tenant-scoped IDs");
 const isInvalid = (error: unknown) => isKronError(error, "KRON_ID_INVALID");
 
-test("scopedId() and splitScopedId() are each other's inverse", () => {
+test("splitScopedId() reverses scopedId()", () => {
   for (const [tenant, name] of [
     [null, "report"],
     ["acme", "report"],
@@ -27,7 +27,7 @@ test("scopedId() and splitScopedId() are each other's inverse", () => {
   }
 });
 
-test("no name reaches into another tenant", () => {
+test("a name can't refer to another tenant's timer", () => {
   const id = scopedId("acme", "report");
   assert.throws(() => scopedId(null, id), isInvalid);
   assert.throws(() => scopedId("other", id), isInvalid);
@@ -41,7 +41,7 @@ test("parseScopedId() accepts names with and without a tenant", () => {
   for (const id of [7, "", `acme\u241f`, `acme\u241fa\u241fb`]) assert.throws(() => parseScopedId(id), isInvalid);
 });
 
-test("both together are held to the limit of an id", () => {
+test("the ID length limit applies to the tenant and name combined", () => {
   assert.is(scopedId("t".repeat(97), "n".repeat(100)).length, 198);
   assert.throws(
     () => scopedId("t".repeat(98), "n".repeat(100)),
@@ -49,7 +49,7 @@ test("both together are held to the limit of an id", () => {
   );
 });
 
-test("withName() takes the tenant out of the id of a result, and leaves other values", () => {
+test("withName() strips the tenant from a result's timer ID, and passes other values through", () => {
   assert.equal(withName({ timerId: "acme\u241fdigest" }), { timerId: "digest" });
   for (const other of [undefined, null, {}, { timerId: "digest" }]) assert.is(withName(other), other);
 });

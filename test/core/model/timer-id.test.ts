@@ -3,9 +3,9 @@ import { isHoldableId, parseTimerId } from "../../../src/core/model/ids.ts";
 import { isKronError } from "../../../src/primitives/errors.ts";
 import { suite } from "../../support/suite.ts";
 
-const test = suite("timer-id");
+const test = suite("timer IDs");
 
-test("parseTimerId() takes visible names up to 200 bytes", () => {
+test("parseTimerId() accepts printable IDs of up to 200 bytes", () => {
   for (const id of [
     "a",
     "reports:daily",
@@ -20,7 +20,7 @@ test("parseTimerId() takes visible names up to 200 bytes", () => {
   assert.is(parseTimerId("__proto__"), "__proto__");
 });
 
-test("parseTimerId() refuses what cannot name a timer and says why", () => {
+test("parseTimerId() rejects invalid IDs with a reason", () => {
   const cases: readonly (readonly [unknown, RegExp])[] = [
     ["", /got an empty string/],
     ["x".repeat(201), /got a longer one/],
@@ -63,7 +63,7 @@ test("parseTimerId() refuses what cannot name a timer and says why", () => {
   }
 });
 
-test("isHoldableId() requires only 1 to 200 bytes of well-formed text", () => {
+test("any well-formed string of 1 to 200 bytes can be stored as an ID", () => {
   for (const id of ["a", " ", "a".repeat(200), "ā".repeat(100), "🙂".repeat(50)]) assert.ok(isHoldableId(id), id);
   for (const id of ["", "a".repeat(201), "ā".repeat(101), "🙂".repeat(50).slice(1)])
     assert.not.ok(isHoldableId(id), id);

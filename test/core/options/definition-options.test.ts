@@ -6,7 +6,7 @@ import { fc } from "../../support/fast-check.ts";
 import { targetOptions } from "../../support/random-targets.ts";
 import { suite } from "../../support/suite.ts";
 
-const test = suite("definition-options");
+const test = suite("converting definitions to options");
 
 function parse(options: ScheduleOptions): TimerRequest {
   return parseScheduleOptions("timer", options, () => undefined);
@@ -64,7 +64,7 @@ const options: fc.Arbitrary<ScheduleOptions> = fc
     concurrency: rest.overlap === "allow" ? concurrency : undefined,
   }));
 
-test("scheduleOptionsOf() gives options that are read back as an equal definition, through JSON", () => {
+test("scheduleOptionsOf() round-trips a definition through JSON", () => {
   fc.assert(
     fc.property(options, (given) => {
       const { definition, atMs } = parse(given);
@@ -95,7 +95,7 @@ test("scheduleOptionsOf() includes all defaults", () => {
   assert.is(scheduleOptionsOf(parse({ at: "2026-11-24T07:00Z" }).definition, 0).at, "1970-01-01T00:00:00.000Z");
 });
 
-test("scheduleOptionsOf() names the task of a timer for workers", () => {
+test("scheduleOptionsOf() includes a task timer's task", () => {
   const { definition } = parse({ every: 60_000, task: "mail" });
   const written = scheduleOptionsOf(definition, 5);
   assert.is(written.task, "mail");

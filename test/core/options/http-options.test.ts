@@ -4,7 +4,7 @@ import { readHttp } from "../../../src/core/options/target-options.ts";
 import { isKronError } from "../../../src/primitives/errors.ts";
 import { suite } from "../../support/suite.ts";
 
-const test = suite("http-options");
+const test = suite("HTTP target options");
 
 function refuses(value: unknown, option: string, message: RegExp): void {
   assert.throws(
@@ -18,7 +18,7 @@ function refuses(value: unknown, option: string, message: RegExp): void {
 const url = "https://example.com/";
 const get = { kind: "http", method: "GET", headers: [], body: undefined, success: [[200, 299]] };
 
-test("a string is the URL of a GET, and a body makes a POST", () => {
+test("a string is shorthand for a GET request, and a body implies POST", () => {
   assert.equal(readHttp(` ${url} `), { ...get, url });
   assert.equal(readHttp({ url }), { ...get, url });
   assert.is(readHttp({ url, body: null }).method, "POST");
@@ -26,7 +26,7 @@ test("a string is the URL of a GET, and a body makes a POST", () => {
   assert.is(readHttp({ url, method: "HEAD" }).method, "HEAD");
 });
 
-test("url: what every client reads alike", () => {
+test("url: accepts only unambiguous HTTP and HTTPS URLs", () => {
   for (const good of [
     "http://a",
     "HTTPS://EXAMPLE.com",
@@ -64,7 +64,7 @@ test("url: what every client reads alike", () => {
     refuses({ url: bad }, "http.url", /to have a valid host/);
 });
 
-test("url: user name and password are refused, and not repeated", () => {
+test("url: rejects credentials without echoing them", () => {
   for (const bad of ["http://user:hunter2@a/", "https://hunter2@a", "http://@a", "http://hunter2:@a:80?x"]) {
     refuses({ url: bad }, "http.url", /username or password/);
     assert.throws(
@@ -74,14 +74,14 @@ test("url: user name and password are refused, and not repeated", () => {
   }
 });
 
-test("method: with a body it is POST by default", () => {
+test("method: rejects unknown methods, and a body with GET or HEAD", () => {
   for (const method of ["GET", "HEAD"])
     refuses({ url, method, body: {} }, "http.body", /can't be used with (GET|HEAD)/);
   for (const method of ["get", "TRACE", "CONNECT", "", null, 5])
     refuses({ url, method }, "http.method", /one of "GET"/);
 });
 
-test("headers: lower case, in the order given, each once", () => {
+test("headers: lowercases names, preserves order, and rejects duplicate or invalid names", () => {
   const { headers } = readHttp({ url, headers: { "X-B": "1", "x-a": " \tü", Authorization: "" } });
   assert.equal(headers, [
     ["x-b", "1"],
@@ -100,7 +100,7 @@ test("headers: lower case, in the order given, each once", () => {
   refuses({ url, headers: many }, "http.headers", /at most 100 members of http\.headers, got 101/);
 });
 
-test("headers: a value that does not fit a line is refused, and not repeated", () => {
+test("headers: rejects an invalid value without echoing it", () => {
   for (const value of ["hunter2\r\nx: y", "hunter2\0", "hunter2 €", `hunter2${"x".repeat(4_096)}`]) {
     refuses({ url, headers: { a: value } }, "http.headers.a", /a single line of at most 4096 Latin-1 characters/);
     assert.throws(
@@ -112,7 +112,7 @@ test("headers: a value that does not fit a line is refused, and not repeated", (
   refuses({ url, headers: { a: undefined } }, "http.headers.a", /a string, got undefined/);
 });
 
-test("body: plain data that JSON carries, as a copy", () => {
+test("body: copies JSON-serializable data", () => {
   const body = { a: [1, "x", null, true, { b: -0, left: undefined }], z: 1.5 };
   const target = readHttp({ url, body });
   body.a.push(5);
@@ -123,7 +123,7 @@ test("body: plain data that JSON carries, as a copy", () => {
   assert.equal(readHttp({ url, body: { tricky } }).body, { tricky: [1, 2] });
 });
 
-test("body: anything else is refused with the path to it", () => {
+test("body: rejects anything else and reports its path", () => {
   for (const [body, message] of [
     [new Date(0), /http\.body to be plain data, got a Date/],
     [{ a: () => 1 }, /http\.body\.a to be plain data, got a function/],
@@ -154,7 +154,7 @@ test("body: anything else is refused with the path to it", () => {
   );
 });
 
-test("success: codes, families and ranges", () => {
+test("success: accepts status codes, classes, and ranges", () => {
   for (const [success, ranges] of [
     [204, [[204, 204]]],
     ["200", [[200, 200]]],
@@ -178,7 +178,7 @@ test("success: codes, families and ranges", () => {
   refuses({ url, success: new Array(101).fill(200) }, "http.success", /got 101/);
 });
 
-test("other values are refused", () => {
+test("rejects other types and unknown options", () => {
   for (const value of [null, 5, [], new URL(url)]) refuses(value, "http", /Expected http to be a plain object/);
   refuses({ url, methd: "GET" }, "http.methd", /Unknown option: "http\.methd"/);
   refuses(JSON.parse(`{"url": "${url}", "__proto__": {}}`), "http.__proto__", /Unknown option/);

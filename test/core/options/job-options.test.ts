@@ -3,7 +3,7 @@ import { hasNoIds, readJob, readJobs, readTaskOptions } from "../../../src/core/
 import { isKronError } from "../../../src/primitives/errors.ts";
 import { suite } from "../../support/suite.ts";
 
-const test = suite("job-options");
+const test = suite("job options");
 const random = { bytes: (count: number) => Uint8Array.from({ length: count }, (_, index) => index * 21) };
 
 function refuses(read: () => unknown, message: RegExp, hint = /./): void {
@@ -13,13 +13,13 @@ function refuses(read: () => unknown, message: RegExp, hint = /./): void {
   });
 }
 
-test("a task with its payload and options, or a list of jobs", () => {
+test("parses a single job or an array of jobs", () => {
   const job = readJob(" mail ", 5, { id: "a", timeout: "5s" }, random);
   equal(job, { id: "a", options: { task: "mail", payload: 5, timeout: "5s" } });
   equal(readJobs([{ task: "mail", payload: 5, id: "a", timeout: "5s" }], random), [job]);
 });
 
-test("a job without an id gets a new one, which begins with a task of up to 40 characters", () => {
+test("generates a missing ID, prefixed with the task name if that's at most 40 characters", () => {
   const idOf = (task: string) => readJob(task, undefined, {}, random).id;
   is(idOf("mail"), "mail:AVq_Up-To9Sn");
   equal(readJob("mail", 5, undefined, random), { id: "mail:AVq_Up-To9Sn", options: { task: "mail", payload: 5 } });
@@ -27,13 +27,13 @@ test("a job without an id gets a new one, which begins with a task of up to 40 c
   match(String(idOf("x".repeat(41))), /^job:/);
 });
 
-test("hasNoIds() is true only if no job has an id of its caller", () => {
+test("hasNoIds() is true only if no job has a caller-supplied ID", () => {
   const [own, made] = [{ task: "mail", id: "a" }, { task: "mail" }];
   equal([hasNoIds("mail", undefined), hasNoIds("mail", {}), hasNoIds([made, made], undefined)], [true, true, true]);
   equal([hasNoIds("mail", { id: "a" }), hasNoIds([made, own], undefined)], [false, false]);
 });
 
-test("what would be lost or done at another time is refused", () => {
+test("rejects unsupported options and malformed jobs instead of ignoring them", () => {
   refuses(() => readJob("mail", 1, { after: "2d" }, random), /doesn't support the after option/, /schedule\(/);
   refuses(() => readJob("mail", undefined, { payload: 1 }, random), /got "payload"/);
   refuses(() => readJob("mail", 1, { jobId: "a" }, random), /got "jobId"/, /Did you mean id\?/);
@@ -47,7 +47,7 @@ test("what would be lost or done at another time is refused", () => {
   refuses(() => readTaskOptions("mail", { id: "a" }), /got "id"/);
 });
 
-test("readTaskOptions() takes the option payload as the schema, also for a worker", () => {
+test("treats a task's payload option as its schema, including for workers", () => {
   const payload = { "~standard": { version: 1, vendor: "test", validate: (value: unknown) => ({ value }) } };
   for (const isOfWorker of [false, true]) is(readTaskOptions("mail", { payload }, isOfWorker).schema, payload);
 });

@@ -13,13 +13,13 @@ import { parseScheduleOptions } from "../../../src/core/options/options.ts";
 import { redactDefinition, redacted, redactedPlaces } from "../../../src/core/views/redact.ts";
 import { suite } from "../../support/suite.ts";
 
-const test = suite("notify-options");
+const test = suite("notification options");
 const http = "https://s3cret.example/s3cret?sig=s3cret";
 const reference = ["$", "{env:HOOK}"].join("");
 const parse = (options: object) => parseScheduleOptions("t", { every: "1h", ...options }, () => undefined).definition;
 const definitionOf = (rule: object) => decodeDefinition(readNotify([rule])[0]?.[0]);
 
-test("readNotify() says what is wrong, without the URL", () => {
+test("explains an invalid rule without revealing its URL", () => {
   const cases: [unknown, RegExp][] = [
     [http, /notify to be an array of 0 to 20 items, got a string/],
     [{ http }, /notify to be an array of 0 to 20 items, got an object/],
@@ -49,13 +49,13 @@ test("readNotify() says what is wrong, without the URL", () => {
   }
 });
 
-test("isNotifyRule() accepts only rules with the definition of a notification", () => {
+test("isNotifyRule() accepts only rules with a notification definition", () => {
   const [rule = []] = readNotify([{ http: reference, format: "teams", match: ["a*"], name: "shop" }]);
   const others = [encodeDefinition(parse({})), 1, "x"].map((definition) => [definition, ...rule.slice(1)]);
   assert.equal([rule, ...others, [], null].map(isNotifyRule), [true, false, false, false, false, false]);
 });
 
-test("expect, heartbeat and onDead are part of a definition", () => {
+test("expect, heartbeat, and onDead round-trip as part of a definition", () => {
   const options = { expect: { within: "2h" }, heartbeat: http, onDead: "tell" };
   const definitions = [{}, options, ...Object.entries(options).map(([name, value]) => ({ [name]: value }))].map(parse);
   assert.is(new Set(definitions.map(definitionKey)).size, 5);
@@ -69,7 +69,7 @@ test("expect, heartbeat and onDead are part of a definition", () => {
   assert.throws(() => parse({ heartbeat: "https://[redacted]" }), /heartbeat to have a valid host/);
 });
 
-test("no view has a part of the URL of a hook", () => {
+test("redaction hides every part of a webhook URL", () => {
   const rules = [{ http, headers: { "x-own": "s3cret" } }, { command: ["curl", "-d@-", http] }];
   const shown = [...rules.map(definitionOf), parse({ heartbeat: http })].map(redactDefinition);
   assert.not.match(JSON.stringify(shown), "s3cret");
@@ -79,7 +79,7 @@ test("no view has a part of the URL of a hook", () => {
   assert.not.match(JSON.stringify(redacted(config)), "s3cret");
 });
 
-test("payloadToSend() gives a test its text", () => {
+test("payloadToSend() adds the message to a test notification", () => {
   const sent = payloadToSend(definitionOf({ http }), { event: "test", timers: [] });
   assert.equal(sent, { event: "test", timers: [], text: "Kron: this is a test. Notifications are working." });
 });

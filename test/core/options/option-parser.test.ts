@@ -3,10 +3,10 @@ import { readTriggerOptions } from "../../../src/core/options/option-parser.ts";
 import { isKronError } from "../../../src/primitives/errors.ts";
 import { suite } from "../../support/suite.ts";
 
-const test = suite("option-reader");
+const test = suite("option parser");
 const isRefused = (error: unknown) => isKronError(error, "KRON_OPTION_INVALID");
 
-test("readTriggerOptions() refuses a payload that is not under its name", () => {
+test("trigger options reject a payload that isn't wrapped in the payload property", () => {
   assert.equal(
     [{}, { payload: null }, { payload: [1] }].map((options) => readTriggerOptions(options).payload),
     [undefined, null, [1]],

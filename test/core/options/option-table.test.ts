@@ -7,7 +7,7 @@ import { isKronError } from "../../../src/primitives/errors.ts";
 import { definitionOf } from "../../support/state-lab.ts";
 import { suite } from "../../support/suite.ts";
 
-const test = suite("options table");
+const test = suite("option table");
 
 const isCorrupt = (error: unknown): boolean => isKronError(error, "KRON_JOURNAL_CORRUPT");
 

@@ -16,7 +16,7 @@ import { systemZones } from "../../../src/system/zone-source.ts";
 import { fc } from "../../support/fast-check.ts";
 import { suite } from "../../support/suite.ts";
 
-const test = suite("options");
+const test = suite("schedule options");
 
 const checkNothing = (): undefined => undefined;
 
@@ -55,7 +55,7 @@ test("parseScheduleOptions() fills in the defaults", () => {
   });
 });
 
-test("parseScheduleOptions() reads every kind of schedule", () => {
+test("parses every kind of schedule", () => {
   const schedule = (options: ScheduleOptions): ScheduleSpec => parse(options).definition.schedule;
   const cron = { kind: "cron", expression: "0 9 * * 1-5", timezone: "UTC", dst: "vixie", dayMatch: "or" };
   assert.equal(schedule({ cron: "  0 9\t*  * 1-5\n" }), cron);
@@ -73,7 +73,7 @@ test("parseScheduleOptions() reads every kind of schedule", () => {
   assert.is(parse({ at: 1 }).atMs, 1);
 });
 
-test("parseScheduleOptions() reads every other option", () => {
+test("parses every policy option and the payload", () => {
   const payload = { to: "a@example.org" };
   const request = parse({
     every: "1m",
@@ -101,7 +101,7 @@ test("parseScheduleOptions() reads every other option", () => {
   assert.is(request.payload, payload);
 });
 
-test("short forms and partial objects take the rest from the defaults", () => {
+test("fills in shorthand and partial options from the defaults", () => {
   const read = (options: TimerOptions) => parse({ every: "1m", ...options } as ScheduleOptions).definition;
   assert.is(read({ retry: false }).retry, noRetry);
   assert.is(read({}).retry, defaultRetry);
@@ -125,7 +125,7 @@ test("short forms and partial objects take the rest from the defaults", () => {
   assert.is(parse({ cron: "* * * * *", jitter: "1h" }).definition.jitterMs, 3_600_000);
 });
 
-test("members that are undefined count as absent", () => {
+test("treats undefined properties as absent", () => {
   const names = ["cron", "after", "at", "timezone", "dst", "dayMatch", "overlap", "retry", "misfire", "timeout"];
   const absent = Object.fromEntries(
     [...names, "grace", "jitter", "concurrency", "payload"].map((name) => [name, undefined]),
@@ -143,7 +143,7 @@ test("members that are undefined count as absent", () => {
   assert.equal(parse(Object.assign(Object.create(null), { every: "10s" })), parse({ every: "10s" }));
 });
 
-test("equal timers have equal definitions, however they were written", () => {
+test("equivalent options produce equal definitions", () => {
   const key = (options: ScheduleOptions): string => definitionKey(parse(options).definition);
   assert.is(key({ every: "1h30m" }), key({ every: "PT90M", misfire: "once", overlap: "delay", grace: "5s" }));
   assert.is(key({ cron: "0  9 * * *" }), key({ cron: "0 9 * * *", timezone: "UTC" }));
@@ -256,7 +256,7 @@ const refusedOptions: readonly (readonly [unknown, string, RegExp])[] = [
   [{ every: "1s", payload: "x".repeat(262_144) }, "KRON_PAYLOAD_INVALID", /at most 262144 bytes/],
   [JSON.parse('{"every":"1s","__proto__":{}}'), "KRON_OPTION_INVALID", /got "__proto__"$/],
 ];
-test("parseScheduleOptions() refuses all wrong options, with place and reason", () => {
+test("rejects invalid options, naming the option and the reason", () => {
   for (const [options, code, message] of refusedOptions) {
     const error = refusal(options);
     assert.is(error.code, code, error.message);
@@ -264,7 +264,7 @@ test("parseScheduleOptions() refuses all wrong options, with place and reason", 
   }
 });
 
-test("an unknown option has a hint with the closest one", () => {
+test("suggests the closest match for an unknown option", () => {
   const hint = (options: object): string | undefined => refusal(options).hint;
   assert.is(hint({ evrey: "1s" }), "Did you mean every?");
   assert.is(hint({ CRON: "* * * * *" }), "Did you mean cron?");
@@ -279,7 +279,7 @@ test("an unknown option has a hint with the closest one", () => {
   assert.match(hint({ every: "1s", ["z".repeat(10_000)]: 1 }) ?? "", /^Valid options: cron, every, after, at,/);
 });
 
-test("parseScheduleOptions() puts the first retry within the interval by default", () => {
+test("caps the default retry delay at the schedule's interval", () => {
   const options = {
     zone: systemZones().get("UTC"),
     dst: "vixie",
@@ -297,20 +297,20 @@ test("parseScheduleOptions() puts the first retry within the interval by default
   assert.is(baseOf({ cron: "*/5 * 9-17 * * 1-5" }), 5_000);
   assert.is(baseOf({ cron: "0 0 0 29 2 *" }), 30_000);
   assert.is(baseOf({ cron: "* * * * *" }), 30_000);
-  assert.is(baseOf({ cron: "0 0 0 1 1 * 2050" }), 30_000, "it has one occurrence");
+  assert.is(baseOf({ cron: "0 0 0 1 1 * 2050" }), 30_000, "the schedule has a single occurrence");
   assert.is(baseOf({ after: "1s" }), 30_000);
-  assert.is(parse({ cron: "* * * * * *" }).definition.retry.baseMs, 30_000, "nobody compiled it");
+  assert.is(parse({ cron: "* * * * * *" }).definition.retry.baseMs, 30_000, "the expression wasn't compiled");
   assert.is(parse({ every: "2s", retry: { maxInterruptions: 0 } }).definition.retry.maxInterruptions, 0);
 });
 
-test("parseScheduleOptions() refuses a bad id before anything else", () => {
+test("validates the ID before the options", () => {
   assert.throws(
     () => parseScheduleOptions("", {}, checkNothing),
     (error: unknown) => isKronError(error, "KRON_ID_INVALID"),
   );
 });
 
-test("parseScheduleOptions() has cron expressions compiled, and passes on what that throws", () => {
+test("compiles cron expressions and propagates compile errors", () => {
   const seen: ScheduleSpec[] = [];
   const note = (schedule: ScheduleSpec): undefined => void seen.push(schedule);
   parseScheduleOptions("timer", { every: "10s" }, note);
@@ -326,7 +326,7 @@ test("parseScheduleOptions() has cron expressions compiled, and passes on what t
   );
 });
 
-test("parseScheduleOptions() gives a definition that survives the log, or a KronError, for every input", () => {
+test("any input yields either a definition that round-trips or a KronError", () => {
   const value = fc.oneof(
     fc.constantFrom("1s", "all", "allow", "or", 5, 100, "random", "* * * * *", false),
     fc.anything({ maxDepth: 1 }),
@@ -363,7 +363,7 @@ test("parseScheduleOptions() gives a definition that survives the log, or a Kron
   );
 });
 
-test("history is read member by member, and each is refused by its name", () => {
+test("parses history options and names the invalid field", () => {
   assert.is(parse({ every: "10s" }).definition.history, undefined);
   assert.equal(parse({ every: "10s", history: {} }).definition.history, {});
   const { history } = parse({ every: "10s", history: { count: 1, age: "2d" } }).definition;
@@ -380,7 +380,7 @@ test("history is read member by member, and each is refused by its name", () => 
   assert.is(refusal({ every: "10s", history: { age: 0 } }).code, "KRON_DURATION_INVALID");
 });
 
-test("withTaskOptions() adds the options of the task, by the interval of the schedule", () => {
+test("withTaskOptions() merges in the task's options, capping the retry delay at the interval", () => {
   const zone = systemZones().get("UTC");
   const compile = ({ expression }: CronSpec) => compileCron(expression, { zone });
   const options = { cron: "*/10 * * * * *", task: "mail", timeout: "1m" };
@@ -393,7 +393,7 @@ test("withTaskOptions() adds the options of the task, by the interval of the sch
   assert.equal([retry.maxAttempts, retry.baseMs, timeoutMs, graceMs], [5, 10_000, 60_000, 1_000]);
 });
 
-test("a timer that has all options of its task leaves none to it", () => {
+test("a timer that overrides every task option inherits none", () => {
   const own = { task: "t", after: 0, retry: false, timeout: "1s", grace: "1s", expect: { within: "1h" }, onDead: "d" };
   assert.is(parseScheduleOptions("a", own, () => undefined).definition.taskDecides, undefined);
 });

@@ -6,9 +6,9 @@ import { readTarget, targetBytesMax, targetOptionNames } from "../../../src/core
 import { isKronError } from "../../../src/primitives/errors.ts";
 import { suite } from "../../support/suite.ts";
 
-const test = suite("target-options");
+const test = suite("target options");
 
-/** Options that must be refused, with the name of the one that is wrong and a part of the message. */
+/** Asserts that `options` is rejected with an error that names `option` and matches `message`. */
 function refuses(options: object, option: string, message: RegExp): void {
   assert.throws(
     () => readTarget(options as Readonly<Record<string, unknown>>),
@@ -18,12 +18,12 @@ function refuses(options: object, option: string, message: RegExp): void {
   );
 }
 
-test("without any of them a timer executes its callback", () => {
+test("defaults to a callback target", () => {
   assert.equal(readTarget({}), { kind: "callback" });
   assert.equal(readTarget({ module: undefined, env: undefined }), { kind: "callback" });
 });
 
-test("at most one target, and no options of another", () => {
+test("rejects multiple targets, and options that belong to another target", () => {
   refuses({ module: "a.js", http: "http://a" }, "module", /at most one of .* got module and http/);
   refuses({ export: "run" }, "export", /requires module$/);
   refuses({ command: ["a"], maxMemory: 5 }, "maxMemory", /requires module, and can't be used with command/);
@@ -32,7 +32,7 @@ test("at most one target, and no options of another", () => {
     refuses({ [name]: 1 }, name, / requires /);
 });
 
-test("task: a name that people can read", () => {
+test("task: requires a printable name", () => {
   assert.equal(readTarget({ task: " send-mail " }), { kind: "task", task: "send-mail" });
   refuses({ task: "mail", http: "http://a" }, "module", /at most one of .* got http and task/);
   refuses({ task: "" }, "task", /got an empty string/);
@@ -41,7 +41,7 @@ test("task: a name that people can read", () => {
   refuses({ task: "a\u202eb" }, "task", /no control characters/);
 });
 
-test("module: defaults, every option, and a URL", () => {
+test("module: applies defaults, and accepts every option and file URLs", () => {
   assert.equal(readTarget({ module: " ./a.js " }), {
     kind: "module",
     path: "./a.js",
@@ -85,7 +85,7 @@ test("module: errors name the option", () => {
   refuses({ module: "a", maxMemory: 0 }, "maxMemory", /to be (a size such as "512MB"|at least 1B), got 0/);
 });
 
-test("readSize() takes bytes and texts in units of 1,024", () => {
+test("parses sizes from byte counts and strings with binary units", () => {
   for (const [value, bytes] of [
     [1, 1],
     ["1", 1],
@@ -104,7 +104,7 @@ test("readSize() takes bytes and texts in units of 1,024", () => {
     assert.throws(() => readSize(value, "x"), /Expected x to be (a size such as "512MB"|at least 1B), got/);
 });
 
-test("command: a list, or a string for the shell", () => {
+test("command: accepts an array, or a string with shell", () => {
   assert.equal(readTarget({ command: ["pg_dump", ""] }), {
     kind: "command",
     command: ["pg_dump", ""],
@@ -122,7 +122,7 @@ test("command: a list, or a string for the shell", () => {
   });
 });
 
-test("command: variables are sorted, and later changes by the caller have no effect", () => {
+test("command: sorts environment variables and copies its input", () => {
   const env: Record<string, string> = { B: "2", A: "1" };
   const command = ["a"];
   const target = readTarget({ command, env });
@@ -131,7 +131,7 @@ test("command: variables are sorted, and later changes by the caller have no eff
   assert.equal(encodeTarget(target), [2, ["a"], null, ["A", "1", "B", "2"], 0]);
 });
 
-test("command: errors name the option, and never contain possible secrets", () => {
+test("command: errors name the option without echoing secrets", () => {
   for (const command of [null, "a b", [], {}, 5]) refuses({ command }, "command", /an array of 1 to 1000 strings, got/);
   refuses({ command: new Array(1_001).fill("a") }, "command", /got an array of length 1001/);
   refuses({ command: [" "] }, "command[0]", /to name a program, got an empty string/);
@@ -163,7 +163,7 @@ test("command: errors name the option, and never contain possible secrets", () =
   refuses({ command: ["a"], env: many }, "env", /at most 1000 variables in env, got 1001/);
 });
 
-test("all of it together is limited, so that a definition fits an entry of the log", () => {
+test("limits a target's total size so that its definition fits in a log entry", () => {
   const part = "x".repeat(1_000);
   readTarget({ command: new Array(130).fill(part) });
   refuses({ command: new Array(135).fill(part) }, "command", /too large \(limit: 131072 bytes\)/);
@@ -172,7 +172,7 @@ test("all of it together is limited, so that a definition fits an entry of the l
   refuses({ http: { url: "http://a", body: new Array(150).fill(part) } }, "http", /at most 131072 bytes/);
 });
 
-test("options of a timer with a target: a name that was meant is suggested", () => {
+test("suggests a correction for a misspelled target option", () => {
   assert.throws(
     () => parseScheduleOptions("t", { every: "1s", comand: ["a"] }, () => undefined),
     (error: unknown) => isKronError(error) && error.hint === "Did you mean command?",

@@ -4,7 +4,7 @@ import { AssertionError } from "../../../src/primitives/assert.ts";
 import { fc } from "../../support/fast-check.ts";
 import { suite } from "../../support/suite.ts";
 
-const test = suite("due-queue");
+const test = suite("due queue");
 
 function drain(queue: DueQueue | DueLine): number[] {
   const items: number[] = [];
@@ -24,7 +24,7 @@ test("an empty queue has no first item", () => {
   assert.is(queue.remove(1_000_000), false);
 });
 
-test("a queue that had a million items is small again when it is empty", () => {
+test("a large queue is reusable after it's drained", () => {
   const queue = new DueQueue();
   for (let item = 0; item < 100_000; item++) queue.set(item, item % 7);
   assert.is(drain(queue).length, 100_000);
@@ -33,7 +33,7 @@ test("a queue that had a million items is small again when it is empty", () => {
   assert.equal(drain(queue), [99_999, 70, 5]);
 });
 
-test("countUntil() counts due items, including the instant itself", () => {
+test("countUntil() counts items due at or before the given time", () => {
   const queue = new DueQueue();
   assert.is(queue.countUntil(Number.POSITIVE_INFINITY), 0);
   for (let item = 0; item < 100; item++) queue.set(item, Math.floor(item / 10));
@@ -43,7 +43,7 @@ test("countUntil() counts due items, including the instant itself", () => {
   );
 });
 
-test("pop() gives items in the order they are due", () => {
+test("pop() returns items in due order", () => {
   const queue = new DueQueue();
   for (const [item, dueMs] of [
     [4, 50],
@@ -59,7 +59,7 @@ test("pop() gives items in the order they are due", () => {
   assert.is(queue.size, 0);
 });
 
-test("set() moves an item that is already in, both ways", () => {
+test("set() moves an existing item earlier or later", () => {
   const queue = new DueQueue();
   for (let item = 0; item < 40; item++) queue.set(item, 100 + item);
   queue.set(39, 1);
@@ -70,7 +70,7 @@ test("set() moves an item that is already in, both ways", () => {
   assert.equal(drain(queue).slice(-2), [0, 39]);
 });
 
-test("of equal due times the smaller rank comes first, however great the ranks are", () => {
+test("breaks ties by rank, even for very large ranks", () => {
   for (const base of [0, 2 ** 40, 2 ** 53 - 10]) {
     const queue = new DueQueue();
     for (const [item, rank] of [5, 1, 4, 2, 3].entries()) queue.set(item, 7, base + rank);
@@ -78,7 +78,7 @@ test("of equal due times the smaller rank comes first, however great the ranks a
   }
 });
 
-test("ranks still count in a queue that has not been empty for a long time", () => {
+test("ranks still break ties in a queue that never empties", () => {
   const queue = new DueQueue();
   queue.set(9, 8, 1);
   for (let base = 1; base < 2 ** 53; base *= 8) {
@@ -91,7 +91,7 @@ test("ranks still count in a queue that has not been empty for a long time", () 
   assert.equal(drain(queue), [9]);
 });
 
-test("of equal due times the smaller item comes first, with any order of insertion", () => {
+test("breaks remaining ties by item, regardless of insertion order", () => {
   for (const order of [
     [0, 1, 2, 3, 4, 5, 6, 7],
     [7, 6, 5, 4, 3, 2, 1, 0],
@@ -103,8 +103,8 @@ test("of equal due times the smaller item comes first, with any order of inserti
   }
 });
 
-test("remove() of an item whose place is filled from another branch keeps the order", () => {
-  // The last item of the heap may be due before the parent of the hole that it fills.
+test("remove() preserves heap order when the replacement comes from another branch", () => {
+  // The heap's last item can be due before the parent of the hole it fills.
   const queue = new DueQueue();
   const dues = [0, 100, 1, 2, 3, 101, 102, 103, 104, 4, 5, 6, 7];
   for (const [item, dueMs] of dues.entries()) queue.set(item, dueMs);
@@ -117,7 +117,7 @@ test("remove() of an item whose place is filled from another branch keeps the or
   );
 });
 
-test("the queue grows past its first capacity by items and by count", () => {
+test("grows past its initial capacity, in both item range and size", () => {
   const queue = new DueQueue(2);
   queue.set(100_000, 7);
   for (let item = 0; item < 1_000; item++) queue.set(item, item);
@@ -125,7 +125,7 @@ test("the queue grows past its first capacity by items and by count", () => {
   assert.equal(drain(queue).slice(0, 10), [0, 1, 2, 3, 4, 5, 6, 7, 100_000, 8]);
 });
 
-test("invalid slot numbers, due times and capacities are programming errors", () => {
+test("asserts on invalid items, due times, and capacities", () => {
   const queue = new DueQueue();
   for (const item of [-1, 1.5, Number.NaN, dueQueueItemMax]) assert.throws(() => queue.set(item, 0), isAssertion);
   for (const dueMs of [Number.NaN, Number.POSITIVE_INFINITY, Number.NEGATIVE_INFINITY])
@@ -138,7 +138,7 @@ function isAssertion(error: unknown): boolean {
   return error instanceof AssertionError;
 }
 
-test("a line that had many items is empty and usable again", () => {
+test("a large DueLine is reusable after it's drained", () => {
   const line = new DueLine();
   for (let item = 0; item < 100_000; item++) line.set(item, item >> 3);
   assert.ok(drain(line).every((item, at) => item === at));
@@ -148,8 +148,8 @@ test("a line that had many items is empty and usable again", () => {
   assert.throws(() => line.set(-1, 0), isAssertion);
 });
 
-test("a queue and a line behave as a list sorted by due time, rank and item", () => {
-  // Few distinct items and due times, so that moves, removals and ties are common.
+test("DueQueue and DueLine behave like a list sorted by due time, rank, and item", () => {
+  // Small ranges make moves, removals, and ties common.
   const step = fc.oneof(
     { weight: 4, arbitrary: fc.tuple(fc.constant("set"), fc.nat(60), fc.integer({ min: -9, max: 30 })) },
     { weight: 2, arbitrary: fc.tuple(fc.constant("remove"), fc.nat(70), fc.constant(0)) },
@@ -167,7 +167,7 @@ test("a queue and a line behave as a list sorted by due time, rank and item", ()
         const firstOf = (items: ReadonlyMap<number, number>) => sorted(items)[0] ?? -1;
         const model = new Map<number, number>();
         for (const [at, [verb, item, aheadMs]] of steps.entries()) {
-          // The faster the time passes, the more items come in their order.
+          // The higher the pace, the more items arrive already in due order.
           const dueMs = at * pace + aheadMs;
           const first = firstOf(model);
           if (verb === "set") {
@@ -192,7 +192,7 @@ test("a queue and a line behave as a list sorted by due time, rank and item", ()
   );
 });
 
-/** Some items have the same rank. */
+/** Gives some items the same rank. */
 const rankOf = (item: number): number => (item * 7) % 10;
 
 function sortedBy(rank: (item: number) => number, model: ReadonlyMap<number, number>): number[] {

@@ -8,7 +8,7 @@ import { systemZones } from "../../../src/system/zone-source.ts";
 import { cronOf, definitionOf, onceOf, StateLab } from "../../support/state-lab.ts";
 import { suite } from "../../support/suite.ts";
 
-const test = suite("pending");
+const test = suite("pending work");
 const minuteMs = 60_000;
 const utc = systemZones().get("UTC");
 const recurrenceOf: RecurrenceOf = (_id, definition, anchorMs) => {
@@ -45,7 +45,7 @@ test("findPending() counts only due occurrences", () => {
   assert.is(findPending(lab.state, minuteMs - 1, recurrenceOf, 10).dueTimerCount, 0);
 });
 
-test("findPending() lists live runs, and keeps to its limit", () => {
+test("findPending() lists live runs and respects its limit", () => {
   const lab = new StateLab();
   const [a, b] = ["a", "b"].map((id) => lab.create(id, cronOf("* * * * *"), minuteMs)) as [number, number];
   lab.due(a, minuteMs, 2 * minuteMs);
@@ -56,7 +56,7 @@ test("findPending() lists live runs, and keeps to its limit", () => {
   assert.equal([first.runs.length, first.runCount, first.due.length, first.dueTimerCount], [1, 2, 1, 2]);
 });
 
-test("findPending() counts one where the rule is not known", () => {
+test("findPending() counts one occurrence if the schedule can't be evaluated", () => {
   const lab = new StateLab();
   lab.create("a", cronOf("* * * * *"), minuteMs);
   lab.create("removed", onceOf(), 11 * minuteMs);
@@ -71,7 +71,7 @@ test("findPending() counts one where the rule is not known", () => {
   assert.equal([due.length, due[0]?.count, due[0]?.lastAtMs], [1, 1, minuteMs]);
 });
 
-test("findPending() passes over slots that are empty", () => {
+test("findPending() skips unused timer indexes", () => {
   const lab = new StateLab({ retiredMax: 0 });
   const references = ["a", "b", "c"].map((id) => lab.create(id, onceOf(), 20_000));
   for (const reference of references.slice(0, 2)) lab.do([Kind.TIMER_CANCELLED, reference]);

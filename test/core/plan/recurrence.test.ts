@@ -17,7 +17,7 @@ import { suite } from "../../support/suite.ts";
 
 const test = suite("recurrence");
 const dayMs = 86_400_000;
-// 2020-03-01T00:00Z; the zone below springs ahead four days later and falls back four days after that.
+// 2020-03-01T00:00Z. The zone below springs forward four days later, and falls back four days after that.
 const baseMs = 1_583_020_800_000;
 const zones = new Zones({
   canonicalName: (zone) => zone,
@@ -47,7 +47,7 @@ function cron(expression: string, zone: string, misfire: MisfirePolicy = default
   };
 }
 
-/** The first occurrence and those after it up to `untilMs` and one beyond, by the rule's plainest reading. */
+/** Reference implementation: lists `firstMs`, every later occurrence up to `untilMs`, and one more. */
 function listed(recurrence: Recurrence, firstMs: number, untilMs: number): number[] {
   const { definition, anchorMs } = recurrence;
   const times = [firstMs];
@@ -68,7 +68,7 @@ function listed(recurrence: Recurrence, firstMs: number, untilMs: number): numbe
   return times;
 }
 
-/** The policy as its description says it, over a list of all occurrences. */
+/** Reference implementation of the misfire policy, computed from the full list of occurrences. */
 function expectedPlan(recurrence: Recurrence, firstMs: number, nowMs: number): MisfirePlan {
   const { mode, withinMs, max } = recurrence.definition.misfire;
   const oldestMs = nowMs - (mode === "skip" ? lateGraceMs : withinMs);
@@ -94,7 +94,7 @@ const misfireOf: fc.Arbitrary<MisfirePolicy> = fc.record({
   max: fc.constantFrom(1, 2, 3, 10, 1_000),
 });
 
-test("an interval is due at whole periods after its anchor, never at the anchor itself", () => {
+test("an interval is due at multiples of its period after the anchor, but not at the anchor", () => {
   const recurrence = every(1_000, 500);
   assert.is(nextOccurrence(recurrence, 0), 1_500);
   assert.is(nextOccurrence(recurrence, 500), 1_500);
@@ -106,17 +106,17 @@ test("an interval is due at whole periods after its anchor, never at the anchor 
   assert.is(countOccurrences(recurrence, 1_500, 3_500), 3);
 });
 
-test("an occurrence that is off the pace of its interval still counts as one", () => {
+test("counts a first occurrence that isn't aligned to the interval", () => {
   const recurrence = every(1_000, 0);
   assert.is(countOccurrences(recurrence, 900, 1_000), 2);
   assert.is(countOccurrences(recurrence, 100, 1_000), 2);
   assert.is(countOccurrences(recurrence, 100, 2_000), 3);
   assert.is(countOccurrences(recurrence, 100, 100), 1);
   assert.is(countOccurrences(every(1_000, 5_000), 4_900, 6_000), 2);
-  assert.is(previousOccurrence(every(1_000, 5_000), 6_000, 4_900), 4_900, "the anchor itself is none");
+  assert.is(previousOccurrence(every(1_000, 5_000), 6_000, 4_900), 4_900, "the anchor isn't an occurrence");
 });
 
-test("a fixed delay, and a timer due once, have no occurrence beside the pending one", () => {
+test("fixed-delay and one-time timers have only their pending occurrence", () => {
   const delay = every(1_000, 0, { overlap: "delay" });
   const once: Recurrence = { definition: onceOf(), anchorMs: 0, cron: undefined };
   for (const recurrence of [delay, once]) {
@@ -126,14 +126,14 @@ test("a fixed delay, and a timer due once, have no occurrence beside the pending
   }
 });
 
-test("restartMs() is one period from now for a fixed delay, and 0 for any other rule", () => {
+test("restartMs() is one period from now for a fixed delay, and 0 for any other schedule", () => {
   assert.is(restartMs(every(1_000, 0, { overlap: "delay" }).definition, 5_000), 6_000);
   assert.is(restartMs(every(1_000, 0).definition, 5_000), 0);
   assert.is(restartMs(onceOf(), 5_000), 0);
   assert.is(restartMs(cronOf("* * * * *"), 5_000), 0);
 });
 
-test("occurrences that ran too early are skipped, in both directions and in counts", () => {
+test("next, previous, and count all skip occurrences that already ran early", () => {
   const rules = [every(60_000, baseMs), cron("*/7 * * * *", "UTC"), cron("30 1 * * *", "Saving")];
   for (const rule of rules) {
     const all = listed(rule, nextOccurrence(rule, baseMs) as number, baseMs + 9 * dayMs);
@@ -163,18 +163,18 @@ test("occurrences that ran too early are skipped, in both directions and in coun
   assert.is(countOccurrences(once, onlyMs, onlyMs), 1);
 });
 
-test("a cron rule asks its expression, and knows when it has come to its end", () => {
+test("a cron schedule follows its expression and can be exhausted", () => {
   const recurrence = cron("15 0 12 5 3 ? 2020", "UTC");
   const onlyMs = baseMs + 4 * dayMs + 43_215_000;
   assert.is(nextOccurrence(recurrence, baseMs), onlyMs);
   assert.is(nextOccurrence(recurrence, onlyMs), undefined);
   assert.is(previousOccurrence(recurrence, onlyMs + 1, onlyMs), onlyMs);
-  // No occurrence before: what the timer holds as its first is all there is.
+  // With no earlier occurrence, it falls back to the timer's first due time.
   assert.is(previousOccurrence(recurrence, onlyMs, 77), 77);
   assert.is(countOccurrences(recurrence, onlyMs, onlyMs), 1);
 });
 
-test("occurrences of an interval agree with a list of them, with any anchor and period", () => {
+test("interval occurrences match the reference implementation for any anchor and period", () => {
   fc.assert(
     fc.property(
       fc.nat(500),
@@ -195,7 +195,7 @@ test("occurrences of an interval agree with a list of them, with any anchor and 
   );
 });
 
-test("misfires of every 10 s from 10 s on, seen at 55 s or two minutes later, case by case", () => {
+test("plans misfires for a 10 s interval under each policy", () => {
   const [first, now] = [10_000, 55_000];
   const missed = (lastAtMs: number, count: number) => ({ firstAtMs: first, lastAtMs, count });
   const plan = (misfire: MisfirePolicy, nowMs = now, firstMs = first) =>
@@ -206,18 +206,22 @@ test("misfires of every 10 s from 10 s on, seen at 55 s or two minutes later, ca
   assert.equal(plan(skip as MisfirePolicy), latest);
   assert.equal(plan(all as MisfirePolicy), { missed: undefined, runAtMs: 10_000, nextAtMs: 20_000 });
   const two = { mode: "all", withinMs: 100_000, max: 2 } as const;
-  assert.equal(plan(two), { missed: missed(30_000, 3), runAtMs: 40_000, nextAtMs: 50_000 }, "from the end");
+  assert.equal(plan(two), { missed: missed(30_000, 3), runAtMs: 40_000, nextAtMs: 50_000 }, "keeps the last two");
   const four = { ...two, max: 4 };
-  assert.equal(plan(four), { missed: missed(10_000, 1), runAtMs: 20_000, nextAtMs: 30_000 }, "from the beginning");
+  assert.equal(plan(four), { missed: missed(10_000, 1), runAtMs: 20_000, nextAtMs: 30_000 }, "drops the first");
   const young = { ...two, withinMs: 20_000, max: 9 };
-  assert.equal(plan(young), { missed: missed(30_000, 3), runAtMs: 40_000, nextAtMs: 50_000 }, "not too old");
+  assert.equal(
+    plan(young),
+    { missed: missed(30_000, 3), runAtMs: 40_000, nextAtMs: 50_000 },
+    "drops those outside the window",
+  );
   const none = { mode: "once", withinMs: 1_000, max: 1 } as const;
   assert.equal(plan(none), { missed: missed(50_000, 5), runAtMs: undefined, nextAtMs: 60_000 });
   assert.equal(plan(none, 19_000), { missed: missed(10_000, 1), runAtMs: undefined, nextAtMs: 20_000 });
   assert.equal(plan(none, 10_500), { missed: undefined, runAtMs: 10_000, nextAtMs: 20_000 });
 });
 
-test("misfires of an interval are planned as the policy says", () => {
+test("interval misfire plans match the reference implementation", () => {
   fc.assert(
     fc.property(
       misfireOf,
@@ -235,7 +239,7 @@ test("misfires of an interval are planned as the policy says", () => {
   );
 });
 
-test("misfires of cron rules are planned as the policy says, also across changes of the clock", () => {
+test("cron misfire plans match the reference implementation, including across DST transitions", () => {
   fc.assert(
     fc.property(
       misfireOf,
@@ -261,18 +265,18 @@ test("misfires of cron rules are planned as the policy says, also across changes
   );
 });
 
-test("a rule has no next occurrence after its last one", () => {
+test("an exhausted schedule has no next due time", () => {
   const [first, last] = [Date.UTC(2001, 0, 1), Date.UTC(2001, 0, 3)];
   const recurrence = cron("0 0 0 1-3 1 * 2001", "UTC", { mode: "once", withinMs: dayMs, max: 1 });
   const missed = { firstAtMs: first, lastAtMs: first + dayMs, count: 2 };
   assert.equal(planMisfires(recurrence, first, last + 1), { missed, runAtMs: last, nextAtMs: 0 });
 });
 
-test("a long backlog under `all` is planned without walking it again for every run", () => {
+test("plans a long backlog in `all` mode without rescanning it for every run", () => {
   const misfire = { mode: "all", withinMs: 365 * dayMs, max: 1_000 } as const;
   const recurrence = cron("* * * * * *", "UTC", misfire);
   const cronRule = recurrence.cron;
-  if (cronRule === undefined) throw new Error("there is a cron rule");
+  if (cronRule === undefined) throw new Error("Expected a compiled cron expression");
   let asked = 0;
   const counting: Recurrence = {
     ...recurrence,
@@ -299,7 +303,7 @@ test("a long backlog under `all` is planned without walking it again for every r
   assert.ok(asked <= 6 * 999, `${asked}`);
 });
 
-test("jitter is stable per timer, or drawn per occurrence, and within its bound", () => {
+test("jitter is bounded, and is either stable per timer or varies per occurrence", () => {
   assert.is(jitterMs(definitionOf(), "a", 1_000), 0);
   const stable = definitionOf({ jitterMs: 500 });
   assert.is(jitterMs(stable, "a", 1_000), jitterMs(stable, "a", 2_000));

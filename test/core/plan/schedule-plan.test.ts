@@ -10,10 +10,10 @@ import { Recurrences } from "../../../src/engine/scheduling/recurrences.ts";
 import { cronOf, definitionOf, StateLab } from "../../support/state-lab.ts";
 import { suite } from "../../support/suite.ts";
 
-const test = suite("schedule-plan");
+const test = suite("schedule planning");
 const recurrences = new Recurrences(new Zones({ canonicalName: (zone) => zone, offsetMs: () => 0 }));
 
-/** Schedules timers in a state, as a runtime and `kron timer add` do. */
+/** Applies schedule plans to a state, the way the engine and `kron timer add` do. */
 class Lab extends StateLab {
   plan(definition: TimerDefinition, payload?: unknown, askedAtMs = this.atMs) {
     const atMs = definition.schedule.kind === "at" ? 90_000 : undefined;
@@ -42,7 +42,7 @@ const schedules: readonly ScheduleSpec[] = [
   cronOf("*/5 * * * *").schedule,
 ];
 
-test("a timer keeps its due time while its schedule stays the same, and is unchanged by the same options", () => {
+test("identical options are a no-op, and an unchanged schedule keeps its due time", () => {
   for (const schedule of schedules) {
     for (const overlap of ["delay", "skip"] as const) {
       const lab = new Lab();
@@ -56,7 +56,7 @@ test("a timer keeps its due time while its schedule stays the same, and is uncha
   }
 });
 
-test("another schedule counts from now, after due occurrences of the old one got an outcome", () => {
+test("a new schedule starts from now, after the old one's due occurrences are recorded as missed", () => {
   const lab = new Lab();
   lab.schedule(definitionOf());
   lab.atMs += 3_500;
@@ -66,7 +66,7 @@ test("another schedule counts from now, after due occurrences of the old one got
   assert.is(missedBefore(lab.planning, lab.slot("a"), "cancelled"), undefined);
 });
 
-test("what jitter puts off until after a pause is not missed", () => {
+test("an occurrence isn't missed while jitter is still delaying it", () => {
   const lab = new Lab();
   const dueMs = lab.schedule(definitionOf({ jitterMs: 900 }));
   const jitter = jitterMs(definitionOf({ jitterMs: 900 }), "a", dueMs);
@@ -76,7 +76,7 @@ test("what jitter puts off until after a pause is not missed", () => {
   assert.ok(missedBefore(lab.planning, lab.slot("a"), "paused"));
 });
 
-test("a fixed delay that is changed during a run waits for its finish", () => {
+test("a fixed delay changed during a run waits for that run to finish", () => {
   const lab = new Lab();
   const definition = definitionOf({ overlap: "delay" });
   const dueMs = lab.schedule(definition);
@@ -85,7 +85,7 @@ test("a fixed delay that is changed during a run waits for its finish", () => {
   assert.is(lab.schedule({ ...definition, schedule: { kind: "every", everyMs: 9_000 } }), 0);
 });
 
-test("a one-shot that is done runs again with another payload, at another time", () => {
+test("a finished job runs again with a new due time if its payload changes", () => {
   for (const schedule of [{ kind: "after", afterMs: 1_000 }, { kind: "at" }] as const) {
     const lab = new Lab();
     const dueMs = lab.schedule(definitionOf({ schedule }), 1);

@@ -1,4 +1,4 @@
-/** The plan of a sync: single cases, and properties over a model that carries plans out. */
+/** Tests `planSync` with examples, and with a property test against a model that applies each plan. */
 
 import * as assert from "uvu/assert";
 import type { TimerDefinition } from "../../../src/core/model/definition.ts";
@@ -17,7 +17,7 @@ import { redactDefinition } from "../../../src/core/views/redact.ts";
 import { fc } from "../../support/fast-check.ts";
 import { suite } from "../../support/suite.ts";
 
-const test = suite("sync plan");
+const test = suite("sync planning");
 
 function declare(id: string, options: ScheduleOptions): DeclaredTimer {
   const { definition, atMs, payload } = parseScheduleOptions(id, { command: ["true"], ...options }, () => undefined);
@@ -47,7 +47,7 @@ function plan(input: Partial<SyncInput> & { readonly there?: readonly RecordedTi
 
 const every = { every: "1h" };
 
-test("missing timers are created, and equal ones unchanged, sorted by id", () => {
+test("creates missing timers and leaves matching ones unchanged, in ID order", () => {
   const declared = [declare("b", every), declare("a", every), declare("c", every)];
   const steps = plan({
     declared,
@@ -74,7 +74,7 @@ test("an update doesn't reveal a changed heartbeat URL", () => {
   assert.equal(step?.kind === "update" && step.changes, [{ option: "heartbeat", before: hidden, after: hidden }]);
 });
 
-test("an update says which options change", () => {
+test("an update lists the changed options", () => {
   const before = { every: "1h", env: { A: "1" }, payload: { n: 1 }, retry: { maxAttempts: 5 } };
   const after = { cron: "@daily", env: { A: "2" }, payload: { n: 2 }, timeout: "5s" };
   const [step] = plan({ declared: [declare("a", after)], there: [recorded("a", before)] });
@@ -93,7 +93,7 @@ test("an update says which options change", () => {
   ]);
 });
 
-test("another instant of at, and another payload, are changes; a body is one option", () => {
+test("detects changes to at and payload, and treats an HTTP body as a single option", () => {
   const at = (text: string): ScheduleOptions => ({ at: text });
   const [moved] = plan({
     declared: [declare("a", at("2026-01-02T00:00:00Z"))],
@@ -112,7 +112,7 @@ test("another instant of at, and another payload, are changes; a body is one opt
   ]);
 });
 
-test("undeclared timers are pruned only on request, if marked and unchanged", () => {
+test("prunes an undeclared timer only on request, and only if sync owns it and it's unmodified", () => {
   const mine = recorded("a", every);
   const other = recorded("a", { every: "2h" });
   const marks = new Map([["a", marked(mine)]]);
@@ -120,12 +120,12 @@ test("undeclared timers are pruned only on request, if marked and unchanged", ()
   assert.equal(plan({ there: [mine], marks, prune: true }), [{ kind: "prune", id: "a" }]);
   assert.equal(plan({ there: [other], marks, prune: true }), [{ kind: "keep", id: "a", why: "changed-since" }]);
   assert.equal(plan({ there: [], marks, prune: true }), [{ kind: "forget", id: "a" }]);
-  assert.equal(plan({ there: [mine], prune: true }), [], "nobody marked it");
+  assert.equal(plan({ there: [mine], prune: true }), [], "the timer has no mark");
   const pending = new Map([["a", { pending: marked(mine).settled ?? "" }]]);
   assert.equal(plan({ there: [mine], marks: pending, prune: true }), [{ kind: "prune", id: "a" }]);
 });
 
-test("a timer with a callback, or of another configuration, is refused", () => {
+test("rejects a timer that has a callback or belongs to another config file", () => {
   const code = recorded("a", { every: "1h", command: undefined });
   assert.equal(plan({ declared: [declare("a", every)], there: [code] }), [
     { kind: "refuse", id: "a", why: "callback", source: "" },
@@ -137,18 +137,22 @@ test("a timer with a callback, or of another configuration, is refused", () => {
   assert.is(plan({ declared: [declare("a", every)], otherMarks, adopt: true })[0]?.kind, "create");
 });
 
-test("a one-shot that was made and is forgotten does not run again", () => {
+test("doesn't recreate a one-time timer that finished and was evicted", () => {
   const once = declare("a", { after: "1h" });
   const settled = new Map([["a", marked(once)]]);
   assert.is(plan({ declared: [once], marks: settled })[0]?.kind, "finished");
-  assert.is(plan({ declared: [declare("a", { after: "2h" })], marks: settled })[0]?.kind, "create", "another one");
+  assert.is(
+    plan({ declared: [declare("a", { after: "2h" })], marks: settled })[0]?.kind,
+    "create",
+    "the definition differs",
+  );
   const pending = new Map([["a", { pending: settled.get("a")?.settled ?? "" }]]);
-  assert.is(plan({ declared: [once], marks: pending })[0]?.kind, "create", "it may never have been made");
+  assert.is(plan({ declared: [once], marks: pending })[0]?.kind, "create", "it may never have been created");
   const repeating = declare("a", every);
   assert.is(plan({ declared: [repeating], marks: new Map([["a", marked(repeating)]]) })[0]?.kind, "create");
 });
 
-test("beside a runtime that hides secrets, the rest is compared, and it is said that they may differ", () => {
+test("compares the other options when secrets are redacted, and flags the result as uncertain", () => {
   const options = { ...every, env: { TOKEN: "old", A: "1" } };
   const { definition } = recorded("a", options);
   const there = { ...recorded("a", options), definition: redactDefinition(definition), hidesSecrets: true };
@@ -161,7 +165,7 @@ test("beside a runtime that hides secrets, the rest is compared, and it is said 
   assert.equal(changed?.kind === "update" && changed.changes, [
     { option: "env.B", before: undefined, after: "[redacted]" },
   ]);
-  assert.is(changed?.kind === "update" && changed.adopts, false, "marks know nothing of secrets");
+  assert.is(changed?.kind === "update" && changed.adopts, false, "fingerprints ignore secrets");
   const open = { ...recorded("b", every), hidesSecrets: true };
   const [sure] = plan({ declared: [declare("b", every)], there: [open] });
   assert.is(sure?.kind === "unchanged" && sure.isUnsure, false);
@@ -169,7 +173,7 @@ test("beside a runtime that hides secrets, the rest is compared, and it is said 
 
 test("fingerprints distinguish definitions and instants, and are stable", () => {
   const { definition } = declare("a", every);
-  // A change of these texts makes every mark on disk void.
+  // Changing this value invalidates every mark on disk.
   assert.is(fingerprint(definition, 5), fingerprint(definition, undefined));
   assert.is(fingerprint(definition, undefined), "6a58edd3cf4bc15d");
   const at: TimerDefinition = { ...definition, schedule: { kind: "at" } };
@@ -186,7 +190,7 @@ const worlds = fc.record({
   prune: fc.boolean(),
 });
 
-test("after a plan the declared timers exist, and a second plan is empty", () => {
+test("applying a plan creates the declared timers, and a second plan changes nothing", () => {
   fc.assert(
     fc.property(worlds, ({ wanted, there, markedIds, options, prune }) => {
       const option = (at: number): ScheduleOptions => options[at] ?? every;
@@ -202,15 +206,14 @@ test("after a plan the declared timers exist, and a second plan is empty", () =>
           state.set(step.id, { ...step.declared, anchorMs: step.declared.atMs ?? 0 });
         if (step.kind === "prune") {
           assert.ok(prune && !wanted.includes(step.id));
-          assert.ok(marks.has(step.id), "only what was marked is pruned");
+          assert.ok(marks.has(step.id), "only marked timers are pruned");
           state.delete(step.id);
         }
         if ("declared" in step) after.set(step.id, marked(step.declared));
         if (step.kind === "keep") after.set(step.id, marks.get(step.id) ?? {});
       }
       for (const timer of declared) assert.equal(state.get(timer.id)?.definition, timer.definition);
-      for (const { id } of before)
-        if (!marks.has(id)) assert.ok(state.has(id), "a timer without a declaration is kept");
+      for (const { id } of before) if (!marks.has(id)) assert.ok(state.has(id), "unmarked timers are never removed");
       const again = plan({ declared, there: [...state.values()], marks: after, prune });
       for (const step of again) assert.ok(["unchanged", "keep"].includes(step.kind), step.kind);
     }),
@@ -218,7 +221,7 @@ test("after a plan the declared timers exist, and a second plan is empty", () =>
   );
 });
 
-test("other tags are a change", () => {
+test("detects changed tags", () => {
   const [before, after] = [recorded("a", every), { ...declare("a", every), tags: ["mail"] }];
   assert.equal(optionChanges(before, after), [{ option: "tags", before: undefined, after: ["mail"] }]);
   assert.is(plan({ declared: [after], there: [before], marks: new Map([["a", marked(before)]]) })[0]?.kind, "update");

@@ -3,7 +3,7 @@ import type { Tenant } from "../../../src/core/model/ids.ts";
 import { pickEviction, TenantQuota, takeRoundRobin } from "../../../src/core/policy/fair-share.ts";
 import { suite } from "../../support/suite.ts";
 
-const test = suite("core/fair-share");
+const test = suite("tenant fairness");
 
 function acquireAll(quota: TenantQuota, tenant: Tenant): number {
   let count = 0;

@@ -3,9 +3,9 @@ import { scopedId } from "../../../src/core/model/ids.ts";
 import { countedAs, formatRate, isTaskLimit, readTaskLimit } from "../../../src/core/policy/task-limit.ts";
 import { suite } from "../../support/suite.ts";
 
-const test = suite("task-limit");
+const test = suite("task limit options");
 
-test("the options of a task become its limit", () => {
+test("parses a task's concurrency and rate options", () => {
   is(readTaskLimit("mail", {}), undefined);
   equal(readTaskLimit("mail", { concurrency: 2 }), ["mail", 2, 0, 0]);
   equal(readTaskLimit("mail", { rate: " 10 / 1m 30s" }), ["mail", 0, 10, 90_000]);
@@ -13,7 +13,7 @@ test("the options of a task become its limit", () => {
   equal(readTaskLimit("mail", { concurrency: 10_000, rate: "10000/1ms" }), ["mail", 10_000, 10_000, 1]);
 });
 
-test("limits that make no sense are refused", () => {
+test("rejects invalid limits", () => {
   for (const [options, message] of [
     [{ concurrency: 10_001 }, /concurrency to be an integer/],
     [{ rate: "10" }, /such as "10\/1m", got "10"/],
@@ -25,12 +25,12 @@ test("limits that make no sense are refused", () => {
   }
 });
 
-test("a rate is written as it is read", () => {
+test("formatRate() output parses back to the same rate", () => {
   is(formatRate(10, 90_000), "10/1m30s");
   equal(readTaskLimit("mail", { rate: formatRate(3, 3_600_000) }), ["mail", 0, 3, 3_600_000]);
 });
 
-test("what another process sends is a limit, or is not", () => {
+test("isTaskLimit() validates limits received from another process", () => {
   is(isTaskLimit(["mail", 2, 0, 0]), true);
   for (const value of [
     5,
@@ -44,7 +44,7 @@ test("what another process sends is a limit, or is not", () => {
   }
 });
 
-test("workers of a tenant are counted for themselves", () => {
+test("counts each tenant's workers against a separate limit", () => {
   is(countedAs("mail", undefined), "mail");
   is(countedAs("mail", { id: "w" }), "mail");
   is(countedAs("mail", { id: scopedId("acme", "w") }), scopedId("acme", "mail"));

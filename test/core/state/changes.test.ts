@@ -2,11 +2,11 @@ import * as assert from "uvu/assert";
 import { Changes, slotsPerPage } from "../../../src/core/state/changes.ts";
 import { suite } from "../../support/suite.ts";
 
-const test = suite("changes");
+const test = suite("dirty page tracking");
 
 const none = (): void => undefined;
 
-test("a page counts as changed once, for any of its slots", () => {
+test("a page is marked dirty once, however many of its timers change", () => {
   const changes = new Changes();
   for (const slot of [0, 1, slotsPerPage - 1, slotsPerPage, 5 * slotsPerPage]) changes.touch(slot);
   changes.touchLargePayload(1);
@@ -16,7 +16,7 @@ test("a page counts as changed once, for any of its slots", () => {
   assert.is(changes.pageCount, 0);
 });
 
-test("a frozen page is captured once before it changes again, unless it was written", () => {
+test("a frozen page is copied once before it's modified, unless it's already been written", () => {
   const changes = new Changes();
   for (const page of [0, 1, 2]) changes.touch(page * slotsPerPage);
   const captured: number[] = [];
@@ -39,7 +39,7 @@ test("a frozen page is captured once before it changes again, unless it was writ
   assert.equal(changes.freeze(none).pages, [0, 1, 9]);
 });
 
-test("when a checkpoint fails, all that it took counts as changed again, each page once", () => {
+test("a failed checkpoint marks its pages dirty again, without duplicates", () => {
   const changes = new Changes();
   for (const page of [0, 1, 2]) changes.touch(page * slotsPerPage);
   changes.touchLargePayload(7);
@@ -58,7 +58,7 @@ test("when a checkpoint fails, all that it took counts as changed again, each pa
   );
 });
 
-test("two checkpoints at a time are a mistake", () => {
+test("asserts that only one checkpoint runs at a time", () => {
   const changes = new Changes();
   const taken = changes.freeze(none);
   assert.throws(() => changes.freeze(none), /one checkpoint/);

@@ -3,9 +3,9 @@ import { byteColumn, floatColumn, wordColumn } from "../../../src/core/state/col
 import { fc } from "../../support/fast-check.ts";
 import { suite } from "../../support/suite.ts";
 
-const test = suite("column");
+const test = suite("columns");
 
-test("a slot never set reads as 0, also beyond the end", () => {
+test("an unset cell reads as 0, even past the end", () => {
   const column = floatColumn();
   assert.is(column.get(0), 0);
   assert.is(column.get(1_000_000), 0);
@@ -22,7 +22,7 @@ test("set() grows the column and keeps its values", () => {
   );
 });
 
-test("a column holds the same as a map, over all its chunks", () => {
+test("behaves like a map across chunks", () => {
   const kind = fc.constantFrom(floatColumn, wordColumn, byteColumn);
   const slot = fc.oneof(fc.nat(200), fc.nat(70_000));
   fc.assert(
@@ -33,16 +33,16 @@ test("a column holds the same as a map, over all its chunks", () => {
         column.set(at, value);
         model.set(at, value);
         for (const near of [at - 1, at, at + 1]) {
-          if (near >= 0) assert.is(column.get(near), model.get(near) ?? 0, `slot ${near}`);
+          if (near >= 0) assert.is(column.get(near), model.get(near) ?? 0, `index ${near}`);
         }
       }
-      for (const [at, value] of model) assert.is(column.get(at), value, `slot ${at}`);
+      for (const [at, value] of model) assert.is(column.get(at), value, `index ${at}`);
     }),
     { includeErrorInReport: true },
   );
 });
 
-test("a slot can be set on both sides of every edge", () => {
+test("sets cells on both sides of every growth and chunk boundary", () => {
   for (const edge of [64, 128, 8_192, 16_384, 32_768]) {
     const column = wordColumn();
     for (const at of [edge - 1, edge]) column.set(at, at);
@@ -53,7 +53,7 @@ test("a slot can be set on both sides of every edge", () => {
   }
 });
 
-test("setAll() sets neighbouring cells, of a chunk that is there, longer or new", () => {
+test("setAll() writes a range into an existing, grown, or new chunk", () => {
   for (const [column, first] of [floatColumn(), wordColumn(), byteColumn()].flatMap((one) =>
     [0, 32, 96, 16_352, 40_000].map((slot) => [one, slot] as const),
   )) {
@@ -66,7 +66,7 @@ test("setAll() sets neighbouring cells, of a chunk that is there, longer or new"
   assert.throws(() => floatColumn().setAll(16_383, new Float64Array(2), 0, 2), /one chunk/);
 });
 
-test("zeros and sparse values cost no memory", () => {
+test("zeros and sparse values use almost no memory", () => {
   const before = process.memoryUsage().arrayBuffers;
   const column = floatColumn();
   for (let slot = 0; slot < 1_000_000; slot++) column.set(slot, 0);
@@ -83,7 +83,7 @@ test("add() adds to the current value", () => {
   assert.is(column.get(200), 2);
 });
 
-test("each column holds numbers of its width", () => {
+test("each column type holds its maximum value", () => {
   for (const [column, max] of [
     [wordColumn(), 2 ** 32 - 1],
     [byteColumn(), 255],

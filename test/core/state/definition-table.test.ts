@@ -4,9 +4,9 @@ import { DefinitionTable, isReboot } from "../../../src/core/state/definition-ta
 import { cronOf, definitionOf, onceOf } from "../../support/state-lab.ts";
 import { suite } from "../../support/suite.ts";
 
-const test = suite("definition-table");
+const test = suite("definition table");
 
-test("equal definitions share a number until the last user drops it; numbers are never given twice", () => {
+test("equal definitions share a reference-counted number that's never reused", () => {
   const table = new DefinitionTable();
   const first = table.addUser(definitionOf());
   assert.is(table.addUser(definitionOf()), first);
@@ -24,7 +24,7 @@ test("equal definitions share a number until the last user drops it; numbers are
   assert.is(table.lastNumber, second + 1);
 });
 
-test("read() returns the definition of a record, and does not keep it", () => {
+test("read() decodes a record's definition without storing it", () => {
   const table = new DefinitionTable();
   const number = table.addUser(onceOf());
   assert.equal(table.read(encodeDefinition(definitionOf())), definitionOf());
@@ -37,14 +37,14 @@ test("read() returns the definition of a record, and does not keep it", () => {
   assert.is(table.size, 1);
 });
 
-test("a definition that is not kept cannot be asked for", () => {
+test("asserts on an unknown definition number", () => {
   const table = new DefinitionTable();
   assert.throws(() => table.get(1), /the definition exists/);
   assert.throws(() => table.keyOf(1), /the definition exists/);
   assert.throws(() => table.dropUser(1), /the definition has a user/);
 });
 
-test("definitions that a checkpoint could not write are written by the next one, if still used", () => {
+test("changes from a failed checkpoint carry over to the next, minus definitions no longer in use", () => {
   const table = new DefinitionTable();
   const [kept, written] = [table.addUser(definitionOf()), table.addUser(onceOf())];
   table.takeChanges();
@@ -59,7 +59,7 @@ test("definitions that a checkpoint could not write are written by the next one,
   assert.is(table.usersOf(kept), 1);
 });
 
-test("only a restored definition accepts users", () => {
+test("restoreUser() succeeds only for a restored definition", () => {
   const table = new DefinitionTable();
   table.restore(7, definitionOf());
   assert.equal([table.restoreUser(7), table.restoreUser(8), table.usersOf(7)], [true, false, 1]);
@@ -67,7 +67,7 @@ test("only a restored definition accepts users", () => {
   assert.is(table.addUser(onceOf()), 10);
 });
 
-test("hasReboot is true while any timer waits for the runtime to start", () => {
+test("hasReboot is true while any @reboot definition is in use", () => {
   const table = new DefinitionTable();
   table.addUser(definitionOf());
   assert.not.ok(table.hasReboot);

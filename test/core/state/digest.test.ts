@@ -6,9 +6,9 @@ import { fc } from "../../support/fast-check.ts";
 import { boomWith, cronOf, definitionOf, onceOf, StateLab } from "../../support/state-lab.ts";
 import { suite } from "../../support/suite.ts";
 
-const test = suite("digest");
+const test = suite("state digest");
 
-/** A state that has one of everything. */
+/** Creates a state with timers and runs in a variety of states. */
 function busyLab(): StateLab {
   const lab = new StateLab({ retiredMax: 2 });
   lab.do([Kind.RUNTIME_STARTED, "boot-1"]);
@@ -28,12 +28,12 @@ function payloadDigest(payload: unknown): string {
   return digest(lab.state);
 }
 
-test("the digest is sixteen hexadecimal digits, the same for the same log", () => {
+test("is 16 hex digits, and deterministic for a given log", () => {
   assert.match(digest(new StateLab().state), /^[0-9a-f]{16}$/);
   assert.is(digest(busyLab().state), digest(busyLab().state));
 });
 
-test("the digest of a table depends on its content, not on the order of insertion", () => {
+test("depends on the run table's contents, not its insertion order", () => {
   const { state } = busyLab();
   const before = digest(state);
   const runs = [...state.runs.values()];
@@ -44,7 +44,7 @@ test("the digest of a table depends on its content, not on the order of insertio
   assert.is.not(digest(state), before);
 });
 
-test("the order in which timers retired matters, as it decides which are forgotten", () => {
+test("depends on the order in which timers finished, since that determines eviction order", () => {
   const { state } = busyLab();
   const before = digest(state);
   const [first, ...others] = state.retired.keys();
@@ -60,7 +60,7 @@ function changeFailure(lab: StateLab, change: Partial<AttemptRecord>): void {
   run.failures = [{ ...failure, ...change }];
 }
 
-test("every part of the state is in the digest", () => {
+test("covers every part of the state", () => {
   const slot = (lab: StateLab): number => lab.slot("a");
   const runOf = (lab: StateLab): Run => [...lab.state.runs.values()][0] as Run;
   const changes: ((lab: StateLab) => unknown)[] = [
@@ -96,7 +96,7 @@ test("every part of the state is in the digest", () => {
   assert.is(new Set([...digests, digest(busyLab().state)]).size, changes.length + 1);
 });
 
-test("payloads differ when their values do, also by type", () => {
+test("distinguishes payloads by value and type", () => {
   const values: unknown[] = [
     null,
     true,
@@ -134,14 +134,14 @@ test("payloads differ when their values do, also by type", () => {
   assert.is(new Set(values.map(payloadDigest)).size, values.length);
 });
 
-test("payloads are equal by value: members in any order, -0 as 0, undefined as null", () => {
+test("ignores key order, and treats -0 as 0 and undefined as null", () => {
   assert.is(payloadDigest({ a: 1, b: { c: 2, d: 3 } }), payloadDigest({ b: { d: 3, c: 2 }, a: 1 }));
   assert.is(payloadDigest([-0]), payloadDigest([0]));
   assert.is(payloadDigest([undefined]), payloadDigest([null]));
   assert.is(payloadDigest(Object.assign(Object.create(null), { a: 1 })), payloadDigest({ a: 1 }));
 });
 
-test("different values hardly ever share a digest", () => {
+test("rarely collides, and is stable across a JSON round trip", () => {
   const seen = new Set<string>();
   const lab = new StateLab();
   const slot = lab.create("a", definitionOf(), 11_000);
@@ -157,7 +157,7 @@ test("different values hardly ever share a digest", () => {
   );
 });
 
-test("a state of many timers is digested without copies of it", () => {
+test("handles a state with thousands of timers", () => {
   const lab = new StateLab();
   const text = "x".repeat(1_000);
   lab.create("a", definitionOf(), 11_000);

@@ -5,12 +5,12 @@ import { codePoint } from "../../support/code-points.ts";
 import { fc } from "../../support/fast-check.ts";
 import { suite } from "../../support/suite.ts";
 
-const test = suite("id-table");
+const test = suite("ID table");
 
 const encoder = new TextEncoder();
 const decoder = new TextDecoder();
 
-test("an id is found by its slot and its slot by the id, until it is removed", () => {
+test("maps IDs to indexes and back until they're removed", () => {
   const table = new IdTable();
   table.insert(5, "reports:daily");
   assert.is(table.slotOf("reports:daily"), 5);
@@ -26,7 +26,7 @@ test("an id is found by its slot and its slot by the id, until it is removed", (
   assert.is(table.size, 0);
 });
 
-test("partBefore() gives what is before a mark", () => {
+test("partBefore() returns the prefix before a separator", () => {
   const table = new IdTable();
   const mark = encoder.encode("␟");
   for (const [slot, id] of ["acme␟report", "report", "žurnāls␟a␟b", "x␞␟", "␞"].entries()) table.insert(slot, id);
@@ -34,9 +34,9 @@ test("partBefore() gives what is before a mark", () => {
   assert.equal(parts, ["acme", undefined, "žurnāls", "x␞", undefined, undefined]);
 });
 
-test("idOf() gives the current id of a slot, not an earlier one", () => {
+test("idOf() never returns a stale cached ID", () => {
   const table = new IdTable();
-  // These two share the place where the latest string is kept.
+  // These two indexes share an entry in the string cache.
   const slots = [3, 2_051];
   for (const name of ["first", "second"]) {
     for (const slot of slots) table.insert(slot, `${name}-${slot}`);
@@ -46,7 +46,7 @@ test("idOf() gives the current id of a slot, not an earlier one", () => {
   }
 });
 
-test("ids go in and out as bytes too", () => {
+test("reads and writes IDs as bytes", () => {
   const table = new IdTable();
   const bytes = encoder.encode("x žurnāls 📅 x");
   table.restore(2, viewOf(bytes), 2, bytes.length - 2);
@@ -62,7 +62,7 @@ test("ids go in and out as bytes too", () => {
   assert.throws(() => table.copyInto(3, viewOf(copy), 0), /index is in use/);
 });
 
-test("an id that was not found and then inserted is the same one", () => {
+test("inserts an ID correctly after a failed lookup, whatever is looked up in between", () => {
   const table = new IdTable();
   table.insert(0, "held");
   for (const between of ["held", "other", "x".repeat(300)]) {
@@ -78,7 +78,7 @@ test("an id that was not found and then inserted is the same one", () => {
   assert.throws(() => table.insert(8, "twice"), /ID is new/);
 });
 
-test("an invalid id is a programming error, and changes nothing", () => {
+test("asserts on an invalid ID or index, and leaves the table unchanged", () => {
   const table = new IdTable();
   table.insert(0, "a");
   assert.throws(() => table.insert(0, "b"), /index is unused/);
@@ -93,7 +93,7 @@ test("an invalid id is a programming error, and changes nothing", () => {
   assert.is(table.slotOf("a".repeat(255)), 2 ** 24 - 1);
 });
 
-test("the table agrees with a map, with any additions and removals", () => {
+test("behaves like a map under random inserts and removals", () => {
   const text = fc.oneof(fc.nat(60).map(String), fc.string({ minLength: 1, maxLength: 40, unit: codePoint }));
   fc.assert(
     fc.property(fc.array(fc.tuple(fc.nat(40), text), { maxLength: 300, size: "max" }), (steps) => {
@@ -121,7 +121,7 @@ test("the table agrees with a map, with any additions and removals", () => {
   );
 });
 
-test("100,000 ids come and go, and garbage never outgrows what lives", () => {
+test("garbage stays proportional to live data as 100,000 IDs churn", () => {
   const table = new IdTable();
   const count = 100_000;
   const name = (slot: number, round: number): string => `timer-${round}-${slot}`.padEnd(8 + (slot % 60), ".");
@@ -137,20 +137,20 @@ test("100,000 ids come and go, and garbage never outgrows what lives", () => {
   }
   for (let slot = 0; slot < count; slot++) {
     const id = name(slot, slot % 7 === 0 ? 0 : 3);
-    if (table.slotOf(id) !== slot || table.idOf(slot) !== id) assert.unreachable(`slot ${slot} lost its id`);
+    if (table.slotOf(id) !== slot || table.idOf(slot) !== id) assert.unreachable(`index ${slot} lost its ID`);
   }
   for (let slot = 100; slot < count; slot++) table.remove([slot]);
-  assert.ok(table.textBytes < 500_000, `${table.textBytes} bytes for 100 ids`);
+  assert.ok(table.textBytes < 500_000, `${table.textBytes} bytes for 100 IDs`);
   for (let slot = 0; slot < 100; slot++) assert.is(table.slotOf(name(slot, slot % 7 === 0 ? 0 : 3)), slot);
 });
 
-test("a table of ten ids is small", () => {
+test("a table of ten IDs uses only 1 KiB of string storage", () => {
   const table = new IdTable();
   for (let slot = 0; slot < 10; slot++) table.insert(slot, `timer-${slot}`);
   assert.is(table.textBytes, 1_024);
 });
 
-test("ids chosen to share 10 bits of their hash are found like any others", () => {
+test("finds IDs whose hashes collide in the low 10 bits", () => {
   const table = new IdTable();
   const chosen: string[] = [];
   for (let n = 0; chosen.length < 1_000; n++) {
@@ -169,7 +169,7 @@ test("ids chosen to share 10 bits of their hash are found like any others", () =
   });
 });
 
-test("idHash() spreads ids that differ in little over buckets and tags", () => {
+test("idHash() spreads similar IDs evenly across buckets and tags", () => {
   const buckets = new Uint32Array(1_024);
   const tags = new Uint32Array(256);
   const count = 65_536;
@@ -179,22 +179,22 @@ test("idHash() spreads ids that differ in little over buckets and tags", () => {
     buckets[hash & 1_023] = (buckets[hash & 1_023] as number) + 1;
     tags[hash >>> 24] = (tags[hash >>> 24] as number) + 1;
   }
-  // 64 and 256 are expected; six standard deviations either way.
+  // The means are 64 and 256. Allow six standard deviations either way.
   assert.ok(Math.max(...buckets) < 112 && Math.min(...buckets) > 16);
   assert.ok(Math.max(...tags) < 352 && Math.min(...tags) > 160);
 });
 
-test("idHash() distinguishes a short last word from one that ends in zeros, and reads only the given bytes", () => {
+test("idHash() distinguishes trailing zero bytes, and reads only the given range", () => {
   const hash = (...bytes: number[]): number => idHash(viewOf(Uint8Array.from([9, ...bytes, 9])), 1, bytes.length + 1);
   const hashes = [hash(1), hash(1, 0), hash(1, 0, 0), hash(1, 0, 0, 0), hash(1, 0, 0, 0, 0)];
   assert.is(new Set(hashes).size, 5);
   assert.is(hash(1, 2, 3, 4, 5), idHash(viewOf(Uint8Array.from([1, 2, 3, 4, 5])), 0, 5));
 });
 
-test("a restored table equals one that grew", () => {
+test("a restored table behaves like one built by inserts", () => {
   for (const count of [0, 1, 15, 16, 17, 100, 70_000]) {
     const restored = new IdTable();
-    // Every third slot is empty.
+    // Every third index is unused.
     const slots = Array.from({ length: count }, (_, n) => n + (n >> 1));
     for (const slot of slots) {
       const bytes = encoder.encode(`id-${slot}`);
@@ -209,7 +209,7 @@ test("a restored table equals one that grew", () => {
   }
 });
 
-test("linkRestored() finds an id that is there twice, and not two ids with the same hash", () => {
+test("linkRestored() detects duplicate IDs but allows hash collisions", () => {
   const restore = (ids: readonly string[]): boolean => {
     const table = new IdTable();
     for (const [slot, id] of ids.entries()) table.restore(slot, viewOf(encoder.encode(id)), 0, id.length);

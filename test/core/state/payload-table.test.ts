@@ -6,7 +6,7 @@ import { viewOf } from "../../../src/primitives/bytes.ts";
 import { fc } from "../../support/fast-check.ts";
 import { suite } from "../../support/suite.ts";
 
-const test = suite("payload-table");
+const test = suite("payload table");
 
 const leaf = fc.oneof(
   fc.constantFrom(null, true, false, 0, 127, 128, 2 ** 32 - 1, 2 ** 32, -1, 0.5, Number.MAX_VALUE, 5n, "é".repeat(60)),
@@ -31,7 +31,7 @@ function isPlain(value: unknown): boolean {
   }
 }
 
-test("every payload can be read as it was set", () => {
+test("any payload round-trips", () => {
   const table = new PayloadTable();
   fc.assert(
     fc.property(plain.filter(isPlain), fc.nat(100), (payload, slot) => {
@@ -43,7 +43,7 @@ test("every payload can be read as it was set", () => {
   );
 });
 
-test("restore() accepts the same payloads in msgpack as set() does as values", () => {
+test("restore() from MessagePack yields the same payload as set()", () => {
   const [set, restored] = [new PayloadTable(), new PayloadTable()];
   let taken = 0;
   const check = (payload: unknown, slot: number): void => {
@@ -58,10 +58,10 @@ test("restore() accepts the same payloads in msgpack as set() does as values", (
   check({ to: "ada@example.com", template: "welcome", number: 123_456, at: 1.5e12, tags: [-1, true, null] }, 0);
   assert.ok(restored.has(0));
   fc.assert(fc.property(plain.filter(isPlain), fc.nat(100), check), { numRuns: 3_000 });
-  assert.ok(taken > 300, `${taken} were taken`);
+  assert.ok(taken > 300, `only ${taken} were restored`);
 });
 
-test("payloads that are wide, deep or have long names read as they were set, too", () => {
+test("wide, deep, and long-keyed payloads round-trip", () => {
   const deep = (wrap: (inner: unknown) => unknown): unknown => {
     let value: unknown = 1;
     for (let depth = 0; depth < 12; depth++) value = wrap(value);
@@ -95,7 +95,7 @@ test("payloads that are wide, deep or have long names read as they were set, too
   }
 });
 
-test("small payloads are held as bytes, whatever their language", () => {
+test("stores small non-ASCII payloads as bytes", () => {
   const table = new PayloadTable();
   for (const text of ["привет", "Напомнить купить хлеб", "會議提醒明天早上九點開始請準時", "ā".repeat(100)]) {
     for (const payload of [{ text }, { [text]: 1 }]) {
@@ -106,14 +106,14 @@ test("small payloads are held as bytes, whatever their language", () => {
   }
 });
 
-test("names of an object that is too wide take no numbers from others", () => {
+test("an oversized object's keys don't use up the key dictionary", () => {
   const table = new PayloadTable();
   table.set(0, Object.fromEntries(Array.from({ length: 300 }, (_, n) => [`m${n}`, n])));
   table.set(1, { to: "ada" });
   assert.is(table.bytesOf(1), 9);
 });
 
-test("restore() refuses truncated data, and extra bytes", () => {
+test("restore() rejects truncated data and trailing bytes", () => {
   const table = new PayloadTable();
   const bytes = packCopy({ to: "ada", count: 70_000, is: [0.5, "x"] });
   for (let end = 0; end < bytes.length; end++) assert.not.ok(table.restore(0, viewOf(bytes.slice(0, end)), 0, end));
@@ -122,13 +122,13 @@ test("restore() refuses truncated data, and extra bytes", () => {
   assert.ok(table.restore(0, viewOf(bytes), 0, bytes.length));
 });
 
-test("payloads keep their members' names when more names are in use than have numbers", () => {
+test("keys round-trip after the key dictionary fills up", () => {
   const table = new PayloadTable();
   for (let n = 0; n < 1_000; n++) table.set(n, { [`name ${n}`]: n, to: "ada" });
   for (let n = 0; n < 1_000; n++) assert.equal(table.get(n), { [`name ${n}`]: n, to: "ada" });
 });
 
-test("payloads that are set and deleted again and again leave the others as they are", () => {
+test("repeated sets and deletes don't corrupt other payloads", () => {
   const table = new PayloadTable();
   const payloadOf = (slot: number, round: number) => ({ to: `user-${slot}@example.com`, round });
   const rounds = new Map<number, number>();

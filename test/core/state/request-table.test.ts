@@ -2,11 +2,11 @@ import * as assert from "uvu/assert";
 import { RequestTable } from "../../../src/core/state/state.ts";
 import { suite } from "../../support/suite.ts";
 
-const test = suite("request-table");
+const test = suite("request table");
 
 const idsOf = (table: RequestTable) => Array.from(table.entries(), ([id]) => id);
 
-test("note() forgets the oldest beyond each limit", () => {
+test("evicts the oldest requests when the count, size, or age limit is exceeded", () => {
   const table = new RequestTable({ requestsMax: 3, numbersMax: 6, keptMs: 1_000 });
   for (const [id, runs] of [
     ["a", [1, 1]],
@@ -25,7 +25,7 @@ test("note() forgets the oldest beyond each limit", () => {
   assert.equal(idsOf(table), ["f", "g"]);
 });
 
-test("note() drops requests above the limits", () => {
+test("drops a request that exceeds the size limit on its own", () => {
   const table = new RequestTable({ requestsMax: 3, numbersMax: 2, keptMs: 1_000 });
   table.note("a", { atMs: 5_000, runs: [1, 1, 2, 2] });
   assert.is(table.size, 0);
@@ -33,7 +33,7 @@ test("note() drops requests above the limits", () => {
   assert.equal(idsOf(table), ["b"]);
 });
 
-test("a clock that was set back makes no request old", () => {
+test("a backward clock step doesn't expire requests", () => {
   const table = new RequestTable({ requestsMax: 3, numbersMax: 6, keptMs: 1_000 });
   table.note("a", { atMs: 9_000, runs: [1, 1] });
   table.note("b", { atMs: 1_000, runs: [2, 2] });

@@ -7,7 +7,7 @@ import type { SnapshotMeta } from "../../../src/snapshot/codec/meta.ts";
 import { encodeWork, freezeWork, restoreWork } from "../../../src/snapshot/codec/work-codec.ts";
 import { suite } from "../../support/suite.ts";
 
-const test = suite("restarts");
+const test = suite("restart history");
 
 function stateAfter(entries: readonly (readonly [atMs: number, record: LogRecord])[]): State {
   const state = new State();
@@ -15,7 +15,7 @@ function stateAfter(entries: readonly (readonly [atMs: number, record: LogRecord
   return state;
 }
 
-test("a start says when the runtime before it stopped, or wrote last, and a snapshot keeps that", () => {
+test("each start records when the previous runtime stopped or last wrote, and survives a snapshot", () => {
   const state = stateAfter([
     [1, [Kind.RUNTIME_STARTED, "a"]],
     [2, [Kind.RUNTIME_STOPPED]],
@@ -35,7 +35,7 @@ test("a start says when the runtime before it stopped, or wrote last, and a snap
   assert.equal([restored.restarts.all, restored.restarts.stoppedAtMs], [state.restarts.all, 7]);
 });
 
-test("an application starts once, however often it attaches", () => {
+test("an app that reattaches counts as a single start", () => {
   const attach: LogRecord = [Kind.WORKER_REGISTERED, `${appIdPrefix}web`, [], 1_000];
   const { restarts } = stateAfter([
     [1, attach],
@@ -49,7 +49,7 @@ test("an application starts once, however often it attaches", () => {
   assert.is(named.restarts.all[0]?.[4], "shop@web-1:7");
 });
 
-test("the latest 100 starts are kept", () => {
+test("retains the latest 100 starts", () => {
   const { restarts } = stateAfter(Array.from({ length: 101 }, (_, n) => [n + 1, [Kind.RUNTIME_STARTED, `r${n}`]]));
   assert.equal([restarts.all.length, restarts.all[0]?.[1]], [100, "r1"]);
 });

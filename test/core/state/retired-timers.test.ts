@@ -3,9 +3,9 @@ import { RetiredTimers } from "../../../src/core/state/state.ts";
 import { fc } from "../../support/fast-check.ts";
 import { suite } from "../../support/suite.ts";
 
-const test = suite("retired-timers");
+const test = suite("retired timers");
 
-test("retired timers stay in the order in which they ended", () => {
+test("keeps timers in the order they finished", () => {
   const step = fc.tuple(fc.constantFrom("add", "add", "delete"), fc.nat(20));
   fc.assert(
     fc.property(fc.array(step, { maxLength: 200, size: "max" }), (steps) => {

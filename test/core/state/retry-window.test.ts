@@ -3,11 +3,11 @@ import { RetryWindow } from "../../../src/core/state/timer-table.ts";
 import { fc } from "../../support/fast-check.ts";
 import { suite } from "../../support/suite.ts";
 
-const test = suite("retry-window");
+const test = suite("retry window");
 const hourMs = 3_600_000;
 const weekMs = 168 * hourMs;
 
-test("a retry counts for seven days, to the hour", () => {
+test("a retry counts for seven days, at hourly resolution", () => {
   const window = new RetryWindow();
   window.add(1_000 * hourMs);
   assert.is(window.total(1_000 * hourMs), 1);
@@ -15,7 +15,7 @@ test("a retry counts for seven days, to the hour", () => {
   assert.is(window.total(1_000 * hourMs + weekMs), 0);
 });
 
-test("a retry before the window is not counted, one within it is, also when the clock was set back", () => {
+test("counts a backdated retry only if it falls within the window", () => {
   const window = new RetryWindow();
   window.add(1_000 * hourMs);
   window.add(1_000 * hourMs - weekMs);
@@ -24,20 +24,20 @@ test("a retry before the window is not counted, one within it is, also when the 
   assert.is(window.total(0), 2);
 });
 
-test("an hour counts to 65,535 and stays there", () => {
+test("an hourly bucket saturates at 65,535", () => {
   const window = new RetryWindow();
   for (let i = 0; i < 65_540; i++) window.add(5);
   assert.is(window.total(5), 65_535);
 });
 
-test("the first hours after 1970 have no hours before them", () => {
+test("handles retries at the Unix epoch", () => {
   const window = new RetryWindow();
   window.add(0);
   assert.is(window.total(0), 1);
   assert.is(window.numbers().length, 169);
 });
 
-test("a window agrees with a list of retries, however time jumps", () => {
+test("matches a plain list of retries under arbitrary clock steps", () => {
   fc.assert(
     fc.property(
       fc.array(fc.integer({ min: 0, max: 400 }), { maxLength: 60, size: "max" }),

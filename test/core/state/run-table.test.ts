@@ -9,7 +9,7 @@ function run(id: number, slot: number): Run {
   return { id, slot } as Run;
 }
 
-test("runs are found by id and by timer, in the order in which they were made", () => {
+test("looks up runs by ID and by timer, in creation order", () => {
   const table = new RunTable();
   const runs = [run(1, 7), run(2, 8), run(3, 7), run(4, 7)];
   for (const one of runs) table.add(one);
@@ -27,7 +27,7 @@ test("runs are found by id and by timer, in the order in which they were made", 
   assert.equal(table.ofSlot(9), []);
 });
 
-test("remove() deletes a run, but not from earlier results of ofSlot()", () => {
+test("remove() deletes a run without mutating previously returned lists", () => {
   const table = new RunTable();
   const runs = [run(1, 7), run(2, 7), run(3, 8)];
   for (const one of runs) table.add(one);
@@ -39,7 +39,7 @@ test("remove() deletes a run, but not from earlier results of ofSlot()", () => {
   assert.is(table.size, 0);
 });
 
-test("remove() of an unknown run changes nothing", () => {
+test("remove() ignores an unknown run", () => {
   const table = new RunTable();
   const held = [run(1, 7), run(2, 7), run(3, 8)];
   for (const one of held) table.add(one);

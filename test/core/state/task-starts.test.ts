@@ -2,9 +2,9 @@ import { equal } from "uvu/assert";
 import { TaskStarts } from "../../../src/core/state/state.ts";
 import { suite } from "../../support/suite.ts";
 
-const test = suite("task-starts");
+const test = suite("task starts");
 
-test("starts are kept for as long as they count, and of each task the latest 10,000", () => {
+test("retains starts within the rate window, up to 10,000 per task", () => {
   const starts = new TaskStarts();
   equal(starts.of("mail"), []);
   for (const atMs of [100, 150, 199]) starts.note("mail", atMs, 100);
@@ -15,7 +15,7 @@ test("starts are kept for as long as they count, and of each task the latest 10,
   equal(starts.of("mail"), Array(10_000).fill(201));
 });
 
-test("a task is forgotten when all of its starts are too old", () => {
+test("evicts a task once all its starts have expired", () => {
   const starts = new TaskStarts();
   starts.note("mail", 100, 100);
   starts.note("print", 150, 500);
@@ -32,7 +32,7 @@ test("a task is forgotten when all of its starts are too old", () => {
   equal([...starts.entries()], []);
 });
 
-test("starts of a clock that was ahead count from when it was set right", () => {
+test("clamps future start times when the clock steps back", () => {
   const starts = new TaskStarts();
   for (const atMs of [90, 9_000, 9_001, 100]) starts.note("mail", atMs, 100);
   equal(starts.of("mail"), [100, 100, 100]);

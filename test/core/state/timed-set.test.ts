@@ -2,9 +2,9 @@ import * as assert from "uvu/assert";
 import { TimedSet } from "../../../src/core/plan/due-queue.ts";
 import { suite } from "../../support/suite.ts";
 
-const test = suite("timed-set");
+const test = suite("timed set");
 
-test("takeDue() gives items by due time, once each, and none early", () => {
+test("takeDue() returns each item once, in due order, and never early", () => {
   const set = new TimedSet<string>();
   set.add("later", 20);
   set.add("sooner", 10);
@@ -17,7 +17,7 @@ test("takeDue() gives items by due time, once each, and none early", () => {
   assert.is(set.size, 0);
 });
 
-test("remove() releases an item once", () => {
+test("remove() is idempotent and frees the handle", () => {
   const set = new TimedSet<string>();
   const handle = set.add("a", 10);
   set.remove(handle);
@@ -27,7 +27,7 @@ test("remove() releases an item once", () => {
   assert.is(set.takeDue(5), "b");
 });
 
-test("an empty set has nothing due, not even at the end of time", () => {
+test("an empty set has nothing due, even at Infinity", () => {
   const set = new TimedSet<string>();
   assert.is(set.peekDueMs(), Number.POSITIVE_INFINITY);
   assert.is(set.takeDue(Number.POSITIVE_INFINITY), undefined);

@@ -3,9 +3,9 @@ import { TimerTable } from "../../../src/core/state/timer-table.ts";
 import { fc } from "../../support/fast-check.ts";
 import { suite } from "../../support/suite.ts";
 
-const test = suite("timer-table");
+const test = suite("timer table");
 
-test("a reference names its timer until that is removed, and never the next one in its slot", () => {
+test("a reference resolves until its timer is removed, and never to a timer that reuses the index", () => {
   const table = new TimerTable();
   const slot = table.insert("a");
   const reference = table.reference(slot);
@@ -21,7 +21,7 @@ test("a reference names its timer until that is removed, and never the next one 
   for (const stale of [-1, 0.5, 2 ** 24 - 1, Number.MAX_SAFE_INTEGER]) assert.is(table.resolve(stale), undefined);
 });
 
-test("a removed timer leaves no data in its slot", () => {
+test("removing a timer clears all its data", () => {
   const table = new TimerTable();
   const slot = table.insert("a");
   table.nextAtMs.set(slot, 5);
@@ -69,7 +69,7 @@ test("a table is full at its limit, and accepts another timer after a removal", 
   assert.throws(() => table.remove([7]), /index is in use/);
 });
 
-test("a slot given out as often as references can count is left empty for good", () => {
+test("permanently retires an index once its generation counter is exhausted", () => {
   const table = new TimerTable({ generationMax: 1, timersMax: 2 });
   for (const id of ["a", "b"]) {
     assert.is(table.insert(id), 0);
@@ -80,13 +80,13 @@ test("a slot given out as often as references can count is left empty for good",
   assert.ok(table.isFull);
 });
 
-test("limits beyond what references can hold are a mistake", () => {
+test("asserts that its limits keep references within a safe integer", () => {
   assert.throws(() => new TimerTable({ timersMax: 2 ** 24 + 1 }), /references fit in a safe integer/);
   assert.throws(() => new TimerTable({ generationMax: 2 ** 29 }), /references fit in a safe integer/);
   assert.ok(Number.isSafeInteger((2 ** 29 - 1) * 2 ** 24 + 2 ** 24 - 1));
 });
 
-test("ids, slots and references agree with a map of them, with any additions and removals", () => {
+test("IDs, indexes, and references match a map under random inserts and removals", () => {
   fc.assert(
     fc.property(fc.array(fc.tuple(fc.boolean(), fc.nat(20)), { maxLength: 200, size: "max" }), (steps) => {
       const table = new TimerTable();
@@ -110,13 +110,13 @@ test("ids, slots and references agree with a map of them, with any additions and
   );
 });
 
-test("a table put back slot by slot is the one it was copied from", () => {
+test("a table restored index by index equals the original", () => {
   const table = new TimerTable({ generationMax: 1 });
   for (const id of ["a", "b", "c", "d", "e"]) table.insert(id);
   table.nextAtMs.set(0, 5);
   table.noteRetry(0, 3_600_000);
   for (const id of ["e", "c", "b"]) table.remove([table.slotOf(id) ?? -1]);
-  // "x" gets the slot of "b", which is given out no further time.
+  // "x" reuses the index of "b", which exhausts its generation counter.
   table.insert("x");
   table.remove([table.slotOf("x") ?? -1]);
   const again = new TimerTable({ generationMax: 1 });

@@ -14,9 +14,9 @@ import { keyedHash } from "../../../src/primitives/hash.ts";
 import { boom, definitionOf, onceOf, StateLab } from "../../support/state-lab.ts";
 import { suite } from "../../support/suite.ts";
 
-const test = suite("core/state/ended-ids");
+const test = suite("tombstones");
 
-/** Each tenth is dead. */
+/** Every tenth job is dead. */
 function endedAt(lastRow: number): EndedId {
   const isDead = lastRow % 10 === 0;
   const lastOutcome = outcomeCode(isDead ? "DEAD" : "SUCCEEDED");
@@ -38,7 +38,7 @@ function filled(count: number, secret = "secret"): EndedIds {
   return ids;
 }
 
-test("keyedHash() gives the test vectors of HalfSipHash-2-4", () => {
+test("keyedHash() matches the HalfSipHash-2-4 test vectors", () => {
   const hashOf = (text: string): number[] => {
     const hash = new Uint32Array(2);
     keyedHash(text, Uint32Array.of(0x03020100, 0x07060504), hash);
@@ -49,7 +49,7 @@ test("keyedHash() gives the test vectors of HalfSipHash-2-4", () => {
   equal(hashOf("\u0100\u0302"), [0x178ae7d5, 0xa12ee55b]);
 });
 
-test("get() finds each id that was added, and no other", () => {
+test("get() finds exactly the IDs that were added and not deleted", () => {
   const ids = filled(40_000);
   for (let n = 1; n <= 40_000; n += 2) ids.delete(`job:${n}`);
   ids.delete("never");
@@ -62,21 +62,21 @@ test("get() finds each id that was added, and no other", () => {
   ok(ids.parts().every(([, bytes]) => bytes.buffer.byteLength < 200));
 });
 
-test("get() finds the ids of large parts, whose entries are moved in another way", () => {
+test("get() finds IDs in large partitions, which move their entries differently", () => {
   const count = 150_000;
   const ids = filled(count);
   ok(ids.parts().some(([, bytes]) => bytes.length > 50 * 16));
   for (let n = 1; n <= count; n++) is(ids.get(`job:${n}`)?.lastRow, n);
 });
 
-test("an entry holds rows beyond 2^32, and is replaced by a later one", () => {
+test("an entry supports row numbers beyond 2^32, and is replaced by a newer one", () => {
   const ids = filled(1);
   is(ids.get("other"), undefined);
   ids.add([{ id: "job:1", ...endedAt(2 ** 47 + 2), rowCount: 300 }], "");
   equal([ids.size, ids.get("job:1")], [1, { ...endedAt(2 ** 47 + 2), rowCount: 255 }]);
 });
 
-test("drop() has a limit of its own for dead ids, and neither goes back", () => {
+test("drop() has a separate cutoff for dead jobs, and neither cutoff moves backward", () => {
   const ids = filled(20_000);
   ids.drop(15_001, 100);
   ids.drop(0, 0);
@@ -88,7 +88,7 @@ test("drop() has a limit of its own for dead ids, and neither goes back", () => 
   equal(known(7), [false]);
 });
 
-test("the parts depend on the secret and the ids, not on their order", () => {
+test("the layout depends on the secret and the IDs, not on insertion order", () => {
   const reversed = new EndedIds();
   for (let n = 5_000; n > 0; n--) reversed.add([{ id: `job:${n}`, ...endedAt(n) }], "secret");
   const text = (ids: EndedIds): string => ids.parts().join();
@@ -103,7 +103,7 @@ function groupsOf(changes: IdChanges): NumberedBytes[] {
   return step.value;
 }
 
-test("takeChanges() gives groups that later changes leave alone, and from which the table is restored", () => {
+test("takeChanges() returns a snapshot that's unaffected by later changes and restores the table", () => {
   const make = (): EndedIds => {
     const made = filled(10_000);
     made.add([{ id: "far", ...endedAt(2 ** 47 + 2) }], "");
@@ -129,7 +129,7 @@ test("takeChanges() gives groups that later changes leave alone, and from which 
   is(copy.parts().join(), expected.parts().join());
 });
 
-test("a checkpoint writes only the groups of ids that have come or gone, however many parts they are in", () => {
+test("a checkpoint writes only the groups that changed, however many partitions they span", () => {
   const ids = filled(20_000);
   ids.takeChanges();
   const written = () => groupsOf(ids.takeChanges()).map(([number, bytes]) => `${number}: ${bytes.length / 16}`);
@@ -141,7 +141,7 @@ test("a checkpoint writes only the groups of ids that have come or gone, however
   equal(written(), ["0: 0"]);
 });
 
-/** A state in which the one-shot `job` was missed and is forgotten. */
+/** Creates a state in which the one-time timer `job` was missed and then evicted. */
 function labWithEndedId(): StateLab {
   const lab = new StateLab({ retiredMax: 0, timersMax: 1 });
   const definition = encodeDefinition(onceOf({ target: { kind: "task", task: "mail" } }));
@@ -153,7 +153,7 @@ function restoring(lastRow: number, definition: unknown = encodeDefinition(onceO
   return [Kind.TIMER_RESTORED, "job", definition, lastRow, { a: 1 }, ["tag"], boom, 1, 5, 5, 0, 0, 0, 0, 0, 1];
 }
 
-test("TIMER_RESTORED needs the last row of an ended id, a one-shot, and room", () => {
+test("TIMER_RESTORED requires the tombstone's last row, a one-time definition, and free capacity", () => {
   const lab = labWithEndedId();
   const codeOf = (record: TimerRestored): string => {
     const [outcome] = lab.entry(record).outcomes;
@@ -169,7 +169,7 @@ test("TIMER_RESTORED needs the last row of an ended id, a one-shot, and room", (
   is(codeOf(restoring(1)), "KRON_CONFLICT");
 });
 
-test("a new timer comes before an ended id, and the digest has the ended ones", () => {
+test("the digest covers tombstones, and a new timer supersedes one with the same ID", () => {
   const { state } = labWithEndedId();
   is(state.retired.newest, undefined);
   const before = digest(state);

@@ -3,7 +3,7 @@ import { scopedId } from "../../../src/core/model/ids.ts";
 import { type Worker, WorkerTable } from "../../../src/core/state/worker-table.ts";
 import { suite } from "../../support/suite.ts";
 
-const test = suite("worker-table");
+const test = suite("worker table");
 
 function add(table: WorkerTable, id: string, number: number): Worker | undefined {
   return table.register({ number, id, tasks: [], leaseMs: 1_000, registeredAtMs: number, seenAtMs: number });
@@ -11,7 +11,7 @@ function add(table: WorkerTable, id: string, number: number): Worker | undefined
 
 const idsOf = (table: WorkerTable) => Array.from(table.values(), ({ id }) => id);
 
-test("register() refuses workers above the maximum, lost ones included", () => {
+test("register() rejects new and returning workers at the limit", () => {
   const table = new WorkerTable({ aliveMax: 2, lostMax: 5 });
   const a = add(table, "a", 1);
   assert.ok(a !== undefined && add(table, "b", 2) !== undefined);
@@ -23,7 +23,7 @@ test("register() refuses workers above the maximum, lost ones included", () => {
   assert.equal([table.size, table.aliveCount], [3, 2]);
 });
 
-test("lose() forgets the worker that was lost longest ago, unless it has runs", () => {
+test("lose() evicts the oldest lost worker that has no runs", () => {
   const table = new WorkerTable({ aliveMax: 9, lostMax: 1 });
   const [a, b, c] = ["a", "b", "c"].map((id, index) => add(table, id, index + 1) as Worker);
   assert.ok(a !== undefined && b !== undefined && c !== undefined);
@@ -37,7 +37,7 @@ test("lose() forgets the worker that was lost longest ago, unless it has runs", 
   assert.equal(idsOf(table), ["a", "c"]);
 });
 
-test("restore() gives back what values() gave, in that order", () => {
+test("restore() preserves the order of values()", () => {
   const table = new WorkerTable();
   const made = ["a", "b", "c"].map((id, index) => add(table, id, index + 1) as Worker);
   table.lose(made[2] as Worker);
@@ -50,7 +50,7 @@ test("restore() gives back what values() gave, in that order", () => {
   assert.equal([...other.values()], [...table.values()]);
 });
 
-test("register() leaves room for the workers of other tenants", () => {
+test("register() leaves room for other tenants' workers", () => {
   const table = new WorkerTable({ aliveMax: 6, lostMax: 5 });
   const addFor = (tenant: string, number: number) => add(table, scopedId(tenant, `w${number}`), number);
   const [first, ...others] = [1, 2, 3, 4].map((number) => addFor("a", number));

@@ -9,7 +9,7 @@ import {
 } from "../../../src/core/time/instant.ts";
 import { suite } from "../../support/suite.ts";
 
-const test = suite("civil");
+const test = suite("calendar arithmetic");
 const dayMs = 86_400_000;
 
 test("dayOfDate() and dateOfDay() agree with Date on every day of 800 years around 1970", () => {
@@ -24,7 +24,7 @@ test("dayOfDate() and dateOfDay() agree with Date on every day of 800 years arou
   }
 });
 
-test("dayOfDate() holds at the ends of the years a schedule can name", () => {
+test("dayOfDate() is correct at the extremes of the supported years", () => {
   for (const [year, month, day] of [
     [1, 1, 1],
     [0, 2, 29],
@@ -39,7 +39,7 @@ test("dayOfDate() holds at the ends of the years a schedule can name", () => {
   }
 });
 
-test("daysInMonth() follows the leap rule of the Gregorian calendar", () => {
+test("daysInMonth() follows the Gregorian leap year rule", () => {
   assert.deepEqual(
     [1900, 2000, 2023, 2024].map((year) => daysInMonth(year, 2)),
     [28, 29, 28, 29],

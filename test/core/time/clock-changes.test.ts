@@ -4,7 +4,7 @@ import type { DstPolicy } from "../../../src/core/time/cron.ts";
 import { systemZones } from "../../../src/system/zone-source.ts";
 import { suite } from "../../support/suite.ts";
 
-const test = suite("clock changes");
+const test = suite("DST transitions");
 const zones = systemZones();
 const berlin = zones.get("Europe/Berlin");
 const [springMs, autumnMs] = [Date.UTC(2026, 2, 29, 1), Date.UTC(2026, 9, 25, 1)];
@@ -16,7 +16,7 @@ function wordsOf(expression: string, dst: DstPolicy = "vixie"): (string | undefi
   });
 }
 
-test("zoneChanges() gives those after the first instant, up to the last", () => {
+test("zoneChanges() excludes the start of the range and includes the end", () => {
   assert.equal(zoneChanges(berlin, springMs, autumnMs), [
     { kind: "overlap", atMs: autumnMs, offsetBeforeMs: 7_200_000, offsetAfterMs: 3_600_000 },
   ]);
@@ -24,7 +24,7 @@ test("zoneChanges() gives those after the first instant, up to the last", () => 
   assert.equal(zoneChanges(zones.get("UTC"), 0, autumnMs), []);
 });
 
-test("effectWords() says what each policy does", () => {
+test("describes the effect of each DST policy", () => {
   assert.equal(wordsOf("30 2 * * *"), [
     "02:30:00 does not exist; there is one run at 03:00:00 instead",
     "02:30:00 occurs twice; it runs the first time only",
@@ -36,7 +36,7 @@ test("effectWords() says what each policy does", () => {
   assert.is(wordsOf("30 2 * * *", "skip")[0], "02:30:00 does not exist; it is skipped");
 });
 
-test("effectOf() gives nothing for a change that touches no due time", () => {
+test("effectOf() returns undefined for a transition that affects no due time", () => {
   for (const expression of ["0 3 * * *", "59 1 * * *", "@reboot"])
     assert.equal(wordsOf(expression), [undefined, undefined]);
 });

@@ -7,7 +7,7 @@ import { suite } from "../../support/suite.ts";
 import { repositoryPath } from "../../tooling/source-files.ts";
 import { dueByBruteForce, type LocalMinute } from "./cron-oracle.ts";
 
-const test = suite("cron-dst");
+const test = suite("cron across DST transitions");
 const zones = systemZones();
 const dayMs = 86_400_000;
 
@@ -18,7 +18,7 @@ interface Vector {
   readonly expected: readonly string[];
 }
 
-/** Due times in [from, until) by next(), as `31T10:30` in UTC. */
+/** Lists the due times in [from, until) as UTC strings like `31T10:30`. */
 function dueTimes(expression: string, zone: string, from: string, until: string, dst?: DstPolicy): string[] {
   const cron = compileCron(expression, { zone: zones.get(zone), ...(dst === undefined ? {} : { dst }) });
   const times: string[] = [];
@@ -28,7 +28,7 @@ function dueTimes(expression: string, zone: string, from: string, until: string,
   return times;
 }
 
-test("next() holds all sequences of cronsim around daylight-saving changes", () => {
+test("next() and prev() match cronsim's DST test vectors", () => {
   const { cases } = JSON.parse(readFileSync(repositoryPath("test/data/cronsim-dst.json"), "utf8")) as {
     cases: readonly Vector[];
   };
@@ -47,7 +47,7 @@ test("next() holds all sequences of cronsim around daylight-saving changes", () 
   }
 });
 
-test("each policy does in New York what docs/guide/cron.md says", () => {
+test("each DST policy behaves in New York as docs/guide/cron.md describes", () => {
   // Gap: 02:00 to 03:00 on 8 March 2026, at 07:00Z. Overlap: 01:00 to 02:00 on 1 November 2026, from 05:00Z.
   const gap = ["2026-03-08T05:00Z", "2026-03-08T08:00Z"] as const;
   const overlap = ["2026-11-01T05:00Z", "2026-11-01T07:00Z"] as const;
@@ -70,23 +70,23 @@ test("each policy does in New York what docs/guide/cron.md says", () => {
   assert.deepEqual(inOverlap("30 1 * * *", "wildcard"), ["01T05:30", "01T06:30"]);
 });
 
-test("next() continues into the second pass when asked in the middle of the first", () => {
+test("next() moves from the first pass of a repeated hour into the second", () => {
   const zone = zones.get("America/New_York");
   const lastOfFirstPass = Date.UTC(2026, 10, 1, 5, 50);
   assert.equal(compileCron("*/10 1 1 11 *", { zone }).next(lastOfFirstPass), Date.UTC(2026, 10, 1, 6));
-  // Not due again before 2027, were it not for the second pass; not even by year.
+  // Without the second pass, the next match would be in 2027, which the year field rules out.
   assert.equal(compileCron("0 */10 1 1 11 * 2026", { zone }).next(lastOfFirstPass), Date.UTC(2026, 10, 1, 6));
   assert.equal(compileCron("0 10 1 1 11 * 2026", { zone }).next(lastOfFirstPass), undefined);
 });
 
-test("count() finds no second run in a repeated hour for a job that runs only in the first", () => {
+test("count() skips the second pass of a repeated hour for a fixed-time schedule", () => {
   const secondPass = [Date.UTC(2026, 10, 1, 6), Date.UTC(2026, 10, 1, 6, 59)] as const;
   const zone = zones.get("America/New_York");
   assert.equal(compileCron("15,30 0-23 * * *", { zone }).count(...secondPass), 0);
   assert.equal(compileCron("15,30 * * * *", { zone }).count(...secondPass), 2);
 });
 
-test("Lord Howe moves by half an hour", () => {
+test("handles Lord Howe's 30-minute transitions", () => {
   // Gap 02:00 to 02:30 on 4 October 2026, at 3T15:30Z. Overlap 01:30 to 02:00 on 5 April 2026, until 4T15:30Z.
   const zone = "Australia/Lord_Howe";
   assert.deepEqual(dueTimes("15 2 * * *", zone, "2026-10-03T15:00Z", "2026-10-03T16:00Z"), ["03T15:30"]);
@@ -100,14 +100,14 @@ test("Lord Howe moves by half an hour", () => {
   assert.deepEqual(dueTimes("45 * * * *", zone, "2026-04-04T14:00Z", "2026-04-04T16:00Z"), ["04T14:45", "04T15:15"]);
 });
 
-test("Apia skipped 30 December 2011: its fixed jobs are made up once, its wildcard jobs keep their pace", () => {
+test("when Apia skips December 30, 2011, fixed-time schedules run once and wildcard schedules keep their pace", () => {
   const days = ["2011-12-29T22:00Z", "2011-12-31T22:00Z"] as const;
   assert.deepEqual(dueTimes("0 12 * * *", "Pacific/Apia", ...days), ["29T22:00", "30T10:00", "30T22:00"]);
   assert.deepEqual(dueTimes("0 12 30 12 *", "Pacific/Apia", ...days), ["30T10:00"]);
   assert.deepEqual(dueTimes("0 */12 * * *", "Pacific/Apia", ...days), ["29T22:00", "30T10:00", "30T22:00", "31T10:00"]);
 });
 
-test("a gap at midnight makes a daily job run at 01:00 of the same day", () => {
+test("a gap at midnight moves a daily run to 01:00 the same day", () => {
   // Beirut: clocks jumped from 00:00 to 01:00 on 31 March 2024, at 30T22:00Z.
   const days = ["2024-03-29T12:00Z", "2024-04-01T12:00Z"] as const;
   assert.deepEqual(dueTimes("0 0 * * *", "Asia/Beirut", ...days), ["29T22:00", "30T22:00", "31T21:00"]);
@@ -115,7 +115,7 @@ test("a gap at midnight makes a daily job run at 01:00 of the same day", () => {
   assert.deepEqual(dueTimes("0 0 * * *", "Asia/Beirut", ...days, "skip"), ["29T22:00", "31T21:00"]);
 });
 
-test("Troll moves by two hours, Casablanca back in spring", () => {
+test("handles Troll's two-hour transitions and Casablanca's backward one in February", () => {
   const troll = dueTimes("30 1,2 * * *", "Antarctica/Troll", "2026-03-29T00:00Z", "2026-03-29T22:00Z");
   assert.deepEqual(troll, ["29T01:00"]);
   assert.deepEqual(dueTimes("0 * * * *", "Antarctica/Troll", "2026-10-25T00:00Z", "2026-10-25T03:00Z"), [
@@ -133,14 +133,14 @@ test("Troll moves by two hours, Casablanca back in spring", () => {
   ]);
 });
 
-test("offsets with seconds, and a change by 44 and a half minutes", () => {
+test("handles offsets with seconds and a 44.5-minute transition", () => {
   // Monrovia went from -00:44:30 to UTC on 7 January 1972, at 00:44:30Z.
   const times = dueTimes("*/15 * * * *", "Africa/Monrovia", "1972-01-07T00:20Z", "1972-01-07T01:01Z");
   assert.deepEqual(times, ["07T00:29", "07T00:45", "07T01:00"]);
   assert.deepEqual(dueTimes("30 0 * * *", "Africa/Monrovia", "1972-01-07T00:20Z", "1972-01-08T00:00Z"), ["07T00:44"]);
 });
 
-test("next() and prev() agree with brute force around every kind of change, under each policy", () => {
+test("next() and prev() match brute force around every kind of transition, under each policy", () => {
   const changes = [
     ["Europe/Riga", "2021-03-28"],
     ["Europe/Riga", "2021-10-31"],
@@ -183,7 +183,7 @@ test("next() and prev() agree with brute force around every kind of change, unde
   fc.assert(property, { numRuns: 400 });
 });
 
-test("a schedule that always falls into a gap is never due, and finding that out takes bounded work", () => {
+test("a schedule that always falls in a gap is never due, and the search is bounded", () => {
   const berlin = zones.get("Europe/Berlin");
   let lookups = 0;
   const spanAt = (second: number) => {

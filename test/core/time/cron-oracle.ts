@@ -1,6 +1,6 @@
 /**
- * Cron by brute force, to check the real one against: looks at every minute of a stretch of local time, finds
- * the instants that show it by asking the zone's offset, and applies the daylight-saving policy by its words.
+ * A brute-force cron oracle. It visits every local minute in a range, maps each to its instants using the zone's offsets, and applies the
+ * DST policy literally.
  */
 
 import type { DstPolicy } from "../../../src/core/time/cron.ts";
@@ -9,7 +9,7 @@ import type { Zone } from "../../../src/core/time/zone.ts";
 const minuteMs = 60_000;
 const dayMs = 86_400_000;
 
-/** What a local minute is, for a test to say whether it is due. */
+/** The calendar fields of one local minute. */
 export interface LocalMinute {
   readonly year: number;
   readonly month: number;
@@ -19,7 +19,7 @@ export interface LocalMinute {
   readonly minute: number;
 }
 
-/** Due instants in [fromMs, untilMs), sorted; offsets of the zone must be whole minutes there. */
+/** Returns the sorted due times in [fromMs, untilMs). The zone's offsets must be whole minutes in that range. */
 export function dueByBruteForce(
   isDue: (local: LocalMinute) => boolean,
   zone: Zone,
@@ -52,13 +52,13 @@ function localMinute(localMs: number): LocalMinute {
 
 function instantsShowing(localMs: number, zone: Zone): number[] {
   const offsets = new Set([zone.offsetMs(localMs - 1.5 * dayMs), zone.offsetMs(localMs + 1.5 * dayMs)]);
-  // Where two transitions are near each other, the offset between them counts too.
+  // If two transitions are close together, the offset between them is a candidate too.
   for (let hours = -30; hours <= 30; hours += 6) offsets.add(zone.offsetMs(localMs + hours * 3_600_000));
   const instants = [...offsets].map((offset) => localMs - offset).filter((at) => at + zone.offsetMs(at) === localMs);
   return instants.sort((a, b) => a - b);
 }
 
-/** The first instant whose local time is past a local time that no clock shows. */
+/** Returns the first instant after the gap that contains the nonexistent local time `localMs`. */
 function endOfGap(localMs: number, zone: Zone): number {
   let before = localMs - 2 * dayMs;
   let after = localMs + 2 * dayMs;

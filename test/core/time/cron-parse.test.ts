@@ -6,7 +6,7 @@ import { fc } from "../../support/fast-check.ts";
 import { suite } from "../../support/suite.ts";
 import { repositoryPath } from "../../tooling/source-files.ts";
 
-const test = suite("cron-parse");
+const test = suite("cron parsing");
 
 function keyOf(expression: string, seed = 0): string {
   const parsed = parseCron(expression, seed);
@@ -23,7 +23,7 @@ function errorOf(expression: string): KronError {
   return assert.fail(`Accepted ${JSON.stringify(expression)}`);
 }
 
-test("parseCron() reads different spellings of the same schedule alike", () => {
+test("parses equivalent spellings to the same schedule", () => {
   const pairs = [
     ["@yearly", "0 0 1 1 *"],
     ["@annually", "0 0 1 JAN *"],
@@ -82,7 +82,7 @@ test("parseCron() distinguishes similar expressions", () => {
   for (const [one, other] of pairs) assert.notEqual(keyOf(one), keyOf(other), `${one} and ${other}`);
 });
 
-test("parseCron() resolves H by the seed, within its range and step", () => {
+test("resolves H from the seed, within its range and step", () => {
   const minutes = new Set<number>();
   for (let seed = 0; seed < 500; seed += 1) {
     const parsed = parseCron("H H(2-4) H H H", seed);
@@ -108,8 +108,8 @@ test("parseCron() resolves H by the seed, within its range and step", () => {
   assert.equal(minutes.size, 60);
 });
 
-test("parseCron() reads stored expressions as when they were accepted", () => {
-  // A line of this file never changes: definitions in journals rely on it, even if cron-parser changes.
+test("parses stored expressions the same way as when they were accepted", () => {
+  // Never edit a line of this file. Definitions in existing journals depend on these results, even if cron-parser changes.
   const lines = readFileSync(repositoryPath("test/golden/cron/readings.tsv"), "utf8").trimEnd().split("\n");
   assert.equal(lines.length, 91);
   for (const line of lines) {
@@ -118,7 +118,7 @@ test("parseCron() reads stored expressions as when they were accepted", () => {
   }
 });
 
-test("refuseOpenWeek() refuses steps of weekdays that other schedulers read differently", () => {
+test("rejects open-ended weekday steps that other schedulers interpret differently", () => {
   const refused = ["0 0 * * 1/2", "0 0 0 * * MON/2 2030", "0 0 * * SAT,+2/2"];
   for (const expression of refused) {
     assert.throws(
@@ -136,7 +136,7 @@ test("parseCron() handles @reboot separately", () => {
   assert.deepEqual(parseCron("@reboot", 0), { kind: "reboot" });
 });
 
-test("parseCron() refuses errors, with their position", () => {
+test("rejects invalid expressions and reports the position", () => {
   const cases = [
     ["", undefined, 0, 1],
     ["* * * *", undefined, 0, 7],
@@ -201,7 +201,7 @@ test("parseCron() refuses errors, with their position", () => {
   }
 });
 
-test("parseCron() says what may be meant", () => {
+test("suggests corrections for common mistakes", () => {
   assert.match(errorOf("5 * *").hint ?? "", /^The fields are minute, hour, .* day of week\. .*"\* \* 5 \* \*"$/);
   assert.match(errorOf("0 0 * * 1-3#2").hint ?? "", /^Use 5L or FRI#L/);
   assert.match(errorOf("0 0 L-31 * *").hint ?? "", /^Use L /);
@@ -212,7 +212,7 @@ test("parseCron() says what may be meant", () => {
   assert.equal(errorOf("0 0 * * XYZ").hint, undefined);
 });
 
-test("parseCron() limits the length of its input and of its messages", () => {
+test("limits the input length, and keeps error messages short and printable", () => {
   const long = errorOf(`${"0,".repeat(600)}0 * * * *`);
   assert.deepEqual(long.details, { offset: 1000, length: 209 });
   assert.ok(long.message.length < 250);
@@ -220,7 +220,7 @@ test("parseCron() limits the length of its input and of its messages", () => {
   assert.match(odd, /^[ -~]+$/);
 });
 
-test("parseCron() gives the same result for cached and forgotten expressions", () => {
+test("returns the same result for cached and evicted expressions", () => {
   const minutes = Array.from({ length: 60 }, (_, minute) => minute);
   const ranges = minutes.flatMap((to) => minutes.slice(0, to + 1).map((from) => `${from}-${to}`));
   for (const range of [...ranges.slice(0, 1100), "0-2", "0-2"]) {
@@ -230,7 +230,7 @@ test("parseCron() gives the same result for cached and forgotten expressions", (
   }
 });
 
-test("parseCron() ends with fields or with KRON_CRON_INVALID for any text", () => {
+test("any string either parses or throws KRON_CRON_INVALID", () => {
   const letters = fc.constantFrom(..."0123456789*/-,?LWH#+()@ \tMONFRIJAdaily");
   const text = fc.string({ unit: letters, maxLength: 40 });
   const fields = fc.array(fc.string({ unit: letters, minLength: 1, maxLength: 8 }), { minLength: 5, maxLength: 7 });

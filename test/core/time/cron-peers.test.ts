@@ -8,9 +8,9 @@ import { fc } from "../../support/fast-check.ts";
 import { roundsOf } from "../../support/seeded.ts";
 import { suite } from "../../support/suite.ts";
 
-// In UTC there is no daylight-saving policy to disagree on, so three implementations must give the same times.
+// UTC has no DST policy to disagree about, so all three implementations must produce the same times.
 
-const test = suite("cron-peers");
+const test = suite("cron compared with other libraries");
 const zone = systemZones().get("UTC");
 const occurrences = 6;
 
@@ -31,7 +31,7 @@ function byCronParser(expression: string, after: number): number[] {
   return cron.take(occurrences).map((date) => date.getTime());
 }
 
-/** cron-parser refuses lists that name a number twice, which cron itself does not mind. */
+/** cron-parser rejects lists with duplicate values, which cron itself allows. */
 function hasNoDuplicates(expression: string): boolean {
   try {
     CronExpressionParser.parse(expression);
@@ -44,7 +44,7 @@ function hasNoDuplicates(expression: string): boolean {
 
 const number = (min: number, max: number): fc.Arbitrary<string> => fc.integer({ min, max }).map(String);
 
-/** A field of numbers, ranges, steps and lists, without wrap-around. */
+/** Generates a field of numbers, ranges, steps, and lists, with no wraparound. */
 function field(min: number, max: number): fc.Arbitrary<string> {
   const range = fc
     .tuple(fc.integer({ min, max }), fc.integer({ min, max }))
@@ -113,7 +113,7 @@ test("next() agrees with croner and cron-parser on either day field", () => {
   fc.assert(property, { numRuns: roundsOf(300) });
 });
 
-test("next() agrees with croner on L, W, # and + where it has them", () => {
+test("next() agrees with croner on the L, W, #, and + forms it supports", () => {
   const expressions = [
     "0 0 15W * *",
     "0 0 1W * *",
@@ -129,7 +129,7 @@ test("next() agrees with croner on L, W, # and + where it has them", () => {
   fc.assert(property, { numRuns: roundsOf(150) });
 });
 
-test("next() agrees with cron-parser on n#k, nL and years of leap days", () => {
+test("next() agrees with cron-parser on n#k, nL, and leap days", () => {
   const property = fc.property(
     fc.constantFrom("0 0 * * 5#2", "0 0 * * 1L", "0 0 29 2 *", "0 0 L * *"),
     after,
@@ -140,7 +140,7 @@ test("next() agrees with cron-parser on n#k, nL and years of leap days", () => {
   fc.assert(property, { numRuns: roundsOf(60) });
 });
 
-test("docs/migrate/cron.md: expressions mean what they mean to the package cron, but for two", () => {
+test("next() agrees with the cron package, except for the two cases in docs/migrate/cron.md", () => {
   const newYork = systemZones().get("America/New_York");
   const both = (expression: string, from: string): [ours: string[], theirs: string[]] => {
     const cron = compileCron(expression, { zone: newYork });
@@ -155,7 +155,7 @@ test("docs/migrate/cron.md: expressions mean what they mean to the package cron,
     }
     return times;
   };
-  // Before the clocks change in spring, and in autumn.
+  // Just before the spring and fall DST transitions.
   for (const from of ["2026-03-07T12:00:00Z", "2026-11-01T04:10:00Z"]) {
     for (const expression of ["30 2 * * *", "30 1 * * *", "*/15 * * * *", "0 0 13 * FRI", "0 9 * * 1-5", "@hourly"]) {
       const [ours, theirs] = both(expression, from);

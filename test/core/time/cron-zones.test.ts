@@ -5,23 +5,23 @@ import { systemZones } from "../../../src/system/zone-source.ts";
 import { casesOf } from "../../support/seeded.ts";
 import { suite } from "../../support/suite.ts";
 
-const test = suite("cron-zones");
+const test = suite("cron in every time zone");
 const zones = systemZones();
 const hourMs = 3_600_000;
 const dayMs = 24 * hourMs;
 const fromMs = Date.UTC(2015, 0, 1);
 const untilMs = Date.UTC(2038, 0, 1);
-/** No clock has moved by more than this since 2015; half an hour to two hours are usual. */
+/** The largest transition since 2015. Most are between 30 minutes and two hours. */
 const moveMsMax = 3 * hourMs;
 
-/** Walks due times from `from` to `until`; fails unless they increase, agree with prev() and leave no hole. */
+/** Counts the due times in [from, until), asserting that they increase, agree with `prev()`, and are at most `holeMsMax` apart. */
 function walk(cron: Cron, zone: Zone, from: number, until: number, holeMsMax: number): number {
   const where = (at: number): string => `${cron.expression} in ${zone.name} at ${new Date(at).toISOString()}`;
   let count = 0;
   let last = cron.prev(from);
   for (let at = cron.next(from - 1); at !== undefined && at < until; at = cron.next(at)) {
-    if (at < from || at <= (last ?? -1)) assert.fail(`not after the one before: ${where(at)}`);
-    if (last !== undefined && at - last > holeMsMax) assert.fail(`a hole: ${where(at)}`);
+    if (at < from || at <= (last ?? -1)) assert.fail(`not after the previous due time: ${where(at)}`);
+    if (last !== undefined && at - last > holeMsMax) assert.fail(`gap too large: ${where(at)}`);
     if (cron.prev(at) !== last) assert.fail(`prev(next(t)) is not t: ${where(at)}`);
     last = at;
     count += 1;
@@ -29,7 +29,7 @@ function walk(cron: Cron, zone: Zone, from: number, until: number, holeMsMax: nu
   return count;
 }
 
-/** When clocks change, and by how much, also in the months around: due times depend on nothing else. */
+/** Summarizes a zone's transitions in and around the test range. Zones with the same summary have the same due times. */
 function changesOf(zone: Zone): string {
   const changes: string[] = [];
   let second = (fromMs - 100 * dayMs) / 1000;
@@ -41,22 +41,22 @@ function changesOf(zone: Zone): string {
   return changes.join();
 }
 
-test("daily, weekly and monthly jobs of every zone increase without holes, 2015 to 2037", () => {
+test("daily, weekly, and monthly schedules advance without gaps in every zone, 2015 to 2037", () => {
   const all = Intl.supportedValuesOf("timeZone").map((name) => zones.get(name));
-  // Three hundred zones have the same changes as another one.
+  // Deduplicate, since about 300 zones share their transitions with another.
   for (const zone of casesOf(new Map(all.map((zone) => [changesOf(zone), zone])).values())) {
     const fixed = compileCron("30 2 * * *", { zone });
     assert.equal(walk(fixed, zone, fromMs, untilMs, dayMs + moveMsMax), fixed.count(fromMs - 1, untilMs - 1));
     const midnight = compileCron("0 0 * * *", { zone });
     const midnights = walk(midnight, zone, fromMs, untilMs, dayMs + moveMsMax);
-    // 8,401 days; where UTC is in another day than local time one may fall outside at either end.
+    // The range has 8,401 days, but a zone's offset can push one midnight past either end.
     assert.ok(Math.abs(midnights - 8401) <= 1, `${zone.name}: ${midnights} midnights`);
     walk(compileCron("15 1,3 * * SUN", { zone }), zone, fromMs, untilMs, 7 * dayMs + moveMsMax);
     walk(compileCron("0 0 L */3 *", { zone }), zone, fromMs, untilMs, 92 * dayMs + moveMsMax);
   }
 });
 
-test("wildcard jobs of every zone keep their pace through every change of clocks, 2015 to 2037", () => {
+test("wildcard schedules keep their pace through every transition in every zone, 2015 to 2037", () => {
   let changes = 0;
   for (const name of Intl.supportedValuesOf("timeZone")) {
     const zone = zones.get(name);
@@ -67,7 +67,7 @@ test("wildcard jobs of every zone keep their pace through every change of clocks
       const moved = zone.offsetMs(at) - span.offset * 1000;
       if (moved === 0) continue;
       changes += 1;
-      // Clocks that move by less than an hour shorten one hour of the pace; none is ever longer.
+      // A transition of less than an hour changes one hourly interval by at most its own length.
       walk(often, zone, at - 3 * hourMs, at + 3 * hourMs, 5 * 60_000);
       const hours = walk(hourly, zone, at - 6 * hourMs, at + 6 * hourMs, hourMs + (Math.abs(moved) % hourMs));
       if (moved % hourMs === 0) assert.equal(hours, 12, `${name} ${new Date(at).toISOString()}`);

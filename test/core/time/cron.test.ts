@@ -6,7 +6,7 @@ import { systemZones } from "../../../src/system/zone-source.ts";
 import { fc } from "../../support/fast-check.ts";
 import { suite } from "../../support/suite.ts";
 
-const test = suite("cron");
+const test = suite("cron schedules");
 const zones = systemZones();
 const utc = zones.get("UTC");
 const riga = zones.get("Europe/Riga");
@@ -15,7 +15,7 @@ function compile(expression: string, options: Partial<CronOptions> = {}): Cron {
   return compileCron(expression, { zone: utc, ...options });
 }
 
-/** The next due times as `2026-02-28` or, with a clock, `2026-02-28T12:00`. */
+/** Returns the next due times as ISO strings cut to `characters`, such as `2026-02-28` or `2026-02-28T12:00`. */
 function nextDates(cron: Cron, after: string, count: number, characters = 10): string[] {
   const dates: string[] = [];
   let at: number | undefined = Date.parse(after);
@@ -66,14 +66,14 @@ test("next() carries over seconds, minutes, hours, days, months and years", () =
   }
 });
 
-test("day fields know L, L-n, W, LW, # and last weekdays", () => {
+test("day fields support L, L-n, W, LW, #, and last weekdays", () => {
   const cases = [
     ["0 0 L * *", ["2026-01-31", "2026-02-28", "2026-03-31"]],
     ["0 0 L-2 * *", ["2026-01-29", "2026-02-26", "2026-03-29"]],
     ["0 0 L-30 * *", ["2026-01-01", "2026-03-01", "2026-05-01"]],
     ["0 0 LW * *", ["2026-01-30", "2026-02-27", "2026-03-31"]],
     ["0 0 1W * *", ["2026-01-01", "2026-02-02", "2026-03-02"]],
-    // The first of August is a Saturday, and July is over.
+    // August 1 is a Saturday, and W never crosses into the previous month.
     ["0 0 1W 8 *", ["2026-08-03", "2027-08-02", "2028-08-01"]],
     ["0 0 31W * *", ["2026-01-30", "2026-03-31", "2026-05-29"]],
     ["0 0 15W * *", ["2026-01-15", "2026-02-16", "2026-03-16"]],
@@ -89,7 +89,7 @@ test("day fields know L, L-n, W, LW, # and last weekdays", () => {
   }
 });
 
-test("day fields combine as in Vixie cron unless both are asked for", () => {
+test("day fields combine as in Vixie cron unless both are required to match", () => {
   const cases = [
     ["0 0 13 * FRI", {}, ["2026-02-06", "2026-02-13", "2026-02-20"]],
     ["0 0 13 * +FRI", {}, ["2026-02-13", "2026-03-13", "2026-11-13"]],
@@ -104,7 +104,7 @@ test("day fields combine as in Vixie cron unless both are asked for", () => {
   }
 });
 
-test("compileCron() refuses dates that never come, at once", () => {
+test("compileCron() rejects impossible dates up front", () => {
   const never = ["0 0 30 2 *", "0 0 31 4,6,9,11 *", "0 0 0 29 2 * 2025-2027", "0 0 31W 2 *", "0 0 L-29 2 *"];
   never.push("0 0 8 * +MON#1", "0 0 29 2 +MON#4", "0 0 0 29 2 * 2100,2200,2300", "0 0 0 31 2 * 1970/2,1971/2");
   for (const expression of never) {
@@ -117,7 +117,7 @@ test("compileCron() refuses dates that never come, at once", () => {
   assert.deepEqual(nextDates(compile("0 0 29 2 +MON#5"), "2026-01-01T00:00Z", 2), ["2044-02-29", "2072-02-29"]);
 });
 
-test("next() and prev() end at the years named, and at 1970 and 9999", () => {
+test("next() and prev() stay within the year field, and within 1970 to 9999", () => {
   const past = compile("0 0 0 1 1 * 2020-2022");
   assert.equal(past.next(Date.UTC(2022, 0, 1)), undefined);
   assert.equal(past.prev(Date.UTC(2020, 0, 1)), undefined);
@@ -151,7 +151,7 @@ test("@reboot is never due", () => {
   assert.equal(cron.describe(), "Once each time Kron starts.");
 });
 
-test("count() agrees with walking through next()", () => {
+test("count() agrees with iterating next()", () => {
   const expressions = ["*/7 * * * *", "30 2 * * *", "0 */3 * * *", "5,50 1-4 * * MON", "0 0 L,15W * 5#2", "@hourly"];
   const at = fc.integer({ min: Date.UTC(2015, 0, 1), max: Date.UTC(2035, 0, 1) });
   const span = fc.integer({ min: -5, max: 3 * 86_400_000 });
@@ -168,7 +168,7 @@ test("count() agrees with walking through next()", () => {
   );
 });
 
-test("count() adds up over years of every second", () => {
+test("count() handles ten-year ranges, even for a per-second schedule", () => {
   const from = Date.UTC(2020, 0, 1) - 1;
   const until = Date.UTC(2030, 0, 1) - 1;
   assert.equal(compile("* * * * * *").count(from, until), (until - from) / 1000);
@@ -179,7 +179,7 @@ test("count() adds up over years of every second", () => {
   assert.equal(compile("0 0 * * *").count(until, from), 0);
 });
 
-test("H differs by seed, and stays the same for one", () => {
+test("H varies between seeds and is stable for a given seed", () => {
   const times = new Set<number | undefined>();
   for (let index = 0; index < 200; index += 1) {
     const hashSeed = stableHash(`timer-${index}`);
@@ -191,7 +191,7 @@ test("H differs by seed, and stays the same for one", () => {
   assert.equal(compile("H H * * *").next(0), compile("H H * * *", { hashSeed: 0 }).next(0));
 });
 
-test("describe() says the schedule in plain English", () => {
+test("describe() renders the schedule in plain English", () => {
   const cases = [
     ["*/5 * * * *", "Every 5 minutes every day"],
     ["* * * * * *", "Every second every day"],
@@ -228,7 +228,7 @@ test("describe() says the schedule in plain English", () => {
   for (const [expression, text] of cases) assert.equal(compile(expression).describe(), `${text}, in time zone UTC.`);
 });
 
-test("describe() says what happens when clocks change, outside UTC", () => {
+test("describe() explains the DST policy outside UTC", () => {
   const second = (dst: CronOptions["dst"]): string | undefined =>
     compile("30 2 * * *", { zone: riga, ...(dst === undefined ? {} : { dst }) })
       .describe()

@@ -4,12 +4,12 @@ import { Zones } from "../../../src/core/time/zone.ts";
 import { isKronError } from "../../../src/primitives/errors.ts";
 import { suite } from "../../support/suite.ts";
 
-const test = suite("crons");
+const test = suite("cron cache");
 const zones = new Zones({ canonicalName: (name) => name, offsetMs: () => 0 });
 const zone = zones.get("UTC");
 const other = zones.get("Other");
 
-test("Crons.get() shares objects with equal expression, zone and policies", () => {
+test("shares instances with the same expression, zone, and policies", () => {
   const crons = new Crons();
   const cron = crons.get("*/5 * * * THU", { zone });
   assert.equal(crons.get("*/5 * * * THU", { zone, dst: "vixie", dayMatch: "or", hashSeed: 7 }), cron);
@@ -20,7 +20,7 @@ test("Crons.get() shares objects with equal expression, zone and policies", () =
   assert.equal(crons.size, 5);
 });
 
-test("Crons.get() shares expressions with H by their resolved values", () => {
+test("caches H expressions by their resolved values", () => {
   const crons = new Crons();
   for (let hashSeed = 0; hashSeed < 5000; hashSeed += 1) {
     const cron = crons.get("h * * * *", { zone, hashSeed });
@@ -30,7 +30,7 @@ test("Crons.get() shares expressions with H by their resolved values", () => {
   assert.equal(crons.size, 60);
 });
 
-test("Crons.get() remembers no more than 10,000", () => {
+test("caches at most 10,000 expressions", () => {
   const crons = new Crons();
   const first = crons.get("0 0 0 1 1 * 1970", { zone });
   for (let index = 0; index < 10_000; index += 1) {
@@ -41,7 +41,7 @@ test("Crons.get() remembers no more than 10,000", () => {
   assert.equal(first.next(-1), 0);
 });
 
-test("Crons.get() does not cache refused expressions", () => {
+test("doesn't cache invalid expressions", () => {
   const crons = new Crons();
   const isInvalid = (error: unknown): boolean => isKronError(error, "KRON_CRON_INVALID");
   assert.throws(() => crons.get("61 * * * *", { zone }), isInvalid);

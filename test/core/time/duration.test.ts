@@ -4,7 +4,7 @@ import { isKronError } from "../../../src/primitives/errors.ts";
 import { fc } from "../../support/fast-check.ts";
 import { suite } from "../../support/suite.ts";
 
-const test = suite("duration");
+const test = suite("durations");
 
 function refusal(value: unknown, limits?: { minMs?: number; maxMs?: number }): string {
   try {
@@ -16,7 +16,7 @@ function refusal(value: unknown, limits?: { minMs?: number; maxMs?: number }): s
   throw new Error(`accepted ${String(value)}`);
 }
 
-test("parseDuration() reads the compact form", () => {
+test("parseDuration() parses the compact format", () => {
   const cases: readonly (readonly [string, number])[] = [
     ["0ms", 0],
     ["0s", 0],
@@ -39,7 +39,7 @@ test("parseDuration() reads the compact form", () => {
   for (const [text, ms] of cases) assert.is(parseDuration(text, "every"), ms, text);
 });
 
-test("parseDuration() reads the ISO 8601 form", () => {
+test("parseDuration() parses ISO 8601 durations", () => {
   const cases: readonly (readonly [string, number])[] = [
     ["PT0S", 0],
     ["PT1H30M", 5_400_000],
@@ -55,13 +55,13 @@ test("parseDuration() reads the ISO 8601 form", () => {
   for (const [text, ms] of cases) assert.is(parseDuration(text, "every"), ms, text);
 });
 
-test("parseDuration() takes a number as whole milliseconds", () => {
+test("parseDuration() treats a number as milliseconds", () => {
   assert.is(parseDuration(0, "every"), 0);
   assert.is(parseDuration(1_500, "every"), 1_500);
   assert.is(parseDuration(durationMsMax, "every"), durationMsMax);
 });
 
-test("parseDuration() refuses other values with a reason", () => {
+test("parseDuration() rejects invalid values with a reason", () => {
   const cases: readonly (readonly [unknown, RegExp])[] = [
     ["", /it's empty/],
     ["   ", /it's empty/],
@@ -118,7 +118,7 @@ test("parseDuration() refuses other values with a reason", () => {
   }
 });
 
-test("parseDuration() holds its limits on both sides", () => {
+test("parseDuration() enforces inclusive minimum and maximum limits", () => {
   assert.is(parseDuration("10ms", "every", { minMs: 10 }), 10);
   assert.is(refusal("9ms", { minMs: 10 }), 'Expected every to be at least 10ms, got "9ms"');
   assert.is(parseDuration("1h", "every", { maxMs: 3_600_000 }), 3_600_000);
@@ -126,7 +126,7 @@ test("parseDuration() holds its limits on both sides", () => {
   assert.match(refusal(durationMsMax + 1), /at most 36525d/);
 });
 
-test("a hint and the option's name come with the error", () => {
+test("errors include a hint and the option name", () => {
   try {
     parseDuration("soon", "retry.base");
     assert.unreachable();
@@ -137,7 +137,7 @@ test("a hint and the option's name come with the error", () => {
   }
 });
 
-test("formatDuration() writes the compact form", () => {
+test("formatDuration() uses the compact format", () => {
   assert.is(formatDuration(0), "0ms");
   assert.is(formatDuration(0.4), "0ms");
   assert.is(formatDuration(999), "999ms");
@@ -149,7 +149,7 @@ test("formatDuration() writes the compact form", () => {
   assert.is(formatDuration(-61_000), "-1m 1s");
 });
 
-test("parseDuration() reads back what formatDuration() wrote", () => {
+test("durations round-trip through formatDuration() and parseDuration()", () => {
   fc.assert(
     fc.property(fc.integer({ min: 0, max: durationMsMax }), (ms) => {
       assert.is(parseDuration(formatDuration(ms), "every"), ms);
@@ -157,7 +157,7 @@ test("parseDuration() reads back what formatDuration() wrote", () => {
   );
 });
 
-test("the compact and the ISO 8601 form agree", () => {
+test("the compact and ISO 8601 formats agree", () => {
   const part = fc.nat(99);
   fc.assert(
     fc.property(part, part, part, part, part, fc.nat(999), (w, d, h, m, s, ms) => {
@@ -167,7 +167,7 @@ test("the compact and the ISO 8601 form agree", () => {
   );
 });
 
-test("parseDuration() gives a whole number in range or a KronError, for every string", () => {
+test("parseDuration() returns an in-range integer or throws a KronError for any string", () => {
   const characters = fc.constantFrom(..."0123456789.,wdhmsPTYWDHMS -+e\u0000é");
   fc.assert(
     fc.property(fc.string({ unit: characters, maxLength: 20 }), (text) => {

@@ -5,7 +5,7 @@ import { isKronError } from "../../../src/primitives/errors.ts";
 import { fc } from "../../support/fast-check.ts";
 import { suite } from "../../support/suite.ts";
 
-const test = suite("instant");
+const test = suite("instants");
 
 function refusal(value: unknown): string {
   try {
@@ -17,7 +17,7 @@ function refusal(value: unknown): string {
   throw new Error(`accepted ${String(value)}`);
 }
 
-test("parseInstant() reads RFC 3339 with an explicit offset", () => {
+test("parseInstant() parses RFC 3339 with an explicit offset", () => {
   const cases: readonly (readonly [string, string])[] = [
     ["1970-01-01T00:00:00Z", "1970-01-01T00:00:00.000Z"],
     ["2026-03-29T09:30:00+02:00", "2026-03-29T07:30:00.000Z"],
@@ -35,7 +35,7 @@ test("parseInstant() reads RFC 3339 with an explicit offset", () => {
   for (const [text, utc] of cases) assert.is(parseInstant(text, "at"), Date.parse(utc), text);
 });
 
-test("parseInstant() takes milliseconds and Dates", () => {
+test("parseInstant() accepts epoch milliseconds and Dates", () => {
   assert.is(parseInstant(0, "at"), 0);
   assert.ok(Object.is(parseInstant(-0, "at"), 0));
   assert.is(parseInstant(new Date("2026-01-01T00:00:00Z"), "at"), 1_767_225_600_000);
@@ -44,7 +44,7 @@ test("parseInstant() takes milliseconds and Dates", () => {
   assert.is(parseInstant(instantMsMax, "at"), Date.parse("9999-12-31T23:59:59.999Z"));
 });
 
-test("parseInstant() refuses other values with a reason", () => {
+test("parseInstant() rejects invalid values with a reason", () => {
   const form = /format isn't recognized/;
   const years = /year must be from 0 to 9999/;
   const cases: readonly (readonly [unknown, RegExp])[] = [
@@ -102,7 +102,7 @@ test("parseInstant() refuses other values with a reason", () => {
   }
 });
 
-test("formatInstant() gives what Date.prototype.toISOString gives", () => {
+test("formatInstant() matches Date.prototype.toISOString()", () => {
   const edges = [0, -1, 1, 8.64e15, -8.64e15, instantMsMin - 1, instantMsMin, instantMsMax, instantMsMax + 1];
   for (const ms of edges) assert.is(formatInstant(ms), new Date(ms).toISOString());
   fc.assert(
@@ -113,7 +113,7 @@ test("formatInstant() gives what Date.prototype.toISOString gives", () => {
   );
 });
 
-test("formatInstant() takes only what Date could hold", () => {
+test("formatInstant() asserts that the value is an integer in Date's range", () => {
   for (const ms of [0.5, Number.NaN, Number.POSITIVE_INFINITY, 8.64e15 + 1])
     assert.throws(
       () => formatInstant(ms),
@@ -121,7 +121,7 @@ test("formatInstant() takes only what Date could hold", () => {
     );
 });
 
-test("parseInstant() reads back what formatInstant() wrote, at any offset", () => {
+test("instants round-trip through formatInstant() and parseInstant() at any offset", () => {
   const ms = fc.integer({ min: instantMsMin + 86_400_000, max: instantMsMax - 86_400_000 });
   fc.assert(
     fc.property(ms, fc.integer({ min: -1_439, max: 1_439 }), (at, offset) => {
@@ -134,7 +134,7 @@ test("parseInstant() reads back what formatInstant() wrote, at any offset", () =
   );
 });
 
-test("parseInstant() gives a whole number in range or a KronError, for every string", () => {
+test("parseInstant() returns an in-range integer or throws a KronError for any string", () => {
   const characters = fc.constantFrom(..."0123456789-:TZ+. tz");
   fc.assert(
     fc.property(fc.string({ unit: characters, maxLength: 40 }), fc.nat(24), (tail, cut) => {

@@ -5,13 +5,13 @@ import { intlOffsetSource } from "../../../src/system/zone-source.ts";
 import { fc } from "../../support/fast-check.ts";
 import { suite } from "../../support/suite.ts";
 
-const test = suite("zone");
+const test = suite("time zones");
 const source = intlOffsetSource();
 const zones = new Zones(source);
-// An edge between two blocks of the table, with any length.
+// Falls on a boundary between two blocks of the zone table, whatever the block size.
 const blockSeconds = 4096 * 86_400;
 
-/** A zone whose offset is `first` up to the first change, then that of each change in turn; in seconds. */
+/** Creates a zone that starts at offset `first` and then applies `changes` in order. All values are in seconds. */
 function madeUpZone(first: number, changes: readonly (readonly [at: number, offset: number])[]): Zone {
   const made: OffsetSource = {
     canonicalName: (name) => name,
@@ -35,7 +35,7 @@ test("offsetMs() agrees with Intl at random instants of every zone, 1900 to 2100
   }
 });
 
-test("spanAt() cuts time into spans without holes, also across blocks", () => {
+test("spanAt() returns contiguous spans, including across blocks", () => {
   const riga = zones.get("Europe/Riga");
   const spans = spansOf(riga, -blockSeconds, 2 * blockSeconds);
   for (const [index, span] of spans.entries()) {
@@ -46,7 +46,7 @@ test("spanAt() cuts time into spans without holes, also across blocks", () => {
   }
 });
 
-test("ZoneSpan.reached marks the gap of spring and the overlap of autumn", () => {
+test("ZoneSpan.reached reflects the spring gap and the fall overlap", () => {
   const riga = zones.get("Europe/Riga");
   const summer = riga.spanAt(Date.UTC(2021, 6, 1) / 1000);
   assert.equal(summer.start, Date.UTC(2021, 2, 28, 1) / 1000);
@@ -56,13 +56,13 @@ test("ZoneSpan.reached marks the gap of spring and the overlap of autumn", () =>
   assert.equal(winter.start + winter.offset - winter.reached, -3600);
 });
 
-test("spanAt() has neither gap nor overlap where a block cuts a span", () => {
+test("spanAt() reports no gap or overlap where a block boundary splits a span", () => {
   const span = zones.get("Asia/Tokyo").spanAt(blockSeconds);
   assert.equal(span.start, blockSeconds);
   assert.equal(span.reached, span.start + span.offset);
 });
 
-test("spanAt() sees a transition at the edge of a block, and an overlap that reaches over it", () => {
+test("spanAt() handles a transition on a block boundary, and an overlap that crosses one", () => {
   const atEdge = madeUpZone(7200, [[blockSeconds, 3600]]).spanAt(blockSeconds);
   assert.equal(atEdge.reached, blockSeconds + 7200);
   const before = madeUpZone(7200, [[blockSeconds - 1800, 3600]]).spanAt(blockSeconds);
@@ -87,7 +87,7 @@ test("spanAt() finds transitions a few days apart, and offsets with seconds", ()
   assert.equal(zones.get("Africa/Monrovia").offsetMs(0), -2_670_000);
 });
 
-test("Zones.get() gives one object per name, in the usual spelling", () => {
+test("Zones.get() returns one instance per name, with canonical capitalization", () => {
   assert.equal(zones.get("Europe/Riga"), zones.get("europe/RIGA"));
   assert.equal(zones.get("europe/riga").name, "Europe/Riga");
   assert.equal(zones.get("utc").name, "UTC");
@@ -95,14 +95,14 @@ test("Zones.get() gives one object per name, in the usual spelling", () => {
   assert.equal(zones.get("Asia/Kolkata").offsetMs(0), zones.get("Asia/Calcutta").offsetMs(0));
 });
 
-test("Zones.get() continues without sharing when spellings of aliases are without end", () => {
+test("Zones.get() stops caching aliases at its limit, but still resolves them", () => {
   const endless = new Zones({ canonicalName: () => "UTC", offsetMs: () => 0 });
   for (let index = 0; index < 2100; index += 1) assert.equal(endless.get(`Alias/${index}`).name, `Alias/${index}`);
   assert.equal(endless.get("Alias/7"), endless.get("Alias/7"));
   assert.notEqual(endless.get("Alias/2050"), endless.get("Alias/2050"));
 });
 
-test("Zones.get() refuses unknown names, with a suggestion", () => {
+test("Zones.get() rejects unknown names with a suggestion", () => {
   const hints: Record<string, string | undefined> = {};
   const names = ["Europe/Rgia", "riga", "New York", "", "+02:00", "Mars/Olympus", "x".repeat(5000), "Europe/Riga\n"];
   for (const name of names) {

@@ -3,9 +3,9 @@ import { commandName } from "../../../src/core/views/command-name.ts";
 import { fc } from "../../support/fast-check.ts";
 import { suite } from "../../support/suite.ts";
 
-const test = suite("command name");
+const test = suite("command names");
 
-test("commandName() is the program that does the work", () => {
+test("commandName() picks the main program, skipping wrappers and shell syntax", () => {
   const names: readonly (readonly [string, string])[] = [
     ["/usr/local/bin/backup.sh --full > /dev/null 2>&1", "backup.sh"],
     ["cd / && run-parts --report /etc/cron.hourly", "cron.hourly"],
@@ -36,7 +36,7 @@ test("commandName() is the program that does the work", () => {
   for (const [text, name] of names) assert.is(commandName(text), name, text);
 });
 
-test("commandName() is always fit for an id", () => {
+test("commandName() always returns a valid ID", () => {
   fc.assert(
     fc.property(fc.string({ maxLength: 80 }), (text) => assert.match(commandName(text), /^[A-Za-z0-9._-]{1,40}$/)),
     { seed: 1 },

@@ -12,7 +12,7 @@ import { targets } from "../../support/random-targets.ts";
 import { definitionOf } from "../../support/state-lab.ts";
 import { suite } from "../../support/suite.ts";
 
-const test = suite("redact");
+const test = suite("target redaction");
 
 function command(parts: Partial<CommandTarget>): CommandTarget {
   return redactTarget({
@@ -60,7 +60,7 @@ test("hides variables and secret flags on a command line", () => {
   assert.equal(argv, ["env", "DB=[redacted]", "curl", "--token", redactedText, "--out", "x"]);
 });
 
-test("user names and passwords in URLs are redacted, at any position", () => {
+test("redacts URL credentials anywhere in a command", () => {
   for (const [text, shown] of [
     ["postgres://me:hunter2@db/x?y", "postgres://[redacted]@db/x?y"],
     ["see HTTPS://hunter2@a, b", "see HTTPS://[redacted]@a, b"],
@@ -81,7 +81,7 @@ test("hides every query value in a request's URL", () => {
   assert.is(http({ url: "https://a/b?code=hunter2&y=&hunter2" }).url, "https://a/b?code=[redacted]&y=&[redacted]");
 });
 
-test("redactedPlaces() names where something was", () => {
+test("redactedPlaces() lists the redacted fields", () => {
   assert.equal(redactedPlaces(command({ command: ["a", "b://c@d"], env: { KEY: "x", A: "" } })), [
     "command[1]",
     "env.KEY",
@@ -96,7 +96,7 @@ test("redactedPlaces() names where something was", () => {
   assert.equal(redactedPlaces(http({})), []);
 });
 
-test("other values are unchanged, nothing is changed in place, and redacting twice has no effect", () => {
+test("redaction is idempotent, doesn't mutate its input, and leaves other values alone", () => {
   fc.assert(
     fc.property(targets, (target) => {
       const before = JSON.stringify(encodeTarget(target));
@@ -109,7 +109,7 @@ test("other values are unchanged, nothing is changed in place, and redacting twi
   );
 });
 
-test("what cannot hold a secret is given back as it is", () => {
+test("returns targets that can't hold secrets as is, and freezes a copy of the HTTP body", () => {
   const callback = definitionOf();
   assert.is(redactDefinition(callback), callback);
   const module: TargetSpec = {
@@ -129,8 +129,8 @@ test("what cannot hold a secret is given back as it is", () => {
   assert.equal(body.list, [1]);
 });
 
-test("long texts take no longer than their length", () => {
-  // Quadratic work over these would take minutes.
+test("runs in linear time on long strings", () => {
+  // A quadratic algorithm would take minutes on these.
   for (const text of [
     "a".repeat(500_000),
     "a://".repeat(100_000),

@@ -4,12 +4,12 @@ import { joinFilters, readSearchWords } from "../../../src/core/views/search-syn
 import { systemZones } from "../../../src/system/zone-source.ts";
 import { suite } from "../../support/suite.ts";
 
-const test = suite("core/search-words");
-/** Half past midnight in Berlin, on the day after its clocks went back. */
+const test = suite("search syntax");
+/** 00:30 in Berlin, the day after DST ended. */
 const present = { nowMs: Date.parse("2026-10-25T23:30:00Z"), zone: systemZones().get("Europe/Berlin") };
 const read = (words: string) => readSearchWords(words, present);
 
-test("readSearchWords() reads outcomes, states, names, times and text", () => {
+test("parses outcomes, states, names, times, and free text", () => {
   assert.equal(read(" "), {});
   assert.equal(read("dead mail since:yesterday"), {
     outcome: ["DEAD"],
@@ -33,7 +33,7 @@ test("readSearchWords() reads outcomes, states, names, times and text", () => {
   );
 });
 
-test("readSearchWords() knows the names that selections and the API use", () => {
+test("accepts the filter names used by selections and the API", () => {
   assert.equal(read("state:waiting outcome:DEAD prefix:mail: state:ohio"), {
     state: ["waiting"],
     outcome: ["DEAD"],
@@ -42,14 +42,14 @@ test("readSearchWords() knows the names that selections and the API use", () => 
   });
 });
 
-test("readSearchWords() takes quoted words and unknown names for text", () => {
+test("treats quoted words and unknown prefixes as free text", () => {
   assert.equal(read('"dead" "task:x" customer:4711 error:"no such user" "" "not closed'), {
     text: ["dead", "task:x", "customer:4711", "not closed"],
     error: "no such user",
   });
 });
 
-test("readSearchWords() says what is wrong with a word", () => {
+test("explains what's wrong with an invalid term", () => {
   assert.throws(() => read("since: yesterday"), /Missing value after "since:"/);
   assert.throws(() => read("since:tuesday"), /Expected since: to be an instant .* got "tuesday"/);
   assert.throws(
@@ -62,11 +62,11 @@ test("readSearchWords() says what is wrong with a word", () => {
   assert.throws(() => read("a ".repeat(21)), /at most 20 words/);
 });
 
-test("joinFilters() leaves out members without a value, and accepts the same value twice", () => {
+test("joinFilters() omits undefined properties and allows a repeated value", () => {
   assert.equal(joinFilters({ task: "a" }, { task: "a", id: undefined } as object), { task: "a" });
 });
 
-test("parseMoment() counts days in the zone, also one of 25 hours", () => {
+test("parseMoment() resolves days in the given zone, including a 25-hour day", () => {
   const moments = [
     parseMoment("today", "since", present),
     parseMoment("Yesterday", "until", present, true),
@@ -78,7 +78,7 @@ test("parseMoment() counts days in the zone, also one of 25 hours", () => {
   assert.throws(() => parseMoment("15", "since", present), /Expected since to be an instant/);
 });
 
-test("parseUtcMoment() counts days in UTC, and takes a number as an instant", () => {
+test("parseUtcMoment() resolves days in UTC and treats a number as a timestamp", () => {
   const moments = ["yesterday", 15].map((time) => parseUtcMoment(time, "since", present.nowMs));
   assert.equal(moments, [Date.parse("2026-10-24T00:00Z"), 15]);
 });

@@ -3,12 +3,12 @@ import { redacted } from "../../../src/core/views/redact.ts";
 import { isSecretName, redactErrorText, redactedText } from "../../../src/core/views/redact-text.ts";
 import { suite } from "../../support/suite.ts";
 
-const test = suite("secrets");
+const test = suite("secret redaction");
 
-// A name for a secret, which is none itself.
+// A reference to a secret isn't itself secret.
 const reference = (name: string): string => `\${env:${name}}`;
 
-test("isSecretName() knows what secrets are called", () => {
+test("isSecretName() recognizes common secret names", () => {
   for (const name of [
     "PASSWORD",
     "db_passwd",
@@ -24,7 +24,7 @@ test("isSecretName() knows what secrets are called", () => {
     assert.not(isSecretName(name), name);
 });
 
-test("redacted() leaves out members by their names, at any depth", () => {
+test("redacted() hides properties with secret names at any depth", () => {
   const options = {
     env: { PGPASSWORD: "hunter2", PATH: "/bin", TOKEN: `${reference("TOKEN")}` },
     http: {
@@ -45,7 +45,7 @@ test("redacted() leaves out members by their names, at any depth", () => {
   assert.is(redacted(undefined, "password"), undefined);
 });
 
-test("redacted() leaves out passwords in URLs and arguments", () => {
+test("redacted() hides passwords in URLs and arguments", () => {
   const texts: readonly (readonly [string, string])[] = [
     ["postgres://ada:hunter2@db/x", `postgres://ada:${redactedText}@db/x`],
     ["https://h/?a=1&token=abc#f", `https://h/?a=1&token=${redactedText}#f`],
@@ -58,7 +58,7 @@ test("redacted() leaves out passwords in URLs and arguments", () => {
   for (const [text, shown] of texts) assert.is(redacted(text), shown);
 });
 
-test("redacted() hides the argument after the name of a secret", () => {
+test("redacted() hides the argument after a secret flag", () => {
   const command = ["curl", "--token", "abc", "--password", "--verbose", "x", "-pwd", "y", 5];
   assert.equal(redacted(command), [
     ...["curl", "--token", redactedText, "--password", "--verbose", "x", "-pwd", redactedText, 5],
