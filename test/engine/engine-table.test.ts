@@ -1,4 +1,4 @@
-/** Every cell of the engine's table, on a real engine: what it does afterwards is what its state promises. */
+/** Runs every cell of the engine's transition table on a real engine, and checks that its behavior matches the resulting state. */
 
 import assert from "node:assert/strict";
 import { Kind } from "../../src/core/model/record.ts";
@@ -7,7 +7,7 @@ import { KronError } from "../../src/primitives/errors.ts";
 import { EngineRig, Work } from "../support/engine-rig.ts";
 import { suite } from "../support/suite.ts";
 
-const test = suite("the engine's table");
+const test = suite("engine state transitions");
 
 const events: readonly EngineEvent[] = [
   "open",
@@ -21,7 +21,7 @@ const events: readonly EngineEvent[] = [
   "fail",
 ];
 
-/** The state after each event, in the order of `events`; "-": it stays. */
+/** The next state for each event, in the order of `events`. "-" means no change. */
 const expected: Readonly<Record<EngineState, string>> = {
   new: "      following -       -      -         -       -        -        stopped failed",
   following: "-         running paused -         -       -        -        stopped failed",
@@ -33,7 +33,7 @@ const expected: Readonly<Record<EngineState, string>> = {
   failed: "   -         -       -      -         -       -        -        -       -",
 };
 
-/** The events that bring a new engine into each state. */
+/** The events that take a new engine to each state. */
 const ways: Readonly<Record<EngineState, readonly EngineEvent[]>> = {
   new: [],
   following: ["open"],
@@ -49,10 +49,10 @@ const leading: ReadonlySet<string> = new Set(["paused", "running", "retiring", "
 
 async function send(rig: EngineRig, event: EngineEvent): Promise<void> {
   const whyNotHere = (): KronError => new KronError("KRON_NOT_LEADER", "Another node leads");
-  // As in a runtime, the process has no callbacks any more before its engine retires.
+  // A real runtime unregisters its handlers before retiring its engine.
   if (event === "retire") rig.callbacks.leave(0);
   if (event === "open") rig.engine.open({ log: rig.log, boot: "boot", whyNotHere });
-  // The ledger of a new engine has nobody to tell.
+  // A new engine isn't listening for log failures yet, so it gets the event directly.
   else if (event === "fail" && rig.engine.state !== "new")
     rig.engine.ledger.failed(new KronError("KRON_STORE_FAILED", "The log has failed"));
   else rig.engine.step(event);
@@ -64,7 +64,7 @@ function countOf(rig: EngineRig, kind: number): number {
 }
 
 for (const state of Object.keys(engineTable) as EngineState[]) {
-  test(`step() in the state ${state} leads to the right state for each event, and the engine acts as it says`, async () => {
+  test(`handles every event in the ${state} state as the table specifies`, async () => {
     assert.deepEqual(Object.keys(engineTable[state]), events);
     const first = new EngineRig();
     await first.add("beat", { every: "1m" });

@@ -5,7 +5,7 @@ import { EngineRig, Work } from "../support/engine-rig.ts";
 import { suite } from "../support/suite.ts";
 import { WorkerRig } from "../support/worker-rig.ts";
 
-const test = suite("engine/trouble");
+const test = suite("log failures");
 
 const codeOf = (promise: Promise<unknown>): Promise<string> =>
   promise.then(
@@ -13,7 +13,7 @@ const codeOf = (promise: Promise<unknown>): Promise<string> =>
     (error: KronError) => error.code,
   );
 
-test("disk full: callers get an error, running attempts can end, and all continues when there is space", async () => {
+test("disk full: rejects changes, lets running attempts finish, and recovers when space frees up", async () => {
   const rig = new EngineRig();
   const work = new Work(rig, 2_000);
   await rig.add("t", { every: "1s", overlap: "skip" }, work.run);
@@ -30,8 +30,8 @@ test("disk full: callers get an error, running attempts can end, and all continu
   }
   assert.is(rig.engine.ledger.isWritable, false);
   await rig.clock.advance("10s");
-  assert.is(work.began.length, 1, "nothing new begins");
-  assert.is(rig.view("t").state, "running", "the end is not durable yet");
+  assert.is(work.began.length, 1, "nothing new starts");
+  assert.is(rig.view("t").state, "running", "the result isn't durable yet");
   rig.log.isFull = false;
   await rig.clock.advance("2s");
   assert.equal(rig.eventsOf("writable"), [false, true]);
@@ -40,12 +40,12 @@ test("disk full: callers get an error, running attempts can end, and all continu
   assert.is((await rig.settle(rig.commands.trigger("u", undefined, 0))).state, "running");
 });
 
-test("disk full: the engine rests instead of spinning", async () => {
+test("disk full: the engine backs off instead of spinning", async () => {
   const rig = new EngineRig();
   await rig.add("t", { every: "10ms", overlap: "skip" });
   await rig.clock.advance("1s");
   rig.log.isFull = true;
-  // VirtualClock rejects when waits of no length follow each other for ever.
+  // `advance` rejects if the engine schedules an endless chain of zero-length waits.
   await rig.clock.advance("20s");
   const missedBefore = rig.view("t").missedCount;
   rig.log.isFull = false;
@@ -53,7 +53,7 @@ test("disk full: the engine rests instead of spinning", async () => {
   assert.ok(rig.view("t").missedCount > missedBefore);
 });
 
-test("disk full: a refused cancel has no effect later", async () => {
+test("disk full: a rejected cancel() doesn't take effect later", async () => {
   const rig = new EngineRig();
   await rig.add("t", { every: "1h", retry: { base: "10s" } }, ({ attempt }) => {
     if (attempt === 1) throw new Error("no");
@@ -66,7 +66,7 @@ test("disk full: a refused cancel has no effect later", async () => {
   assert.equal([rig.view("t").state, rig.view("t").succeededCount], ["scheduled", 1]);
 });
 
-test("disk full at the start: the record is written when there is space, and then timers run", async () => {
+test("disk full at startup: timers run once the start record can be written", async () => {
   const rig = new EngineRig();
   await rig.add("boot", { cron: "@reboot" });
   rig.crash();
@@ -84,7 +84,7 @@ test("disk full at the start: the record is written when there is space, and the
   );
 });
 
-test("disk full when a worker is lost: it counts as lost when there is space", async () => {
+test("disk full: a lost worker is recorded once space frees up", async () => {
   const rig = new EngineRig();
   const work = new WorkerRig(rig);
   await work.claim("gone");
@@ -97,7 +97,7 @@ test("disk full when a worker is lost: it counts as lost when there is space", a
   assert.is(isLost(), true);
 });
 
-test("disk full when a start, a retry and a manual run are proposed: each begins later, once", async () => {
+test("disk full: a due run and a retry each start exactly once after space frees up", async () => {
   const rig = new EngineRig({ concurrency: 3 });
   const work = new Work(rig, 10);
   await rig.add("start", { at: "2026-01-01T00:00:10Z" }, work.run);
@@ -115,7 +115,7 @@ test("disk full when a start, a retry and a manual run are proposed: each begins
   assert.is(rig.engine.scheduler.startsProposed, 0);
 });
 
-test("a batch that the log refuses at once releases its reservations, and ends are reported later", async () => {
+test("a batch that's rejected up front releases its reservations, and results are recorded later", async () => {
   const rig = new EngineRig({ concurrency: 1 });
   const work = new Work(rig, 1_000);
   await rig.add("t", { every: "2s", overlap: "skip" }, work.run);
@@ -131,7 +131,7 @@ test("a batch that the log refuses at once releases its reservations, and ends a
   assert.ok(rig.view("t").succeededCount >= 3);
 });
 
-test("a run that is refused while too much waits for the disk begins when the disk has caught up", async () => {
+test("a start rejected by a full write backlog is retried once the disk catches up", async () => {
   const rig = new EngineRig();
   const work = new Work(rig, 0);
   await rig.add("late", { after: "1s" }, work.run);
@@ -147,7 +147,7 @@ test("a run that is refused while too much waits for the disk begins when the di
   assert.is(work.began.length, 1);
 });
 
-test("a failed log: all callers are rejected, the error is reported, and nothing runs any more", async () => {
+test("failed log: rejects all callers, reports the error, and stops running work", async () => {
   const rig = new EngineRig();
   const work = new Work(rig, 60_000);
   await rig.add("t", { every: "1s", overlap: "allow" }, work.run);
@@ -170,11 +170,11 @@ test("a failed log: all callers are rejected, the error is reported, and nothing
   rig.engine.step("drain", () => {
     isIdle = true;
   });
-  assert.ok(isIdle, "what has ended need not become durable any more");
+  assert.ok(isIdle, "drain doesn't wait for results that can never be durable");
   rig.engine.step("stop");
 });
 
-test("a failed log: drain waits only for running attempts", async () => {
+test("failed log: drain waits only for running attempts", async () => {
   const rig = new EngineRig();
   await rig.add("t", { after: 0 }, () => rig.sleep(5_000));
   await rig.clock.advance("1s");
@@ -189,7 +189,7 @@ test("a failed log: drain waits only for running attempts", async () => {
   assert.is(isIdle, true);
 });
 
-test("drain waits for a start that the log has not settled, and for its end", async () => {
+test("drain waits for an uncommitted start, and for that attempt's result", async () => {
   const rig = new EngineRig();
   const work = new Work(rig, 1_000);
   await rig.add("t", { every: "1h" }, work.run);
@@ -209,7 +209,7 @@ test("drain waits for a start that the log has not settled, and for its end", as
   assert.is(rig.view("t").succeededCount, 1);
 });
 
-test("after stop no attempt starts, even if its start is still written; the next runtime finds it lost", async () => {
+test("a start that commits after stop doesn't execute, and the next runtime records it as lost", async () => {
   const rig = new EngineRig();
   const work = new Work(rig, 0);
   await rig.add("t", { every: "1h", retry: { base: "1s" } }, work.run);
@@ -227,7 +227,7 @@ test("after stop no attempt starts, even if its start is still written; the next
   assert.equal([work.began.length, rig.history("t")[0]?.failures[0]?.outcome], [1, "LOST"]);
 });
 
-test("ends during a full disk are recorded at the stop, if there is space again", async () => {
+test("results held back by a full disk are written at shutdown if space has freed up", async () => {
   const rig = new EngineRig();
   await rig.add("t", { after: 0 }, () => rig.sleep(100));
   await rig.clock.advance("50ms");
@@ -240,7 +240,7 @@ test("ends during a full disk are recorded at the stop, if there is space again"
   assert.is(rig.view("t").succeededCount, 1);
 });
 
-test("a proposal before the log is open is refused with a code", async () => {
+test("rejects changes after stop with KRON_STOPPED", async () => {
   const rig = new EngineRig();
   rig.engine.step("stop");
   assert.is(await codeOf(rig.schedule("t", { every: "1s" })), "KRON_STOPPED");

@@ -1,4 +1,4 @@
-/** Engines that share a log: one leads, the others apply what it decides and can take over at any entry. */
+/** Engines that share a log. One leads, while the others apply its entries and can become leader at any point. */
 
 import assert from "node:assert/strict";
 import { digest } from "../../src/core/state/digest.ts";
@@ -6,9 +6,9 @@ import { KronError } from "../../src/primitives/errors.ts";
 import { EngineRig, Work } from "../support/engine-rig.ts";
 import { suite } from "../support/suite.ts";
 
-const test = suite("engine as a follower");
+const test = suite("followers and failover");
 
-test("follow() applies and reports the decisions of another engine, and proposes nothing", async () => {
+test("a follower applies the leader's entries and emits their events without proposing anything", async () => {
   const leader = new EngineRig();
   const follower = new EngineRig({ isFollower: true });
   await leader.add("beat", { every: "1m", overlap: "skip" });
@@ -23,13 +23,13 @@ test("follow() applies and reports the decisions of another engine, and proposes
   assert.equal(follower.engine.dispatcher.activeCount, 0);
 });
 
-test("a follower refuses changes with the reason it was given", async () => {
+test("a follower rejects changes with KRON_NOT_LEADER", async () => {
   const follower = new EngineRig({ isFollower: true });
   await assert.rejects(follower.add("beat", { every: "1m" }), { code: "KRON_NOT_LEADER" });
   assert.equal(follower.store.length, 0);
 });
 
-test("lead() continues after the last leader, without lost or repeated runs", async () => {
+test("a new leader continues without losing or repeating runs", async () => {
   const leader = new EngineRig();
   const follower = new EngineRig({ isFollower: true });
   const options = { every: "1m", overlap: "skip", retry: { maxAttempts: 2, base: "10s", jitter: false } } as const;
@@ -44,12 +44,12 @@ test("lead() continues after the last leader, without lost or repeated runs", as
   follower.engine.step("lead");
   await follower.clock.advance(60_000);
   assert.deepEqual(first.began, [60, 120]);
-  // The attempt that the leader took with it is retried, and the next occurrence comes in its time.
+  // The attempt that died with the old leader is retried, and the next occurrence runs on time.
   assert.deepEqual(second.began.length, 2);
   assert.deepEqual(follower.account("beat"), ["SUCCEEDED @60", "SUCCEEDED @120", "SUCCEEDED @180"]);
 });
 
-test("yield() stops running attempts without records, and refuses changes", async () => {
+test("stepping down aborts running attempts without writing anything", async () => {
   const rig = new EngineRig();
   const work = new Work(rig, 30_000);
   await rig.add("slow", { every: "1m" }, work.run);
@@ -62,23 +62,23 @@ test("yield() stops running attempts without records, and refuses changes", asyn
   assert.equal(work.executing, 0);
   assert.equal(work.contexts[0]?.signal.aborted, true);
   assert.equal(rig.store.length, entries);
-  assert.deepEqual(rig.engine.cutRuns, [], "a later shutdown has not cut this run");
+  assert.deepEqual(rig.engine.cutRuns, [], "a later shutdown doesn't report this run as interrupted");
   rig.log.obstacle = undefined;
   rig.engine.step("lead");
   await rig.clock.advance(15_000);
-  assert.equal(rig.engine.data.runs.size, 1, "the lost attempt is followed by another");
+  assert.equal(rig.engine.data.runs.size, 1, "the lost attempt is retried");
   assert.equal(work.began.length, 2);
 });
 
-test("lead() has no effect on a stopped engine, as its node may win an election before its log is closed", async () => {
+test("a stopped engine ignores an election that its node wins before the log closes", async () => {
   const rig = new EngineRig({ isFollower: true });
   rig.engine.step("stop");
   rig.engine.step("lead");
   assert.equal(rig.engine.state, "stopped");
-  assert.equal(rig.clock.pendingWaits, 0, "which would keep the process alive");
+  assert.equal(rig.clock.pendingWaits, 0, "a pending wait would keep the process alive");
 });
 
-test("a change is refused if another leader replaced its entry, and its end of an attempt is lost", async () => {
+test("rejects a change whose entry was overwritten by another leader", async () => {
   const rig = new EngineRig();
   await rig.add("beat", { every: "1m" });
   rig.log.isHeld = true;
@@ -93,7 +93,7 @@ test("a change is refused if another leader replaced its entry, and its end of a
   assert.equal(rig.engine.ledger.isWritable, true);
 });
 
-test("lead() uses the current clock after a leader whose clock was a year ahead", async () => {
+test("a new leader uses its own clock after a leader whose clock was a year ahead", async () => {
   const [leader, follower] = [new EngineRig(), new EngineRig({ isFollower: true })];
   const options = { cron: "* * * * *" };
   await leader.add("beat", options);
@@ -112,7 +112,7 @@ test("lead() uses the current clock after a leader whose clock was a year ahead"
   assert.deepEqual(work.began, [40, 100, 160]);
 });
 
-test("a node that has never led executes no command of the leader", async () => {
+test("a follower doesn't execute the leader's command targets", async () => {
   const leader = new EngineRig();
   const follower = new EngineRig({ isFollower: true });
   await leader.add("backup", { after: 0, command: ["backup"] });

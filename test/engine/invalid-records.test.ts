@@ -1,4 +1,4 @@
-/** One bad record harms no other: not its neighbors in the entry, not its own run, and not the process. */
+/** An invalid record must not affect the other records in its entry, strand its run, or crash the process. */
 
 import * as assert from "uvu/assert";
 import { Kind, type LogRecord } from "../../src/core/model/record.ts";
@@ -7,7 +7,7 @@ import { codeOf } from "../../src/primitives/errors.ts";
 import { EngineRig } from "../support/engine-rig.ts";
 import { suite } from "../support/suite.ts";
 
-const test = suite("engine/invalid-records");
+const test = suite("invalid records");
 
 const unencodable = new Map([[1, 2]]);
 const pause = (tenant: string, untilMs = 0): LogRecord => [Kind.ALL_PAUSED, tenant, untilMs, ""];

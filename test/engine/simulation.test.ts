@@ -1,6 +1,8 @@
 /**
- * Chance drives an engine through crashes, full disks, clock steps, runners that die, go away and come back, and every
- * command, over virtual time, and the log it leaves is checked occurrence by occurrence. `KRON_SEED=n` repeats one round, `KRON_ROUNDS=n` asks for more.
+ * A seeded simulation that drives an engine through crashes, full disks, clock steps, lost processes, and every command, in virtual time.
+ * The resulting log is then verified occurrence by occurrence.
+ *
+ * Set `KRON_SEED=n` to replay one round, or `KRON_ROUNDS=n` to run more.
  */
 
 import * as assert from "uvu/assert";
@@ -20,36 +22,36 @@ import { roundsOf, Seeded, seedFromEnvironment } from "../support/seeded.ts";
 import { SimulatedWorkers, type WorkersHost } from "../support/simulated-workers.ts";
 import { suite } from "../support/suite.ts";
 
-const test = suite("engine/simulation");
+const test = suite("engine simulation");
 
 const firstSeed = seedFromEnvironment();
 const rounds = process.env.KRON_SEED === undefined ? Number(process.env.KRON_ROUNDS ?? roundsOf(12)) : 1;
 
-/** An attempt as far as its timer's other attempts are concerned. */
+/** An executing attempt, as seen by the overlap check. */
 interface Executing {
   readonly isAborted: () => boolean;
-  /** Whether it is a module's, and so not in the process with the callbacks. */
+  /** True if the attempt runs outside the process that has the callbacks, in a module host or a worker. */
   readonly isHosted: boolean;
 }
 
-/** An attempt of a module, and the way in which it will behave. */
+/** A module attempt that the simulation can finish. */
 interface HostedAttempt extends Executing {
   readonly end: (end: AttemptEnd) => void;
 }
 
-/** One engine life after another over one log, with chance as their user. */
+/** Applies random actions to successive engines that share one log. */
 class Simulation implements WorkersHost {
   readonly rig: EngineRig;
-  /** What was seen to be wrong while attempts were executed. */
+  /** Invariant violations observed while attempts were executing. */
   readonly faults: string[] = [];
   readonly #random: Seeded;
-  /** Without workers, due jobs may stay in the queue of timers for a moment. */
+  /** Without workers, due jobs may briefly stay in the timer queue. */
   readonly #hasWorkers: boolean;
   readonly #options = new Map<string, ScheduleOptions>();
   readonly #tokens = new Set<number>();
-  /** Attempts that execute now, by timer. */
+  /** Currently executing attempts, by timer ID. */
   readonly #executing = new Map<string, Set<Executing>>();
-  /** Attempts of modules under way, which their host takes with it when it dies. */
+  /** Running module attempts, which are lost if their host dies. */
   readonly #hosted = new Set<HostedAttempt>();
   #jobs = 0;
   #life = 0;
@@ -80,7 +82,7 @@ class Simulation implements WorkersHost {
   }
 
   begun(claim: Claim, isHeld: () => boolean): void {
-    this.check(!this.#tokens.has(claim.fencingToken), "an attempt is given to one worker");
+    this.check(!this.#tokens.has(claim.fencingToken), "each attempt goes to one worker");
     this.#tokens.add(claim.fencingToken);
     this.#noteBegin(claim.timerId, { isAborted: () => !isHeld(), isHosted: true });
   }
@@ -89,7 +91,7 @@ class Simulation implements WorkersHost {
     return this.#tokens;
   }
 
-  /** All obstacles away, everything attached and active, and time to finish. */
+  /** Clears all faults, restores every handler, resumes every timer, and lets the work drain. */
   async #calmDown(): Promise<void> {
     this.#isCalm = true;
     this.rig.log.isFull = false;
@@ -110,7 +112,7 @@ class Simulation implements WorkersHost {
       case 0:
         return this.#crash();
       case 1:
-        // Some of what is under way is committed, some is lost.
+        // Commit some of the in-flight entries. A crash loses the rest.
         rig.log.isHeld = true;
         await rig.clock.advance(random.int(0, 3_000));
         rig.log.commit(random.int(0, 3));
@@ -151,7 +153,7 @@ class Simulation implements WorkersHost {
         rig.clock.suspend(random.int(1, 120_000));
         return;
       case 21:
-        // Jobs that end sooner than the log writes.
+        // Jobs that finish faster than the log can commit, to exercise prefetching.
         rig.log.isHeld = true;
         for (let n = random.int(1, 40); n > 0; n--) {
           this.#jobs += 1;
@@ -170,7 +172,7 @@ class Simulation implements WorkersHost {
       case 14:
         return this.#comeBack();
       case 15:
-        // The host of all modules dies.
+        // The module host dies.
         for (const attempt of [...this.#hosted]) attempt.end({ kind: "lost", error: new Error("The host ended") });
         return;
       default:
@@ -190,7 +192,7 @@ class Simulation implements WorkersHost {
     if (this.#random.chance(0.5)) await this.rig.clock.advance(this.#random.int(1, 30_000));
     this.rig.start();
     this.#host();
-    // Some come back with their callback at once, some later or never in this life.
+    // Most timers get their handlers back immediately. The rest get them later, or not until the next restart.
     for (const [id, options] of this.#options) {
       if (this.#random.chance(0.8))
         void this.rig.schedule(id, options, this.#callback(id), { isDeclared: true }).catch(() => undefined);
@@ -202,7 +204,7 @@ class Simulation implements WorkersHost {
     const result = this.rig.schedule(id, options, this.#callback(id)).catch(() => undefined);
     this.#options.set(id, options);
     await this.rig.clock.settle();
-    // While the log is held it is not settled yet, which is as good.
+    // Not awaited, because it can't settle while the log is held.
     void result;
   }
 
@@ -233,7 +235,7 @@ class Simulation implements WorkersHost {
     };
   }
 
-  /** The process with some of the callbacks goes away. What it was executing is executed no more. */
+  /** Removes the process that has some of the callbacks, along with its running attempts. */
   #leave(): void {
     const ids = this.#knownIds().filter(() => this.#random.chance(0.5));
     for (const id of ids) {
@@ -251,7 +253,7 @@ class Simulation implements WorkersHost {
     return [...this.#options.keys()].filter((id) => timers.slotOf(id) !== undefined);
   }
 
-  /** Modules: most end by themselves, some stop when asked, some when forced to, some not even then. */
+  /** Registers tasks and the module host. Most modules finish unprompted, some when aborted, some when terminated, and some never. */
   #host(): void {
     const life = this.#life;
     if (this.#hasWorkers) new SimulatedWorkers(this, life);
@@ -296,15 +298,15 @@ class Simulation implements WorkersHost {
       }
       if (random.chance(0.6)) attempt.onAbort = () => later(random.int(0, 2_500), { kind: "failed", error });
       attempt.onTerminate = () => {
-        this.check(attempt.aborts.length === 1, "it is asked before it is forced, and once");
-        this.check(attempt.terminations === 1, "it is forced once");
+        this.check(attempt.aborts.length === 1, "an attempt is aborted exactly once before it's terminated");
+        this.check(attempt.terminations === 1, "an attempt is terminated once");
         const ending = random.pick(["thread-terminated", "process-killed"] as const);
         if (random.chance(0.9)) later(random.pick([0, 10, 4_000, 7_000]), { kind: "lost", error, ending });
       };
     };
   }
 
-  /** Takes a while, then ends in one of many ways; some do not listen to their signal, some never end. */
+  /** Returns a handler with a random duration and outcome. Some ignore their abort signal, and some never finish. */
   #callback(id: string) {
     return async (context: RunContext): Promise<unknown> => {
       const life = this.#life;
@@ -328,12 +330,12 @@ class Simulation implements WorkersHost {
     };
   }
 
-  /** What fails in the midst of an attempt would only fail the attempt, so it is kept for later. */
+  /** Collects a violation for later, since throwing inside a handler would only fail that attempt. */
   check(isRight: boolean, what: string): void {
     if (!isRight) this.faults.push(what);
   }
 
-  /** Unless `allow`, only attempts that were asked to stop may still execute when another begins. */
+  /** Unless overlap is `allow`, any attempt that's still executing when another starts must have been aborted. */
   #noteBegin(id: string, executing: Executing): void {
     const others = this.#executing.get(id) ?? new Set();
     this.#executing.set(id, others);
@@ -344,7 +346,7 @@ class Simulation implements WorkersHost {
   }
 }
 
-test(`any history adds up (${rounds} rounds from seed ${firstSeed})`, async () => {
+test(`random histories account for every occurrence (${rounds} rounds from seed ${firstSeed})`, async () => {
   const endings: Record<string, number> = {};
   const totals = { succeeded: 0, dead: 0, cancelled: 0, lost: 0, released: 0, missed: 0, skipped: 0 };
   for (let round = 0; round < rounds; round++) {
@@ -356,11 +358,12 @@ test(`any history adds up (${rounds} rounds from seed ${firstSeed})`, async () =
       assert.equal(simulation.faults, [], simulation.faults.join("; "));
       const account = checkAccount(rig.store.entries());
       for (const name of Object.keys(totals) as (keyof typeof totals)[]) totals[name] += account[name];
-      for (const token of simulation.tokens) assert.ok(account.tokens.has(token), "what executed was begun by the log");
+      for (const token of simulation.tokens)
+        assert.ok(account.tokens.has(token), "every executed attempt has a start record");
       compareStates(rig, account.state);
       assert.equal(checkState(rig.engine.data), []);
       const { state: _state, tokens: _tokens, ...counts } = account;
-      assert.equal(assertAuditFindsNothing(rig.store.entries()), counts, "both accounts count the same");
+      assert.equal(assertAuditFindsNothing(rig.store.entries()), counts, "the model and the verifier agree");
       countEndings(rig, endings);
       checkLiveness(rig);
     } catch (error) {
@@ -371,7 +374,7 @@ test(`any history adds up (${rounds} rounds from seed ${firstSeed})`, async () =
   console.log(`simulation from seed ${firstSeed}: ${JSON.stringify({ ...totals, ...endings })}`);
 });
 
-/** How attempts were ended by force, as far as the log says. */
+/** Tallies the forced terminations in the log, by method. */
 function countEndings(rig: EngineRig, endings: Record<string, number>): void {
   for (const [, ...records] of rig.store.entries()) {
     for (const record of records) {
@@ -382,7 +385,7 @@ function countEndings(rig: EngineRig, endings: Record<string, number>): void {
   }
 }
 
-/** What a restart would read is what is held now. */
+/** Asserts that replaying the log reproduces the live state. */
 function compareStates(rig: EngineRig, replayed: EngineRig["engine"]["data"]): void {
   const { data } = rig.engine;
   for (let slot = 0; slot < data.timers.slotCount; slot++) {
@@ -391,7 +394,7 @@ function compareStates(rig: EngineRig, replayed: EngineRig["engine"]["data"]): v
   assert.equal([...replayed.runs.values()], [...data.runs.values()]);
 }
 
-/** After five quiet minutes nothing is stuck: what is due has begun, and nothing waits for nothing. */
+/** Asserts that nothing is stuck after five quiet minutes: due work has started, and every waiting run has a reason to wait. */
 function checkLiveness(rig: EngineRig): void {
   const { data, scheduler } = rig.engine;
   const { timers } = data;

@@ -6,7 +6,7 @@ import { assertAuditFindsNothing } from "../../support/audit-check.ts";
 import { EngineRig, type RigOptions } from "../../support/engine-rig.ts";
 import { suite } from "../../support/suite.ts";
 
-const test = suite("engine/atomic-calls");
+const test = suite("atomic calls");
 
 function createShop(options?: RigOptions) {
   const rig = new EngineRig(options);

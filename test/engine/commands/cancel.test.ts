@@ -5,11 +5,11 @@ import { assertAuditFindsNothing } from "../../support/audit-check.ts";
 import { EngineRig, Work } from "../../support/engine-rig.ts";
 import { suite } from "../../support/suite.ts";
 
-const test = suite("engine/cancel");
+const test = suite("cancelling and changing timers");
 
 const forever = (): Promise<never> => new Promise(() => undefined);
 
-test("cancel leaves the active run alone, unless abort is set", async () => {
+test("cancel() leaves the active run alone unless abort is set", async () => {
   for (const abort of [false, true]) {
     const rig = new EngineRig();
     const work = new Work(rig, 5_000);
@@ -23,7 +23,7 @@ test("cancel leaves the active run alone, unless abort is set", async () => {
   }
 });
 
-test("cancel with abort: an attempt that does not stop is abandoned after its grace", async () => {
+test("an aborted attempt that doesn't stop is abandoned after its grace period", async () => {
   const rig = new EngineRig();
   await rig.add("t", { after: 0, grace: "2s" }, forever);
   await rig.clock.advance("1s");
@@ -33,7 +33,7 @@ test("cancel with abort: an attempt that does not stop is abandoned after its gr
   assert.is(rig.engine.dispatcher.activeCount, 0);
 });
 
-test("a timer that works off a backlog is cancelled, however slow the disk is", async () => {
+test("cancels a timer that's working through a backlog, however slow the disk is", async () => {
   const rig = new EngineRig();
   const options = { every: "10ms", overlap: "allow", misfire: "all", concurrency: 4 } as const;
   await rig.add("t", options, () => rig.sleep(5));
@@ -52,7 +52,7 @@ test("a timer that works off a backlog is cancelled, however slow the disk is", 
   assertAuditFindsNothing(rig.store.entries());
 });
 
-test("a run may cancel its own timer, with abort, from its first line", async () => {
+test("a handler can cancel and abort its own timer as soon as it starts", async () => {
   const rig = new EngineRig();
   let isAborted = false;
   await rig.add("t", { after: 0 }, async ({ signal }) => {
@@ -66,7 +66,7 @@ test("a run may cancel its own timer, with abort, from its first line", async ()
   assert.is(rig.history("t")[0]?.outcome, "CANCELLED");
 });
 
-test("cancel cancels runs that wait or retry", async () => {
+test("cancel() also cancels waiting and retrying runs", async () => {
   const rig = new EngineRig();
   await rig.add("retrying", { after: 0 }, () => {
     throw new Error("no");
@@ -88,7 +88,7 @@ test("cancel cancels runs that wait or retry", async () => {
   assert.is(rig.engine.data.runs.size, 0);
 });
 
-test("a run that came to wait or retry while its timer's cancellation was under way is cancelled with it", async () => {
+test("cancels a run that starts waiting or retrying while the cancellation is in flight", async () => {
   const rig = new EngineRig();
   let calls = 0;
   let fail = (): void => undefined;
@@ -112,7 +112,7 @@ test("a run that came to wait or retry while its timer's cancellation was under 
   assert.is(rig.engine.data.runs.size, 0);
 });
 
-test("pause lets runs under way finish, retries included", async () => {
+test("pause() lets active runs finish, including their retries", async () => {
   const rig = new EngineRig();
   await rig.add("t", { every: "10s", retry: { base: "1s" } }, ({ attempt }) => {
     if (attempt === 1) throw new Error("no");
@@ -123,7 +123,7 @@ test("pause lets runs under way finish, retries included", async () => {
   assert.equal([rig.view("t").state, rig.view("t").succeededCount], ["paused", 1]);
 });
 
-test("a timer that is paused during a run is shown as paused, so that it can be resumed", async () => {
+test("a timer paused during a run reports as paused, so it can be resumed", async () => {
   const rig = new EngineRig();
   await rig.add("t", { every: "10s" }, () => new Promise<void>(() => undefined));
   await rig.clock.advance("10s");
@@ -132,13 +132,13 @@ test("a timer that is paused during a run is shown as paused, so that it can be 
   assert.equal([rig.view("t").state, rig.view("t").runningCount], ["paused", 1]);
 });
 
-/** Leaves out the next occurrence of an hourly timer. */
+/** Skips an hourly timer's next occurrence. */
 const planLeaveOut: ChangePlan = ({ state: { timers } }, slot) => {
   const atMs = timers.nextAtMs.get(slot);
   return [[Kind.RUN_MISSED, timers.reference(slot), atMs, atMs, 1, atMs + 3_600_000, "updated"]];
 };
 
-test("change() moves the due time once for each request, and the timer continues there", async () => {
+test("change() applies once per request ID, and the timer continues from the new due time", async () => {
   const rig = new EngineRig();
   const work = new Work(rig, 10);
   await rig.add("a", { cron: "0 * * * *" }, work.run);
@@ -151,7 +151,7 @@ test("change() moves the due time once for each request, and the timer continues
   assertAuditFindsNothing(rig.store.entries());
 });
 
-test("change() plans again if the log refuses the change, and says if there is nothing to change", async () => {
+test("change() replans when its record is rejected, and reports when there's nothing to change", async () => {
   const rig = new EngineRig();
   await rig.add("a", { cron: "0 * * * *" }, new Work(rig, 10).run);
   const outdated: ChangePlan = ({ state }, slot) => [

@@ -3,9 +3,9 @@ import { KeyedMutex } from "../../../src/engine/commands/keyed-mutex.ts";
 import { isKronError } from "../../../src/primitives/errors.ts";
 import { suite } from "../../support/suite.ts";
 
-const test = suite("engine/turns");
+const test = suite("keyed mutex");
 
-test("changes of one timer are made in order, also after an error, and do not delay other timers", async () => {
+test("runs tasks for one key in order, even after an error, without blocking other keys", async () => {
   const mutex = new KeyedMutex();
   const done: string[] = [];
   let endFirst: (error: Error) => void = () => undefined;
@@ -20,7 +20,7 @@ test("changes of one timer are made in order, also after an error, and do not de
   assert.is(mutex.whenUnlocked("a"), undefined);
 });
 
-test("the number of waiting changes has a limit, and refused ones have no effect", async () => {
+test("limits the number of waiters, and never runs a rejected task", async () => {
   const mutex = new KeyedMutex();
   let end: () => void = () => undefined;
   let count = 0;

@@ -8,11 +8,11 @@ import { assertAuditFindsNothing } from "../../support/audit-check.ts";
 import { EngineRig, Work } from "../../support/engine-rig.ts";
 import { suite } from "../../support/suite.ts";
 
-const test = suite("engine/one-shots");
+const test = suite("one-time timers");
 
 type Context = Parameters<Work["run"]>[0];
 
-/** Has a callback that notes when it began, in seconds, and with which payload. */
+/** Returns a handler that records each call's payload and start time, in seconds. */
 function noting(rig: EngineRig, more: (context: Context) => unknown = () => undefined) {
   const seen: string[] = [];
   const callback = (context: Context): unknown => {
@@ -22,7 +22,7 @@ function noting(rig: EngineRig, more: (context: Context) => unknown = () => unde
   return { seen, callback };
 }
 
-test("a one-shot that schedules itself in its own callback continues, also if that takes longer than the wait", async () => {
+test("a job can reschedule itself from its handler, even if the handler outlasts the delay", async () => {
   const rig = new EngineRig();
   const options: ScheduleOptions = { after: "1m" };
   const { seen, callback } = noting(rig, async () => {
@@ -39,7 +39,7 @@ test("a one-shot that schedules itself in its own callback continues, also if th
   assertAuditFindsNothing(rig.store.entries());
 });
 
-test("a finished one-shot runs again with another payload, with any instant, and after a dead run", async () => {
+test("a finished job runs again when given a new payload, even with a past time or after a dead run", async () => {
   const rig = new EngineRig();
   const { seen, callback } = noting(rig, ({ payload }) => {
     if (payload === "bad") throw new Error("no such address");
@@ -58,7 +58,7 @@ test("a finished one-shot runs again with another payload, with any instant, and
   assertAuditFindsNothing(rig.store.entries());
 });
 
-test("each call puts it off, so that it runs once when the calls have ended", async () => {
+test("repeated calls with after debounce to a single run", async () => {
   const rig = new EngineRig();
   const { seen, callback } = noting(rig);
   for (const pauseMs of [1_000, 1_000, 10_000, 1_000, 10_000]) {
@@ -68,7 +68,7 @@ test("each call puts it off, so that it runs once when the calls have ended", as
   assert.equal(seen, ["- @7", "- @18"]);
 });
 
-test("the first save after a restart is not lost", async () => {
+test("the first debounced call after a restart isn't lost", async () => {
   const rig = new EngineRig();
   const { seen, callback } = noting(rig);
   for (let start = 1; start <= 2; start++) {
@@ -80,7 +80,7 @@ test("the first save after a restart is not lost", async () => {
   assert.equal(seen, ["draft @61", "draft @126"]);
 });
 
-test("an application that schedules all its timers at each start causes no repeated runs", async () => {
+test("scheduling the same jobs at every startup doesn't repeat them", async () => {
   const rig = new EngineRig();
   const { seen, callback } = noting(rig);
   for (let start = 1; start <= 3; start++) {
@@ -92,7 +92,7 @@ test("an application that schedules all its timers at each start causes no repea
   assert.equal(seen, ["5 euros @1", "- @25"]);
 });
 
-test("a run that is tried again keeps its payload when the next one has another", async () => {
+test("a retry keeps its payload when the job is rescheduled with a different one", async () => {
   const rig = new EngineRig();
   const { seen, callback } = noting(rig, ({ attempt }) => {
     if (attempt === 1 && seen.length === 1) throw new Error("no connection");
@@ -104,11 +104,11 @@ test("a run that is tried again keeps its payload when the next one has another"
   assert.equal(seen, ["first @0", "first @30", "second @30"]);
 });
 
-test("a request for a task counts, whether the one-shot waits, runs or has ended, and in any process", async () => {
+test("a request takes effect from any process, whether the job is waiting, running, or finished", async () => {
   const rig = new EngineRig();
   const { seen, callback } = noting(rig, () => rig.sleep(2_000));
   const options = { task: "index", after: "5s" } as const;
-  // Each call is the first of a process: while the one-shot waits, when it has ended, and while it runs.
+  // Each call is a process's first. The later ones arrive while the job is waiting, finished, and running, respectively.
   for (const pause of ["3s", "10s", "6s", "10s"] as const) {
     rig.scheduled = new GivenCallbacks();
     rig.task("index", callback);
@@ -122,7 +122,7 @@ test("a request for a task counts, whether the one-shot waits, runs or has ended
   assertAuditFindsNothing(rig.store.entries());
 });
 
-test("a request is not lost among other calls of the same moment", async () => {
+test("a request isn't lost among concurrent calls", async () => {
   const rig = new EngineRig();
   const { seen, callback } = noting(rig);
   rig.task("index", callback);
@@ -137,7 +137,7 @@ test("a request is not lost among other calls of the same moment", async () => {
   assertAuditFindsNothing(rig.store.entries());
 });
 
-test("a request that is sent again under its id makes no second run, also after a restart", async () => {
+test("deduplicates a repeated request ID, even across restarts", async () => {
   const rig = new EngineRig();
   const { seen, callback } = noting(rig);
   const actions: string[] = [];
@@ -152,7 +152,7 @@ test("a request that is sent again under its id makes no second run, also after 
   assert.equal(seen, ["- @1", "- @11"]);
 });
 
-test("each order of an id has a key of its own, and all its attempts have its payload", async () => {
+test("each run of a reused ID has its own idempotency key, and keeps its payload across attempts", async () => {
   const rig = new EngineRig();
   const orders = new Map<string, unknown[]>();
   rig.task("charge", async ({ idempotencyKey, payload, attempt }) => {
@@ -174,7 +174,7 @@ test("each order of an id has a key of its own, and all its attempts have its pa
   for (const [schedule, payload, cancel] of calls) {
     if (cancel !== undefined) await rig.settle(rig.commands.cancel("ada", false));
     await rig.add("ada", { ...schedule, task: "charge", payload, retry: { base: 10 } });
-    // The next call comes while the first attempt runs.
+    // Make the next call while the first attempt is running.
     while (![...orders.values()].some(([first]) => first === payload)) await rig.clock.advance(100);
   }
   await rig.clock.advance("1m");
@@ -185,7 +185,7 @@ test("each order of an id has a key of its own, and all its attempts have its pa
   assertAuditFindsNothing(rig.store.entries());
 });
 
-test("retry() repeats a dead run without a payload, or with null, when its id has another payload since", async () => {
+test("retry() preserves a dead run's undefined or null payload after the job is given a new one", async () => {
   for (const payload of [undefined, null]) {
     const rig = new EngineRig();
     const seen: unknown[] = [];
@@ -203,7 +203,7 @@ test("retry() repeats a dead run without a payload, or with null, when its id ha
   }
 });
 
-test("another payload gets its own run if the one-shot begins while the call is written", async () => {
+test("a new payload gets its own run if the job starts while the update is being written", async () => {
   const rig = new EngineRig();
   const { seen, callback } = noting(rig);
   rig.task("charge", callback);
@@ -219,7 +219,7 @@ test("another payload gets its own run if the one-shot begins while the call is 
   assertAuditFindsNothing(rig.store.entries());
 });
 
-test("an at that is over its limit does not run because its id has run since", async () => {
+test("an at time past its misfire window is missed, even if the ID has run more recently", async () => {
   const rig = new EngineRig();
   await rig.add("t", { after: 0 });
   await rig.clock.advance("1s");
@@ -229,7 +229,7 @@ test("an at that is over its limit does not run because its id has run since", a
   assertAuditFindsNothing(rig.store.entries());
 });
 
-test("an at in seconds is refused, as it would run at once", () => {
+test("rejects an at time that looks like seconds, since it would run immediately", () => {
   const { recurrences, clock } = new EngineRig().engine;
   const read = (at: number, nowMs = clock.nowMs()) => readRegistration("t", { at }, recurrences, nowMs).atMs;
   for (const at of [1e9, clock.nowMs() / 1_000, 1e11 - 1])
@@ -237,7 +237,7 @@ test("an at in seconds is refused, as it would run at once", () => {
   assert.equal([read(1e9 - 1), read(1e11), read(1e9, 5_000)], [1e9 - 1, 1e11, 1e9]);
 });
 
-test("a one-shot does not wait for a clock that was ahead at its last run", async () => {
+test("a job isn't delayed because the clock was ahead during its previous run", async () => {
   for (const isCancelled of [false, true]) {
     const rig = new EngineRig();
     const { seen, callback } = noting(rig);
@@ -252,7 +252,7 @@ test("a one-shot does not wait for a clock that was ahead at its last run", asyn
   }
 });
 
-test("the id of another task or of a recurring timer is refused, and no job of the list is made", async () => {
+test("rejects an ID that belongs to another task or a recurring timer, and creates none of the batch", async () => {
   const rig = new EngineRig();
   const enqueue = (...jobs: readonly (readonly [id: string, task: string])[]) =>
     rig.settle(
@@ -292,7 +292,7 @@ test("the id of another task or of a recurring timer is refused, and no job of t
   for (const call of accepted) assert.is(await codeOf(call()), "accepted", String(call));
 });
 
-test("an imported timer counts from the instant of its export, and a one-shot that has run here is not repeated", async () => {
+test("an imported timer keeps its original anchor, and reimporting a finished job doesn't repeat it", async () => {
   const rig = new EngineRig();
   const nowMs = rig.clock.nowMs();
   const work = new Work(rig, 0);

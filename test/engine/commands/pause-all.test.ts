@@ -10,7 +10,7 @@ import { EngineRig, Work } from "../../support/engine-rig.ts";
 import { codeOf } from "../../support/runtimes.ts";
 import { suite } from "../../support/suite.ts";
 
-const test = suite("engine/pause-all");
+const test = suite("pausing everything");
 
 function askedOf({ engine, commands, source }: EngineRig): Asked {
   return { engine, commands, history: source, events: new EventHub({ has: () => false, emit: () => undefined }) };
@@ -26,7 +26,7 @@ function enqueue(rig: EngineRig, tenant: string | undefined, ...ids: string[]): 
   return rig.settle(carryOut(askedOf(rig), "job.enqueue", { jobs, tenant }));
 }
 
-test("during a pause no attempt begins, and at its end all that waited does", async () => {
+test("no attempt starts during a pause, and waiting work starts when it ends", async () => {
   const rig = new EngineRig({ concurrency: 2 });
   const [long, mail, hand] = [new Work(rig, 5_000), new Work(rig, 5_000), new Work(rig, 0)];
   const attempts: number[] = [];
@@ -58,7 +58,7 @@ test("during a pause no attempt begins, and at its end all that waited does", as
   assertAuditFindsNothing(rig.store.entries());
 });
 
-test("a dry run changes nothing, and its numbers are what happens", async () => {
+test("a dry run changes nothing and predicts the actual counts", async () => {
   const rig = new EngineRig();
   await rig.add("once", { cron: "*/10 * * * *" });
   await rig.add("all", { cron: "*/10 * * * *", misfire: { mode: "all", max: 4 } });
@@ -104,7 +104,7 @@ test("a dry run changes nothing, and its numbers are what happens", async () => 
   assertAuditFindsNothing(rig.store.entries());
 });
 
-test("a pause survives a restart, and ends at a start after its end", async () => {
+test("a pause survives a restart, and is lifted at startup if it has expired", async () => {
   const rig = new EngineRig();
   const mail = new Work(rig, 0);
   await pause(rig, { for: "1h" });
@@ -120,20 +120,20 @@ test("a pause survives a restart, and ends at a start after its end", async () =
   equal([mail.began, rig.engine.data.pauses.all], [[4_200], []]);
 });
 
-test("another call moves the end, and keeps the beginning and the reason", async () => {
+test("pausing again moves the end time but keeps the start time and reason", async () => {
   const rig = new EngineRig();
   const { pause: first } = await pause(rig, { for: "1m", reason: "move" });
   await rig.clock.advance("30s");
   const until = "2026-01-01T01:00:00Z";
   equal((await pause(rig, { until })).pause, { ...first, untilMs: Date.parse(until) });
   is((await pause(rig, { until })).changed, false);
-  // The end that was proposed for the earlier time comes too late.
+  // A resume proposed for the original end time is now stale.
   is((await rig.settle(rig.engine.ledger.ask([Kind.ALL_RESUMED, "", first?.untilMs ?? 0]))).kind, "refused");
   await rig.clock.advance("59m");
   is(rig.engine.data.pauses.all.length, 1);
 });
 
-test("the pause of a tenant holds only its timers, and outlasts that of everything", async () => {
+test("a tenant's pause affects only its own timers, and outlasts a global pause", async () => {
   const rig = new EngineRig();
   const ran: string[] = [];
   rig.task("mail", ({ tenant }) => ran.push(String(tenant)));
@@ -158,7 +158,7 @@ test("the pause of a tenant holds only its timers, and outlasts that of everythi
   equal([ran, rig.engine.data.pauses.all], [["acme"], []]);
 });
 
-test("a start that is proposed behind the pause is refused, and happens after it", async () => {
+test("a start proposed just after a pause is rejected, and happens once the pause ends", async () => {
   const rig = new EngineRig();
   const work = new Work(rig, 0);
   await rig.add("t", { after: "1s" }, work.run);
@@ -172,7 +172,7 @@ test("a start that is proposed behind the pause is refused, and happens after it
   equal(work.began, [60]);
 });
 
-test("a wrong end or reason is refused", async () => {
+test("rejects an invalid end time or reason", async () => {
   const rig = new EngineRig();
   const wrong = [{ for: "1h", until: "2027-01-01T00:00Z" }, { until: rig.clock.nowMs() }, { reason: "a\nb" }];
   for (const input of wrong) is(await codeOf(() => pause(rig, input)), "KRON_OPTION_INVALID");

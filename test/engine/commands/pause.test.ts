@@ -5,17 +5,17 @@ import { assertAuditFindsNothing } from "../../support/audit-check.ts";
 import { EngineRig, Work } from "../../support/engine-rig.ts";
 import { suite } from "../../support/suite.ts";
 
-const test = suite("engine/pause");
+const test = suite("pausing a timer");
 
 const timers = {
   lights: { cron: "0 20 * * *" },
   interval: { every: "10h" },
-  /** Due at 9:00 and put off for longer than that. */
+  /** Due at 9:00, but jitter delays it until after the resume. */
   later: { cron: "0 9 * * *", jitter: "1h" },
   once: { after: "1h" },
 } as const;
 
-/** Pauses timers of every kind at midnight, resumes them at 9:00 of the next day, and returns the runs of the next hour. */
+/** Pauses one timer of each kind at midnight, resumes them at 9:00 the next day, and returns their run counts an hour later. */
 async function pauseOverNight(catchUp: boolean): Promise<{ readonly rig: EngineRig; readonly ran: string[] }> {
   const rig = new EngineRig();
   const { data } = rig.engine;
@@ -24,7 +24,7 @@ async function pauseOverNight(catchUp: boolean): Promise<{ readonly rig: EngineR
     await rig.add(id, options, work.run);
     await rig.settle(rig.commands.pause(id));
     const slot = findTimer(data, id);
-    assert.is(nextDueMs(data, slot), undefined, "no time is named that will not come");
+    assert.is(nextDueMs(data, slot), undefined, "a paused timer reports no due time");
   }
   await rig.clock.advance("33h");
   for (const { id } of works) await rig.settle(rig.commands.resume(id, catchUp));
@@ -32,17 +32,17 @@ async function pauseOverNight(catchUp: boolean): Promise<{ readonly rig: EngineR
   return { rig, ran: works.map(({ id, work }) => `${id} ${work.began.length}`) };
 }
 
-test("what passes during a pause does not run, and is missed for that reason; a one-shot runs", async () => {
+test("occurrences during a pause are recorded as missed, but a one-time job still runs", async () => {
   const { rig, ran } = await pauseOverNight(false);
   assert.equal(ran, ["lights 0", "interval 0", "later 1", "once 1"]);
   const missed = rig.eventsOf("missed").map(({ timerId, count, reason }) => `${timerId} ${count} ${reason}`);
   assert.equal(missed, ["lights 1 paused", "interval 1 paused", "later 1 paused"]);
   await rig.clock.advance("11h");
-  assert.is(rig.view("lights").succeededCount, 1, "it continues at its own times");
+  assert.is(rig.view("lights").succeededCount, 1, "the timer continues on its schedule");
   assertAuditFindsNothing(rig.store.entries());
 });
 
-test("with catchUp the misfire policy decides about what passed during a pause", async () => {
+test("with catchUp, the misfire policy applies to occurrences during the pause", async () => {
   const { rig, ran } = await pauseOverNight(true);
   assert.equal(ran, ["lights 1", "interval 1", "later 2", "once 1"]);
   assertAuditFindsNothing(rig.store.entries());

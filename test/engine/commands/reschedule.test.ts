@@ -1,4 +1,4 @@
-/** Timers that are scheduled again: which calls and which earlier runs count. */
+/** Rescheduling a timer: which call wins, and how earlier runs affect the new schedule. */
 
 import * as assert from "uvu/assert";
 import type { ScheduleOptions } from "../../../src/core/options/options.ts";
@@ -7,9 +7,9 @@ import { EngineRig, Work } from "../../support/engine-rig.ts";
 import { Seeded, seedFromEnvironment } from "../../support/seeded.ts";
 import { suite } from "../../support/suite.ts";
 
-const test = suite("engine/reschedule");
+const test = suite("rescheduling");
 
-test("of several calls without await the last one counts, also if it restores the earlier options", async () => {
+test("the last of several concurrent calls wins, even if it restores the original options", async () => {
   const rig = new EngineRig();
   const { commands } = rig;
   const both = (first: Promise<object>, last: Promise<object>) => rig.settle(Promise.all([first, last]));
@@ -30,7 +30,7 @@ test("of several calls without await the last one counts, also if it restores th
   assert.equal(await rig.settle(commands.cancel("t", false)), { timerId: "t", changed: false });
 });
 
-test("a timer that is due at once does not run if the next call pauses, cancels or postpones it", async () => {
+test("a timer that's due immediately doesn't run if the next call pauses, cancels, or postpones it", async () => {
   const rig = new EngineRig();
   const { commands } = rig;
   const work = new Work(rig, 10);
@@ -50,7 +50,7 @@ test("a timer that is due at once does not run if the next call pauses, cancels 
   assertAuditFindsNothing(rig.store.entries());
 });
 
-test("after any calls without await, the last one decides", async () => {
+test("the last call wins for any random sequence of concurrent calls", async () => {
   const firstSeed = seedFromEnvironment();
   const rules: readonly ScheduleOptions[] = [
     { every: "100ms", overlap: "skip" },
@@ -83,14 +83,14 @@ test("after any calls without await, the last one decides", async () => {
     await rig.settle(Promise.all(calls));
     const { state } = rig.view("t");
     assert.is(state === "running" ? "scheduled" : state, asked.state, `KRON_SEED=${seed}`);
-    // An `after` counts from each call but the first of a process.
+    // Restart first, because every call except a process's first resets an `after` countdown.
     rig.restart();
     const last = asked.state === "cancelled" ? "unchanged" : (await rig.add("t", asked.rule ?? { every: 1 })).action;
     assert.is(last, "unchanged", `KRON_SEED=${seed}`);
   }
 });
 
-test("a timer that is put off again and again is written once in a while, with the last call", async () => {
+test("coalesces a burst of reschedules, writing only the first and last", async () => {
   const rig = new EngineRig();
   await rig.add("t", { after: "1m" });
   const before = rig.engine.data.appliedIndex;
@@ -103,7 +103,7 @@ test("a timer that is put off again and again is written once in a while, with t
   assert.equal(rig.row("t").definition.schedule, { kind: "after", afterMs: 61_000 });
 });
 
-test("calls for a timer that is just being made come after it, in their order", async () => {
+test("calls made while a timer is being created apply afterward, in order", async () => {
   const rig = new EngineRig();
   const { commands } = rig;
   const made = [rig.schedule("t", { every: "10s" }), rig.schedule("t", { every: "20s" })];
@@ -116,7 +116,7 @@ test("calls for a timer that is just being made come after it, in their order", 
   assert.is(rig.view("t").state, "cancelled");
 });
 
-test("a trigger comes after the changes that were asked for before it", async () => {
+test("trigger() waits for earlier changes to the timer", async () => {
   const rig = new EngineRig();
   await rig.add("t", { every: "10s" });
   const changes = [rig.commands.pause("t"), rig.commands.cancel("t", false)];
@@ -125,7 +125,7 @@ test("a trigger comes after the changes that were asked for before it", async ()
   assert.match(String(await trigger), /the timer is cancelled/);
 });
 
-test("a recurring timer that changes to an instant that it has just executed is completed", async () => {
+test("changing a recurring timer to an at time that it already ran completes it", async () => {
   const rig = new EngineRig();
   const work = new Work(rig, 10);
   await rig.add("t", { every: "10s", overlap: "skip" }, work.run);
@@ -139,7 +139,7 @@ test("a recurring timer that changes to an instant that it has just executed is 
   assertAuditFindsNothing(rig.store.entries());
 });
 
-test("an after that ends in the very moment of the latest occurrence is another one", async () => {
+test("an after that lands exactly on the latest occurrence counts as a new occurrence", async () => {
   const rig = new EngineRig();
   const work = new Work(rig, 0);
   await rig.add("t", { every: "10s", overlap: "skip" }, work.run);

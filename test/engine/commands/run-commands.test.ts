@@ -7,7 +7,7 @@ import { isKronError, type KronErrorCode } from "../../../src/primitives/errors.
 import { EngineRig, Work } from "../../support/engine-rig.ts";
 import { suite } from "../../support/suite.ts";
 
-const test = suite("engine/run-commands");
+const test = suite("cancelling and retrying runs");
 
 function commandsOf(rig: EngineRig): RunCommands {
   return new RunCommands(rig.engine, rig.commands, rig.source);
@@ -22,7 +22,7 @@ async function refused(rig: EngineRig, promise: Promise<unknown>, code: KronErro
   assert.ok(isKronError(error, code), String(error));
 }
 
-test("cancel() of an attempt that does not stop ends it by force, and history says how", async () => {
+test("cancel() kills an attempt that doesn't stop, and records how in the history", async () => {
   const rig = new EngineRig();
   await rig.add("t", { every: "1h", module: "./job.js", grace: "1s" });
   const { runId } = await rig.settle(rig.commands.trigger("t", undefined, 0));
@@ -32,14 +32,14 @@ test("cancel() of an attempt that does not stop ends it by force, and history sa
   attempt.onTerminate = () => attempt.end({ kind: "lost", error: new Error("killed"), ending: "process-killed" });
   assert.is(attempt.aborts.length, 1);
   await commandsOf(rig).cancel(runId);
-  assert.is(attempt.aborts.length, 1, "asked twice, told once");
+  assert.is(attempt.aborts.length, 1, "a second cancel() doesn't abort again");
   await rig.clock.advance("1s");
   const [row] = rig.history("t");
   assert.equal([row?.outcome, row?.reason, row?.ending], ["CANCELLED", "requested", "process-killed"]);
   await refused(rig, commandsOf(rig).cancel(runId), "KRON_RUN_NOT_FOUND");
 });
 
-test("a one-shot whose run was cancelled is cancelled, not completed, until a run by hand succeeds", async () => {
+test("cancelling a job's run marks the job cancelled until a manual run succeeds", async () => {
   const rig = new EngineRig();
   let isDown = true;
   const work = (): void => {
@@ -56,7 +56,7 @@ test("a one-shot whose run was cancelled is cancelled, not completed, until a ru
   assert.is(rig.view("t").state, "completed");
 });
 
-test("cancel() ends a run whose start is being written", async () => {
+test("cancel() stops a run whose start is being written", async () => {
   const rig = new EngineRig({ concurrency: 1 });
   const work = new Work(rig, 10_000);
   await rig.add("first", { every: "1h" }, work.run);
@@ -67,7 +67,7 @@ test("cancel() ends a run whose start is being written", async () => {
   await rig.clock.advance("9s");
   rig.log.isHeld = true;
   await rig.clock.advance("2s");
-  // The first run has ended, and the entry that says so has the next start, too.
+  // The first run has finished, and the entry with its result also starts the next run.
   const cancelled = commandsOf(rig).cancel(runId);
   rig.log.release();
   assert.is((await rig.settle(cancelled)).state, "cancelled");
@@ -76,13 +76,13 @@ test("cancel() ends a run whose start is being written", async () => {
     ["CANCELLED"],
   );
   await rig.clock.advance("10s");
-  assert.is(rig.targets.attempts.length, 1, "it had begun before it was cancelled");
+  assert.is(rig.targets.attempts.length, 1, "the attempt started before the cancellation");
   for (const attempt of rig.targets.attempts) assert.equal([attempt.aborts.length, attempt.terminations], [1, 1]);
   assert.is(rig.engine.data.runningCount, 0);
   assert.ok(rig.engine.scheduler.hasFreeSlot);
 });
 
-test("cancel() prevents the next attempt of a run whose failure is being written", async () => {
+test("cancel() prevents a retry when the failure is still being written", async () => {
   const rig = new EngineRig();
   await rig.add("t", { every: "1h", module: "./job.js", retry: { base: "1s" } });
   const { runId } = await rig.settle(rig.commands.trigger("t", undefined, 0));
@@ -96,7 +96,7 @@ test("cancel() prevents the next attempt of a run whose failure is being written
   assert.equal([row?.runId, row?.outcome, row?.attempts], [runId, "CANCELLED", 1]);
 });
 
-test("retry() of a run that died makes a new one by hand, with the same payload", async () => {
+test("retry() of a dead run creates a manual run with the same payload", async () => {
   const rig = new EngineRig();
   const payloads: unknown[] = [];
   await rig.add("t", { every: "1h", payload: "own", retry: false }, ({ payload, isManual }) => {
@@ -119,7 +119,7 @@ test("retry() of a run that died makes a new one by hand, with the same payload"
   await refused(rig, commandsOf(rig).retry("t"), "KRON_TIMER_STATE");
 });
 
-test("retries of one dead run at the same time make one run, with each overlap policy", async () => {
+test("concurrent retries of a dead run create a single run under every overlap policy", async () => {
   for (const overlap of overlapPolicies) {
     const rig = new EngineRig();
     let calls = 0;
@@ -134,7 +134,7 @@ test("retries of one dead run at the same time make one run, with each overlap p
   }
 });
 
-test("retry() repeats the payload that died, not that of a run that succeeded or was cancelled", async () => {
+test("retry() uses the dead run's payload, not that of a successful or cancelled run", async () => {
   const rig = new EngineRig();
   const payloads: unknown[] = [];
   await rig.add("t", { after: 0, payload: "own", retry: { maxAttempts: 2, base: "1h" } }, ({ payload }) => {
@@ -156,7 +156,7 @@ test("retry() repeats the payload that died, not that of a run that succeeded or
   assert.equal(payloads, ["other"]);
 });
 
-test("retry() makes no run if the payload that died cannot be read, and says what to do", async () => {
+test("retry() fails with a hint if the dead run's payload can't be read", async () => {
   const rig = new EngineRig();
   await rig.add("t", { every: "1h", retry: false }, () => Promise.reject(new Error("boom")));
   await rig.clock.advance("1h");
@@ -168,7 +168,7 @@ test("retry() makes no run if the payload that died cannot be read, and says wha
   assert.is(rig.engine.data.runs.size, 0);
 });
 
-test("retry() of a one-shot that died completes it, and is then refused", async () => {
+test("retry() completes a dead job, after which further retries are rejected", async () => {
   const rig = new EngineRig();
   let isDown = true;
   await rig.add("t", { after: 0, retry: false }, () => {
@@ -183,7 +183,7 @@ test("retry() of a one-shot that died completes it, and is then refused", async 
   await refused(rig, commandsOf(rig).retry("t"), "KRON_TIMER_STATE");
 });
 
-test("retry() of a one-shot that died is refused after any later success, as that may have been a payment", async () => {
+test("retry() rejects a dead job after any later success, to avoid repeating its side effects", async () => {
   const rig = new EngineRig();
   await rig.add("t", { after: 0, payload: 1, retry: false }, ({ payload }) => {
     if (payload === 1) throw new Error("The bank does not answer");
@@ -194,10 +194,10 @@ test("retry() of a one-shot that died is refused after any later success, as tha
   await refused(rig, commandsOf(rig).retry("t"), "KRON_TIMER_STATE");
   await rig.settle(rig.commands.trigger("t", undefined, 0));
   await rig.clock.advance("1s");
-  assert.is(rig.view("t").state, "dead", "its own payload can be triggered");
+  assert.is(rig.view("t").state, "dead", "the job's own payload can still be triggered");
 });
 
-test("retry() with the same request id has one effect, even after later changes", async () => {
+test("retry() deduplicates by request ID, even after later changes", async () => {
   const rig = new EngineRig();
   let attempts = 0;
   await rig.add("t", { after: 0, retry: { maxAttempts: 3, base: "1h" } }, () => {
@@ -224,7 +224,7 @@ test("retry() with the same request id has one effect, even after later changes"
   assert.is(rig.engine.scheduler.startsProposed, 0);
 });
 
-test("retry() during a shutdown makes the next attempt due, and does not begin it", async () => {
+test("retry() during shutdown makes the next attempt due without starting it", async () => {
   const rig = new EngineRig();
   await rig.add("t", { after: 0, retry: { base: "1h" } }, () => {
     throw new Error("no");
@@ -241,7 +241,7 @@ test("retry() during a shutdown makes the next attempt due, and does not begin i
   assert.equal([isIdle, rig.engine.scheduler.startsProposed], [true, 0]);
 });
 
-test("retry() of a run without its runner is refused, and the run stays", async () => {
+test("retry() rejects a run whose handler is gone, and leaves the run pending", async () => {
   const rig = new EngineRig();
   await rig.add("t", { after: 0, retry: { base: "1h" } }, () => {
     throw new Error("no");

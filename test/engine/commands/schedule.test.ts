@@ -5,9 +5,9 @@ import { assertAuditFindsNothing } from "../../support/audit-check.ts";
 import { EngineRig, Work } from "../../support/engine-rig.ts";
 import { suite } from "../../support/suite.ts";
 
-const test = suite("engine/schedule");
+const test = suite("scheduling");
 
-test("the same definition changes nothing, not even the anchor", async () => {
+test("scheduling the same definition changes nothing, including the anchor", async () => {
   for (const options of [
     { every: "10s" },
     { every: "10s", overlap: "skip" },
@@ -20,7 +20,7 @@ test("the same definition changes nothing, not even the anchor", async () => {
     assert.is((await rig.add("t", { ...options, payload })).action, "created");
     await rig.clock.advance("4s");
     const before = rig.view("t");
-    // An `after` counts from each call but the first of a process.
+    // Every call except a process's first resets an `after` countdown.
     if (options.after === undefined) {
       assert.is((await rig.add("t", { ...options, payload: structuredClone(payload) })).action, "unchanged");
     }
@@ -29,12 +29,12 @@ test("the same definition changes nothing, not even the anchor", async () => {
     rig.restart();
     const entries = rig.store.length;
     assert.is((await rig.add("t", { ...options, payload })).action, "unchanged");
-    assert.is(rig.store.length, entries + 1, "only the start of the runtime was recorded");
+    assert.is(rig.store.length, entries + 1, "only the runtime's start was recorded");
     assert.is(rig.view("t").nextRunAtMs, before.nextRunAtMs);
   }
 });
 
-test("two calls in one turn make one timer, and another payload is a change", async () => {
+test("concurrent identical calls create one timer, and a new payload updates it", async () => {
   const rig = new EngineRig();
   const ask = (payload: number) => rig.schedule("t", { every: "10s", payload });
   const results = await rig.settle(Promise.all([ask(1), ask(1)]));
@@ -46,7 +46,7 @@ test("two calls in one turn make one timer, and another payload is a change", as
   assert.is(rig.view("t").payload, 2);
 });
 
-test("an after that is done is not started again by the next process, unless it is another", async () => {
+test("a finished after job doesn't run again on restart unless its delay changes", async () => {
   const rig = new EngineRig();
   const work = new Work(rig, 10);
   await rig.add("t", { after: "1s" }, work.run);
@@ -62,7 +62,7 @@ test("an after that is done is not started again by the next process, unless it 
   assert.equal(work.began, [1, 9]);
 });
 
-test("a new schedule gives each due occurrence an outcome, and other changes keep the due time", async () => {
+test("a new schedule records due occurrences as missed, while other changes keep the due time", async () => {
   const rig = new EngineRig();
   const work = new Work(rig, 10);
   await rig.add("t", { every: "10s", overlap: "skip" }, work.run);
@@ -73,13 +73,13 @@ test("a new schedule gives each due occurrence an outcome, and other changes kee
   assert.is(rig.view("t").nextRunAtMs, dueMs);
   await rig.add("t", { every: "7s", overlap: "skip" }, work.run);
   assert.equal(rig.account("t"), ["MISSED(updated) 2x@10"]);
-  assert.is(rig.view("t").state, "paused", "an update does not resume");
+  assert.is(rig.view("t").state, "paused", "an update doesn't resume the timer");
   await rig.settle(rig.commands.resume("t"));
   await rig.clock.advance("8s");
   assert.equal(work.began, [32]);
 });
 
-test("a cron is completed after its last year, and the result says so if it is over from the start", async () => {
+test("a cron timer completes after its last year, with a warning if it's already exhausted", async () => {
   const rig = new EngineRig({ start: "2026-12-30T00:00:00Z" });
   await rig.add("last", { cron: "0 0 0 31 12 ? 2026" });
   await rig.add("typo", { cron: "0 0 0 1 6 ? 2025" });
@@ -93,7 +93,7 @@ test("a cron is completed after its last year, and the result says so if it is o
   assertAuditFindsNothing(rig.store.entries());
 });
 
-test("occurrences that become due during an update use the new rule, and none is left out", async () => {
+test("an occurrence that comes due during an update follows the new schedule and isn't skipped", async () => {
   for (const [before, after] of [
     [{ cron: "0 0 * * * *" }, { cron: "0 */30 * * * *" }],
     [
@@ -120,7 +120,7 @@ test("occurrences that become due during an update use the new rule, and none is
   }
 });
 
-test("a change that meets an update on its way to the log accounts by the rule that holds by then", async () => {
+test("a cancellation racing with an update accounts for occurrences under the new schedule", async () => {
   const rig = new EngineRig();
   await rig.add("t", { cron: "0 0 * * * *" });
   await rig.clock.advance("3599s");
@@ -134,7 +134,7 @@ test("a change that meets an update on its way to the log accounts by the rule t
   assertAuditFindsNothing(rig.store.entries());
 });
 
-test("an update that the log refuses leaves the timer unchanged, and due", async () => {
+test("an update that fails to write leaves the timer unchanged and on schedule", async () => {
   const rig = new EngineRig();
   await rig.add("t", { every: "10s", overlap: "skip" });
   await rig.clock.advance("9s");
@@ -150,18 +150,18 @@ test("an update that the log refuses leaves the timer unchanged, and due", async
   assert.equal(rig.account("t"), ["SUCCEEDED @10", "SUCCEEDED @20"]);
 });
 
-test("an update during a run: the schedule changes, the run continues; retry rules hold at once", async () => {
+test("an update during a run takes effect without interrupting the run", async () => {
   const rig = new EngineRig();
   const work = new Work(rig, 5_000);
   await rig.add("t", { every: "10s" }, work.run);
   await rig.clock.advance("11s");
   await rig.add("t", { every: "3s" }, work.run);
-  assert.is(rig.view("t").nextRunAtMs, undefined, "a fixed delay waits for the finish");
+  assert.is(rig.view("t").nextRunAtMs, undefined, "a fixed delay waits for the run to finish");
   await rig.clock.advance("20s");
   assert.equal(work.began, [10, 18, 26]);
 });
 
-test("a fixed delay updated in the turn in which its run ends continues", async () => {
+test("a fixed delay continues when it's updated just as its run finishes", async () => {
   for (const before of [{ every: "10s" }, { cron: "*/10 * * * * *" }] as ScheduleOptions[]) {
     const rig = new EngineRig();
     let end = (): void => undefined;
@@ -198,7 +198,7 @@ test("a fixed delay continues after a restart if its lost run has no attempts le
   assert.is(rig.view("t").deadCount, 1);
 });
 
-test("with fewer attempts, a waiting retry still gets its next one, and no other", async () => {
+test("after retries are disabled, a pending retry runs once more and then stops", async () => {
   const rig = new EngineRig();
   const fail = (): never => {
     throw new Error("no");
@@ -229,7 +229,7 @@ test("anchors and due times survive a restart", async () => {
   assert.equal(work.began, [10, 20, 30]);
 });
 
-test("a pending retry survives a restart, at its time and with its number", async () => {
+test("a pending retry keeps its time and attempt number across a restart", async () => {
   const rig = new EngineRig();
   const seen: string[] = [];
   const callback = ({ attempt, runId, idempotencyKey }: Parameters<Work["run"]>[0]): void => {
@@ -248,7 +248,7 @@ test("a pending retry survives a restart, at its time and with its number", asyn
   assert.equal(seen, [`1 ${run} ${key} @3600`, `2 ${run} ${key} @3610`, `3 ${run} ${key} @3620`]);
 });
 
-test("the run in flight at a crash is lost and retried", async () => {
+test("a run interrupted by a crash is recorded as lost and retried", async () => {
   const rig = new EngineRig();
   const options: ScheduleOptions = { every: "10s", overlap: "skip", retry: { base: "1s" } };
   await rig.add("t", options, () => new Promise(() => undefined));
@@ -269,12 +269,12 @@ test("the run in flight at a crash is lost and retried", async () => {
   assert.equal(failures, [["LOST", "The process exited before the attempt finished"]]);
 });
 
-test("@reboot is due once at each start", async () => {
+test("@reboot runs once per startup", async () => {
   const rig = new EngineRig();
   const work = new Work(rig, 10);
   await rig.add("t", { cron: "@reboot" }, work.run);
   await rig.clock.advance("1h");
-  assert.is(work.began.length, 0, "the start was before the timer");
+  assert.is(work.began.length, 0, "the timer was created after startup");
   for (let n = 1; n <= 3; n++) {
     rig.restart();
     await rig.add("t", { cron: "@reboot" }, work.run);
@@ -284,7 +284,7 @@ test("@reboot is due once at each start", async () => {
   assert.is(rig.view("t").succeededCount, 3);
 });
 
-test("jitter: stable keeps the pace, random spreads, both stay within", async () => {
+test("stable jitter is constant, random jitter varies, and both stay within maxDelay", async () => {
   for (const mode of ["stable", "random"] as const) {
     const rig = new EngineRig();
     const work = new Work(rig, 0);
@@ -301,7 +301,7 @@ test("jitter: stable keeps the pace, random spreads, both stay within", async ()
   }
 });
 
-test("long timers: waits are cut, 2^31 ms and 400 days hold", async () => {
+test("handles delays beyond 2^31 ms and 400-day intervals by capping each sleep", async () => {
   const rig = new EngineRig({ quietTurns: 1 });
   const work = new Work(rig, 0);
   await rig.add("long", { after: 2 ** 31 + 5 }, work.run);
@@ -320,7 +320,7 @@ test("long timers: waits are cut, 2^31 ms and 400 days hold", async () => {
   assert.ok(rig.processClock.longestWaitMs <= wakeMsMax);
 });
 
-test("waking up too early is harmless", async () => {
+test("an early wakeup doesn't start a run early", async () => {
   const rig = new EngineRig();
   const work = new Work(rig, 0);
   await rig.add("t", { every: "10s" }, work.run);
@@ -333,7 +333,7 @@ test("waking up too early is harmless", async () => {
   assert.equal(work.began, [10]);
 });
 
-test("cancel ends a timer, and its id can be scheduled again", async () => {
+test("cancel() stops a timer and frees its ID", async () => {
   const rig = new EngineRig();
   const work = new Work(rig, 10);
   await rig.add("t", { every: "1s" }, work.run);
@@ -347,7 +347,7 @@ test("cancel ends a timer, and its id can be scheduled again", async () => {
   assert.equal(work.began, [6]);
 });
 
-test("cancel accounts for an occurrence that was due", async () => {
+test("cancel() records due occurrences as missed", async () => {
   const rig = new EngineRig();
   await rig.add("t", { every: "1s", overlap: "skip" });
   await rig.settle(rig.commands.pause("t"));
@@ -356,7 +356,7 @@ test("cancel accounts for an occurrence that was due", async () => {
   assert.equal(rig.account("t"), ["MISSED(cancelled) 3x@1"]);
 });
 
-test("pause and resume say whether they changed anything", async () => {
+test("pause() and resume() report whether they changed anything", async () => {
   const rig = new EngineRig();
   await rig.add("t", { every: "1s" });
   const both = Promise.all([rig.commands.pause("t"), rig.commands.pause("t")]);
@@ -369,7 +369,7 @@ test("pause and resume say whether they changed anything", async () => {
   assert.is((await rig.settle(rig.commands.resume("t"))).changed, false);
 });
 
-test("an unknown timer, and a change its state does not allow, are refused with a code", async () => {
+test("rejects unknown timers and invalid state transitions with an error code", async () => {
   const rig = new EngineRig();
   const codes: string[] = [];
   const note = (error: { code?: string }): void => void codes.push(error.code ?? String(error));

@@ -8,7 +8,7 @@ import { suite } from "../../support/suite.ts";
 
 const test = suite("tags");
 
-test("readTags() drops repeated tags, and refuses what a search could not name", () => {
+test("deduplicates tags, and rejects any that the search syntax can't express", () => {
   assert.equal(readTags(["mail", "customer:4711", "mail", "ü".repeat(100)]).length, 3);
   assert.is(readTags(Array.from({ length: 20 }, (_, n) => `t${n}`)).length, 20);
   assert.throws(() => readTags("mail"), /Expected tags to be an array, got "mail"/);
@@ -18,7 +18,7 @@ test("readTags() drops repeated tags, and refuses what a search could not name",
   }
 });
 
-test("schedule() changes the tags of a timer and keeps its due time", async () => {
+test("schedule() updates a timer's tags without changing its due time", async () => {
   const rig = new EngineRig();
   await rig.add("t", { every: "1h", tags: ["a", "b"] });
   const { nextRunAtMs } = rig.view("t");
@@ -34,7 +34,7 @@ test("schedule() changes the tags of a timer and keeps its due time", async () =
   assert.equal([rig.view("t").tags, rig.view("t").options.tags], [[], undefined]);
 });
 
-test("a cancelled timer that is made again loses its tags", async () => {
+test("recreating a cancelled timer clears its tags", async () => {
   const rig = new EngineRig();
   await rig.add("t", { every: "1h", tags: ["old"] });
   await rig.settle(rig.commands.cancel("t", false));
@@ -51,7 +51,7 @@ test("jobs with different tags share one definition", async () => {
   assert.equal([rig.engine.data.definitions.size, rig.view("3").tags], [1, ["customer:3"]]);
 });
 
-test("a job gets the tags of its task, also if it was made before a process had the task", async () => {
+test("a job inherits its task's tags, even if it was created before the task was registered", async () => {
   const rig = new EngineRig();
   const options = { task: "mail", every: "1m", retry: false, timeout: 0, grace: 0 } as const;
   await rig.add("early", { ...options, tags: ["own", "mail"] });
@@ -65,7 +65,7 @@ test("a job gets the tags of its task, also if it was made before a process had 
   assert.is((await rig.add("late", options)).action, "unchanged");
 });
 
-test("digest() tells states with different tags apart", async () => {
+test("the state digest covers tags", async () => {
   const digests = ["a", "b"].map(async (tag) => {
     const rig = new EngineRig();
     await rig.add("t", { every: "1h", tags: [tag] });
@@ -74,7 +74,7 @@ test("digest() tells states with different tags apart", async () => {
   assert.is(new Set(await Promise.all(digests)).size, 2);
 });
 
-test("the tags of a lost worker count only while no other one with the task is alive", async () => {
+test("a lost worker's task tags apply only while no live worker has that task", async () => {
   const rig = new EngineRig();
   const work = new EngineWorkApi(rig.engine, 30_000);
   const register = (id: string, tag: string, leaseMs: number) =>

@@ -1,4 +1,4 @@
-/** Attached applications: who gets which run, and what becomes of runs when an engine, a process or a connection ends. */
+/** Attached apps: how runs are routed, and what happens to them when an engine, a process, or a connection dies. */
 
 import { equal, is, match, ok } from "uvu/assert";
 import { checkState } from "../../../src/core/checks/invariants.ts";
@@ -10,12 +10,12 @@ import { EngineRig, Work } from "../../support/engine-rig.ts";
 import { RigApp, type RigAppOptions } from "../../support/rig-app.ts";
 import { suite } from "../../support/suite.ts";
 
-const test = suite("engine/apps");
+const test = suite("attached apps");
 
 const once = ["RUN_DUE 0", "RUN_STARTED 1", "RUN_SUCCEEDED 1"];
 const hang = (): Promise<never> => new Promise(() => undefined);
 
-/** An application whose one-shot `t` has begun, and takes `ms`. */
+/** Starts an app that's running the job `t`, whose handler takes `ms`. */
 async function working(ms: number, options?: RigAppOptions, timer: object = {}) {
   const rig = new EngineRig();
   const app = await RigApp.start(rig, options);
@@ -29,7 +29,7 @@ function lastEvent(rig: EngineRig, id = "t"): string | undefined {
   return rig.runEvents(id).at(-1);
 }
 
-test("a callback in an application gets all that one in the runtime gets, and its output and result arrive", async () => {
+test("a handler in an app gets the same context as a local one, and its logs, progress, and result are recorded", async () => {
   const rig = new EngineRig();
   const app = await RigApp.start(rig);
   const seen: Record<string, unknown>[] = [];
@@ -49,7 +49,7 @@ test("a callback in an application gets all that one in the runtime gets, and it
   equal(rig.history("t")[0]?.result, { sum: 3n });
 });
 
-test("users see no worker, and the log has no names of callbacks or tasks for an application", async () => {
+test("an app isn't reported as a worker, and its handler names aren't written to the log", async () => {
   const { rig, app } = await working(1_000);
   app.task("mail", hang);
   const { workers } = rig.engine.data;
@@ -65,7 +65,7 @@ test("users see no worker, and the log has no names of callbacks or tasks for an
   ok([...rig.eventsOf("run"), ...rig.history("t")].every(({ workerId }) => workerId === undefined));
 });
 
-test("an error has its name, message, stack, code and details, and an idle application gets the retry and a trigger", async () => {
+test("an app's error keeps all its fields, and an idle app receives retries and triggers", async () => {
   const rig = new EngineRig();
   const app = await RigApp.start(rig);
   const thrown = Object.assign(new TypeError("no"), { code: "E_NO", details: { line: 3 } });
@@ -80,7 +80,7 @@ test("an error has its name, message, stack, code and details, and an idle appli
   is(lastEvent(rig), "RUN_SUCCEEDED 1");
 });
 
-test("each run goes to the process with the most free slots, and to the runtime among equals", async () => {
+test("routes each run to the process with the most free slots, preferring the local one on a tie", async () => {
   const rig = new EngineRig({ concurrency: 2 });
   const works = [0, 1, 2].map(() => new Work(rig, 1_000)) as [Work, Work, Work];
   const options = { every: "1d", overlap: "allow" } as const;
@@ -98,7 +98,7 @@ test("each run goes to the process with the most free slots, and to the runtime 
   is(rig.history("t").length, 9);
 });
 
-test("applications of a supervisor share its slots in turn, also with work that is older", async () => {
+test("supervised apps share the supervisor's slots evenly, without starving older work", async () => {
   const rig = new EngineRig({ concurrency: 4 });
   const works = [new Work(rig, 1_000), new Work(rig, 1_000)];
   for (const work of works) (await RigApp.start(rig, { isOwn: true })).task("mail", work.run);
@@ -114,7 +114,7 @@ test("applications of a supervisor share its slots in turn, also with work that 
   equal([works.map(({ executingMost }) => executingMost), own.began], [[2, 2], [2]]);
 });
 
-test("the concurrency of a task counts in each application, also for a function that was abandoned", async () => {
+test("a task's concurrency limit in an app includes abandoned handlers", async () => {
   const rig = new EngineRig();
   const app = await RigApp.start(rig);
   const began: number[] = [];
@@ -133,7 +133,7 @@ test("the concurrency of a task counts in each application, also for a function 
   equal([began, rig.engine.apps.abandonedCount], [[0, 30], 0]);
 });
 
-test("the rate of a task counts a start from when its application has begun it", async () => {
+test("a task's rate limit counts from when the app actually starts the attempt", async () => {
   const rig = new EngineRig();
   const app = await RigApp.start(rig);
   const work = new Work(rig, 0);
@@ -146,7 +146,7 @@ test("the rate of a task counts a start from when its application has begun it",
   equal(work.began, [4, 14]);
 });
 
-test("finished work is not repeated when the engine dies, however long its application needs for the next one", async () => {
+test("finished work isn't repeated after an engine crash, however long the app waits for a new engine", async () => {
   const { rig, app, work } = await working(1_000, {}, { timeout: "5s" });
   rig.crash();
   app.cut();
@@ -157,7 +157,7 @@ test("finished work is not repeated when the engine dies, however long its appli
   equal([rig.runEvents("t"), work.began, app.attempts.tokens], [once, [0], []]);
 });
 
-test("an end is kept until the log has it, also over a second connection and a second engine", async () => {
+test("an app retains a result until it's committed, across reconnects and engine restarts", async () => {
   const { rig, app, work } = await working(1_000);
   rig.log.isHeld = true;
   await rig.clock.advance("1s");
@@ -170,7 +170,7 @@ test("an end is kept until the log has it, also over a second connection and a s
   equal([rig.runEvents("t"), work.began], [once, [0]]);
 });
 
-test("a run continues while only its connection is broken, and is told afterwards that it was cancelled", async () => {
+test("a run continues while disconnected, and is aborted on reconnect if it was cancelled", async () => {
   const { rig, app, work } = await working(60_000, { isRemote: true });
   app.cut();
   await rig.clock.advance("9s");
@@ -180,7 +180,7 @@ test("a run continues while only its connection is broken, and is told afterward
   equal([work.executing, rig.runEvents("t")], [0, ["RUN_DUE 0", "RUN_STARTED 1", "RUN_CANCELLED 1"]]);
 });
 
-test("the timeout of a run counts from its start, also without an engine", async () => {
+test("an app enforces a run's timeout even with no engine", async () => {
   const { rig, app, work } = await working(60_000, {}, { timeout: "10s", retry: false });
   rig.crash();
   app.cut();
@@ -193,7 +193,7 @@ test("the timeout of a run counts from its start, also without an engine", async
   is(rig.runEvents("t")[2], "RUN_TIMED_OUT 1");
 });
 
-test("a run that never arrived costs no attempt", async () => {
+test("a run that never reached its app doesn't use up an attempt", async () => {
   const rig = new EngineRig();
   const app = await RigApp.start(rig);
   const work = new Work(rig, 0);
@@ -208,7 +208,7 @@ test("a run that never arrived costs no attempt", async () => {
 });
 
 for (const how of ["dies", "drains"] as const) {
-  test(`another application gets a run if its application ${how} before the start is committed`, async () => {
+  test(`reroutes a run if its app ${how} before the start commits`, async () => {
     const rig = new EngineRig();
     const [first, second] = [await RigApp.start(rig), await RigApp.start(rig, { concurrency: 1 })];
     const ran: string[] = [];
@@ -225,7 +225,7 @@ for (const how of ["dies", "drains"] as const) {
   });
 }
 
-test("the runs of a killed process are lost when it is gone, which is after its sockets have closed", async () => {
+test("a killed process's runs are marked lost once it exits, not when its socket closes", async () => {
   const { rig, app } = await working(60_000);
   app.kill(10);
   await rig.clock.advance(9);
@@ -234,7 +234,7 @@ test("the runs of a killed process are lost when it is gone, which is after its 
   equal(rig.runEvents("t").slice(2), ["RUN_LOST 1", "RUN_RETRYING 2"]);
 });
 
-test("a new engine sees at once that a process is gone, and records the ends that it has left", async () => {
+test("a new engine immediately detects a dead process and records its spooled results", async () => {
   const { rig, app } = await working(60_000);
   await app.add("short", { after: 0 }, () => rig.sleep(1_000));
   rig.crash();
@@ -247,7 +247,7 @@ test("a new engine sees at once that a process is gone, and records the ends tha
   equal([lastEvent(rig), rig.runEvents("short"), rig.engine.data.workers.size], ["RUN_RETRYING 2", once, 0]);
 });
 
-test("an application that has shut down without an engine is not waited for, although its process lives", async () => {
+test("a new engine doesn't wait for an app that already shut down, even if its process is alive", async () => {
   const { rig, app } = await working(60_000);
   rig.restart();
   app.cut();
@@ -259,8 +259,8 @@ test("an application that has shut down without an engine is not waited for, alt
 
 for (const [what, options, condition, seconds] of [
   ["on another machine", { isRemote: true }, "computing", 11],
-  ["that is frozen", {}, "stopped", 11],
-  ["that does nothing", {}, "sleeping", 31],
+  ["that's suspended", {}, "stopped", 11],
+  ["that's alive but unresponsive", {}, "sleeping", 31],
 ] as const) {
   test(`a new engine waits ${seconds} s for a process ${what}`, async () => {
     const { rig, app } = await working(600_000, options);
@@ -275,7 +275,7 @@ for (const [what, options, condition, seconds] of [
 
 for (const isRemote of [false, true]) {
   const where = isRemote ? "another" : "this";
-  test(`a frozen process on ${where} machine gets no new runs, and holds its own up for its lease at most`, async () => {
+  test(`a suspended process on ${where} machine gets no new runs, and loses its runs when its lease expires`, async () => {
     const { rig, app, work } = await working(600_000, { isRemote });
     const [frozen, healthy] = [new Work(rig, 0), new Work(rig, 0)];
     const other = new RigApp(rig, { concurrency: 1 });
@@ -293,7 +293,7 @@ for (const isRemote of [false, true]) {
     equal([frozen.began, app.attempts.tokens], [[], []]);
   });
 
-  test(`a short freeze of a process on ${where} machine costs no run, even if another one times out meanwhile`, async () => {
+  test(`a briefly suspended process on ${where} machine keeps its runs, even if one times out meanwhile`, async () => {
     const { rig, app } = await working(1_000, { isRemote });
     await app.add("hasty", { after: 0, timeout: 10, grace: 10, retry: false }, hang);
     app.halt("stopped");
@@ -303,7 +303,7 @@ for (const isRemote of [false, true]) {
     equal([rig.runEvents("t"), rig.history("hasty")[0]?.failures[0]?.outcome, app.closings], [once, "TIMED_OUT", []]);
   });
 
-  test(`a process on ${where} machine that computes beyond a timeout loses its runs`, async () => {
+  test(`a process on ${where} machine that stays CPU-bound past a timeout loses its runs`, async () => {
     const { rig, app } = await working(600_000, { isRemote }, { timeout: "5s", grace: "1s" });
     app.halt("computing");
     for (let second = 0; second < 10; second += 2) {
@@ -313,7 +313,7 @@ for (const isRemote of [false, true]) {
     equal(app.closings, ["blocked"]);
   });
 
-  test(`a process on ${where} machine that computes keeps its runs, and gets no new ones meanwhile`, async () => {
+  test(`a CPU-bound process on ${where} machine keeps its runs but gets no new ones`, async () => {
     const { rig, app } = await working(1_000, { isRemote });
     await app.add("later", { after: "30s" }, () => undefined);
     app.halt("computing");
@@ -328,7 +328,7 @@ for (const isRemote of [false, true]) {
   });
 }
 
-test("an idle process of this machine is not woken, and gets no run once it is frozen", async () => {
+test("an idle local process isn't pinged, and gets no runs once it's suspended", async () => {
   const rig = new EngineRig();
   const app = await RigApp.start(rig);
   await app.add("t", { after: "1h" }, () => undefined);
@@ -346,7 +346,7 @@ for (const [seconds, began] of [
   [8, 1],
   [20, 0],
 ] as const) {
-  test(`a process that wakes after ${seconds} s begins ${began === 0 ? "none of " : ""}the runs in its socket`, async () => {
+  test(`a process that resumes after ${seconds} s ${began === 0 ? "discards" : "starts"} the runs queued in its socket`, async () => {
     const rig = new EngineRig();
     const app = await RigApp.start(rig, { isRemote: true });
     const work = new Work(rig, 0);
@@ -358,7 +358,7 @@ for (const [seconds, began] of [
   });
 }
 
-test("a process that is blocked beyond the timeout and grace of a callback is reported, and loses its runs", async () => {
+test("a process blocked past a handler's timeout and grace period is reported and loses its runs", async () => {
   const { rig, app } = await working(600_000, {}, { timeout: "20s", grace: "5s" });
   await app.add("other", { after: 0 }, hang);
   app.halt("computing");
@@ -372,12 +372,12 @@ test("a process that is blocked beyond the timeout and grace of a callback is re
   );
 });
 
-test("an engine that was frozen reads what an application has sent before it takes it for blocked", async () => {
+test("an engine that was suspended reads an app's pending messages before declaring it blocked", async () => {
   const { rig, app } = await working(1_000);
   await app.add("hasty", { after: 0, timeout: 10, grace: 10, retry: false }, hang);
   app.halt("sleeping");
   await rig.clock.advance("1s");
-  // The next check comes 7 s late, and before the messages of that time.
+  // The next check runs 7 s late, before the messages sent in the meantime are read.
   const monotonicMs = rig.clock.monotonicMs.bind(rig.clock);
   rig.clock.monotonicMs = () => monotonicMs() + 7_000;
   await rig.clock.advance("1s");
@@ -386,7 +386,7 @@ test("an engine that was frozen reads what an application has sent before it tak
   equal([rig.runEvents("t"), app.closings], [once, []]);
 });
 
-test("a callback that does not stop when cancelled is abandoned after its grace", async () => {
+test("a handler that ignores cancellation is abandoned after its grace period", async () => {
   const rig = new EngineRig();
   const app = await RigApp.start(rig);
   await app.add("t", { after: 0, grace: "3s" }, hang);
@@ -395,7 +395,7 @@ test("a callback that does not stop when cancelled is abandoned after its grace"
   equal([rig.history("t")[0]?.outcome, rig.history("t")[0]?.ending, app.closings], ["CANCELLED", "given-up", []]);
 });
 
-test("of attempts that were told to stop for lack of an engine, a success counts, and an error is an interruption", async () => {
+test("when attempts are aborted for lack of an engine, a success counts and an error is an interruption", async () => {
   const { rig, app, work } = await working(60_000);
   await app.add("stubborn", { after: 0 }, (context) => Promise.resolve(work.run(context)).catch(() => "done"));
   app.attempts.abortAll("lost");
@@ -403,7 +403,7 @@ test("of attempts that were told to stop for lack of an engine, a success counts
   equal([rig.runEvents("t")[2], rig.runEvents("stubborn")], ["RUN_LOST 1", once]);
 });
 
-test("the timers of an application that has gone are orphaned, unless another process has their callbacks", async () => {
+test("a dead app's timers are orphaned unless another process has their handlers", async () => {
   const rig = new EngineRig();
   const [one, other] = [await RigApp.start(rig), await RigApp.start(rig)];
   const work = new Work(rig, 0);
@@ -416,7 +416,7 @@ test("the timers of an application that has gone are orphaned, unless another pr
   equal([rig.view("alone").state, work.began], ["orphaned", [60, 60]]);
 });
 
-test("a timer that takes the slot of a forgotten one does not get its applications", async () => {
+test("a timer that reuses an evicted timer's index doesn't inherit its apps", async () => {
   const rig = new EngineRig({ limits: { retiredMax: 1 } });
   const app = await RigApp.start(rig);
   const ids = Array.from({ length: 1_300 }, (_, number) => `t${number}`);
@@ -429,7 +429,7 @@ test("a timer that takes the slot of a forgotten one does not get its applicatio
   is(rig.engine.canRun(timers.slotOf("new") ?? -1), false);
 });
 
-test("an application takes runs once the log has room for its registration", async () => {
+test("an app starts receiving runs once the log has room for its registration", async () => {
   const rig = new EngineRig();
   await rig.add("t", { task: "mail", after: "1s" });
   rig.log.isFull = true;
@@ -441,7 +441,7 @@ test("an application takes runs once the log has room for its registration", asy
   equal(rig.runEvents("t"), once);
 });
 
-test("orders wait while the link is congested, and keep their order", async () => {
+test("queues messages in order while the connection is congested", async () => {
   const rig = new EngineRig();
   const app = await RigApp.start(rig);
   app.queuedBytes = 8 << 20;
@@ -456,7 +456,7 @@ test("orders wait while the link is congested, and keep their order", async () =
   );
 });
 
-test("a faulty message closes the link, and an end with another token or from another application is ignored", async () => {
+test("closes the connection on a malformed message, and ignores results with the wrong token or sender", async () => {
   const { rig, app } = await working(60_000);
   const [, run, token] = app.received[0] as number[];
   const other = await RigApp.start(rig);
@@ -480,7 +480,7 @@ test("a faulty message closes the link, and an end with another token or from an
   is(lastEvent(rig), "RUN_STARTED 1");
 });
 
-test("the attempts of an engine that has lost its log continue, and the next engine records their ends", async () => {
+test("attempts outlive an engine that loses its log, and the next engine records their results", async () => {
   const rig = new EngineRig();
   const app = new RigApp(rig, { isRemote: true });
   rig.heir = app.attempts;
@@ -504,7 +504,7 @@ test("the attempts of an engine that has lost its log continue, and the next eng
   equal([rig.runEvents("t"), rig.runEvents("short"), rig.runEvents("module")], [once, once, once.slice(0, 2)]);
 });
 
-test("no run begins before the log has the start of its engine, as the process before would get it", async () => {
+test("no run starts until the engine's own start is committed, or it would be assigned to the previous process", async () => {
   const rig = new EngineRig();
   rig.heir = new RigApp(rig, { isRemote: true }).attempts;
   rig.restart();
@@ -522,7 +522,7 @@ test("no run begins before the log has the start of its engine, as the process b
   equal([work.began.length, rig.engine.runningCount], [2, 0]);
 });
 
-test("a proposed run frees its slot if the log refuses the start of its engine", async () => {
+test("a proposed run frees its slot if the engine's start record fails to commit", async () => {
   const rig = new EngineRig();
   rig.heir = new RigApp(rig, { isRemote: true }).attempts;
   rig.restart();

@@ -4,9 +4,9 @@ import { KronError } from "../../../src/primitives/errors.ts";
 import { EngineRig, Work } from "../../support/engine-rig.ts";
 import { suite } from "../../support/suite.ts";
 
-const test = suite("engine/attempts");
+const test = suite("attempts");
 
-test("timeout: the signal is aborted, and an attempt that stops is TIMED_OUT", async () => {
+test("timeout: aborts the signal and records the attempt as TIMED_OUT", async () => {
   const rig = new EngineRig();
   const work = new Work(rig, 60_000);
   await rig.add("t", { after: "1s", timeout: "2s", retry: { maxAttempts: 2, backoff: "fixed", base: "1s" } }, work.run);
@@ -25,7 +25,7 @@ test("timeout: the signal is aborted, and an attempt that stops is TIMED_OUT", a
   assert.is(rig.view("t").state, "dead");
 });
 
-test("timeout: an attempt that does not stop is abandoned after its grace, and its later result is ignored", async () => {
+test("timeout: abandons an attempt after its grace period and ignores its late result", async () => {
   const rig = new EngineRig();
   let release = (): void => undefined;
   await rig.add(
@@ -48,14 +48,14 @@ test("timeout: an attempt that does not stop is abandoned after its grace, and i
   assert.equal(rig.runEvents("t"), ["RUN_DUE 0", "RUN_STARTED 1", "RUN_TIMED_OUT 1", "RUN_DEAD 1"]);
 });
 
-test("timeout: an attempt that succeeds in its grace still counts as timed out", async () => {
+test("timeout: an attempt that succeeds during its grace period still counts as timed out", async () => {
   const rig = new EngineRig();
   await rig.add("t", { after: 0, timeout: "1s", retry: false }, () => rig.sleep(1_500));
   await rig.clock.advance("2s");
   assert.is(rig.history("t")[0]?.failures[0]?.outcome, "TIMED_OUT");
 });
 
-test("retries: backoff, numbers and the last error", async () => {
+test("retries with backoff, and reports the retry count and last error", async () => {
   const rig = new EngineRig();
   const began: number[] = [];
   await rig.add(
@@ -81,7 +81,7 @@ test("retries: backoff, numbers and the last error", async () => {
   assert.ok(view.lastError?.stack?.includes("RangeError: try 4"));
 });
 
-test("success after a failure keeps both in history", async () => {
+test("history records both the failure and the successful retry", async () => {
   const rig = new EngineRig();
   await rig.add("t", { after: 0, retry: { base: "1s" } }, ({ attempt }) => {
     if (attempt === 1) throw new Error("no");
@@ -100,7 +100,7 @@ for (const [name, thrown, message] of [
   ["a symbol", Symbol("s"), "Symbol(s)"],
   ["an error with a cause", new Error("outer", { cause: new Error("inner") }), "outer (cause: inner)"],
   [
-    "what cannot be read",
+    "an unreadable value",
     new Proxy(
       {},
       {
@@ -116,7 +116,7 @@ for (const [name, thrown, message] of [
   ],
   ["a lone surrogate", new Error("\uD800"), "\uFFFD"],
 ] as const) {
-  test(`a callback that throws or rejects with ${name} has failed`, async () => {
+  test(`fails the attempt when a handler throws or rejects with ${name}`, async () => {
     const rig = new EngineRig();
     await rig.add("throws", { after: 0, retry: false }, () => {
       throw thrown;
@@ -127,17 +127,17 @@ for (const [name, thrown, message] of [
       const failure = rig.history(id)[0]?.failures[0];
       assert.equal([failure?.outcome, failure?.error.message], ["FAILED", message]);
     }
-    assert.is(new Set(rig.store.entries()).size, rig.store.length, "all of it can be read back");
+    assert.is(new Set(rig.store.entries()).size, rig.store.length, "every entry can be read back");
   });
 }
 
-/** An object, or the given function, with a `then`. */
+/** Adds a `then` method to `target`. */
 function thenable(then: (done: (value: unknown) => void, fail: (error: unknown) => void) => void, target: object = {}) {
-  // biome-ignore lint/suspicious/noThenProperty: a thenable is what is tested
+  // biome-ignore lint/suspicious/noThenProperty: this test needs a thenable
   return Object.defineProperty(target, "then", { value: then });
 }
 
-test("a callback may return any thenable", async () => {
+test("a handler can return any thenable", async () => {
   const rig = new EngineRig();
   const fault = (message: string) => (): never => {
     throw new Error(message);
@@ -151,7 +151,7 @@ test("a callback may return any thenable", async () => {
       done(1);
       fail(new Error("2"));
     }),
-    // biome-ignore lint/suspicious/noThenProperty: a thenable is what is tested
+    // biome-ignore lint/suspicious/noThenProperty: this test needs a thenable
     throws: Object.defineProperty({}, "then", { get: fault("getter") }),
     lateThrow: thenable(fault("late")),
   };
@@ -179,7 +179,7 @@ for (const [name, result] of [
     })(),
   ],
   [
-    "a trap",
+    "a throwing getter",
     {
       get x(): never {
         throw new TypeError("trap");
@@ -187,7 +187,7 @@ for (const [name, result] of [
     },
   ],
 ] as const) {
-  test(`a result that cannot be kept (${name}) is left out with a note, and the run has succeeded`, async () => {
+  test(`a run still succeeds when its result can't be stored (${name}), and gets a note instead`, async () => {
     const rig = new EngineRig();
     await rig.add("t", { after: 0 }, () => result);
     await rig.clock.advance("1s");
@@ -198,7 +198,7 @@ for (const [name, result] of [
   });
 }
 
-test("results up to 16 KiB are kept, through a restart too, and are copies", async () => {
+test("stores a copy of results up to 16 KiB, which survives a restart", async () => {
   const rig = new EngineRig();
   const result = { text: "x".repeat(16_000), bytes: new Uint8Array([1, 2]), big: 2n ** 60n };
   await rig.add("t", { after: 0 }, () => result);
@@ -211,7 +211,7 @@ test("results up to 16 KiB are kept, through a restart too, and are copies", asy
   assert.equal(rig.history("t")[0]?.result, { ...result, bytes: new Uint8Array([1, 2]) });
 });
 
-test("a payload is copied from the caller and for each attempt", async () => {
+test("payloads are isolated from changes by the caller or a handler", async () => {
   const rig = new EngineRig();
   const payload = { list: [1], bytes: new Uint8Array([1]) };
   const seen: unknown[] = [];
@@ -222,7 +222,7 @@ test("a payload is copied from the caller and for each attempt", async () => {
     try {
       mine.list.push(2);
     } catch {
-      // It is frozen, but only the effect counts: others do not see the change.
+      // The payload may be frozen. All that matters is that other runs don't see the change.
     }
   };
   await rig.add("t", { every: "1s", payload }, callback);
@@ -238,7 +238,7 @@ test("a payload is copied from the caller and for each attempt", async () => {
   assert.equal(rig.view("t").payload, { list: [1], bytes: new Uint8Array([1]) });
 });
 
-test("events come in the order of the log, with what happened", async () => {
+test("emits run, timer, progress, and log events in order", async () => {
   const rig = new EngineRig();
   await rig.add(
     "t",
@@ -287,7 +287,7 @@ test("events come in the order of the log, with what happened", async () => {
   assert.is(rig.eventsOf("log")[4]?.message, "Expected a number from 0 to 1 in progress(), got 7");
 });
 
-test("an attempt starts, and its event is emitted, only after its start is on disk", async () => {
+test("an attempt starts and emits its event only after its start is durable", async () => {
   const rig = new EngineRig();
   const work = new Work(rig, 0);
   await rig.add("t", { after: "1s" }, work.run);
@@ -300,7 +300,7 @@ test("an attempt starts, and its event is emitted, only after its start is on di
   assert.equal(rig.runEvents("t"), ["RUN_DUE 0", "RUN_STARTED 1", "RUN_SUCCEEDED 1"]);
 });
 
-test("the context has every field, and fencing tokens grow", async () => {
+test("the run context has every field, and fencing tokens increase", async () => {
   const rig = new EngineRig();
   const seen: Record<string, unknown>[] = [];
   await rig.add("t", { at: "2026-01-01T00:00:05Z", payload: "p", retry: { base: "1s" } }, (context) => {
@@ -340,7 +340,7 @@ test("the context has every field, and fencing tokens grow", async () => {
   assert.ok(tokens.every((token, n) => n === 0 || token > Number(tokens[n - 1])));
 });
 
-test("without listeners for usual runs, only the others are reported", async () => {
+test("emits only failure-related events when nothing listens for routine runs", async () => {
   const rig = new EngineRig({ wantsUsualRuns: false });
   await rig.add("good", { after: "1s" }, () => undefined);
   await rig.add("bad", { after: "1s", retry: { maxAttempts: 2 } }, () => Promise.reject(new Error("boom")));
@@ -352,7 +352,7 @@ test("without listeners for usual runs, only the others are reported", async () 
   );
 });
 
-test("a function says by its error that it is not to be tried again, or when", async () => {
+test("a handler can throw to set the retry delay or to stop retrying", async () => {
   const rig = new EngineRig();
   const began: number[] = [];
   const startMs = rig.clock.nowMs();

@@ -3,9 +3,9 @@ import type { ScheduleOptions } from "../../../src/core/options/options.ts";
 import { EngineRig, type Work } from "../../support/engine-rig.ts";
 import { suite } from "../../support/suite.ts";
 
-const test = suite("engine/interruptions");
+const test = suite("interruptions");
 
-test("a run that deployments interrupt continues at once, each time", async () => {
+test("a run interrupted by deploys restarts immediately every time", async () => {
   const rig = new EngineRig();
   const attempts: number[] = [];
   const callback = ({ attempt, signal }: Parameters<Work["run"]>[0]): Promise<void> => {
@@ -24,7 +24,7 @@ test("a run that deployments interrupt continues at once, each time", async () =
   assert.equal(attempts, [1, 2, 3, 4, 5, 6]);
 });
 
-test("a run that brings its process down waits longer each time, and is dead in the end", async () => {
+test("a run that crashes its process backs off and eventually dies", async () => {
   const rig = new EngineRig();
   const startedAt: number[] = [];
   const options: ScheduleOptions = { after: 0, retry: { base: "10s", maxInterruptions: 4 } };

@@ -1,16 +1,16 @@
-/** Many attempts that end in one moment with much to say: each entry of the log has to stay within what a frame holds. */
+/** When many attempts finish together with large results, each log entry must still fit in a frame. */
 
 import * as assert from "uvu/assert";
 import { packCopy } from "../../../src/journal/format/codec.ts";
 import { EngineRig } from "../../support/engine-rig.ts";
 import { suite } from "../../support/suite.ts";
 
-const test = suite("engine/large-ends");
+const test = suite("large results");
 
 const attempts = 900;
 const entryBytesMax = 4 * 2 ** 20;
 
-/** A rig with many attempts under way that all end when `go` is called. */
+/** Starts many attempts that all finish when `go` is called. */
 async function waiting(end: () => unknown): Promise<{ rig: EngineRig; go: () => void }> {
   const rig = new EngineRig({ concurrency: attempts });
   let go = (): void => undefined;
@@ -26,7 +26,7 @@ function longestEntry(rig: EngineRig): number {
   return Math.max(...rig.store.entries().map((entry) => packCopy(entry).length));
 }
 
-test("errors with long messages and stacks", async () => {
+test("splits errors with long messages and stacks across entries", async () => {
   const { rig, go } = await waiting(() => {
     const error = new Error("m".repeat(4_000));
     error.stack = "s".repeat(16_000);
@@ -38,7 +38,7 @@ test("errors with long messages and stacks", async () => {
   assert.ok(longestEntry(rig) < entryBytesMax);
 });
 
-test("results that the disk would not take at first", async () => {
+test("splits results that piled up while the disk was full across entries", async () => {
   const { rig, go } = await waiting(() => "r".repeat(16_000));
   rig.log.isFull = true;
   go();

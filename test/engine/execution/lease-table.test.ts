@@ -8,7 +8,7 @@ import { VirtualClock } from "../../../src/testing.ts";
 import { onceOf, StateLab } from "../../support/state-lab.ts";
 import { suite } from "../../support/suite.ts";
 
-const test = suite("engine/lease-table");
+const test = suite("lease table");
 
 const success: EndReport = { kind: "succeeded", tookUs: 1, result: undefined, note: undefined };
 const gone = new Error("gone");

@@ -1,13 +1,13 @@
-/** Callbacks whose process goes away and comes back: nothing begins meanwhile, and nothing is forgotten. */
+/** When a handler's process goes away and comes back, nothing starts in the meantime and no work is lost. */
 
 import * as assert from "uvu/assert";
 import { Kind } from "../../../src/core/model/record.ts";
 import { EngineRig, Work } from "../../support/engine-rig.ts";
 import { suite } from "../../support/suite.ts";
 
-const test = suite("engine/gone");
+const test = suite("lost processes");
 
-test("occurrences that become due without their runner run when it returns within the grace", async () => {
+test("runs a due occurrence if its handler returns within the grace period", async () => {
   const rig = new EngineRig({ orphanAfterMs: 5_000 });
   const work = new Work(rig, 0);
   await rig.add("t", { every: "10s", overlap: "skip" }, work.run);
@@ -21,7 +21,7 @@ test("occurrences that become due without their runner run when it returns withi
   assert.is(rig.view("t").missedCount, 0);
 });
 
-test("the grace begins when the runner disappears, each time again", async () => {
+test("the grace period restarts each time the handler goes away", async () => {
   const rig = new EngineRig({ orphanAfterMs: 5_000 });
   await rig.add("t", { every: "1h" });
   await rig.clock.advance("10s");
@@ -43,19 +43,19 @@ test("the grace begins when the runner disappears, each time again", async () =>
   assert.is(rig.view("t").state, "orphaned");
 });
 
-test("during the grace after the start no timer is orphaned", async () => {
+test("a timer's own grace period can outlast the startup grace period", async () => {
   const rig = new EngineRig({ orphanAfterMs: 5_000 });
   await rig.add("t", { every: "1h" });
   rig.leave("t");
   await rig.clock.advance("4s");
   rig.leave("t");
   await rig.clock.advance("4s");
-  assert.is(rig.view("t").state, "scheduled", "its own grace is not over");
+  assert.is(rig.view("t").state, "scheduled", "the timer's own grace period isn't over");
   await rig.clock.advance("1s");
   assert.is(rig.view("t").state, "orphaned");
 });
 
-test("while graces are held none ends, and all that are left have theirs afterwards", async () => {
+test("no timer is orphaned while orphaning is suspended, and each gets a full grace period afterward", async () => {
   const rig = new EngineRig({ orphanAfterMs: 5_000 });
   const work = new Work(rig, 0);
   await rig.add("back", { every: "10s", overlap: "skip" }, work.run);
@@ -69,13 +69,17 @@ test("while graces are held none ends, and all that are left have theirs afterwa
   rig.engine.awaitProcess(false);
   rig.comeBack("back");
   await rig.clock.advance("4999ms");
-  assert.equal([work.began.length, rig.view("back").missedCount], [1, 59], "what was due meanwhile, by its policy");
+  assert.equal(
+    [work.began.length, rig.view("back").missedCount],
+    [1, 59],
+    "the misfire policy applies to occurrences in between",
+  );
   assert.equal([rig.view("gone").state, rig.view("gone").missedCount], ["scheduled", 0]);
   await rig.clock.advance("1ms");
   assert.equal([rig.view("gone").state, rig.view("gone").missedCount > 0], ["orphaned", true]);
 });
 
-test("occurrences are missed once they are a minute old, and the younger ones run when the runner is back", async () => {
+test("records occurrences as missed once they're a minute old, and catches up when the handler returns", async () => {
   const rig = new EngineRig({ orphanAfterMs: 5_000 });
   const work = new Work(rig, 0);
   const once = new Work(rig, 0);
@@ -92,10 +96,10 @@ test("occurrences are missed once they are a minute old, and the younger ones ru
   rig.comeBack("t", "once");
   await rig.clock.advance("4s");
   assert.equal(rig.account("t").slice(3), ["MISSED(late) 5x@40", "SUCCEEDED @90"]);
-  assert.equal(once.began, [95], "a one-shot waits for as long as it takes");
+  assert.equal(once.began, [95], "a one-time job waits indefinitely");
 });
 
-test("a retry waits while its runner is missing, and starts when it is back", async () => {
+test("a retry waits until its handler returns", async () => {
   const rig = new EngineRig();
   const began: number[] = [];
   await rig.add("t", { after: "1s", retry: { base: "10s", backoff: "fixed" } }, ({ attempt }) => {
@@ -114,12 +118,12 @@ test("a retry waits while its runner is missing, and starts when it is back", as
   await rig.clock.advance("5s");
   rig.comeBack("t");
   await rig.clock.advance("3s");
-  assert.is(began.length, 2, "its delay is not over");
+  assert.is(began.length, 2, "the backoff isn't over");
   await rig.clock.advance("2s");
   assert.equal([began[2], rig.view("t").succeededCount], [3_612_000, 1]);
 });
 
-test("a retry that waits for another run of its timer is found again as well", async () => {
+test("a retry blocked by another run of its timer also starts when the handler returns", async () => {
   const rig = new EngineRig();
   const options = { every: "1h", overlap: "allow", concurrency: 1, retry: { base: "1s" } } as const;
   const began: string[] = [];
@@ -131,7 +135,7 @@ test("a retry that waits for another run of its timer is found again as well", a
   await rig.settle(rig.commands.trigger("t", undefined, 0));
   await rig.settle(rig.commands.trigger("t", undefined, 0));
   await rig.clock.advance("2s");
-  assert.is(began.length, 2, "the retry is due and held up by the other run");
+  assert.is(began.length, 2, "the retry is due but blocked by the other run");
   rig.leave("t");
   await rig.clock.advance("20s");
   assert.is(began.length, 2);
@@ -141,7 +145,7 @@ test("a retry that waits for another run of its timer is found again as well", a
   assert.ok(began[2]?.endsWith(" 2"));
 });
 
-test("a waiting run stays, and begins when its runner is back", async () => {
+test("a waiting run starts when its handler returns", async () => {
   const rig = new EngineRig({ concurrency: 1 });
   const work = new Work(rig, 5_000);
   await rig.add("hog", { every: "1h" }, work.run);
@@ -150,7 +154,7 @@ test("a waiting run stays, and begins when its runner is back", async () => {
   assert.is((await rig.settle(rig.commands.trigger("t", undefined, 0))).state, "waiting");
   rig.leave("t");
   await rig.clock.advance("1m");
-  assert.equal(work.began, [0], "the free slot is not for a run that nobody can execute");
+  assert.equal(work.began, [0], "a run with no handler doesn't take the free slot");
   assert.is((await rig.settle(rig.commands.trigger("hog", undefined, 0))).state, "running");
   await rig.clock.advance("10s");
   rig.comeBack("t");
@@ -158,7 +162,7 @@ test("a waiting run stays, and begins when its runner is back", async () => {
   assert.equal(work.began, [0, 60, 70]);
 });
 
-test("an occurrence gets no slot while its runner is missing", async () => {
+test("an occurrence doesn't take a slot while its handler is missing", async () => {
   const rig = new EngineRig({ concurrency: 1 });
   const work = new Work(rig, 5_000);
   const starved = new Work(rig, 0);
@@ -173,7 +177,7 @@ test("an occurrence gets no slot while its runner is missing", async () => {
   assert.equal(starved.began, [13]);
 });
 
-test("an attempt whose process ends is LOST and retried when there is one again", async () => {
+test("an attempt whose process exits is LOST, and is retried when a process returns", async () => {
   const rig = new EngineRig();
   const work = new Work(rig, 5_000);
   await rig.add("t", { after: 0, retry: { base: "1s", maxAttempts: 2 } }, work.run);
@@ -187,7 +191,7 @@ test("an attempt whose process ends is LOST and retried when there is one again"
   assert.is(rig.view("t").succeededCount, 1);
 });
 
-test("a start that is being written when the runner leaves is settled, and checked again", async () => {
+test("a start that's being written when the handler goes away is recorded as lost and retried", async () => {
   const rig = new EngineRig();
   const work = new Work(rig, 0);
   await rig.add("t", { every: "10s", overlap: "skip", retry: { base: "1s" } }, work.run);
@@ -196,7 +200,7 @@ test("a start that is being written when the runner leaves is settled, and check
   rig.leave("t");
   rig.log.release();
   await rig.clock.settle();
-  // The beginning was in the log already, and its runner said that it is lost.
+  // The start was already proposed, so the attempt is reported as lost.
   assert.is(rig.view("t").state, "retrying");
   await rig.clock.advance("1m");
   assert.is(rig.view("t").state, "orphaned");
@@ -206,7 +210,7 @@ test("a start that is being written when the runner leaves is settled, and check
   assert.is(rig.view("t").lastOutcome, "SUCCEEDED");
 });
 
-test("a runner that disappears silently causes no occurrence to be missed too early", async () => {
+test("a handler that disappears without notice doesn't cause early misses", async () => {
   const rig = new EngineRig();
   await rig.add("t", { every: "10s", overlap: "skip" });
   rig.callbacks.leave(rig.engine.data.timers.slotOf("t") ?? -1);
@@ -216,7 +220,7 @@ test("a runner that disappears silently causes no occurrence to be missed too ea
   assert.equal(rig.account("t"), ["MISSED(orphaned) @10"]);
 });
 
-test("noteRunners() ignores timers that can still be executed, and ids without a timer", async () => {
+test("a handler change notification ignores runnable timers and unused indexes", async () => {
   const rig = new EngineRig();
   const work = new Work(rig, 0);
   await rig.add("t", { every: "1s", overlap: "skip" }, work.run);
@@ -227,7 +231,7 @@ test("noteRunners() ignores timers that can still be executed, and ids without a
   assert.is(rig.engine.graces.nextEndMs(), Number.POSITIVE_INFINITY);
 });
 
-test("a slot whose timer is forgotten without its runner does not delay the next timer in it", async () => {
+test("an evicted timer's missing handler doesn't delay the next timer at its index", async () => {
   const rig = new EngineRig({ limits: { retiredMax: 0 } });
   await rig.add("old", { every: "1h" });
   const slot = rig.engine.data.timers.slotOf("old");
@@ -242,7 +246,7 @@ test("a slot whose timer is forgotten without its runner does not delay the next
   assert.equal(work.began, [1]);
 });
 
-test("noteRunners() writes nothing, and works in a drained runtime", async () => {
+test("handler changes write nothing to the log, and are safe while draining", async () => {
   const rig = new EngineRig();
   await rig.add("t", { every: "1h" });
   const { length } = rig.store;

@@ -6,12 +6,12 @@ import { EngineRig } from "../../support/engine-rig.ts";
 import type { RigAttempt } from "../../support/rig-targets.ts";
 import { suite } from "../../support/suite.ts";
 
-const test = suite("engine/endings");
+const test = suite("terminating attempts");
 
 const module = "./job.js";
 const once = { after: 0, module, retry: false } as const;
 
-/** A timer whose attempt has begun. */
+/** Schedules a timer and starts its first attempt. */
 async function begun(
   options: ScheduleOptions = once,
 ): Promise<{ readonly rig: EngineRig; readonly attempt: RigAttempt; readonly kinds: () => string[] }> {
@@ -26,7 +26,7 @@ async function begun(
   return { rig, attempt: rig.targets.last, kinds };
 }
 
-test("an attempt whose runner died is LOST, and the next one starts at once, as often as the policy allows", async () => {
+test("an attempt whose executor died is LOST and restarts immediately, up to maxInterruptions", async () => {
   const { rig, attempt, kinds } = await begun({ after: 0, module, retry: { maxAttempts: 1, maxInterruptions: 1 } });
   attempt.end({ kind: "lost", error: new Error("The host ended") });
   await rig.clock.advance(0);
@@ -42,7 +42,7 @@ test("an attempt whose runner died is LOST, and the next one starts at once, as 
   );
 });
 
-test("timeout: the signal, after the grace an end by force, and that end is recorded as TIMED_OUT", async () => {
+test("timeout: aborts, terminates after the grace period, and records TIMED_OUT", async () => {
   const { rig, attempt, kinds } = await begun({ ...once, timeout: "2s", grace: "3s" });
   await rig.clock.advance("2s");
   assert.equal([attempt.aborts.length, attempt.terminations], [1, 0]);
@@ -51,7 +51,7 @@ test("timeout: the signal, after the grace an end by force, and that end is reco
   await rig.clock.advance("1ms");
   assert.is(attempt.terminations, 1);
   await rig.clock.advance("1s");
-  assert.equal(kinds(), [], "it lasts until it has ended");
+  assert.equal(kinds(), [], "the attempt is active until it exits");
   const error = Object.assign(new Error("terminated"), { details: { heapMb: 12 } });
   attempt.end({ kind: "lost", error, ending: "thread-terminated" });
   await rig.clock.advance("1m");
@@ -66,7 +66,7 @@ test("timeout: the signal, after the grace an end by force, and that end is reco
   assert.equal(rig.warnings, []);
 });
 
-test("an end during terminate() is accepted, and no deadline remains", async () => {
+test("accepts a result reported during terminate(), and clears the deadline", async () => {
   const { rig, attempt, kinds } = await begun({ ...once, timeout: "2s", grace: 0 });
   attempt.onTerminate = () => attempt.end({ kind: "failed", error: new Error("killed"), ending: "process-killed" });
   await rig.clock.advance("2s");
@@ -74,7 +74,7 @@ test("an end during terminate() is accepted, and no deadline remains", async () 
   assert.is(rig.engine.dispatcher.nextDeadlineMs(), Number.POSITIVE_INFINITY);
 });
 
-test("what not even force ends is given up, and no longer counts once it does end", async () => {
+test("abandons an attempt that survives termination, and stops counting it once it exits", async () => {
   const { rig, attempt, kinds } = await begun({ ...once, timeout: "1s", grace: "1s" });
   await rig.clock.advance(2_000 + killMsMax - 1);
   assert.equal(kinds(), []);
@@ -89,7 +89,7 @@ test("what not even force ends is given up, and no longer counts once it does en
   assert.is(rig.history("t").length, 1);
 });
 
-test("a callback has no end by force: it is given up right after its grace", async () => {
+test("an in-process handler can't be terminated, so it's abandoned right after its grace period", async () => {
   const rig = new EngineRig();
   await rig.add("t", { after: 0, retry: false, timeout: "1s", grace: "1s" }, () => new Promise(() => undefined));
   await rig.clock.advance(0);
@@ -99,7 +99,7 @@ test("a callback has no end by force: it is given up right after its grace", asy
   assert.is(rig.view("t").state, "dead");
 });
 
-test("cancel with abort goes the same way", async () => {
+test("cancel() with abort terminates the attempt after its grace period", async () => {
   const { rig, attempt, kinds } = await begun({ ...once, grace: "1s" });
   await rig.settle(rig.commands.cancel("t", true));
   assert.is(attempt.aborts.length, 1);
@@ -112,7 +112,7 @@ test("cancel with abort goes the same way", async () => {
   assert.is(rig.eventsOf("run").at(-1)?.ending, "process-terminated");
 });
 
-test("an attempt that stops when asked has no ending, and its record is as short as ever", async () => {
+test("an attempt that stops when aborted records no termination method", async () => {
   const { rig, attempt } = await begun({ ...once, timeout: "1s" });
   attempt.onAbort = () => attempt.end({ kind: "failed", error: attempt.aborts[0] });
   await rig.clock.advance("1s");
@@ -122,7 +122,7 @@ test("an attempt that stops when asked has no ending, and its record is as short
   assert.is(records.find(([kind]) => kind === Kind.RUN_TIMED_OUT)?.length, 7);
 });
 
-test("replace goes the same way, and the new run begins when the old one has ended", async () => {
+test("overlap replace terminates the old attempt, and starts the new run once it exits", async () => {
   const rig = new EngineRig();
   await rig.add("t", { every: "10s", module, overlap: "replace", grace: "1s" });
   await rig.clock.advance("20s");
@@ -135,7 +135,7 @@ test("replace goes the same way, and the new run begins when the old one has end
   assert.is(rig.targets.attempts.length, 2);
 });
 
-test("the attempt of a run that was ended elsewhere is asked once to stop, and ended by force after its grace", async () => {
+test("an attempt whose run was finished elsewhere is aborted once, then terminated after its grace period", async () => {
   for (const wasAborted of [false, true]) {
     const { rig, attempt, kinds } = await begun({ ...once, grace: "1s" });
     const [run] = rig.engine.data.runs.values();
@@ -154,7 +154,7 @@ test("the attempt of a run that was ended elsewhere is asked once to stop, and e
   }
 });
 
-test("an attempt that stops in time after its run was ended elsewhere is not killed", async () => {
+test("an attempt whose run was finished elsewhere isn't terminated if it stops in time", async () => {
   const { rig, attempt } = await begun({ ...once, grace: "1s" });
   const [run] = rig.engine.data.runs.values();
   attempt.onAbort = () => attempt.end({ kind: "failed", error: new Error("stopped") });

@@ -5,9 +5,9 @@ import { EngineRig } from "../../support/engine-rig.ts";
 import { suite } from "../../support/suite.ts";
 import { WorkerRig } from "../../support/worker-rig.ts";
 
-const test = suite("what a run says about itself");
+const test = suite("run details");
 
-/** How late the newest run of each timer began, in seconds, and what it has waited for. */
+/** Returns the start delay, in seconds, and the wait reason of each timer's newest run. */
 function waitsOf(rig: EngineRig, ...ids: string[]): string[] {
   return ids.map((id) => {
     const [{ lateMs = Number.NaN, waitedFor = "nothing" } = {}] = rig.history(id);
@@ -20,7 +20,7 @@ function liveRun({ engine }: EngineRig) {
   return run && viewRun(engine, run);
 }
 
-test("a late run names the slot, the earlier run or the limit that it has waited for", async () => {
+test("a late run records whether it waited for a slot, an earlier run, or a limit", async () => {
   const rig = new EngineRig({ concurrency: 1 });
   for (const id of ["a", "b"]) await rig.add(id, { after: 0 }, () => rig.sleep(5_000));
   await rig.clock.advance("1m");
@@ -34,7 +34,7 @@ test("a late run names the slot, the earlier run or the limit that it has waited
   assert.equal(waitsOf(rig, "queue", "c", "d"), ["7 s for run", "0 s for nothing", "10 s for limit"]);
 });
 
-test("a late run names the process, the runtime or the pause that it has waited for", async () => {
+test("a late run records whether it waited for a process, a restart, or a pause", async () => {
   const rig = new EngineRig();
   await rig.add("job", { task: "mail", after: 0 });
   await rig.add("callback", { after: "10s" });
@@ -62,7 +62,7 @@ test("a late run names the process, the runtime or the pause that it has waited 
   ]);
 });
 
-test("neither jitter nor the waits between attempts make a run late", async () => {
+test("jitter and retry backoff don't count as lateness", async () => {
   const rig = new EngineRig();
   await rig.add("t", { after: "1s", jitter: "1h", retry: { base: "1m" } }, ({ attempt }) => assert.is(attempt, 3));
   await rig.add("plain", { after: "1s", retry: { base: "1m" } }, ({ attempt }) => assert.is(attempt, 3));
@@ -74,7 +74,7 @@ test("neither jitter nor the waits between attempts make a run late", async () =
   );
 });
 
-test("a run keeps who has started it, and each attempt the process that had it", async () => {
+test("records who started a run and which process ran each attempt", async () => {
   const rig = new EngineRig({ hasNames: true });
   await rig.add("t", { every: "1d" }, ({ log }) => {
     log.info("begun");
@@ -94,7 +94,7 @@ test("a run keeps who has started it, and each attempt the process that had it",
   );
 });
 
-test("lines and progress show while a run goes on, and stay with its end", async () => {
+test("log lines and progress are visible during a run, and are stored with its result", async () => {
   const rig = new EngineRig();
   await rig.add("t", { after: 0, retry: false }, async ({ log, progress }) => {
     log.debug("not kept");
@@ -118,7 +118,7 @@ test("lines and progress show while a run goes on, and stay with its end", async
   assert.equal(
     [liveRun(rig)?.progress, rig.store.length],
     [{ fraction: 0.5, note: "half" }, length],
-    "progress writes nothing",
+    "progress doesn't write to the log",
   );
   await rig.clock.advance("1m");
   rig.restart();
@@ -126,7 +126,7 @@ test("lines and progress show while a run goes on, and stay with its end", async
   assert.equal([entry?.outcome, entry?.log, entry?.progress], ["DEAD", [line], { fraction: 0.5, note: "half" }]);
 });
 
-test("a run that writes many lines keeps the first and the latest, with one record a second", async () => {
+test("keeps a chatty run's first and last lines, writing at most one record per second", async () => {
   const rig = new EngineRig();
   await rig.add("t", { after: 0 }, async ({ log }) => {
     for (let n = 1; n <= 600; n++) {
@@ -144,7 +144,7 @@ test("a run that writes many lines keeps the first and the latest, with one reco
   assert.is(records.filter(([kind]) => kind === Kind.RUN_LOGGED).length, 3);
 });
 
-test("a worker in any language gives its process, lines and progress with its requests", async () => {
+test("a worker can report its process name, log lines, and progress through the work API", async () => {
   const rig = new EngineRig();
   const { api } = new WorkerRig(rig);
   await rig.add("t", { after: 0, task: "mail" });

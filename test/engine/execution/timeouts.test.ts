@@ -4,14 +4,14 @@ import type { RigAttempt } from "../../support/rig-targets.ts";
 import { Seeded, seedFromEnvironment } from "../../support/seeded.ts";
 import { suite } from "../../support/suite.ts";
 
-const test = suite("engine/timeouts");
+const test = suite("timeouts");
 
 const module = "./job.js";
 const once = { after: 0, module, retry: false } as const;
 
-/** Threads in virtual time: attempts wait for a free one, in order, and say how long they have been executing. */
+/** A thread pool in virtual time. Attempts queue for a free thread and report how long they've been executing. */
 class Threads {
-  /** When each began, by timer id. */
+  /** When each attempt started executing, by timer ID. */
   readonly beganAtMs = new Map<string, number>();
   readonly abortedAtMs = new Map<string, number>();
   readonly #rig: EngineRig;
@@ -19,7 +19,7 @@ class Threads {
   #freeCount: number;
   #waiting: RigAttempt[] = [];
 
-  /** Attempts end after `tookMs`, by an abort before that at once. */
+  /** Attempts finish after `tookMs`, or immediately when aborted. */
   constructor(rig: EngineRig, count: number, tookMs: (attempt: RigAttempt) => number) {
     this.#rig = rig;
     this.#freeCount = count;
@@ -69,7 +69,7 @@ async function schedule(rig: EngineRig, count: number, options: (n: number) => o
   return ids;
 }
 
-test("attempts that wait for a thread longer than their timeout do not time out", async () => {
+test("time spent waiting for a thread doesn't count toward the timeout", async () => {
   const rig = new EngineRig();
   new Threads(rig, 1, () => 100);
   const ids = await schedule(rig, 8, () => ({ timeout: 150 }));
@@ -81,7 +81,7 @@ test("attempts that wait for a thread longer than their timeout do not time out"
   assert.ok((rig.history("t7")[0]?.durationMs ?? 0) >= 800, "the wait is part of the duration");
 });
 
-test("an attempt that had to wait times out after executing for its timeout, and the error mentions the wait", async () => {
+test("a queued attempt's timeout starts when it executes, and the error mentions the wait", async () => {
   const rig = new EngineRig();
   const threads = new Threads(rig, 1, ({ order }) => (order.timerId === "t0" ? 3_000 : 60_000));
   await schedule(rig, 2, (n) => (n === 0 ? {} : { timeout: "2s" }));
@@ -95,7 +95,7 @@ test("an attempt that had to wait times out after executing for its timeout, and
   assert.equal(failure?.error.details, { waitedMs: 3_000 });
 });
 
-test("an attempt without a wait times out to the millisecond, and its error mentions none", async () => {
+test("an attempt that didn't queue times out to the millisecond, and the error mentions no wait", async () => {
   for (const executing of ["known", "unknown", "not asked"] as const) {
     const rig = new EngineRig();
     rig.targets.onStart = (attempt) => {
@@ -112,7 +112,7 @@ test("an attempt without a wait times out to the millisecond, and its error ment
   }
 });
 
-test("a timeout never comes earlier than that after the beginning, and at most a wake-up later", async () => {
+test("a timeout never fires early, and is at most one wakeup late", async () => {
   const random = new Seeded(seedFromEnvironment());
   const below = (n: number): number => random.int(0, n - 1);
   console.log(`seed ${random.seed}`);
@@ -135,7 +135,7 @@ test("a timeout never comes earlier than that after the beginning, and at most a
   }
 });
 
-test("an attempt that ended in time does not time out if the process stood still before its result was read", async () => {
+test("an event loop stall doesn't time out an attempt that finished in time", async () => {
   const rig = new EngineRig();
   const { clock } = rig;
   await rig.add("ends", { after: 0, timeout: "5s", retry: false }, () => rig.sleep(1_200));
@@ -151,7 +151,7 @@ test("an attempt that ended in time does not time out if the process stood still
   assert.is(rig.history("hangs")[0]?.failures[0]?.outcome, "TIMED_OUT");
 });
 
-test("an attempt that ended in time does not time out if the process stood still again while it read results", async () => {
+test("a second stall while results are being read doesn't time out an attempt that finished in time", async () => {
   const rig = new EngineRig();
   const { clock } = rig;
   await rig.add("hangs", { after: 0, timeout: "5s", retry: false }, () => rig.sleep(9_000));
@@ -167,7 +167,7 @@ test("an attempt that ended in time does not time out if the process stood still
   assert.is(rig.history("ends")[0]?.outcome, "SUCCEEDED");
 });
 
-test("an attempt that waits for ever does not time out, and is cancelled at once", async () => {
+test("an attempt that never gets a thread doesn't time out, and can be cancelled immediately", async () => {
   const rig = new EngineRig();
   const threads = new Threads(rig, 0, () => 0);
   await schedule(rig, 2, () => ({ timeout: "1s", grace: "1h" }));
@@ -176,7 +176,7 @@ test("an attempt that waits for ever does not time out, and is cancelled at once
   await rig.settle(rig.commands.cancel("t0", true));
   assert.is(rig.history("t0")[0]?.outcome, "CANCELLED");
   rig.engine.dispatcher.abortAll();
-  assert.is(rig.engine.dispatcher.executingCount, 0, "nor does a shutdown wait for one");
+  assert.is(rig.engine.dispatcher.executingCount, 0, "shutdown doesn't wait for a queued attempt either");
 });
 
 test.run();

@@ -1,4 +1,4 @@
-/** Spans of attempts, with the real SDK of OpenTelemetry. */
+/** Tests attempt spans against the real OpenTelemetry SDK. */
 
 import { createRequire } from "node:module";
 import { join } from "node:path";
@@ -16,7 +16,7 @@ import { quiet } from "../../support/quiet.ts";
 import { freshDirectory, make, silent } from "../../support/runtimes.ts";
 import { suite } from "../../support/suite.ts";
 
-const test = suite("engine/tracing");
+const test = suite("tracing");
 const exporter = new InMemorySpanExporter();
 let isBroken = false;
 const broken = (): void => ok(!isBroken, "the processor is broken");
@@ -27,7 +27,7 @@ const tracer = trace.getTracer("test");
 
 test.beforeEach(() => exporter.reset());
 
-/** Calls `work` within a span of this name. */
+/** Calls `work` inside a span with the given name. */
 function within<Result>(name: string, work: () => Promise<Result>): Promise<Result> {
   return tracer.startActiveSpan(name, (span) => work().finally(() => span.end()));
 }
@@ -36,7 +36,7 @@ function attempts() {
   return exporter.getFinishedSpans().filter(({ name }) => name.startsWith("kron.run"));
 }
 
-/** For each attempt `timer outcome`, and the names of the spans that it is linked to. */
+/** Returns one line per attempt: the timer ID, the outcome, and the names of its linked spans. */
 function account(): string[] {
   const nameOf = (id: string) => exporter.getFinishedSpans().find((span) => span.spanContext().spanId === id)?.name;
   const lines = attempts().map(({ attributes, links }) =>
@@ -53,7 +53,7 @@ function untilAborted({ signal }: { readonly signal: AbortSignal }): Promise<nev
   return new Promise((_, reject) => signal.addEventListener("abort", () => reject(signal.reason)));
 }
 
-test("each attempt has a span with its outcome, linked to the span that handed the work over", async () => {
+test("each attempt gets a span with its outcome, linked to the span that enqueued it", async () => {
   const clock = new VirtualClock("2026-01-01T00:00:00Z");
   await using kron = make({ clock });
   kron.task("mail", ({ attempt }) => within("query", async () => ok(attempt > 1, "No route")));
@@ -102,7 +102,7 @@ test("a span's status and exception contain no secrets from the error", async ()
   equal([exported.includes("Refused"), exported.includes("hunter2")], [true, false]);
 });
 
-test("the link outlasts a restart, from the journal and from a snapshot", async () => {
+test("span links survive a restart from the journal or a snapshot", async () => {
   const options = { dataDir: freshDirectory(), clock: new VirtualClock("2026-01-01T00:00:00Z"), logger: quiet };
   const first = new Kron({ ...options, snapshot: "file" });
   await first.start();
@@ -124,7 +124,7 @@ test("the link outlasts a restart, from the journal and from a snapshot", async 
   );
 });
 
-test("the link holds from attached applications and clients to applications and workers", async () => {
+test("span links propagate from attached apps and clients to apps and workers", async () => {
   const rig = new ServerRig();
   await rig.start();
   const app = make({ dataDir: join(rig.directory, "data") });
@@ -141,13 +141,13 @@ test("the link holds from attached applications and clients to applications and 
   const body = JSON.stringify({ jobs: [{ task: "in-app", id: "e" }], traceparent: "wrong" });
   const headers = { authorization: `Bearer ${adminToken}`, "content-type": "application/json" };
   is((await fetch(`http://${rig.address}/v1/jobs`, { method: "POST", headers, body })).status, 200);
-  await until(() => attempts().length === 5, "all attempts have ended");
+  await until(() => attempts().length === 5, "all attempts have finished");
   await Promise.all([worker.shutdown(), working, app.shutdown()]);
   await rig.end();
   equal(account(), ["a FAILED app", "b SUCCEEDED client", "c SUCCEEDED client", "d SUCCEEDED client", "e SUCCEEDED"]);
 });
 
-test("a command gets the span of its attempt", async () => {
+test("a command receives its attempt's span in TRACEPARENT", async () => {
   await using kron = make();
   await kron.start();
   const command = ["sh", "-c", 'echo "$TRACEPARENT" >&2; exit 1'];
@@ -157,7 +157,7 @@ test("a command gets the span of its attempt", async () => {
   is(String(error?.details?.stderr).trim(), `00-${traceId}-${spanId}-01`);
 });
 
-test("a processor that throws fails no run", async () => {
+test("a span processor that throws doesn't fail the run", async () => {
   await using kron = make();
   kron.task("break", () => {
     isBroken = true;
@@ -168,9 +168,9 @@ test("a processor that throws fails no run", async () => {
   isBroken = false;
 });
 
-if (postgresMissing !== undefined) test.skip("the link holds through the outbox", postgresMissing);
+if (postgresMissing !== undefined) test.skip("span links propagate through the outbox", postgresMissing);
 else {
-  test("the link holds through the outbox", async () => {
+  test("span links propagate through the outbox", async () => {
     const { Pool } = createRequire(import.meta.url)("pg") as {
       Pool: new (options: object) => PgPool & { end(): Promise<void> };
     };

@@ -8,7 +8,7 @@ import { EngineRig, rigStart } from "../../support/engine-rig.ts";
 import { roundsOf, Seeded, seedFromEnvironment } from "../../support/seeded.ts";
 import { suite } from "../../support/suite.ts";
 
-const test = suite("engine/bad-clocks");
+const test = suite("clocks that are behind");
 
 const minuteMs = 60_000;
 const hourMs = 60 * minuteMs;
@@ -105,7 +105,7 @@ test("existing due times don't move while the clock is behind", async () => {
   }
 });
 
-test("a boot into the gap before the last run isn't taken for a correction", async () => {
+test("booting with a time before the last run isn't mistaken for a correction", async () => {
   const board = new Board();
   await board.skip(150 * dayMs);
   await board.add("after", { after: "30d" });
@@ -187,7 +187,7 @@ test("trusting a clock in 1970 writes no negative times", async () => {
   for (const id of ["after", "delay", "rate", "cron"]) assert.ok(Number(rig.view(id).nextRunAtMs) < 31 * dayMs, id);
 });
 
-/** Drives a board through random boots, clock steps, full disks and calls. */
+/** Drives a board through random boots, clock steps, full disks, and calls. */
 async function simulate(random: Seeded): Promise<void> {
   const board = new Board(random.pick([rigStart, ...unsetTimes]));
   const { rig } = board;

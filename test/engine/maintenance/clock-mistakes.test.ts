@@ -5,9 +5,9 @@ import { RigApp } from "../../support/rig-app.ts";
 import { suite } from "../../support/suite.ts";
 import { WorkerRig } from "../../support/worker-rig.ts";
 
-const test = suite("engine/clock-mistakes");
+const test = suite("clock corrections");
 
-/** Everything that repeats, each with a run every minute. */
+/** Every kind of recurring timer, each running once a minute. */
 const minutely = {
   cron: { cron: "* * * * *" },
   "cron that may overlap": { cron: "* * * * *", overlap: "allow" },
@@ -18,7 +18,7 @@ const minutely = {
 const steps = ["1h", "1d", "365d"];
 
 for (const [name, options] of Object.entries(minutely)) {
-  test(`a ${name} continues by the right clock after one that was ahead, without repeated runs`, async () => {
+  test(`${name}: recovers from a clock that was ahead without repeating runs`, async () => {
     for (const step of steps) {
       for (const wrongFor of ["5s", "10m"]) {
         const rig = new EngineRig();
@@ -40,7 +40,7 @@ for (const [name, options] of Object.entries(minutely)) {
   });
 }
 
-test("a one-shot waits until a leap of the clock has lasted a minute, one made since then does not", async () => {
+test("a job waits until a forward clock step has lasted a minute, unless it was created after the step", async () => {
   const rig = new EngineRig();
   const [long, short] = [new Work(rig, 0), new Work(rig, 0)];
   await rig.add("long", { after: "364d" }, long.run);
@@ -62,7 +62,7 @@ test("a one-shot waits until a leap of the clock has lasted a minute, one made s
   assertAuditFindsNothing(rig.store.entries());
 });
 
-test("a process that starts while the clock is wrong drops no one-shot, and one that starts later continues once the clock is trusted", async () => {
+test("starting with a wrong clock doesn't lose a job, and timers resume once the corrected clock is trusted", async () => {
   const rig = new EngineRig();
   const [work, once] = [new Work(rig, 0), new Work(rig, 0)];
   const add = async (): Promise<void> => {
@@ -95,7 +95,7 @@ test("a process that starts while the clock is wrong drops no one-shot, and one 
   assertAuditFindsNothing(rig.store.entries());
 });
 
-test("timers created by a clock that was years ahead wait until the corrected clock is trusted", async () => {
+test("timers created while the clock was years ahead wait until the corrected clock is trusted", async () => {
   const rig = new EngineRig({ start: "2036-01-01T00:00:30Z" });
   const works = new Map(
     Object.entries({ ...minutely, once: { after: "30m" } }).map(([id, options]) => [
@@ -119,7 +119,7 @@ test("timers created by a clock that was years ahead wait until the corrected cl
   await rig.settle(rig.engine.clockMonitor.trust());
   await rig.clock.advance("10m");
   for (const id of Object.keys(minutely)) assert.ok(Number(works.get(id)?.work.began.length) >= 20, id);
-  assert.is(failures, failedBefore, "retries keep the rest of their backoff");
+  assert.is(failures, failedBefore, "retries keep their remaining backoff");
   assert.is(works.get("once")?.work.began.length, 0);
   await rig.clock.advance("11m");
   assert.is(works.get("once")?.work.began.length, 1);
@@ -127,7 +127,7 @@ test("timers created by a clock that was years ahead wait until the corrected cl
   assertAuditFindsNothing(rig.store.entries());
 });
 
-test("a retry from before the clock was ahead keeps its time", async () => {
+test("a retry scheduled before the clock ran ahead keeps its time", async () => {
   const rig = new EngineRig();
   await rig.add("t", { after: 0, retry: { base: "1d", maxDelay: "1d", jitter: false } }, () => {
     throw new Error("Failed on purpose");
@@ -144,7 +144,7 @@ test("a retry from before the clock was ahead keeps its time", async () => {
   );
 });
 
-test("a clock that is a few seconds late changes nothing", async () => {
+test("a backward clock step that lasts only a few seconds changes nothing", async () => {
   for (const step of ["1h", "1d", "365d"]) {
     const rig = new EngineRig();
     const work = new Work(rig, 0);
@@ -159,7 +159,7 @@ test("a clock that is a few seconds late changes nothing", async () => {
   }
 });
 
-test("a worker keeps its run when the process that takes over has a clock years ahead", async () => {
+test("a worker keeps its run when the new leader's clock is a year ahead", async () => {
   const rig = new EngineRig();
   const work = new WorkerRig(rig);
   await rig.add("t", { after: 0, task: "mail", timeout: "1h" });
@@ -170,11 +170,11 @@ test("a worker keeps its run when the process that takes over has a clock years 
   await rig.clock.advance("10s");
   const { data, workforce } = rig.engine;
   const [run = 0] = Array.from(data.runs.values(), ({ id }) => id);
-  assert.is(workforce.leases.get(run)?.stopReason, undefined, "it has not taken too long");
+  assert.is(workforce.leases.get(run)?.stopReason, undefined, "the run hasn't timed out");
   assert.equal(await work.succeed("w", claim), ["ok"]);
 });
 
-test("a busy application keeps its run when the new leader's clock is a year ahead", async () => {
+test("a CPU-bound app keeps its run when the new leader's clock is a year ahead", async () => {
   const rig = new EngineRig();
   const app = await RigApp.start(rig);
   await app.add("t", { after: 0, timeout: "1h", grace: "1s" }, new Work(rig, 10_000).run);

@@ -2,9 +2,9 @@ import * as assert from "uvu/assert";
 import { EngineRig, Work } from "../../support/engine-rig.ts";
 import { suite } from "../../support/suite.ts";
 
-const test = suite("engine/clock");
+const test = suite("clock steps");
 
-test("a clock set back is recorded and repeats no occurrence", async () => {
+test("records a backward clock step and doesn't repeat occurrences", async () => {
   const rig = new EngineRig();
   const work = new Work(rig, 0);
   await rig.add("cron", { cron: "* * * * *", overlap: "allow" }, work.run);
@@ -23,7 +23,7 @@ test("a clock set back is recorded and repeats no occurrence", async () => {
   );
 });
 
-test("a definition changed after the clock was set back gets no occurrence that was before", async () => {
+test("a schedule changed after a backward clock step doesn't revisit past occurrences", async () => {
   for (const schedule of [{ cron: "* * * * *" }, { every: "1m" }]) {
     const rig = new EngineRig();
     const work = new Work(rig, 0);
@@ -42,7 +42,7 @@ test("a definition changed after the clock was set back gets no occurrence that 
   }
 });
 
-test("a fixed delay continues when the clock is set back during its run", async () => {
+test("a fixed delay survives a backward clock step during its run", async () => {
   const rig = new EngineRig();
   const work = new Work(rig, 1_000);
   await rig.add("t", { every: "10s" }, work.run);
@@ -55,7 +55,7 @@ test("a fixed delay continues when the clock is set back during its run", async 
   assert.ok(work.began.length > 1);
 });
 
-test("@reboot is due at once where the clock has been set back since the last start", async () => {
+test("@reboot runs immediately even if the clock has gone back since the last startup", async () => {
   const rig = new EngineRig();
   const work = new Work(rig, 0);
   const options = { cron: "@reboot", jitter: "5s" };
@@ -75,7 +75,7 @@ test("@reboot is due at once where the clock has been set back since the last st
   );
 });
 
-test("@reboot with a clock behind respects its overlap policy while a run waits for a retry", async () => {
+test("@reboot respects its overlap policy when the clock is behind and a retry is pending", async () => {
   const policies = { delay: 1, skip: 1, allow: 3, queue: 1, replace: 3 } as const;
   for (const [overlap, attempts] of Object.entries(policies) as [keyof typeof policies, number][]) {
     const rig = new EngineRig();
@@ -97,7 +97,7 @@ test("@reboot with a clock behind respects its overlap policy while a run waits 
   }
 });
 
-test("a timer with a due time years ahead from a wrong clock gets a new one when it is cancelled and scheduled again", async () => {
+test("cancelling and rescheduling resets a due time that a wrong clock pushed years ahead", async () => {
   const rig = new EngineRig();
   const work = new Work(rig, 0);
   const options = { cron: "* * * * *" };
@@ -113,7 +113,7 @@ test("a timer with a due time years ahead from a wrong clock gets a new one when
   assert.is(work.began.length, before + 10);
 });
 
-test("a clock set ahead, and a sleep, are recorded; slow drift is not", async () => {
+test("records forward clock steps and system sleep, but not slow drift", async () => {
   const rig = new EngineRig();
   await rig.add("t", { every: "1h" });
   await rig.clock.advance("10s");
@@ -131,7 +131,7 @@ test("a clock set ahead, and a sleep, are recorded; slow drift is not", async ()
   );
 });
 
-test("timeouts are measured by the monotonic clock", async () => {
+test("timeouts use the monotonic clock", async () => {
   const rig = new EngineRig();
   const work = new Work(rig, 5_000);
   await rig.add("t", { after: 0, timeout: "10s" }, work.run);

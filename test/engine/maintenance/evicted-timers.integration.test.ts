@@ -9,9 +9,9 @@ import { EngineRig } from "../../support/engine-rig.ts";
 import { codeOf } from "../../support/runtimes.ts";
 import { suite } from "../../support/suite.ts";
 
-const test = suite("engine/forgotten-timers");
+const test = suite("evicted timers");
 
-/** A shop whose state keeps 5 ended timers of each group. Its refunds die while the bank is down. */
+/** A shop whose state retains five finished timers per group. Its refund jobs die while the bank is down. */
 class Shop {
   readonly rig = new EngineRig({ limits: { retiredMax: 5 }, wantsUsualRuns: false });
   readonly refunded: unknown[] = [];
@@ -41,7 +41,7 @@ class Shop {
     return made?.action;
   }
 
-  /** Ends enough jobs of another tenant that all earlier ones of their group are forgotten. Ten of them are refunds. */
+  /** Finishes enough of another tenant's jobs, including ten refunds, to evict every earlier job in their groups. */
   async goOn(): Promise<void> {
     for (const [task, length] of [
       ["refund", 10],
@@ -62,7 +62,7 @@ class Shop {
   }
 }
 
-test("a dead job stays listed, is not made again, and is retried with its payload, however many jobs end after it", async () => {
+test("an evicted dead job is still listed, deduplicated, and retried with its payload", async () => {
   const shop = new Shop();
   await shop.enqueue("refund", "refund:42", { payload: { order: 42 } });
   await shop.goOn();
@@ -83,7 +83,7 @@ test("a dead job stays listed, is not made again, and is retried with its payloa
   assertAuditFindsNothing(shop.rig.store.entries());
 });
 
-test("a retry of a one-shot that has new work repeats the work that died, and the new work runs once", async () => {
+test("retrying a rescheduled job reruns the dead payload, and the new payload runs once", async () => {
   const shop = new Shop();
   for (const id of ["alone", "selected"]) {
     await shop.enqueue("refund", id, { payload: `old ${id}` });
@@ -98,7 +98,7 @@ test("a retry of a one-shot that has new work repeats the work that died, and th
   equal(shop.refunded, ["old alone", "old selected", "new alone", "new selected"]);
 });
 
-test("each question about a job has the same answer after it has left the state, and after it is back", async () => {
+test("queries about a job return the same results before eviction, after it, and after a restore", async () => {
   const shop = new Shop();
   await shop.enqueue("mail", "sent", { payload: [1], tags: ["customer:4711"], timeout: "1m" });
   await shop.enqueue("refund", "dead", { payload: "own" });
@@ -136,7 +136,7 @@ test("each question about a job has the same answer after it has left the state,
   equal(shop.refunded, ["second"]);
 });
 
-test("a one-shot that is done is remembered however many others end, and not repeated", async () => {
+test("a completed job isn't repeated after eviction", async () => {
   const shop = new Shop();
   let charged = 0;
   const charge = () => shop.rig.add("charge", { at: "2026-01-01T00:00:01Z" }, () => charged++);
@@ -149,7 +149,7 @@ test("a one-shot that is done is remembered however many others end, and not rep
   is(charged, 1);
 });
 
-test("cancel frees an ended id, and tenants do not share them", async () => {
+test("cancel() frees an evicted job's ID, and tombstones are scoped by tenant", async () => {
   const shop = new Shop();
   await shop.enqueue("mail", "job");
   await shop.goOn();
@@ -163,7 +163,7 @@ test("cancel frees an ended id, and tenants do not share them", async () => {
   is(await shop.enqueue("refund", "job"), "created");
 });
 
-test("a selection retries dead jobs that have left the state, and its dry run writes nothing", async () => {
+test("a selection retries evicted dead jobs, and its dry run writes nothing", async () => {
   const shop = new Shop();
   for (let n = 0; n < 8; n++) await shop.enqueue("refund", `refund:${n}`, { payload: n });
   await shop.goOn();
@@ -174,12 +174,12 @@ test("a selection retries dead jobs that have left the state, and its dry run wr
   is(shop.rig.store.length, entries);
   is((await shop.ask("selection.change", { ...selection, ids: ["refund:7"] })).changedCount, 1);
   is((await shop.ask("selection.change", selection)).changedCount, 7);
-  // A selection pauses by the real clock, so its runs may begin after `ask` has resolved.
+  // A selection yields on the real clock, so its runs may start after `ask` resolves.
   await shop.rig.clock.settle();
   equal(shop.refunded, [7, 0, 1, 2, 3, 4, 5, 6]);
 });
 
-test("ids are free when history has dropped their rows, dead ones last, and on a follower alike", async () => {
+test("pruning history frees IDs, with a separate cutoff for dead jobs, and followers agree", async () => {
   const shop = new Shop();
   const { rig } = shop;
   await shop.enqueue("mail", "sent");
@@ -197,7 +197,7 @@ test("ids are free when history has dropped their rows, dead ones last, and on a
   is(digest(follower.engine.data), digest(rig.engine.data));
 });
 
-test("a change waits for the record that forgets its timer, and then restores it", async () => {
+test("a change that races with eviction waits for it, then restores the timer", async () => {
   const shop = new Shop();
   const { rig } = shop;
   for (let n = 0; n < 5; n++) await shop.enqueue("refund", `refund:${n}`, { payload: n });
@@ -218,7 +218,7 @@ test("a change waits for the record that forgets its timer, and then restores it
   equal(shop.refunded, [0]);
 });
 
-test("jobs that succeed push no dead or cancelled timer out of the state, and large payloads leave it early", async () => {
+test("successful jobs don't evict dead or cancelled timers, and large payloads are evicted sooner", async () => {
   const shop = new Shop();
   const rig = new EngineRig();
   Object.assign(shop, { rig });
@@ -238,8 +238,8 @@ test("jobs that succeed push no dead or cancelled timer out of the state, and la
   );
 });
 
-test("due jobs come before the forgetting of ended ones, up to a limit, and only while no timers are added", async () => {
-  /** The most ended timers in the state while 3,000 jobs are executed, and those at the end. */
+test("due jobs take priority over eviction, up to a limit, unless timers are being added", async () => {
+  /** Runs 3,000 jobs and returns the peak and final number of finished timers in the state. */
   const endedCounts = async (isAdding: boolean): Promise<[most: number, last: number]> => {
     const rig = new EngineRig({ limits: { retiredMax: 500 }, concurrency: 4, wantsUsualRuns: false });
     const shop = Object.assign(new Shop(), { rig });
@@ -261,13 +261,13 @@ test("due jobs come before the forgetting of ended ones, up to a limit, and only
     return [most, retired.size];
   };
   const [most, last] = await endedCounts(false);
-  ok(most > 2_000 && most < 2_900, `${most} ended timers`);
+  ok(most > 2_000 && most < 2_900, `${most} finished timers`);
   ok(last < 1_500, `${last} are left`);
   const [mostWhileAdding] = await endedCounts(true);
-  ok(mostWhileAdding < 2_000, `${mostWhileAdding} ended timers`);
+  ok(mostWhileAdding < 2_000, `${mostWhileAdding} finished timers`);
 });
 
-test("after a burst the oldest timers are forgotten, but not one that has run again meanwhile", async () => {
+test("evicts the oldest timers after a burst, except one that has run again", async () => {
   const rig = new EngineRig({ limits: { retiredMax: 2_000 }, concurrency: 64, wantsUsualRuns: false });
   const shop = Object.assign(new Shop(), { rig });
   for (let from = 0; from < 11_000; from += 1_000) {
@@ -286,7 +286,7 @@ test("after a burst the oldest timers are forgotten, but not one that has run ag
   );
 });
 
-test("ended timers are forgotten as fast as they end, also if thousands end with each write", async () => {
+test("eviction keeps up when thousands of timers finish per write", async () => {
   const [underWay, total] = [6_000, 24_000];
   const rig = new EngineRig({ limits: { retiredMax: 500 }, concurrency: underWay, wantsUsualRuns: false });
   const { retired } = rig.engine.data;
@@ -300,10 +300,10 @@ test("ended timers are forgotten as fast as they end, also if thousands end with
   while (count < underWay) add();
   await rig.clock.advance(1);
   is(count, total);
-  ok(most <= underWay, `${most} ended timers`);
+  ok(most <= underWay, `${most} finished timers`);
 });
 
-test("a log with few ended timers has no record about them", async () => {
+test("writes no eviction records while few timers have finished", async () => {
   const shop = new Shop();
   for (let n = 0; n < 5; n++) await shop.enqueue("mail", `mail:${n}`);
   const kinds = shop.rig.store.entries().flatMap(([, ...records]) => records.map(([kind]) => kind));

@@ -3,11 +3,11 @@ import { EngineRig } from "../../support/engine-rig.ts";
 import { silent } from "../../support/runtimes.ts";
 import { suite } from "../../support/suite.ts";
 
-const test = suite("engine/ended-timers");
-/** Callbacks of ended timers that are kept. */
+const test = suite("finished timers");
+/** How many finished timers retain their handlers. */
 const kept = 1_000;
 
-test("callbacks of timers that have ended are freed, but for the latest", async () => {
+test("frees the handlers of all but the most recently finished timers", async () => {
   const rig = new EngineRig();
   const hasCallback = (id: string): boolean => {
     const slot = rig.engine.data.timers.slotOf(id);
@@ -30,7 +30,7 @@ test("callbacks of timers that have ended are freed, but for the latest", async 
   assert.ok(hasCallback("t0") && hasCallback(`t${kept - 1}`));
   await one("last");
   assert.equal([hasCallback("t0"), hasCallback("t1")], [false, true]);
-  // One that is scheduled again has one again.
+  // Rescheduling a timer registers its handler again.
   await rig.add("done", { after: "1h" }, silent);
   assert.ok(hasCallback("done"));
 });

@@ -15,9 +15,9 @@ const http = "https://hooks.example/s3cret";
 const nightly = { cron: "0 2 * * *", retry: false } as const;
 const never = (): Promise<void> => new Promise(() => undefined);
 
-/** An engine with a web hook that the test controls. */
+/** An engine with a webhook that the test controls. */
 class Rig extends EngineRig {
-  /** What the hook has accepted, with the time. */
+  /** The notifications that the webhook accepted, with their arrival times. */
   readonly sent: (Notification & { readonly time: string })[] = [];
   hook: "answers" | "fails" | "hangs" = "answers";
 
@@ -55,7 +55,7 @@ class Rig extends EngineRig {
     await this.settle(new Jobs(this.engine).enqueue([job]));
   }
 
-  /** Jobs of the task `mail`, which throws its payload. */
+  /** Enqueues a `mail` job. If it has a payload, the handler throws it as an error message. */
   async mail(id: string, payload?: string, more: object = {}): Promise<void> {
     this.task("mail", (context) => (context.payload === undefined ? "sent" : failWith(String(context.payload))()));
     await this.enqueue(id, { task: "mail", retry: false, payload, ...more });
@@ -73,7 +73,7 @@ function failWith(message: string): () => never {
   };
 }
 
-test("notify tells of a dead run after its last attempt, and of the next success", async () => {
+test("reports a dead run after its last attempt, and a recovery after the next success", async () => {
   const rig = Rig.with({ name: "shop" });
   await rig.add("import", { cron: "0 2 * * *" }, failWith("No stock at postgres://ada:pw@db/shop"));
   await rig.clock.advance("3h");
@@ -90,14 +90,14 @@ test("notify tells of a dead run after its last attempt, and of the next success
   rig.check();
 });
 
-test("notify shows no part of a password at the end of an error that it cuts", async () => {
+test("truncating an error doesn't expose part of a password", async () => {
   const rig = Rig.with();
   await rig.mail("m", `${"x".repeat(470)} postgres://ada:s3cret-and-long@db/shop`);
   await rig.clock.advance("1m");
   assert.match(rig.sent[0]?.text ?? "", "x postgres://…\n");
 });
 
-test("notify gathers a hundred failures of one cause in one message", async () => {
+test("batches 100 failures with the same cause into one message", async () => {
   const rig = Rig.with();
   for (let n = 0; n < 100; n++) await rig.mail(`m${n}`, `Mailbox ${n} is full`);
   await rig.mail("acme\u241fother", "timeout");
@@ -112,7 +112,7 @@ test("notify gathers a hundred failures of one cause in one message", async () =
   rig.check();
 });
 
-test("notify lets many causes share one message, and forgets causes that are over", async () => {
+test("merges excess causes into one message, and evicts causes that have stopped", async () => {
   const rig = Rig.with();
   for (const letter of "abcdefghijklmno") await rig.mail(letter, `error ${letter}`);
   await rig.clock.advance("1h");
@@ -138,7 +138,7 @@ test("a relapse is reported promptly, and its recovery must then last for the re
   ]);
 });
 
-test("notify counts a task as well a minute after a success, unless a job dies", async () => {
+test("a task recovers a minute after a success, unless another job dies", async () => {
   const rig = Rig.with();
   await rig.add("t", { after: 0, retry: false }, failWith("down"));
   await rig.mail("a", "down");
@@ -219,7 +219,7 @@ test("a slow rule delays neither the alerts nor the recoveries of another", asyn
   }
 });
 
-test("a task hasn't recovered because of an older job, another tenant's job, or a success amid failing attempts", async () => {
+test("an older job, another tenant's job, or a success amid failing attempts doesn't count as a recovery", async () => {
   const rig = Rig.with({ on: ["recovered"] });
   rig.task("sync", async ({ payload }) => (payload === "fail" ? failWith("down")() : rig.sleep(payload as number)));
   await rig.enqueue("older", { task: "sync", payload: 5_000 });
@@ -237,7 +237,7 @@ test("a task hasn't recovered because of an older job, another tenant's job, or 
   assert.equal(rig.lines, ["00:16:11 recovered 1 fine"]);
 });
 
-test("a timer hasn't recovered while its slow run is still going", async () => {
+test("a timer doesn't recover while its slow run is still going", async () => {
   const rig = Rig.with();
   let count = 0;
   await rig.add("t", { every: "1m", overlap: "allow" }, () => ++count === 2 && rig.sleep(630_000));
@@ -269,7 +269,7 @@ test("a recovery that hasn't been sent is withdrawn when the timer fails again",
   rig.check();
 });
 
-test("a channel that was down never hears a stale recovery", async () => {
+test("a channel that was down never receives a stale recovery", async () => {
   const rig = Rig.with();
   const run = await manualTimers(rig, "t");
   await run("t", "fails", "1h");
@@ -320,7 +320,7 @@ test("a notification that's sent again after a crash has the same key and body",
   );
 });
 
-test("alerts about a timer without a handler say how to stop them", async () => {
+test("alerts about a timer without a handler explain how to stop them", async () => {
   const rig = Rig.with({ on: ["missed"] });
   await rig.declare("old", { cron: "*/5 * * * *" });
   rig.restart();
@@ -329,7 +329,7 @@ test("alerts about a timer without a handler say how to stop them", async () => 
   for (const { text } of rig.sent) assert.match(text, "kron timer cancel");
 });
 
-test("expect tells once of a timer without a success in time, whatever the reason", async () => {
+test("expect reports a timer once when it doesn't succeed in time, whatever the reason", async () => {
   const rig = Rig.with({ on: ["late", "recovered"] });
   const expect = { within: "2h" };
   await rig.add("in-time", { ...nightly, expect }, () => rig.sleep(7_199_000));
@@ -358,7 +358,7 @@ test("expect accepts a later run that succeeds in time", async () => {
   assert.equal(rig.lines, []);
 });
 
-test("expect notices a success that is in the log before its deadline is", async () => {
+test("expect catches a late success that was logged before the deadline was checked", async () => {
   const rig = Rig.with({ on: ["late"] });
   await rig.add("t", { after: 0, expect: { within: "1s" } }, never);
   const [run] = rig.engine.data.runs.values();
@@ -372,7 +372,7 @@ test("expect notices a success that is in the log before its deadline is", async
   assert.equal(rig.lines, ["00:00:12 late 1 t"]);
 });
 
-test("notify tells of runs that come late or not at all, as the machine was off", async () => {
+test("reports runs that were late or missed while the machine was off", async () => {
   const rig = Rig.with();
   const declare = async (): Promise<void> => {
     await rig.declare("import", nightly);
@@ -396,7 +396,7 @@ test("notify tells of runs that come late or not at all, as the machine was off"
   rig.check();
 });
 
-test("notify is silent about what a user has paused or cancelled", async () => {
+test("doesn't report timers that a user paused or cancelled", async () => {
   const rig = Rig.with();
   const options = { ...nightly, expect: { within: "1h" } };
   for (const id of ["paused", "caught-up"]) {
@@ -414,7 +414,7 @@ test("notify is silent about what a user has paused or cancelled", async () => {
   assert.is(rig.jobCount, 0);
 });
 
-test("a pause of everything makes no timer late or missed, and holds no notification", async () => {
+test("a global pause doesn't make timers late or missed, and doesn't hold back notifications", async () => {
   const rig = Rig.with();
   const expect = { within: "1h" };
   await rig.add("runs-afterwards", { ...nightly, expect });
@@ -427,7 +427,7 @@ test("a pause of everything makes no timer late or missed, and holds no notifica
   await rig.clock.advance("9h");
   await rig.settle(rig.engine.ledger.ask([Kind.ALL_RESUMED, "", 0]));
   await rig.clock.advance("30m");
-  // The end of the pause of a tenant gives other timers no more time.
+  // Resuming one tenant doesn't extend other timers' deadlines.
   rig.engine.ledger.propose([Kind.ALL_PAUSED, "acme", 0, ""]);
   await rig.settle(rig.engine.ledger.ask([Kind.ALL_RESUMED, "acme", 0]));
   await rig.clock.advance("1d");
@@ -435,7 +435,7 @@ test("a pause of everything makes no timer late or missed, and holds no notifica
   rig.check();
 });
 
-test("an occurrence that is skipped for an overlap does not excuse the run before it", async () => {
+test("an occurrence skipped for overlap doesn't reset the previous run's deadline", async () => {
   const rig = Rig.with({ on: ["late", "missed"] });
   const options = { cron: "0 * * * *", overlap: "skip" } as const;
   await rig.add("hangs", { ...options, expect: { within: "90m" } }, never);
@@ -444,7 +444,7 @@ test("an occurrence that is skipped for an overlap does not excuse the run befor
   assert.equal(rig.lines, ["02:30:10 late 1 hangs"]);
 });
 
-test("a pause does not make a late timer late again", async () => {
+test("pausing and resuming a late timer doesn't report it again", async () => {
   const rig = Rig.with();
   await rig.add("t", { every: "1h", task: "nobody" });
   await rig.clock.advance("2h");
@@ -454,7 +454,7 @@ test("a pause does not make a late timer late again", async () => {
   assert.equal(rig.lines, ["01:15:10 late 1 t"]);
 });
 
-test("notify tells once of a run that takes twice as long as the longest success", async () => {
+test("reports a run once when it takes twice as long as the slowest success", async () => {
   const rig = Rig.with();
   const minutes = [10, 5, 19, 50];
   await rig.add("t", { cron: "0 * * * *" }, () => rig.sleep((minutes.shift() ?? 0) * 60_000));
@@ -473,7 +473,7 @@ test("notify tells once of a run that takes twice as long as the longest success
   assert.is(rig.engine.data.alerts.slowRuns.size, 0);
 });
 
-test("notify tells each channel once, of the events and timers of its rules", async () => {
+test("notifies each channel once, for the events and timers that its rules match", async () => {
   const notify: NotifyOptions[] = [
     { http, name: "billing", on: ["dead", "recovered"], match: ["bill:*", "mail"] },
     { http, name: "again", on: ["dead"], match: ["bill:a"] },
@@ -492,7 +492,7 @@ test("notify tells each channel once, of the events and timers of its rules", as
   );
 });
 
-test("one failure makes a job for each channel, and one for onDead", async () => {
+test("a failure creates one job per channel, plus one for onDead", async () => {
   const rig = new Rig({ notify: [{ http }, { http: `${http}/2` }] });
   await rig.mail("m", "down", { onDead: "tell" });
   await rig.clock.advance("1m");
@@ -500,7 +500,7 @@ test("one failure makes a job for each channel, and one for onDead", async () =>
   rig.check();
 });
 
-test("expect of a job counts in place of that of its task, and ends with the option", async () => {
+test("a job's expect overrides its task's, and removing the option turns alerts off", async () => {
   const rig = new Rig();
   rig.engine.taskDefaults.set("nobody", { expect: { within: "1h" } });
   await rig.enqueue("own", { task: "nobody", expect: { within: "1m" } });
@@ -516,7 +516,7 @@ test("expect of a job counts in place of that of its task, and ends with the opt
   assert.is(other.engine.data.definitions.hasAlerts, false);
 });
 
-test("a notification is made with its cause, and sent once by whichever engine leads next", async () => {
+test("a notification commits with its cause, and the next leader sends it once", async () => {
   const rig = Rig.with();
   await rig.add("t", { after: 0, retry: false }, failWith("down"));
   assert.is(rig.store.entries().at(-1)?.at(-1)?.toString().split(",")[0], String(Kind.RUN_FAILED));
@@ -532,7 +532,7 @@ test("a notification is made with its cause, and sent once by whichever engine l
   assert.match(next.warnings.join(), "the previously stored rules still apply");
 });
 
-test("notify: [] removes the rules, and equal rules are not written again", async () => {
+test("notify: [] removes the rules, and unchanged rules aren't rewritten", async () => {
   const rig = Rig.with();
   for (const notify of [rig.notify, []]) {
     await rig.clock.settle();
@@ -544,7 +544,7 @@ test("notify: [] removes the rules, and equal rules are not written again", asyn
   assert.equal([records.filter(([kind]) => kind === Kind.RULES_DECLARED).length, rig.jobCount], [2, 0]);
 });
 
-test("a hook that fails for a day makes one job, and the next one has the rest of the count", async () => {
+test("a webhook that fails for a day uses a single job, and the next message carries the remaining count", async () => {
   const rig = Rig.with({ on: ["dead"] });
   rig.hook = "fails";
   await rig.add("t", { every: "10m", retry: false }, failWith("down"));
@@ -581,7 +581,7 @@ test("cancelling a stuck notification keeps its follow-up only while the rule ex
   }
 });
 
-test("a hook that hangs for hours makes one job, also if runs die while it is sent", async () => {
+test("a webhook that hangs for an hour uses a single job, even as more runs die", async () => {
   const rig = Rig.with({ on: ["dead"] });
   rig.hook = "hangs";
   await rig.add("t", { every: "9s", retry: false }, failWith("down"));
@@ -597,7 +597,7 @@ test("a hook that hangs for hours makes one job, also if runs die while it is se
   rig.check();
 });
 
-test("what happens while a notification is sent is in the next one, which waits from the last attempt", async () => {
+test("failures during delivery go in the next message, which is timed from the last attempt", async () => {
   const rig = Rig.with({ on: ["dead"] });
   rig.hook = "fails";
   await rig.mail("a", "down");
@@ -613,7 +613,7 @@ test("what happens while a notification is sent is in the next one, which waits 
   rig.check();
 });
 
-test("a hook that hangs delays no timer, and a notification needs no free slot", async () => {
+test("a hanging webhook doesn't delay timers, and notifications don't need a free slot", async () => {
   const rig = Rig.with({ on: ["dead"] }, { concurrency: 1 });
   rig.hook = "hangs";
   await rig.add("t", { after: 0, retry: false }, failWith("down"));
@@ -626,7 +626,7 @@ test("a hook that hangs delays no timer, and a notification needs no free slot",
   assert.equal(rig.lines, ["00:00:21 dead 1 u", "00:00:25 dead 1 t"]);
 });
 
-test("a notification that dies causes no other one", async () => {
+test("a dead notification doesn't trigger another notification", async () => {
   const rig = new Rig({ notify: [{ task: "alert" }] });
   const texts: string[] = [];
   rig.task("alert", ({ payload }) => {
@@ -639,7 +639,7 @@ test("a notification that dies causes no other one", async () => {
   assert.match(texts[1] ?? "", "own (task alert) has failed");
 });
 
-test("notify does not gather in a job that a user has cancelled or replaced, or that a wrong clock has put off", async () => {
+test("doesn't batch into a job that was cancelled, replaced, or postponed by a wrong clock", async () => {
   const rig = Rig.with({ repeat: 0 });
   const latestId = (): string => [...rig.engine.data.alerts.gatherings.values()][0]?.id ?? "";
   await rig.mail("a", "down");
@@ -660,13 +660,13 @@ test("notify does not gather in a job that a user has cancelled or replaced, or 
   assert.equal(rig.lines, ["00:00:10 dead 1 c", "00:00:10 dead 1 d"]);
 });
 
-test("notify makes no job where there is no room for a timer", async () => {
+test("skips the notification when the timer limit is reached", async () => {
   const rig = Rig.with({}, { limits: { timersMax: 1 } });
   await rig.mail("a", "down");
   assert.equal([rig.view("a").state, rig.jobCount], ["dead", 0]);
 });
 
-test("Alerts keeps at most 10,000 troubles, and restores its lists", async () => {
+test("alert state survives a restore and tracks at most 10,000 open problems", async () => {
   const rig = Rig.with();
   await rig.mail("a", "down");
   await rig.mail("b");
@@ -683,14 +683,14 @@ test("Alerts keeps at most 10,000 troubles, and restores its lists", async () =>
   assert.equal([copy.troubles.size, copy.troubles.has(oldest), copy.troubles.has("one more")], [9_000, false, true]);
 });
 
-test("onDead gives a dead job with its error to another task once, also after a crash", async () => {
+test("onDead passes a dead job and its error to another task once, even across a crash", async () => {
   const rig = new Rig();
   rig.engine.taskDefaults.set("mail", { onDead: "tell" });
   await rig.mail("acme\u241fm", "down", { retry: { maxAttempts: 2, base: 0 } });
   await rig.mail("well");
   rig.restart();
   const given: DeadJob[] = [];
-  // Its own `onDead` must not count, or the two tasks would never end.
+  // This task's own `onDead` must be ignored, or the two tasks would trigger each other forever.
   rig.engine.taskDefaults.set("tell", { onDead: "mail", maxAttempts: 1 });
   rig.task("tell", ({ payload }) => failWith(String(given.push(payload as DeadJob)))());
   await rig.clock.advance("1h");
@@ -702,7 +702,7 @@ test("onDead gives a dead job with its error to another task once, also after a 
   rig.check();
 });
 
-test("onDead of a timer comes before that of its task, and leaves out a payload that is too large", async () => {
+test("a timer's onDead overrides its task's, and omits an oversized payload", async () => {
   const rig = new Rig();
   const given: DeadJob[] = [];
   rig.engine.taskDefaults.set("mail", { onDead: "other", expect: { within: "1h" } });
@@ -721,7 +721,7 @@ test("onDead of a timer comes before that of its task, and leaves out a payload 
   assert.equal([definition.expectMs, timer.options.expect, timer.options.onDead], [3_600_000, undefined, "tell"]);
 });
 
-test("heartbeat has two steps for each run, however many attempts it has", async () => {
+test("sends two heartbeat pings per run, regardless of retries", async () => {
   const rig = new Rig();
   const options = { after: 0, heartbeat: http, retry: { base: 0 } };
   await rig.add("well", options, ({ attempt }) => attempt === 2 || failWith("down")());

@@ -3,9 +3,9 @@ import { EngineRig } from "../../support/engine-rig.ts";
 import { RigApp } from "../../support/rig-app.ts";
 import { suite } from "../../support/suite.ts";
 
-const test = suite("engine/stall-warnings");
+const test = suite("stall warnings");
 
-test("timers without a callback are reported soon after the start", async () => {
+test("warns about timers without a handler soon after startup", async () => {
   const rig = new EngineRig();
   await rig.add("hourly", { every: "1h" });
   for (let user = 1; user <= 6; user++) await rig.add(`remind:${user}`, { after: "3s" });
@@ -21,7 +21,7 @@ test("timers without a callback are reported soon after the start", async () => 
   assert.is(rig.view("remind:1").state, "orphaned");
 });
 
-test("many timers are checked for callbacks in several turns, and all are reported at once", async () => {
+test("checks many timers across several ticks, and reports them in one warning", async () => {
   const rig = new EngineRig();
   await Promise.all(Array.from({ length: 25_000 }, (_, n) => rig.add(`t${n}`, { every: "1d" })));
   rig.restart();
@@ -30,7 +30,7 @@ test("many timers are checked for callbacks in several turns, and all are report
   assert.is(rig.warnings.length, 1);
 });
 
-test("a task without a process is reported: at the start, when a job has waited, and at once if it was mistyped", async () => {
+test("warns about a task with no process at startup, once a job has waited, or immediately for a likely typo", async () => {
   const rig = new EngineRig();
   await rig.add("digest", { task: "digest", cron: "0 8 * * *" });
   await rig.add("tick", { every: "10s" });
@@ -68,7 +68,7 @@ test("a task without a process is reported: at the start, when a job has waited,
   );
 });
 
-test("runs that hold all slots are reported after another run has waited for a minute, and again each time", async () => {
+test("warns each time a run waits a minute because all slots are taken", async () => {
   const rig = new EngineRig({ concurrency: 2 });
   const release: (() => void)[] = [];
   const hang = () => new Promise<void>((resolve) => void release.push(resolve));
@@ -90,7 +90,7 @@ test("runs that hold all slots are reported after another run has waited for a m
   }
 });
 
-test("work that was due before a start, or because the clock was set, is reported only after it has waited", async () => {
+test("work that's overdue because of a restart or clock step is reported only after it has actually waited", async () => {
   const rig = new EngineRig({ concurrency: 1 });
   const codes = () => rig.eventsOf("warning").map(({ code }) => code);
   rig.task("mail", () => undefined);
@@ -110,7 +110,7 @@ test("work that was due before a start, or because the clock was set, is reporte
   assert.equal(codes(), ["KRON_TASK_MISSING", "KRON_SLOTS_TAKEN"]);
 });
 
-test("runs that hold all slots are also reported after the clock was set back", async () => {
+test("warns that all slots are taken even after a backward clock step", async () => {
   const rig = new EngineRig({ concurrency: 1 });
   rig.clock.jumpWall("-1h");
   for (const id of ["a", "b"]) await rig.add(id, { after: 0, module: "./job.js" });
@@ -118,7 +118,7 @@ test("runs that hold all slots are also reported after the clock was set back", 
   assert.is(rig.eventsOf("warning")[0]?.code, "KRON_SLOTS_TAKEN");
 });
 
-test("a write that does not end is reported as the cause, and not runs that hold the slots", async () => {
+test("blames a stalled write rather than the runs that hold the slots", async () => {
   const rig = new EngineRig({ concurrency: 1 });
   for (const id of ["a", "b"]) await rig.add(id, { after: "1s" });
   rig.log.isHeld = true;
@@ -127,7 +127,7 @@ test("a write that does not end is reported as the cause, and not runs that hold
   assert.is(error?.message, "No runs can start until earlier starts have been written to the log; 1 timer is waiting");
 });
 
-test("a run that continues after its timeout is not reported, as it holds no slot", async () => {
+test("doesn't list a run that outlived its timeout, since it holds no slot", async () => {
   const rig = new EngineRig({ concurrency: 1 });
   const hang = () => new Promise<void>(() => undefined);
   await rig.add("overdue", { cron: "* * * * *", overlap: "skip", timeout: "1s" }, hang);
@@ -138,7 +138,7 @@ test("a run that continues after its timeout is not reported, as it holds no slo
   assert.match(error?.message ?? "", /^1 run is holding all slots, and 1 timer is waiting: hook\/run_\w+$/);
 });
 
-test("runs that fill the only process with a callback are reported, too", async () => {
+test("warns when the only process with a timer's handler is full", async () => {
   const rig = new EngineRig();
   const hang = () => new Promise(() => undefined);
   await rig.add("elsewhere", { after: 0 }, hang);
@@ -159,7 +159,7 @@ test("runs that fill the only process with a callback are reported, too", async 
   assert.equal(others, []);
 });
 
-test("at the level debug, a due timer that waits is logged with the reason; at other levels no line is made", async () => {
+test("logs why a due timer is waiting, but only at debug level", async () => {
   for (const isOn of [true, false]) {
     const lines = new Set<string>();
     const debug = (fields: object): void => void lines.add(Object.values(fields).join(": "));

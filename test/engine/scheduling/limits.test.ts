@@ -5,9 +5,9 @@ import { EngineRig, Work } from "../../support/engine-rig.ts";
 import { RigApp } from "../../support/rig-app.ts";
 import { suite } from "../../support/suite.ts";
 
-const test = suite("engine/limits");
+const test = suite("concurrency and queue limits");
 
-test("no more attempts at a time than the runtime's concurrency, and none is forgotten", async () => {
+test("never exceeds the concurrency limit, and eventually runs everything", async () => {
   const rig = new EngineRig({ concurrency: 3 });
   const work = new Work(rig, 1_000);
   for (let n = 0; n < 20; n++) await rig.add(`t${n}`, { at: "2026-01-01T00:00:10Z" }, work.run);
@@ -19,7 +19,7 @@ test("no more attempts at a time than the runtime's concurrency, and none is for
   assert.is(work.executingMost, 3);
 });
 
-test("a run begins with the entry that ends the one before it, so that its slot waits for the disk once", async () => {
+test("starts the next run in the same entry as the previous result, so a slot waits for one write", async () => {
   const rig = new EngineRig({ concurrency: 1 });
   const work = new Work(rig, 0);
   for (let n = 0; n < 10; n++) await rig.add(`t${n}`, { at: "2026-01-01T00:00:10Z" }, work.run);
@@ -34,7 +34,7 @@ test("a run begins with the entry that ends the one before it, so that its slot 
   assert.is(work.executingMost, 1);
 });
 
-test("the run that has been due longest gets the next slot, retries included", async () => {
+test("gives the next slot to the longest-overdue run, including retries", async () => {
   const rig = new EngineRig({ concurrency: 1 });
   const order: string[] = [];
   const note =
@@ -52,7 +52,7 @@ test("the run that has been due longest gets the next slot, retries included", a
   assert.equal(order, ["failing", "sooner", "failing", "later"]);
 });
 
-test("a timer above the maximum is refused, and accepted after another was forgotten", async () => {
+test("rejects a timer over the limit, and accepts it after another is evicted", async () => {
   const rig = new EngineRig({ limits: { timersMax: 2, retiredMax: 0 } });
   await rig.add("a", { every: "1h" });
   await rig.add("b", { every: "1h" });
@@ -62,14 +62,14 @@ test("a timer above the maximum is refused, and accepted after another was forgo
     (thrown: unknown) => thrown as { code: string },
   );
   assert.is(error?.code, "KRON_TIMERS_FULL");
-  assert.is(rig.store.entries().length, length + 1, "asked once");
+  assert.is(rig.store.entries().length, length + 1, "proposed once");
   await rig.clock.advance("2ms");
   await rig.settle(rig.commands.cancel("a", false));
   await rig.clock.advance("1ms");
   assert.is((await rig.add("c", { every: "1h" })).action, "created");
 });
 
-test("callbacks of a full process wait in their order, retries included, and hold back no others", async () => {
+test("runs for a full process wait in order, including retries, without blocking other processes", async () => {
   const rig = new EngineRig();
   const order: string[] = [];
   const app = await RigApp.start(rig, { concurrency: 1 });
@@ -98,7 +98,7 @@ test("callbacks of a full process wait in their order, retries included, and hol
   assert.is(app.app.freeCount, 1);
 });
 
-test("many timers of a full process are set aside in parts", async () => {
+test("defers a full process's timers in batches", async () => {
   const rig = new EngineRig();
   const app = await RigApp.start(rig, { concurrency: 1 });
   const work = new Work(rig, 0);
@@ -133,7 +133,7 @@ test("a manual run waits for a slot when all are taken", async () => {
   assert.equal(work.began, [0, 1]);
 });
 
-test("trigger is refused when the queue of the timer is full", async () => {
+test("rejects trigger() when the timer's queue is full", async () => {
   const rig = new EngineRig({ concurrency: 1, maxWaiting: 2 });
   await rig.add("t", { every: "1h", overlap: "allow" }, () => rig.sleep(1_000));
   await rig.add("other", { every: "1h", overlap: "allow" }, () => undefined);
@@ -152,7 +152,7 @@ test("trigger is refused when the queue of the timer is full", async () => {
   assert.is(rig.view("t").succeededCount, 3);
 });
 
-test("a long backlog is refused only when memory is short, and is worked off in its order", async () => {
+test("rejects a long backlog only under memory pressure, and processes it in order", async () => {
   let isFull = false;
   const rig = new EngineRig({ concurrency: 1, maxWaiting: Number.POSITIVE_INFINITY, isHeapFull: () => isFull });
   const seen: number[] = [];
@@ -177,7 +177,7 @@ test("a long backlog is refused only when memory is short, and is worked off in 
   assert.equal(seen, [...Array(count).keys(), ...Array.from({ length: kept }, (_, n) => -n), count]);
 });
 
-test("many changes of one turn fill several entries and all come through", async () => {
+test("splits a burst of changes across several entries and applies them all", async () => {
   const rig = new EngineRig();
   const all: Promise<unknown>[] = [];
   for (let n = 0; n < 10_000; n++) all.push(rig.schedule(`t${n}`, { every: "1h" }));
@@ -186,7 +186,7 @@ test("many changes of one turn fill several entries and all come through", async
   assert.ok(rig.store.length >= 3 && rig.store.length < 10);
 });
 
-test("a full backlog of the log refuses changes, and releases all reservations", async () => {
+test("a full write backlog rejects changes and releases their reservations", async () => {
   const rig = new EngineRig({ concurrency: 1 });
   const work = new Work(rig, 10);
   await rig.add("t", { every: "1h" }, work.run);
@@ -211,7 +211,7 @@ test("a full backlog of the log refuses changes, and releases all reservations",
   assert.is((await rig.settle(rig.commands.trigger("t", undefined, 0))).state, "running");
 });
 
-test("during the grace a timer without a callback is not orphaned, and its occurrences wait", async () => {
+test("a timer without a handler isn't orphaned during the grace period, and its occurrences wait", async () => {
   const rig = new EngineRig({ orphanAfterMs: 5_000 });
   await rig.add("t", { every: "1s", overlap: "skip" });
   rig.restart();
@@ -223,7 +223,7 @@ test("during the grace a timer without a callback is not orphaned, and its occur
   assert.equal(rig.account("t").slice(0, 2), ["MISSED(late) 3x@1", "SUCCEEDED @4"]);
 });
 
-test("after the grace it is orphaned, stays on record, and each occurrence is accounted for", async () => {
+test("after the grace period, a timer is orphaned and its occurrences are recorded as missed", async () => {
   const rig = new EngineRig({ orphanAfterMs: 5_000 });
   await rig.add("t", { every: "10s", overlap: "skip" });
   await rig.add("delay", { every: "10s" });
@@ -237,8 +237,8 @@ test("after the grace it is orphaned, stays on record, and each occurrence is ac
   await rig.clock.advance("114s");
   assert.is(rig.view("t").missedCount, 6);
   assert.equal(rig.account("t").at(-1), "MISSED(orphaned) @60");
-  assert.is(rig.view("delay").missedCount, 1, "a fixed delay has one at a time");
-  assert.is(rig.view("once").missedCount, 0, "a one-shot waits for its callback");
+  assert.is(rig.view("delay").missedCount, 1, "a fixed delay has one occurrence at a time");
+  assert.is(rig.view("once").missedCount, 0, "a one-time job waits for its handler");
   const work = new Work(rig, 0);
   await rig.add("t", { every: "10s", overlap: "skip" }, work.run);
   await rig.add("once", { after: "10s" }, work.run);
@@ -248,7 +248,7 @@ test("after the grace it is orphaned, stays on record, and each occurrence is ac
   assert.is(rig.view("once").state, "completed");
 });
 
-test("a fixed delay that is long overdue has missed one occurrence, not one per period", async () => {
+test("a long-overdue fixed delay misses one occurrence, not one per period", async () => {
   const rig = new EngineRig();
   await rig.add("t", { every: "1s" });
   await rig.settle(rig.commands.pause("t"));
@@ -257,7 +257,7 @@ test("a fixed delay that is long overdue has missed one occurrence, not one per 
   assert.equal(rig.account("t"), ["MISSED(cancelled) @1"]);
 });
 
-test("a triggered run of a timer without a callback waits for one", async () => {
+test("a manual run waits until its timer has a handler", async () => {
   const rig = new EngineRig();
   await rig.add("t", { every: "1h" });
   rig.restart();
@@ -269,7 +269,7 @@ test("a triggered run of a timer without a callback waits for one", async () => 
   assert.is(work.began.length, 1);
 });
 
-test("a retry waits while its timer has no callback", async () => {
+test("a retry waits until its timer has a handler", async () => {
   const rig = new EngineRig();
   const options = { after: 0, retry: { base: "1s" } } as const;
   await rig.add("t", options, () => {
@@ -284,7 +284,7 @@ test("a retry waits while its timer has no callback", async () => {
   assert.is(rig.view("t").succeededCount, 1);
 });
 
-test("the last given callback runs", async () => {
+test("uses the most recently registered handler", async () => {
   const rig = new EngineRig();
   const seen: number[] = [];
   await rig.add("t", { every: "1s" }, () => seen.push(1));
@@ -294,13 +294,13 @@ test("the last given callback runs", async () => {
   assert.equal(seen, [1, 2]);
 });
 
-test("a backlog keeps all places of its timer full, also when several runs end at once", async () => {
+test("a backlog keeps all of a timer's slots busy, even when several runs finish together", async () => {
   const rig = new EngineRig({ concurrency: 16 });
   const work = new Work(rig, 10);
   await rig.add("resize", { every: "1000d", overlap: "allow", concurrency: 8 }, work.run);
   for (let job = 0; job < 80; job++) void rig.commands.trigger("resize", { job }, 16);
   await rig.clock.advance(100);
-  assert.is(work.began.length, 80, "ten times eight of them, one after the other");
+  assert.is(work.began.length, 80, "ten consecutive batches of eight");
   assert.is(work.executingMost, 8);
 });
 

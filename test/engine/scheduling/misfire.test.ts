@@ -6,14 +6,14 @@ import { EngineRig, Work } from "../../support/engine-rig.ts";
 import { suite } from "../../support/suite.ts";
 import { WorkerRig } from "../../support/worker-rig.ts";
 
-const test = suite("engine/misfire");
+const test = suite("misfire policies");
 
 const minute = 60_000;
 const skip: ScheduleOptions = { every: "1m", overlap: "allow", misfire: "skip" };
 const once: ScheduleOptions = { every: "1m", overlap: "allow", misfire: "once" };
 const all: ScheduleOptions = { every: "1m", overlap: "allow", misfire: "all" };
 
-/** The executed runs, by nominal minute since the start, with their counts of missed occurrences. */
+/** Returns each run's scheduled minute since the start, plus its missed count if it has one. */
 function ran(work: Work): string[] {
   return work.contexts.map(({ scheduledAtMs, missedCount }) => {
     const at = (scheduledAtMs - Date.parse("2026-01-01T00:00:00Z")) / minute;
@@ -21,7 +21,7 @@ function ran(work: Work): string[] {
   });
 }
 
-/** Ways in which ten minutes (with ten occurrences) pass without anything being run. */
+/** Ways for ten minutes, and ten occurrences, to pass without anything running. */
 const gaps: Record<string, (rig: EngineRig, options: ScheduleOptions, work: Work) => Promise<void>> = {
   down: async (rig, options, work) => {
     rig.crash();
@@ -53,7 +53,7 @@ for (const [name, gap] of Object.entries(gaps)) {
     [{ ...all, misfire: { mode: "all", within: "4m" } }, ["7 missed 6", "8", "9", "10"], 6],
     [{ ...once, misfire: { mode: "once", within: "10s" } }, [], 10],
   ] as const) {
-    test(`${JSON.stringify(options.misfire)} after ten minutes ${name}`, async () => {
+    test(`applies misfire ${JSON.stringify(options.misfire)} after a ten-minute gap (${name})`, async () => {
       const rig = new EngineRig();
       const work = new Work(rig, 10);
       await rig.add("t", options, work.run);
@@ -63,7 +63,7 @@ for (const [name, gap] of Object.entries(gaps)) {
       assert.equal(ran(work), expected);
       assert.is(rig.view("t").missedCount, missed);
       await rig.clock.advance("1m");
-      assert.is(ran(work).at(-1), "11", "and the next one is on its grid");
+      assert.is(ran(work).at(-1), "11", "the next run is back on schedule");
     });
   }
 }
@@ -81,7 +81,7 @@ test("skip still runs occurrences that are less than a minute late", async () =>
   assert.equal(ran(work), ["60"]);
 });
 
-test("overload: what finds no slot in time is judged by the misfire policy", async () => {
+test("the misfire policy applies to occurrences that couldn't get a slot in time", async () => {
   const rig = new EngineRig({ concurrency: 1 });
   const hog = new Work(rig, 5 * minute + 30_000);
   const work = new Work(rig, 10);
@@ -93,7 +93,7 @@ test("overload: what finds no slot in time is judged by the misfire policy", asy
   assert.equal(ran(work), ["6 missed 5", "7"]);
 });
 
-test("all with delay: each of the backlog runs, one after the other", async () => {
+test("misfire all with overlap delay runs the backlog sequentially", async () => {
   const rig = new EngineRig();
   const work = new Work(rig, 1_000);
   const options: ScheduleOptions = { cron: "* * * * *", misfire: "all" };
@@ -108,7 +108,7 @@ test("all with delay: each of the backlog runs, one after the other", async () =
   assert.is(rig.view("t").skippedCount, 0);
 });
 
-test("at and after that passed while down run at the start, but a declared at of days ago is missed", async () => {
+test("jobs that came due during downtime run at startup, but a newly declared at from days ago is missed", async () => {
   const rig = new EngineRig();
   const work = new Work(rig, 10);
   await rig.add("at", { at: "2026-01-01T06:00:00Z" }, work.run);
@@ -129,7 +129,7 @@ test("at and after that passed while down run at the start, but a declared at of
   assert.is(rig.view("old").state, "missed");
 });
 
-test("one-shots run however late, unless they have a limit or were declared long after their time", async () => {
+test("jobs run however late, unless they have a misfire limit or were declared long after their time", async () => {
   for (const target of [{}, { task: "mail" }]) {
     const rig = new EngineRig();
     const at = rig.clock.nowMs() + 3_600_000;
@@ -163,7 +163,7 @@ test("one-shots run however late, unless they have a limit or were declared long
   }
 });
 
-test("what was missed is in the log, and its timer is not completed until a run by hand succeeds", async () => {
+test("logs missed runs, and a missed job stays missed until a manual run succeeds", async () => {
   const rig = new EngineRig();
   const timers = {
     once: { after: "1h", misfire: "skip", retry: false },
@@ -195,7 +195,7 @@ test("what was missed is in the log, and its timer is not completed until a run 
   }
 });
 
-test("the log names ten one-shots a minute that were missed, and then says that there are more", async () => {
+test("logs at most ten missed jobs per minute, then notes that there are more", async () => {
   const rig = new EngineRig();
   const declare = (id: string) => rig.declare(id, { at: "2025-01-01T00:00:00Z" });
   for (let n = 0; n < 30; n++) await declare(`t${n}`);
@@ -206,7 +206,7 @@ test("the log names ten one-shots a minute that were missed, and then says that 
   assert.match(rig.warnings[11] ?? "", /^later: /);
 });
 
-test("one-shots of tasks run however late if they were made by a clock that was ahead", async () => {
+test("task jobs created while the clock was ahead still run, however late", async () => {
   const rig = new EngineRig();
   const at = rig.clock.nowMs() + 3_600_000;
   await rig.clock.settle();
@@ -221,7 +221,7 @@ test("one-shots of tasks run however late if they were made by a clock that was 
   for (const id of ["after", "at"]) assert.match(rig.account(id).join(), /^SUCCEEDED @36\d\d$/, id);
 });
 
-test("a fixed delay that was due too long ago is missed and starts again", async () => {
+test("a fixed delay that's past its misfire window is missed and restarts", async () => {
   const rig = new EngineRig();
   const work = new Work(rig, 10);
   const options: ScheduleOptions = { every: "1h", misfire: { within: "10m" } };
@@ -236,7 +236,7 @@ test("a fixed delay that was due too long ago is missed and starts again", async
   assert.is(work.began.length, 1);
 });
 
-/** How many occurrences each entry of the log records as missed, except those without any. */
+/** Returns the number of `RUN_MISSED` records in each log entry that has any. */
 function missedByEntry(rig: EngineRig): number[] {
   return rig.store
     .entries()
@@ -246,10 +246,10 @@ function missedByEntry(rig: EngineRig): number[] {
 
 for (const [name, target, isDown] of [
   ["jobs that waited for a process", { task: "mail" }, false],
-  ["jobs after a start", { task: "mail" }, true],
-  ["timers after a start", { module: "mail.js" }, true],
+  ["jobs after a restart", { task: "mail" }, true],
+  ["timers after a restart", { module: "mail.js" }, true],
 ] as const) {
-  test(`many missed ${name} are recorded in several turns, so that other work comes between`, async () => {
+  test(`records many missed ${name} in batches, so other work can interleave`, async () => {
     const rig = new EngineRig();
     for (let n = 0; n < 1_200; n++) void rig.schedule(`job-${n}`, { ...target, after: "1m", misfire: "skip" });
     await rig.clock.advance("1s");
@@ -262,7 +262,7 @@ for (const [name, target, isDown] of [
   });
 }
 
-test("a worker that comes after many missed jobs gets the next one that was not missed", async () => {
+test("a worker that arrives after many missed jobs gets the next runnable one", async () => {
   const workers = new WorkerRig(new EngineRig());
   const { rig } = workers;
   for (let n = 0; n < 1_200; n++) void rig.schedule(`job-${n}`, { task: "mail", after: "1m", misfire: "skip" });

@@ -4,9 +4,9 @@ import { EngineRig } from "../../support/engine-rig.ts";
 import { RigApp } from "../../support/rig-app.ts";
 import { suite } from "../../support/suite.ts";
 
-const test = suite("engine/overdue");
+const test = suite("handlers that outlive their timeout");
 
-/** A timer that is due each minute, with a callback that takes ten and does not heed its signal. */
+/** Schedules a timer that's due every minute, with a handler that takes ten minutes and ignores its abort signal. */
 async function deaf(
   overlap: OverlapPolicy,
   rig = new EngineRig({ concurrency: 1 }),
@@ -24,19 +24,19 @@ async function deaf(
 }
 
 for (const overlap of ["delay", "skip", "queue"] as const) {
-  test(`${overlap}: a callback that still runs after its timeout counts as running`, async () => {
+  test(`${overlap}: a handler that outlives its timeout still counts as running`, async () => {
     const { rig, seen } = await deaf(overlap);
     await rig.clock.advance("5m");
     assert.is(rig.view("sync").state, "running");
     assert.match(rig.warnings[0] ?? "", /still running after its timeout/);
     await rig.clock.advance("1h");
     assert.is(seen.most, 1);
-    assert.ok(seen.count >= 5, "it continues when the callback has ended");
+    assert.ok(seen.count >= 5, "the timer continues once the handler returns");
     assert.is(rig.view("sync").lastError?.code, "KRON_RUN_TIMEOUT");
   });
 }
 
-test("others do not wait for it, and cancelling its run gives it up", async () => {
+test("an overdue handler doesn't block other timers, and cancelling its run abandons it", async () => {
   const { rig, seen } = await deaf("skip");
   let others = 0;
   await rig.add("other", { cron: "* * * * *" }, () => {
@@ -48,11 +48,11 @@ test("others do not wait for it, and cancelling its run gives it up", async () =
   assert.ok(run !== undefined);
   rig.engine.abort(run, "requested");
   await rig.clock.advance("1m");
-  assert.is(seen.now, 2, "that is what was asked for");
+  assert.is(seen.now, 2, "cancelling allows the next run to overlap");
   assert.is(rig.account("sync").includes("CANCELLED(requested) @60"), true);
 });
 
-test("others of the same process do not wait for it either", async () => {
+test("an overdue handler in an app doesn't block that app's other timers", async () => {
   const rig = new EngineRig();
   const app = await RigApp.start(rig, { concurrency: 1 });
   const { seen } = await deaf("skip", rig, app);
@@ -64,7 +64,7 @@ test("others of the same process do not wait for it either", async () => {
   assert.ok(others >= 4, `${others}`);
   assert.is(seen.now, 1);
   await rig.clock.advance("6m");
-  assert.is(app.app.freeCount, 0, "the next one has the slot of the first, which has ended");
+  assert.is(app.app.freeCount, 0, "the next run reuses the finished handler's slot");
 });
 
 test.run();

@@ -5,9 +5,9 @@ import { isKronError } from "../../../src/primitives/errors.ts";
 import { EngineRig, Work } from "../../support/engine-rig.ts";
 import { suite } from "../../support/suite.ts";
 
-const test = suite("engine/overlap");
+const test = suite("overlap policies");
 
-/** A cron timer every second whose runs take 2.5 s, watched for 6 s. */
+/** Runs a per-second cron timer for 6 s, with a handler that takes 2.5 s. */
 async function everySecond(overlap: OverlapPolicy, more: TimerOptions = {}) {
   const rig = new EngineRig();
   const work = new Work(rig, 2_500);
@@ -26,13 +26,13 @@ async function codeOf(promise: Promise<unknown>): Promise<string> {
   return "none";
 }
 
-test("delay: what comes due during a run is skipped at its finish", async () => {
+test("delay: occurrences during a run are skipped when it finishes", async () => {
   const { rig, work } = await everySecond("delay");
   assert.equal(work.began, [1, 4]);
   assert.equal(rig.account("t"), ["SUCCEEDED @1", "SKIPPED_OVERLAP 2x@2"]);
 });
 
-test("skip: what comes due during a run is skipped when it is due", async () => {
+test("skip: occurrences during a run are skipped as they come due", async () => {
   const { rig, work } = await everySecond("skip");
   assert.equal(work.began, [1, 4]);
   assert.equal(rig.account("t"), [
@@ -44,20 +44,20 @@ test("skip: what comes due during a run is skipped when it is due", async () => 
   ]);
 });
 
-test("allow: runs go side by side", async () => {
+test("allow: runs execute concurrently", async () => {
   const { work } = await everySecond("allow");
   assert.equal(work.began, [1, 2, 3, 4, 5, 6]);
   assert.is(work.executingMost, 3);
 });
 
-test("allow with a concurrency: due occurrences wait for a slot, and the misfire policy applies", async () => {
+test("allow with concurrency: due occurrences wait for a slot, subject to the misfire policy", async () => {
   const { rig, work } = await everySecond("allow", { concurrency: 2, misfire: "all" });
   assert.equal(work.began, [1, 2, 3.5, 4.5, 6]);
   assert.is(work.executingMost, 2);
   assert.is(rig.view("t").missedCount, 0);
 });
 
-test("queue: one occurrence waits, later ones are skipped", async () => {
+test("queue: one occurrence waits, and later ones are skipped", async () => {
   const { rig, work } = await everySecond("queue");
   assert.equal(work.began, [1, 3.5, 6]);
   assert.equal(rig.account("t"), [
@@ -69,14 +69,14 @@ test("queue: one occurrence waits, later ones are skipped", async () => {
   ]);
 });
 
-test("replace: the run under way is aborted for the new one", async () => {
+test("replace: a new occurrence aborts the active run", async () => {
   const { rig, work } = await everySecond("replace");
   assert.equal(work.began, [1, 2, 3, 4, 5, 6]);
   assert.is(work.executingMost, 1);
   assert.equal(rig.account("t").slice(0, 2), ["CANCELLED(replaced) @1", "CANCELLED(replaced) @2"]);
 });
 
-test("replace: a run that does not stop holds the newer one back until its grace is over", async () => {
+test("replace: a run that ignores the abort delays its replacement until the grace period ends", async () => {
   const rig = new EngineRig();
   const began: number[] = [];
   await rig.add("t", { every: "1s", overlap: "replace", grace: "300ms", retry: false }, async () => {
@@ -89,7 +89,7 @@ test("replace: a run that does not stop holds the newer one back until its grace
 });
 
 for (const overlap of ["delay", "skip", "queue", "replace"] as const) {
-  test(`${overlap}: a run between two attempts still counts as a run`, async () => {
+  test(`${overlap}: a run that's waiting to retry still counts as active`, async () => {
     const rig = new EngineRig();
     const began: string[] = [];
     await rig.add(
@@ -118,7 +118,7 @@ for (const [overlap, outcome] of [
   ["queue", "waiting"],
   ["replace", "waiting"],
 ] as const) {
-  test(`${overlap}: a manual trigger during a run gives ${outcome}`, async () => {
+  test(`${overlap}: a manual trigger during a run results in ${outcome}`, async () => {
     const rig = new EngineRig();
     const work = new Work(rig, 2_500);
     await rig.add("t", { every: "1h", overlap }, work.run);
@@ -131,11 +131,11 @@ for (const [overlap, outcome] of [
     await rig.clock.advance(10_000);
     const expected = { delay: [0, 2.5], skip: [0], allow: [0, 1], queue: [0, 2.5], replace: [0, 1] };
     assert.equal(work.began, expected[overlap]);
-    assert.is(rig.view("t").nextRunAtMs, Date.parse("2026-01-01T01:00:00Z"), "a trigger consumes no occurrence");
+    assert.is(rig.view("t").nextRunAtMs, Date.parse("2026-01-01T01:00:00Z"), "a trigger doesn't consume an occurrence");
   });
 }
 
-test("a second trigger that would wait is refused unless allow", async () => {
+test("rejects a second waiting trigger unless overlap is allowed", async () => {
   const rig = new EngineRig();
   await rig.add("t", { every: "1h" }, () => rig.sleep(1_000));
   for (const expected of ["none", "none", "KRON_QUEUE_FULL"]) {
@@ -143,7 +143,7 @@ test("a second trigger that would wait is refused unless allow", async () => {
   }
 });
 
-test("two triggers in one turn: one runs, the other waits", async () => {
+test("of two concurrent triggers, one runs and the other waits", async () => {
   const rig = new EngineRig();
   const work = new Work(rig, 1_000);
   await rig.add("t", { every: "1h" }, work.run);
@@ -157,7 +157,7 @@ test("two triggers in one turn: one runs, the other waits", async () => {
   assert.equal(work.contexts[1]?.payload, { a: 1 });
 });
 
-test("replace works when its own run holds the last slot", async () => {
+test("replace: works when the timer's own run holds the last slot", async () => {
   const rig = new EngineRig({ concurrency: 1 });
   const work = new Work(rig, 60_000);
   await rig.add("t", { every: "1s", overlap: "replace" }, work.run);
@@ -165,7 +165,7 @@ test("replace works when its own run holds the last slot", async () => {
   assert.equal(work.began, [1, 2, 3]);
 });
 
-test("skip skips when its own run holds the last slot", async () => {
+test("skip: works when the timer's own run holds the last slot", async () => {
   const rig = new EngineRig({ concurrency: 1 });
   const work = new Work(rig, 2_500);
   await rig.add("t", { every: "1s", overlap: "skip" }, work.run);
@@ -174,7 +174,7 @@ test("skip skips when its own run holds the last slot", async () => {
   assert.is(rig.view("t").skippedCount, 2);
 });
 
-test("skip does not run occurrences at the end of a run that became due during it", async () => {
+test("skip: occurrences that came due unnoticed during a run don't start when it finishes", async () => {
   const rig = new EngineRig();
   let release = (): void => undefined;
   const began: number[] = [];
@@ -185,7 +185,7 @@ test("skip does not run occurrences at the end of a run that became due during i
     });
   });
   await rig.clock.advance(1_100);
-  // The loop was blocked: the run ends and three occurrences have passed before the wake-up is seen.
+  // Simulate a blocked event loop: three occurrences pass and the run finishes before the wakeup fires.
   rig.clock.suspend(3_000);
   release();
   await rig.clock.settle();
@@ -193,7 +193,7 @@ test("skip does not run occurrences at the end of a run that became due during i
   assert.is(rig.view("t").skippedCount, 3);
 });
 
-test("replace with only a retry in its way takes no slot that is not free", async () => {
+test("replace: replacing a pending retry still requires a free slot", async () => {
   const rig = new EngineRig({ concurrency: 1 });
   const other = new Work(rig, 10_000);
   const began: number[] = [];
@@ -209,7 +209,7 @@ test("replace with only a retry in its way takes no slot that is not free", asyn
   assert.equal(began.slice(0, 2), [2, 13]);
 });
 
-test("fixed rate keeps its grid, fixed delay counts from the finish", async () => {
+test("a fixed rate stays on schedule, while a fixed delay counts from the end of each run", async () => {
   const rig = new EngineRig();
   const rate = new Work(rig, 300);
   const delay = new Work(rig, 300);
@@ -220,7 +220,7 @@ test("fixed rate keeps its grid, fixed delay counts from the finish", async () =
   assert.equal(delay.began, [1, 2.3, 3.6]);
 });
 
-test("a retry waits for a run of its timer that took the only room, without proposing for ever", async () => {
+test("a retry blocked by its timer's concurrency limit waits without busy-proposing", async () => {
   const rig = new EngineRig();
   const began: string[] = [];
   const options: ScheduleOptions = {
@@ -237,10 +237,10 @@ test("a retry waits for a run of its timer that took the only room, without prop
   const before = rig.store.length;
   await rig.clock.advance(5_100);
   assert.equal(began, ["1000/1@1000", "2000/1@2000", "1000/2@5000"]);
-  assert.ok(rig.store.length - before < 20, "no storm of refused proposals");
+  assert.ok(rig.store.length - before < 20, "no storm of rejected proposals");
 });
 
-test("overlap changed from allow to delay: retries of two runs go one after the other", async () => {
+test("after overlap changes from allow to delay, pending retries run sequentially", async () => {
   const rig = new EngineRig();
   const work = new Work(rig, 1_000);
   let fails = true;

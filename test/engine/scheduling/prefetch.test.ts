@@ -10,20 +10,20 @@ import { EngineRig, Work } from "../../support/engine-rig.ts";
 import { suite } from "../../support/suite.ts";
 import { WorkerRig } from "../../support/worker-rig.ts";
 
-const test = suite("engine/prefetch");
+const test = suite("prefetching");
 
 interface Setting {
-  /** How many jobs wait; default 100. */
+  /** Number of waiting jobs. Defaults to 100. */
   readonly count?: number;
-  /** The option of each job. */
+  /** Each job's `retry` option. */
   readonly retry?: false | { readonly maxInterruptions: number };
-  /** The option of the task. */
+  /** The task's `retry` option. */
   readonly taskRetry?: false;
 }
 
 /**
- * Two slots, jobs that took a millisecond so far, and a log that takes ten. `work` gets the first of the jobs that wait. The log is held, so
- * the test decides when their starts are durable.
+ * Sets up two slots, a measured job duration of 1 ms, and a measured write time of 10 ms, then starts the first waiting jobs on `work`. The
+ * log is held, so the test controls when further records commit.
  */
 async function rigWithJobs(workMs: number, setting: Setting = {}): Promise<{ rig: EngineRig; work: Work }> {
   const rig = new EngineRig({ concurrency: 2 });
@@ -35,7 +35,7 @@ async function rigWithJobs(workMs: number, setting: Setting = {}): Promise<{ rig
   return { rig, work };
 }
 
-/** Begins the waiting jobs of `work` in a process that has learned how long jobs and writes take. */
+/** Warms up the job and write duration estimates, calls `add`, and registers the `work` task so that its jobs start. */
 async function begin(rig: EngineRig, workMs: number, add: () => void): Promise<Work> {
   rig.task("quick", new Work(rig, 1).run);
   for (let n = 0; n < 4; n++) await rig.add(`quick-${n}-${rig.clock.nowMs()}`, { task: "quick", after: 0 });
@@ -52,22 +52,22 @@ async function begin(rig: EngineRig, workMs: number, add: () => void): Promise<W
   return work;
 }
 
-/** Attempts that are running according to the log. */
+/** Counts the attempts that the log shows as running, including prefetched ones. */
 const startedCount = ({ engine }: EngineRig): number => engine.data.runningCount;
 
-test("the slots go on with jobs that were started ahead while the log writes", async () => {
+test("prefetched jobs keep slots busy during a log write", async () => {
   const { rig, work } = await rigWithJobs(1);
   assert.is(startedCount(rig), 2 + 20, "in 10 ms, 2 slots can execute 20 jobs of 1 ms");
   assert.is(work.executing, 2);
   await rig.clock.advance("11ms");
-  assert.is(work.began.length, 22, "nothing was written meanwhile");
+  assert.is(work.began.length, 22, "no write committed in the meantime");
   rig.log.release();
   await rig.clock.advance("1s");
   assert.equal([work.began.length, work.executingMost], [100, 2]);
   assert.is(rig.engine.scheduler.startsProposed, 0);
 });
 
-test("jobs that must not be repeated are not started ahead", async () => {
+test("doesn't prefetch jobs that can't afford an interruption", async () => {
   for (const setting of [{ retry: false }, { taskRetry: false }] as const) {
     const { rig } = await rigWithJobs(1, setting);
     assert.is(startedCount(rig), 2);
@@ -76,10 +76,10 @@ test("jobs that must not be repeated are not started ahead", async () => {
   assert.is(startedCount(rig), 22);
   rig.restart();
   await begin(rig, 60_000, () => void rig.schedule("print", { task: "print", after: 0 }));
-  assert.is(startedCount(rig), 2, "after another interruption they would be dead");
+  assert.is(startedCount(rig), 2, "another interruption would kill these jobs");
 });
 
-test("jobs that wait get new options of their task, also if the job before had the old ones", async () => {
+test("waiting jobs pick up new task options, even if the previous job used the old ones", async () => {
   const { rig } = await rigWithJobs(1);
   const attemptsOf = (id: string): number =>
     rig.engine.taskDefaults.of(rig.engine.data.timers.slotOf(id) ?? -1).definition.retry.maxAttempts;
@@ -88,7 +88,7 @@ test("jobs that wait get new options of their task, also if the job before had t
   assert.is(attemptsOf("job-99"), 1);
 });
 
-test("they are started ahead once, not again and again, while long jobs hold the slots", async () => {
+test("prefetches only once while long jobs hold the slots", async () => {
   const { rig } = await rigWithJobs(60_000);
   for (let n = 0; n < 200; n++) {
     await rig.clock.advance("7ms");
@@ -98,7 +98,7 @@ test("they are started ahead once, not again and again, while long jobs hold the
   assert.is(startedCount(rig), 2);
 });
 
-test("with limits or other processes each job needs a place, so they are given back", async () => {
+test("releases prefetched jobs when a task limit is registered", async () => {
   const { rig } = await rigWithJobs(60_000);
   rig.log.release();
   rig.task("print", () => undefined, { concurrency: 1 });
@@ -106,7 +106,7 @@ test("with limits or other processes each job needs a place, so they are given b
   assert.is(startedCount(rig), 2);
 });
 
-test("after some milliseconds of short jobs, the others begin in the next turn", () => {
+test("yields to the event loop once the dispatch budget is spent", () => {
   let nowMs = 0;
   const begun: number[] = [];
   const wakes: (() => void)[] = [];
@@ -134,7 +134,7 @@ test("after some milliseconds of short jobs, the others begin in the next turn",
   assert.equal([begun, wakes], [[0, 1, 2, 3, 4], []]);
 });
 
-test("if no slot becomes free soon, jobs go back to the queue and keep their attempt", async () => {
+test("releases jobs without using up an attempt if no slot frees up in time", async () => {
   const { rig, work } = await rigWithJobs(60_000);
   rig.log.release();
   await rig.clock.advance(prefetchWaitMs - 1);
@@ -150,7 +150,7 @@ test("if no slot becomes free soon, jobs go back to the queue and keep their att
   assert.is(work.executingMost, 2);
 });
 
-/** The same, but `count` jobs are due in a second, and the log is held until then. */
+/** Like `rigWithJobs`, but schedules `count` jobs one second out and advances to their due time with the log held. */
 async function rigBeforeJobs(
   workMs: number,
   count: number,
@@ -165,7 +165,7 @@ async function rigBeforeJobs(
   return rig;
 }
 
-test("other due jobs stay in the queue of timers for the same time", async () => {
+test("leaves the remaining due jobs in the timer queue until the prefetch wait expires", async () => {
   const rig = await rigBeforeJobs(60_000, 100);
   const { waiting } = rig.engine.scheduler.tasks;
   assert.equal([rig.engine.scheduler.startsProposed, waiting.size], [22, 0]);
@@ -175,14 +175,14 @@ test("other due jobs stay in the queue of timers for the same time", async () =>
   assert.is(waiting.size, 78);
 });
 
-test("workers are offered other due jobs at once", async () => {
+test("offers the remaining due jobs to workers immediately", async () => {
   const rig = await rigBeforeJobs(60_000, 100, (one) => {
     void new WorkerRig(one).api.registerWorker({ id: "worker", tenant: null, tasks: ["work"] });
   });
   assert.equal([rig.engine.scheduler.startsProposed, rig.engine.scheduler.tasks.waiting.size], [22, 78]);
 });
 
-test("a due job of another process does not prevent that more jobs are started ahead", async () => {
+test("a due job for another process doesn't block further prefetching", async () => {
   const rig = await rigBeforeJobs(60_000, 10, (one) => {
     void one.schedule("other", { task: "other", after: "1005ms" });
     void one.schedule("last", { task: "work", after: "1005ms" });
@@ -192,7 +192,7 @@ test("a due job of another process does not prevent that more jobs are started a
   assert.is(rig.engine.scheduler.startsProposed, 11);
 });
 
-test("a timer that is due while the log writes begins then if there is a slot", async () => {
+test("a timer that comes due during a write starts on time if a slot is free", async () => {
   const rig = await rigBeforeJobs(20, 3, (one) => void one.schedule("late", { after: "1050ms" }));
   rig.log.commit();
   await rig.clock.advance("49ms");
@@ -201,7 +201,7 @@ test("a timer that is due while the log writes begins then if there is a slot", 
   assert.is(rig.engine.scheduler.startsProposed, 1);
 });
 
-test("a job that is cancelled before it has a slot never begins", async () => {
+test("a prefetched job that's cancelled never executes", async () => {
   const { rig, work } = await rigWithJobs(50);
   rig.log.release();
   const run = [...rig.engine.data.runs.values()].at(5);
@@ -213,7 +213,7 @@ test("a job that is cancelled before it has a slot never begins", async () => {
   assert.is(work.began.length, 99);
 });
 
-test("with a full disk a cancelled one never begins, either", async () => {
+test("a prefetched job that's cancelled while the disk is full never executes", async () => {
   const { rig, work } = await rigWithJobs(50);
   rig.log.isFull = true;
   rig.log.release();
@@ -227,7 +227,7 @@ test("with a full disk a cancelled one never begins, either", async () => {
   assert.not.ok(work.contexts.some(({ timerId }) => timerId === "job-5"));
 });
 
-test("a shutdown gives them back, and the next process does not count them as interrupted", async () => {
+test("shutdown releases prefetched jobs, so they don't count as interrupted", async () => {
   const { rig } = await rigWithJobs(60_000);
   rig.log.release();
   rig.engine.step("drain");
@@ -244,7 +244,7 @@ test("a shutdown gives them back, and the next process does not count them as in
   assert.is(work.began.length, 100);
 });
 
-test("after a crash they are repeated", async () => {
+test("prefetched jobs are retried after a crash", async () => {
   const { rig } = await rigWithJobs(60_000);
   rig.restart();
   const work = new Work(rig, 1);
@@ -254,7 +254,7 @@ test("after a crash they are repeated", async () => {
   assert.is(rig.history("job-21")[0]?.attempts, 2);
 });
 
-test("if the disk is full, they go back when it has space", async () => {
+test("prefetched jobs are released once a full disk has space again", async () => {
   const { rig, work } = await rigWithJobs(150);
   rig.log.isFull = true;
   rig.log.release();
@@ -265,7 +265,7 @@ test("if the disk is full, they go back when it has space", async () => {
   assert.equal([work.began.length, work.executingMost], [100, 2]);
 });
 
-/** Lets each write of the log take `writeMs`, for `forMs`. */
+/** Makes each log write take `writeMs`, for the next `forMs`. */
 async function writeSlowly(rig: EngineRig, writeMs: number, forMs: number): Promise<void> {
   rig.log.isHeld = true;
   const endMs = rig.clock.nowMs() + forMs;
@@ -277,7 +277,7 @@ async function writeSlowly(rig: EngineRig, writeMs: number, forMs: number): Prom
   }
 }
 
-test("one-shots with a callback are started ahead, too", async () => {
+test("prefetches one-time timers with callbacks too", async () => {
   const rig = new EngineRig({ concurrency: 2 });
   const work = new Work(rig, 1);
   for (let n = 0; n < 200; n++) await rig.add(`once-${n}`, { after: "1s" }, work.run);
@@ -287,13 +287,13 @@ test("one-shots with a callback are started ahead, too", async () => {
 });
 
 for (const concurrency of [4, 64]) {
-  test(`a backlog of triggers keeps the slots of its timer busy, in a runtime with ${concurrency}`, async () => {
+  test(`a backlog of triggers keeps its timer's slots busy at a global concurrency of ${concurrency}`, async () => {
     const rig = new EngineRig({ concurrency });
     const work = new Work(rig, 5);
     await rig.add("resize", { every: "1d", overlap: "allow", concurrency: 4 }, work.run);
     for (let n = 0; n < 400; n++) void rig.commands.trigger("resize", null, 0);
     await writeSlowly(rig, 2, 250);
-    // 4 slots can execute 200 runs in this time. If each run waited for a write, they would execute 143 at most.
+    // Four slots can execute 200 runs in this time, or at most 143 if each run waited for a write.
     assert.ok(work.began.length > 180, `${work.began.length} began`);
     rig.log.release();
     await rig.clock.advance("1s");
@@ -301,7 +301,7 @@ for (const concurrency of [4, 64]) {
   });
 }
 
-test("triggers that were started ahead and given back keep their turn", async () => {
+test("released triggers keep their place in the queue", async () => {
   const rig = new EngineRig();
   const began: unknown[] = [];
   await rig.add("t", { every: "1d", overlap: "allow", concurrency: 2 }, async ({ payload }) => {
@@ -317,7 +317,7 @@ test("triggers that were started ahead and given back keep their turn", async ()
   assert.equal(began, numbers);
 });
 
-test("a job begins with the entry that makes it, unless it has no slot or an older job waits", async () => {
+test("a job starts in the entry that creates it, unless there's no free slot or an older job is waiting", async () => {
   const rig = new EngineRig({ concurrency: 1 });
   const began: string[] = [];
   rig.task("work", async ({ timerId }) => {
@@ -336,7 +336,7 @@ test("a job begins with the entry that makes it, unless it has no slot or an old
     ["REQUEST_NOTED", "TIMER_CREATED", "RUN_DUE", "TIMER_CREATED"],
   );
   await rig.clock.advance("1500ms");
-  // The slot becomes free before `c` is committed.
+  // The slot frees up before `c` commits.
   rig.log.isHeld = true;
   void enqueue("c");
   await rig.clock.advance("1s");
@@ -347,7 +347,7 @@ test("a job begins with the entry that makes it, unless it has no slot or an old
   assert.equal([began, rig.engine.scheduler.startsProposed], [["a", "b", "c", "d"], 0]);
 });
 
-test("two calls that make the same job at once begin one run", async () => {
+test("concurrent enqueues of the same job start one run", async () => {
   const rig = new EngineRig();
   const work = new Work(rig, 1);
   rig.task("work", work.run);
@@ -362,7 +362,7 @@ test("two calls that make the same job at once begin one run", async () => {
   assert.equal([work.began.length, rig.engine.scheduler.startsProposed], [1, 0]);
 });
 
-test("a run that waits for a slot of its timer holds up no other jobs", async () => {
+test("a run blocked by its timer's concurrency limit doesn't hold up other jobs", async () => {
   const rig = new EngineRig({ concurrency: 6 });
   await rig.add("full", { every: "1d", overlap: "allow", concurrency: 2 }, new Work(rig, 60_000).run);
   for (let n = 0; n < 2; n++) await rig.settle(rig.commands.trigger("full", null, 0));
@@ -373,12 +373,12 @@ test("a run that waits for a slot of its timer holds up no other jobs", async ()
   const before = work.began.length;
   void rig.commands.trigger("full", null, 0);
   await writeSlowly(rig, 2, 80);
-  // 4 slots can execute 320 runs in this time.
+  // Four slots can execute 320 runs in this time.
   assert.ok(work.began.length - before > 200, `${work.began.length - before} began`);
 });
 
 for (const change of ["cancelled", "changed"]) {
-  test(`runs that were started ahead go back when their timer is ${change}`, async () => {
+  test(`releases prefetched runs when their timer is ${change}`, async () => {
     const rig = new EngineRig({ concurrency: 2 });
     let beganCount = 0;
     const run = async (): Promise<void> => {
@@ -397,7 +397,7 @@ for (const change of ["cancelled", "changed"]) {
   });
 }
 
-test("a job that arrives later than its limit is missed, also with a free slot", async () => {
+test("a job that arrives after its misfire window is missed, even with a free slot", async () => {
   const rig = new EngineRig();
   const work = new Work(rig, 1);
   rig.task("work", work.run);
@@ -408,7 +408,7 @@ test("a job that arrives later than its limit is missed, also with a free slot",
   assert.equal([work.began, rig.account("a")], [[], ["MISSED(late) @0"]]);
 });
 
-test("jobs that were started ahead do not take the slots of others in their entry", async () => {
+test("prefetched jobs don't take slots granted to other runs in the same entry", async () => {
   const rig = new EngineRig({ concurrency: 2 });
   const work = await begin(rig, 1, () => {
     void rig.schedule("first", { after: 11 }, () => undefined);
@@ -417,7 +417,7 @@ test("jobs that were started ahead do not take the slots of others in their entr
   assert.equal([rig.runEvents("first").at(-1), work.executingMost], ["RUN_STARTED 1", 2]);
 });
 
-test("attempts begin in the order of their tokens, also when runs that were started ahead wait for their timer", async () => {
+test("attempts start in fencing token order, even when prefetched runs are blocked by their timer's limit", async () => {
   const rig = new EngineRig({ concurrency: 8 });
   const work = new Work(rig, 5);
   await rig.add("limited", { every: "1d", overlap: "allow", concurrency: 2 }, work.run);

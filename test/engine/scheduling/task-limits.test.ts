@@ -8,9 +8,9 @@ import { EngineRig, Work } from "../../support/engine-rig.ts";
 import { suite } from "../../support/suite.ts";
 import { WorkerRig } from "../../support/worker-rig.ts";
 
-const test = suite("limits of tasks");
+const test = suite("task limits");
 
-/** Makes jobs that are due at once, in this order. */
+/** Creates `count` jobs in order, all due immediately. */
 async function enqueue(rig: EngineRig, task: string, count: number): Promise<void> {
   for (let n = 0; n < count; n++) await rig.add(`${task}${n}`, { task, after: 0 });
 }
@@ -19,7 +19,7 @@ function namesOf(work: Work): string {
   return work.contexts.map(({ timerId }) => timerId.at(-1)).join("");
 }
 
-test("concurrency limits the runs of one task, in their order, and no others", async () => {
+test("a task's concurrency limits only its own jobs, and preserves their order", async () => {
   const rig = new EngineRig({ concurrency: 4 });
   const [encode, mail] = [new Work(rig, 10_000), new Work(rig, 1_000)];
   rig.task("encode", encode.run, { concurrency: 2 });
@@ -32,7 +32,7 @@ test("concurrency limits the runs of one task, in their order, and no others", a
   assert.equal([encode.executingMost, namesOf(encode), encode.began], [2, "01234", [0, 0, 10, 10, 20]]);
 });
 
-test("a function that continues after its timeout keeps its place until it ends", async () => {
+test("a handler that outlives its timeout counts against the limit until it returns", async () => {
   const rig = new EngineRig();
   const ends: (() => void)[] = [];
   const hang = (): Promise<void> => new Promise((resolve) => void ends.push(resolve));
@@ -46,7 +46,7 @@ test("a function that continues after its timeout keeps its place until it ends"
   assert.is(ends.length, 2);
 });
 
-test("a rate limits how many runs begin in any span of its length, also over restarts and retries", async () => {
+test("a rate limits starts in any sliding window, across restarts and retries", async () => {
   const rig = new EngineRig();
   const work = new Work(rig, 100);
   rig.task("mail", work.run, { rate: "3/1m" });
@@ -76,7 +76,7 @@ test("a rate limits how many runs begin in any span of its length, also over res
   assert.is(calls, 4);
 });
 
-test("another node that takes over continues counting the starts of a rate", async () => {
+test("a rate limit carries over to a new leader", async () => {
   const leader = new EngineRig();
   const follower = new EngineRig({ isFollower: true });
   const [first, second] = [new Work(leader, 100), new Work(follower, 100)];
@@ -95,7 +95,7 @@ test("another node that takes over continues counting the starts of a rate", asy
   assert.is(namesOf(second), "2");
 });
 
-test("a wall clock that is set neither lifts a rate nor makes it last longer", async () => {
+test("wall clock steps neither shorten nor extend a rate window", async () => {
   const rig = new EngineRig();
   const work = new Work(rig, 100);
   rig.task("mail", work.run, { rate: "1/1m" });
@@ -111,7 +111,7 @@ test("a wall clock that is set neither lifts a rate nor makes it last longer", a
   assert.is(work.contexts.length, 3);
 });
 
-test("workers share the rate of a task with this runtime, and each has the concurrency that it declared", async () => {
+test("workers share a task's rate limit with the local process, but each has its own concurrency", async () => {
   const rig = new EngineRig();
   const workers = new WorkerRig(rig);
   await rig.settle(
@@ -126,7 +126,7 @@ test("workers share the rate of a task with this runtime, and each has the concu
   const waiting = workers.ask("one", { max: 10, waitMs: 30_000 });
   assert.equal((await workers.claim("two", { max: 2 })).length, 2);
   await workers.succeed("one", first[0] as (typeof first)[0]);
-  // The request that waits is answered as soon as there is room.
+  // The pending long poll returns as soon as the worker has capacity.
   assert.equal(
     (await rig.settle(waiting)).map(({ timerId }) => timerId),
     ["mail4"],
@@ -135,7 +135,7 @@ test("workers share the rate of a task with this runtime, and each has the concu
   rig.task("mail", work.run);
   await rig.clock.advance("20s");
   assert.is(work.contexts.length, 0);
-  // The rate ends with the worker that declared it, of which nothing is heard any more.
+  // The rate limit is lifted when the worker that declared it is lost.
   await rig.clock.advance("20s");
   assert.is(work.contexts.length, 8);
 });
@@ -152,7 +152,7 @@ test("a lost worker that requests work again keeps its declared limits", async (
   assert.equal([worker?.state, worker?.leaseMs], ["alive", 5_000]);
 });
 
-test("the workers of a tenant do nothing for others, and their limits hold back no others", async () => {
+test("a tenant's workers neither run nor limit other tenants' jobs", async () => {
   const rig = new EngineRig();
   const workers = new WorkerRig(rig);
   const limits = [["mail", 0, 1, 3_600_000]] as const;

@@ -4,7 +4,7 @@ import { TaskQueues, type WaitingTask } from "../../../src/engine/scheduling/tas
 import { fc } from "../../support/fast-check.ts";
 import { suite } from "../../support/suite.ts";
 
-const test = suite("task-queues");
+const test = suite("task queues");
 const tasks = ["mail", "charge", "sweep"];
 const tenants: readonly Tenant[] = [null, "acme" as Tenant, "zeta" as Tenant];
 
@@ -15,8 +15,7 @@ interface Waiting {
   readonly dueMs: number;
 }
 
-/** Whatever was added and dropped, a worker gets what has waited longest of its tasks and tenants. */
-test("take() gives the oldest due runs that the worker can execute, each once", () => {
+test("take() returns the oldest due run that matches the worker's tasks and tenant, once", () => {
   const step = fc.record({
     kind: fc.constantFrom("add", "add", "drop", "take"),
     slot: fc.nat(20),

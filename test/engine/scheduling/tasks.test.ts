@@ -4,10 +4,10 @@ import { EngineRig, Work } from "../../support/engine-rig.ts";
 import { suite } from "../../support/suite.ts";
 import { WorkerRig } from "../../support/worker-rig.ts";
 
-const test = suite("tasks of this runtime");
+const test = suite("local tasks");
 const noon = { task: "mail", at: "2026-01-01T00:00:10Z" };
 
-test("a task is executed here by the function of its name, after restarts too", async () => {
+test("runs a task's jobs with the handler registered under its name, even after a restart", async () => {
   const rig = new EngineRig();
   await rig.add("a", { ...noon, payload: { to: "ada" } });
   await rig.add("b", { task: "mail", every: "10s", overlap: "skip" });
@@ -26,7 +26,7 @@ test("a task is executed here by the function of its name, after restarts too", 
   assert.equal(got.length, 4);
 });
 
-test("tasks use slots as callbacks do, and the oldest due run comes first", async () => {
+test("tasks share slots with callbacks, and the oldest due run goes first", async () => {
   const rig = new EngineRig({ concurrency: 2 });
   const work = new Work(rig, 1_000);
   rig.task("mail", work.run);
@@ -41,7 +41,7 @@ test("tasks use slots as callbacks do, and the oldest due run comes first", asyn
   assert.is(rig.engine.scheduler.startsProposed, 0);
 });
 
-test("jobs that are due at the same time begin in the order in which they were made", async () => {
+test("jobs with the same due time start in creation order", async () => {
   const rig = new EngineRig({ concurrency: 1, limits: { retiredMax: 5 } });
   const got: string[] = [];
   rig.task("mail", ({ timerId }) => void got.push(timerId));
@@ -56,7 +56,7 @@ test("jobs that are due at the same time begin in the order in which they were m
   );
 });
 
-test("triggers of one timer begin in the order of the calls", async () => {
+test("a timer's manual runs start in call order", async () => {
   const rig = new EngineRig({ concurrency: 1 });
   const got: unknown[] = [];
   rig.task("mail", ({ payload }) => void got.push(payload));
@@ -69,7 +69,7 @@ test("triggers of one timer begin in the order of the calls", async () => {
   assert.equal(got, [...numbers, ...numbers]);
 });
 
-test("a run that waits for a task begins at once, also if the clock has been set back", async () => {
+test("a waiting task run starts promptly even after a backward clock step", async () => {
   const rig = new EngineRig();
   const work = new Work(rig, 5_000);
   rig.task("mail", work.run);
@@ -82,7 +82,7 @@ test("a run that waits for a task begins at once, also if the clock has been set
   assert.is(work.began.length, 2);
 });
 
-test("a start with many waiting jobs handles them in parts", async () => {
+test("processes a large backlog in batches at startup", async () => {
   const rig = new EngineRig();
   for (let n = 0; n < 5_000; n++) rig.schedule(`t${n}`, { after: 0, task: "mail" }).catch(() => undefined);
   await rig.settle(rig.commands.settled());
@@ -95,7 +95,7 @@ test("a start with many waiting jobs handles them in parts", async () => {
   assert.is(scheduler.tasks.waiting.timerCount, 5_000);
 });
 
-test("a failed task is retried, manually at once, and a lost one continues in the next process", async () => {
+test("retries a failed task, and reruns an interrupted one in the next process", async () => {
   const rig = new EngineRig();
   let calls = 0;
   rig.task("mail", () => {
@@ -118,7 +118,7 @@ test("a failed task is retried, manually at once, and a lost one continues in th
   assert.is(work.contexts.at(-1)?.attempt, 4);
 });
 
-test("a task of this runtime is not given to a worker beside it, and the other way round", async () => {
+test("a local handler gets its task's jobs, and a worker gets the rest", async () => {
   const rig = new EngineRig();
   const workers = new WorkerRig(rig);
   const done: string[] = [];
@@ -129,7 +129,7 @@ test("a task of this runtime is not given to a worker beside it, and the other w
   assert.equal([done, claim.timerId], [["a"], "b"]);
 });
 
-test("a task that outlasts its timeout holds back the next run of its timer, as a callback does", async () => {
+test("a task handler that outlives its timeout blocks its timer's next run, like a callback", async () => {
   const rig = new EngineRig();
   let calls = 0;
   rig.task("mail", () => {
@@ -141,7 +141,7 @@ test("a task that outlasts its timeout holds back the next run of its timer, as 
   assert.is(calls, 1);
 });
 
-test("each job is read independently of the previous one", () => {
+test("parsing a job isn't affected by previously parsed jobs", () => {
   const { recurrences } = new EngineRig().engine;
   const read = (id: unknown, options: object) => readJobTimer(id, options, recurrences, 1_000);
   const first = read("a", { task: "mail", payload: { to: "ada" } });
