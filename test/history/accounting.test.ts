@@ -19,7 +19,7 @@ interface Report {
     Record<"kept" | "dropped", readonly { readonly rows: number }[]>;
 }
 
-/** Starts a runtime whose `work` jobs succeed and whose `fail` jobs die. `notices` collects the kinds of its warnings. */
+/** Starts Kron with a `work` task that succeeds and a `fail` task that dies. `notices` collects the kinds of its warnings. */
 async function start(dataDir: string, options: KronOptions = {}) {
   const notices: unknown[] = [];
   const warn = ({ kind }: { readonly kind?: string }) => void (kind !== undefined && notices.push(kind));
@@ -48,7 +48,7 @@ for (const [name, harm] of [
   ["truncated", (path: string) => truncateSync(path, 150)],
   ["deleted", (path: string) => rmSync(path)],
 ] as const) {
-  test(`the log, search, backup and doctor report a ${name} file`, async () => {
+  test(`the log, search, backup, and doctor all report a ${name} segment`, async () => {
     const dataDir = scratchDirectory();
     const first = await start(dataDir);
     await runJobs(first.kron, "fail", 5);
@@ -80,7 +80,7 @@ test("journal compact writes off missing rows that it can't restore", async () =
   assert.equal({ missing, lost }, { missing: 0, lost: 5 });
 });
 
-test("rows that a replay recreates after they were dropped are counted once, and hide no loss", async () => {
+test("rows recreated by a replay after pruning are counted once, and don't mask real loss", async () => {
   const [dataDir, crashed, harmed] = [scratchDirectory(), scratchDirectory(), scratchDirectory()];
   const options = { history: { size: "8KiB" }, ipc: false };
   const { kron } = await start(dataDir, options);
@@ -127,7 +127,7 @@ test("dead jobs stay within history.size without a checkpoint, and queries say t
   }
 });
 
-test("a finished job expires with history.age, but a declared one-shot doesn't run again", async () => {
+test("a finished job expires after history.age, but a declared one-time timer doesn't run again", async () => {
   const clock = new VirtualClock("2026-01-05T00:00:00Z");
   const { kron } = await start(scratchDirectory(), { clock });
   await kron.schedule("nightly", { cron: "0 3 * * *" }, () => undefined);

@@ -4,9 +4,9 @@ import * as assert from "uvu/assert";
 import { deflate } from "../../src/history/deflate.ts";
 import { suite } from "../support/suite.ts";
 
-const test = suite("history/deflate");
+const test = suite("history compression");
 
-test("each result can be read alone, also if its stream has had the same bytes before", async () => {
+test("each result inflates independently, even when a reused stream has seen the same bytes", async () => {
   const text = Buffer.from("The mail to customer 4711 was sent. ".repeat(100));
   for (let round = 0; round < 4; round++) {
     const small = await deflate(text);
@@ -15,7 +15,7 @@ test("each result can be read alone, also if its stream has had the same bytes b
   }
 });
 
-test("calls at one time get their own bytes, also more than a stream passes on at once", async () => {
+test("concurrent calls get their own output, even when it spans several chunks", async () => {
   for (let round = 0; round < 3; round++) {
     const parts = [1, 100, 16_384, 65_535, 65_536, 3 << 20].map((size) => randomBytes(size));
     const results = await Promise.all(parts.map(deflate));
@@ -26,7 +26,7 @@ test("calls at one time get their own bytes, also more than a stream passes on a
   }
 });
 
-test("no bytes give no bytes", async () => {
+test("empty input produces empty output", async () => {
   assert.is((await deflate(Buffer.alloc(0))).length, 0);
 });
 

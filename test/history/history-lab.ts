@@ -1,4 +1,4 @@
-/** Makes many finished runs by `apply`, and remembers each as it should be read. */
+/** Generates finished runs through `apply`, and tracks the history row expected for each. */
 
 import { apply } from "../../src/core/apply/apply.ts";
 import type { TimerDefinition } from "../../src/core/model/definition.ts";
@@ -9,7 +9,7 @@ import type { Run } from "../../src/core/model/run.ts";
 import { State } from "../../src/core/state/state.ts";
 import { boom, definitionOf, onceOf } from "../support/state-lab.ts";
 
-/** What a job has besides its id. */
+/** Options for a generated job. */
 export interface JobParts {
   readonly task?: string;
   readonly tags?: readonly string[];
@@ -18,10 +18,10 @@ export interface JobParts {
   readonly definition?: Partial<TimerDefinition>;
 }
 
-/** The members of a row that tests compare. */
+/** The row fields that tests compare. */
 export type Known = Pick<FinishedRun, "n" | "timerId" | "outcome" | "run" | "task" | "tags" | "finishedAtMs">;
 
-/** A state, and the rows that it has made. */
+/** A state and the history rows it has produced. */
 export class HistoryLab {
   readonly state: State;
   /** Oldest first. */
@@ -33,7 +33,7 @@ export class HistoryLab {
     this.state = state;
   }
 
-  /** Runs a job, and forgets it. */
+  /** Runs a job to completion and evicts it. */
   job(id: string, { task, tags = [], payload = null, isDead = false, definition }: JobParts = {}): void {
     const target = task === undefined ? ({ kind: "callback" } as const) : ({ kind: "task", task } as const);
     this.#apply([
@@ -49,7 +49,7 @@ export class HistoryLab {
     this.#apply([Kind.TIMERS_FORGOTTEN, [timer]]);
   }
 
-  /** Runs the timer, which is due each `everyMs`, once more. */
+  /** Runs the next occurrence of an interval timer, creating the timer if needed. */
   tick(id: string, everyMs: number, parts: Pick<JobParts, "payload" | "isDead"> = {}): void {
     const { timers } = this.state;
     if (timers.slotOf(id) === undefined) {
@@ -78,7 +78,7 @@ export class HistoryLab {
   }
 }
 
-/** All rows that match, newest first. */
+/** Returns all matching rows, newest first. */
 export async function readAll(
   history: Pick<HistorySource, "read">,
   filter: HistoryFilter = {},
@@ -88,7 +88,7 @@ export async function readAll(
   return all;
 }
 
-/** The members of rows that `HistoryLab` knows, oldest first. */
+/** Reduces rows to the fields that `HistoryLab` tracks, and reverses them to oldest first. */
 export function known(rows: readonly Known[]): Known[] {
   const pick = ({ n, timerId, outcome, run, task, tags, finishedAtMs }: Known): Known => {
     return { n, timerId, outcome, run, task, tags, finishedAtMs };

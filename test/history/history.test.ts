@@ -5,14 +5,14 @@ import { boom, onceOf } from "../support/state-lab.ts";
 import { suite } from "../support/suite.ts";
 import { HistoryLab, known, readAll } from "./history-lab.ts";
 
-const test = suite("history");
+const test = suite("reading history");
 
 function start(): readonly [HistoryLab, History] {
   const lab = new HistoryLab();
   return [lab, new History({ state: lab.state, retention: everyRow, clock: lab.clock })];
 }
 
-test("read() merges the series by number, also across many blocks", async () => {
+test("read() merges the series in sequence order across many blocks", async () => {
   const [lab, history] = start();
   for (let i = 0; i < 1_500; i++) {
     lab.job(`job-${i}`, { task: "mail", tags: [`customer:${i % 7}`], payload: { i }, isDead: i % 50 === 0 });
@@ -24,7 +24,7 @@ test("read() merges the series by number, also across many blocks", async () => 
   assert.equal(known(await readAll(history, { tags: ["customer:3"] })), tagged);
 });
 
-test("a row keeps the payload and the definition of a job that was forgotten", async () => {
+test("a row retains an evicted job's payload and definition", async () => {
   const [lab, history] = start();
   const long = Array.from({ length: 20 }, (_, at) => at);
   const payloads = [
@@ -43,7 +43,7 @@ test("a row keeps the payload and the definition of a job that was forgotten", a
   assert.equal(rows[0]?.detail?.failures?.[0]?.error, boom);
 });
 
-test("mayHold skips the rows of a block that has neither the id nor the payload", async () => {
+test("the byte prefilter skips blocks that contain neither the ID nor the payload", async () => {
   const [lab, history] = start();
   lab.job("one", { payload: "needle" });
   const find = (text: string) => newestRun(history, { mayHold: (bytes) => Buffer.from(bytes).includes(text) });

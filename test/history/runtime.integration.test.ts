@@ -8,7 +8,7 @@ import { until } from "../support/deadline.ts";
 import { quiet } from "../support/quiet.ts";
 import { suite } from "../support/suite.ts";
 
-const test = suite("history of a runtime");
+const test = suite("history in a running scheduler");
 
 async function start(dataDir: string, options: KronOptions = {}): Promise<Kron> {
   const kron = new Kron({ dataDir, logger: quiet, ...options });
@@ -26,7 +26,7 @@ async function resultsOf(kron: Kron, id: string): Promise<unknown[]> {
   return (await kron.history(id)).map(({ result }) => result);
 }
 
-test("a timer shows as many rows as the runtime says, or as it says itself", async () => {
+test("history.count limits a timer's rows, and the timer can override it", async () => {
   const kron = await start(scratchDirectory(), { history: { count: 3 } });
   for (const id of ["all", "own"]) await run(kron, id, 1, 2, 3, 4);
   assert.equal(
@@ -39,7 +39,7 @@ test("a timer shows as many rows as the runtime says, or as it says itself", asy
   await kron.shutdown();
 });
 
-test("a clock that is years ahead drops no row until it has lasted", async () => {
+test("a clock that jumps years ahead doesn't prune rows until it's trusted", async () => {
   const clock = new VirtualClock("2026-01-01T00:00:00Z");
   const dataDir = scratchDirectory();
   const kron = await start(dataDir, { clock });
@@ -60,7 +60,7 @@ test("a clock that is years ahead drops no row until it has lasted", async () =>
   assert.match(stdout.replaceAll(/\s+/g, " "), /pruned 1 row for recurring timers, up to .*: older than history\.age/);
 });
 
-test("a deleted directory gets its history back", async () => {
+test("restores the history when the data directory is deleted while Kron is running", async () => {
   const dataDir = join(scratchDirectory(), "data");
   const first = await start(dataDir);
   await run(first, "all", 1);
@@ -68,7 +68,7 @@ test("a deleted directory gets its history back", async () => {
   const second = await start(dataDir);
   rmSync(dataDir, { recursive: true });
   assert.equal(await resultsOf(second, "all"), [1]);
-  await until(() => existsSync(join(dataDir, "history")), "the history is back");
+  await until(() => existsSync(join(dataDir, "history")), "the history directory is recreated");
   await run(second, "all", 2);
   await second.shutdown();
   const third = await start(dataDir);

@@ -16,15 +16,15 @@ import { HistoryLab, type Known, known, readAll } from "./history-lab.ts";
 const test = suite("segment files");
 const directory = "/data";
 const dayMs = 86_400_000;
-/** Segments of 8 KiB. */
+/** A size limit that results in 8 KiB segments. */
 const small: Retention = { ...everyRow, bytes: 256 << 10 };
 
-/** A history that is written to a simulated disk. */
+/** A history backed by a simulated disk. */
 class FilesLab extends HistoryLab {
   readonly sim = new SimDisk();
   readonly history: History;
   readonly writer: HistoryWriter;
-  /** The code with which writes and syncs fail. */
+  /** Error codes to inject into writes and syncs. */
   faults: { write?: string; sync?: string } = {};
   writtenBytes = 0;
 
@@ -61,11 +61,11 @@ class FilesLab extends HistoryLab {
     await this.writer.dropOld(this.atMs, () => Promise.resolve());
   }
 
-  /** Rounds of 30 jobs and some runs of timers, each with blocks of its own. */
+  /** Each round runs 30 jobs and a few recurring occurrences, then flushes them to new blocks. */
   async fill(rounds: number): Promise<void> {
     for (let left = 30 * rounds; left > 0; left--) {
       const i = this.rows.length;
-      // The clock is set back now and then.
+      // Step the clock back occasionally.
       this.atMs += i % 97 === 0 ? -5_000 : 100;
       const id = i % 5 === 0 ? `acme${tenantSeparator}job-${i}` : `job-${i}`;
       this.job(id, {
@@ -79,7 +79,7 @@ class FilesLab extends HistoryLab {
     }
   }
 
-  /** The history as another process finds it, after a snapshot with `count` rows. */
+  /** Opens the history as another process would, from a snapshot with `count` rows. */
   reopened(count = this.state.historyCount, disk: Disk = this.sim, retention?: Retention): History {
     const state = Object.assign(new State(), { historyCount: count });
     const archive = new SegmentFiles({ directory, disk, count, retention });
@@ -117,7 +117,7 @@ function matches(row: Known, { tenant, timerId, run, task, tags = [], outcomes, 
   );
 }
 
-/** All rows, by a new search after each part that has any. */
+/** Reads all matching rows, starting a new query after each non-empty page. */
 async function readInPages(history: History, filter: HistoryFilter): Promise<Known[]> {
   const all: Known[] = [];
   for (let below = Number.POSITIVE_INFINITY, before = 0; below !== before; ) {
@@ -131,7 +131,7 @@ async function readInPages(history: History, filter: HistoryFilter): Promise<Kno
   return known(all);
 }
 
-test("a search gives what a filter over all rows gives, in pages too, from memory, open and sealed segments", async () => {
+test("queries match a brute-force filter, paged or not, across memory and open and sealed segments", async () => {
   const lab = new FilesLab();
   await lab.fill(30);
   assert.ok(lab.pathsOf("jobs").length > 2);
@@ -158,7 +158,7 @@ test("a search gives what a filter over all rows gives, in pages too, from memor
   }
 });
 
-test("a search for an id reads few bytes of the segments", async () => {
+test("a query by ID reads only a fraction of the segments", async () => {
   const lab = new FilesLab();
   await lab.fill(30);
   let readBytes = 0;
@@ -170,7 +170,7 @@ test("a search for an id reads few bytes of the segments", async () => {
   assert.ok(readBytes < lab.writtenBytes / 3, `${readBytes} of ${lab.writtenBytes}`);
 });
 
-test("a start cuts off the rows after its snapshot, also from sealed segments, and a reader changes nothing", async () => {
+test("startup truncates rows newer than the snapshot, even in sealed segments, but a reader doesn't", async () => {
   const lab = new FilesLab();
   await lab.fill(3);
   const kept = [...lab.rows];
@@ -186,7 +186,7 @@ test("a start cuts off the rows after its snapshot, also from sealed segments, a
   );
 });
 
-test("a damaged byte loses the rows of one block at most, and is reported if it loses any", async () => {
+test("a corrupt byte loses at most one block, and any loss is reported", async () => {
   const lab = new FilesLab();
   await lab.fill(10);
   const outcomes = new Set<string>();
@@ -210,7 +210,7 @@ test("a damaged byte loses the rows of one block at most, and is reported if it 
   assert.is(outcomes.size, 2);
 });
 
-test("rows wait in memory while the disk is full, and none is lost or written twice", async () => {
+test("buffers rows in memory while the disk is full, without losing or duplicating any", async () => {
   const lab = new FilesLab();
   for (let round = 0; round < 12; round++) {
     lab.faults = { write: "ENOSPC" };
@@ -222,7 +222,7 @@ test("rows wait in memory while the disk is full, and none is lost or written tw
   assert.equal(known(await readAll(lab.reopened())), lab.rows);
 });
 
-test("blocks are written again after a sync has failed", async () => {
+test("rewrites blocks after a failed sync", async () => {
   const lab = new FilesLab();
   lab.faults = { sync: "EIO" };
   assert.is(await lab.fill(1).catch(({ code }) => code), "KRON_SNAPSHOT_FAILED");
@@ -232,7 +232,7 @@ test("blocks are written again after a sync has failed", async () => {
   assert.is(lab.writtenBytes, 2 * writtenBytes);
 });
 
-test("rows that are too old are not shown, and are dropped, unless their timer keeps them longer", async () => {
+test("hides and prunes expired rows, unless their timer has a longer retention", async () => {
   const lab = new FilesLab({ ...everyRow, ageMs: 8 * dayMs });
   const idsNow = async (): Promise<string[]> => (await readAll(lab.history)).map(({ timerId }) => timerId);
   lab.job("dead", { isDead: true });
@@ -255,7 +255,7 @@ test("rows that are too old are not shown, and are dropped, unless their timer k
   assert.equal([kept.length, missingRows, lab.history.droppedThrough], [1, 0, { jobs: 2, dead: 1 }]);
 });
 
-test("above its size, history drops the oldest jobs, and keeps dead runs and a nightly timer", async () => {
+test("prunes the oldest jobs when over the size limit, but keeps dead runs and a nightly timer's rows", async () => {
   const lab = new FilesLab({ ...everyRow, bytes: 32 << 10 });
   lab.job("refund", { isDead: true });
   lab.tick("nightly", dayMs);
@@ -273,7 +273,7 @@ test("above its size, history drops the oldest jobs, and keeps dead runs and a n
   );
 });
 
-test("a busy timer pushes out only its own rows", async () => {
+test("a busy timer displaces only its own rows", async () => {
   const lab = new FilesLab({ ...everyRow, bytes: 16 << 10 });
   for (let i = 0; i < 1_200; i++) lab.job(`mail-${i}`);
   lab.tick("nightly", dayMs);
@@ -287,7 +287,7 @@ test("a busy timer pushes out only its own rows", async () => {
   );
 });
 
-test("dead runs are dropped for space last", async () => {
+test("prunes dead runs last when over the size limit", async () => {
   const lab = new FilesLab({ ...everyRow, bytes: 8 << 10 });
   for (let round = 0; round < 10; round++) {
     for (let i = 0; i < 200; i++) lab.job(`refund-${round}-${i}`, { isDead: true });
@@ -304,7 +304,7 @@ test("dead runs are dropped for space last", async () => {
   );
 });
 
-test("a full disk doesn't prevent dropping, and the rows are counted once there is space", async () => {
+test("prunes even when the disk is full, and counts the pruned rows once space frees up", async () => {
   const lab = new FilesLab({ ...everyRow, ageMs: dayMs });
   await lab.fill(2);
   lab.atMs += 2 * dayMs;
@@ -317,7 +317,7 @@ test("a full disk doesn't prevent dropping, and the rows are counted once there 
   assert.equal([dropped.reduce((sum, { rows }) => sum + rows, 0), missingRows], [lab.rows.length, 0]);
 });
 
-test("a file that disappears under its writer is reported as damage", async () => {
+test("reports a segment that's deleted while the writer is open as damage", async () => {
   const lab = new FilesLab();
   await lab.fill(20);
   await lab.history.verify();

@@ -3,10 +3,10 @@ import { BitSet, bitCount, lowestBit } from "../../src/primitives/bit-set.ts";
 import { fc } from "../support/fast-check.ts";
 import { suite } from "../support/suite.ts";
 
-const test = suite("bit-set");
+const test = suite("bit sets");
 const numbers = fc.uniqueArray(fc.integer({ min: 0, max: 63 }));
 
-test("BitSet answers as a sorted list of numbers would", () => {
+test("behaves like a sorted list of numbers", () => {
   fc.assert(
     fc.property(numbers, (values) => {
       const set = BitSet.of(values);
@@ -23,7 +23,7 @@ test("BitSet answers as a sorted list of numbers would", () => {
   );
 });
 
-test("BitSet.key() is equal for equal sets only", () => {
+test("key() is equal exactly when the sets are", () => {
   fc.assert(
     fc.property(numbers, numbers, (some, others) => {
       const same = JSON.stringify([...some].sort()) === JSON.stringify([...others].sort());
@@ -33,7 +33,7 @@ test("BitSet.key() is equal for equal sets only", () => {
   assert.equal(BitSet.of([31, 63]).key(), BitSet.of([63, 31, 31]).key());
 });
 
-test("bitCount() and lowestBit() take the sign bit as one of 32", () => {
+test("bitCount() and lowestBit() treat the sign bit like any other", () => {
   assert.deepEqual([0, 1, -1, 1 << 31, 0x0f0f0f0f].map(bitCount), [0, 1, 32, 1, 16]);
   assert.deepEqual([1, -1, 1 << 31, 0x0f0f0f00].map(lowestBit), [0, 0, 31, 8]);
 });

@@ -4,14 +4,14 @@ import { codePoint } from "../support/code-points.ts";
 import { fc } from "../support/fast-check.ts";
 import { suite } from "../support/suite.ts";
 
-const test = suite("bytes");
+const test = suite("byte utilities");
 
 function written(text: string): Uint8Array {
   const bytes = new Uint8Array(3 * text.length + 2);
   return bytes.subarray(1, writeUtf8(text, viewOf(bytes), 1));
 }
 
-test("writeUtf8() writes what TextEncoder writes, and readUtf8() reads it", () => {
+test("writeUtf8() matches TextEncoder, and readUtf8() reverses it", () => {
   const edges = [
     "",
     "\u007f\u0080\u07ff\u0800\uffff\u{10000}\u{10ffff}",
@@ -36,20 +36,20 @@ test("writeUtf8() writes what TextEncoder writes, and readUtf8() reads it", () =
   );
 });
 
-test("half of a surrogate pair is read back unchanged", () => {
+test("lone surrogates round-trip", () => {
   for (const text of ["\ud800", "a\udfff", "\udc00\ud800", "\ud83da", "ā\ud83d"]) {
     const bytes = written(text);
     assert.is(readUtf8(viewOf(bytes), 0, bytes.length), text);
   }
 });
 
-test("readUtf8() stays between its bounds", () => {
+test("readUtf8() reads only the given range", () => {
   const bytes = new TextEncoder().encode("abcdefghijklmnopqrstu");
   assert.is(readUtf8(viewOf(bytes), 2, 20), "cdefghijklmnopqrst");
   assert.is(readUtf8(viewOf(bytes), 2, 2), "");
 });
 
-test("isAscii() finds a high byte at each place between its bounds, and none outside", () => {
+test("isAscii() detects a high byte anywhere in the range, and ignores bytes outside it", () => {
   for (let at = 0; at < 12; at++) {
     const bytes = new Uint8Array(12).fill(0x7f);
     bytes[at] = 0x80;
@@ -57,7 +57,7 @@ test("isAscii() finds a high byte at each place between its bounds, and none out
   }
 });
 
-test("copyBytes() and sameBytes() touch just the given bytes", () => {
+test("copyBytes() and sameBytes() touch only the given range", () => {
   const source = Uint8Array.from({ length: 20 }, (_, n) => n + 1);
   for (let length = 0; length <= 12; length++) {
     const target = new Uint8Array(20);

@@ -5,9 +5,9 @@ import { BusyMap, BusySet, NumberMap } from "../../src/primitives/churn-map.ts";
 import { fc } from "../support/fast-check.ts";
 import { suite } from "../support/suite.ts";
 
-const test = suite("busy-map");
+const test = suite("high-churn collections");
 
-test("a busy map behaves as a map, with the same order", () => {
+test("ChurnMap behaves like a Map, including iteration order", () => {
   const step = fc.tuple(fc.constantFrom("set", "set", "delete", "delete", "clear"), fc.nat(40), fc.nat());
   fc.assert(
     fc.property(fc.array(step, { maxLength: 400, size: "max" }), (steps) => {
@@ -18,7 +18,7 @@ test("a busy map behaves as a map, with the same order", () => {
           map.set(key, value);
           model.set(key, value);
         } else if (what === "delete") assert.is(map.delete(key), model.delete(key));
-        // Rarely, as an empty map tests little.
+        // Clear only rarely, since an empty map exercises little.
         else if (key === 0) {
           map.clear();
           model.clear();
@@ -32,8 +32,8 @@ test("a busy map behaves as a map, with the same order", () => {
   );
 });
 
-test("a number map has the members of a map, and keys that rise in their order", () => {
-  // Each step changes the key that is `back` below a key that rises.
+test("SortedIntMap behaves like a Map, and iterates in order when keys are added in order", () => {
+  // Each step targets the key `back` below an increasing counter.
   const step = fc.record({ isSet: fc.boolean(), rise: fc.nat(2), back: fc.constantFrom(0, 0, 1, 2, 7, 90) });
   const steps = fc.array(step, { maxLength: 1_500, size: "max" });
   fc.assert(
@@ -60,7 +60,7 @@ test("a number map has the members of a map, and keys that rise in their order",
   );
 });
 
-test("members of a number map may be deleted during a walk, also the last one", () => {
+test("SortedIntMap entries, including the last, can be deleted during iteration", () => {
   const map = new NumberMap<{ readonly key: number }>();
   for (const key of [...Array(200).keys(), -1, -2]) map.set(key, { key });
   const seen: number[] = [];
@@ -72,7 +72,7 @@ test("members of a number map may be deleted during a walk, also the last one", 
   assert.equal([seen.length, seen.at(-2), seen.at(-1), map.size], [101, 198, -1, 0]);
 });
 
-test("items may be deleted during a walk", () => {
+test("set items can be deleted during iteration", () => {
   const set = new BusySet<number>();
   for (let item = 0; item < 100; item++) set.add(item);
   const seen: number[] = [];
@@ -84,7 +84,7 @@ test("items may be deleted during a walk", () => {
   assert.equal([seen.length, seen.at(-1), set.size, set.has(0)], [50, 98, 0, false]);
 });
 
-test("removed items of an old busy map are collected quickly", () => {
+test("a minor GC frees entries deleted from a long-lived ChurnMap", () => {
   setFlagsFromString("--expose-gc");
   const collect = runInNewContext("gc") as (options: { readonly type: "minor" }) => void;
   const map = new BusyMap<number, object>();
@@ -98,9 +98,9 @@ test("removed items of an old busy map are collected quickly", () => {
     map.set(key, { text: [key, key, key, key] });
     map.delete(key - 100);
   }
-  // A plain map keeps all of them, some 10 MB, until there is a full collection.
+  // A plain Map would retain all of them, about 10 MB, until a major GC.
   const keptBytes = loggedBytes() - beforeBytes;
-  assert.ok(keptBytes < 2 ** 21, `${keptBytes} bytes are kept`);
+  assert.ok(keptBytes < 2 ** 21, `${keptBytes} bytes retained`);
 });
 
 test.run();

@@ -14,12 +14,12 @@ import { suite } from "../support/suite.ts";
 
 const test = suite("errors");
 
-test("codeOf() reads errors of another realm, as those of Node are under Jest", () => {
+test("codeOf() handles errors from another realm, such as Node's errors under Jest", () => {
   assert.is(codeOf(runInNewContext('Object.assign(new Error("gone"), { code: "ENOENT" })')), "ENOENT");
   for (const error of [new Error("bare"), undefined, null, "ENOENT"]) assert.is(codeOf(error), undefined);
 });
 
-test("a change without an answer has an unknown outcome, with the hint of its deadline", () => {
+test("a change with no response becomes KRON_OUTCOME_UNKNOWN and keeps the original hint", () => {
   const late = new KronError("KRON_DEADLINE", "late", { hint: "Write https" });
   assert.equal([late, new KronError("KRON_CONFLICT", "no"), new Error("no")].map(isUnanswered), [true, false, false]);
   const unknown = outcomeUnknown(late);
@@ -29,7 +29,7 @@ test("a change without an answer has an unknown outcome, with the hint of its de
   assert.is(outcomeUnknown(unknown), unknown);
 });
 
-test("a KronError has its code, and what else it was given", () => {
+test("KronError exposes its code, hint, cause, and details", () => {
   const cause = new Error("below");
   const error = new KronError("KRON_CONFLICT", "Expected this, got that", { hint: "Try", cause, details: { pid: 1 } });
   assert.is(error.name, "KronError");
@@ -42,7 +42,7 @@ test("a KronError has its code, and what else it was given", () => {
   assert.is(bare.hint, undefined);
 });
 
-test("isKronError() distinguishes codes, and errors of Kron from others", () => {
+test("isKronError() checks the code and rejects other errors", () => {
   const error = new KronError("KRON_CONFLICT", "x");
   assert.ok(isKronError(error));
   assert.ok(isKronError(error, "KRON_CONFLICT"));
@@ -51,12 +51,12 @@ test("isKronError() distinguishes codes, and errors of Kron from others", () => 
   assert.not.ok(isKronError({ code: "KRON_CONFLICT" }));
 });
 
-test("messageOf() gives a string for every thrown value", () => {
+test("messageOf() returns a string for any thrown value", () => {
   assert.equal([new Error("boom"), "text", undefined].map(messageOf), ["boom", "text", "undefined"]);
   assert.is(messageOf(Object.create(null)), "The thrown value could not be read");
 });
 
-test("every code is named and described in the house style", () => {
+test("error codes start with KRON_, and their descriptions have no trailing period", () => {
   for (const [code, meaning] of Object.entries(ERROR_CODES)) {
     assert.match(code, /^KRON_[A-Z_]+$/);
     assert.not.match(meaning, /\.$/);

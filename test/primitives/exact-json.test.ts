@@ -1,20 +1,20 @@
-/** JSON whose integers are not rounded. */
+/** Parsing JSON without silently rounding integers. */
 
 import * as assert from "uvu/assert";
 import { isKronError } from "../../src/primitives/errors.ts";
 import { checkIntegers, parseExactJson } from "../../src/primitives/exact-json.ts";
 import { suite } from "../support/suite.ts";
 
-const test = suite("core/exact-json");
+const test = suite("exact JSON");
 
-test("parseExactJson() reads numbers that are exact, and strings with any digits", () => {
+test("parseExactJson() accepts exact integers, floats, and long digit runs inside strings", () => {
   const text =
     '{"id":9007199254740992,"text":"9007199254740993 \\\\\\" 9007199254740993","share":0.1234567890123456789}';
   assert.equal(parseExactJson(text), JSON.parse(text));
   assert.equal(parseExactJson("[1e300,-9007199254740991]"), [1e300, -9007199254740991]);
 });
 
-test("parseExactJson() refuses integers that would be rounded, and invalid JSON", () => {
+test("parseExactJson() rejects invalid JSON and integers that would be rounded", () => {
   for (const digits of ["9007199254740993", "-9007199254740993", "18446744073709551615", "1".repeat(400)]) {
     try {
       parseExactJson(`{"deep":[{"id":${digits}}]}`);

@@ -2,9 +2,9 @@ import assert from "node:assert/strict";
 import { didYouMean, didYouMeanRun, nearestWord } from "../../src/primitives/suggest.ts";
 import { suite } from "../support/suite.ts";
 
-const test = suite("suggest");
+const test = suite("typo suggestions");
 
-test("nearestWord() finds a word one edit away per three letters", () => {
+test("nearestWord() allows one edit per three letters", () => {
   const words = ["Europe/Riga", "Europe/Rome", "UTC", "America/New_York"];
   assert.equal(nearestWord("europe/riga", words), "Europe/Riga");
   assert.equal(nearestWord("Europe/Rgia", words), "Europe/Riga");
@@ -13,19 +13,19 @@ test("nearestWord() finds a word one edit away per three letters", () => {
   assert.equal(nearestWord("UC", words), undefined);
 });
 
-test("nearestWord() counts a swap of neighbours as one edit", () => {
+test("nearestWord() counts swapping adjacent letters as one edit", () => {
   assert.equal(nearestWord("UCT", ["UTC"]), "UTC");
   assert.equal(nearestWord("TUC", ["UTC"]), "UTC");
   assert.equal(nearestWord("CUT", ["UTC"]), undefined);
 });
 
-test("nearestWord() does not compare empty or very long words", () => {
+test("nearestWord() ignores empty and very long words", () => {
   assert.equal(nearestWord("", ["a", ""]), undefined);
   assert.equal(nearestWord("x".repeat(65), ["x".repeat(65)]), undefined);
   assert.equal(nearestWord("x".repeat(64), ["x".repeat(64)])?.length, 64);
 });
 
-test("didYouMean() is a hint with the requested quotes, or undefined", () => {
+test("didYouMean() returns a hint with optional quoting, or undefined", () => {
   assert.equal(didYouMean("lst", ["list", "logs"]), "Did you mean list?");
   assert.equal(
     didYouMean("lst", ["list"], (word) => `"${word}"`),
@@ -34,13 +34,13 @@ test("didYouMean() is a hint with the requested quotes, or undefined", () => {
   assert.equal(didYouMean("frobnicate", ["list"]), undefined);
 });
 
-test("didYouMeanRun() compares the digits after the zeros", () => {
+test("didYouMeanRun() ignores the prefix and leading zeros", () => {
   const runIds = ["run_00000000a1", "run_00000012zz"];
   for (const word of ["a1", "A1", "run_a1", "run-a1", "run_000a1", "00000000a1"]) {
     assert.equal(didYouMeanRun(word, runIds), "Did you mean run_00000000a1?", word);
   }
   assert.equal(didYouMeanRun("run_00000012zy", runIds), "Did you mean run_00000012zz?");
-  assert.equal(didYouMeanRun("run_00000000a2", runIds), undefined, "another run altogether");
+  assert.equal(didYouMeanRun("run_00000000a2", runIds), undefined, "a different run, not a typo");
   assert.equal(didYouMeanRun("run_", runIds), undefined);
 });
 

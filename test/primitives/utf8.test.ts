@@ -3,7 +3,7 @@ import { utf8Length } from "../../src/primitives/bytes.ts";
 import { fc } from "../support/fast-check.ts";
 import { suite } from "../support/suite.ts";
 
-const test = suite("utf8");
+const test = suite("UTF-8 length");
 
 test("utf8Length() counts bytes", () => {
   for (const text of [
@@ -24,7 +24,7 @@ test("utf8Length() counts bytes", () => {
     assert.is(utf8Length(text), Buffer.byteLength(text), text);
 });
 
-test("utf8Length() recognises half a surrogate pair", () => {
+test("utf8Length() returns -1 for lone surrogates", () => {
   for (const text of [
     "\ud800",
     "\udc00",
@@ -38,12 +38,12 @@ test("utf8Length() recognises half a surrogate pair", () => {
     assert.is(utf8Length(text), -1);
 });
 
-test("utf8Length() agrees with Buffer on any text", () => {
+test("utf8Length() agrees with Buffer on any string", () => {
   const units = fc.array(fc.oneof(fc.nat(0xffff), fc.integer({ min: 0xd7fe, max: 0xe001 })), { maxLength: 8 });
   fc.assert(
     fc.property(units, (codes) => {
       const text = String.fromCharCode(...codes);
-      // Encoding replaces what is not well formed, so only well-formed text survives a round trip.
+      // Encoding replaces lone surrogates, so only well-formed strings survive a round trip.
       const isWellFormed = Buffer.from(text).toString() === text;
       assert.is(utf8Length(text), isWellFormed ? Buffer.byteLength(text) : -1);
     }),

@@ -16,7 +16,7 @@ test("displayWidth() counts columns", () => {
   assert.is(displayWidth("\u1100한\uf900\ufe30\uff01\uffe0\u{20000}"), 14);
 });
 
-test("fitted() never exceeds its columns", () => {
+test("truncated text never exceeds the given width", () => {
   assert.is(fitted("abcd", 4), "abcd");
   assert.is(fitted("abcde", 4), "abc…");
   assert.is(fitted("日本語", 4), "日…");
@@ -25,7 +25,7 @@ test("fitted() never exceeds its columns", () => {
   assert.is(fitted("ab", 0), "");
 });
 
-test("counted() pluralizes every count except one", () => {
+test("pluralizes every count except one", () => {
   assert.equal(
     [0, 1, 2].map((count) => counted(count, "run")),
     ["0 runs", "1 run", "2 runs"],

@@ -2,14 +2,14 @@ import * as assert from "uvu/assert";
 import { durationText, groupedNumber } from "../../src/text/format.ts";
 import { suite } from "../support/suite.ts";
 
-const test = suite("core/figures");
+const test = suite("number and duration formatting");
 
-test("groupedNumber() sets a comma before every three digits, and none in front", () => {
+test("formats numbers with thousands separators", () => {
   const shown = [0, 7, 999, 1_000, 12_345, 999_999, 1_000_000, -1_000].map(groupedNumber);
   assert.equal(shown, ["0", "7", "999", "1,000", "12,345", "999,999", "1,000,000", "-1,000"]);
 });
 
-test("durationText() has the two largest units; a steady one keeps the width of the second", () => {
+test("formats durations with the two largest units, optionally at a fixed width", () => {
   const durations = [-5, 999, 45_000, 180_000, 182_000, 86_400_000 + 60_000];
   assert.equal(
     durations.map((ms) => durationText(ms)),

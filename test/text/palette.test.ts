@@ -13,9 +13,9 @@ import {
 import { suite } from "../support/suite.ts";
 import { xtermColour } from "../tui/xterm-colour.ts";
 
-const test = suite("palette");
+const test = suite("terminal palette");
 
-test("colours are those that the terminal has", () => {
+test("detects the terminal's color depth", () => {
   is(terminalDepth({ TERM: "xterm-256color", COLORTERM: "truecolor" }), "true");
   is(terminalDepth({ TERM: "screen-256color" }), "256");
   is(terminalDepth({ TERM: "xterm" }), "8");
@@ -26,7 +26,7 @@ test("colours are those that the terminal has", () => {
   is(terminalDepth({ OS: "Windows_NT" }), "256");
 });
 
-test("colours are used on terminals alone, unless something says otherwise", () => {
+test("uses color only on a terminal, subject to NO_COLOR and FORCE_COLOR", () => {
   const depth = (env: Record<string, string>, isTerminal = true) => colourDepth(env, isTerminal, undefined);
   is(depth({ TERM: "xterm" }), "8");
   is(depth({ TERM: "xterm" }, false), "none");
@@ -42,7 +42,7 @@ test("colours are used on terminals alone, unless something says otherwise", () 
   is(depth({ TERM: "xterm", FORCE_COLOR: "false" }), "none");
 });
 
-test("a flag has the last word on colours", () => {
+test("a color flag overrides the environment", () => {
   is(colourDepth({ TERM: "xterm", FORCE_COLOR: "3" }, true, false), "none");
   is(colourDepth({ TERM: "xterm", NO_COLOR: "1" }, false, true), "8");
   is(colourDepth({ TERM: "xterm-256color", FORCE_COLOR: "0" }, false, true), "256");
@@ -50,7 +50,7 @@ test("a flag has the last word on colours", () => {
   is(colourDepth({ TERM: "dumb" }, false, true), "8");
 });
 
-test("tones look different, and words have theirs", () => {
+test("maps status words to tones, and tones to SGR codes", () => {
   is(toneCode("bad", "8", "light"), "31");
   is(toneCode("bad", "256", "dark"), "38;5;210");
   is(toneCode("plain", "true", "unknown"), "");
@@ -60,9 +60,9 @@ test("tones look different, and words have theirs", () => {
   is(toneOf("scheduled"), "plain");
 });
 
-test("each tone has a contrast of 4.5 on each background, also in highlighted rows", () => {
+test("every tone has a contrast ratio of at least 4.5 on every background, including highlighted rows", () => {
   const tones = ["plain", "dim", "strong", "title", "good", "warn", "bad", "info", "accent"] as const;
-  // The text and background of xterm, VS Code, Nord and Solarized. Only those of xterm go with its 16 colours.
+  // Foreground and background colors of xterm, VS Code, Nord, and Solarized. Only xterm's are checked against its 16-color palette.
   const dark = [
     [0xe5e5e5, 0x000000],
     [0xcccccc, 0x1e1e1e],
@@ -90,7 +90,7 @@ test("each tone has a contrast of 4.5 on each background, also in highlighted ro
   }
 });
 
-test("the background is known from the environment, or from the terminal's answer", () => {
+test("detects the background from the environment or the terminal's response", () => {
   is(backgroundOf({}), "unknown");
   is(backgroundOf({ COLORFGBG: "0;15" }), "light");
   is(backgroundOf({ COLORFGBG: "15;default;0" }), "dark");
@@ -103,18 +103,18 @@ test("the background is known from the environment, or from the terminal's answe
   is(answeredBackground("?"), "unknown");
 });
 
-test("withAsciiSigns() keeps the width of a text that was cut", () => {
+test("the ASCII fallback preserves the width of truncated text", () => {
   is(withAsciiSigns("… and repo…  1 → 2, … ü"), "... and repo~  1 -> 2, ... ü");
 });
 
-test("letters beyond ASCII are used if the locale has them, or is unset", () => {
+test("uses Unicode if the locale is UTF-8 or unset", () => {
   is(hasUnicode({}), true);
   is(hasUnicode({ LANG: "C" }), false);
   is(hasUnicode({ LANG: "C", LC_CTYPE: "en_US.utf8" }), true);
   is(hasUnicode({ LANG: "C.UTF-8", LC_ALL: "POSIX" }), false);
 });
 
-/** The contrast (WCAG 2) of text with these SGR parameters, in xterm with these own colours. */
+/** Returns the WCAG 2 contrast ratio of text with the given SGR parameters, in an xterm with the given default colors. */
 function contrastOf(code: string, ownText: number, ownBackground: number): number {
   let [text, background] = [ownText, ownBackground];
   for (const [part, many] of code.matchAll(/[34]8;5;(\d+)|\d+/g)) {
