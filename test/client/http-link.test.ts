@@ -263,7 +263,7 @@ test("reports an unknown outcome if the server exits before responding", async (
   const link = linkTo(server.address);
   const error = await failureOf(link.request({ ...post, isRepeatable: true }));
   assert.is(error.code, "KRON_OUTCOME_UNKNOWN");
-  assert.match(error.hint ?? "", "Check whether the change was made");
+  assert.match(error.hint ?? "", "Check whether the change took effect");
   assert.is((await failureOf(link.request({ ...post, isRepeatable: true }))).code, "KRON_UNREACHABLE");
 });
 

@@ -27,7 +27,7 @@ export function parseTimerId(id: unknown): string {
   // Don't bother measuring a string that's obviously too long.
   const bytes = id.length > timerIdBytesMax ? id.length : utf8Length(id);
   if (bytes < 0) throw invalid(`got ${describe(id)}, which contains a lone surrogate`);
-  if (bytes > timerIdBytesMax) throw invalid(`got a longer one, ${describe(id)}`);
+  if (bytes > timerIdBytesMax) throw invalid(`got ${describe(id)}, which is too long`);
   const unsafeAt = unsafeCharacterAt(id);
   if (unsafeAt >= 0) throw invalid(`got ${describe(id)}, which contains ${codePointName(id.charCodeAt(unsafeAt))}`);
   if (id.includes(tenantSeparator)) throw invalid(`got ${describe(id)}, which contains the tenant separator`);

@@ -109,7 +109,7 @@ test("sends log lines and progress even if their fields can't be serialized", ()
       ({ event }) => event,
     );
     is(odd?.message, "half \ufffd");
-    ok(/contains it/.test(String(odd?.fieldsNote)), String(odd?.fieldsNote));
+    ok(/circular reference/.test(String(odd?.fieldsNote)), String(odd?.fieldsNote));
     equal(plain?.fields, { at: [1] });
     is(progress?.note, "\ufffd");
     equal(writable, { atMs: service.rig.clock.nowMs(), isWritable: false });

@@ -123,7 +123,7 @@ test("names the invalid field and its value", () => {
     [[Kind.TIMER_PAUSED, -2], /bad timer: expected an integer of at least -1/],
     [[Kind.TIMER_PAUSED, 2 ** 53], /bad timer/],
     [[Kind.TIMER_PAUSED, 1n], /bad timer: .* got a bigint/],
-    [[Kind.RUN_DUE, 1, 2, 3, 0, 3], /bad start: expected 0, 1 or 2/],
+    [[Kind.RUN_DUE, 1, 2, 3, 0, 3], /bad start: expected 0, 1, or 2/],
     [[Kind.RUN_DUE, 1, 2, 3, 0, true], /bad start/],
     [[Kind.RUN_SUCCEEDED, 1, 1, 0, 0, null, 5], /bad resultNote: expected a string or null/],
     [[Kind.RUN_FAILED, 1, 1, 0, 0, 0, ["E", "m", null]], /bad error: expected \[name, message, stack, code\]/],

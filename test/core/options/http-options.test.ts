@@ -97,7 +97,7 @@ test("headers: lowercases names, preserves order, and rejects duplicate or inval
   for (const name of ["Content-Length", "transfer-encoding", "Connection"])
     refuses({ url, headers: { [name]: "x" } }, "http.headers", /Kron manages that header/);
   const many = Object.fromEntries(Array.from({ length: 101 }, (_, n) => [`x-${n}`, ""]));
-  refuses({ url, headers: many }, "http.headers", /at most 100 members of http\.headers, got 101/);
+  refuses({ url, headers: many }, "http.headers", /at most 100 headers in http\.headers, got 101/);
 });
 
 test("headers: rejects an invalid value without echoing it", () => {
@@ -133,7 +133,7 @@ test("body: rejects anything else and reports its path", () => {
     [{ a: [1, 5n] }, /"http\.body\.a\[1\]" to be JSON data, got a bigint/],
     [{ a: { b: new Uint8Array(2) } }, /"http\.body\.a\.b" to be JSON data, got a Uint8Array/],
     [Buffer.from("x"), /"http\.body" to be JSON data, got a Uint8Array/],
-    ["x".repeat(256 * 1024), /at most 262144 bytes/],
+    ["x".repeat(256 * 1024), /limit: 262144 bytes/],
   ] as const) {
     assert.throws(
       () => readHttp({ url, body }),

@@ -35,16 +35,20 @@ test("hasNoIds() is true only if no job has a caller-supplied ID", () => {
 
 test("rejects unsupported options and malformed jobs instead of ignoring them", () => {
   refuses(() => readJob("mail", 1, { after: "2d" }, random), /doesn't support the after option/, /schedule\(/);
-  refuses(() => readJob("mail", undefined, { payload: 1 }, random), /got "payload"/);
-  refuses(() => readJob("mail", 1, { jobId: "a" }, random), /got "jobId"/, /Did you mean id\?/);
-  refuses(() => readJob("mail", 1, { idempotencyKey: "a" }, random), /got "idempotencyKey"/, /Did you mean id\?/);
+  refuses(() => readJob("mail", undefined, { payload: 1 }, random), /Unknown option: "payload"/);
+  refuses(() => readJob("mail", 1, { jobId: "a" }, random), /Unknown option: "jobId"/, /Did you mean id\?/);
+  refuses(
+    () => readJob("mail", 1, { idempotencyKey: "a" }, random),
+    /Unknown option: "idempotencyKey"/,
+    /Did you mean id\?/,
+  );
   refuses(() => readJob("mail", 1, 5, random), /job options to be a plain object, got 5/);
   refuses(() => readJob(5, 1, {}, random), /the task name/);
-  refuses(() => readJobs([{ task: "mail", runAt: 5 }], random), /without runAt/);
+  refuses(() => readJobs([{ task: "mail", runAt: 5 }], random), /doesn't support the runAt option/);
   refuses(() => readJobs([5], random), /a job to be a plain object, got 5/);
   refuses(() => readJobs("mail", random), /an array of jobs, got "mail"/);
   refuses(() => readJobs(Array(1_001), random), /at most 1000 jobs in one call, got 1001/);
-  refuses(() => readTaskOptions("mail", { id: "a" }), /got "id"/);
+  refuses(() => readTaskOptions("mail", { id: "a" }), /Unknown option: "id"/);
 });
 
 test("treats a task's payload option as its schema, including for workers", () => {

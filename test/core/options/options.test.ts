@@ -166,8 +166,8 @@ const refusedOptions: readonly (readonly [unknown, string, RegExp])[] = [
   [{ every: "1s", after: "1s", at: 1 }, "KRON_OPTION_INVALID", /got every and after and at$/],
   [{ every: "1s", evrey: 1 }, "KRON_OPTION_INVALID", /^Unknown option: "evrey"$/],
   [{ every: "1s", timezone: "UTC" }, "KRON_OPTION_INVALID", /^timezone requires cron, and can't be used with every$/],
-  [{ after: "1s", dst: "skip" }, "KRON_OPTION_INVALID", /^Expected dst only .* with after$/],
-  [{ at: 1, dayMatch: "or" }, "KRON_OPTION_INVALID", /^Expected dayMatch only .* with at$/],
+  [{ after: "1s", dst: "skip" }, "KRON_OPTION_INVALID", /^dst requires cron, .* with after$/],
+  [{ at: 1, dayMatch: "or" }, "KRON_OPTION_INVALID", /^dayMatch requires cron, .* with at$/],
   [{ cron: 5 }, "KRON_OPTION_INVALID", /^Expected cron to be a string, got 5$/],
   [{ cron: "" }, "KRON_OPTION_INVALID", /^Expected cron to be a string, got an empty string$/],
   [{ cron: "  " }, "KRON_OPTION_INVALID", /empty/],
@@ -233,7 +233,7 @@ const refusedOptions: readonly (readonly [unknown, string, RegExp])[] = [
   ],
   [{ every: "1s", misfire: { mode: "skip", within: 5 } }, "KRON_OPTION_INVALID", /^misfire.within requires mode/],
   [{ every: "1s", misfire: { within: -5 } }, "KRON_DURATION_INVALID", /^Expected misfire.within/],
-  [{ every: "1s", misfire: { wihtin: 5 } }, "KRON_OPTION_INVALID", /got "misfire.wihtin"$/],
+  [{ every: "1s", misfire: { wihtin: 5 } }, "KRON_OPTION_INVALID", /^Unknown option: "misfire.wihtin"$/],
   [{ every: "1s", timeout: "x" }, "KRON_DURATION_INVALID", /^Expected timeout/],
   [{ every: "1s", timeout: false }, "KRON_DURATION_INVALID", /^Expected timeout/],
   [{ every: "1s", grace: Number.NaN }, "KRON_DURATION_INVALID", /^Expected grace/],
@@ -253,8 +253,8 @@ const refusedOptions: readonly (readonly [unknown, string, RegExp])[] = [
     /^concurrency above 1 requires overlap "allow", got 2 with "delay"$/,
   ],
   [{ every: "1s", payload: { fn: () => 1 } }, "KRON_PAYLOAD_INVALID", /^Expected payload.fn to be plain data/],
-  [{ every: "1s", payload: "x".repeat(262_144) }, "KRON_PAYLOAD_INVALID", /at most 262144 bytes/],
-  [JSON.parse('{"every":"1s","__proto__":{}}'), "KRON_OPTION_INVALID", /got "__proto__"$/],
+  [{ every: "1s", payload: "x".repeat(262_144) }, "KRON_PAYLOAD_INVALID", /limit: 262144 bytes/],
+  [JSON.parse('{"every":"1s","__proto__":{}}'), "KRON_OPTION_INVALID", /^Unknown option: "__proto__"$/],
 ];
 test("rejects invalid options, naming the option and the reason", () => {
   for (const [options, code, message] of refusedOptions) {

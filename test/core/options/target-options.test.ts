@@ -151,7 +151,7 @@ test("command: errors name the option without echoing secrets", () => {
   refuses({ command: ["a"], env: null }, "env", /a plain object, got null/);
   for (const name of ["", "1A", "A-B", "A=B", "ü", "A".repeat(257)])
     refuses({ command: ["a"], env: { [name]: "x" } }, "env", /environment variable name in env/);
-  refuses({ command: ["a"], env: JSON.parse('{"__proto__": "x"}') }, "env", /got "__proto__"/);
+  refuses({ command: ["a"], env: JSON.parse('{"__proto__": "x"}') }, "env", /variable name in env: "__proto__"/);
   refuses({ command: ["a"], env: { A: 5 } }, "env.A", /a string, got 5/);
   refuses({ command: ["a"], env: { A: undefined } }, "env.A", /a string, got undefined/);
   const secret = "hunter2\0";
@@ -169,7 +169,7 @@ test("limits a target's total size so that its definition fits in a log entry", 
   refuses({ command: new Array(135).fill(part) }, "command", /too large \(limit: 131072 bytes\)/);
   const env = Object.fromEntries(Array.from({ length: 150 }, (_, n) => [`V${n}`, part]));
   refuses({ command: ["a"], env }, "command", /its options are too large/);
-  refuses({ http: { url: "http://a", body: new Array(150).fill(part) } }, "http", /at most 131072 bytes/);
+  refuses({ http: { url: "http://a", body: new Array(150).fill(part) } }, "http", /limit: 131072 bytes/);
 });
 
 test("suggests a correction for a misspelled target option", () => {

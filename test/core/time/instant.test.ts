@@ -89,11 +89,11 @@ test("parseInstant() rejects invalid values with a reason", () => {
     [new Date(Number.NaN), /got a Date: it isn't a valid time/],
     [new Date(8.64e15), years],
     [{ getTime: () => "5" }, /isn't a valid time/],
-    [{ getTime: 5 }, /a string, a number or a Date/],
-    [{}, /a string, a number or a Date/],
-    [null, /a string, a number or a Date/],
-    [undefined, /a string, a number or a Date/],
-    [5n, /a string, a number or a Date/],
+    [{ getTime: 5 }, /a string, a number, or a Date/],
+    [{}, /a string, a number, or a Date/],
+    [null, /a string, a number, or a Date/],
+    [undefined, /a string, a number, or a Date/],
+    [5n, /a string, a number, or a Date/],
   ];
   for (const [value, why] of cases) {
     const message = refusal(value);

@@ -59,7 +59,7 @@ test("explains what's wrong with an invalid term", () => {
   assert.throws(() => read("task:a task:b"), /only one task filter/);
   assert.throws(() => read("tag:a,b"), /with no spaces, commas/);
   assert.is(read("a ".repeat(20)).text?.length, 1);
-  assert.throws(() => read("a ".repeat(21)), /at most 20 words/);
+  assert.throws(() => read("a ".repeat(21)), /at most 20 search terms/);
 });
 
 test("joinFilters() omits undefined properties and allows a repeated value", () => {
