@@ -192,7 +192,11 @@ test("only the spellings of Kron for Python and of crontabs are second names of 
 test("an unknown option is refused, whatever takes it", async () => {
   for (const [kind, read] of Object.entries(readers)) {
     const { code, message } = await refusalOf(() => read({ colour: "red" } as never));
-    assert.match(`${code} ${message}`, /^KRON_(OPTION|CONFIG)_INVALID .*Unknown option: "([\w[\]]+\.)?colour"/, kind);
+    assert.match(
+      `${code} ${message}`,
+      /^KRON_(OPTION|CONFIG)_INVALID .*Unknown (config )?option: "([\w[\]]+\.)?colour"/,
+      kind,
+    );
   }
 });
 
