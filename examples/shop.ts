@@ -19,8 +19,8 @@ const timers = [
   ["supplier-orders", "stock", "0 6 * * *", 6 * minuteMs],
   ["bookkeeping-export", "billing", "0 1 * * *", 22 * minuteMs],
   ["dunning", "billing", "0 8 * * MON", 4 * minuteMs],
-  ["reindex-search", "catalogue", "0 */6 * * *", 35 * minuteMs],
-  ["marketplace-feed", "catalogue", "30 */2 * * *", 11 * minuteMs],
+  ["reindex-search", "catalog", "0 */6 * * *", 35 * minuteMs],
+  ["marketplace-feed", "catalog", "30 */2 * * *", 11 * minuteMs],
   ["backup-database", "housekeeping", "30 1 * * *", 52 * minuteMs],
 ] as const;
 
