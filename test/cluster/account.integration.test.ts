@@ -1,4 +1,4 @@
-/** Search, log lines, selections, the pause of everything and ended ids, in three real servers. */
+/** Search, run logs, bulk operations, global pauses and tombstones on a cluster of three real servers. */
 
 import { equal, is, ok } from "uvu/assert";
 import { Client, Worker } from "../../src/client.ts";
@@ -7,7 +7,7 @@ import { quiet } from "../support/quiet.ts";
 import { suite } from "../support/suite.ts";
 import { leaderOf, nodesOf, type ServerProcess, startCluster, token } from "./server-cluster.ts";
 
-const test = suite("the account of a cluster", 150_000);
+const test = suite("cluster history", 150_000);
 
 let nodes: readonly ServerProcess[] = [];
 let client: Client;
@@ -38,12 +38,12 @@ test.after(async () => {
   }
 });
 
-test("a node that has caught up by a snapshot, and then leads, has the whole account", async () => {
+test("a node that catches up from a snapshot has the full history when it becomes leader", async () => {
   const [first, second, away] = nodes as [ServerProcess, ServerProcess, ServerProcess];
   const { cluster } = (await away.command("server", "nodes")) as { cluster: { nodeId: number } };
   await away.kill();
   await (await client.enqueue("refund", { order: 42 }, { id: "refund:42", retry: false })).finished();
-  // The state keeps only the latest 10,000. Their payloads fill the first segment of the journal.
+  // The state retains only the latest 10,000 finished jobs. The payloads fill the journal's first segment.
   const payload = "x".repeat(350);
   for (let made = 0; made < 12_000; made += 1_000) {
     const jobs = Array.from({ length: 1_000 }, (_, n) => ({ task: "mail", id: `mail:${made + n}`, payload }));
@@ -54,18 +54,18 @@ test("a node that has caught up by a snapshot, and then leads, has the whole acc
   const secondPage = await client.search({ task: "mail", limit: 3, cursor });
   const isMissed = async () =>
     (await nodesOf(await leaderOf([first, second]))).find(({ health }) => health === "silent");
-  await until(isMissed, "it is missed");
+  await until(isMissed, "the leader reports the node as unresponsive");
   for (const node of [first, second]) await node.command("journal", "compact");
 
   await away.restart();
   await until(async () => {
     const leader = await leaderOf(nodes);
     if (leader === away) return leader;
-    // It is refused until the node has caught up.
+    // The transfer is rejected until the node has caught up.
     await leader.command("server", "transfer", String(cluster.nodeId)).catch(() => undefined);
     return undefined;
-  }, "the node that was away leads");
-  ok(/too far behind/.test(away.process.stderr), "it has fetched the state");
+  }, "the restarted node is the leader");
+  ok(/too far behind/.test(away.process.stderr), "the node fetched a snapshot");
   await first.kill();
 
   equal(await client.search({ task: "mail", limit: 3, cursor }), secondPage);
@@ -74,7 +74,7 @@ test("a node that has caught up by a snapshot, and then leads, has the whole acc
   equal([found?.timerId, log?.map(({ message }) => message)], ["refund:42", ["asked the bank"]]);
   equal([progress, executor?.pid], [{ fraction: 0.5 }, process.pid]);
   is((await client.enqueue("mail", undefined, { id: "mail:7" })).action, "unchanged");
-  // A node that does not lead passes the change on.
+  // A follower forwards the change to the leader.
   is(((await second.command("timer", "retry", "--tag", "money")) as { changedCount: number }).changedCount, 1);
   is((await away.status())?.pauses[0]?.reason, "move");
   is((await client.resumeAll()).waitingCount, 1);

@@ -1,12 +1,12 @@
 /**
- * Clusters of real processes under faults at random, one cluster after another:
+ * Injects random faults into clusters of real processes, with a new cluster for each round:
  *
  *     npm run cluster -- [--rounds N] [--seed N] [--faults N] [--machines]
  *
- * With `--machines` each node has a network namespace and an interface of its own, and loses packets as real machines do.
+ * With `--machines`, each node gets its own network namespace and interface, so faults cause real packet loss.
  *
- * The seed is printed first, and with each round its own, which repeats what is done to the cluster and asked of it; when things
- * happen is the machine's affair, so that a failure may need several tries to come again.
+ * Each round prints its seed. The seed determines the faults and requests but not their timing, so a failure may take several tries to
+ * reproduce.
  */
 
 import { parseArgs } from "node:util";
@@ -27,13 +27,13 @@ const { values } = parseArgs({
 });
 const [rounds, seed, count] = [Number(values.rounds), Number(values.seed), Number(values.faults)];
 if (![rounds, count].every((one) => Number.isSafeInteger(one) && one > 0) || !Number.isSafeInteger(seed)) {
-  throw new Error("Expected whole numbers for --rounds, --seed and --faults");
+  throw new Error("--rounds and --faults must be positive integers, and --seed must be an integer");
 }
 
 if (values.machines) {
-  // The process begins again there, see the module.
+  // Importing this module restarts the process in its own network namespace.
   const { whyNoNetwork } = await import("../support/own-network.ts");
-  if (whyNoNetwork !== undefined) throw new Error(`Expected --machines where they can be made: ${whyNoNetwork}`);
+  if (whyNoNetwork !== undefined) throw new Error(`Cannot use --machines here: ${whyNoNetwork}`);
 }
 
 console.log(`seed ${seed}, ${rounds} rounds of ${count} faults`);
@@ -42,10 +42,10 @@ for (let round = 0; round < rounds; round += 1) {
   for (const [what, number] of await live(seed + round)) sum.set(what, (sum.get(what) ?? 0) + number);
 }
 const missing = [...sum].filter(([, number]) => number === 0).map(([what]) => `no ${what}`);
-console.log(missing.length === 0 ? "nothing found wrong" : `FAILED: too little was tried: ${missing.join(", ")}`);
+console.log(missing.length === 0 ? "no problems found" : `FAILED: the workload was too light: ${missing.join(", ")}`);
 if (missing.length > 0) process.exitCode = 1;
 
-/** The life of one cluster; gives what was done in it, by name. */
+/** Runs one round on a new cluster, and returns its workload counts by name. */
 async function live(ownSeed: number): Promise<[what: string, number: number][]> {
   const startedMs = performance.now();
   const random = new Seeded(ownSeed);

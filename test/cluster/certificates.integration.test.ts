@@ -1,4 +1,4 @@
-/** Servers with certificates. A server without one, or with one of another authority, is refused, and both logs have the reason. */
+/** TLS between cluster nodes. A server with no certificate, or one from another CA, is rejected, and both sides log the reason. */
 
 import { is, match } from "uvu/assert";
 import { scratchDirectory } from "../bin/command-line.ts";
@@ -9,7 +9,7 @@ import { suite } from "../support/suite.ts";
 import { repositoryPath } from "../tooling/source-files.ts";
 import { token } from "./server-cluster.ts";
 
-const test = suite("certificates of nodes");
+const test = suite("cluster node certificates");
 const pem = (name: string): string => repositoryPath(`test/data/node-tls/${name}.pem`);
 
 interface Started {
@@ -39,7 +39,7 @@ async function refusal(certificate: string | undefined, join: string): Promise<s
   return run.stderr;
 }
 
-test("nodes of one authority make a cluster, and all others are refused with the reason on both sides", async () => {
+test("nodes with the same CA form a cluster, and other nodes are rejected with a reason on both sides", async () => {
   const first = await start("nodes");
   await first.run.printed(/listening on (.+)\n/);
   const second = await start("any", first.raft);
@@ -47,7 +47,7 @@ test("nodes of one authority make a cluster, and all others are refused with the
   await until(async () => {
     const { stdout } = await kronBeside(["server", "nodes", "--data-dir", first.dataDir]);
     return /voter/.test(stdout) || undefined;
-  }, "both have a vote");
+  }, "both nodes are voters");
 
   match(await refusal("stranger", first.raft), /isn't valid for the cluster's CA/);
   await first.run.said(/isn't valid for the cluster's CA.*Rejected a connection/);

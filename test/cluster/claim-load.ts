@@ -1,6 +1,6 @@
 /**
- * Workers that are good, slow, silent or frozen at random, with one run each at a time. The check of their answers: a run has one holder at
- * a time, and one end.
+ * A workload that claims runs and reports their results, sometimes after the lease has expired, and a checker for the responses: a run has
+ * one holder at a time and finishes once.
  */
 
 import { randomUUID } from "node:crypto";
@@ -13,20 +13,20 @@ import type { Seeded } from "../support/seeded.ts";
 import { type Call, CallRecorder, findInexplicable } from "./linear-order.ts";
 import { waitMs } from "./server-cluster.ts";
 
-/** What was asked of a run. */
+/** A worker's request about a run. */
 export interface ClaimInput {
   readonly kind: "claim" | "report";
   readonly runId: string;
   readonly token: number;
 }
 
-/** Claims are always `ok`; reports may come too late. */
+/** Recorded claims are always `ok`. A report is rejected if it arrives too late. */
 export type ClaimOutput = "ok" | "refused";
 export type ClaimCall = Call<ClaimInput, ClaimOutput>;
 
 /**
- * The last holder of a run, or `ended`. A claim needs a greater token than all before, a report the last one. A request may always be
- * refused, as leases end by themselves.
+ * The model of a run. Its state is the current holder's fencing token, or `ended`. A claim must have a higher token than any before it, and
+ * a report must have the current one. Any request may be rejected, because a lease can expire at any time.
  */
 export function stepRun(state: string, { input: { kind, token }, output }: ClaimCall): string | undefined {
   if (output === "refused") return state;
@@ -35,7 +35,7 @@ export function stepRun(state: string, { input: { kind, token }, output }: Claim
   return token === Number(state) ? "ended" : undefined;
 }
 
-/** The first answer about a run that no order of the calls explains. */
+/** Returns the first call that violates linearizability, if any. */
 export function findDoubleHold(calls: readonly ClaimCall[]): ClaimCall | undefined {
   return findInexplicable(calls, "0", stepRun);
 }
@@ -44,7 +44,7 @@ const leaseMs = 1_000;
 const waitForWorkMs = 300;
 const pauseMs = 100;
 
-/** Workers of one task, each with one run at a time; some are silent for longer than their lease before they report. */
+/** Workers that each handle one run of the same task at a time. One report in five is delayed until after the lease has expired. */
 export class ClaimLoad {
   readonly #recorder = new CallRecorder<ClaimInput, ClaimOutput>();
   readonly #random: Seeded;
@@ -54,11 +54,11 @@ export class ClaimLoad {
   constructor(urls: readonly string[], token: string, task: string, random: Seeded) {
     this.#random = random;
     this.#workers = urls.map((_, at) => this.#work(`claimant-${at}`, [...urls.slice(at), ...urls], token, task));
-    // What goes wrong comes out at the end.
+    // `end` rethrows any error.
     Promise.all(this.#workers).catch(() => undefined);
   }
 
-  /** Ends the workers, and returns the answers that they got, by run. */
+  /** Stops the workers and returns their recorded calls, grouped by run. */
   async end(): Promise<readonly (readonly ClaimCall[])[]> {
     this.#isEnded = true;
     await Promise.all(this.#workers);
@@ -73,7 +73,7 @@ export class ClaimLoad {
   async #work(id: string, urls: readonly string[], token: string, task: string): Promise<void> {
     const wire = new HttpWorkerWire(new ServerCalls(readConnection(urls, { token }), systemClock()));
     const register = (): Promise<true> => wire.register({ id, tasks: [task], leaseMs }).then(() => true);
-    // Unless it says how long its leases last, they last half a minute.
+    // Registering sets the lease duration, which would otherwise default to 30 seconds.
     while (!this.#isEnded && (await answered(register)) === undefined);
     while (!this.#isEnded) {
       const wish = { workerId: id, tasks: [task], max: 1, waitMs: waitForWorkMs, requestId: randomUUID() };
@@ -88,7 +88,7 @@ export class ClaimLoad {
 
   async #execute(id: string, wire: HttpWorkerWire, { runId, fencingToken }: Claim): Promise<void> {
     const input = { kind: "report", runId, token: fencingToken } as const;
-    // Another worker has the run by then, or is about to get it.
+    // Outlast the lease, so the run goes to another worker.
     if (this.#random.chance(0.2)) await waitMs(leaseMs * 1.5);
     const call = this.#recorder.begin(id);
     const report = { outcome: "succeeded", runId, fencingToken } as const;
@@ -98,7 +98,7 @@ export class ClaimLoad {
   }
 }
 
-/** What `act` gives; undefined, after a pause, when no server has answered it. */
+/** Returns the result of `act`. On a `KronError`, pauses briefly and returns undefined. */
 async function answered<Result>(act: () => Promise<Result>): Promise<Result | undefined> {
   try {
     return await act();

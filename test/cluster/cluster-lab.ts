@@ -1,7 +1,7 @@
 /**
- * A cluster under load, for tests that cause faults. Timers are always due, workers execute them, and clients create, change and read
- * others. `account` ends this, and compares all answers with the state of the cluster. This is the same for every fault: no confirmed
- * change is lost, every occurrence has one outcome, and all nodes have the same state.
+ * A cluster under load, for fault injection tests. Workers execute a steady stream of runs while clients create, update and read other
+ * timers. `account` stops the load and checks the same invariants after any fault: no acknowledged change is lost, every occurrence has one
+ * outcome, and all nodes have the same state.
  */
 
 import { equal, is, ok } from "uvu/assert";
@@ -20,19 +20,16 @@ const everyMs = 250;
 const grids = ["grid-1", "grid-2", "grid-3"];
 const claimed = "claimed";
 const workersCount = 3;
-/** A claim whose answer was lost with a leader comes back when its lease ends, as often as that happens. */
+/** If a leader dies before responding to a claim, the run is retried when its lease expires. Allow that any number of times. */
 const retry = { maxAttempts: 1_000, base: 10, backoff: "fixed" } as const;
 const steadily = { every: everyMs, retry, overlap: "allow", history: { count: 10_000 }, misfire: "all" } as const;
-/**
- * Errors after which a change that may be repeated is asked for again: no node is there, the answer was lost with one, or the
- * leader's disk is full.
- */
+/** Errors after which an idempotent change is retried: no node is reachable, the response was lost, or the leader's disk is full. */
 const passing: readonly KronErrorCode[] = ["KRON_UNREACHABLE", "KRON_OUTCOME_UNKNOWN", "KRON_DISK_FULL"];
 const linesTold = 20;
 const lineCharsTold = 500;
 const changePauseMs = 50;
 
-/** How much was done, for people. */
+/** Workload counts, for the test output. */
 export interface Tally {
   readonly timers: number;
   readonly occurrences: number;
@@ -40,12 +37,12 @@ export interface Tally {
   readonly claims: number;
 }
 
-/** A cluster with its load. */
+/** A cluster and the workload running against it. */
 export class ClusterLab {
   readonly network: NodeNetwork;
   readonly random: Seeded;
   readonly client: Client;
-  /** The members. Code that adds or removes a node keeps this up to date. */
+  /** The current members. Update this when you add or remove a node. */
   nodes: readonly ServerProcess[];
   readonly #executions = new Executions();
   readonly #workers: readonly Worker[];
@@ -70,11 +67,11 @@ export class ClusterLab {
     this.#changes = this.#makeTimers();
     this.#registers = new RegisterLoad(urls, token, random);
     this.#claims = new ClaimLoad(urls, token, "claim", random);
-    // Whatever goes wrong there comes out at the account.
+    // `account` rethrows any error.
     Promise.all([this.#changes, this.#working]).catch(quiet);
   }
 
-  /** Starts so many nodes, of which all but the first have disks that are slower by `syncMs`, and the load. */
+  /** Starts `count` nodes and the workload. On every node but the first, each sync takes an extra `syncMs`. */
   static async start(
     count: number,
     random: Seeded,
@@ -85,7 +82,7 @@ export class ClusterLab {
     return ClusterLab.over(network, nodes, random);
   }
 
-  /** Puts the load on a cluster that is there. */
+  /** Starts the workload on an existing cluster. */
   static async over(network: NodeNetwork, nodes: readonly ServerProcess[], random: Seeded): Promise<ClusterLab> {
     const urls = nodes.map(({ url }) => url);
     const client = new Client(urls, { token, deadline: "60s" });
@@ -94,13 +91,13 @@ export class ClusterLab {
     return new ClusterLab(network, nodes, client, random);
   }
 
-  /** The node that leads, and the others. */
+  /** Waits for a leader, and returns it along with the other nodes. */
   async roles(): Promise<{ readonly leader: ServerProcess; readonly others: readonly ServerProcess[] }> {
     const leader = await leaderOf(this.nodes);
     return { leader, others: this.nodes.filter((node) => node !== leader) };
   }
 
-  /** Resolves when a timer that is made now has run: the cluster is at work. */
+  /** Proves that the cluster is making progress, by scheduling a job and waiting for it to finish. */
   async works(): Promise<void> {
     const id = `proof-${this.random.int(0, 2 ** 31)}`;
     await this.schedule(id, { after: 1, task: "note", retry });
@@ -108,7 +105,7 @@ export class ClusterLab {
     await until(async () => (await this.client.history(id))[0], `${id} has run`);
   }
 
-  /** Makes a timer, as soon as there is a leader that can take it. */
+  /** Schedules a timer, retrying until a leader acknowledges it. */
   async schedule(id: string, options: ScheduleOptions): Promise<void> {
     await until(async () => {
       try {
@@ -117,16 +114,16 @@ export class ClusterLab {
         if (isKronError(error) && passing.includes(error.code)) return undefined;
         throw error;
       }
-    }, `${id} is made`);
+    }, `${id} is acknowledged`);
   }
 
-  /** Ends the load, and checks all answers. Every node must run and be reachable. */
+  /** Stops the workload, verifies the invariants, and shuts the nodes down. Every node must be running and reachable. */
   async account(): Promise<Tally> {
     const { client, nodes } = this;
     this.#isEnding = true;
     await this.#changes;
     for (const id of [...grids, claimed]) await client.pause(id);
-    await until(async () => ((await client.runs()).length === 0 ? true : undefined), "no run is left");
+    await until(async () => ((await client.runs()).length === 0 ? true : undefined), "all runs have finished");
     const registers = await this.#registers.end();
     for (const calls of registers) explain(findLie(calls), calls);
     const claims = await this.#claims.end();
@@ -141,14 +138,14 @@ export class ClusterLab {
     const digests = await until(async () => {
       const found = await Promise.all(nodes.map(digestOf));
       return new Set(found.map(({ appliedIndex }) => appliedIndex)).size === 1 ? found : undefined;
-    }, "all nodes are as far");
-    equal(new Set(digests.map(({ digest }) => digest)).size, 1, "all have the same state");
+    }, "all nodes have applied the same index");
+    equal(new Set(digests.map(({ digest }) => digest)).size, 1, "all nodes have the same state");
     for (const { process } of nodes) process.child.kill("SIGTERM");
     for (const { process } of nodes) is((await process.ended()).exitCode, 0, process.stderr);
     return { timers: this.#acknowledged.length, occurrences, claims: claims.length, calls: registers.flat().length };
   }
 
-  /** Does `act`; when that fails, prints what the nodes had to say besides events. */
+  /** Runs `act`. If it throws, prints the tail of each node's log, leaving out event lines. */
   async telling<Result>(act: () => Promise<Result>): Promise<Result> {
     try {
       return await act();
@@ -161,7 +158,7 @@ export class ClusterLab {
     }
   }
 
-  /** Ends everything that still runs. */
+  /** Stops the workload and kills any remaining nodes. */
   async close(): Promise<void> {
     this.#isEnding = true;
     this.network.mend();
@@ -175,7 +172,7 @@ export class ClusterLab {
     await this.#working;
   }
 
-  /** Makes timers that are due once, at once. */
+  /** Keeps scheduling jobs that are due immediately. */
   async #makeTimers(): Promise<void> {
     for (let number = 0; !this.#isEnding; number += 1) {
       const id = `once-${number}`;
@@ -189,10 +186,10 @@ export class ClusterLab {
 function explain(lie: Call<unknown, unknown> | undefined, calls: readonly Call<unknown, unknown>[]): void {
   if (lie === undefined) return;
   const story = calls.toSorted((one, other) => one.beganAt - other.beganAt).map((call) => JSON.stringify(call));
-  throw new Error(`No order of these calls explains ${JSON.stringify(lie)}:\n${story.join("\n")}`);
+  throw new Error(`Not linearizable at ${JSON.stringify(lie)}:\n${story.join("\n")}`);
 }
 
-/** The state of a node as of a checkpoint that is made for it, as the doctor reads it. */
+/** Forces a checkpoint on the node, and returns the snapshot's index and digest as reported by `kron doctor`. */
 async function digestOf(node: ServerProcess): Promise<{ readonly appliedIndex: number; readonly digest: string }> {
   await node.command("journal", "compact");
   const { problems, snapshots } = (await node.command("doctor")) as {

@@ -1,4 +1,4 @@
-/** Three nodes over real sockets: joining, replicating, handing over, and refused connections. */
+/** Raft nodes over real sockets: joining, replication, leadership transfer, and rejected connections. */
 
 import { rejects } from "node:assert/strict";
 import { readFileSync, rmSync } from "node:fs";
@@ -18,19 +18,19 @@ const entries = Array.from({ length: 500 }, (_, at) => entryOf(at + 1, 50));
 
 async function threeNodes(): Promise<TcpNode[]> {
   const first = await TcpNode.start();
-  await until(() => first.isLeading, "the founder leads");
+  await until(() => first.isLeading, "the first node is the leader");
   const second = await TcpNode.start({ join: [addressOf(first)] });
-  // Any node will do to join by: this one sends on to the leader.
+  // A node can join through a follower, which redirects it to the leader.
   const third = await TcpNode.start({ join: [addressOf(second)] });
-  await until(() => first.log.membership.members.confState.voters.length === 3, "all have a vote");
+  await until(() => first.log.membership.members.confState.voters.length === 3, "all nodes are voters");
   return [first, second, third];
 }
 
-test("nodes join, get a vote once they have caught up, replicate, and one takes over when the leader leaves", async () => {
+test("nodes join, become voters, replicate entries, and continue after the first leader leaves", async () => {
   const nodes = await threeNodes();
   const [first, second, third] = nodes as [TcpNode, TcpNode, TcpNode];
   for (const entry of entries) first.log.propose(entry);
-  await until(() => nodes.every(({ lastEntry }) => lastEntry?.[1]?.[1] === 500), "all have all entries");
+  await until(() => nodes.every(({ lastEntry }) => lastEntry?.[1]?.[1] === 500), "every node has all the entries");
   is(second.committedCount, first.committedCount);
   is(await first.log.membership.handOver(third.journal.identity.id), 3);
   await until(() => third.isLeading, "node 3 leads");
@@ -38,29 +38,29 @@ test("nodes join, get a vote once they have caught up, replicate, and one takes 
   await until(() => second.log.membership.members.confState.voters.length === 2, "node 1 has left");
   await first.remove();
   third.log.propose(entryOf(501));
-  await until(() => second.lastEntry?.[1]?.[1] === 501, "two nodes continue");
+  await until(() => second.lastEntry?.[1]?.[1] === 501, "the remaining nodes commit an entry");
   for (const node of [second, third]) await node.remove();
 });
 
-test("followers reach each other before the leader that they have in common is lost", async () => {
+test("followers connect to each other while the leader is still up", async () => {
   const nodes = await threeNodes();
   const isReached = ({ log }: TcpNode): boolean =>
     log.view().nodes.length === 3 && log.view().nodes.every(({ isUp }) => isUp);
-  await until(() => nodes.every(isReached), "each node has a connection to each other one");
+  await until(() => nodes.every(isReached), "every pair of nodes is connected");
   for (const { log, journal } of nodes)
     log.answerRequests("cluster.missing", async (params) => [params, journal.identity.id]);
   const answers = await until(async () => {
     const found = await nodes[1]?.log.askNodes("cluster.missing", "here");
     return found?.size === 3 ? found : undefined;
-  }, "each node answers any other");
+  }, "all nodes respond");
   for (const id of [1, 2, 3]) equal(answers.get(id), ["here", id]);
   for (const node of nodes) await node.remove();
 });
 
-test("a node that learns that it has lost entries ends, not only the connection", async () => {
+test("a node that discovers it has lost entries fails instead of just dropping the connection", async () => {
   const [first, second, third] = (await threeNodes()) as [TcpNode, TcpNode, TcpNode];
   const { term } = second.log.membership.status;
-  // The leader only says so of entries that this node had confirmed.
+  // A leader only sends a commit index that this node has acknowledged, so the node must have lost entries.
   second.log.receive([messageOf({ type: "MsgHeartbeat", from: 1, to: 2, term: term + 1, commit: 1_000_000 })]);
   is(second.failure?.code, "KRON_JOURNAL_CORRUPT");
   throws(() => third.log.receive([messageOf({ type: "MsgHup", from: 1, to: 3 })]), /local-only message/);
@@ -68,25 +68,25 @@ test("a node that learns that it has lost entries ends, not only the connection"
   for (const node of [first, second, third]) await node.remove();
 });
 
-test("a node that lost its files cannot return with its old number", async () => {
+test("a node that lost its files can't rejoin with its old ID", async () => {
   const nodes = await threeNodes();
   const [first, second, third] = nodes as [TcpNode, TcpNode, TcpNode];
   const address = addressOf(third);
   await third.stop();
-  // Its directory is created again with the old number, so its earlier promises are unknown.
+  // Recreate the directory with the same node ID, but without the votes and entries that the node had persisted.
   const { createReplica } = await import("../../src/journal/replica/replica.ts");
   const { nodeDisk } = await import("../../src/journal/fs/node-disk.ts");
   const wiped = join(third.directory, "wiped");
   createReplica(wiped, { disk: nodeDisk }, { ...third.journal.identity, incarnation: new Uint8Array(16).fill(9) });
   const back = await TcpNode.start({ directory: wiped, address, join: [addressOf(first)] });
-  await until(() => back.replacedBy !== undefined, "it is told");
+  await until(() => back.replacedBy !== undefined, "the node learns that it was replaced");
   equal([back.replacedBy?.code, second.replacedBy], ["KRON_NODE_REPLACED", undefined]);
   await back.stop();
   rmSync(third.directory, { recursive: true });
   for (const node of [first, second]) await node.remove();
 });
 
-test("no change leaves the cluster without a majority, however often a node loses its disk", async () => {
+test("membership changes preserve a quorum when a node repeatedly loses its disk", async () => {
   const [first, second, third] = (await threeNodes()) as [TcpNode, TcpNode, TcpNode];
   const address = addressOf(third);
   const { membership } = first.log;
@@ -94,48 +94,48 @@ test("no change leaves the cluster without a majority, however often a node lose
   for (const number of [4, 5]) {
     await last.remove();
     const removal = membership.remove(2);
-    // What a node had said before it ended may arrive late.
+    // A message from the dead node may arrive late.
     const { term } = membership.status;
     first.log.receive([messageOf({ type: "MsgHeartbeatResp", from: number - 1, to: 1, term })]);
     await rejects(removal, { code: "KRON_CONFLICT", message: /with node \d down/ });
-    // A new directory at the old address is a new node in the place of the old one.
+    // A new directory at the same address joins as a new node and replaces the old one.
     last = await TcpNode.start({ address, join: [addressOf(first)] });
-    await until(() => membership.members.confState.voters.includes(number), `node ${number} has a vote`);
+    await until(() => membership.members.confState.voters.includes(number), `node ${number} is a voter`);
     equal(membership.members.confState.voters, [1, 2, number]);
   }
   for (const node of [last, second, first]) await node.remove();
 });
 
-test("with certificates a node is let in under the number that its own names, and no other", async () => {
+test("with TLS, a node can only connect under an ID that its certificate allows", async () => {
   const pem = (name: string): Buffer => readFileSync(join("test", "data", "node-tls", `${name}.pem`));
   const tlsOf = (name: string) => {
     const options = { ca: pem("ca"), cert: pem(name), key: pem(`${name}.key`) };
     return () => options;
   };
   const first = await TcpNode.start({ tls: tlsOf("nodes") });
-  await until(() => first.isLeading, "it leads");
+  await until(() => first.isLeading, "the first node is the leader");
   const joined = await TcpNode.start({ join: [addressOf(first)], tls: tlsOf("nodes") });
-  await until(() => first.log.membership.members.confState.voters.length === 2, "node 2 has a vote");
-  // Admitted as number 3, which its certificate does not name: it hears nothing and cannot say anything.
+  await until(() => first.log.membership.members.confState.voters.length === 2, "node 2 is a voter");
+  // This node joins as node 3, which its certificate doesn't allow, so it can't send or receive messages.
   let certificate = tlsOf("other");
   const wrong = await TcpNode.start({ join: [addressOf(first)], tls: () => certificate() });
-  await until(() => first.log.membership.members.nodes.size === 3, "it is listed");
+  await until(() => first.log.membership.members.nodes.size === 3, "node 3 is a member");
   const isThere = (): boolean => {
-    // A change of leader, as on a busy machine, may lose a proposal.
+    // On a busy machine, a leader change may drop the proposal, so keep proposing.
     [first, joined].find(({ isLeading }) => isLeading)?.log.propose(entryOf(1));
     return joined.lastEntry?.[1]?.[1] === 1;
   };
   await until(isThere, "node 2 has the entry");
   is(wrong.committedCount, 0);
   certificate = tlsOf("any");
-  await until(() => wrong.lastEntry?.[1]?.[1] === 1, "with a renewed certificate node 3 has it too");
-  await rejects(TcpNode.start({ join: [addressOf(first)] }), "without a certificate there is no connection at all");
+  await until(() => wrong.lastEntry?.[1]?.[1] === 1, "node 3 has the entry after renewing its certificate");
+  await rejects(TcpNode.start({ join: [addressOf(first)] }), "a node without a certificate can't connect");
   for (const node of [wrong, joined, first]) await node.remove();
 });
 
-test("connections with another key, of another cluster, or with invalid frames are refused", async () => {
+test("rejects connections with the wrong key or invalid frames", async () => {
   const first = await TcpNode.start();
-  await until(() => first.isLeading, "it leads");
+  await until(() => first.isLeading, "the first node is the leader");
   const key = new Uint8Array(32).fill(1);
   await rejects(TcpNode.start({ join: [addressOf(first)], key }), { code: "KRON_UNAUTHORIZED" });
   await rejects(TcpNode.start({ key: new Uint8Array(8) }), { code: "KRON_OPTION_INVALID" });
@@ -149,7 +149,7 @@ test("connections with another key, of another cluster, or with invalid frames a
     socket.on("error", () => undefined);
     socket.on("close", () => resolve(Buffer.concat(chunks).toString("latin1")));
   });
-  is(answer, "", "and nothing is said to them");
+  is(answer, "", "the node sends no response");
   ok(first.isLeading);
   await first.remove();
 });

@@ -1,4 +1,4 @@
-/** Whole runtimes as nodes of a cluster: timers made on the leader run, survive it, and are in every directory. */
+/** Full runtimes as cluster nodes. Timers created on the leader run, survive a failover, and reach every node's data directory. */
 
 import { rejects } from "node:assert/strict";
 import { mkdtempSync, rmSync } from "node:fs";
@@ -30,11 +30,11 @@ import { silent, testKey } from "./tcp-rig.ts";
 const test = suite("clustered runtime");
 const context = { disk: nodeDisk, clock: systemClock(), random: systemRandom() };
 
-/** The parts of a version of Kron that a node needs. */
+/** The modules that a node loads. A test can swap them to run another version of Kron. */
 const thisVersion = { prepareNode, Embedded, ClusteredJournal };
 const { clock: engineClock, leap } = leapingClock();
 
-/** What all nodes have logged at the level `info`, each line with the number of its node. */
+/** The `info` lines from all nodes, each prefixed with its node ID. */
 const told: string[] = [];
 const logger = {
   ...silent,
@@ -56,7 +56,7 @@ class Node {
 
   static async make(others: readonly Node[] = [], directory?: string, version = thisVersion): Promise<Node> {
     const address = `127.0.0.1:${await freePort()}`;
-    // On a busy machine a leader must not lose its place while it works.
+    // A long election timeout keeps a busy machine from deposing a healthy leader.
     const timing = { heartbeatMs: 50, electionMs: 3_000 };
     const contacts = others.map((node) => node.settings.listen);
     const settings = {
@@ -99,14 +99,14 @@ class Node {
     return this.embedded.schedule(readRegistration(id, options, recurrences, engineClock.nowMs()), callback);
   }
 
-  /** Runs a one-shot to its end. */
+  /** Schedules a job and waits for it to finish. */
   async run(id: string): Promise<void> {
     const { count } = this.embedded.history;
     await this.schedule(id, { after: 0 });
     await until(() => this.embedded.history.count > count, `${id} has run`);
   }
 
-  /** The number and the timer of each row of its history. */
+  /** Returns the sequence number and timer ID of each history row. */
   async rows(): Promise<string[]> {
     return (await readAll(this.embedded.history)).map(({ n, timerId }) => `${n} ${timerId}`);
   }
@@ -120,7 +120,7 @@ class Node {
   }
 }
 
-test("an embedded directory can start a cluster; other nodes get its state, and continue without it", async () => {
+test("an embedded data directory can seed a cluster, which continues without the first node", async () => {
   const directory = mkdtempSync(join(tmpdir(), "kron-founder-"));
   const settings = checkKronOptions({ snapshot: "file", logger: silent });
   const own = await Embedded.open(directory, {
@@ -132,17 +132,17 @@ test("an embedded directory can start a cluster; other nodes get its state, and 
   const { recurrences } = own.engine;
   await own.schedule(readRegistration("old", { every: "1h" }, recurrences, context.clock.nowMs()), () => undefined);
   await own.commands.trigger("old", undefined, 0);
-  await until(() => own.history.count === 1, "it has run");
-  // So that its first entries are in a snapshot only.
+  await until(() => own.history.count === 1, "the timer has run");
+  // Compact, so the first entries exist only in a snapshot.
   await own.snapshots.compact();
   await own.close(1_000);
 
   const first = await Node.make([], directory);
-  await until(() => first.isLeading, "the founder leads");
+  await until(() => first.isLeading, "the first node is the leader");
   await first.schedule("new", { every: "1h" });
   const second = await Node.make([first]);
   const third = await Node.make([second]);
-  await until(() => first.journal.membership?.members.confState.voters.length === 3, "all have a vote");
+  await until(() => first.journal.membership?.members.confState.voters.length === 3, "all nodes are voters");
   await rejects(second.schedule("refused", { every: "1h" }), { code: "KRON_NOT_LEADER" });
   equal(told.filter((line) => /started|cluster leader/.test(line)).sort(), [
     "1: The engine has started",
@@ -151,26 +151,26 @@ test("an embedded directory can start a cluster; other nodes get its state, and 
     "3: The engine has started",
   ]);
   const nodes = [first, second, third];
-  await until(() => new Set(nodes.map((node) => node.digest)).size === 1, "all have the same state");
+  await until(() => new Set(nodes.map((node) => node.digest)).size === 1, "all nodes have the same state");
   ok(second.embedded.engine.data.timers.slotOf("old") !== undefined);
   equal(await third.rows(), ["1 old"]);
 
   await first.schedule("read", { every: "1h" });
   await third.embedded.cluster?.catchUp(10_000);
-  ok(third.embedded.engine.data.timers.slotOf("read") !== undefined, "what was acknowledged is seen on a follower");
+  ok(third.embedded.engine.data.timers.slotOf("read") !== undefined, "a follower sees acknowledged writes");
 
   const view = third.embedded.cluster?.view();
   equal([view?.nodeId, view?.leaderId, view?.nodes.map(({ role }) => role)], [3, 1, ["leader", "voter", "voter"]]);
-  equal(view?.nodes[1]?.health, null, "followers do not hear each other");
+  equal(view?.nodes[1]?.health, null, "a follower doesn't know another follower's health");
   const isWell = (): boolean =>
     first.embedded.cluster?.view().nodes.every(({ health, lag }) => health === "ok" && lag === 0) ?? false;
-  await until(isWell, "the leader sees that all are well");
+  await until(isWell, "the leader reports every node as healthy");
   const led = first.embedded.cluster?.view();
   for (const { id, term, match, clockOffsetMs } of led?.nodes ?? []) {
     equal([id, term, match], [id, led?.term, led?.commitIndex]);
-    ok(Math.abs(clockOffsetMs ?? Number.NaN) < 1_000, "all have the clock of this machine");
+    ok(Math.abs(clockOffsetMs ?? Number.NaN) < 1_000, "all nodes share this machine's clock");
   }
-  is(await third.embedded.cluster?.handOver(2), 2, "any node may be asked");
+  is(await third.embedded.cluster?.handOver(2), 2, "any node can request a transfer");
   await until(() => second.isLeading, "node 2 leads");
 
   await first.embedded.close(5_000);
@@ -180,9 +180,9 @@ test("an embedded directory can start a cluster; other nodes get its state, and 
   await leader.schedule("beat", { after: "1ms" }, () => {
     runs += 1;
   });
-  await until(() => runs === 1, "it runs");
+  await until(() => runs === 1, "the job has run");
   await first.start();
-  await until(() => new Set(nodes.map((node) => node.digest)).size === 1, "all have the same state again");
+  await until(() => new Set(nodes.map((node) => node.digest)).size === 1, "all nodes have the same state again");
   equal([runs, follower.failures.length], [1, 0]);
   await first.embedded.cluster?.remove(first.journal.membership?.status.id ?? 0);
   await until(() => leader.embedded.cluster?.view().nodes.length === 2, "node 1 has left");
@@ -190,18 +190,18 @@ test("an embedded directory can start a cluster; other nodes get its state, and 
   for (const node of nodes) rmSync(node.directory, { recursive: true });
 });
 
-test("a node that was away for longer than the journals reach fetches the state at its next start", async () => {
+test("a node that has fallen behind the compacted journal fetches a snapshot when it restarts", async () => {
   const first = await Node.make();
-  await until(() => first.isLeading, "the founder leads");
+  await until(() => first.isLeading, "the first node is the leader");
   const second = await Node.make([first]);
-  await until(() => first.journal.membership?.members.confState.voters.length === 2, "both have a vote");
-  // A cluster of two needs both; the third makes it possible that one is away.
+  await until(() => first.journal.membership?.members.confState.voters.length === 2, "both nodes are voters");
+  // It takes three nodes to keep a quorum while one is down.
   const third = await Node.make([first]);
-  await until(() => first.journal.membership?.members.confState.voters.length === 3, "all have a vote");
+  await until(() => first.journal.membership?.members.confState.voters.length === 3, "all nodes are voters");
   await first.run("seen");
-  await until(() => third.embedded.history.count === 1, "it has a row of its own");
+  await until(() => third.embedded.history.count === 1, "node 3 has a history row");
   await third.embedded.close(5_000);
-  await until(() => first.isLeading || second.isLeading, "one leads");
+  await until(() => first.isLeading || second.isLeading, "there is a leader");
   const leader = first.isLeading ? first : second;
   await leader.run("unseen");
   for (let round = 0; round < 3; round += 1) {
@@ -210,43 +210,43 @@ test("a node that was away for longer than the journals reach fetches the state 
   }
   for (const node of [first, second]) {
     const { embedded } = node;
-    await until(() => embedded.engine.data.timers.size === 14, "it has all timers");
+    await until(() => embedded.engine.data.timers.size === 14, "the node has all the timers");
     await embedded.snapshots.compact();
   }
   await third.start();
-  await until(() => third.failures.length > 0 || third.digest === leader.digest, "it has caught up, or cannot");
+  await until(() => third.failures.length > 0 || third.digest === leader.digest, "node 3 has caught up or failed");
   if (third.failures.length > 0) {
     is((third.failures[0] as { code: string }).code, "KRON_NODE_BEHIND");
     await third.embedded.close(1_000);
     await third.start();
   }
-  await until(() => third.digest === leader.digest, "it has the state");
+  await until(() => third.digest === leader.digest, "node 3 has the leader's state");
   const failures = third.failures.length;
   const rows = ["2 unseen", "1 seen"];
   equal([await third.rows(), await second.rows()], [rows, rows]);
   for (const id of ["acknowledged", "later"]) {
     await leader.schedule(id, { every: "1h" });
-    await until(() => third.digest === leader.digest, "it holds the timer");
+    await until(() => third.digest === leader.digest, "node 3 has the timer");
     const index = leader.embedded.engine.data.appliedIndex;
     await third.embedded.close(5_000);
     noteBehind(third.directory, nodeDisk);
     await third.start();
-    // The copy that others have fetched a moment ago lacks what this node had acknowledged since then.
-    ok(third.embedded.snapshots.snapshotIndex >= index, `it votes with ${id} in its state`);
-    // What comes now is behind that state, and no reason to fetch another one.
+    // The snapshot from the previous fetch is missing entries that this node has acknowledged since, so it mustn't be reused.
+    ok(third.embedded.snapshots.snapshotIndex >= index, `the snapshot includes ${id}`);
+    // New entries follow the snapshot, so they mustn't trigger another fetch.
     for (let number = 0; number < 200; number += 1) await leader.schedule(`${id}-${number}`, { every: "1h" });
-    await until(() => third.digest === leader.digest, "it continues from its state");
+    await until(() => third.digest === leader.digest, "node 3 has caught up from its snapshot");
     equal(third.failures.slice(failures), []);
-    equal(await third.rows(), rows, "the files of history have come with the state");
+    equal(await third.rows(), rows, "the history files came with the snapshot");
   }
   const others = leader === first ? [third, second] : [third, first];
   for (const node of [...others, leader]) await node.embedded.close(5_000);
   for (const node of [first, second, third]) rmSync(node.directory, { recursive: true });
 });
 
-test("a join that was cut short continues as the same node", async () => {
+test("an interrupted join resumes with the same node ID", async () => {
   const first = await Node.make();
-  await until(() => first.isLeading, "the founder leads");
+  await until(() => first.isLeading, "the first node is the leader");
   const address = `127.0.0.1:${await freePort()}`;
   const settings = { ...first.settings, listen: address, address, join: [first.settings.listen] };
   const second = new Node(mkdtempSync(join(tmpdir(), "kron-clustered-")), settings);
@@ -256,7 +256,7 @@ test("a join that was cut short continues as the same node", async () => {
   };
   await rejects(prepareNode(second.directory, settings, { ...context, disk: { ...nodeDisk, rename } }), /power went/);
   await second.start();
-  await until(() => first.journal.membership?.members.confState.voters.length === 2, "it has a vote");
+  await until(() => first.journal.membership?.members.confState.voters.length === 2, "node 2 is a voter");
   equal([...(first.journal.membership?.members.nodes.keys() ?? [])], [1, 2]);
   for (const node of [second, first]) {
     await node.embedded.close(5_000);
@@ -264,13 +264,13 @@ test("a join that was cut short continues as the same node", async () => {
   }
 });
 
-test("a leader raises the format only when all members read it, and then nodes of an older version are refused", async () => {
+test("the leader upgrades the format only once all members support it, then rejects older nodes", async () => {
   const paths = ["cluster/open-node.js", "runtime/local/engine-host.js", "cluster/clustered-journal.js"];
   const next: typeof thisVersion = Object.assign({}, ...(await Promise.all(paths.map((path) => importNext(path)))));
   const leader = await Node.make([], undefined, next);
-  await until(() => leader.isLeading, "the founder leads");
+  await until(() => leader.isLeading, "the first node is the leader");
   const [newer, older] = [await Node.make([leader], undefined, next), await Node.make([leader])];
-  await until(() => leader.journal.membership?.members.confState.voters.length === 3, "all have a vote");
+  await until(() => leader.journal.membership?.members.confState.voters.length === 3, "all nodes are voters");
   const formatAfterWake = async (id: string): Promise<number> => {
     let hasRun = false;
     await leader.schedule(id, { after: 20 }, () => {
@@ -284,7 +284,7 @@ test("a leader raises the format only when all members read it, and then nodes o
   };
   leap();
   is(await formatAfterWake("mixed"), nextFormat - 1);
-  await until(() => older.digest === leader.digest, "the older node follows");
+  await until(() => older.digest === leader.digest, "the older node has caught up");
   await older.embedded.close(1_000);
   is(await formatAfterWake("down"), nextFormat - 1, "a node that is down may come back with the older version");
   const before = `${older.directory}-before`;
@@ -292,17 +292,17 @@ test("a leader raises the format only when all members read it, and then nodes o
   older.version = next;
   await older.start();
   let wakes = 0;
-  await until(async () => (await formatAfterWake(`all-${wakes++}`)) === nextFormat, "the format is raised");
-  await until(() => older.digest === leader.digest, "all have the new format");
+  await until(async () => (await formatAfterWake(`all-${wakes++}`)) === nextFormat, "the format is upgraded");
+  await until(() => older.digest === leader.digest, "the upgraded node has caught up");
   await older.embedded.close(1_000);
   older.version = thisVersion;
   const refusal = { code: "KRON_DATA_VERSION", hint: /a newer version of Kron wrote it/ };
   await rejects(older.start(), refusal);
-  // With its files of before, only the other nodes know the format.
+  // This copy predates the upgrade, so the node can only learn the format from its peers.
   const unaware = new Node(before, older.settings);
   await unaware.start();
   const { engine } = unaware.embedded;
-  await until(() => engine.ledger.failure !== undefined, "it is refused");
+  await until(() => engine.ledger.failure !== undefined, "the node is rejected");
   await rejects(Promise.reject(engine.ledger.failure), refusal);
   const joining = mkdtempSync(join(tmpdir(), "kron-clustered-"));
   await rejects(Node.make([leader], joining), refusal);

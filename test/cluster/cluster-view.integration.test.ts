@@ -1,5 +1,3 @@
-/** What is shown of a cluster, from what a node knows. */
-
 import { equal } from "uvu/assert";
 import { clusterView } from "../../src/cluster/cluster-view.ts";
 import type { ProgressStatus, Status } from "../../src/raft/core/raw-node.ts";
@@ -16,7 +14,7 @@ function progressAt(match: number): ProgressStatus {
   return { ...idle, state: "replicate", match, next: match + 1 };
 }
 
-test("a new leader does not report that a silent node lacks everything", () => {
+test("a new leader reports unknown lag for a node that it hasn't heard from", () => {
   const status: Status = {
     id: 1,
     term: 7,
@@ -30,7 +28,7 @@ test("a new leader does not report that a silent node lacks everything", () => {
     config: confState,
     progress: new Map([1, 2, 3].map((id) => [id, progressAt(id === 1 ? 100 : 0)])),
   };
-  // Node 2 has just joined, and has nothing indeed.
+  // Node 2 has just joined, so its log really is empty.
   const view = clusterView(status, members, { isUp: () => false, isHeard: (id) => id === 2, clockOf: () => undefined });
   equal(
     view.nodes.map(({ health, match, lag }) => [health, match, lag]),

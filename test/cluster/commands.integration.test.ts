@@ -1,4 +1,4 @@
-/** Commands beside any node of a cluster do what they would do beside its leader. */
+/** CLI commands behave the same on any cluster node as they do on the leader. */
 
 import { equal, is, match, ok } from "uvu/assert";
 import type { ProcessList, Pulse, TimerTable } from "../../src/api/dashboard/responses.ts";
@@ -9,7 +9,7 @@ import { hasTmux, Terminal } from "../tui/tmux.ts";
 import { Page } from "../ui/browser-rig.ts";
 import { leaderOf, type ServerProcess, startCluster, token } from "./server-cluster.ts";
 
-const test = suite("commands in a cluster");
+const test = suite("cluster commands");
 
 interface TimerList {
   readonly timers: readonly { readonly id: string; readonly state: string }[];
@@ -37,7 +37,7 @@ test.after(async () => {
   for (const node of [leader, follower, other]) await node.kill();
 });
 
-test("a follower passes changes on to the leader, and sees them at once", async () => {
+test("a follower forwards changes to the leader and reads its own writes", async () => {
   await follower.command("timer", "add", "report", "--every", "1h", "--http", "http://127.0.0.1:1/");
   equal(await timersAt(follower), [["report", "scheduled"]]);
   await other.command("timer", "pause", "report");
@@ -47,7 +47,7 @@ test("a follower passes changes on to the leader, and sees them at once", async 
   match(refused.stderr, /"raport" not found[\s\S]*hint: .*"report"/);
 });
 
-test("the dashboard of a follower shows the cluster, and passes changes on", async () => {
+test("a follower's dashboard shows the cluster and forwards changes", async () => {
   const page = new Page(Number(new URL(follower.url).port), "/ui", { token });
   equal((await page.call<ProcessList>("process.list")).cluster?.nodes.length, 3);
   is((await page.call<Pulse>("pulse")).lacksLeader, false);
@@ -62,7 +62,7 @@ test("the dashboard of a follower shows the cluster, and passes changes on", asy
   equal(await timersAt(leader), [["report", "paused"]]);
 });
 
-test("a command starts in a directory that every node has, unless one is named", async () => {
+test("a command timer stores no working directory unless --cwd is given", async () => {
   const add = ["timer", "add", "backup", "--every", "1h", "--data-dir", follower.dataDir];
   const here = await kronBeside([...add, "--", "./backup.sh"]);
   is(here.exitCode, 0, here.stderr);
@@ -109,15 +109,15 @@ test("a command waits for a new leader", async () => {
   ]);
 });
 
-test("doctor says that a node answers although the cluster has no leader", async () => {
+test("doctor reports a node as reachable when the cluster has no leader", async () => {
   await other.kill();
   const { runtime } = (await follower.command("doctor")) as { runtime: { own: { reachable: boolean } } };
   is(runtime.own.reachable, true);
 });
 
-test("the dashboard of a node says when it knows no leader", async () => {
+test("a node's dashboard reports that there is no leader", async () => {
   const page = new Page(Number(new URL(follower.url).port), "/ui", { token });
-  await until(async () => (await page.call<Pulse>("pulse")).lacksLeader, "the node misses its leader");
+  await until(async () => (await page.call<Pulse>("pulse")).lacksLeader, "the node notices that there is no leader");
   equal((await page.call<ProcessList>("process.list")).cluster?.leaderId, null);
 });
 

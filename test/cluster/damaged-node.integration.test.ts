@@ -1,4 +1,4 @@
-/** A node whose journal is damaged has forgotten what it had promised to hold: it does not vote before it has that again. */
+/** A node with a corrupt journal may have lost entries that it acknowledged, so it mustn't vote until it has recovered them. */
 
 import { closeSync, openSync, writeSync } from "node:fs";
 import { join } from "node:path";
@@ -15,7 +15,7 @@ test.beforeEach(async () => {
   nodes = await startCluster();
 });
 
-test("a damaged node gets the state from the others when it starts", async () => {
+test("a damaged node restores its state from the cluster at startup", async () => {
   const leader = await leaderOf(nodes);
   const [damaged] = nodes.filter((node) => node !== leader);
   ok(damaged !== undefined);
@@ -30,7 +30,7 @@ test("a damaged node gets the state from the others when it starts", async () =>
   equal(problems, []);
 });
 
-test("entries that only a damaged node and a lost one confirmed are not dropped", async () => {
+test("an entry acknowledged only by a damaged node and an unreachable leader isn't lost", async () => {
   const leader = await leaderOf(nodes);
   const [behind, damaged] = nodes.filter((node) => node !== leader);
   ok(behind !== undefined && damaged !== undefined);
@@ -43,9 +43,9 @@ test("entries that only a damaged node and a lost one confirmed are not dropped"
   await behind.restart();
   damaged.begin();
   await damaged.process.said(/Cannot fetch the cluster state from a leader yet/);
-  is((await behind.status())?.role === "Leader", false, "it had no vote but its own");
+  is((await behind.status())?.role === "Leader", false, "the lagging node can't win an election");
   damaged.process.child.kill("SIGTERM");
-  is((await damaged.process.ended()).exitCode, 0, "it waits until it is told to end");
+  is((await damaged.process.ended()).exitCode, 0, "the damaged node keeps waiting until it's stopped");
 
   damaged.begin();
   await damaged.process.said(/node's files are damaged/);
@@ -61,7 +61,7 @@ test.afterEach(async () => {
   }
 });
 
-/** Spoils the first entries of the journal, with good ones behind them. */
+/** Corrupts the journal's first entries and leaves the later ones intact. */
 function damage({ dataDir }: ServerProcess): void {
   const file = openSync(join(dataDir, "kron.aof"), "r+");
   writeSync(file, Buffer.alloc(512, 0xff), 0, 512, 512);

@@ -1,5 +1,3 @@
-/** A cluster with a disk that fills up. */
-
 import { join } from "node:path";
 import { Seeded, seedFromEnvironment } from "../support/seeded.ts";
 import { emptyDisk, fillDisk, mountDisk } from "../support/small-disk.ts";
@@ -9,16 +7,16 @@ import { isWell } from "./faults.ts";
 import { GateNetwork } from "./gate-network.ts";
 import { founderLeads, haveVotes, leaderOf, startServer } from "./server-cluster.ts";
 
-const test = suite("disks of a cluster", 150_000);
+const test = suite("cluster with a full disk", 150_000);
 const random = new Seeded(seedFromEnvironment());
 console.log(`KRON_SEED=${random.seed}`);
 const payload = "x".repeat(100_000);
 
 const disk = mountDisk(48);
 
-if (disk === undefined) test.skip("a full disk", "only root can mount a small one");
+if (disk === undefined) test.skip("a full disk", "mounting a small disk requires root");
 else {
-  test("a leader with a full disk hands over the lead, and continues as a follower when there is space again", async () => {
+  test("a leader with a full disk transfers leadership, and recovers as a follower once space is freed", async () => {
     const network = new GateNetwork();
     const small = await startServer(network, [], { dataDir: join(disk, ".kron") });
     const others = [await startServer(network, [small]), await startServer(network, [small])];

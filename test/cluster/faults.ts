@@ -1,4 +1,4 @@
-/** What can happen to a cluster, one thing at a time. Each leaves it whole again, with all nodes in reach. */
+/** Faults to inject into a cluster, one at a time. Each one restores the cluster before it returns. */
 
 import { is, ok } from "uvu/assert";
 import { isKronError } from "../../src/client.ts";
@@ -6,12 +6,12 @@ import { until } from "../support/deadline.ts";
 import type { ClusterLab } from "./cluster-lab.ts";
 import { haveVotes, leaderOf, nodesOf, type ServerProcess, startServer, waitMs } from "./server-cluster.ts";
 
-/** Long enough for every election and every leader that finds itself alone. */
+/** Long enough for an election, or for an isolated leader to step down. */
 const unrestMs = 3_500;
-/** Milliseconds between a due time and a kill: before it, while it is recorded, while workers have it. */
+/** When to kill the leader, relative to a due time: just before it, while the run is being committed, or while a worker has the run. */
 const killsAtMs = [-2, 0, 2, 6, 20] as const;
 
-/** What befalls a cluster, and what is expected of it meanwhile. */
+/** Each function injects a fault and asserts how the cluster behaves during it. */
 export const faults = {
   async leaderKilled(lab: ClusterLab) {
     const { leader, others } = await lab.roles();
@@ -46,11 +46,11 @@ export const faults = {
     const { leader, others } = await lab.roles();
     for (const other of others) cutBoth(lab, leader, other);
     await leaderOf(others);
-    await until(async () => ((await leader.status())?.role === "Leader" ? undefined : true), "it knows");
+    await until(async () => ((await leader.status())?.role === "Leader" ? undefined : true), "the leader steps down");
     const refusal: unknown = await leader.client
       .schedule("lost", { every: "1h", task: "note" })
       .catch((error) => error);
-    ok(isKronError(refusal), "a node without a majority takes nothing");
+    ok(isKronError(refusal), "a node without a quorum rejects writes");
     await lab.works();
     lab.network.mend();
     await isWell(lab, leader);
@@ -77,7 +77,7 @@ export const faults = {
     await waitMs(unrestMs);
     await lab.works();
     lab.network.mend();
-    // Who cannot hear the leader would lead itself; the one between them hears it, and does not help.
+    // A node that's cut off from the leader starts campaigning, but the node that can reach both won't vote for it.
     cutBoth(lab, leader, one);
     await waitMs(unrestMs);
     await lab.works();
@@ -132,7 +132,7 @@ export const faults = {
     lab.nodes = [...lab.nodes, joined];
     await haveVotes(lab.nodes);
     const { leader } = await lab.roles();
-    // Clients and workers know only the first nodes, so one of these must always run.
+    // Clients and workers only know the original nodes, so keep the first two.
     const leaving = lab.random.pick(lab.nodes.slice(2));
     const id = (await nodesOf(leader)).find(({ http }) => leaving.url.endsWith(http))?.id;
     await lab.random.pick(lab.nodes).command("server", "leave", String(id));
@@ -149,10 +149,10 @@ function cutBoth({ network }: ClusterLab, one: ServerProcess, other: ServerProce
   network.cut(other.place, one.place);
 }
 
-/** Resolves when the leader finds nothing wrong with this node. */
+/** Resolves once the leader reports `node` as healthy. */
 export async function isWell({ nodes }: ClusterLab, node: ServerProcess): Promise<void> {
   await until(async () => {
     const seen = await nodesOf(await leaderOf(nodes));
     return seen.find(({ http }) => node.url.endsWith(http))?.health === "ok" || undefined;
-  }, "it has caught up");
+  }, "the node is healthy");
 }

@@ -1,6 +1,6 @@
 /**
- * A network of gates on loopback: each node is reached through a gate, which can hold back what another one sends it. Nodes have a
- * connection for each direction, so that one can be cut without the other.
+ * A loopback network in which each node sits behind a TCP proxy that can delay or block traffic. Nodes use a separate connection for each
+ * direction, so a link can be cut one way.
  */
 
 import { connect, createServer, type Server, type Socket } from "node:net";
@@ -12,13 +12,13 @@ import type { NodeNetwork, NodePlace } from "./node-network.ts";
 
 const host = "127.0.0.1";
 
-/** A place on loopback with nothing before it. */
+/** Allocates loopback addresses for a node with no proxy in front of it. */
 export async function openPlace(): Promise<NodePlace> {
   const [http, raft] = [`${host}:${await freePort()}`, `${host}:${await freePort()}`];
   return { http, raft, address: raft, launcher: [] };
 }
 
-/** Links by the addresses of gates, which are also the names of the nodes behind them. */
+/** Identifies each node by the address of its proxy. */
 export class GateNetwork implements NodeNetwork {
   readonly #links = new Map<string, SlowLink>();
 
@@ -39,7 +39,7 @@ export class GateNetwork implements NodeNetwork {
     for (const link of this.#links.values()) link.mend();
   }
 
-  /** Opens a gate to the node that listens at `raft`; gives the address by which others shall reach it. */
+  /** Starts a proxy to the node listening on `raft`, and returns the address that other nodes should use. */
   async #open(raft: string): Promise<string> {
     const gate = createServer((near) => {
       near.on("error", ignore);
@@ -47,7 +47,7 @@ export class GateNetwork implements NodeNetwork {
         this.#join(near, hello, connect({ host, port: Number(raft.split(":")[1]) }), addressOf(gate));
       });
     });
-    // It need not be closed: after the nodes have ended, there are no connections.
+    // The proxy never needs closing, because its connections end when the nodes exit.
     gate.unref();
     await new Promise<void>((resolve) => gate.listen(0, host, resolve));
     return addressOf(gate);
@@ -67,7 +67,7 @@ export class GateNetwork implements NodeNetwork {
   }
 }
 
-/** The gate of the node that connects, by its greeting; undefined for requests such as that to join, which have no sender. */
+/** Parses the sender's address from a handshake. Returns an empty string if there is none, as in a join request. */
 function diallerOf(hello: Buffer): string {
   const fields = unpackValue(hello, frameHeaderBytes, frameHeaderBytes + hello.readUInt32LE(4));
   const address: unknown = Array.isArray(fields) ? fields[7] : undefined;
@@ -80,5 +80,5 @@ function addressOf(gate: Server): string {
 }
 
 function ignore(): void {
-  // Connections end with the processes that have them.
+  // Connection errors are expected when a node is killed.
 }

@@ -1,4 +1,4 @@
-/** `kron server join`: one command that makes a node and starts it again, and what it says when it cannot. */
+/** `kron server join` both creates a node and restarts it. */
 
 import { join } from "node:path";
 import { is, match } from "uvu/assert";
@@ -12,7 +12,7 @@ const test = suite("kron server join");
 const folder = scratchDirectory();
 const local = async (): Promise<string> => `127.0.0.1:${await freePort()}`;
 
-/** Runs `kron server …` on the directory `name`, at addresses of its own. */
+/** Runs `kron server …` with the data directory `name` and a free HTTP port. */
 async function server(name: string, raft: string, ...words: readonly string[]): Promise<KronProcess> {
   const place = ["--data-dir", join(folder, name), "--http", await local(), "--raft", raft];
   return new KronProcess(["server", ...words, ...place], { env: { KRON_CLUSTER_TOKEN: token } });
@@ -33,7 +33,7 @@ async function refusal(run: KronProcess): Promise<string> {
   return run.stderr;
 }
 
-test("a node joins by any node that answers, and the same command starts it again when none does", async () => {
+test("joins through the first reachable node, and restarts with the same command when none is reachable", async () => {
   const [one, two, nobody] = [await local(), await local(), await local()];
   const first = await listening(await server("one", one, "start"));
   const second = await listening(await server("two", two, "join", nobody, one));
@@ -42,7 +42,7 @@ test("a node joins by any node that answers, and the same command starts it agai
   await end(await listening(await server("two", two, "join", nobody, one)));
 });
 
-test("the directory of another cluster is refused", async () => {
+test("rejects a data directory from another cluster", async () => {
   const [one, other] = [await local(), await local()];
   const first = await listening(await server("first", one, "start"));
   await end(await listening(await server("other", other, "start")));
@@ -50,7 +50,7 @@ test("the directory of another cluster is refused", async () => {
   await end(first);
 });
 
-test("missing options are reported before the first request", async () => {
+test("reports missing or invalid options before sending a request", async () => {
   const run = async (words: readonly string[], env = {}): Promise<string> =>
     refusal(new KronProcess(["server", "join", ...words, "--data-dir", join(folder, "new")], { env }));
   match(await run(["10.0.0.1:7380"]), /requires --raft with an address.*\n.*10\.0\.0\.2:7380/);

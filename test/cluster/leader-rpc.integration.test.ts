@@ -1,4 +1,4 @@
-/** Whom a node asks that is to join: any that answers, and what it says when none does. */
+/** Requests to the leader from a node that isn't a member yet. */
 
 import { rejects } from "node:assert/strict";
 import { createServer } from "node:http";
@@ -11,14 +11,14 @@ import { freePort } from "../support/free-port.ts";
 import { suite } from "../support/suite.ts";
 import { silent, TcpNode, testKey } from "./tcp-rig.ts";
 
-const test = suite("asking the leader");
+const test = suite("leader RPC");
 const system = systemClock();
-/** Pauses end at once, and a second is long enough for all answers. */
+/** Skips retry delays, which are under a second, but leaves timeouts alone. */
 const clock: Clock = { ...system, wakeAfter: (ms, wake, keeps) => system.wakeAfter(ms < 1_000 ? 0 : ms, wake, keeps) };
 const context = { clock, random: systemRandom() };
 const asking = (join: readonly string[]) => ({ join, key: testKey, tls: undefined, logger: silent });
 
-test("askFromOutside() takes the first node that answers, and clusterAt() too", async () => {
+test("uses the first node that responds", async () => {
   const node = await TcpNode.start();
   const nobody = `127.0.0.1:${await freePort()}`;
   const settings = asking([nobody, node.log.address]);
@@ -28,7 +28,7 @@ test("askFromOutside() takes the first node that answers, and clusterAt() too", 
   await node.remove();
 });
 
-test("askFromOutside() names all addresses if none answers, or another program does", async () => {
+test("lists every address in the error when no Kron node responds", async () => {
   const web = createServer();
   await new Promise<void>((resolve) => web.listen(0, "127.0.0.1", resolve));
   const other = `127.0.0.1:${(web.address() as AddressInfo).port}`;

@@ -1,11 +1,11 @@
-/** Nodes that were away while the others went on, for longer than their journals reach: they catch up in the same process. */
+/** A node that falls behind the compacted journal catches up from a snapshot, without restarting its process. */
 
 import { is, ok } from "uvu/assert";
 import { until } from "../support/deadline.ts";
 import { suite } from "../support/suite.ts";
 import { addTimer, leaderOf, type ServerProcess, startCluster, waitForTimer } from "./server-cluster.ts";
 
-const test = suite("nodes left behind", 150_000);
+const test = suite("lagging nodes", 150_000);
 const payload = "x".repeat(200_000);
 
 let nodes: readonly ServerProcess[] = [];
@@ -14,7 +14,7 @@ test.before(async () => {
   nodes = await startCluster();
 });
 
-test("a node that was stopped for long has the only other one lead, gets the state from there, and continues", async () => {
+test("a node restarted after a long outage restores the quorum and fetches a snapshot from the only other node", async () => {
   const away = await followerOf(nodes);
   await away.kill();
   await moveOn("stopped", away);
@@ -26,16 +26,16 @@ test("a node that was stopped for long has the only other one lead, gets the sta
   const refusals = refusalsOf(away, asked.signal);
   const left = nodes.filter((node) => node !== lost);
   await addTimer(left, "again");
-  // It gets the state once, and opens its directory with that.
+  // The node fetches one snapshot, then reopens its data directory.
   await away.process.said(/too far behind(.|\n)*Server is listening again/);
   asked.abort();
-  ok((await refusals).has("KRON_NODE_BEHIND"), "it says so while it opens its directory");
+  ok((await refusals).has("KRON_NODE_BEHIND"), "/readyz reports the lag while the node reopens its directory");
   await checkCaughtUp("stopped", away);
   await lost.restart();
   await checkCaughtUp("stopped", lost);
 });
 
-test("a node that was frozen catches up without a restart", async () => {
+test("a node that was suspended catches up without a restart", async () => {
   const away = await followerOf(nodes);
   // The previous test may have made the same process reopen its directory.
   away.process.stderr = "";
@@ -45,7 +45,7 @@ test("a node that was frozen catches up without a restart", async () => {
   } finally {
     away.process.child.kill("SIGCONT");
   }
-  // What it needs may have waited for it on its connections.
+  // The node may not need a snapshot, because the entries could still be in its socket buffers.
   await checkCaughtUp("frozen", away);
 });
 
@@ -63,17 +63,17 @@ async function followerOf(all: readonly ServerProcess[]): Promise<ServerProcess>
   return follower;
 }
 
-/** Has the others make so many entries that their oldest segments go, and `away` cannot get on by what is left. */
+/** Writes and compacts enough entries that `away` can no longer catch up from the other nodes' journals. */
 async function moveOn(name: string, away: ServerProcess): Promise<void> {
   const others = nodes.filter((node) => node !== away);
   for (let number = 0; number < 20; number += 1) await addTimer(others, `${name}-${number}`, payload);
   await until(async () => {
     return (await nodesSeenBy(await leaderOf(others))).some(({ health }) => health === "silent");
-  }, "it is missed");
+  }, "the leader reports the node as unresponsive");
   for (const node of others) await node.command("journal", "compact");
 }
 
-/** The codes with which a node refuses to answer, until `signal` ends. */
+/** Polls `/readyz` until `signal` aborts, and returns the error codes from its 503 responses. */
 async function refusalsOf({ url }: ServerProcess, signal: AbortSignal): Promise<ReadonlySet<unknown>> {
   const codes = new Set<unknown>();
   while (!signal.aborted) {
@@ -97,8 +97,11 @@ async function checkCaughtUp(name: string, node: ServerProcess): Promise<void> {
     const { cluster } = (await node.command("server", "nodes")) as { cluster: { nodeId: number } };
     const seen = await nodesSeenBy(await leaderOf(nodes));
     return seen.some(({ id, health, lag }) => id === cluster.nodeId && health === "ok" && lag === 0) || undefined;
-  }, "the leader sends it what is new, and no state any more");
-  ok((node.process.stderr.match(/Server is listening again/g)?.length ?? 0) <= 1, "once is enough");
+  }, "the node is healthy and has no lag");
+  ok(
+    (node.process.stderr.match(/Server is listening again/g)?.length ?? 0) <= 1,
+    "the node reopened its directory at most once",
+  );
   is(node.process.child.exitCode, null);
 }
 

@@ -1,31 +1,31 @@
 /**
- * Checks whether one order of calls explains all answers. Each call takes effect at one moment between its start and its end (Herlihy and
- * Wing, "Linearizability", 1990). Calls are ordered only when one of them ends, as in Lowe, "Testing for linearizability", 2017, so that
- * finished calls are not checked again.
+ * A linearizability checker. It searches for an order of calls that explains every response, where each call takes effect at a single
+ * instant between its start and its end (Herlihy and Wing, "Linearizability", 1990). Calls are linearized just in time, when one of them
+ * returns, so finished calls are never revisited (Lowe, "Testing for linearizability", 2017).
  */
 
-/** What one caller did. `beganAt` and `endedAt` count the same events; no two of them are equal. */
+/** A recorded call. `beganAt` and `endedAt` come from one logical clock, so no two finite values are equal. */
 export interface Call<Input, Output> {
   readonly by: string;
   readonly input: Input;
-  /** Undefined: no answer came. It may have taken effect at any time since, or never. */
+  /** Undefined if there was no response. The call may have taken effect at any time since it started, or never. */
   readonly output: Output | undefined;
   readonly beganAt: number;
-  /** Infinity without an answer. */
+  /** Infinity if there was no response. */
   readonly endedAt: number;
 }
 
-/** The state after a call, undefined when it cannot have been answered so in this one. Equal states are equal texts. */
+/** Returns the state after `call`, or undefined if its output is impossible in `state`. Equal states must be equal strings. */
 export type Step<Input, Output> = (state: string, call: Call<Input, Output>) => string | undefined;
 
-/** One way to explain what was seen so far. */
+/** One possible linearization of the history so far. */
 interface Explanation {
   readonly state: string;
-  /** Calls that have taken effect and not ended, by their place in the list, sorted. */
+  /** Sorted indexes of the calls that have taken effect but haven't returned. */
   readonly done: readonly number[];
 }
 
-/** The first call whose answer no order of the calls explains; undefined when there is an order for all of them. */
+/** Returns the first call whose response no ordering can explain, or undefined if the history is linearizable. */
 export function findInexplicable<Input, Output>(
   calls: readonly Call<Input, Output>[],
   initial: string,
@@ -51,7 +51,7 @@ export function findInexplicable<Input, Output>(
   return undefined;
 }
 
-/** All ways in which call `ended` can have taken effect, after any other calls that must come before it. */
+/** Returns every linearization in which call `ended` has taken effect, possibly after other calls in flight. */
 function explanationsOf(
   ended: number,
   before: readonly Explanation[],
@@ -78,7 +78,7 @@ function explanationsOf(
   return [...found.values()];
 }
 
-/** Writes down calls as they begin and end. One that neither ends nor is lost has had no effect. */
+/** Records a history of calls. Omit both `end` and `lose` for a call that's known to have had no effect. */
 export class CallRecorder<Input, Output> {
   readonly calls: Call<Input, Output>[] = [];
   #now = 0;
@@ -87,7 +87,7 @@ export class CallRecorder<Input, Output> {
     return this.calls.filter(({ output }) => output === undefined).length;
   }
 
-  /** A call begins; gives how to write down what came of it. */
+  /** Marks the start of a call. Call `end` with the response, or `lose` if the outcome is unknown. */
   begin(by: string): { end(input: Input, output: Output): void; lose(input: Input): void } {
     const beganAt = this.#tick();
     return {

@@ -1,4 +1,4 @@
-/** What can happen to machines on a wire besides what `faults.ts` has. Each leaves the cluster whole again. */
+/** Faults that need a `MachineNetwork`, in addition to those in `faults.ts`. Each one restores the cluster before it returns. */
 
 import type { ClusterLab } from "./cluster-lab.ts";
 import { isWell } from "./faults.ts";
@@ -8,10 +8,10 @@ import { leaderOf, waitMs } from "./server-cluster.ts";
 const flaps = 8;
 const flapMsMax = 400;
 
-/** These faults, for clusters on `network`. */
+/** Returns the faults, bound to `network`. */
 export function machineFaults(network: MachineNetwork) {
   return {
-    /** It is switched off before it returns, so that the others are never informed of their closed connections. */
+    /** The leader is killed while it's unplugged, so its peers never see their connections close. */
     async leaderUnplugged(lab: ClusterLab) {
       const { leader, others } = await lab.roles();
       network.unplug(leader.place);
@@ -35,7 +35,7 @@ export function machineFaults(network: MachineNetwork) {
       await isWell(lab, node);
     },
 
-    /** The nodes are well, and clients reach all but the one that takes changes. */
+    /** The cluster is healthy, but clients can only reach the followers. */
     async leaderHidden(lab: ClusterLab) {
       const { leader } = await lab.roles();
       network.hide(leader.place);

@@ -1,9 +1,10 @@
 /**
- * Simulated machines of one process each: network namespaces with one interface each, joined by a bridge to which this process is also
- * connected. Faults are the same as between real machines: packets disappear without notice, and TCP keeps trying. For a process with its
- * own network, see `test/support/own-network.ts`.
- * A link that is cut in one direction loses packets, and with them the acknowledgements of the other direction, so TCP soon waits there
- * too. Real networks do the same; a gate (`gate-network.ts`) can really cut one direction.
+ * Simulates a machine per node with network namespaces, joined by a bridge that this process is also attached to. Faults behave as they do
+ * on a real network: packets are dropped silently and TCP retransmits. See `test/support/own-network.ts` for how this process gets a
+ * namespace of its own.
+ *
+ * Cutting one direction of a link also drops the ACKs for the other direction, so TCP soon stalls both ways. For a true one-way cut, use
+ * `gate-network.ts`.
  */
 
 import { type ChildProcessByStdio, execFileSync, spawn } from "node:child_process";
@@ -12,7 +13,7 @@ import type { Socket } from "node:net";
 import type { Readable, Writable } from "node:stream";
 import type { NodeNetwork, NodePlace } from "./node-network.ts";
 
-/** An unused address, so that frames to it are lost. */
+/** An unassigned MAC address. Frames sent to it are dropped. */
 const nobody = "02:00:00:00:00:fe";
 const subnet = "10.77.0";
 const ownNumber = 254;
@@ -22,14 +23,14 @@ interface Machine {
   readonly holder: Holder;
 }
 
-/** A process that does nothing but keep a network. */
+/** An idle process that keeps a network namespace alive. */
 type Holder = ChildProcessByStdio<Writable, Readable, null>;
 
-/** The wire with its machines. */
+/** A bridge and the simulated machines attached to it. */
 export class MachineNetwork implements NodeNetwork {
   readonly #machines = new Map<string, Machine>();
   #last = 0;
-  /** What undoes each thing that is broken. */
+  /** Callbacks that undo the active faults. */
   readonly #repairs = new Map<string, () => void>();
 
   constructor() {
@@ -58,15 +59,15 @@ export class MachineNetwork implements NodeNetwork {
   }
 
   delay(): void {
-    // Few systems can slow down an interface; gates do it everywhere.
+    // Not supported, because few systems can add latency to an interface. Use `GateNetwork` instead.
   }
 
-  /** Drops all packets from clients, which run in this process. Other nodes still reach it. */
+  /** Drops packets to a node from the clients, which run in this process. Other nodes can still reach it. */
   hide(place: NodePlace): void {
     this.#lose(undefined, this.#machineOf(place));
   }
 
-  /** Pulls the cable of a machine. */
+  /** Takes a machine's link down. */
   unplug(place: NodePlace): void {
     const { number } = this.#machineOf(place);
     ip(`link set port${number} down`);
@@ -78,7 +79,7 @@ export class MachineNetwork implements NodeNetwork {
     this.#repairs.clear();
   }
 
-  /** Takes the wire away, once nothing runs on its machines; another one can be laid then. */
+  /** Deletes the bridge so that another can be created. Stop the nodes first. */
   close(): void {
     for (const { number, holder } of this.#machines.values()) {
       ip(`link delete port${number}`);
@@ -87,7 +88,7 @@ export class MachineNetwork implements NodeNetwork {
     ip("link delete wire");
   }
 
-  /** Packets from one machine, or from this process, to another are lost. */
+  /** Drops all packets from `from` to `to`. If `from` is undefined, the sender is this process. */
   #lose(from: Machine | undefined, to: Machine): void {
     if (from === to) return;
     const device = from === undefined ? "wire" : "eth0";
@@ -99,16 +100,16 @@ export class MachineNetwork implements NodeNetwork {
 
   #machineOf({ address }: NodePlace): Machine {
     const machine = this.#machines.get(address);
-    if (machine === undefined) throw new Error(`${address} is not on this wire`);
+    if (machine === undefined) throw new Error(`${address} is not on this network`);
     return machine;
   }
 }
 
-/** The network is removed when this process ends, for any reason. */
+/** Creates a network namespace that lasts until this process exits, however it exits. */
 async function holdNetwork(): Promise<Holder> {
   const holder = spawn("unshare", ["--net", "cat"], { stdio: ["pipe", "pipe", "ignore"] });
   holder.stdin.write("?");
-  // It answers once it is there.
+  // Once `cat` echoes, the namespace exists.
   await once(holder.stdout, "data");
   for (const held of [holder, holder.stdin as Socket, holder.stdout as Socket]) held.unref();
   return holder;
@@ -118,7 +119,7 @@ function launcherOf({ holder }: Machine): readonly string[] {
   return ["nsenter", "--target", String(holder.pid), "--net"];
 }
 
-/** Runs `ip` on a machine, or where this process is. */
+/** Runs `ip` in a machine's namespace, or in this process's by default. */
 function ip(words: string, machine?: Machine): void {
   const [command = "", ...rest] = [...(machine === undefined ? [] : launcherOf(machine)), "ip", ...words.split(" ")];
   execFileSync(command, rest, { stdio: ["ignore", "ignore", "inherit"] });

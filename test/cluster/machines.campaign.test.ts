@@ -1,4 +1,4 @@
-/** A cluster on simulated machines with their own networks, whose packets are lost without notice. */
+/** A cluster whose nodes run in separate network namespaces, where faults drop packets silently. */
 
 import "../support/own-network.ts";
 import { whyNoNetwork } from "../support/own-network.ts";
@@ -9,7 +9,7 @@ import { faults } from "./faults.ts";
 import { machineFaults } from "./machine-faults.ts";
 import { MachineNetwork } from "./machine-network.ts";
 
-const test = suite("a cluster of machines", 120_000);
+const test = suite("cluster with packet loss", 120_000);
 
 test.skipRest(whyNoNetwork);
 
@@ -23,13 +23,13 @@ test.before(async () => {
   machines = machineFaults(network);
   lab = await ClusterLab.start(3, random, 0, network);
 });
-test("a leader that is disconnected is replaced, and follows when it is back", () =>
+test("an unplugged leader is replaced, and rejoins after a restart", () =>
   lab.telling(() => machines.leaderUnplugged(lab)));
 test("a leader that loses packets in one direction is replaced", () => lab.telling(() => faults.leaderMuteOrDeaf(lab)));
-test("a loose cable keeps no cluster from its work", () => lab.telling(() => machines.cableLoose(lab)));
-test("clients that reach all nodes but the leader get their work done", () =>
+test("the cluster recovers from a flapping link", () => lab.telling(() => machines.cableLoose(lab)));
+test("clients make progress when they can reach every node but the leader", () =>
   lab.telling(() => machines.leaderHidden(lab)));
-test("no confirmed change is lost, every occurrence has one outcome, and all nodes have the same state", async () => {
+test("no acknowledged change is lost, every occurrence has one outcome, and all nodes have the same state", async () => {
   console.log(JSON.stringify(await lab.telling(() => lab.account())));
 });
 test.after(() => lab.close());

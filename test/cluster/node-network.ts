@@ -1,27 +1,27 @@
 /**
- * The network between the nodes of a test, which can be broken link by link. `gate-network.ts` has it on loopback, anywhere;
- * `machine-network.ts` has machines with interfaces of their own, where the system allows that.
+ * The network between a test's nodes. `gate-network.ts` implements it with loopback proxies and works everywhere. `machine-network.ts` uses
+ * network namespaces where they're available.
  */
 
-/** Where a node is to be started, and what others call it. */
+/** A node's addresses, and how to launch it. */
 export interface NodePlace {
-  /** `host:port` to listen at for clients, and for other nodes. */
+  /** The `host:port` to listen on for clients. `raft` is the one for other nodes. */
   readonly http: string;
   readonly raft: string;
-  /** Where other nodes reach it. */
+  /** The address that the node advertises to its peers. */
   readonly address: string;
-  /** What stands before the command that starts a process there. */
+  /** The command prefix that launches a process in the node's network. */
   readonly launcher: readonly string[];
 }
 
 /** A network whose links can be cut. */
 export interface NodeNetwork {
-  /** Makes room for another node. */
+  /** Allocates addresses for a new node. */
   place(): Promise<NodePlace>;
-  /** Lets nothing through any more that node `from` sends to node `to`. No connection ends by that. */
+  /** Blocks traffic from `from` to `to` without closing any connections. */
   cut(from: NodePlace, to: NodePlace): void;
-  /** Delivers what node `from` sends to node `to` so much later. Does nothing where links are as fast as they are. */
+  /** Adds latency to traffic from `from` to `to`. Does nothing if the network doesn't support it. */
   delay(from: NodePlace, to: NodePlace, ms: number): void;
-  /** Mends all links. */
+  /** Restores all links. */
   mend(): void;
 }

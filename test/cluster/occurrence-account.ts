@@ -1,4 +1,4 @@
-/** Compares the answers that clients and workers of a cluster got with its later history. */
+/** Checks a cluster's run history against what its clients and workers observed. */
 
 import { equal, is, ok } from "uvu/assert";
 import type { Client, HistoryEntry, RunContext } from "../../src/client.ts";
@@ -10,11 +10,11 @@ interface Execution {
   readonly fencingToken: number;
 }
 
-/** Executions by timer, in the order in which they began. */
+/** Records each timer's executions in the order they started. */
 export class Executions {
   readonly #byTimer = new Map<string, Execution[]>();
 
-  /** The callback of a task; its result names the attempt that made it. */
+  /** A task handler. It returns the fencing token, so a run's result identifies the attempt that produced it. */
   readonly callback = ({ timerId, runId, attempt, fencingToken }: RunContext): number => {
     const executions = this.#byTimer.get(timerId) ?? [];
     executions.push({ runId, attempt, fencingToken });
@@ -29,21 +29,21 @@ export class Executions {
 
 const historyMax = 10_000;
 
-/** Checks that every occurrence of the timer, `everyMs` apart, is in its history once; gives them, the first first. */
+/** Asserts that the timer's history covers every occurrence exactly once, and returns it oldest first. */
 export async function checkOccurrences(client: Client, id: string, everyMs: number): Promise<readonly HistoryEntry[]> {
   const history = (await client.history(id, { limit: historyMax })).toSorted(
     (a, b) => a.scheduledAtMs - b.scheduledAtMs,
   );
   let dueMs = history[0]?.scheduledAtMs ?? Number.NaN;
   for (const { scheduledAtMs, lastScheduledAtMs, count, outcome } of history) {
-    is(scheduledAtMs, dueMs, `${id}: one outcome for each due time, none left out: ${outcome}`);
-    is(lastScheduledAtMs, dueMs + (count - 1) * everyMs, `${id}: as many as it says`);
+    is(scheduledAtMs, dueMs, `${id}: each due time has exactly one outcome: ${outcome}`);
+    is(lastScheduledAtMs, dueMs + (count - 1) * everyMs, `${id}: the count matches the time span`);
     dueMs = lastScheduledAtMs + everyMs;
   }
   return history;
 }
 
-/** `checkOccurrences`, and that each has the result of its last attempt. */
+/** Like `checkOccurrences`, but also checks each run against the workers' executions. */
 export async function checkGrid(
   client: Client,
   id: string,
@@ -55,7 +55,7 @@ export async function checkGrid(
   return history;
 }
 
-/** Checks that the one-shot timer ran, and has one outcome. */
+/** Asserts that the job succeeded and has exactly one outcome. */
 export async function checkOnce(client: Client, id: string, executions: Executions): Promise<void> {
   const history = await client.history(id);
   equal(
@@ -66,28 +66,28 @@ export async function checkOnce(client: Client, id: string, executions: Executio
   checkRuns(id, history, executions);
 }
 
-/** What history says of runs has to be what the workers did, and their tokens have to grow from one attempt to the next. */
+/** Asserts that the history matches the workers' executions, and that fencing tokens increase across attempts and runs. */
 function checkRuns(id: string, history: readonly HistoryEntry[], executions: Executions): void {
   const all = executions.of(id);
-  is(new Set(all.map(({ fencingToken }) => fencingToken)).size, all.length, `${id}: no token was given out twice`);
+  is(new Set(all.map(({ fencingToken }) => fencingToken)).size, all.length, `${id}: no token was issued twice`);
   for (const { runId, outcome, result, fencingToken } of history) {
     if (runId === undefined) continue;
-    is(outcome, "SUCCEEDED", `${id} ${runId}: nothing it does can fail`);
+    is(outcome, "SUCCEEDED", `${id} ${runId}: the handler never fails`);
     const own = all.filter((execution) => execution.runId === runId);
     const last = own.reduce((a, b) => (b.attempt > a.attempt ? b : a));
     equal(
       [result, fencingToken],
       [last.fencingToken, last.fencingToken],
-      `${id} ${runId}: the last attempt has ended it`,
+      `${id} ${runId}: the result is from the last attempt`,
     );
     for (const one of own) {
-      ok(one.attempt === last.attempt || one.fencingToken < last.fencingToken, `${id} ${runId}: tokens grow`);
+      ok(one.attempt === last.attempt || one.fencingToken < last.fencingToken, `${id} ${runId}: tokens increase`);
     }
   }
   const started = history.filter(({ runId }) => runId !== undefined);
   for (const [at, { startedAtMs = 0, fencingToken = 0 }] of started.entries()) {
     const before = started[at - 1];
     if (before === undefined || (before.startedAtMs ?? 0) >= startedAtMs) continue;
-    ok((before.fencingToken ?? 0) < fencingToken, `${id}: tokens grow from run to run, whoever leads`);
+    ok((before.fencingToken ?? 0) < fencingToken, `${id}: tokens increase across runs and leaders`);
   }
 }

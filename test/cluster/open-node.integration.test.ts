@@ -1,4 +1,4 @@
-/** A node that cannot open its own files, and requests others from the cluster. */
+/** A node that can't open its own files requests a snapshot from the cluster. */
 
 import { rejects } from "node:assert/strict";
 import { mkdtempSync, rmSync } from "node:fs";
@@ -15,11 +15,11 @@ import { freePort } from "../support/free-port.ts";
 import { suite } from "../support/suite.ts";
 import { silent, TcpNode, testKey } from "./tcp-rig.ts";
 
-const test = suite("damaged nodes that wait");
+const test = suite("opening a damaged node");
 const system = systemClock();
 const damaged = (): Promise<never> => Promise.reject(new KronError("KRON_JOURNAL_CORRUPT", "Damaged"));
 
-test("openNode() requests the state repeatedly, with pauses, until it is stopped", async () => {
+test("keeps requesting a snapshot, with a delay between attempts, until it's stopped", async () => {
   const leader = await TcpNode.start();
   const directory = mkdtempSync(join(tmpdir(), "kron-open-"));
   const listen = `127.0.0.1:${await freePort()}`;
@@ -39,7 +39,7 @@ test("openNode() requests the state repeatedly, with pauses, until it is stopped
   };
   const context = { disk: nodeDisk, clock, random: systemRandom() };
   await prepareNode(directory, settings, context);
-  // The leader of this rig has no snapshots to give.
+  // This leader has no snapshots to serve.
   await rejects(openNode(directory, settings, { ...context, signal: opening.signal }, damaged), {
     code: "KRON_STOPPED",
   });

@@ -1,4 +1,4 @@
-/** A cluster of servers as separate processes, which tests start, kill, stop and call. */
+/** Runs a cluster of servers as child processes that tests can kill, restart and query. */
 
 import { join } from "node:path";
 import { Client, type ServerStatus } from "../../src/client.ts";
@@ -10,25 +10,24 @@ import { repositoryPath } from "../tooling/source-files.ts";
 import { GateNetwork } from "./gate-network.ts";
 import type { NodeNetwork, NodePlace } from "./node-network.ts";
 
-/** What all nodes share, and clients give. */
+/** The token that all nodes and clients use. */
 export const token = "shared-by-all-nodes";
 
-/** What a server is started with. */
 interface ServerParts {
   readonly dataDir: string;
   readonly env: Readonly<Record<string, string>>;
   readonly place: NodePlace;
-  /** Nodes whose cluster it joins; none for the first. */
+  /** The nodes to join. Empty for the first node. */
   readonly members: readonly NodePlace[];
 }
 
-/** The environment of a server whose disk takes so many milliseconds longer for each sync. */
+/** Returns environment variables that add `ms` to each of a server's disk syncs. */
 export function slowDisk(ms: number): ServerParts["env"] {
   const preload = repositoryPath("dist/test/cluster/slow-syncs.js");
   return { NODE_OPTIONS: `--import=${preload}`, SLOW_SYNC_MS: String(ms) };
 }
 
-/** One server with its directory, whether or not its process is there. */
+/** A server and its data directory, across restarts of its process. */
 export class ServerProcess {
   readonly dataDir: string;
   readonly client: Client;
@@ -43,7 +42,7 @@ export class ServerProcess {
     this.dataDir = dataDir;
     this.place = place;
     this.url = `http://${http}`;
-    // To this node alone; a request that is not answered soon will not be.
+    // This client talks only to this node, and gives up quickly if the node is down.
     this.client = new Client(this.url, { token, deadline: "2s" });
     this.#args = [
       ...["server", ...(members.length === 0 ? ["start"] : ["join", ...members.map((node) => node.address)])],
@@ -54,12 +53,12 @@ export class ServerProcess {
     this.process = this.#start();
   }
 
-  /** Resolves when it can be asked. */
+  /** Resolves once the server is accepting requests. */
   async listening(): Promise<void> {
     await this.process.printed(/listening on (.+)\n/);
   }
 
-  /** What it says of itself; undefined when it does not answer. */
+  /** Returns the server's status, or undefined if it doesn't respond. */
   async status(): Promise<ServerStatus | undefined> {
     return this.client.runtime().catch(() => undefined);
   }
@@ -69,13 +68,13 @@ export class ServerProcess {
     await this.process.ended();
   }
 
-  /** After `kill`. */
+  /** Starts a new process and waits until it's listening. The previous one must have exited. */
   async restart(): Promise<void> {
     this.begin();
     await this.listening();
   }
 
-  /** As `restart`, without waiting until it listens. */
+  /** Like `restart`, but doesn't wait. */
   begin(): void {
     this.process = this.#start();
   }
@@ -84,15 +83,15 @@ export class ServerProcess {
     return new KronProcess(this.#args, { env: this.#env, launcher: this.place.launcher });
   }
 
-  /** What a command prints as JSON that is run beside it. */
+  /** Runs a CLI command against this server's data directory, and returns its parsed JSON output. */
   async command(...args: readonly string[]): Promise<unknown> {
     const { exitCode, stdout, stderr } = await kronBeside([...args, "--json", "--data-dir", this.dataDir]);
-    if (exitCode !== 0) throw new Error(`kron ${args.join(" ")} ended with ${exitCode}: ${stderr}${stdout}`);
+    if (exitCode !== 0) throw new Error(`kron ${args.join(" ")} exited with code ${exitCode}: ${stderr}${stdout}`);
     return JSON.parse(stdout);
   }
 }
 
-/** Starts a node that joins the cluster of `members`, or begins one; resolves when it can be asked. */
+/** Starts a node that joins `members`, or bootstraps a cluster if there are none. Resolves once it's listening. */
 export async function startServer(
   network: NodeNetwork,
   members: readonly ServerProcess[],
@@ -104,7 +103,7 @@ export async function startServer(
   return server;
 }
 
-/** Starts a node, and others that join it at the same time, with `env`; resolves when all have a vote and the first leads. */
+/** Starts a cluster, and resolves once all nodes are voters and the first is the leader. `env` applies to every node but the first. */
 export async function startCluster(
   network: NodeNetwork = new GateNetwork(),
   count = 3,
@@ -118,18 +117,18 @@ export async function startCluster(
   return nodes;
 }
 
-/** Resolves when the first node leads, which has founded the cluster; on a busy machine another may have taken the lead. */
+/** Transfers leadership to the first node if necessary. On a busy machine, another node may have won an election. */
 export async function founderLeads(nodes: readonly ServerProcess[]): Promise<void> {
   await until(async () => {
     const leader = await leaderOf(nodes);
     if (leader === nodes[0]) return leader;
-    // It may be lost again meanwhile; then the next look finds that out.
+    // If the transfer fails, the next poll tries again.
     await leader.command("server", "transfer", String(founderId)).catch(() => undefined);
     return undefined;
-  }, "the founder leads");
+  }, "the first node is the leader");
 }
 
-/** Resolves when these nodes and no others have a vote. */
+/** Resolves once the voters are exactly `nodes`. */
 export async function haveVotes(nodes: readonly ServerProcess[]): Promise<void> {
   const wanted = nodes.map(({ url }) => url).sort();
   await until(
@@ -147,35 +146,35 @@ export async function haveVotes(nodes: readonly ServerProcess[]): Promise<void> 
   );
 }
 
-/** A node as another one sees it. */
+/** One node's view of another. */
 interface SeenNode {
   readonly id: number;
   readonly http: string;
   readonly role: string;
   readonly health: string | null;
-  /** Entries that it lacks; null unless a leader says it. */
+  /** How many entries the node is behind. Only the leader knows, so it's null on followers. */
   readonly lag: number | null;
 }
 
-/** The cluster as `server` sees it; empty when it does not answer. */
+/** Returns the cluster's nodes as `server` sees them, or an empty array if it doesn't respond. */
 export async function nodesOf(server: ServerProcess): Promise<readonly SeenNode[]> {
   const status: (ServerStatus & { readonly nodes?: readonly SeenNode[] }) | undefined = await server.status();
   return status?.nodes ?? [];
 }
 
-/** The node that leads and takes changes, once there is one among `nodes`. */
+/** Waits until one of `nodes` is the leader and ready for writes, and returns it. */
 export async function leaderOf(nodes: readonly ServerProcess[]): Promise<ServerProcess> {
   let all: readonly (ServerStatus | undefined)[] = [];
   const look = async (): Promise<ServerProcess | undefined> => {
     all = await Promise.all(nodes.map((node) => node.status()));
     return nodes.find((_, at) => all[at]?.role === "Leader" && all[at].state === "ready");
   };
-  // Without a leader there is a fault in the cluster, which may not show itself again.
+  // A timeout here points to a cluster bug that may be hard to reproduce, so include each node's status and log.
   const seen = (): string =>
     nodes
       .map(({ url, process }, at) => `${url}: ${JSON.stringify(all[at])}\n${process.stderr.slice(-2_000)}`)
       .join("\n");
-  return until(look, () => `one of them leads\n${seen()}`);
+  return until(look, () => `there is a leader\n${seen()}`);
 }
 
 /**
@@ -194,7 +193,7 @@ export async function waitForTimer(node: ServerProcess, id: string): Promise<voi
   await until(() => node.client.status(id).catch(() => undefined), `${node.url} has ${id}`);
 }
 
-/** Resolves after so many milliseconds of real time, which other processes need to get on. */
+/** Sleeps in real time, to let other processes make progress. */
 export function waitMs(ms: number): Promise<void> {
   return new Promise((resolve) => setTimeout(resolve, ms));
 }

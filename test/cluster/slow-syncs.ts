@@ -1,7 +1,4 @@
-/**
- * Loaded into a server before all else (`node --import`): its disk takes `SLOW_SYNC_MS` for each sync. Node offers no other way to
- * have a slow disk without one.
- */
+/** Preload this with `node --import` to simulate a slow disk. It adds `SLOW_SYNC_MS` to every `fdatasync`. */
 
 import fs from "node:fs";
 import { syncBuiltinESMExports } from "node:module";

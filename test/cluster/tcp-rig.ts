@@ -1,4 +1,4 @@
-/** Nodes in one process, each with a directory and a port of its own, that speak over real sockets. */
+/** In-process Raft nodes that communicate over real sockets, each with its own directory and port. */
 
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -22,10 +22,10 @@ const quiet = (): void => undefined;
 /** A logger that drops all lines. */
 export const silent = { debug: quiet, info: quiet, warn: quiet, error: quiet };
 
-/** The key of all clusters here. */
+/** The cluster key that nodes use by default. */
 export const testKey = new Uint8Array(32).fill(42);
 
-/** What a node is started with. */
+/** Options for `TcpNode.start`. */
 export interface TcpNodeOptions {
   readonly join?: readonly string[];
   readonly key?: Uint8Array;
@@ -36,13 +36,13 @@ export interface TcpNodeOptions {
   readonly address?: string;
 }
 
-/** A node that keeps all received messages. */
+/** A node that tracks its role, its failures and the entries it commits. */
 export class TcpNode implements LogSink {
   readonly directory: string;
   journal!: OpenedReplica;
   log!: ClusterLog;
   committedCount = 0;
-  /** The last one with records: changes of membership may follow it at any moment. */
+  /** The last entry that has records. Membership changes, which can be committed at any time, are ignored. */
   lastEntry: Entry | undefined;
   isLeading = false;
   replacedBy: KronError | undefined;
@@ -53,7 +53,7 @@ export class TcpNode implements LogSink {
     this.directory = directory;
   }
 
-  /** Opens a directory, a new one unless one is given. Without `join` it begins a cluster. */
+  /** Starts a node, in a new directory by default. Without `join`, it bootstraps a new cluster. */
   static async start(options: TcpNodeOptions = {}): Promise<TcpNode> {
     const { join: others = [], key = testKey, tls, timing = { heartbeatMs: 50, electionMs: 1_000 } } = options;
     const node = new TcpNode(options.directory ?? mkdtempSync(join(tmpdir(), "kron-tcp-")));
@@ -132,7 +132,7 @@ export class TcpNode implements LogSink {
   }
 
   refused(): void {
-    // Tests look at what was committed.
+    // Tests only check what was committed.
   }
 
   failed(error: KronError): void {
@@ -144,7 +144,7 @@ export class TcpNode implements LogSink {
     await this.journal.close();
   }
 
-  /** Stops it and removes its directory. */
+  /** Stops the node and deletes its directory. */
   async remove(): Promise<void> {
     await this.stop();
     rmSync(this.directory, { recursive: true, force: true });

@@ -1,6 +1,6 @@
 /**
- * A timer as a register that clients of all nodes write and read at once: its payload is one field, its timeout another. It is
- * never due. Each request is sent once, as one that is sent again may take effect twice.
+ * Uses a timer as a register with two fields, its payload and its timeout, which clients read and write concurrently. The timer is never
+ * due. Writes are never retried, because a retry could take effect twice.
  */
 
 import { readAddresses } from "../../src/client/connection-options.ts";
@@ -14,20 +14,20 @@ import type { Seeded } from "../support/seeded.ts";
 import { type Call, CallRecorder, findInexplicable } from "./linear-order.ts";
 import { waitMs } from "./server-cluster.ts";
 
-/** What is asked of the register. `PUT` gives both fields, `PATCH` one. */
+/** An operation on the register. `PUT` sets both fields, and `PATCH` sets only the timeout. */
 export type RegisterInput =
   | { readonly kind: "PUT"; readonly payload: number; readonly timeout: number }
   | { readonly kind: "PATCH"; readonly timeout: number }
   | { readonly kind: "DELETE" }
   | { readonly kind: "GET" };
 
-/** Whether there was a timer, an equal one (`was so`), or what a reader saw: `payload/timeout`. */
+/** For a write, whether the timer existed (`was so` means it already had these values). For a read, the `payload/timeout` it saw. */
 export type RegisterOutput = "was there" | "was so" | "was not there" | "read nothing" | `read ${number}/${number}`;
 export type RegisterCall = Call<RegisterInput, RegisterOutput>;
 
 const nothing = "nothing";
 
-/** The register after a call, where it can have been answered so. */
+/** Returns the register's state after a call, or undefined if the call's output is impossible in `state`. */
 export function stepRegister(state: string, { input, output }: RegisterCall): string | undefined {
   const isThere = state !== nothing;
   if (input.kind === "GET") return output === undefined || output === `read ${state}` ? state : undefined;
@@ -39,25 +39,28 @@ export function stepRegister(state: string, { input, output }: RegisterCall): st
   return `${state.split("/")[0]}/${input.timeout}`;
 }
 
-/** The first answer that no order of the calls explains. */
+/** Returns the first call that violates linearizability, if any. */
 export function findLie(calls: readonly RegisterCall[]): RegisterCall | undefined {
   return findInexplicable(calls, nothing, stepRegister);
 }
 
-/** Errors after which certainly nothing was changed, and those after which this is unknown. All others are bugs. */
+/** Errors that guarantee nothing changed, then errors that leave the outcome unknown. Any other error is a bug. */
 const refusals: readonly KronErrorCode[] = ["KRON_UNREACHABLE", "KRON_NOT_LEADER", "KRON_STOPPED", "KRON_DISK_FULL"];
 const riddles: readonly KronErrorCode[] = ["KRON_DISCONNECTED", "KRON_DEADLINE", "KRON_OUTCOME_UNKNOWN"];
 const deadlineMs = 8_000;
-/** Never due. */
+/** Far enough in the future that the timer is never due. */
 const at = "2099-01-01T00:00:00Z";
 const callsMax = 100;
-/** Each call without an answer doubles the ways to explain the others. */
+/** Each call with an unknown outcome doubles the checker's search space. */
 const lostMax = 5;
 const pauseMs = 20;
 
 type Recorder = CallRecorder<RegisterInput, RegisterOutput>;
 
-/** Clients that write through the leader and read from a node each, all of them the same timer; after a while the next one. */
+/**
+ * Clients that all use the same timer, writing through the leader and each reading from a different node. They move on to a new timer
+ * periodically to keep the histories short.
+ */
 export class RegisterLoad {
   readonly #recorders: Recorder[] = [];
   readonly #random: Seeded;
@@ -70,11 +73,11 @@ export class RegisterLoad {
     this.#random = random;
     this.#token = token;
     this.#clients = urls.map((url, place) => this.#work(`client ${place + 1}`, urls, url));
-    // What goes wrong comes out at the end.
+    // `end` rethrows any error.
     Promise.all(this.#clients).catch(() => undefined);
   }
 
-  /** Ends the clients; gives the calls by timer. Rejects with errors that no fault explains. */
+  /** Stops the clients and returns their calls, grouped by timer. Rejects if a client hit an unexpected error. */
   async end(): Promise<readonly (readonly RegisterCall[])[]> {
     this.#isEnded = true;
     await Promise.all(this.#clients);
@@ -108,7 +111,7 @@ export class RegisterLoad {
   }
 
   #draw(): RegisterInput {
-    // Sometimes a client requests the current state again, which writes nothing.
+    // Sometimes repeat the previous values, to cover writes that change nothing.
     if (this.#random.chance(0.8)) this.#number += 1;
     const [payload, timeout] = [this.#number, this.#number];
     const writes = [{ kind: "PUT", payload, timeout }, { kind: "PATCH", timeout }, { kind: "DELETE" }] as const;
@@ -118,7 +121,7 @@ export class RegisterLoad {
 
 function requestOf(path: string, input: RegisterInput): ApiRequest {
   const { kind: method } = input;
-  // Only what reads may be sent again: a second write could come after another client's.
+  // Only reads are safe to retry. A retried write could land after another client's write.
   const request = { method, path, isRepeatable: method === "GET", deadlineMs };
   if (input.kind === "PUT") return { ...request, body: { at, task: "never", ...fields(input) } };
   return input.kind === "PATCH" ? { ...request, body: { timeout: input.timeout } } : request;

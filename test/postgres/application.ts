@@ -1,6 +1,7 @@
 /**
- * An application that shares a store with others: `application.js <url> <schema> <lease> [tenant]…`. Says `ready`, then `run <scheduled>` when a run of `tick` begins
- * and `end <scheduled>` when it has ended; with tenants, for each of them, `run <tenant>/<scheduled>`.
+ * An app that shares a store with other processes: `application.js <url> <schema> <lease> [tenant]…`. Prints `ready`, then `run
+ * <scheduled>` and `end <scheduled>` as each run of `tick` starts and finishes. With tenants, each has its own `tick`, printed as
+ * `<tenant>/<scheduled>`.
  */
 
 import { Kron } from "../support/shipped.ts";

@@ -1,4 +1,4 @@
-/** Processes of `application.ts`, which share a store. */
+/** Helpers for running `application.ts` in child processes. */
 
 import { type ChildProcess, spawn } from "node:child_process";
 import { createInterface } from "node:readline";
@@ -9,13 +9,13 @@ import { until } from "../support/deadline.ts";
 
 const applicationPath = fileURLToPath(new URL("./application.js", import.meta.url));
 
-/** One process of `application.ts`, with what it has said. */
+/** A process running `application.ts`, and the lines it has printed. */
 export interface Application {
   readonly process: ChildProcess;
   readonly lines: string[];
 }
 
-/** Starts one, and waits until it is ready. */
+/** Starts the app and waits until it's ready. */
 export async function startApplication(
   url: string,
   schema: string,
@@ -31,12 +31,12 @@ export async function startApplication(
   return { process: child, lines };
 }
 
-/** What it has said behind `word`. */
+/** Returns the lines that start with `word`, with that prefix removed. */
 export function said({ lines }: Application, word: string): readonly string[] {
   return lines.filter((line) => line.startsWith(word)).map((line) => line.slice(word.length + 1));
 }
 
-/** Kills it, also when it is frozen. */
+/** Kills the app, even if it's suspended, and waits for it to exit. */
 export async function end({ process: child }: Application): Promise<void> {
   if (child.exitCode !== null || child.signalCode !== null) return;
   const ended = new Promise((resolve) => child.once("exit", resolve));
@@ -45,7 +45,7 @@ export async function end({ process: child }: Application): Promise<void> {
   await ended;
 }
 
-/** Fails unless each second from the first to the last has its entry. A busy machine may miss some, which are on record then. */
+/** Asserts that the history covers every second in its range. Occurrences missed on a busy machine count, since they're recorded too. */
 export function checkEverySecond(history: readonly HistoryEntry[]): void {
   const [last, first] = [history[0], history.at(-1)];
   ok(last && first);
@@ -56,7 +56,7 @@ export function checkEverySecond(history: readonly HistoryEntry[]): void {
   );
 }
 
-/** Fails when an occurrence has begun twice, in any of the processes. */
+/** Asserts that no occurrence started twice across the given processes. */
 export function checkOnce(...applications: readonly Application[]): void {
   const begun = applications.flatMap((application) => said(application, "run"));
   is(new Set(begun).size, begun.length, `twice: ${begun.sort().join(" ")}`);

@@ -1,4 +1,4 @@
-/** Dumps, restores, and transactions that stay open. */
+/** Dumps, restores, and long-running transactions. */
 
 import { equal, is, match, ok } from "uvu/assert";
 import type { Kron, KronError, RunContext } from "../../src/index.ts";
@@ -15,7 +15,7 @@ import { freshLogTable } from "./log-tables.ts";
 const test = suite("postgres backups");
 let server: PostgresServer;
 
-/** A runtime with a timer `charge`, which keeps what it hears. */
+/** An app with a `charge` timer that records its runs and data loss warnings. */
 class Shop {
   readonly kron: Kron;
   readonly runs: Pick<RunContext, "idempotencyKey" | "fencingToken">[] = [];
@@ -42,10 +42,14 @@ class Shop {
 }
 
 function checkNumbers(runs: Shop["runs"]): void {
-  is(new Set(runs.map(({ idempotencyKey }) => idempotencyKey)).size, runs.length, "each run has a key of its own");
+  is(
+    new Set(runs.map(({ idempotencyKey }) => idempotencyKey)).size,
+    runs.length,
+    "each run has a unique idempotency key",
+  );
   ok(
     runs.every(({ fencingToken }, at) => fencingToken > (runs[at - 1]?.fencingToken ?? 0)),
-    "tokens grow",
+    "fencing tokens increase",
   );
 }
 
@@ -56,7 +60,7 @@ test.before(async () => {
 });
 test.after(() => server.remove());
 
-test("a dump has all timers of its beginning, however many checkpoints come before it reads", async () => {
+test("a dump contains every timer that existed when it started, despite later checkpoints", async () => {
   const store = { url: server.url, schema: "dumped", lease: "1h" };
   const kron = make({ dataDir: undefined, store });
   kron.task("mail", () => undefined);
@@ -82,7 +86,7 @@ test("a dump has all timers of its beginning, however many checkpoints come befo
   }
 });
 
-test("each start from the same dump has new keys and greater tokens, and says that changes may be lost", async () => {
+test("each restore of the same dump yields new keys and higher tokens, and warns that changes may be lost", async () => {
   const shops = [await new Shop("restored").start()];
   await shops[0]?.kron.shutdown();
   const dump = await server.dump("restored");
@@ -100,7 +104,7 @@ test("each start from the same dump has new keys and greater tokens, and says th
   checkNumbers(shops.flatMap(({ runs }) => runs));
 });
 
-test("an idle owner notices a restore, says which entries are lost, and continues with new numbers", async () => {
+test("an idle leader detects a restore, reports the lost entries, and continues with new keys and tokens", async () => {
   const shop = await new Shop("replaced", "2s").start();
   const dump = await server.dump("replaced");
   await shop.charge();
@@ -117,7 +121,7 @@ test("an idle owner notices a restore, says which entries are lost, and continue
   checkNumbers(shop.runs);
 });
 
-test("missing entries are reported by the start, by calls before it, and by commands", async () => {
+test("start(), calls before start(), and CLI commands all report missing entries", async () => {
   const store = `${server.url}?kron_schema=damaged`;
   const shop = await new Shop("damaged").start();
   await shop.charge();
@@ -133,11 +137,11 @@ test("missing entries are reported by the start, by calls before it, and by comm
   match(stderr, /missing data: expected entries up to \d+ or later, found none/);
 });
 
-test("no statement of an owner reads more pages after many changes in the time of an open transaction", async () => {
+test("the leader's statements don't read more pages as changes pile up behind a long-running transaction", async () => {
   const direct = await freshLogTable(server);
   const { database } = direct;
   let pages = 0;
-  // Executes each statement twice, first in a transaction that is rolled back.
+  // Runs each statement twice, first under EXPLAIN ANALYZE in a transaction that's rolled back.
   const query: PgPool["query"] = async (text, values) => {
     const measured = database.transaction(async (inside) => {
       const { rows } = await inside(`explain (analyze, buffers, format json) ${text}`, values);

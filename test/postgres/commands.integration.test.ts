@@ -1,4 +1,4 @@
-/** The `kron` command with `--store`, beside an application and without one. */
+/** The CLI with `--store`, with and without a running app. */
 
 import { equal, is, match, ok } from "uvu/assert";
 import type { TaskView } from "../../src/api/contract/results.ts";
@@ -29,7 +29,7 @@ test.before(async () => {
 });
 test.after(() => server.remove());
 
-test("without an application, commands read the store and change it", async () => {
+test("commands read and modify the store when no app is running", async () => {
   const store = `${server.url}?schema=alone`;
   const missing = kron(["timer", "list", "--store", store]);
   is(missing.exitCode, 1);
@@ -53,7 +53,7 @@ test("without an application, commands read the store and change it", async () =
   await second.shutdown();
 });
 
-test("events -f continues with the next owner", async () => {
+test("events -f continues after a failover", async () => {
   const store = `${server.url}?schema=followed`;
   const first = await startApplication(server.url, "followed", "2s");
   const following = new KronProcess(["events", "-f", "--store", store]);
@@ -65,7 +65,7 @@ test("events -f continues with the next owner", async () => {
   await until(async () => {
     await second.schedule("next", { task: "mail", every: "1h", payload: count++ });
     return following.stdout.includes("next");
-  }, "an event of the next owner");
+  }, "an event from the new leader");
   following.child.kill("SIGINT");
   await Promise.all([following.ended(), second.shutdown()]);
 });
@@ -115,7 +115,7 @@ test("events shows all tenants in log order, including new ones with -f", async 
   equal(shownIn(kron(events).stdout), all);
   is(kron(["events", "--store", store]).stdout.match(/ALL_PAUSED/g)?.length, 1);
   equal(shownIn(kron([...events, "--after", "0"]).stdout), all);
-  // So an application reads the events that it has missed.
+  // An app uses the same replay to catch up on events that it missed.
   const missed: JournalEvent[] = [];
   const read = replayInChildProcess({ url: server.url, schema: "events" });
   await read(
@@ -129,7 +129,7 @@ test("events shows all tenants in log order, including new ones with -f", async 
   );
 });
 
-test("timers of tenants are listed, changed and examined, beside an application and without one", async () => {
+test("lists, updates and inspects tenants' timers, with and without a running app", async () => {
   const store = `${server.url}?schema=tenants`;
   const application = await startApplication(server.url, "tenants", "2s", ["acme", "globex"]);
   const check = (): void => {
@@ -149,9 +149,9 @@ test("timers of tenants are listed, changed and examined, beside an application 
   }
   is(kron(["backup", `${freshDirectory()}.backup`, "--store", store]).exitCode, 0);
   is(kron(["timer", "pause", "acme\u241ftick", "--store", store]).exitCode, 0);
-  // A run that has begun continues. If the application were killed meanwhile, the run would stay open.
+  // Pausing doesn't stop an active run, and killing the app now would leave that run unfinished.
   const status = ["timer", "status", "acme\u241ftick", "--store", store];
-  await until(() => (kronJson(status).timer as { state: string }).state === "paused", "the last run has ended");
+  await until(() => (kronJson(status).timer as { state: string }).state === "paused", "the last run has finished");
   await end(application);
   check();
   for (const change of ["resume", "pause"]) {
@@ -177,7 +177,7 @@ test("timers of tenants are listed, changed and examined, beside an application 
   await end(last);
 });
 
-test("the cursor of a search continues across tenants, and a dry run of a retry needs no application", async () => {
+test("search cursors page across tenants, and retry --dry-run works without a running app", async () => {
   const store = `${server.url}?schema=paged`;
   const source = make({ dataDir: undefined, store });
   source.task("mail", { retry: false }, () => Promise.reject(new Error("refused")));
@@ -210,7 +210,7 @@ test("the cursor of a search continues across tenants, and a dry run of a retry 
   match(kron(retry).stderr, /to continue, add --cursor '(acme|globex).mail:\d'/);
 });
 
-test("an export has the timers of all tenants, and an import puts each where it belongs", async () => {
+test("export includes every tenant's timers, and import restores them to the right tenants", async () => {
   const [first, second] = ["exported", "imported"].map((schema) => `${server.url}?schema=${schema}`) as [
     string,
     string,
@@ -239,7 +239,7 @@ test("an export has the timers of all tenants, and an import puts each where it 
   await target.shutdown();
 });
 
-test("an import beside an application gives it the timers", async () => {
+test("import adds timers to a running app", async () => {
   const application = await startApplication(server.url, "running", "1h");
   const store = `${server.url}?schema=running`;
   const lines = '{"kind":"export","format":1}\n{"kind":"timer","id":"new","options":{"every":"1h"},"status":"paused"}';
@@ -248,7 +248,7 @@ test("an import beside an application gives it the timers", async () => {
   await end(application);
 });
 
-test("doctor asks the application why a job waits", async () => {
+test("doctor queries the running app for the reason a job is waiting", async () => {
   const application = await startApplication(server.url, "waits", "1h");
   const store = `${server.url}?schema=waits`;
   is(kron(["enqueue", "greet", "--id", "hello", "--store", store]).exitCode, 0);
@@ -264,7 +264,7 @@ test("doctor asks the application why a job waits", async () => {
   await end(application);
 });
 
-test("a change with --offline beside an application is refused, and the hint helps", async () => {
+test("rejects a change with --offline while an app is running, with a hint to drop the flag", async () => {
   const application = await startApplication(server.url, "offline", "1h");
   const enqueue = ["enqueue", "greet", "--store", `${server.url}?schema=offline`];
   const refused = kron([...enqueue, "--offline"]);
@@ -274,7 +274,7 @@ test("a change with --offline beside an application is refused, and the hint hel
   await end(application);
 });
 
-test("a command that cannot reach the application reads the database, changes nothing, and names the address", async () => {
+test("when the app is unreachable, reads use the database and writes fail with the app's address", async () => {
   const application = await startApplication(server.url, "walled", "1h");
   const store = `${server.url}?schema=walled`;
   const database = Database.open(server.url);
@@ -287,7 +287,7 @@ test("a command that cannot reach the application reads the database, changes no
   await end(application);
 });
 
-test("a command that makes no sense for a store is refused", () => {
+test("rejects a command that doesn't support --store", () => {
   is(kron(["supervise", "app.js", "--store", server.url]).exitCode, 2);
 });
 

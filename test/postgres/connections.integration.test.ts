@@ -1,4 +1,4 @@
-/** Connections to the database that break at each statement, or lead to another server, and an owner that computes for long. */
+/** Database connections that break or get rerouted at any statement, and a leader whose event loop is blocked. */
 
 import type { Socket } from "node:net";
 import { equal, is, match, ok } from "uvu/assert";
@@ -24,11 +24,11 @@ let server: PostgresServer;
 let standby: PostgresServer;
 let database: Database;
 
-/** Calls `strike` for each statement that has not come since `seen` was cleared. Each `commit` counts with the statement before it. */
+/** Calls `strike` the first time each statement is sent after `seen` is cleared. A `commit` is identified by the statement before it. */
 function atEachStatement(relay: Relay, seen: Set<string>, strike: (near: Socket, far: Socket) => void): void {
   const before = new WeakMap<Socket, string>();
   relay.onRequest = (chunk, near, far) => {
-    // The first message of a connection has no letter, and a prepared statement has only its name.
+    // The startup message has no type byte, and a prepared statement is sent by name only.
     const text = /^[QP]/.test(chunk.toString("latin1", 0, 1))
       ? (/[ -~\n]{6,}/.exec(chunk.toString("latin1", 5))?.[0] ?? "")
       : String(chunk[0]);
@@ -63,13 +63,13 @@ for (const fault of ["is cut before", "is cut after", "moves to a standby at"] a
       if (fault === "moves to a standby at") relay.target = standby.port;
     });
     const strike = relay.onRequest;
-    // The name leads to the primary again, but the connection to the standby stays.
+    // New connections go to the primary again, but existing ones stay on the standby.
     relay.onRequest = (chunk, near, far) => {
       if (chunk[0] === 0) relay.target = server.port;
       strike?.(chunk, near, far);
     };
     const url = server.url.replace(`:${server.port}`, `:${relay.port}`);
-    // A process that waited for a lease would not end this test.
+    // With a lease this long, the test times out if any process waits for it to expire.
     const store = { url, schema: fault.replaceAll(" ", "_"), lease: "1h" };
     const ran: string[] = [];
     const jobs: string[] = [];
@@ -88,7 +88,7 @@ for (const fault of ["is cut before", "is cut after", "moves to a standby at"] a
         await kron.within((text) => query(text)).enqueue("note", 0, named());
         await kron.within((text) => query(text)).schedule(named().id, { task: "note", after: 0 });
       });
-      await until(() => ran.length >= jobs.length, "the jobs of the transaction");
+      await until(() => ran.length >= jobs.length, "the transaction's jobs have run");
       const isEmpty = async () => (await database.query(`select from ${store.schema}.outbox`)).rowCount === 0;
       await until(isEmpty, "an empty outbox");
     };
@@ -108,7 +108,7 @@ for (const fault of ["is cut before", "is cut after", "moves to a standby at"] a
   });
 }
 
-test("the outbox leaves a read-only server that does not have its jobs", async () => {
+test("the outbox reconnects when it lands on a stale read-only server", async () => {
   const relay = await Relay.to(server.port);
   const url = server.url.replace(`:${server.port}`, `:${relay.port}`);
   const kron = make({ outbox: { url, schema: "stale" } });
@@ -135,7 +135,7 @@ test("the outbox leaves a read-only server that does not have its jobs", async (
   relay.close();
 });
 
-test("a copy of the database, from a dump or from its files, is a store of its own at once", async () => {
+test("a copy of the database, made from a dump or its files, is immediately an independent store", async () => {
   const original = make({ dataDir: undefined, store: { url: server.url, schema: "copied", lease: "1h" } });
   original.task("mail", () => undefined);
   await original.start();
@@ -156,7 +156,7 @@ test("a copy of the database, from a dump or from its files, is a store of its o
   await branch.remove();
 });
 
-test("a callback that computes for longer than the lease succeeds with one attempt", async () => {
+test("a handler that blocks the event loop for longer than the lease succeeds on its first attempt", async () => {
   const places = { busy_url: { url: server.url }, busy_pool: { pool: poolWith("password", server.url) } };
   const stores = Object.entries(places).map(async ([schema, place]) => {
     const owner = make({ dataDir: undefined, store: { ...place, schema, lease: "3s" } });
@@ -201,7 +201,7 @@ test("a leader whose pool can't be copied to a thread warns once when it blocks 
   await Promise.all([custom.close(), table.database.close()]);
 });
 
-test("the lease of a main thread that hangs is renewed for 30 times its length, and no longer", async () => {
+test("the lease of a hung main thread is renewed for at most 30 lease durations", async () => {
   const table = await freshLogTable(server, 1_000);
   const { epoch = 0 } = (await table.take()) ?? {};
   const isOwned = async (): Promise<boolean> => (await table.head()).isOwned;
@@ -209,11 +209,11 @@ test("the lease of a main thread that hangs is renewed for 30 times its length, 
   await server.addUserWithPassword("renewer", "token");
   const pool = poolWith("password", server.url.replace("postgres@", "renewer:token@"));
   const renewer = Database.open(pool);
-  // This clock never wakes the main thread, which has hung for 22 s.
+  // This clock never fires, which simulates a main thread that has been hung for 22 seconds.
   const lease = new LeaderLease(table, new VirtualClock(), epoch, systemClock().monotonicMs() - 22_000);
   const stop = startLeaderHeartbeat(lease, renewer.forThread(), quiet);
   await until(isOwned, "the thread renews the lease");
-  await until(async () => (await table.take()) !== undefined, "another process takes the log");
+  await until(async () => (await table.take()) !== undefined, "another process acquires the log");
   stop();
   await renewer.close();
   await table.database.close();

@@ -1,5 +1,3 @@
-/** A database whose disk fills up. */
-
 import { mkdirSync } from "node:fs";
 import { join } from "node:path";
 import { ok } from "uvu/assert";
@@ -9,13 +7,13 @@ import { emptyDisk, fillDisk, mountDisk } from "../support/small-disk.ts";
 import { suite } from "../support/suite.ts";
 import { checkLoad } from "./load.ts";
 
-const test = suite("postgres disk", 150_000);
+const test = suite("postgres with a full disk", 150_000);
 const disk = mountDisk(32);
 
 if (postgresMissing !== undefined || disk === undefined) {
-  test.skip("a full disk", postgresMissing ?? "only root can mount a small one");
+  test.skip("a full disk", postgresMissing ?? "mounting a small disk requires root");
 } else {
-  test("jobs are refused while the disk of the database is full; none is lost, and others follow by themselves", async () => {
+  test("rejects jobs while the database's disk is full, loses none, and recovers automatically", async () => {
     const server = await PostgresServer.start();
     const folder = join(disk, "tables");
     mkdirSync(folder);

@@ -1,4 +1,4 @@
-/** A standby of PostgreSQL that takes the place of the server. */
+/** Failover from a PostgreSQL primary to its standby. */
 
 import { equal, is, match, ok } from "uvu/assert";
 import { Database } from "../../src/postgres/database.ts";
@@ -12,13 +12,13 @@ import { freshLogTable } from "./log-tables.ts";
 
 const test = suite("postgres failover", 300_000);
 
-/** A server, its standby, and the address at which applications reach one of them. */
+/** A primary and a standby, behind one address that apps connect to. */
 class Pair {
   readonly primary: PostgresServer;
   readonly standby: PostgresServer;
-  /** Between applications and the server. */
+  /** Between the apps and the current primary. */
   readonly front: Relay;
-  /** Between the standby and the server. */
+  /** Between the standby and the primary. */
   readonly behind: Relay;
 
   private constructor(primary: PostgresServer, standby: PostgresServer, front: Relay, behind: Relay) {
@@ -41,7 +41,7 @@ class Pair {
     return this.primary.url.replace(`:${this.primary.port}`, `:${this.front.port}`);
   }
 
-  /** Has the server wait for the standby with each change. */
+  /** Switches to synchronous replication. */
   async synchronize(): Promise<void> {
     const database = Database.open(this.primary.url);
     await database.query("alter system set synchronous_standby_names = '*'");
@@ -57,7 +57,7 @@ class Pair {
     await database.close();
   }
 
-  /** The server is lost, and the standby takes its place. */
+  /** Kills the primary, promotes the standby, and routes new connections to it. */
   async failOver(): Promise<void> {
     await this.primary.stop("SIGKILL");
     await this.standby.promote();
@@ -74,25 +74,25 @@ class Pair {
 
 test.skipRest(postgresMissing);
 
-test("no acknowledged job is lost or runs twice when a synchronous standby takes over under load", async () => {
+test("no acknowledged job is lost or runs twice during failover to a synchronous standby under load", async () => {
   const pair = await Pair.start();
   await pair.synchronize();
   await checkLoad(pair.url, () => pair.failOver());
   await pair.remove();
 });
 
-test("a dump from a standby succeeds however often an idle owner renews its lease", async () => {
+test("a dump from a standby succeeds no matter how often an idle leader renews its lease", async () => {
   const primary = await PostgresServer.start("fsync=off", "max_standby_streaming_delay=0");
   const table = await freshLogTable(primary);
   const epoch = (await table.take())?.epoch ?? 0;
   const standby = await primary.startStandby(primary.port);
   const snapshot = await standby.openSnapshot();
   for (let times = 0; times < 500; times += 1) await table.renew(epoch, 0);
-  // The last statement makes the server send all before it.
+  // The last statement forces the primary to send all the WAL before it.
   const end = await primary.sql("vacuum; create table last (); select pg_current_wal_flush_lsn()");
   await until(
     async () => (await standby.sql(`select pg_last_wal_replay_lsn() >= '${end}'`)) === "t",
-    "the standby has all",
+    "the standby has caught up",
   );
   match(await standby.dump(table.schema, snapshot), /COPY \w+\.log /);
   await Promise.all([snapshot.close(), table.database.close()]);
@@ -100,7 +100,7 @@ test("a dump from a standby succeeds however often an idle owner renews its leas
   await primary.remove();
 });
 
-test("after a crash with everysec, a new process says that changes may be lost, and has greater tokens", async () => {
+test("after a database crash with everysec, a new process warns that changes may be lost and issues higher tokens", async () => {
   const server = await PostgresServer.start("synchronous_commit=off", "wal_writer_delay=10s");
   const codes: unknown[] = [];
   const tokenOfNext = async (): Promise<number> => {
@@ -122,7 +122,7 @@ test("after a crash with everysec, a new process says that changes may be lost, 
   await server.remove();
 });
 
-test("an application reports that a standby lacks changes, and continues from the state of the standby", async () => {
+test("an app reports lost changes after failover to a lagging standby, and continues from the standby's state", async () => {
   const pair = await Pair.start();
   const kron = make({ dataDir: undefined, store: { url: pair.url, lease: "3s" } });
   let isSaid = false;
@@ -138,15 +138,15 @@ test("an application reports that a standby lacks changes, and continues from th
   await until(() => runs > 5, "runs");
   pair.behind.link.cut();
   const before = runs;
-  await until(() => runs > before + 5, "runs that the standby does not hear of");
+  await until(() => runs > before + 5, "runs that aren't replicated to the standby");
   await pair.failOver();
-  await until(() => isSaid, "it is said");
+  await until(() => isSaid, "the loss is reported");
   const after = runs;
   await until(() => runs > after + 5, "more runs");
   is((await kron.status("tick"))?.id, "tick");
   ok(
     tokens.every((token, at) => token > (tokens[at - 1] ?? 0)),
-    "tokens grow",
+    "fencing tokens increase",
   );
   await kron.shutdown();
   await pair.remove();

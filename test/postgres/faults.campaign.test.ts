@@ -1,4 +1,4 @@
-/** Processes that share a store, while one of them or the server is killed or frozen. */
+/** Processes that share a store while one of them, or the database server, is killed or suspended. */
 
 import { spawnSync } from "node:child_process";
 import { once } from "node:events";
@@ -32,21 +32,21 @@ test.before(async () => {
 });
 test.after(() => server.remove());
 
-test("another process takes over when the owner is killed, without waiting for its lease", async () => {
+test("fails over without waiting for the lease when the leader is killed", async () => {
   const first = await startApplication(server.url, "killed", "1h");
   const second = await startApplication(server.url, "killed", "1h");
   await until(() => said(first, "run").length > 1, "the first process runs the timer");
   is(said(second, "run").length, 0);
   await end(first);
-  await until(() => said(second, "end").length > 1, "the second process runs it");
+  await until(() => said(second, "end").length > 1, "the second process runs the timer");
   checkOnce(first, second);
   await end(second);
   const third = await startApplication(server.url, "killed", "1h");
-  await until(() => said(third, "end").length > 0, "a new process of the same machine runs it");
+  await until(() => said(third, "end").length > 0, "a new process on the same machine runs the timer");
   await end(third);
 });
 
-test("another process need not wait for the lease of an owner that was killed while it started", async () => {
+test("fails over without waiting for the lease when the leader is killed during startup", async () => {
   const program = fileURLToPath(new URL("./starting.js", import.meta.url));
   is(spawnSync(process.execPath, [program, server.url, "starting"]).signal, "SIGKILL");
   const next = await startApplication(server.url, "starting", "1h");
@@ -54,7 +54,7 @@ test("another process need not wait for the lease of an owner that was killed wh
   await end(next);
 });
 
-test("the directory of a process that has ended is removed, also if another one has its id now", async () => {
+test("removes a dead process's temp directory even if its PID has been reused", async () => {
   const open = (): Promise<StoreNode> =>
     StoreNode.open(readStore({ url: server.url }), { clock: systemClock(), random: systemRandom() });
   const node = await open();
@@ -68,23 +68,26 @@ test("the directory of a process that has ended is removed, also if another one 
   for (const one of [next, node]) await one.close();
 });
 
-test("an owner that was frozen starts no runs when it wakes up, and joins its successor", async () => {
+test("a suspended leader starts no runs when it resumes, and attaches to its successor", async () => {
   const first = await startApplication(server.url, "frozen");
   await until(() => said(first, "end").length > 0, "the first process runs the timer");
   const second = await startApplication(server.url, "frozen");
   first.process.kill("SIGSTOP");
-  await until(() => said(second, "end").length > 1, "the second process runs it");
+  await until(() => said(second, "end").length > 1, "the second process runs the timer");
   const before = first.lines.length;
   first.process.kill("SIGCONT");
   await until(() => said(second, "end").length > 4, "the second process continues");
   checkOnce(first, second);
   await end(second);
-  await until(() => said({ ...first, lines: first.lines.slice(before) }, "end").length > 1, "the first has joined");
+  await until(
+    () => said({ ...first, lines: first.lines.slice(before) }, "end").length > 1,
+    "the first process runs the timer again",
+  );
   checkOnce(first, second);
   await end(first);
 });
 
-test("a shutdown ends although the network to the database swallows everything", async () => {
+test("shutdown() settles when the network drops all traffic to the database", async () => {
   const relay = await Relay.to(server.port);
   const url = urlOver(relay);
   const kron = make({ dataDir: undefined, store: { url, schema: "silent", lease: "1h" } });
@@ -99,10 +102,10 @@ test("a shutdown ends although the network to the database swallows everything",
   relay.close();
 });
 
-test("a process without its database ends at SIGTERM, however long the lease is", async () => {
+test("a process that can't reach its database exits on SIGTERM, however long its lease is", async () => {
   const relay = await Relay.to(server.port);
   const application = await startApplication(urlOver(relay), "terminated", "1h");
-  await until(() => said(application, "end").length > 0, "a run has ended");
+  await until(() => said(application, "end").length > 0, "a run has finished");
   const ended = once(application.process, "exit");
   relay.link.cut();
   application.process.kill("SIGTERM");
@@ -110,7 +113,7 @@ test("a process without its database ends at SIGTERM, however long the lease is"
   relay.close();
 });
 
-test("a shutdown ends a start that waits for the lease of another process", async () => {
+test("shutdown() aborts a start() that's waiting for another process's lease", async () => {
   const options = { dataDir: undefined, store: { url: server.url, schema: "held", lease: "1h" } };
   const first = make(options);
   await first.start();
@@ -124,7 +127,7 @@ test("a shutdown ends a start that waits for the lease of another process", asyn
   is(await code, "KRON_STOPPED");
 });
 
-test("a shutdown ends a start that fails, so that an application does not try again", async () => {
+test("a failing start() rejects with KRON_STOPPED during shutdown, so the app doesn't retry", async () => {
   const away = createServer((socket) => {
     void kron.shutdown();
     socket.destroy();
@@ -136,7 +139,7 @@ test("a shutdown ends a start that fails, so that an application does not try ag
   away.close();
 });
 
-test("an owner without its database later emits the events of its successor", async () => {
+test("a leader cut off from the database emits its successor's events after reconnecting", async () => {
   const relay = await Relay.to(server.port);
   const store = { schema: "cut_off", lease: "3s" };
   const first = make({ dataDir: undefined, store: { ...store, url: urlOver(relay) } });
@@ -164,22 +167,22 @@ test("an owner without its database later emits the events of its successor", as
   relay.close();
 });
 
-test("a statement on a pool without limits fails when the server does not answer", async () => {
+test("a statement on a pool with no timeouts fails when the server doesn't respond", async () => {
   const forever = new Promise<never>(() => undefined);
   const database = Database.open({ query: () => forever, connect: () => forever });
   match(await database.query("select 1").then(String, String), "No response");
 });
 
-test("the server ends the transaction of a process that is frozen or cut off, and frees its locks", async () => {
+test("transactions set an idle timeout, so the server frees the locks of a suspended or partitioned process", async () => {
   const database = Database.open(server.url);
   const text = "select setting::int as ms from pg_settings where name = 'idle_in_transaction_session_timeout'";
   const limitMs = await database.transaction(async (query) => (await query(text)).rows[0]?.ms);
   is(limitMs, 30_000);
-  is((await database.query(text)).rows[0]?.ms, 0, "the connection is as before");
+  is((await database.query(text)).rows[0]?.ms, 0, "the timeout doesn't outlast the transaction");
   await database.close();
 });
 
-test("a transaction begins with one request", async () => {
+test("starting a transaction takes one round trip", async () => {
   const requests: string[] = [];
   const query = async (text: string): Promise<PgResult> => {
     requests.push(text);
@@ -197,12 +200,12 @@ test("close() can be called twice", async () => {
   await database.close();
 });
 
-test("a connection that ends within a transaction affects only that transaction", async () => {
+test("losing a connection during a transaction affects only that transaction", async () => {
   const database = Database.open(server.url);
   const transaction = database.transaction(async (query) => {
     const { rows } = await query("select pg_backend_pid() as pid");
     await database.query("select pg_terminate_backend($1)", [rows[0]?.pid]);
-    // An unhandled error would end this process within a few turns.
+    // An unhandled error would crash this process within a few event loop iterations.
     for (let turns = 0; turns < 100; turns += 1) await database.query("select 1");
     await query("select 1");
   });
@@ -210,7 +213,7 @@ test("a connection that ends within a transaction affects only that transaction"
   await database.close();
 });
 
-test("timers continue after the database was away for longer than the lease", async () => {
+test("timers resume after a database outage that outlasts the lease", async () => {
   const messages: string[] = [];
   const warn = (_fields: object, message: string): void => void messages.push(message);
   const store = { url: server.url, schema: "away", lease: "1s" };
@@ -222,7 +225,7 @@ test("timers continue after the database was away for longer than the lease", as
   await kron.start();
   await until(() => runs > 0, "a run");
   await server.stop("SIGKILL");
-  await until(() => messages.some((message) => message.startsWith("The store is unavailable")), "it is told");
+  await until(() => messages.some((message) => message.startsWith("The store is unavailable")), "the outage is logged");
   const before = runs;
   await server.restart();
   await until(() => runs > before, "another run");

@@ -1,4 +1,4 @@
-/** Jobs without a pause over a store that has a fault meanwhile. */
+/** A continuous job workload for testing a store under faults. */
 
 import { execFile } from "node:child_process";
 import { promisify } from "node:util";
@@ -13,8 +13,8 @@ const jobsMin = 200;
 let schemas = 0;
 
 /**
- * Makes jobs before, during and after `fault`, whose parameter resolves when one is refused. Fails when an acknowledged job has not run or any has run twice, and when `kron doctor` finds
- * something. `url` is how the store is reached. Returns the codes with which jobs were refused.
+ * Enqueues jobs before, during and after `fault`, which receives a promise that resolves on the first rejected job. Asserts that every
+ * acknowledged job ran, that none ran twice, and that `kron doctor` finds no problems. Returns the error codes of the rejected jobs.
  */
 export async function checkLoad(
   url: string,
@@ -22,7 +22,7 @@ export async function checkLoad(
 ): Promise<ReadonlySet<string>> {
   schemas += 1;
   const schema = `load_${schemas}`;
-  // If the fault took longer than the lease, runs would be interrupted, and begin again.
+  // If the fault outlasted the lease, runs would be interrupted and start again.
   const kron = make({ dataDir: undefined, store: { url, schema, lease: "1h" } });
   const runs = new Map<unknown, number>();
   kron.task("count", ({ payload }) => {
@@ -48,7 +48,7 @@ export async function checkLoad(
         if (!isKronError(error)) throw error;
         refusals.add(error.code);
         noteRefused();
-        // The next one has to wait for input and output, too.
+        // Yield, so that a stream of immediate rejections can't starve I/O.
         await new Promise(setImmediate);
       }
     }
@@ -66,7 +66,7 @@ export async function checkLoad(
   );
   is([...runs.values()].filter((count) => count > 1).length, 0, "jobs that have run twice");
   await kron.shutdown();
-  // Rejects unless it exits with 0. This process continues, as it may carry the connection.
+  // Rejects on a nonzero exit code. This must be async, because the connection may go through a relay in this process.
   await promisify(execFile)(process.execPath, [programPath, "doctor", "--store", `${url}?schema=${schema}`]);
   return refusals;
 }

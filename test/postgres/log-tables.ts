@@ -1,4 +1,4 @@
-/** Logs in a PostgreSQL of the tests, and a way to lose the answers of the server. */
+/** Log tables for tests, with optional fault injection. */
 
 import type { PgPool, PgResult } from "../../src/ports.ts";
 import { Database } from "../../src/postgres/database.ts";
@@ -9,7 +9,7 @@ import type { PostgresServer } from "../support/postgres-server.ts";
 
 let schemas = 0;
 
-/** An empty log in a new schema. The caller must close its database. */
+/** Creates an empty log in a new schema. The caller must close its database. */
 export async function freshLogTable(server: PostgresServer, leaseMs = 60_000): Promise<LogTable> {
   schemas += 1;
   const schema = `log_${schemas}`;
@@ -18,10 +18,10 @@ export async function freshLogTable(server: PostgresServer, leaseMs = 60_000): P
   return new LogTable(database, schema, leaseMs);
 }
 
-/** What happens to a statement: `lost` has it carried out and its answer lost, `unsent` has it never arrive. */
+/** How a statement fails: `lost` executes it and drops the response, `unsent` drops the request, and an error is thrown as is. */
 export type Fault = "none" | "lost" | "unsent" | Error;
 
-/** The same log over connections that fail as `faultOf` says. */
+/** Wraps `table` so that each statement fails as `faultOf` specifies. */
 export function faultyLogTable(table: LogTable, faultOf: (text: string) => Fault): LogTable {
   const reset = (): Error => Object.assign(new Error("Connection terminated unexpectedly"), { code: "ECONNRESET" });
   const query = async (text: string, values: unknown[] = []): Promise<PgResult> => {

@@ -1,4 +1,4 @@
-/** Processes that share a store, on machines with wrong clocks, cleaned folders, small pools and closed ports. */
+/** Processes that share a store despite skewed clocks, purged temp directories, small pools and blocked ports. */
 
 import { mkdirSync, readdirSync, rmSync } from "node:fs";
 import { createRequire } from "node:module";
@@ -28,7 +28,7 @@ const test = suite("postgres nodes");
 const stores = new Stores(test);
 const dayMs = 86_400_000;
 
-/** A runtime of the store in `schema`, with the task `echo`, and the warnings that it logs. */
+/** Creates a Kron instance on `schema` that has an `echo` task and records the warnings it logs. */
 function node(schema: string, store: StoreOptions = {}, options: KronOptions = {}): Kron & { warnings: string[] } {
   const warnings: string[] = [];
   const logger = { ...quiet, warn: (_fields: object, message: string) => void warnings.push(message) };
@@ -57,7 +57,7 @@ async function inTemporaryFolder(folder: string, work: () => Promise<void>): Pro
 
 test.skipRest(postgresMissing);
 
-test("processes join, take over and write snapshots after their temporary files were removed", async () => {
+test("processes attach, fail over and write snapshots after their temp files are deleted", async () => {
   const folder = freshDirectory();
   mkdirSync(folder);
   const clean = (): void => {
@@ -68,7 +68,7 @@ test("processes join, take over and write snapshots after their temporary files 
     for (const kron of [first, second]) await kron.start();
     await (await first.enqueue("echo", 1, { id: "early" })).finished();
     await first.checkpoint();
-    // Nothing is locked, as an image may lack the command for that.
+    // The temp directory isn't locked, because a container image may not have the locking command.
     acquireLock((await first.runtime()).dataDir ?? "").release();
     clean();
     await third.start();
@@ -83,7 +83,7 @@ test("processes join, take over and write snapshots after their temporary files 
   equal(readdirSync(folder), []);
 });
 
-test("start() names the folder for temporary files if it cannot be written", () =>
+test("start() names the temp directory when it isn't writable", () =>
   inTemporaryFolder("/dev/null/tmp", async () => {
     match(
       await failureOf(node("unwritable").start()),
@@ -91,7 +91,7 @@ test("start() names the folder for temporary files if it cannot be written", () 
     );
   }));
 
-test("calls work while the application has all connections of the pool that it gave to Kron", async () => {
+test("calls succeed while the app holds every connection in the pool that it passed to Kron", async () => {
   const { Pool } = createRequire(import.meta.url)("pg") as {
     Pool: new (options: object) => PgPool & { on(event: string, listener: () => void): void; end(): Promise<void> };
   };
@@ -103,12 +103,12 @@ test("calls work while the application has all connections of the pool that it g
   await kron.start();
   await echo(kron, 1);
   await kron.shutdown();
-  ok(connections > 1, "the listeners of the pool prepare Kron's connections, too");
+  ok(connections > 1, "the pool's listeners also run for Kron's connections");
   request.release();
   await pool.end();
 });
 
-test("the same holds for a pool that connects in its own way, also after its connection was ended", async () => {
+test("calls succeed with an exhausted custom pool, even after Kron's connection is terminated", async () => {
   const { Pool } = createRequire(import.meta.url)("pg") as {
     Pool: new (options: object) => PgPool & { on(event: string, listener: () => void): void; end(): Promise<void> };
   };
@@ -130,7 +130,7 @@ test("the same holds for a pool that connects in its own way, also after its con
   await inner.end();
 });
 
-test("start() rejects with the address of a database that is not there, and works when it is", async () => {
+test("start() rejects with the address of an unreachable database, and succeeds once it's up", async () => {
   const relay = await Relay.to(await freePort());
   const { port } = new URL(stores.url);
   const kron = node("late", { url: stores.url.replace(port, `${relay.port}`) });
@@ -141,7 +141,7 @@ test("start() rejects with the address of a database that is not there, and work
   relay.close();
 });
 
-test("an owner that cannot be reached keeps the timers, and the error names its address and the way out", async () => {
+test("an unreachable leader keeps its lease, and the error gives its address and a hint", async () => {
   const advertise = `127.0.0.1:${await freePort()}`;
   const owner = node("walled", { advertise });
   await owner.start();
@@ -163,7 +163,7 @@ test("an owner that cannot be reached keeps the timers, and the error names its 
   await owner.shutdown();
 });
 
-test("a command waits for an owner that is starting, but not for ever", async () => {
+test("a command waits a limited time for a leader that's starting", async () => {
   const settings = readStore({ url: stores.url, schema: "starting" });
   const tools = { clock: systemClock(), random: systemRandom() };
   const owner = await StoreNode.open(settings, tools);
@@ -192,7 +192,7 @@ test("a command waits for an owner that is starting, but not for ever", async ()
   }
 });
 
-test("a command that waits for an owner goes on waiting between two owners", async () => {
+test("a command keeps waiting across a change of leader", async () => {
   const settings = readStore({ url: stores.url, schema: "between" });
   const tools = { clock: systemClock(), random: systemRandom() };
   const owner = await StoreNode.open(settings, tools);
@@ -220,7 +220,7 @@ test("a command that waits for an owner goes on waiting between two owners", asy
   }
 });
 
-test("a process that listens on all addresses publishes one of them, and one without its port takes no timers", async () => {
+test("a process listening on 0.0.0.0 advertises a concrete address, and can't lead if its port is taken", async () => {
   const listen = `0.0.0.0:${await freePort()}`;
   const [owner, other] = [node("wide", { listen }), node("wide", { listen })];
   await Promise.all([owner.start(), other.start()]);
@@ -230,7 +230,7 @@ test("a process that listens on all addresses publishes one of them, and one wit
   for (const kron of [owner, other]) await kron.shutdown();
 });
 
-test("a change whose answer is lost rejects with KRON_OUTCOME_UNKNOWN, although later tries reach nobody", async () => {
+test("a change whose response is lost rejects with KRON_OUTCOME_UNKNOWN, even if the retries can't connect", async () => {
   const [port, closed] = [await freePort(), await freePort()];
   const relay = await Relay.to(port);
   const owner = node("unanswered", { listen: `127.0.0.1:${port}`, advertise: `127.0.0.1:${relay.port}` });
@@ -243,14 +243,14 @@ test("a change whose answer is lost rejects with KRON_OUTCOME_UNKNOWN, although 
     near.destroy();
   };
   const code = codeOf(() => caller.enqueue("other", payload, { id: "order" }));
-  await until(() => owner.status("order"), "the job is made");
+  await until(() => owner.status("order"), "the job exists");
   await caller.shutdown({ drain: 0 });
   is(await code, "KRON_OUTCOME_UNKNOWN");
   await owner.shutdown();
   relay.close();
 });
 
-test("start() begins again if the answer to a change from before it is lost", async () => {
+test("start() retries when the response to a change queued before start() is lost", async () => {
   const port = await freePort();
   const relay = await Relay.to(port);
   const owner = node("restarted", { listen: `127.0.0.1:${port}`, advertise: `127.0.0.1:${relay.port}` });
@@ -259,7 +259,7 @@ test("start() begins again if the answer to a change from before it is lost", as
   const joining = node("restarted");
   const acme = joining.tenant("acme");
   await acme.schedule("answered", { every: "1h" }, () => "ran");
-  // A change of all timers waits for the answers to those before it.
+  // A change to all timers waits for the responses to earlier changes.
   await joining.resumeAll();
   await joining.pause("digest");
   owner.on("timer", ({ type }) => type === "TIMER_PAUSED" && relay.link.close());
@@ -270,7 +270,7 @@ test("start() begins again if the answer to a change from before it is lost", as
   relay.close();
 });
 
-test("the time of the database counts, also in an owner whose clock is ahead or is set, and it says so", async () => {
+test("a leader whose clock is ahead or gets stepped uses the database's time and logs a warning", async () => {
   const clock = skewedClock(dayMs);
   const [ahead, next] = [node("skewed", {}, { clock }), node("skewed")];
   let ticks = 0;
@@ -287,7 +287,7 @@ test("the time of the database counts, also in an owner whose clock is ahead or 
   await until(() => ticks > 0, "the timer runs");
   await ahead.shutdown();
   const before = ticks;
-  await until(() => ticks > before, "the timer runs in the next owner");
+  await until(() => ticks > before, "the timer runs on the next leader");
   ok((await next.history("tick")).every(({ scheduledAtMs }) => scheduledAtMs <= Date.now()));
   await next.shutdown();
 });
@@ -310,7 +310,7 @@ test("a declared task doesn't expire under a process that declared it before tak
   await second.shutdown();
 });
 
-test("two applications in one schema are noticed by their names, or by a timer that one replaces", async () => {
+test("detects two apps sharing a schema by their names, or when one replaces the other's timer", async () => {
   const [shop, same] = [node("both", { application: "shop" }), node("both", { application: "shop" })];
   const unnamed = node("both");
   for (const [at, kron] of [shop, same, unnamed].entries()) {

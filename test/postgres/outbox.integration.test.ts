@@ -1,4 +1,4 @@
-/** Jobs that an application hands over in transactions of its own. */
+/** Jobs that an app enqueues inside its own database transactions. */
 
 import Module, { createRequire } from "node:module";
 import { equal, is, match, ok } from "uvu/assert";
@@ -43,7 +43,7 @@ const newSchema = (): string => {
   return `outbox_${schemas}`;
 };
 
-/** Starts a runtime over files with a task that notes its payloads. */
+/** Starts Kron with a task that records its payloads. */
 const start = async (options: object): Promise<{ kron: Kron; payloads: unknown[] }> => {
   const kron = make(options);
   const payloads: unknown[] = [];
@@ -67,11 +67,11 @@ const tablesOf = async (database: PgPool): Promise<string[]> => {
   return (await database.query(text)).rows.map(({ name }) => String(name)).sort();
 };
 
-/** Rows are removed after their jobs were made. */
+/** Waits until every outbox row has been turned into a job and deleted. */
 const untilEmpty = (schema: string): Promise<unknown> =>
   until(async () => (await pool.query(`select 1 from ${schema}.outbox`)).rows.length === 0, "an empty outbox");
 
-test("a virtual clock moves only when committed jobs exist, also those of callbacks", async () => {
+test("a virtual clock picks up committed jobs before it advances, including jobs enqueued by handlers", async () => {
   const clock = new VirtualClock(0);
   const kron = make({ clock, outbox: { url: server.url, schema: newSchema() } });
   const sentAtMs: number[] = [];
@@ -87,7 +87,7 @@ test("a virtual clock moves only when committed jobs exist, also those of callba
   await kron.shutdown();
 });
 
-test("a job exists once when its transaction commits, and never when it is rolled back", async () => {
+test("creates a job exactly once if its transaction commits, and never if it rolls back", async () => {
   const schema = newSchema();
   const { kron, payloads } = await start({ outbox: { url: server.url, schema } });
   await inTransaction("rollback", (tx) => kron.within(tx).enqueue("note", "lost"));
@@ -109,7 +109,7 @@ test("a job exists once when its transaction commits, and never when it is rolle
   await kron.shutdown();
 });
 
-test("within() works in a new database during the first start, also of several processes at once", async () => {
+test("within() works on a new database while several processes are starting for the first time", async () => {
   for (const option of ["outbox", "store"]) {
     const options = { [option]: { url: server.url, schema: newSchema() }, ...(option === "store" && noFiles) };
     const processes = [make(options), make(options)];
@@ -120,7 +120,7 @@ test("within() works in a new database during the first start, also of several p
   }
 });
 
-test("start() goes on without a database that is away, and the first within() after it makes the table", async () => {
+test("start() succeeds while the database is down, and the next within() creates the table", async () => {
   let isAway = true;
   const unsteady: PgPool = {
     query: (text, values) => (isAway ? Promise.reject(new Error("Connection refused")) : pool.query(text, values)),
@@ -133,12 +133,12 @@ test("start() goes on without a database that is away, and the first within() af
   await kron.shutdown();
 });
 
-test("start() fails if jobs of the outbox could never run, and works after the cause is removed", async () => {
+test("start() fails if the outbox is unusable, and succeeds once the cause is fixed", async () => {
   const schema = newSchema();
   await pool.query(`create role ${schema} login`);
   const kron = make({ outbox: { url: server.url.replace("postgres@", `${schema}@`), schema } });
   is(await codeOf(() => kron.start()), "KRON_STORE_UNUSABLE");
-  // The user may not create a schema, and needs not.
+  // The user can't create schemas, and doesn't need to if this one exists.
   await pool.query(`create schema ${schema} authorization ${schema}`);
   await kron.start();
   await kron.shutdown();
@@ -152,7 +152,7 @@ test("start() fails if jobs of the outbox could never run, and works after the c
   }
 });
 
-test("start() fails without the package pg", async () => {
+test("start() fails if pg isn't installed", async () => {
   const modules = Module as unknown as { _load(name: string, ...more: unknown[]): unknown };
   const load = modules._load;
   modules._load = (name, ...more) => load.call(modules, name === "pg" ? "not-installed" : name, ...more);
@@ -163,7 +163,7 @@ test("start() fails without the package pg", async () => {
   equal([failure?.code, failure?.hint], ["KRON_STORE_UNUSABLE", "Run `npm install pg`"]);
 });
 
-test("the URL of Prisma never puts Kron's tables among those of the application", async () => {
+test("a Prisma URL never puts Kron's tables in the app's schema", async () => {
   await pool.query("create database prisma");
   const url = server.url.replace(/[^/]*$/, "prisma");
   const shop = new Pool({ connectionString: url });
@@ -189,7 +189,7 @@ test("the URL of Prisma never puts Kron's tables among those of the application"
   await shop.end();
 });
 
-test("a timer of a task runs however late it is taken over, unless it has a limit", async () => {
+test("a job runs no matter how late it's picked up, unless it has a misfire cutoff", async () => {
   const schema = newSchema();
   const { kron } = await start({ outbox: { url: server.url, schema } });
   const at = new Date(Date.now() - 10 * 86_400_000).toISOString();
@@ -235,7 +235,7 @@ test("status() finds a timer as soon as its transaction has committed", async ()
   await kron.shutdown();
 });
 
-test("status() of unknown timers does not wait for a database that is away, and finds timers when it is back", async () => {
+test("status() of an unknown timer doesn't wait for an unreachable database, and finds timers once it's back", async () => {
   const schema = newSchema();
   let isAway = false;
   let callCount = 0;
@@ -259,7 +259,7 @@ test("status() of unknown timers does not wait for a database that is away, and 
   await kron.shutdown();
 });
 
-test("a frozen process that holds a job does not keep others from theirs", async () => {
+test("a row locked by a suspended process doesn't block other jobs", async () => {
   const schema = newSchema();
   const warnings: string[] = [];
   const logger = { ...quiet, warn: (_details: object, message: string) => void warnings.push(message) };
@@ -273,7 +273,7 @@ test("a frozen process that holds a job does not keep others from theirs", async
   const { kron, payloads } = await start(options);
   is(await codeOf(() => kron.history("missing")), "KRON_TIMER_NOT_FOUND");
   await inTransaction("commit", (tx) => kron.within(tx).enqueue("note", "free"));
-  await until(() => payloads.length === 1, "the free job");
+  await until(() => payloads.length === 1, "the unlocked job");
   equal([payloads, warnings], [["free"], []]);
   await frozen.query("rollback");
   frozen.release();
@@ -281,7 +281,7 @@ test("a frozen process that holds a job does not keep others from theirs", async
   await kron.shutdown();
 });
 
-test("finished() and status() say why a committed job cannot be taken over, not that it is unknown", async () => {
+test("finished() and status() report why a committed job can't be picked up, rather than that it's unknown", async () => {
   const schema = newSchema();
   let isFull = false;
   const write: Disk["write"] = (...given) => {
@@ -291,7 +291,7 @@ test("finished() and status() say why a committed job cannot be taken over, not 
   const { kron, payloads } = await start({ outbox: { url: server.url, schema }, disk: { ...nodeDisk, write } });
   isFull = true;
   await inTransaction("commit", (tx) => kron.within(tx).enqueue("note", "late", { id: "job" }));
-  // The first call finds the reason, the second one is answered without another look.
+  // The first call discovers the error, and the second reuses it without polling again.
   for (let times = 0; times < 2; times += 1) is(await codeOf(() => kron.finished("job")), "KRON_DISK_FULL");
   is(await codeOf(() => kron.status("job")), "KRON_DISK_FULL");
   isFull = false;
@@ -300,7 +300,7 @@ test("finished() and status() say why a committed job cannot be taken over, not 
   await kron.shutdown();
 });
 
-test("jobs and timers of a tenant are its own", async () => {
+test("jobs and timers created through a tenant belong to that tenant", async () => {
   const schema = newSchema();
   const { kron, payloads } = await start({ outbox: { url: server.url, schema } });
   const acme = kron.tenant("acme");
@@ -315,7 +315,7 @@ test("jobs and timers of a tenant are its own", async () => {
   await kron.shutdown();
 });
 
-test("a job runs once although the database fails after it was taken over", async () => {
+test("a job runs once even if the database fails after it's picked up", async () => {
   const schema = newSchema();
   let failures = 0;
   const failing: PgPool = {
@@ -340,13 +340,13 @@ test("a job runs once although the database fails after it was taken over", asyn
   });
   await untilEmpty(schema);
   // The rows are deleted when the timers exist, which may be before they have run.
-  await until(() => payloads.length >= 2, "both have run");
+  await until(() => payloads.length >= 2, "both jobs have run");
   is(failures, 2);
   equal([...payloads].sort(), ["job", "timer"]);
   await kron.shutdown();
 });
 
-test("rows can be written with SQL, and an invalid one stays with the reason", async () => {
+test("accepts rows inserted with SQL, and leaves invalid ones in the table with an error", async () => {
   const schema = newSchema();
   const { kron, payloads } = await start({ outbox: { url: server.url, schema } });
   const jobs = [
@@ -361,18 +361,18 @@ test("rows can be written with SQL, and an invalid one stays with the reason", a
   await until(async () => {
     const { rows } = await pool.query(`select error from ${schema}.outbox where error is not null`);
     return rows.length === 2;
-  }, "two refused jobs");
+  }, "two rejected jobs");
   const { rows } = await pool.query(`select error from ${schema}.outbox order by id`);
   match(String(rows[0]?.error), /Expected after to be a duration/);
   await kron.shutdown();
 });
 
-/** Writes rows as another program would, and returns the reasons of those that stay. */
+/** Inserts rows directly, as another program would, and returns the errors of those that are rejected. */
 const refusalsOf = async (database: PgPool, schema: string, jobs: readonly object[]): Promise<string[]> => {
   const texts = jobs.map((job) => JSON.stringify(job));
   await database.query(`insert into ${schema}.outbox (job) select unnest($1::text[])::json`, [texts]);
   const waiting = `select 1 from ${schema}.outbox where error is null`;
-  await until(async () => (await database.query(waiting)).rows.length === 0, "all rows are taken or refused");
+  await until(async () => (await database.query(waiting)).rows.length === 0, "every row is accepted or rejected");
   const { rows } = await database.query(`select error from ${schema}.outbox order by id`);
   return rows.map(({ error }) => String(error));
 };
@@ -388,7 +388,7 @@ test("a row can't take a reserved ID, and gets a valid one whatever its task is 
   await kron.shutdown();
 });
 
-test("a row names a task, never a command, module, request or callback", async () => {
+test("a row can only target a task, not a command, module, HTTP request or callback", async () => {
   const schema = newSchema();
   const { kron } = await start({ outbox: { url: server.url, schema } });
   const targets = [{ command: "true", shell: true }, { module: "./job.js" }, { http: "http://127.0.0.1/" }, {}];
@@ -404,7 +404,7 @@ test("a row names a task, never a command, module, request or callback", async (
   await kron.shutdown();
 });
 
-test("a row changes only one-shots of its task, whichever process takes it over", async () => {
+test("a row can only update jobs of its own task, whichever process picks it up", async () => {
   for (const isAttached of [false, true]) {
     const schema = newSchema();
     const outbox = { url: server.url, schema };
@@ -440,7 +440,7 @@ test("a row changes only one-shots of its task, whichever process takes it over"
   }
 });
 
-test("each request in a transaction counts, also in the same millisecond", async () => {
+test("each schedule() call creates a run, even within the same millisecond", async () => {
   const schema = newSchema();
   const clock = new VirtualClock();
   const { kron, payloads } = await start({ outbox: { url: server.url, schema }, clock });
@@ -453,7 +453,7 @@ test("each request in a transaction counts, also in the same millisecond", async
   is(payloads.length, 2);
 });
 
-test("the id of another task is refused in the transaction, and a row with it stays with the reason", async () => {
+test("another task's ID is rejected in the transaction, and a row that uses it is left with an error", async () => {
   const schema = newSchema();
   const { kron } = await start({ outbox: { url: server.url, schema } });
   await kron.enqueue("note", 1, { id: "42" });
@@ -469,7 +469,7 @@ test("the id of another task is refused in the transaction, and a row with it st
   await kron.shutdown();
 });
 
-test("rows that are too large, or whose reason the database cannot store, hold back no others", async () => {
+test("an oversized row, or one whose error the database can't encode, doesn't block other rows", async () => {
   await pool.query("create database latin template template0 encoding 'LATIN1' lc_collate 'C' lc_ctype 'C'");
   const latin = new Pool({ connectionString: server.url.replace(/[^/]*$/, "latin") });
   const { kron, payloads } = await start({ outbox: { pool: latin } });
@@ -485,7 +485,7 @@ test("rows that are too large, or whose reason the database cannot store, hold b
   await latin.end();
 });
 
-test("a job may have any letter, and a row with bytes that are no letters holds back no others", async () => {
+test("a payload can contain any character, and a row with invalid bytes doesn't block other rows", async () => {
   await pool.query("create database windows template template0 encoding 'WIN1252' lc_collate 'C' lc_ctype 'C'");
   const windows = new Pool({ connectionString: server.url.replace(/[^/]*$/, "windows") });
   const { kron, payloads } = await start({ outbox: { pool: windows } });
@@ -499,7 +499,7 @@ test("a job may have any letter, and a row with bytes that are no letters holds 
   await windows.end();
 });
 
-test("after counts from the call, whatever the clocks of the writer and the database show", async () => {
+test("after is measured from the call, regardless of clock skew between the writer and the database", async () => {
   const outbox = { url: server.url, schema: newSchema() };
   const clock = skewedClock(-86_400_000);
   const { kron } = await start({ outbox, clock });
@@ -512,7 +512,7 @@ test("after counts from the call, whatever the clocks of the writer and the data
   await kron.shutdown();
 });
 
-test("within() refuses what Kron could not carry out, before a row is written", async () => {
+test("within() rejects invalid jobs before writing a row", async () => {
   const kron = make({ outbox: server.url });
   const statements: string[] = [];
   const within = kron.within(async (statement: string) => {
@@ -531,7 +531,7 @@ test("within() refuses what Kron could not carry out, before a row is written", 
   is(await codeOf(() => kron.within(5 as never)), "KRON_OPTION_INVALID");
 });
 
-test("a runtime that cannot read jobs for a while reports it once, and gets them later", async () => {
+test("logs a failure to read the outbox once, and picks up the jobs after recovering", async () => {
   const logged: string[] = [];
   const note = (_details: object, message: string): void => {
     logged.push(message);
@@ -557,13 +557,13 @@ test("a runtime that cannot read jobs for a while reports it once, and gets them
   await taking.open();
   taking.begin();
   await taking.within(pool, null).enqueue("note");
-  await until(() => logged.length === 2, "a warning and its end");
+  await until(() => logged.length === 2, "the warning and the recovery message");
   is(tries, 4);
   equal(logged, ["Cannot read jobs from the outbox table", "The outbox table is readable again"]);
   await taking.end();
 });
 
-test("with a store the outbox is in the same database, and any process can hand over", async () => {
+test("with a store, the outbox uses the same database and any process can enqueue", async () => {
   const store = { url: server.url, schema: newSchema(), lease: "2s" };
   const { kron, payloads } = await start({ dataDir: undefined, store });
   const producer = make({ dataDir: undefined, store });

@@ -1,4 +1,4 @@
-/** A store behind PgBouncer, which gives each statement any of its connections. */
+/** A store behind PgBouncer, where consecutive statements may use different server connections. */
 
 import { spawn } from "node:child_process";
 import { chmodSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
@@ -14,13 +14,13 @@ import { suite } from "../support/suite.ts";
 const test = suite("postgres pooler");
 const program = findProgram("pgbouncer", ["/usr/sbin"]);
 
-/** A pooler with fewer connections than its clients have. */
+/** Starts PgBouncer with fewer server connections than its clients will open. */
 async function startPooler(
   server: PostgresServer,
   mode: string,
 ): Promise<{ readonly url: string; stop(): Promise<void> }> {
   const directory = mkdtempSync(join(tmpdir(), "kron-pooler-"));
-  // It gives up the rights of root.
+  // PgBouncer drops root privileges, and still has to read these files.
   chmodSync(directory, 0o755);
   const port = await freePort();
   const users = join(directory, "users.txt");
@@ -54,11 +54,11 @@ default_pool_size = 2
   };
 }
 
-const missing = postgresMissing ?? (program === undefined ? "no pgbouncer here" : undefined);
+const missing = postgresMissing ?? (program === undefined ? "pgbouncer is not installed" : undefined);
 if (missing !== undefined)
-  test.skip("two runtimes work through a pooler in transaction mode, and one in statement mode is refused", missing);
+  test.skip("two instances work through a pooler in transaction mode, and statement mode is rejected", missing);
 else {
-  test("two runtimes work through a pooler in transaction mode, and one in statement mode is refused", async () => {
+  test("two instances work through a pooler in transaction mode, and statement mode is rejected", async () => {
     const server = await PostgresServer.start("fsync=off");
     const pooler = await startPooler(server, "transaction");
     const [first, second] = [make, make].map((one) => one({ dataDir: undefined, store: pooler.url }));

@@ -2,7 +2,7 @@ import { createRequire } from "node:module";
 import { Socket } from "node:net";
 import type { PgPool } from "../../src/ports.ts";
 
-/** A pool for `url` in which one option is a function, as with the tokens and connectors of cloud providers. */
+/** Returns a pool for `url` in which `option` is a function, as it is with cloud providers' token auth and connectors. */
 export function poolWith(option: "password" | "stream", url: string): PgPool {
   const { Pool } = createRequire(import.meta.url)("pg") as { Pool: new (options: object) => PgPool };
   const { hostname, port, username, password } = new URL(url);

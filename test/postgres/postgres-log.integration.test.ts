@@ -1,4 +1,4 @@
-/** The fence of the log in PostgreSQL, and what becomes of entries when answers are lost. */
+/** Epoch fencing in the PostgreSQL log, and what happens to entries when responses are lost. */
 
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -29,7 +29,7 @@ const clock = systemClock();
 const diskFull = Object.assign(new Error("could not extend file"), { code: "53100" });
 let server: PostgresServer;
 
-/** An owner of the log, whose statements fail as `faults.next` says. */
+/** A leader of the log. Set `faults.next` to make its statements fail. */
 interface Owner {
   readonly table: LogTable;
   readonly log: PostgresLog;
@@ -55,7 +55,7 @@ async function entriesOf(table: LogTable): Promise<Entry[]> {
   return entries;
 }
 
-/** An owner without a server: `query` answers all statements, and time passes only when the test says so. */
+/** Creates a leader with no database server. `query` handles every statement, and the clock is virtual. */
 function ownWithout(query: PgPool["query"]) {
   const database = Database.open({ query, connect: () => Promise.reject(new Error("unused")) });
   const table = new LogTable(database, "kron", 3_600_000);
@@ -66,7 +66,7 @@ function ownWithout(query: PgPool["query"]) {
   return { log, sink, lease, time };
 }
 
-/** The first append of the test has this fault, and all other statements have none. */
+/** Injects `fault` into the first append only. */
 function once(fault: Fault): (text: string) => Fault {
   let isOver = false;
   return (text) => {
@@ -76,7 +76,7 @@ function once(fault: Fault): (text: string) => Fault {
   };
 }
 
-test("close() waits as long as the database writes, and gives up when it no longer answers", async () => {
+test("close() waits while the database is making progress, and gives up when it stops responding", async () => {
   const answers: (() => void)[] = [];
   const query = () => new Promise<PgResult>((resolve) => void answers.push(() => resolve({ rows: [], rowCount: 1 })));
   const { log, sink, time } = ownWithout(query);
@@ -98,7 +98,7 @@ test("close() waits as long as the database writes, and gives up when it no long
   answers[1]?.();
 });
 
-test("an entry is sent again after EPIPE, which is as short as a code of the server", async () => {
+test("resends an entry after EPIPE, which has five characters like a SQLSTATE", async () => {
   let sent = 0;
   const { log, sink, time } = ownWithout(async () => {
     sent += 1;
@@ -113,12 +113,12 @@ test("an entry is sent again after EPIPE, which is as short as a code of the ser
   equal([sink.committedEntries.length, sink.refusals], [1, []]);
 });
 
-test("drain() resolves when the lease is lost during the pause after a refusal", async () => {
+test("drain() resolves if the lease is lost during the backoff after a rejected write", async () => {
   const { log, sink, lease } = ownWithout(() => Promise.reject(diskFull));
   log.propose(entryOf(1));
   await new Promise((resolve) => setImmediate(resolve));
   log.propose(entryOf(2));
-  await until(() => sink.refusals.length === 1, "the first entry is refused");
+  await until(() => sink.refusals.length === 1, "the first entry is rejected");
   const drained = log.drain();
   lease.lose("the test wants it");
   await drained;
@@ -128,7 +128,7 @@ test("drain() resolves when the lease is lost during the pause after a refusal",
   );
 });
 
-test("a lease is not lost if the process was too busy to read the answer of the database", async () => {
+test("doesn't lose the lease when the process was too busy to read the database's response", async () => {
   const answers: (() => void)[] = [];
   const query = () => new Promise<PgResult>((resolve) => void answers.push(() => resolve({ rows: [], rowCount: 1 })));
   const table = new LogTable(
@@ -147,16 +147,16 @@ test("a lease is not lost if the process was too busy to read the answer of the 
   check();
   nowMs = 5_000;
   for (let n = 0; n < 3; n += 1) check();
-  is(lease.lost, undefined, "nothing depends on it yet");
+  is(lease.lost, undefined, "nothing depends on the lease yet");
   lease.onLost(() => undefined);
   check();
   answers[0]?.();
   await new Promise((resolve) => setImmediate(resolve));
   check();
-  equal([answers.length, lease.lost], [2, undefined], "it asks again");
+  equal([answers.length, lease.lost], [2, undefined], "it sends another renewal");
   check();
   check();
-  is(lease.lost?.code, "KRON_NOT_LEADER", "there is no answer");
+  is(lease.lost?.code, "KRON_NOT_LEADER", "the renewal got no response");
   answers[1]?.();
 });
 
@@ -168,7 +168,7 @@ test.before(async () => {
 test.after(() => server.remove());
 
 for (const fault of ["lost", "unsent"] as const) {
-  test(`an append whose answer is ${fault} is settled, and its entries exist once`, async () => {
+  test(`resolves an append that was ${fault} without duplicating its entries`, async () => {
     const table = await freshLogTable(server);
     const { log, sink, lease, faults } = await own(table);
     faults.next = once(fault);
@@ -185,11 +185,11 @@ for (const fault of ["lost", "unsent"] as const) {
   });
 }
 
-test("an owner of an earlier epoch cannot complete a copy of the state", async () => {
+test("a leader from an earlier epoch can't complete a snapshot upload", async () => {
   const table = await freshLogTable(server);
   const first = await own(table);
   const second = await takeFrom(table, first.lease.epoch);
-  // Any file.
+  // Any file will do.
   const path = fileURLToPath(import.meta.url);
   const copy = { seq: 0, kind: "file", number: 1 } as const;
   const upload = (epoch: number) => uploadCopy(table, { ...copy, epoch }, nodeDisk, path, () => true);
@@ -201,7 +201,7 @@ test("an owner of an earlier epoch cannot complete a copy of the state", async (
   await table.database.close();
 });
 
-test("a log that another process took over while it was read is held, not damaged", async () => {
+test("reports a log as held, not corrupt, if another process acquired it during recovery", async () => {
   const table = await freshLogTable(server);
   const directory = mkdtempSync(join(tmpdir(), "kron-taken-"));
   const tools = { clock, random: systemRandom(), disk: nodeDisk, report: () => undefined };
@@ -218,7 +218,7 @@ test("a log that another process took over while it was read is held, not damage
   await table.database.close();
 });
 
-test("an owner of an earlier epoch cannot write, and gets an error", async () => {
+test("rejects writes from a leader of an earlier epoch", async () => {
   const table = await freshLogTable(server);
   const first = await own(table);
   first.log.propose(entryOf(1));
@@ -231,13 +231,13 @@ test("an owner of an earlier epoch cannot write, and gets an error", async () =>
   equal(await entriesOf(table), [entryOf(1)]);
   is(await table.append(1, 2, second + 1, new Uint8Array(0)), false, "a later epoch");
   is(await table.append(0, 1, second, new Uint8Array(0)), false, "a position before the end");
-  is(await table.append(2, 3, second, new Uint8Array(0)), false, "a position behind the end");
+  is(await table.append(2, 3, second, new Uint8Array(0)), false, "a position past the end");
   await table.database.close();
 });
 
-test("an append waits for the disk of the server also if synchronous_commit is turned off later", async () => {
+test("a synced append commits synchronously even if synchronous_commit is off", async () => {
   const { database, schema } = await freshLogTable(server);
-  // A deferred trigger sees the setting that the commit has.
+  // A deferred trigger sees the setting that's in effect at commit time.
   await database.query(`create table ${schema}.seen (setting text default current_setting('synchronous_commit'));
       create function ${schema}.see() returns trigger language plpgsql as 'begin insert into ${schema}.seen default values; return null; end';
       create constraint trigger see after insert on ${schema}.log initially deferred for each row
@@ -250,7 +250,7 @@ test("an append waits for the disk of the server also if synchronous_commit is t
   await Promise.all([database.close(), table.database.close()]);
 });
 
-test("an append that began before another owner took over writes nothing", async () => {
+test("an append that started before a failover writes nothing", async () => {
   const table = await freshLogTable(server);
   const first = await takeFrom(table, 0);
   const waiting = "select from pg_locks where not granted";
@@ -275,19 +275,19 @@ test("the server parses and plans an append once", async () => {
   await table.database.close();
 });
 
-test("an owner gets an epoch that follows from the time, as a standby may not know the last one", async () => {
+test("epochs are derived from the time, because a standby may not have the latest one", async () => {
   const table = await freshLogTable(server);
   const microseconds = Date.now() * 1_000;
   ok((await takeFrom(table, 0)) >= microseconds);
   await table.database.close();
 });
 
-test("an entry that was written just before the log was lost counts as committed", async () => {
+test("an entry written just before the lease was lost counts as committed", async () => {
   const table = await freshLogTable(server);
   const { log, sink, lease, faults } = await own(table);
   faults.next = (text) => (text.includes("insert into") ? "lost" : "none");
   log.propose(entryOf(1));
-  await until(async () => (await table.lastSeq()) === 1, "it is in the database");
+  await until(async () => (await table.lastSeq()) === 1, "the entry is in the database");
   await takeFrom(table, lease.epoch);
   lease.lose("another node has the log");
   await log.drain();
@@ -295,7 +295,7 @@ test("an entry that was written just before the log was lost counts as committed
   await table.database.close();
 });
 
-test("entries have an unknown outcome when the database stays away until the lease is over", async () => {
+test("an in-flight entry has an unknown outcome if the database stays down until the lease is lost", async () => {
   const table = await freshLogTable(server);
   const { log, sink, lease, faults } = await own(table);
   faults.next = () => "unsent";
@@ -311,24 +311,24 @@ test("entries have an unknown outcome when the database stays away until the lea
   await table.database.close();
 });
 
-test("a database that has lost confirmed entries, as a standby may, is noticed before more are written", async () => {
+test("detects that the database has lost committed entries before writing more", async () => {
   const direct = await freshLogTable(server);
   const { table, log, sink, lease } = await own(direct);
   log.propose(entryOf(1));
   await log.drain();
   is(await table.renew(lease.epoch, table.confirmedSeq), true);
   await table.database.query(`delete from ${table.schema}.log where last = 1`);
-  is(await table.renew(lease.epoch, table.confirmedSeq), false, "an idle owner notices it, too");
+  is(await table.renew(lease.epoch, table.confirmedSeq), false, "an idle leader detects the loss too");
   log.propose(entryOf(2));
   await log.drain();
   equal([sink.refusedEntries, await entriesOf(table)], [[entryOf(2)], []]);
   match(String(lease.lost?.message), /lost committed entries/);
   match(String((await table.findLoss(false))?.message), /committed entries 1 to 1 \(changes made after 20/);
-  is(await table.findLoss(false), undefined, "it is said once");
+  is(await table.findLoss(false), undefined, "the loss is reported once");
   await direct.database.close();
 });
 
-test("a full disk refuses entries, and later ones take their place", async () => {
+test("rejects entries while the disk is full, and later entries reuse their indexes", async () => {
   const table = await freshLogTable(server);
   const { log, sink, lease, faults } = await own(table);
   faults.next = once(diskFull);
@@ -342,7 +342,7 @@ test("a full disk refuses entries, and later ones take their place", async () =>
   await table.database.close();
 });
 
-/** Another node takes the log although the lease of `epoch` has not expired; returns its epoch. */
+/** Acquires the log as another node without waiting for the lease of `epoch` to expire, and returns the new epoch. */
 async function takeFrom(table: LogTable, epoch: number): Promise<number> {
   const holding = await table.take(epoch);
   ok(holding);

@@ -1,4 +1,4 @@
-/** The code of docs/guide/recipes.md that needs a database. */
+/** Runs the samples in docs/guide/recipes.md that need a database. */
 
 import { spawn } from "node:child_process";
 import { once } from "node:events";
@@ -22,7 +22,7 @@ const test = suite("postgres recipes");
 const stores = new Stores(test);
 const page = readFileSync(repositoryPath("docs/guide/recipes.md"), "utf8");
 
-/** Writes the block of the page that contains `text` to a file, and returns its path. */
+/** Writes the code block that contains `text` to a file, and returns its path. */
 function fileOf(text: string): string {
   const block = [...blocksOf(page, "ts"), ...blocksOf(page, "js")].find((code) => code.includes(text)) ?? "no block";
   const shipped = JSON.stringify(pathToFileURL(repositoryPath("dist/lib/index.js")));
@@ -35,7 +35,7 @@ function fileOf(text: string): string {
 
 test.skipRest(postgresMissing);
 
-test("a key in the transaction of the work keeps a second attempt from doing it again", async () => {
+test("storing the idempotency key in the same transaction keeps a retry from repeating the work", async () => {
   const { pool } = stores;
   await pool.query(/^create table done .*;$/m.exec(page)?.[0] ?? "no statement");
   await pool.query("create table account as select 7 as id, 0 as cents");
@@ -52,7 +52,7 @@ test("a key in the transaction of the work keeps a second attempt from doing it 
   await kron.shutdown();
 });
 
-test("a runtime that is never started makes jobs in a transaction", async () => {
+test("an instance that's never started can enqueue jobs in a transaction", async () => {
   const kron = make({ outbox: stores.url });
   const payloads: unknown[] = [];
   kron.task("receipt", ({ payload }) => void payloads.push(payload));
@@ -65,7 +65,7 @@ test("a runtime that is never started makes jobs in a transaction", async () => 
   await kron.shutdown();
 });
 
-test("a task makes jobs and timers in a transaction, and their end can be awaited after the commit", async () => {
+test("a task enqueues and schedules jobs in a transaction, and they can be awaited after the commit", async () => {
   const kron = make({ outbox: stores.url });
   const double = kron.task("double", ({ payload }: RunContext<number>) => 2 * payload);
   await kron.start();
@@ -79,14 +79,14 @@ test("a task makes jobs and timers in a transaction, and their end can be awaite
   await kron.shutdown();
 });
 
-test("the pod gets ready, and ends at SIGTERM", async () => {
+test("the pod becomes ready and exits on SIGTERM", async () => {
   const port = await freePort();
   const env = { ...process.env, DATABASE_URL: `${stores.url}?kron_schema=preview_42`, PORT: String(port) };
   const pod = spawn(process.execPath, [fileOf("createServer")], { env, stdio: "ignore" });
   const statusOf = async (path: string) =>
     (await fetch(`http://127.0.0.1:${port}${path}`).catch(() => undefined))?.status;
   try {
-    await until(async () => (await statusOf("/ready")) === 200, "it is ready");
+    await until(async () => (await statusOf("/ready")) === 200, "the pod is ready");
     is(await statusOf("/alive"), 200);
     is((await stores.pool.query("select from preview_42.head")).rows.length > 0, true);
   } finally {

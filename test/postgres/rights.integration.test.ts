@@ -1,4 +1,4 @@
-/** An application whose user of the database has only the rights that docs/operations/postgres.md gives it. */
+/** An app whose database user has only the privileges listed in docs/operations/postgres.md. */
 
 import { readFileSync } from "node:fs";
 import { createRequire } from "node:module";
@@ -12,15 +12,15 @@ import { codeOf, make } from "../support/runtimes.ts";
 import { suite } from "../support/suite.ts";
 import { repositoryPath } from "../tooling/source-files.ts";
 
-const test = suite("postgres rights");
+const test = suite("postgres privileges");
 const page = readFileSync(repositoryPath("docs/operations/postgres.md"), "utf8");
-/** A keyword of SQL, so that every statement has to quote it. */
+/** A SQL keyword, so any statement that doesn't quote it fails. */
 const schema = "left";
 const documented = (page.match(/^grant .*;$/gm)?.join("\n") ?? "").replaceAll("schema kron", `schema "${schema}"`);
 
 test.skipRest(postgresMissing);
 
-test("an application works with the documented rights, also with tenants, and jobs in its own transactions", async () => {
+test("the documented privileges are enough for an app that uses tenants and transactional enqueues", async () => {
   const server = await PostgresServer.start("fsync=off");
   const admin = Database.open(server.url);
   const place = `${server.url}?schema=${schema}`;
@@ -49,7 +49,7 @@ test("an application works with the documented rights, also with tenants, and jo
   await kron.within(client).enqueue("note", 1);
   await client.query("commit");
   client.release();
-  await until(() => payloads.length === 1, "the job of the transaction has run");
+  await until(() => payloads.length === 1, "the transaction's job has run");
   await kron.checkpoint();
   await kron.checkpoint();
   const { timerId, finished } = await kron.enqueue("note", 2);

@@ -1,4 +1,4 @@
-/** Settings of the database and of the driver that were made for the application, and tables that others have changed. */
+/** Kron has to tolerate database and driver settings that were chosen for the app, and outside changes to its tables. */
 
 import { createRequire } from "node:module";
 import { is, match } from "uvu/assert";
@@ -18,7 +18,7 @@ const test = suite("postgres settings");
 const stores = new Stores(test);
 const payload = "東\\é";
 
-/** The URL of a new database, in which each session has `settings`. */
+/** Creates a database with `settings` as its session defaults, and returns its URL. */
 async function databaseWith(name: string, ...settings: readonly string[]): Promise<string> {
   await stores.pool.query(`create database ${name}`);
   for (const setting of settings) await stores.pool.query(`alter database ${name} set ${setting}`);
@@ -31,7 +31,7 @@ function node(store: StoreOptions): Kron {
   return kron;
 }
 
-/** Runs jobs, and lets the next owner read them from a copy of the state, from the history and from the log. */
+/** Runs jobs, then checks that a new leader can read them back from the snapshot, the history table and the log. */
 async function useStore(store: StoreOptions, application: Database): Promise<void> {
   const [first, second] = [node(store), node(store)];
   for (const kron of [first, second]) await kron.start();
@@ -50,7 +50,7 @@ async function useStore(store: StoreOptions, application: Database): Promise<voi
 
 test.skipRest(postgresMissing);
 
-test("a store works with other formats of values, without a search path, and with a publication of all tables", async () => {
+test("works with nondefault output formats, an empty search path, and a publication for all tables", async () => {
   const formats = ["bytea_output = escape", "datestyle = German", "standard_conforming_strings = off"];
   const url = await databaseWith("formats", ...formats, "search_path = ''");
   const application = Database.open(url);
@@ -59,14 +59,14 @@ test("a store works with other formats of values, without a search path, and wit
   await application.close();
 });
 
-test("a store works with little memory for a statement, and without temporary files", async () => {
+test("works with minimal work_mem and no temp files", async () => {
   const url = await databaseWith("small", "work_mem = '64kB'", "temp_file_limit = 0");
   const application = Database.open(url);
   await useStore({ url }, application);
   await application.close();
 });
 
-test("start() does not blame the address if the database has reached a limit", async () => {
+test("start() reports a connection limit rather than a bad address", async () => {
   await stores.pool.query("create role limited login connection limit 0");
   const started = node({ url: stores.url.replace("postgres@", "limited@") }).start();
   const { message, hint } = (await started.catch((error) => error)) as KronError;
@@ -74,7 +74,7 @@ test("start() does not blame the address if the database has reached a limit", a
   match(String(hint), /^Raise the limit/);
 });
 
-test("the outbox is emptied while others write to it, if transactions are serializable by default", async () => {
+test("drains the outbox during concurrent inserts when the default isolation level is serializable", async () => {
   const database = Database.open(await databaseWith("strict", "default_transaction_isolation = serializable"));
   await makeOutbox(database, { schema: "kron", mayShareSchema: false }, systemClock());
   const insert = insertIntoOutbox("kron", ["{}"]);
@@ -87,7 +87,7 @@ test("the outbox is emptied while others write to it, if transactions are serial
   await database.close();
 });
 
-test("a change waits for a locked table, also after lock_timeout", async () => {
+test("a write keeps waiting for a locked table after lock_timeout", async () => {
   const url = await databaseWith("impatient", "lock_timeout = 20");
   const [kron, admin] = [node({ url }), Database.open(url)];
   await kron.start();
@@ -104,19 +104,19 @@ test("a change waits for a locked table, also after lock_timeout", async () => {
     await until(async () => {
       for (const row of (await stores.pool.query(waiting)).rows) tries.add(row.query_start);
       return tries.size > 2 || outcome !== undefined;
-    }, "the change is sent again");
+    }, "the write is retried");
   });
-  await until(() => outcome !== undefined, "the call has ended");
+  await until(() => outcome !== undefined, "the call has settled");
   is(outcome, "created");
   await Promise.all([kron.shutdown(), admin.close()]);
 });
 
-test("a read and a transaction take another connection if the server has just ended an idle one", async () => {
+test("reads and transactions retry on a new connection if the server has just closed an idle one", async () => {
   const database = Database.open(await databaseWith("idle"), 1);
   const reads = [() => database.query("select 1"), () => database.transaction((query) => query("select 1"))];
   for (const read of reads) {
     await database.query("set idle_session_timeout = 20");
-    // The pool cannot hear of the end while this thread waits for it.
+    // Block this thread until the server closes the connection, so the pool can't notice.
     const ended =
       "loop perform pg_stat_clear_snapshot(); exit when not exists (select from pg_stat_activity where datname = 'idle'); end loop";
     stores.server.sqlNow(`do 'begin ${ended.replaceAll("'", "''")}; end'`);
@@ -125,7 +125,7 @@ test("a read and a transaction take another connection if the server has just en
   await database.close();
 });
 
-test("a store works whatever the application has told the driver about types", async () => {
+test("works regardless of the app's pg type parsers", async () => {
   const { Pool } = createRequire(import.meta.url)("pg") as { Pool: new (options: object) => PgPool };
   const url = await databaseWith("typed");
   const application = Database.open(url);
@@ -134,7 +134,7 @@ test("a store works whatever the application has told the driver about types", a
   await application.close();
 });
 
-test("tables without any rows, as from a dump of the schema alone, are a new store", async () => {
+test("treats empty tables, as from a schema-only dump, as a new store", async () => {
   const url = await databaseWith("emptied");
   const application = Database.open(url);
   await useStore({ url }, application);
@@ -145,7 +145,7 @@ test("tables without any rows, as from a dump of the schema alone, are a new sto
   await application.close();
 });
 
-test("start() names row-level security if that hides the rows of the store", async () => {
+test("start() points to row-level security when it hides the store's rows", async () => {
   const url = await databaseWith("hidden");
   const admin = Database.open(url);
   await useStore({ url }, admin);

@@ -1,4 +1,4 @@
-/** A process that is killed while it starts, once it owns the store: `starting.js <url> <schema>`. */
+/** A process that kills itself during startup, right after acquiring the store: `starting.js <url> <schema>`. */
 
 import { readStore } from "../../src/config/store-options.ts";
 import { nodeDisk } from "../../src/journal/fs/node-disk.ts";

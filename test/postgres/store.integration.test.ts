@@ -1,4 +1,4 @@
-/** Several runtimes over one database, in one process and in several. */
+/** Several Kron instances sharing one database. */
 
 import { setImmediate } from "node:timers/promises";
 import { promiseHooks, setFlagsFromString } from "node:v8";
@@ -33,7 +33,7 @@ function counting(): {
   return { counts, callback };
 }
 
-/** Writes about this many megabytes of log. */
+/** Writes roughly `megabytes` of log. */
 async function fill(kron: Kron, megabytes: number): Promise<void> {
   for (let number = 0; number < 5 * megabytes; number += 1) {
     await kron.schedule("large", { after: "1h", task: "mail", payload: `${number}`.padEnd(200_000) });
@@ -44,7 +44,7 @@ async function hasRow(tableAndCondition: string): Promise<boolean> {
   return (await stores.pool.query(`select from ${stores.schema}.${tableAndCondition}`)).rows.length > 0;
 }
 
-/** Triggers a timer in each turn of the event loop, until the first answer. Checks that the runs are made in that order. */
+/** Triggers a timer on every event loop iteration until the first call settles, and asserts that the runs were created in call order. */
 async function checkOrder(timers: Pick<Kron, "trigger">): Promise<void> {
   const calls: Promise<{ readonly runId: string }>[] = [];
   let isAnswered = false;
@@ -61,7 +61,7 @@ async function checkOrder(timers: Pick<Kron, "trigger">): Promise<void> {
 
 test.skipRest(postgresMissing);
 
-test("calls keep their order while their process has lost the log", async () => {
+test("calls stay in order while their process isn't the leader", async () => {
   let checked: Promise<void> | undefined;
   const warn = (_: object, message: string): void => {
     if (message.includes("no longer the leader")) checked ??= setImmediate().then(() => checkOrder(owner));
@@ -80,7 +80,7 @@ test("calls keep their order while their process has lost the log", async () => 
   await owner.shutdown();
 });
 
-test("calls that wait for an owner hold no more memory with each try", async () => {
+test("calls that are waiting for a leader don't leak memory on each retry", async () => {
   let hasLost = false;
   const warn = (_: object, message: string): void => {
     hasLost ||= message.includes("no longer the leader");
@@ -91,11 +91,11 @@ test("calls that wait for an owner hold no more memory with each try", async () 
   const other = await StoreNode.open(readStore({ url: stores.url, schema: stores.schema }), tools);
   const taken = await other.table.take((await other.table.head()).epoch);
   const first = owner.enqueue("none");
-  await until(() => hasLost, "the process has lost the log");
+  await until(() => hasLost, "the process has lost leadership");
   const calls = Array.from({ length: 1_000 }, () => owner.enqueue("none"));
   const made: WeakRef<object>[] = [];
   const stop = promiseHooks.onInit((promise) => made.push(new WeakRef(promise)));
-  await until(() => made.length > 20 * calls.length, "each call was tried several times").finally(() => stop());
+  await until(() => made.length > 20 * calls.length, "each call has been retried several times").finally(() => stop());
   await setImmediate();
   setFlagsFromString("--expose-gc");
   runInNewContext("gc()");
@@ -104,11 +104,11 @@ test("calls that wait for an owner hold no more memory with each try", async () 
   await other.close();
   await Promise.all([first, ...calls]);
   await owner.shutdown();
-  // A call keeps three promises of its first try.
-  ok(keptCount < 5 * calls.length, `${keptCount} of ${made.length} promises were kept`);
+  // Each call retains three promises from its first try.
+  ok(keptCount < 5 * calls.length, `${keptCount} of ${made.length} promises were retained`);
 });
 
-test("a job hands over work for tenants while the only process shuts down, and it runs after the restart", async () => {
+test("jobs enqueued for tenants while the only process is draining run after the restart", async () => {
   const make = stores.make();
   const [old, next] = [make(), make()];
   const ran: string[] = [];
@@ -126,12 +126,12 @@ test("a job hands over work for tenants while the only process shuts down, and i
   equal(await refused, ["KRON_STOPPED", "draining"]);
   await next.start();
   is((await next.finished("held")).outcome, "SUCCEEDED");
-  await until(() => ran.length === 3, "three mails");
+  await until(() => ran.length === 3, "all three jobs have run");
   equal(ran, ["next", "next", "next"]);
   await next.shutdown();
 });
 
-test("two runtimes run each occurrence once between them, and the second continues after the first", async () => {
+test("two instances run each occurrence exactly once, and the second continues after the first shuts down", async () => {
   const make = stores.make();
   const [first, second] = [make(), make()];
   const { counts, callback } = counting();
@@ -140,14 +140,14 @@ test("two runtimes run each occurrence once between them, and the second continu
   await until(() => counts.size >= 2, "two occurrences");
   await first.shutdown();
   const before = counts.size;
-  await until(() => counts.size >= before + 2, "two more");
+  await until(() => counts.size >= before + 2, "two more occurrences");
   const history = await second.history("tick");
   await second.shutdown();
   ok([...counts.values()].every((count) => count === 1));
   checkEverySecond(history);
 });
 
-test("runs continue in other processes when the process that runs the timers ends", async () => {
+test("runs in other processes continue when the leader shuts down", async () => {
   const make = stores.make();
   const [first, second, third] = [make(), make(), make()];
   for (const kron of [first, second, third]) await kron.start();
@@ -160,7 +160,7 @@ test("runs continue in other processes when the process that runs the timers end
     });
   });
   const { timerId } = await third.enqueue("encode");
-  await until(() => context !== undefined, "the run has begun");
+  await until(() => context !== undefined, "the run has started");
   await first.shutdown();
   is((await second.runs()).length, 1);
   finish();
@@ -173,7 +173,7 @@ test("runs continue in other processes when the process that runs the timers end
   await Promise.all([second.shutdown(), third.shutdown()]);
 });
 
-test("each runtime accepts changes and questions, with any process running the timers", async () => {
+test("every instance accepts reads and writes, whichever one is the leader", async () => {
   const make = stores.make();
   const [first, second] = [make(), make()];
   await first.start();
@@ -193,7 +193,7 @@ test("each runtime accepts changes and questions, with any process running the t
   await Promise.all([first.shutdown(), second.shutdown()]);
 });
 
-test("the state is copied to the database, and entries that it replaces are removed", async () => {
+test("a checkpoint uploads a snapshot and prunes the entries it covers", async () => {
   const make = stores.make();
   const first = make();
   first.task("add", ({ payload }) => payload);
@@ -219,15 +219,15 @@ test("the state is copied to the database, and entries that it replaces are remo
   await second.shutdown();
 });
 
-test("the state is copied after less than a megabyte of entries, so that the next owner has little to read", async () => {
+test("takes a snapshot within a megabyte of entries, so a successor has little to replay", async () => {
   const kron = stores.make()();
   await kron.start();
   await fill(kron, 0.8);
-  await until(async () => !(await hasRow("log where last = 1 and frames is not null")), "the first entry is replaced");
+  await until(async () => !(await hasRow("log where last = 1 and frames is not null")), "the first entry is pruned");
   await kron.shutdown();
 });
 
-test("while a copy is overdue, another process reads the log ahead, and takes over with what it has read", async () => {
+test("while a snapshot is overdue, a standby tails the log and uses that state when it becomes leader", async () => {
   const starts: unknown[] = [];
   const info = (fields: object, message: string): void => {
     if (message === "The engine has started") starts.push(Object(fields).wasReader);
@@ -242,13 +242,13 @@ test("while a copy is overdue, another process reads the log ahead, and takes ov
   await owner.checkpoint();
   await add("logged");
   await stores.pool.transaction(async (query) => {
-    // Copies can be read, but not written.
+    // Snapshots can still be read, but not written.
     await query(`lock table ${stores.schema}.snapshot in exclusive mode`);
     await fill(owner, 5);
-    await until(() => hasRow("head where reader <> ''"), "there is a reader");
+    await until(() => hasRow("head where reader <> ''"), "there is a standby");
     await add("late");
     await owner.shutdown();
-    await until(() => starts.length === 2, "the reader has taken over");
+    await until(() => starts.length === 2, "the standby is the leader");
   });
   await reader.checkpoint();
   is(await hasRow("head where reader is not null"), false);
@@ -264,7 +264,7 @@ test("while a copy is overdue, another process reads the log ahead, and takes ov
   equal(starts, [false, true, false]);
 });
 
-test("changes continue while the tables are read for long, as by pg_dump", async () => {
+test("writes continue during a long read of the tables, such as pg_dump", async () => {
   const kron = stores.make()();
   kron.task("add", ({ payload }) => payload);
   await kron.start();
@@ -281,12 +281,12 @@ test("changes continue while the tables are read for long, as by pg_dump", async
   await kron.shutdown();
 });
 
-test("a shutdown does not wait for a copy of the state that the database cannot take", async () => {
+test("shutdown() doesn't wait for a blocked snapshot upload", async () => {
   const kron = stores.make()();
   await kron.start();
   await kron.schedule("later", { after: "1h" }, () => undefined);
   await stores.pool.transaction(async (query) => {
-    // This holds up the copy, and no changes of timers.
+    // This blocks snapshots but not writes to the log.
     await query(`lock table ${stores.schema}.snapshot`);
     const copied = codeOf(() => kron.checkpoint());
     await kron.shutdown();
@@ -294,19 +294,19 @@ test("a shutdown does not wait for a copy of the state that the database cannot 
   });
 });
 
-test("a wait for the end of a run continues when the runtime changes hands", async () => {
+test("finished() keeps waiting across a failover", async () => {
   const make = stores.make();
   const [first, second] = [make(), make()];
   await first.start();
   await second.start();
   let isDone = false;
   second.task("wait", async () => {
-    await until(() => isDone, "the test continues");
+    await until(() => isDone, "the test releases the handler");
     return "done";
   });
   const job = await second.enqueue("wait");
   const finished = job.finished();
-  await until(async () => (await second.runs()).some(({ state }) => state === "running"), "it runs");
+  await until(async () => (await second.runs()).some(({ state }) => state === "running"), "the job is running");
   await first.shutdown({ drain: 0 });
   isDone = true;
   is((await finished).result, "done");
@@ -314,7 +314,7 @@ test("a wait for the end of a run continues when the runtime changes hands", asy
   await second.shutdown();
 });
 
-test("questions before the start are answered from the store, with the changes that wait", async () => {
+test("reads before start() come from the store and include queued changes", async () => {
   const make = stores.make();
   const first = make();
   await first.start();
@@ -328,7 +328,7 @@ test("questions before the start are answered from the store, with the changes t
   );
 });
 
-test("a database that may lose confirmed changes is refused, unless durability allows it", async () => {
+test("rejects a database with synchronous_commit off, unless the durability option allows it", async () => {
   await stores.pool.query("alter role postgres set synchronous_commit = off");
   const make = stores.make();
   is(await codeOf(() => make().start()), "KRON_STORE_UNUSABLE");
@@ -338,7 +338,7 @@ test("a database that may lose confirmed changes is refused, unless durability a
   await stores.pool.query("alter role postgres reset synchronous_commit");
 });
 
-test("a restart finds all timers", async () => {
+test("timers survive a restart", async () => {
   const make = stores.make();
   const first = make();
   await first.start();
@@ -350,7 +350,7 @@ test("a restart finds all timers", async () => {
   await second.shutdown();
 });
 
-test("a missing URL is refused, as each machine would run all timers", async () => {
+test("rejects a missing or invalid store URL, since every machine would otherwise run every timer", async () => {
   throws(() => makeLocal({ store: undefined }), "got undefined");
   is(await codeOf(() => makeLocal({ dataDir: undefined, store: "mysql://host/db" })), "KRON_OPTION_INVALID");
 });

@@ -4,7 +4,7 @@ import { PostgresServer, postgresMissing } from "../support/postgres-server.ts";
 import { make } from "../support/runtimes.ts";
 import type { Suite } from "../support/suite.ts";
 
-/** Stores for the tests of one file, in a database server of their own. */
+/** Starts a database server for a suite, and provides a fresh store for each test. */
 export class Stores {
   #server: PostgresServer | undefined;
   #pool: Database | undefined;
@@ -34,15 +34,15 @@ export class Stores {
     return this.#pool as Database;
   }
 
-  /** The schema of the latest store. */
+  /** The schema of the most recently created store. */
   get schema(): string {
     return `kron_${this.#count}`;
   }
 
-  /** Creates runtimes over one unused store. */
+  /** Allocates a new store, and returns a factory for Kron instances that share it. */
   make(options: KronOptions = {}, lease = "1h"): () => Kron {
     this.#count += 1;
-    // Runs are interrupted, and begin again, if a busy machine loses its lease.
+    // The default lease is long because losing it on a busy machine would interrupt runs and start them again.
     const store = { url: this.url, schema: this.schema, lease };
     return () => make({ dataDir: undefined, store, ...options });
   }

@@ -14,7 +14,7 @@ const stores = new Stores(test);
 
 test.skipRest(postgresMissing);
 
-test("each runtime has the timers of all tenants, and those without a tenant are separate", async () => {
+test("every instance sees every tenant's timers, separately from timers with no tenant", async () => {
   const make = stores.make();
   const [first, second] = [make(), make()];
   first.task("greet", ({ tenant, payload }) => `${tenant} ${payload}`);
@@ -37,7 +37,7 @@ test("each runtime has the timers of all tenants, and those without a tenant are
   await Promise.all([first.shutdown(), second.shutdown()]);
 });
 
-test("a pause of everything applies to all tenants, including new ones", async () => {
+test("pauseAll() applies to all tenants, including new ones", async () => {
   const make = stores.make();
   const [first, second] = [make(), make()];
   const [old = "", fresh = ""] = tenants;
@@ -94,12 +94,12 @@ test("every tenant's timers continue after the leader is killed", async () => {
   const stillRuns = (tenant: string, from: readonly number[]): boolean =>
     others.reduce((sum, one, at) => sum + countOf(one, tenant, from[at]), 0) > 2;
   const from = others.map(({ lines }) => lines.length);
-  await until(() => tenants.every((tenant) => stillRuns(tenant, from)), "the timers of all tenants continue");
+  await until(() => tenants.every((tenant) => stillRuns(tenant, from)), "every tenant's timer runs again");
   checkOnce(first as Application, ...others);
   for (const one of others) await end(one);
 });
 
-/** How many runs of a tenant have ended in a process, behind the first `from` lines. */
+/** Counts a tenant's finished runs in a process, skipping the first `from` lines of its output. */
 function countOf({ lines }: Application, tenant: string, from = 0): number {
   return lines.slice(from).filter((line) => line.startsWith(`end ${tenant}/`)).length;
 }

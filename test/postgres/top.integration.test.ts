@@ -1,4 +1,4 @@
-/** `kron top --store`: the terminal UI on PostgreSQL. */
+/** `kron tui --store`: the terminal UI on PostgreSQL. */
 
 import { match } from "uvu/assert";
 import { until } from "../support/deadline.ts";
@@ -7,13 +7,13 @@ import { suite } from "../support/suite.ts";
 import { hasTmux, Terminal } from "../tui/tmux.ts";
 import { Stores } from "./stores.ts";
 
-const test = suite("postgres top");
+const test = suite("terminal UI on postgres");
 const stores = new Stores(test);
 const storeUrl = (): string => `${stores.url}?schema=${stores.schema}`;
 
 test.skipRest(postgresMissing ?? (hasTmux() ? undefined : "tmux is not installed"));
 
-test("it shows, finds and changes the timers of all tenants, also of a new one and with the next owner", async () => {
+test("shows, searches and updates every tenant's timers, including for a new tenant and after a failover", async () => {
   const make = stores.make();
   const [first, second] = [make(), make()];
   for (const kron of [first, second]) {
@@ -46,12 +46,12 @@ test("it shows, finds and changes the timers of all tenants, also of a new one a
   terminal.press("y");
   await terminal.shows(/(paused[^\n]*\n[^\n]*){3}/);
   terminal.press("p");
-  await until(async () => (await acme.status("digest"))?.state === "scheduled", "it is resumed");
+  await until(async () => (await acme.status("digest"))?.state === "scheduled", "the timer is resumed");
   for (const tenant of [acme, globex]) await tenant.enqueue("wait", null, { id: "job" });
   terminal.press("4");
   await terminal.shows(/acme.job[\s\S]*globex.job|globex.job[\s\S]*acme.job/);
   terminal.press("End", "x", "y");
-  await until(async () => (await acme.runs()).length + (await globex.runs()).length === 1, "one is cancelled");
+  await until(async () => (await acme.runs()).length + (await globex.runs()).length === 1, "one run is cancelled");
   terminal.press("x", "y");
   command(":pause all ");
   await terminal.shows(/Pause \d timers?\?/);

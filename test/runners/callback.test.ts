@@ -8,7 +8,7 @@ import { toDate } from "../../src/system/system.ts";
 import { VirtualClock } from "../../src/testing.ts";
 import { suite } from "../support/suite.ts";
 
-const test = suite("runners/callback");
+const test = suite("callback runner");
 
 const order: AttemptOrder = {
   slot: 3,
@@ -35,7 +35,7 @@ function makeRunner() {
   return { runner, setReference: (next: number) => (reference = next) };
 }
 
-test("canRun() is true for the timer of a callback, and not for a later one in its slot", () => {
+test("canRun() is true for a timer with a callback, but not for a later timer that reuses its index", () => {
   const { runner, setReference } = makeRunner();
   assert.is(runner.canRun(3), false);
   runner.register(3, () => undefined);
@@ -44,7 +44,7 @@ test("canRun() is true for the timer of a callback, and not for a later one in i
   assert.is(runner.canRun(3), false);
 });
 
-test("start() without a callback fails the attempt, it does not succeed in silence", () => {
+test("start() fails the attempt if there is no callback", () => {
   const { runner } = makeRunner();
   const ends: AttemptEnd[] = [];
   runner.start(order, (end) => ends.push(end));
@@ -52,7 +52,7 @@ test("start() without a callback fails the attempt, it does not succeed in silen
   assert.is(ends[0]?.kind, "failed");
 });
 
-test("a context refuses members of its payload, and names of the older Kron", () => {
+test("the context throws a hint when a payload field or a snake_case name is read from it", () => {
   const { runner } = makeRunner();
   const ends: AttemptEnd[] = [];
   for (const name of ["a", "run_id", "b", "then", "toString", "no_such"]) {
@@ -68,7 +68,7 @@ test("a context refuses members of its payload, and names of the older Kron", ()
   ]);
 });
 
-test("a context shows all of itself when it is printed", () => {
+test("printing the context shows all of its properties", () => {
   const { runner } = makeRunner();
   const texts: string[] = [];
   runner.register(3, (context) => texts.push(inspect(context), JSON.stringify(context)));
@@ -102,7 +102,7 @@ test("a context can be spread, extended and frozen like a plain object", () => {
   }
 });
 
-test("done() is called once, and its errors do not count for the callback", () => {
+test("calls done() once, and doesn't treat an error from it as a callback failure", () => {
   const { runner } = makeRunner();
   runner.register(3, () => 1);
   let calls = 0;
@@ -115,7 +115,7 @@ test("done() is called once, and its errors do not count for the callback", () =
   assert.is(calls, 1);
 });
 
-test("the signal is made when asked for, aborted before or after", () => {
+test("the lazily created signal reflects an abort before or after its first use", () => {
   const { runner } = makeRunner();
   const contexts: RunContext[] = [];
   runner.register(3, (context) => {
@@ -134,7 +134,7 @@ test("the signal is made when asked for, aborted before or after", () => {
   assert.is(contexts[1]?.signal, signal);
 });
 
-test("the payload of a context is a frozen copy, the same one each time", () => {
+test("the context's payload is a frozen copy that's created once", () => {
   const { runner } = makeRunner();
   runner.register(3, (context) => {
     assert.is(context.payload, context.payload);

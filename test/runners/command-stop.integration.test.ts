@@ -1,4 +1,4 @@
-/** Commands that are stopped, that leave processes behind, or print more than is kept. */
+/** Commands that are aborted, leave processes behind, or exceed the output limit. */
 
 import { existsSync, readFileSync, statSync } from "node:fs";
 import { join } from "node:path";
@@ -9,7 +9,7 @@ import { isAlive } from "../support/processes.ts";
 import { suite } from "../support/suite.ts";
 import { commandRunner, failureOf, orderOf, resultOf, start, targetRig } from "./target-rig.ts";
 
-const test = suite("runners/command-stop");
+const test = suite("stopping commands");
 const bytesMax = 64 * 1024;
 const rig = targetRig(bytesMax);
 const { runner, reaper } = commandRunner(rig);
@@ -22,7 +22,7 @@ test.after(async () => {
   rig.dispose();
 });
 
-/** Starts a string of the shell; `said` resolves when its log holds a line, `number` is the number behind a name in it. */
+/** Starts a shell command. `said` resolves once it has printed a given line, and `number` parses the number printed after a label. */
 function begin(text: string) {
   runs += 1;
   const runId = `run_${runs}`;
@@ -31,7 +31,7 @@ function begin(text: string) {
   return {
     ...started,
     runId,
-    said: (line: string) => until(() => lines().includes(line), `the command says ${line}`),
+    said: (line: string) => until(() => lines().includes(line), `the command prints ${line}`),
     number: (name: string) =>
       Number(
         lines()
@@ -41,7 +41,7 @@ function begin(text: string) {
   };
 }
 
-test("abort() sends SIGTERM, and what ends by it was terminated, for the reason given", async () => {
+test("abort() sends SIGTERM, and the attempt fails with the abort reason", async () => {
   const { handle, end, said } = begin("echo up; exec sleep 300");
   await said("up");
   handle.abort(timedOut);
@@ -52,7 +52,7 @@ test("abort() sends SIGTERM, and what ends by it was terminated, for the reason 
   assert.is(ending, "process-terminated");
 });
 
-test("a command may clean up after SIGTERM, and end well or badly", async () => {
+test("a command can clean up after SIGTERM, and then succeed or fail", async () => {
   const well = begin("trap 'echo cleaned; exit 0' TERM; echo up; while :; do sleep 0.02; done");
   await well.said("up");
   well.handle.abort(timedOut);
@@ -76,7 +76,7 @@ test("terminate() kills a command that ignores SIGTERM", async () => {
   assert.is(ending, "process-killed");
 });
 
-test("grandchildren are ended with their group", async () => {
+test("abort() also terminates grandchildren in the process group", async () => {
   const { handle, end, said, number } = begin("sleep 300 & echo grandchild $!; echo up; wait");
   await said("up");
   const grandchild = number("grandchild");
@@ -86,7 +86,7 @@ test("grandchildren are ended with their group", async () => {
   await until(() => !isAlive(grandchild), "the grandchild is gone");
 });
 
-test("a grandchild that ignores SIGTERM does not outlive its group", async () => {
+test("a grandchild that ignores SIGTERM doesn't outlive the command", async () => {
   const { handle, end, said, number } = begin("(trap '' TERM; exec sleep 300) & echo grandchild $!; echo up; wait");
   await said("up");
   handle.abort(timedOut);
@@ -94,32 +94,32 @@ test("a grandchild that ignores SIGTERM does not outlive its group", async () =>
   await until(() => !isAlive(number("grandchild")), "the grandchild is gone");
 });
 
-test("a grandchild that keeps the output open does not keep the attempt", async () => {
+test("a grandchild that holds the output open doesn't keep the attempt running", async () => {
   const { end, number } = begin("sleep 300 & echo grandchild $!; echo done; exit 0");
   assert.match(String(resultOf(await end).stdout), /done/);
   await until(() => !isAlive(number("grandchild")), "the grandchild is gone");
 });
 
-test("processes of the group without its output end with the command", async () => {
+test("a background process with redirected output is killed when the command exits", async () => {
   const { end, number } = begin("sleep 300 >/dev/null 2>&1 & echo grandchild $!; exit 0");
   assert.is(resultOf(await end).exitCode, 0);
   await until(() => !isAlive(number("grandchild")), "the grandchild is gone");
 });
 
-test("output of a grandchild after the exit is still read", async () => {
+test("captures output that a grandchild writes after the command exits", async () => {
   const { end, runId } = begin("(sleep 0.2; echo late) & echo early; exit 0");
   assert.is(resultOf(await end).stdout, "early\nlate\n");
   assert.is(rig.printed(runId), "early\nlate\n");
 });
 
-test("signals after the end have no effect", async () => {
+test("abort() and terminate() do nothing after the command has exited", async () => {
   const { handle, end } = begin("exit 0");
   assert.is(resultOf(await end).exitCode, 0);
   handle.abort(timedOut);
   handle.terminate?.();
 });
 
-test("1 GiB of output is limited, with a note, and never in memory at once", async () => {
+test("truncates 1 GiB of output with a marker, without buffering it in memory", async () => {
   const before = process.memoryUsage.rss();
   let most = before;
   const meter = setInterval(() => {
@@ -130,20 +130,20 @@ test("1 GiB of output is limited, with a note, and never in memory at once", asy
   clearInterval(meter);
   assert.match(String(stdout), /the end\n$/);
   assert.is(stdoutCutBytes, 2 ** 30 + 8 - 4_096);
-  // Pieces of 64 KiB wait for the garbage collector, up to 100 MB of them, with any amount of output.
+  // Up to 100 MB of 64 KiB chunks may be awaiting garbage collection, however much output there is.
   assert.ok(most - before < 2 ** 28, `grew by ${most - before} bytes`);
   const log = readFileSync(join(rig.directory, `logs/runs/t/${runId}.log`), "latin1");
   assert.ok(log.length < bytesMax + 128);
-  assert.is(log.split(`\u001e{"cut":${bytesMax}}\n`).length, 2, "said once");
+  assert.is(log.split(`\u001e{"cut":${bytesMax}}\n`).length, 2, "the marker appears once");
 });
 
-test("files of logs are for their owner only", () => {
+test("only the owner can access log files", () => {
   const path = join(rig.directory, "logs", "runs", "t");
   assert.is(statSync(path).mode & 0o777, 0o700);
   assert.is(statSync(join(path, "run_1.log")).mode & 0o777, 0o600);
 });
 
-test("close() kills running commands, and waits for them", async () => {
+test("close() kills running commands and waits for them to exit", async () => {
   const { runner: another, reaper: itsReaper } = commandRunner(rig);
   const order = orderOf({ command: "trap '' TERM; while :; do sleep 1; done", shell: true });
   const ends = [1, 2, 3].map((run) => start(another, { ...order, target: order.target, runId: `run_c${run}` }).end);

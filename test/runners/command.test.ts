@@ -1,4 +1,4 @@
-/** Commands, as real processes: how they start, what they are given, and how they end. */
+/** Runs commands as real processes, and checks their input, environment, output and results. */
 
 import { chmodSync, existsSync, mkdirSync, readFileSync, symlinkSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -9,7 +9,7 @@ import type { AttemptOrder } from "../../src/ports.ts";
 import { suite } from "../support/suite.ts";
 import { commandRunner, failureOf, orderOf, resultOf, start, targetRig } from "./target-rig.ts";
 
-const test = suite("runners/command");
+const test = suite("command runner");
 const rig = targetRig();
 const { runner, reaper } = commandRunner(rig);
 let runs = 0;
@@ -20,7 +20,7 @@ test.after(async () => {
   rig.dispose();
 });
 
-/** Runs a command in a run of its own; `printed()` is what went to its log. */
+/** Runs a command under a new run ID. `printed()` returns its log. */
 async function run(options: object, more: Partial<AttemptOrder> = {}) {
   runs += 1;
   const runId = `run_${runs}`;
@@ -32,13 +32,13 @@ const shell = (text: string, more: object = {}) => ({ command: text, shell: true
 const reference = (name: string) => `\${env:${name}}`;
 const script = (text: string) => ({ command: [process.execPath, "-e", text] });
 
-test("exit code 0 is a success, with the end of standard output as result", async () => {
+test("exit code 0 succeeds, with the tail of stdout as the result", async () => {
   const { end, printed } = await run({ command: ["printf", "%s|%s", "a b", "$HOME"] });
   assert.equal(resultOf(end), { exitCode: 0, stdout: "a b|$HOME" });
   assert.is(printed(), "a b|$HOME");
 });
 
-test("another exit code is a failure with code, last words and the end of standard error", async () => {
+test("a nonzero exit code fails, with the code, the last error line and the tail of stderr", async () => {
   const { end, printed } = await run(shell("echo to-stdout; echo first >&2; echo 'disk is full' >&2; exit 3"));
   const { code, message, details, ending } = failureOf(end);
   assert.is(code, "KRON_COMMAND_FAILED");
@@ -51,7 +51,7 @@ test("another exit code is a failure with code, last words and the end of standa
   assert.match(printed() ?? "", /first\ndisk is full/);
 });
 
-test("a failure quotes its reason, not a stack frame or the version of Node", async () => {
+test("the failure message quotes the reason, not a stack frame or the Node.js version", async () => {
   const long = `certificate ${"very ".repeat(20)}expired`;
   for (const [source, reason] of [
     [`throw Object.assign(new TypeError("${long}\\nmore"), { body: "x".repeat(3000) })`, `TypeError: ${long}`],
@@ -80,14 +80,14 @@ test("a failure names the program, but not its command line", async () => {
   }
 });
 
-test("a failure's message hides the command's variables if it prints them", async () => {
+test("the failure message redacts the command's environment variables", async () => {
   rig.variables.SECRET = "s3cret-value";
   const env = { A: "hunter2", B: reference("SECRET"), LEVEL: "1" };
   const { message } = failureOf((await run(shell('echo "denied: $A $B $LEVEL" >&2; exit 3', { env }))).end);
   assert.match(message, "denied: [redacted] [redacted] 1");
 });
 
-test("a signal from somewhere else is a failure that names it", async () => {
+test("an external signal fails the attempt and is reported", async () => {
   const killed = failureOf((await run(shell("kill -KILL $$"))).end);
   assert.equal(killed.details, { exitCode: null, signal: "SIGKILL", stderr: "" });
   assert.match(killed.hint, /out of memory/);
@@ -97,7 +97,7 @@ test("a signal from somewhere else is a failure that names it", async () => {
   assert.is(ended.ending, undefined);
 });
 
-test("a program that is not there fails by name", async () => {
+test("a missing program is named in the failure", async () => {
   const { end, printed } = await run({ command: ["no-such-program-anywhere", "x"] });
   const { code, message, details } = failureOf(end);
   assert.is(code, "KRON_COMMAND_FAILED");
@@ -108,7 +108,7 @@ test("a program that is not there fails by name", async () => {
   assert.match(whole.hint, /shell: true/);
 });
 
-test("a file that is not executable fails by name", async () => {
+test("a file that isn't executable is named in the failure", async () => {
   writeFileSync(join(rig.directory, "plain.sh"), "#!/bin/sh\n", { mode: 0o600 });
   const { details, message } = failureOf((await run({ command: ["./plain.sh"] })).end);
   assert.is(details.cause, "EACCES");
@@ -122,14 +122,14 @@ test("a missing working directory is distinguished from a missing program", asyn
   assert.is(details.cause, "ENOENT");
 });
 
-test("a working directory that cannot be read fails the run, and does not throw", async () => {
+test("an unreadable working directory fails the attempt instead of throwing", async () => {
   const loop = join(rig.directory, "loop");
   symlinkSync("loop", loop);
   assert.match(failureOf((await run({ command: ["true"], cwd: loop })).end).message, /working directory .*loop/);
 });
 
-test("variables too large for the system fail, and do not throw", async () => {
-  // What a definition may hold is less than any system takes, but the runtime may have variables of its own.
+test("an oversized environment fails the attempt instead of throwing", async () => {
+  // A timer's own variables always fit, but the ones inherited from the parent process may not.
   rig.variables.LARGE = "x".repeat(200_000);
   try {
     const { details, hint } = failureOf((await run({ command: ["true"] })).end);
@@ -140,7 +140,7 @@ test("variables too large for the system fail, and do not throw", async () => {
   }
 });
 
-test("relative directories and programs start from the base directory", async () => {
+test("relative directories and programs resolve against the base directory", async () => {
   mkdirSync(join(rig.directory, "jobs"));
   writeFileSync(join(rig.directory, "jobs", "hello.sh"), "#!/bin/sh\npwd\n");
   chmodSync(join(rig.directory, "jobs", "hello.sh"), 0o700);
@@ -149,7 +149,7 @@ test("relative directories and programs start from the base directory", async ()
   assert.match(String(resultOf((await run({ command: ["jobs/hello.sh"] })).end).stdout), /kron-run-\w+\n$/);
 });
 
-test("a command knows its run", async () => {
+test("passes the run's details in environment variables", async () => {
   const text = "env | grep ^KRON_ | grep -v KRON_SPAWN_MARK | sort";
   const { end, runId } = await run(shell(text), { attempt: 2, missedCount: 3, isManual: true, timerId: "tägl:ich" });
   assert.equal(String(resultOf(end).stdout).trim().split("\n"), [
@@ -167,7 +167,7 @@ test("a command knows its run", async () => {
   ]);
 });
 
-test("variables: the runtime's, over them the target's, and none of Kron's own secrets", async () => {
+test("passes the parent's environment plus the target's variables, but not Kron's secrets", async () => {
   Object.assign(rig.variables, {
     SHARED: "runtime",
     KRON_TOKEN: "t",
@@ -183,7 +183,7 @@ test("variables: the runtime's, over them the target's, and none of Kron's own s
   assert.is(resultOf(end).stdout, `runtime target pre-s3cret ${reference("SECRET")} []\n`);
 });
 
-test("a variable that is not set, or is Kron's own, fails by name before anything is started", async () => {
+test("a reference to an unset variable or a Kron secret fails before the command starts", async () => {
   for (const name of ["NOT_SET_ANYWHERE", "KRON_TOKEN", "KRON_CLUSTER_TOKEN"]) {
     const { end, printed } = await run(shell("echo ran", { env: { X: reference(name) } }));
     const { code, message, hint } = failureOf(end);
@@ -194,7 +194,7 @@ test("a variable that is not set, or is Kron's own, fails by name before anythin
   }
 });
 
-test("standard input: nothing, a string, bytes, and other data as a line of JSON", async () => {
+test("writes string and byte payloads to stdin as is, and other payloads as a line of JSON", async () => {
   const read = { command: ["cat"] };
   assert.is(resultOf((await run(read)).end).stdout, "");
   assert.is(resultOf((await run(read, { payload: "no line end" })).end).stdout, "no line end");
@@ -206,17 +206,17 @@ test("standard input: nothing, a string, bytes, and other data as a line of JSON
   );
 });
 
-test("a large input that is not read does not fail a command, nor keep it", async () => {
+test("a large payload that's never read doesn't fail or block the command", async () => {
   const { end } = await run({ command: ["true"] }, { payload: "x".repeat(8 * 1024 * 1024) });
   assert.is(resultOf(end).exitCode, 0);
 });
 
-test("there is no file without output", async () => {
+test("creates no log file if there is no output", async () => {
   const { printed } = await run({ command: ["true"] });
   assert.is(printed(), undefined);
 });
 
-test("all attempts of a run go to one file, each with its header, for its owner's eyes only", async () => {
+test("all attempts of a run share one log file, each under its own header", async () => {
   await run(shell("printf one"), { runId: "run_many", attempt: 1 });
   await run(shell("printf two"), { runId: "run_many", attempt: 2, startedAtMs: 1_774_746_030_000 });
   const text = readFileSync(join(rig.directory, "logs/runs/t/run_many.log"), "latin1");
@@ -230,14 +230,14 @@ test("binary output reaches the log byte for byte, and the result as text", asyn
   assert.equal([...log.subarray(log.indexOf(10) + 1)], [0, 255, 254, 10, 195]);
 });
 
-test("of long output the end is kept, with the number of bytes before it", async () => {
+test("long output is truncated to its tail, with a count of the dropped bytes", async () => {
   const { end } = await run(script('process.stdout.write("ä".repeat(4000) + "!")'));
   const { stdout, stdoutCutBytes } = resultOf(end);
   assert.is(stdout, `${"ä".repeat(2047)}!`);
   assert.is(stdoutCutBytes, 8_001 - 4_096);
 });
 
-test("details of a failure fit into the log, with any output", async () => {
+test("failure details fit in the journal whatever the output", async () => {
   for (const letter of ["x", "ä", "\\u00ff"]) {
     const text = `process.stderr.write(Buffer.from("${letter}".repeat(9000), "latin1")); process.exitCode = 2`;
     const { details } = failureOf((await run(script(text))).end);
@@ -248,7 +248,7 @@ test("details of a failure fit into the log, with any output", async () => {
   }
 });
 
-test("a shell gets the text of its command unchanged", async () => {
+test("passes a shell command to the shell unchanged", async () => {
   assert.is(resultOf((await run(shell("for i in 1 2; do echo $i; done | tr '\\n' -"))).end).stdout, "1-2-");
   assert.is(existsSync(join(rig.directory, "2")), false);
 });

@@ -10,7 +10,7 @@ import { HookServer } from "../support/hook-server.ts";
 import { quiet } from "../support/quiet.ts";
 import { suite } from "../support/suite.ts";
 
-const test = suite("hooks");
+const test = suite("webhooks and heartbeats");
 const text = "Kron: a_b has failed\n<!channel> & [x](y) @everyone";
 const notification: Notification = { event: "dead", text, count: 3, firstAtMs: 1, lastAtMs: 2, timers: [] };
 
@@ -26,7 +26,7 @@ async function send(rule: NotifyOptions, begun?: (handle: AttemptHandle) => void
   return end;
 }
 
-test("formatOf() knows the hosts of Slack, Discord and Teams", () => {
+test("detects Slack, Discord and Teams from the webhook's host", () => {
   const hosts = [
     "hooks.slack.com",
     "discord.com",
@@ -40,7 +40,7 @@ test("formatOf() knows the hosts of Slack, Discord and Teams", () => {
   );
 });
 
-test("bodyOf() lets no error become a mention or a link", () => {
+test("an error message can't turn into a mention or a link", () => {
   assert.equal(bodyOf("slack", notification), {
     text: "Kron: a_b has failed\n&lt;!channel&gt; &amp; [x](y) @everyone",
     mrkdwn: false,
@@ -63,7 +63,7 @@ test("bodyOf() lets no error become a mention or a link", () => {
   );
 });
 
-test("HookRunner posts the notification, with the URL and headers from variables", async () => {
+test("posts the notification, with the URL and headers taken from environment variables", async () => {
   const hook = await HookServer.start();
   process.env.TEST_HOOK = hook.url;
   const reference = ["$", "{env:TEST_HOOK}"].join("");
@@ -76,7 +76,7 @@ test("HookRunner posts the notification, with the URL and headers from variables
   assert.equal(hook.notifications, [notification]);
 });
 
-test("HookRunner fails without a word of the URL or the answer", async () => {
+test("a failure never includes the URL or the response body", async () => {
   const hook = await HookServer.start();
   const failure = async (begun?: (handle: AttemptHandle) => void): Promise<unknown[]> => {
     const { error } = (await send({ http: hook.url }, begun)) as { error: Error & { details?: object } };
@@ -101,7 +101,7 @@ test("HookRunner fails without a word of the URL or the answer", async () => {
   assert.equal(await failure(hang), ["Timed out", undefined, undefined]);
 });
 
-test("Heartbeats speaks the protocols of healthchecks.io and Sentry Crons, in order", async () => {
+test("sends heartbeats in order, using the healthchecks.io and Sentry Crons protocols", async () => {
   const hook = await HookServer.start();
   const heartbeats = new Heartbeats(new VirtualClock("2026-01-01T00:00:00Z"), quiet);
   for (const [at, url] of [`${hook.url}/?create=1`, `${hook.url}/api/7/cron/import/key/`].entries()) {
@@ -125,7 +125,7 @@ test("Heartbeats speaks the protocols of healthchecks.io and Sentry Crons, in or
   );
 });
 
-test("Heartbeats reports to Cronitor and Uptime Kuma in the query, and never marks a start as up", async () => {
+test("reports to Cronitor and Uptime Kuma in the query string, and never marks a start as up", async () => {
   const hook = await HookServer.start();
   for (const path of ["/p/key/nightly?env=prod", "/api/push/key?status=up&msg=OK&ping="]) {
     const heartbeats = new Heartbeats(new VirtualClock("2026-01-01T00:00:00Z"), quiet);
@@ -146,12 +146,12 @@ test("Heartbeats reports to Cronitor and Uptime Kuma in the query, and never mar
   );
 });
 
-test("Google Chat gets only a text, without mentions", () => {
+test("Google Chat gets plain text with no mentions", () => {
   const format = formatOf(new URL("https://chat.googleapis.com/v1/spaces/AAA/messages?key=k&token=t"));
   assert.equal(bodyOf(format, { ...notification, text: "hi <users/all>" }), { text: "hi ‹users/all›" });
 });
 
-test("Heartbeats gives up a hook that hangs, and drops old heartbeats", async () => {
+test("times out a heartbeat that hangs, and drops stale ones", async () => {
   const hook = await HookServer.start();
   const clock = new VirtualClock("2026-01-01T00:00:00Z");
   const warnings: string[] = [];
@@ -166,7 +166,7 @@ test("Heartbeats gives up a hook that hangs, and drops old heartbeats", async ()
   hook.answer = (response) => void response.end();
   heartbeats.send({ ...beat, step: "failure" });
   await clock.advance("20s");
-  await until(() => hook.calls.at(-1)?.line.includes("/fail"), "the new heartbeat has come");
+  await until(() => hook.calls.at(-1)?.line.includes("/fail"), "the new heartbeat has arrived");
   await heartbeats.close();
   assert.ok(hook.calls.length <= 7);
   assert.is(warnings[0], "Heartbeat for t failed: The webhook request timed out after 10 s");

@@ -1,9 +1,9 @@
-/** A server on this machine that answers as each test wants it. */
+/** A local HTTP server whose responses each test can script. */
 
 import { createServer, type IncomingMessage, type ServerResponse } from "node:http";
 import type { AddressInfo, Socket } from "node:net";
 
-/** A request as it arrived. */
+/** A request that the server received. */
 export interface Arrived {
   readonly method: string;
   readonly url: string;
@@ -11,17 +11,17 @@ export interface Arrived {
   readonly body: string;
 }
 
-/** Answers a request, or does not. */
+/** Handles a request. It may deliberately never respond. */
 export type Answer = (request: IncomingMessage, response: ServerResponse, body: string) => void;
 
-/** A server that listens. */
+/** A running test server. */
 export interface TestServer {
   readonly url: string;
   readonly arrived: Arrived[];
   readonly sockets: Set<Socket>;
-  /** Connections there were in all. */
+  /** The total number of connections accepted. */
   connections: number;
-  /** How requests to a path are answered; 200 with `ok` unless said. */
+  /** Sets the handler for a path. The default responds with 200 and `ok`. */
   on(path: string, answer: Answer): void;
   /** Resolves with the next request to a path. */
   next(path: string): Promise<Arrived>;

@@ -1,4 +1,4 @@
-/** Requests to a server on this machine: what is sent, and what becomes of each kind of answer. */
+/** HTTP targets against a local server: what's sent, and how each kind of response is handled. */
 
 import * as assert from "uvu/assert";
 import { detailsBytesMax } from "../../src/core/model/logged-error.ts";
@@ -10,7 +10,7 @@ import { suite } from "../support/suite.ts";
 import { type TestServer, testServer } from "./http-server.ts";
 import { failureOf, orderOf, resultOf, start } from "./target-rig.ts";
 
-const test = suite("runners/http");
+const test = suite("HTTP runner");
 const variables: Record<string, string> = {};
 const runner = new HttpRunner({ environment: () => variables });
 let server: TestServer;
@@ -29,7 +29,7 @@ test.after(async () => {
 
 const reference = (name: string) => `\${env:${name}}`;
 
-/** Makes a request to a path of the server, or to a whole address. */
+/** Runs an HTTP target. `path` is either a path on `server` or a full URL. */
 async function ask(path: string, more: object = {}, order: Partial<AttemptOrder> = {}) {
   return await begin(path, more, order).end;
 }
@@ -41,11 +41,11 @@ function begin(path: string, more: object = {}, order: Partial<AttemptOrder> = {
 
 function last(of = server) {
   const arrived = of.arrived.at(-1);
-  if (arrived === undefined) throw new Error("Nothing arrived");
+  if (arrived === undefined) throw new Error("The server received no request");
   return arrived;
 }
 
-test("a GET names its run, and its answer is the result", async () => {
+test("a GET identifies its run in headers, and the response becomes the result", async () => {
   server.on("/plain", (_request, response) => {
     response
       .writeHead(200, { "content-type": "text/plain", "set-cookie": "secret=1", "x-request-id": "r1" })
@@ -72,7 +72,7 @@ test("a GET names its run, and its answer is the result", async () => {
   assert.is(sent["content-length"], undefined);
 });
 
-test("a POST sends the payload as JSON, or the body of the target", async () => {
+test("a POST sends the target's body, or else the payload as JSON", async () => {
   await ask("/post", { method: "POST" }, { payload: { a: 1n } });
   assert.is(last().body, '{"a":"1"}');
   assert.is(last().headers["content-type"], "application/json");
@@ -91,7 +91,7 @@ test("a POST sends the payload as JSON, or the body of the target", async () => 
   assert.equal([last().method, last().body], ["DELETE", ""]);
 });
 
-test("headers may refer to variables of the runtime, which have to be set", async () => {
+test("headers can reference environment variables, which must be set", async () => {
   variables.API_TOKEN = "s3cret";
   const headers = { authorization: `Bearer ${reference("API_TOKEN")}`, "idempotency-key": "own" };
   resultOf(await ask("/auth", { headers }));
@@ -104,7 +104,7 @@ test("headers may refer to variables of the runtime, which have to be set", asyn
   assert.is(server.arrived.length, before);
 });
 
-test("a variable that no header can hold fails without being shown", async () => {
+test("a variable that's invalid in a header fails without exposing its value", async () => {
   variables.BROKEN = "s3cret\nx-injected: 1";
   const { code, message } = failureOf(await ask("/auth", { headers: { "x-key": reference("BROKEN") } }));
   assert.is(code, "KRON_HTTP_FAILED");
@@ -112,7 +112,7 @@ test("a variable that no header can hold fails without being shown", async () =>
   assert.not.match(message, /s3cret/);
 });
 
-test("another status is a failure, with the start of the body, and without secrets of the query", async () => {
+test("an unexpected status fails with the start of the body, and omits the query string", async () => {
   server.on("/broken", (_request, response) => {
     response.writeHead(503, { "retry-after": "30" }).end("x".repeat(10_000));
   });
@@ -126,7 +126,7 @@ test("another status is a failure, with the start of the body, and without secre
   assert.ok(checkPayload(details, "details", detailsBytesMax) > 0);
 });
 
-test("a date in retry-after counts from the date of the answer", async () => {
+test("a date in retry-after is relative to the response's date header", async () => {
   const date = "Sun, 06 Nov 1994 08:49:37 GMT";
   for (const [retryAfter, seconds] of [
     ["Sun, 06 Nov 1994 08:51:07 GMT", "90"],
@@ -147,7 +147,7 @@ test("a date in retry-after is compared with the local clock if the response has
   assert.match(String(failureOf(await ask("/later")).details.retryAfter), /^\d{9,}$/);
 });
 
-test("a timer says which status is a success", async () => {
+test("the success option sets which statuses count as success", async () => {
   server.on("/gone", (_request, response) => response.writeHead(404).end());
   assert.is(resultOf(await ask("/gone", { success: [200, "404-410"] })).status, 404);
   assert.match(failureOf(await ask("/gone", { success: [200, "2xx"] })).message, /\(expected 200, 200-299\)/);
@@ -157,7 +157,7 @@ test("a timer says which status is a success", async () => {
   assert.is((moved.headers as Record<string, string>).location, "/plain");
 });
 
-test("JSON is read as such, and as text when it is none, or none that history can hold", async () => {
+test("parses a JSON body, and falls back to text if it's invalid or can't be stored", async () => {
   const bodies: readonly (readonly [string, unknown])[] = [
     ['{"a":[1,2.5,null]}', { a: [1, 2.5, null] }],
     ['{"a":', '{"a":'],
@@ -173,7 +173,7 @@ test("JSON is read as such, and as text when it is none, or none that history ca
   }
 });
 
-test("of a large body as much is kept as history holds, cut between letters", async () => {
+test("truncates a large body to fit the history, at a character boundary", async () => {
   for (const text of [
     "x".repeat(60_000),
     "ä".repeat(30_000),
@@ -198,7 +198,7 @@ test("of a large body as much is kept as history holds, cut between letters", as
   assert.type(resultOf(await ask("/large-json")).body, "string");
 });
 
-test("a body without end is not read to its end, and its connection is closed", async () => {
+test("stops reading an endless body and closes the connection", async () => {
   const closed = new Promise<void>((resolve) => {
     server.on("/endless", (request, response) => {
       request.socket.once("close", () => resolve());
@@ -214,7 +214,7 @@ test("a body without end is not read to its end, and its connection is closed", 
   await closed;
 });
 
-test("redirects are followed as fetch does", async () => {
+test("follows redirects like fetch", async () => {
   const cases: readonly (readonly [number, string, string, string])[] = [
     [301, "POST", "GET", ""],
     [302, "POST", "GET", ""],
@@ -255,7 +255,7 @@ test("a redirect to another origin drops the timer's headers, except those that 
   assert.is(last().headers["x-api-key"], "s3cret");
 });
 
-test("redirects in a circle, or to nowhere, fail", async () => {
+test("fails on a redirect loop or an invalid location", async () => {
   server.on("/circle", (_request, response) => response.writeHead(302, { location: "/circle" }).end());
   const before = server.arrived.length;
   assert.match(failureOf(await ask("/circle")).message, /more than 5 times \(status 302\)/);
@@ -266,13 +266,13 @@ test("redirects in a circle, or to nowhere, fail", async () => {
   }
 });
 
-test("connections are used again", async () => {
+test("reuses connections", async () => {
   const before = server.connections;
   for (let count = 0; count < 3; count += 1) await ask("/plain");
   assert.ok(server.connections - before <= 1);
 });
 
-test("a kept connection that the server closes at the wrong moment does not fail a repeatable request", async () => {
+test("retries an idempotent request if the server resets a keep-alive connection", async () => {
   resultOf(await ask("/plain"));
   let count = 0;
   server.on("/stale", (request, response) => {
@@ -286,7 +286,7 @@ test("a kept connection that the server closes at the wrong moment does not fail
   assert.is(failureOf(await ask("/stale", { method: "POST" })).details.cause, "ECONNRESET");
 });
 
-test("a failure of the network is named", async () => {
+test("reports the cause of a network failure", async () => {
   const gone = await testServer();
   await gone.close();
   const refused = failureOf(await ask(`${gone.url}/x`));
@@ -298,7 +298,7 @@ test("a failure of the network is named", async () => {
   assert.match(failureOf(await ask("http://[1]")).message, /invalid host or port/);
 });
 
-test("an answer that is cut off or is none fails", async () => {
+test("fails on a truncated or malformed response", async () => {
   server.on("/cut", (_request, response) => {
     response.writeHead(200, { "content-length": "100" }).write("half");
     response.socket?.destroy();
@@ -306,7 +306,7 @@ test("an answer that is cut off or is none fails", async () => {
   assert.is(failureOf(await ask("/cut")).details.cause, "ECONNRESET");
   server.on("/noise", (request) => request.socket.end("this is no HTTP\r\n\r\n"));
   assert.match(String(failureOf(await ask("/noise")).details.cause), /^HPE_/);
-  // The headers and the fault arrive together.
+  // The headers and the invalid chunk arrive together.
   const broken = "HTTP/1.1 200 OK\r\ntransfer-encoding: chunked\r\n\r\nno chunk\r\n";
   server.on("/broken", (request) => request.socket.end(broken));
   assert.is(failureOf(await ask("/broken")).details.cause, "HPE_INVALID_CHUNK_SIZE");
@@ -314,7 +314,7 @@ test("an answer that is cut off or is none fails", async () => {
   assert.is(failureOf(await ask("/headers")).details.cause, "HPE_HEADER_OVERFLOW");
 });
 
-test("abort() ends a request that waits for headers or for its body, and closes its connection", async () => {
+test("abort() cancels a request that's waiting for headers or the body", async () => {
   const reason = new KronError("KRON_RUN_TIMEOUT", "Took too long");
   server.on("/silent", () => undefined);
   server.on("/slow-body", (_request, response) => {
@@ -330,7 +330,7 @@ test("abort() ends a request that waits for headers or for its body, and closes 
   }
 });
 
-test("terminate() and close() end requests too", async () => {
+test("terminate() and close() also cancel requests", async () => {
   server.on("/silent", () => undefined);
   const arrived = server.next("/silent");
   const { handle, end } = begin("/silent");
@@ -345,7 +345,7 @@ test("terminate() and close() end requests too", async () => {
   assert.is(failureOf(await waiting.end).code, "KRON_STOPPED");
 });
 
-test("a server that is silent for too long is abandoned, with any timeout of the timer", async () => {
+test("times out an idle response even if the timer has no timeout", async () => {
   const impatient = new HttpRunner({ environment: () => ({}), idleMs: 50 });
   server.on("/silent", () => undefined);
   server.on("/slow-body", (_request, response) => {

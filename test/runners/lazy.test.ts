@@ -7,11 +7,11 @@ import { suite } from "../support/suite.ts";
 import { show, timeout } from "./module-rig.ts";
 import { orderOf } from "./target-rig.ts";
 
-const test = suite("runners/lazy");
+const test = suite("lazy runner");
 
 const order: AttemptOrder = orderOf({ module: "./x.js" });
 
-/** A lazy runner whose load the test ends; attempts have what `handle` has besides. */
+/** Creates a lazy runner whose load the test settles. `handle` adds members to each attempt's handle. */
 function rig(handle: Partial<AttemptHandle> = {}) {
   const clock = new VirtualClock();
   const begun: ((end: AttemptEnd) => void)[] = [];
@@ -35,7 +35,7 @@ function rig(handle: Partial<AttemptHandle> = {}) {
   return { clock, begun, ends, start, loaded: () => loaded(), failed: (error: Error) => failed(error) };
 }
 
-test("an attempt waits while its runner is loaded, and executes from when it is", async () => {
+test("time spent loading the runner doesn't count as execution time", async () => {
   const { clock, begun, start, loaded } = rig();
   const handle = start();
   await clock.advance("1m");
@@ -45,10 +45,10 @@ test("an attempt waits while its runner is loaded, and executes from when it is"
   assert.is(begun.length, 1);
   await clock.advance("3s");
   assert.is(handle.executingMs?.(), 3_000);
-  assert.is(start().executingMs, undefined, "the next one is the runner's own");
+  assert.is(start().executingMs, undefined, "later attempts go straight to the runner");
 });
 
-test("once loaded, the runner says how long an attempt has been executing", async () => {
+test("once loaded, the runner reports how long an attempt has been executing", async () => {
   let executingMs: number | undefined;
   const { clock, start, loaded } = rig({ executingMs: () => executingMs });
   const handle = start();
@@ -59,7 +59,7 @@ test("once loaded, the runner says how long an attempt has been executing", asyn
   assert.is(handle.executingMs?.(), 5);
 });
 
-test("abort() ends an attempt at once that waits, and it never begins", async () => {
+test("abort() fails a waiting attempt immediately, and it never starts", async () => {
   const { clock, begun, ends, start, loaded } = rig();
   start().abort(timeout);
   assert.equal(ends.map(show), ["failed KRON_RUN_TIMEOUT: Took too long"]);
@@ -68,10 +68,10 @@ test("abort() ends an attempt at once that waits, and it never begins", async ()
   assert.is(begun.length, 0);
 });
 
-test("an attempt is interrupted if its runner cannot be loaded now, and fails if it never can", async () => {
+test("an attempt is interrupted by a transient load error, and fails on a permanent one", async () => {
   const { clock, ends, start, failed } = rig();
   start();
-  // For instance while the packages of the application are installed anew.
+  // This can happen while the app's packages are being reinstalled.
   failed(new Error("Cannot find module"));
   await clock.settle();
   start();

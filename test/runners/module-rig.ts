@@ -1,4 +1,4 @@
-/** A pool of threads over module files that a test writes, in a directory that is gone afterwards. */
+/** Runs module files that a test writes to a temp directory on a real thread pool. */
 
 import { existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -12,10 +12,10 @@ import { ModulePool, type PoolParts } from "../../src/runners/module/module-pool
 import { ModuleRunner, type RunnerParts } from "../../src/runners/module/module-runner.ts";
 import { systemClock, toDate } from "../../src/system/system.ts";
 
-/** What is written by `log()`, `progress()` and the pool's logger. */
+/** A call to `log()`, `progress()` or the pool's logger. */
 export type Said = readonly [what: string, ...fields: unknown[]];
 
-/** An attempt that was started. */
+/** An attempt in progress. */
 export interface Started {
   readonly end: Promise<AttemptEnd>;
   readonly handle: AttemptHandle;
@@ -24,13 +24,13 @@ export interface Started {
 
 type RigParts = PoolParts & RunnerParts;
 
-/** A runner with threads in this process. */
+/** A module runner backed by threads in this process. */
 export type RigPool = ModuleRunner & { threadCount(): number };
 
-/** The reason that the dispatcher gives at a timeout. */
+/** The abort reason for a timeout. */
 export const timeout = new KronError("KRON_RUN_TIMEOUT", "Took too long");
 
-/** A directory of modules, and the log lines of their runners. */
+/** A directory of modules, and everything their runners have logged. */
 export class ModuleFiles {
   readonly directory = mkdtempSync(join(tmpdir(), "kron-module-"));
   readonly said: Said[] = [];
@@ -38,7 +38,7 @@ export class ModuleFiles {
   readonly #pools: RigPool[] = [];
   #count = 0;
 
-  /** Writes a file; returns its name. */
+  /** Writes a file and returns its name. */
   write(name: string, text: string): string {
     const path = join(this.directory, name);
     mkdirSync(dirname(path), { recursive: true });
@@ -69,11 +69,11 @@ export class ModuleFiles {
     };
   }
 
-  /** What the run has put out so far. */
+  /** Returns the run's output so far. */
   outputOf(runId: string): string {
     const path = this.#outputPath(runId);
     if (!existsSync(path)) return "";
-    // Without the lines of Kron's own.
+    // Leave out Kron's marker lines.
     const lines = readFileSync(path, "utf8").split("\n");
     return lines.filter((line) => line.charCodeAt(0) !== markByte).join("\n");
   }
@@ -151,7 +151,7 @@ export class ModuleFiles {
     for (const listen of this.#listeners) listen();
   }
 
-  /** Resolves once something was said that contains `text`; the deadline is the test's. */
+  /** Resolves once a logged entry contains `text`. Relies on the test's timeout. */
   heard(text: string): Promise<void> {
     return new Promise((resolve) => {
       const listen = (): void => {
@@ -173,21 +173,21 @@ export class ModuleFiles {
   }
 }
 
-/** Starts an attempt. */
+/** Starts an attempt, and returns its handle and a promise for its result. */
 export function begin(runner: TargetRunner, order: AttemptOrder): Started {
   let handle: AttemptHandle | undefined;
   const end = new Promise<AttemptEnd>((resolve, reject) => {
     let count = 0;
     handle = runner.start(order, (it) => {
       count += 1;
-      if (count > 1) reject(new Error("ended twice"));
+      if (count > 1) reject(new Error("The attempt finished twice"));
       resolve(it);
     });
   });
   return { end, handle: handle as AttemptHandle, runId: order.runId };
 }
 
-/** An end in one line, such as `failed KRON_X: message`. */
+/** Formats a result as one line, such as `failed KRON_X: message`. */
 export function show(end: AttemptEnd): string {
   if (end.kind === "succeeded") return `succeeded ${JSON.stringify(end.result ?? null)} ${end.note ?? ""}`.trimEnd();
   const [name, message, , code] = toLoggedError(end.error);

@@ -6,9 +6,9 @@ import { missingHere } from "../../src/runners/preflight.ts";
 import { scratchDirectory } from "../bin/command-line.ts";
 import { suite } from "../support/suite.ts";
 
-const test = suite("runners/missing-here");
+const test = suite("target preflight checks");
 
-test("missingHere() names a missing directory or program, if it can be known", () => {
+test("reports a missing directory or program when that can be determined in advance", () => {
   const cwd = scratchDirectory();
   writeFileSync(join(cwd, "run.sh"), "");
   const missing = (argv: string[], more: Partial<CommandTarget> = {}, searchPath: string | undefined = cwd) =>

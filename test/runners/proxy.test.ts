@@ -18,7 +18,7 @@ import { suite } from "../support/suite.ts";
 import { repositoryPath } from "../tooling/source-files.ts";
 import { failureOf, orderOf, resultOf, start } from "./target-rig.ts";
 
-const test = suite("runners/proxy");
+const test = suite("HTTP proxies");
 const pem = (name: string) => readFileSync(repositoryPath(`test/data/tls/${name}.pem`));
 const portOf = (server: Server) => (server.address() as AddressInfo).port;
 
@@ -26,7 +26,7 @@ const portOf = (server: Server) => (server.address() as AddressInfo).port;
 const { createSecureContext } = tls;
 Object.assign(tls, { createSecureContext: (options: object) => createSecureContext({ ...options, ca: pem("ca") }) });
 
-/** Its certificate is valid for localhost and 127.0.0.1. */
+/** The certificate is valid for localhost and 127.0.0.1. */
 const origin = createSecureServer({ cert: pem("server"), key: pem("server.key") }, (_, response) => response.end("ok"));
 const seen: string[] = [];
 const tunnels: Socket[] = [];

@@ -1,4 +1,4 @@
-/** Runners of targets over real processes and sockets, with a log directory of their own. */
+/** Helpers for running targets against real processes and sockets, with a temp directory for logs. */
 
 import { mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -9,29 +9,29 @@ import { CommandRunner } from "../../src/runners/command.ts";
 import { Reaper } from "../../src/system/process/reaper.ts";
 import { systemClock, systemRandom } from "../../src/system/system.ts";
 
-/** A directory, what was logged, and where output goes. */
+/** A temp directory for run output, and a logger that records warnings. */
 export interface TargetRig {
   readonly directory: string;
   readonly warnings: string[];
   readonly logger: Logger;
   readonly output: OutputFiles;
-  /** Variables of the runtime besides those of this process. */
+  /** Environment variables to add to this process's own. */
   readonly variables: Record<string, string>;
-  /** The output of the run, Kron's own lines left out; undefined when there is no file. */
+  /** Returns the run's output without Kron's marker lines, or undefined if there is no log file. */
   printed(runId?: string): string | undefined;
   dispose(): void;
 }
 
-/** An attempt under way, and its end. */
+/** An attempt in progress, and a promise for its result. */
 export interface Started {
   readonly handle: AttemptHandle;
   readonly end: Promise<AttemptEnd>;
 }
 
-/** The mark at the start of a line of Kron's own is a control character. */
+/** Kron's marker lines start with a control character. */
 const ownLines = /\n?\p{Cc}\{"[^\n]*\}\n/gu;
 
-/** A rig; `bytesMax` is the limit of each log. */
+/** Creates a rig whose log files are limited to `bytesMax` each. */
 export function targetRig(bytesMax = 1024 * 1024): TargetRig {
   const directory = mkdtempSync(join(tmpdir(), "kron-run-"));
   const warnings: string[] = [];
@@ -54,7 +54,7 @@ export function targetRig(bytesMax = 1024 * 1024): TargetRig {
   };
 }
 
-/** A runner of commands, and its reaper, which is to be closed. */
+/** Creates a command runner and its reaper. The caller must close both. */
 export function commandRunner(rig: TargetRig): { readonly runner: CommandRunner; readonly reaper: Reaper } {
   const clock = systemClock();
   const reaper = new Reaper({ clock, random: systemRandom(), logger: rig.logger, graceMs: 200 });
@@ -69,7 +69,7 @@ export function commandRunner(rig: TargetRig): { readonly runner: CommandRunner;
   return { runner, reaper };
 }
 
-/** An order for a target given as the options of a timer. */
+/** Builds an `AttemptOrder` from a timer's target options. */
 export function orderOf(options: object, more: Partial<AttemptOrder> = {}): AttemptOrder {
   return {
     slot: 0,
@@ -91,7 +91,7 @@ export function orderOf(options: object, more: Partial<AttemptOrder> = {}): Atte
   };
 }
 
-/** Begins an attempt. */
+/** Starts an attempt. */
 export function start(runner: TargetRunner, order: AttemptOrder): Started {
   let settle: (end: AttemptEnd) => void = () => undefined;
   const end = new Promise<AttemptEnd>((resolve) => {
@@ -100,13 +100,13 @@ export function start(runner: TargetRunner, order: AttemptOrder): Started {
   let count = 0;
   const handle = runner.start(order, (ended) => {
     count += 1;
-    if (count > 1) throw new Error("The attempt ended twice");
+    if (count > 1) throw new Error("The attempt finished twice");
     settle(ended);
   });
   return { handle, end };
 }
 
-/** The parts of a failure that tests look at. Throws when the end is none. */
+/** Returns the details of a failure. Throws if the attempt succeeded. */
 export function failureOf(end: AttemptEnd): {
   readonly code: string;
   readonly message: string;
@@ -128,7 +128,7 @@ export function failureOf(end: AttemptEnd): {
   return { code, message, hint, details, ending: end.ending };
 }
 
-/** The result of a success. Throws when the end is none. */
+/** Returns the result value. Throws if the attempt didn't succeed. */
 export function resultOf(end: AttemptEnd): Readonly<Record<string, unknown>> {
   if (end.kind !== "succeeded") throw end.error;
   return end.result as Readonly<Record<string, unknown>>;

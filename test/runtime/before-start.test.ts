@@ -12,7 +12,7 @@ import { codeOf, freshDirectory, make, nextRun, removeDirectories, silent } from
 import { definitionOf } from "../support/state-lab.ts";
 import { suite } from "../support/suite.ts";
 
-const test = suite("runtime/before-start");
+const test = suite("calls before start()");
 
 test.after(removeDirectories);
 
@@ -30,7 +30,7 @@ function queue(ids: readonly string[], payloadBytes: number): BeforeStart {
   return beforeStart;
 }
 
-test("carryOut() makes no more changes at a time than a runtime takes, and keeps the order", async () => {
+test("limits the bytes in flight when applying queued changes, and preserves their order", async () => {
   const ids: string[] = [];
   let bytes = 0;
   let mostBytes = 0;
@@ -50,7 +50,7 @@ test("carryOut() makes no more changes at a time than a runtime takes, and keeps
   await beforeStart.carryOut(runtime);
   beforeStart.endStart(true);
   assert.equal([ids, beforeStart.timerCount], [scheduled, 0]);
-  assert.ok(mostBytes < 64 * 2 ** 20, `${mostBytes} bytes at a time`);
+  assert.ok(mostBytes < 64 * 2 ** 20, `${mostBytes} bytes in flight`);
   const refusing = { ...unasked, schedule: () => Promise.reject(new KronError("KRON_DISK_FULL", "no")) };
   const refused = queue(["t"], 0);
   assert.is(await codeOf(() => refused.carryOut(refusing)), "KRON_DISK_FULL");
@@ -58,7 +58,7 @@ test("carryOut() makes no more changes at a time than a runtime takes, and keeps
   assert.is(refused.timerCount, 1);
 });
 
-test("carryOut() repeats an answered change if it repeats the one of its timer before it", async () => {
+test("retrying a change also repeats later changes to the same timer, even if they were acknowledged", async () => {
   const sent: number[] = [];
   const runtime = {
     ...unasked,
@@ -76,7 +76,7 @@ test("carryOut() repeats an answered change if it repeats the one of its timer b
   assert.equal(sent, [0, 1, 2, 0, 2]);
 });
 
-test("carryOut() has fewer calls under way than a connection lets wait", async () => {
+test("keeps the calls in flight below the connection's limit", async () => {
   let calls = 0;
   let mostCalls = 0;
   const runtime = {
@@ -93,10 +93,10 @@ test("carryOut() has fewer calls under way than a connection lets wait", async (
     Array.from({ length: waitingCallsMax + 10_000 }, (_, n) => `t${n}`),
     0,
   ).carryOut(runtime);
-  assert.ok(mostCalls < waitingCallsMax, `${mostCalls} calls at a time`);
+  assert.ok(mostCalls < waitingCallsMax, `${mostCalls} calls in flight`);
 });
 
-test("a timer that is scheduled while the start writes earlier ones comes after them", async () => {
+test("a timer scheduled during start() is applied after the queued changes", async () => {
   const kron = make({ dataDir: freshDirectory() });
   await kron.schedule("t", { every: "1h" }, silent);
   let later: Promise<unknown> | undefined;
@@ -109,7 +109,7 @@ test("a timer that is scheduled while the start writes earlier ones comes after 
   await kron.shutdown();
 });
 
-test("a timer that is cancelled and scheduled again during the start exists", async () => {
+test("a timer that's cancelled and rescheduled during start() stays scheduled", async () => {
   const kron = make({ dataDir: freshDirectory() });
   await kron.schedule("t", { every: "1h" }, silent);
   let later: Promise<unknown> | undefined;
@@ -123,7 +123,7 @@ test("a timer that is cancelled and scheduled again during the start exists", as
   await kron.shutdown();
 });
 
-test("questions before the start are answered from the files, with the changes that wait", async () => {
+test("reads before start() come from disk and include queued changes", async () => {
   const dataDir = freshDirectory();
   const first = make({ dataDir });
   assert.equal([await first.list(), await first.status("a")], [[], undefined]);
@@ -147,7 +147,7 @@ test("questions before the start are answered from the files, with the changes t
   assert.equal(await second.cancel("b"), { timerId: "b", changed: true });
   await second.schedule("d", { every: "1h" }, silent);
   assert.equal(await states(), ["a paused", "b cancelled", "c scheduled", "d scheduled"]);
-  // Nothing is written before the start.
+  // Nothing is written until `start()`.
   assert.is((await make({ dataDir }).status("a"))?.state, "scheduled");
   await second.start();
   assert.equal(
@@ -157,7 +157,7 @@ test("questions before the start are answered from the files, with the changes t
   await second.shutdown();
 });
 
-test("a question before the start does not repeat the warnings of changes that wait", async () => {
+test("a read before start() doesn't duplicate warnings from queued changes", async () => {
   const warnings: string[] = [];
   const kron = make({ logger: { ...quiet, warn: (_fields, message) => warnings.push(message) } });
   await kron.schedule("t", { at: "2020-01-01T00:00:00Z" }, silent);
@@ -169,7 +169,7 @@ test("a question before the start does not repeat the warnings of changes that w
   ]);
 });
 
-test("carryOut() closes the files in memory only after the questions in progress", async () => {
+test("closes the in-memory state only after the reads in progress have finished", async () => {
   const steps: string[] = [];
   const files = {
     ask: noFiles,
@@ -185,7 +185,7 @@ test("carryOut() closes the files in memory only after the questions in progress
   });
   const asked = beforeStart.ask(async () => {
     schedule();
-    // A turn, in which the files could be closed.
+    // Yield, which gives `carryOut` a chance to close the state too early.
     await nextTurn();
     steps.push("answered");
   });
@@ -194,7 +194,7 @@ test("carryOut() closes the files in memory only after the questions in progress
   assert.equal(steps, ["answered", "closed"]);
 });
 
-test("changes before the start are made in the order of the calls", async () => {
+test("changes before start() are applied in call order", async () => {
   const kron = make();
   await kron.schedule("t", { every: "1h" }, silent);
   await kron.pause("t");
@@ -214,7 +214,7 @@ test("changes before the start are made in the order of the calls", async () => 
   await kron.shutdown();
 });
 
-test("no change before the start is replaced by a later one, also if none is awaited", async () => {
+test("applies every change made before start(), even if none is awaited", async () => {
   const kron = make();
   const types: string[] = [];
   kron.on("timer", ({ type }) => types.push(type.slice("TIMER_".length)));
@@ -241,9 +241,9 @@ test("no change before the start is replaced by a later one, also if none is awa
   await kron.shutdown();
 });
 
-test("a one-shot that is due at once and paused before the start does not run", async () => {
+test("a job that's due immediately doesn't run if it was paused before start()", async () => {
   const kron = make();
-  await kron.schedule("t", { after: 0 }, () => assert.unreachable("it is paused"));
+  await kron.schedule("t", { after: 0 }, () => assert.unreachable("the job is paused"));
   await kron.pause("t");
   await kron.schedule("last", { after: 0 }, silent);
   await kron.start();
@@ -252,7 +252,7 @@ test("a one-shot that is due at once and paused before the start does not run", 
   await kron.shutdown();
 });
 
-test("an attached runtime makes the changes from before its start in their order, and before any run begins", async () => {
+test("an attached instance applies its queued changes in order, before any run starts", async () => {
   const dataDir = freshDirectory();
   const holder = make({ dataDir });
   await holder.schedule("again", { every: "1h" }, silent);
@@ -271,7 +271,7 @@ test("an attached runtime makes the changes from before its start in their order
   await holder.shutdown();
 });
 
-test("timers that are overdue at the start do not run if they were paused or cancelled before it", async () => {
+test("overdue timers don't run if they were paused or cancelled before start()", async () => {
   const dataDir = freshDirectory();
   const first = make({ dataDir, clock: new VirtualClock(Date.now() - 2 * 3_600_000) });
   const old = { every: "1h", command: [process.execPath, "--eval", ""] } as const;
@@ -292,7 +292,7 @@ test("timers that are overdue at the start do not run if they were paused or can
   await second.shutdown();
 });
 
-test("a failed change before the start does not prevent it", async () => {
+test("a queued change that fails doesn't fail start()", async () => {
   const dataDir = freshDirectory();
   const owner = make({ dataDir });
   await owner.schedule("t", { every: "1h" }, silent);
@@ -306,7 +306,7 @@ test("a failed change before the start does not prevent it", async () => {
   await other.shutdown();
 });
 
-test("changes of many timers before the start keep their order with all others", async () => {
+test("bulk changes before start() stay in order with other changes", async () => {
   const kron = make();
   await kron.pauseAll();
   await kron.resumeAll();
@@ -321,7 +321,7 @@ test("changes of many timers before the start keep their order with all others",
   await kron.shutdown();
 });
 
-test("a selection before the start changes its other timers if one of its ids is gone", async () => {
+test("a queued bulk change still applies to its other timers if one of its IDs no longer exists", async () => {
   const dataDir = freshDirectory();
   const first = make({ dataDir });
   await first.schedule("gone", { every: "1h" }, silent);
@@ -337,14 +337,14 @@ test("a selection before the start changes its other timers if one of its ids is
   await kron.shutdown();
 });
 
-test("a selection before the start keeps its limit if the start begins again", async () => {
+test("a queued bulk change respects its limit when start() is retried", async () => {
   const dataDir = freshDirectory();
   const holder = make({ dataDir });
   for (const id of ["a", "b", "c"]) await holder.schedule(id, { every: "1h" }, silent);
   await holder.start();
   const kron = make({ dataDir });
   await kron.changeSelection("cancel", { all: true }, { limit: 1 });
-  // As a first start has left it, whose next change got no answer.
+  // Simulate a first `start()` that applied this change and then lost a response.
   await holder.cancel("a");
   await kron.start({ attach: true });
   const states = await Promise.all(["b", "c"].map(async (id) => (await kron.status(id))?.state));
@@ -352,7 +352,7 @@ test("a selection before the start keeps its limit if the start begins again", a
   for (const one of [kron, holder]) await one.shutdown();
 });
 
-test("a selection before the start keeps to the timers after its cursor", async () => {
+test("a queued bulk change applies only to timers after its cursor", async () => {
   const kron = make();
   const ids = ["a", "b", "c"];
   for (const id of ids) await kron.schedule(id, { every: "1h" }, silent);

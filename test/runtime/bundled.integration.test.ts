@@ -1,4 +1,4 @@
-/** Kron as CommonJS: within an application that esbuild has joined with it, and as Jest loads it. */
+/** Kron as CommonJS, both bundled into an app by esbuild and loaded the way Jest loads it. */
 
 import { execFileSync } from "node:child_process";
 import { mkdirSync, symlinkSync, writeFileSync } from "node:fs";
@@ -31,7 +31,7 @@ for (const [form, code] of [
   ["import", application],
   ["require()", required("kron-scheduler")],
 ] as const) {
-  test(`with ${form}, callbacks run and the state is saved; a module fails and says why`, () => {
+  test(`when bundled with ${form}, callbacks and checkpoints work, and a module fails with the reason`, () => {
     const folder = scratchDirectory();
     mkdirSync(join(folder, "node_modules"));
     symlinkSync(repositoryPath(""), join(folder, "node_modules", "kron-scheduler"));
@@ -50,7 +50,7 @@ for (const [form, code] of [
   });
 }
 
-test("as CommonJS Kron runs callbacks and modules, and has the same names", async () => {
+test("the CommonJS build runs callbacks and modules, and has the same exports", async () => {
   const folder = scratchDirectory();
   writeFileSync(join(folder, "job.js"), "module.exports = () => {};\n");
   writeFileSync(join(folder, "app.cjs"), required(repositoryPath("dist/lib/index.cjs")));
@@ -62,12 +62,12 @@ test("as CommonJS Kron runs callbacks and modules, and has the same names", asyn
   }
 });
 
-/** The application as CommonJS. */
+/** Returns the app's source with its import rewritten to `require()`. */
 function required(library: string): string {
   return application.replace(/^import (.*) from .*$/m, `const $1 = require(${JSON.stringify(library)});`);
 }
 
-/** What the application in `folder` prints of its runs. */
+/** Runs the app in `folder`, and returns the outcomes that it prints, sorted. */
 function endsIn(folder: string): string[] {
   const text = execFileSync(process.execPath, ["app.cjs"], { cwd: folder, encoding: "utf8" });
   const lines = text.trim().split("\n");

@@ -1,4 +1,4 @@
-/** Calls that runs and requests make while a shutdown waits for them. */
+/** Calls made by handlers and HTTP requests during a graceful shutdown. */
 
 import { once } from "node:events";
 import { readFileSync } from "node:fs";
@@ -19,9 +19,9 @@ import { suite } from "../support/suite.ts";
 import { repositoryPath } from "../tooling/source-files.ts";
 import { heldJob } from "./held-job.ts";
 
-const test = suite("runtime/drain");
+const test = suite("calls during shutdown");
 
-/** Prepares the timers that `handOver` changes. */
+/** Defines the task and timers that `handOver` uses. */
 async function declare(kron: Kron, ran: string[]): Promise<void> {
   kron.task("note", ({ timerId }) => ran.push(timerId));
   await kron.schedule("digest", { every: "1h" }, () => ran.push("digest"));
@@ -38,7 +38,7 @@ async function handOver(kron: Kron): Promise<void> {
   await kron.cancel("reminder");
 }
 
-/** Starts the next release, which runs all that `handOver` has made. */
+/** Starts the next release, and asserts that it runs everything `handOver` created. */
 async function checkHandedOver(next: Kron): Promise<void> {
   const ran: string[] = [];
   next.task("note", ({ timerId }) => ran.push(timerId));
@@ -54,8 +54,8 @@ async function checkHandedOver(next: Kron): Promise<void> {
   await next.shutdown();
 }
 
-for (const who of ["the process that runs the timers", "an attached process"]) {
-  test(`a job hands over its next steps while ${who} shuts down, and they run after the restart`, async () => {
+for (const who of ["the leader", "an attached process"]) {
+  test(`a job can enqueue follow-up work while ${who} shuts down, and that work runs after the restart`, async () => {
     const dataDir = freshDirectory();
     const holder = make({ dataDir });
     await holder.start();
@@ -72,7 +72,7 @@ for (const who of ["the process that runs the timers", "an attached process"]) {
   });
 }
 
-test("a job hands over its next steps while no process runs the timers, also if its own process shuts down", async () => {
+test("a job can enqueue follow-up work while there is no leader and its own process is shutting down", async () => {
   const dataDir = freshDirectory();
   const [holder, standby] = [make({ dataDir }), make({ dataDir })];
   await holder.start();
@@ -90,7 +90,7 @@ test("a job hands over its next steps while no process runs the timers, also if 
   await checkHandedOver(make({ dataDir }));
 });
 
-test("a job whose process shuts down while its start is written runs elsewhere, even without retries", async () => {
+test("a job runs elsewhere, even without retries, if its process shuts down while its start is being committed", async () => {
   const dataDir = freshDirectory();
   let beforeSync = (): Promise<void> => Promise.resolve();
   const disk: Disk = {
@@ -106,14 +106,14 @@ test("a job whose process shuts down while its start is written runs elsewhere, 
   });
   leaving.task("charge", () => "in the old release");
   await left;
-  // This change is written after the start.
+  // This write commits after the job's start.
   await holder.enqueue("other");
   holder.task("charge", ({ attempt }) => attempt);
   equal(await job.finished(), { outcome: "SUCCEEDED", result: 1, error: undefined });
   await holder.shutdown();
 });
 
-test("a job that is told to stop can still hand over the rest of its work", async () => {
+test("an aborted job can still enqueue its remaining work", async () => {
   const dataDir = freshDirectory();
   const kron = make({ dataDir });
   await kron.schedule("import", { every: "1h" }, async ({ signal }) => {
@@ -126,7 +126,7 @@ test("a job that is told to stop can still hand over the rest of its work", asyn
   is((await make({ dataDir }).status("rest"))?.id, "rest");
 });
 
-test("an attached process gets the answers to calls that it has not awaited", async () => {
+test("an attached app's unawaited calls complete before it shuts down", async () => {
   const dataDir = freshDirectory();
   const [holder, attached] = [make({ dataDir }), make({ dataDir })];
   await holder.start();
@@ -140,7 +140,7 @@ test("an attached process gets the answers to calls that it has not awaited", as
   await holder.shutdown();
 });
 
-test("a listener of an attached process hands over work for the last run of a shutdown, with several calls", async () => {
+test("an attached app's listener can make several calls in response to the last run of a shutdown", async () => {
   const dataDir = freshDirectory();
   const [holder, attached] = [make({ dataDir }), make({ dataDir })];
   await holder.start();
@@ -159,7 +159,7 @@ test("a listener of an attached process hands over work for the last run of a sh
   await holder.shutdown();
 });
 
-test("a server that shuts down accepts jobs over HTTP until its runs have ended", async () => {
+test("a draining server accepts jobs over HTTP until its runs have finished", async () => {
   const rig = new ServerRig();
   await rig.start();
   const server = `http://${rig.address}`;
@@ -186,7 +186,7 @@ async function listen(): Promise<Server> {
   return server;
 }
 
-/** Sends a request, and resolves when the server has it. */
+/** Sends a request, and resolves once the server has received it. */
 async function openRequest(server: Server, accept = "*/*"): Promise<ServerResponse> {
   const { port } = server.address() as AddressInfo;
   get({ host: "127.0.0.1", port, agent: false, headers: { accept } }, (answer: IncomingMessage) => answer.resume());
@@ -194,7 +194,7 @@ async function openRequest(server: Server, accept = "*/*"): Promise<ServerRespon
   return response as ServerResponse;
 }
 
-test("a shutdown without runs waits for open requests, but not for streams of events or for later requests", async () => {
+test("shutdown() waits for open HTTP requests, but not for event streams or later requests", async () => {
   const [kron, server] = [make(), await listen()];
   await kron.start();
   const [open, stream] = [await openRequest(server), await openRequest(server, "text/event-stream")];
@@ -209,7 +209,7 @@ test("a shutdown without runs waits for open requests, but not for streams of ev
   server.close();
 });
 
-test("a request that waits for a job which cannot begin is told so, and does not delay the shutdown", async () => {
+test("finished() rejects for a job that can't start during the drain, so it doesn't delay the shutdown", async () => {
   const [kron, server] = [make(), await listen()];
   kron.task("pdf", silent);
   await kron.start();
@@ -226,7 +226,7 @@ test("a request that waits for a job which cannot begin is told so, and does not
   server.close();
 });
 
-test("a shutdown waits for a request over HTTPS whose server is already closed", async () => {
+test("shutdown() waits for an HTTPS request whose server is already closed", async () => {
   const read = (name: string): Buffer => readFileSync(repositoryPath(`test/data/tls/${name}.pem`));
   const server = https.createServer({ key: read("server.key"), cert: read("server") }).listen(0, "127.0.0.1");
   const kron = make();
@@ -242,7 +242,7 @@ test("a shutdown waits for a request over HTTPS whose server is already closed",
   await closed;
 });
 
-test("a request that outlasts the shutdown is reported, and its calls are refused", async () => {
+test("logs a request that outlasts the drain timeout, and rejects its later calls", async () => {
   const warned: unknown[] = [];
   const [kron, server] = [make({ logger: { ...quiet, warn: (fields) => warned.push(fields) } }), await listen()];
   await kron.start();

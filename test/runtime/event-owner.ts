@@ -1,6 +1,6 @@
 /**
- * A runtime for others to attach to: `event-owner.js <options> <pipe> <count>`. It prints `ready`, creates timers on request, and kills
- * itself when they are durable. The end of `pipe` shows that it is dead.
+ * A leader for tests to attach to: `event-owner.js <options> <pipe> <count>`. It prints `ready`, creates `count` timers when it gets input
+ * on stdin, and kills itself once they're durable. EOF on `pipe` signals that it's dead.
  */
 
 import { once } from "node:events";

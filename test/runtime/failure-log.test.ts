@@ -4,14 +4,14 @@ import { FailureLog } from "../../src/runtime/warnings.ts";
 import { quiet } from "../support/quiet.ts";
 import { suite } from "../support/suite.ts";
 
-const test = suite("runtime/failure-log");
+const test = suite("failure logging");
 
 function failureAt(atMs: number, more: Partial<RunEvent> = {}): RunEvent {
   const run = { timerId: "t", runId: "run_1", attempt: 1, scheduledAtMs: 0, missedCount: 0 };
   return { type: "RUN_FAILED", atMs, ...run, ...more };
 }
 
-test("note() logs ten failures a second, and once a note about more", () => {
+test("logs up to ten failures per second, then a single notice that more were suppressed", () => {
   const logged: string[] = [];
   const failures = new FailureLog({ ...quiet, warn: (_fields, message) => logged.push(message) });
   for (let n = 0; n < 500; n++) failures.note(failureAt(5_000 + n));
@@ -22,7 +22,7 @@ test("note() logs ten failures a second, and once a note about more", () => {
   assert.equal(logged.slice(11), ["t: attempt 1 timed out, giving up"]);
 });
 
-test("note() gives the stack of an error, and no more than 2,000 characters of it", () => {
+test("logs the error's stack, truncated to 2,000 characters", () => {
   const errors: unknown[] = [];
   const failures = new FailureLog({ ...quiet, warn: (fields) => errors.push((fields as { error?: unknown }).error) });
   const error = { name: "Error", message: "boom" };
@@ -33,7 +33,7 @@ test("note() gives the stack of an error, and no more than 2,000 characters of i
   assert.is(String(errors[1]).length, 2_000);
 });
 
-test("note() says which attempt failed, and when the next one is due", () => {
+test("logs which attempt failed and when the next one is due", () => {
   const logged: string[] = [];
   const failures = new FailureLog({ ...quiet, warn: (_fields, message) => logged.push(message) });
   failures.note(failureAt(0, { maxAttempts: 3, retryAtMs: 29_700 }));

@@ -1,5 +1,5 @@
 /**
- * Runs the timers of a directory, or is attached, until it is killed: node handover-owner.js DATADIR owner|attach. Its job ends at
+ * A leader or attached app that runs until it's killed: `node handover-owner.js DATADIR owner|attach`. It starts one job, which finishes on
  * SIGUSR2.
  */
 

@@ -1,6 +1,6 @@
 import type { Kron } from "../../src/index.ts";
 
-/** Begins the job `held` in this runtime, with one attempt. When the result is called, the job does `work` and ends. */
+/** Starts a job named `held`, with no retries, and blocks it. Call the returned function to let the job run `work` and finish. */
 export async function heldJob(kron: Kron, work: () => Promise<unknown>): Promise<() => void> {
   const begun = new Promise<() => void>((resolve) => {
     kron.task("held", { retry: false }, async () => {

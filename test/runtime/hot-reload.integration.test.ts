@@ -26,7 +26,7 @@ const code = `
   await kron.start();
 `;
 
-test("a module that is evaluated again replaces only its own earlier timers", async () => {
+test("a re-evaluated module replaces its own earlier instance, but not another module's", async () => {
   const folder = scratchDirectory();
   mkdirSync(join(folder, "data"));
   const url = (name: string): string => pathToFileURL(join(folder, name)).href;
@@ -42,7 +42,7 @@ test("a module that is evaluated again replaces only its own earlier timers", as
   await fresh.kron.shutdown();
 });
 
-test("code that is evaluated as text takes the place of the file that its source URL names", async () => {
+test("eval'd code replaces the instance from the file that its sourceURL names", async () => {
   const file = join(scratchDirectory(), "[chunk].cjs");
   const code = (name: string): string => `(async (Kron, dataDir) => {
     const kron = new Kron({ dataDir });
@@ -52,7 +52,7 @@ test("code that is evaluated as text takes the place of the file that its source
   })`;
   writeFileSync(file, `module.exports = ${code("old")};`);
   const begin = createRequire(import.meta.url)(file) as Begin;
-  // biome-ignore lint/security/noGlobalEval: it is what Turbopack does.
+  // biome-ignore lint/security/noGlobalEval: Turbopack reloads modules this way.
   const beginAgain = globalThis.eval(`${code("new")}\n//# sourceURL=${pathToFileURL(file).href}?id=module`) as Begin;
   const dataDir = join(file, "..", "data");
   const old = await begin(Kron, dataDir);

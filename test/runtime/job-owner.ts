@@ -1,13 +1,13 @@
 /**
- * A process that makes jobs and is killed: `node job-owner.js DATA_DIR` says `made` once all of them are durable, and with `once` that
- * a job that must not be repeated has begun.
+ * A process that enqueues jobs and waits to be killed: `node job-owner.js DATA_DIR [once]`. It prints `made` once the jobs are durable.
+ * With `once`, it instead prints `begun` when a job with no retries has started.
  */
 
 import { Kron } from "../support/shipped.ts";
 
 const kron = new Kron({ dataDir: String(process.argv[2]), snapshot: "file", concurrency: 1 });
 const endless = (): Promise<void> => new Promise(() => undefined);
-// It never ends, and so keeps the others waiting.
+// The first job never finishes, so the others stay waiting.
 kron.task("remind", endless);
 await kron.start();
 if (process.argv[3] === "once") {

@@ -1,4 +1,4 @@
-/** A runtime that is killed takes its commands with it, and the next one carries on with their runs. */
+/** Killing the leader also kills its child processes, and the next leader retries their runs. */
 
 import { spawn } from "node:child_process";
 import { existsSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
@@ -10,12 +10,12 @@ import { isAlive } from "../support/processes.ts";
 import { freshDirectory, make, nextRun, removeDirectories } from "../support/runtimes.ts";
 import { suite } from "../support/suite.ts";
 
-const test = suite("runtime/killed");
+const test = suite("child processes of a killed leader");
 const ownerPath = fileURLToPath(new URL("./command-owner.js", import.meta.url));
 
 test.after(removeDirectories);
 
-/** All that runs of the timer have printed. */
+/** Returns the combined output of the timer's runs. */
 function logOf(dataDir: string): string {
   const folder = join(dataDir, "logs", "runs", "t");
   if (!existsSync(folder)) return "";
@@ -24,7 +24,7 @@ function logOf(dataDir: string): string {
     .join("");
 }
 
-test("a runtime that is killed takes its commands with it, and their runs are lost and retried", async () => {
+test("killing the leader kills its commands, and the interrupted runs are retried", async () => {
   const dataDir = freshDirectory();
   const file = join(dataDir, "..", "pids");
   const owner = spawn(process.execPath, [ownerPath, dataDir, file], { stdio: ["ignore", "inherit", "inherit"] });
@@ -34,17 +34,17 @@ test("a runtime that is killed takes its commands with it, and their runs are lo
     try {
       pids = readFileSync(file, "utf8").trim().split(" ").map(Number);
     } catch {
-      // The command has not begun yet.
+      // The command hasn't started yet.
     }
     return pids.length === 2;
   };
-  await until(areThere, "the command runs");
-  // What is still in the pipe when the runtime is killed is lost with it.
-  await until(() => logOf(dataDir).includes("working"), "its output is in the log");
+  await until(areThere, "the command is running");
+  // Output that's still in the pipe is lost when the leader is killed.
+  await until(() => logOf(dataDir).includes("working"), "the output is in the log");
   assert.equal(pids.map(isAlive), [true, true]);
   owner.kill("SIGKILL");
   await closed;
-  await until(() => !pids.some(isAlive), "the command and what it started are gone");
+  await until(() => !pids.some(isAlive), "the command and its child have exited");
 
   const kron = make({ dataDir });
   const ended = nextRun(kron, "RUN_SUCCEEDED");
@@ -56,7 +56,7 @@ test("a runtime that is killed takes its commands with it, and their runs are lo
   assert.match(logOf(dataDir), /"attempt":1,.*\nworking\n$/);
 });
 
-test("the module processes of a killed runtime end, also if a module never returns", async () => {
+test("killing the leader kills its module hosts, even if a module never returns", async () => {
   const dataDir = freshDirectory();
   const baseDir = freshDirectory();
   mkdirSync(baseDir, { recursive: true });
@@ -73,11 +73,11 @@ test("the module processes of a killed runtime end, also if a module never retur
   const owner = spawn(process.execPath, [ownerPath, dataDir, baseDir], { stdio: ["ignore", "inherit", "inherit"] });
   const closed = new Promise((resolve) => owner.once("close", resolve));
   const pidOf = (): number => (existsSync(join(baseDir, "pid")) ? Number(readFileSync(join(baseDir, "pid"))) : 0);
-  await until(() => pidOf() > 0, "the module runs");
+  await until(() => pidOf() > 0, "the module is running");
   assert.ok(isAlive(pidOf()) && pidOf() !== owner.pid);
   owner.kill("SIGKILL");
   await closed;
-  await until(() => !isAlive(pidOf()), "the host is gone");
+  await until(() => !isAlive(pidOf()), "the host has exited");
 
   const kron = make({ dataDir, baseDir });
   const ended = nextRun(kron, "RUN_SUCCEEDED");

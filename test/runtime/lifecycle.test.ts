@@ -3,9 +3,9 @@ import { type LifecycleAction, type LifecycleState, lifecycleTable } from "../..
 import { Kron } from "../support/shipped.ts";
 import { suite } from "../support/suite.ts";
 
-const test = suite("runtime/lifecycle");
+const test = suite("runtime lifecycle");
 
-/** Every state and action that any sequence of events can lead to. */
+/** Returns every state and action that's reachable from `first`. */
 function reachableFrom(first: LifecycleState) {
   const states = new Set([first]);
   const actions = new Set<LifecycleAction | undefined>();
@@ -24,7 +24,7 @@ test("every state is reachable, and can lead to stopped", () => {
   for (const state of states) assert.ok(reachableFrom(state).states.has("stopped"), state);
 });
 
-test("once a shutdown has begun, nothing opens a runtime or closes it a second time", () => {
+test("once a shutdown has started, no event reopens the runtime or closes it twice", () => {
   const { actions } = reachableFrom("draining");
   for (const action of ["open", "cleanUp", "close"] as const) assert.ok(!actions.has(action), action);
 });

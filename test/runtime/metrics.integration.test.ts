@@ -12,20 +12,20 @@ import { openIdleSockets } from "../support/idle-sockets.ts";
 import { codeOf, freshDirectory, make, silent } from "../support/runtimes.ts";
 import { suite } from "../support/suite.ts";
 
-const test = suite("runtime/metrics");
+const test = suite("runtime metrics");
 const startMs = Date.parse("2026-01-01T00:00:00Z");
 
 function fail(): never {
   throw new Error("No");
 }
 
-/** The value of a series; undefined if the text has none. */
+/** Returns the value of a series, or undefined if it's absent. */
 function numberOf(text: string, series: string): number | undefined {
   const line = text.split("\n").find((one) => one.startsWith(`${series} `));
   return line === undefined ? undefined : Number(line.slice(series.length));
 }
 
-test("the last success of a timer and of a task outlasts failures and a restart", async () => {
+test("the last success time of a timer or task survives failures and a restart", async () => {
   const clock = new VirtualClock(startMs);
   const dataDir = freshDirectory();
   const earlyOnly = () => clock.nowMs() < startMs + 7_200_000 || fail();
@@ -44,7 +44,7 @@ test("the last success of a timer and of a task outlasts failures and a restart"
   }
 });
 
-test("tasks count their ends from the first call on, and say what waits", async () => {
+test("counts each task's outcomes since the first scrape, and reports waiting jobs", async () => {
   const clock = new VirtualClock(startMs);
   await using kron = make({ clock });
   kron.task("mail", { retry: false }, ({ payload }) => payload === "fine" || fail());
@@ -67,14 +67,14 @@ test("tasks count their ends from the first call on, and say what waits", async 
   not.match(text, /timer="|^process_/m);
 });
 
-test("a timer stays failing through missed occurrences, and a dead job is known after a restart", async () => {
+test("a failing timer stays failing through missed occurrences, and a dead job is still reported after a restart", async () => {
   const clock = new VirtualClock(startMs);
   const dataDir = freshDirectory();
   const first = make({ clock, dataDir });
   first.task("mail", { retry: false }, fail);
   let count = 0;
   await first.schedule("broken", { cron: "0 * * * *", retry: false }, fail);
-  // It dies once, and then succeeds on a retry.
+  // The first run dies, and the second succeeds on its retry.
   await first.schedule("fixed", { cron: "0 * * * *", retry: { maxAttempts: 2 } }, () => ++count === 4 || fail());
   await first.start();
   await first.enqueue("mail");
@@ -115,7 +115,7 @@ test("a broken channel is reported until a delivery succeeds, even after its not
   equal(await healthAfter("b"), [0, 0]);
 });
 
-test("at most maxTimers have series: tagged ones first, then failing ones", async () => {
+test("exports at most maxTimers timers, preferring tagged ones and then failing ones", async () => {
   await using kron = make();
   await kron.start();
   for (const id of ["a", "b"]) await kron.schedule(id, { every: "1h" }, silent);
@@ -162,10 +162,10 @@ test("the metrics port rejects host names that a website could rebind, and isn't
   for (const host of ["localhost", "10.0.0.1:9464", "app:9464", "host.docker.internal"])
     is(await statusFor(host), 200, host);
   for (const host of ["evil.example:9464", "app.local.evil.example"]) is(await statusFor(host), 421, host);
-  await until(() => idle.openCount() <= 64, "the oldest are closed");
+  await until(() => idle.openCount() <= 64, "the oldest connections are closed");
 });
 
-test("an address serves only the metrics, also those of another process, until the shutdown", async () => {
+test("an attached app serves the leader's metrics, and nothing else, until it shuts down", async () => {
   const dataDir = freshDirectory();
   const metrics = `127.0.0.1:${await freePort()}`;
   await using owner = make({ dataDir });
@@ -193,7 +193,7 @@ for (const words of [
   ["runtime", "start"],
   ["supervise", "app.mjs"],
 ]) {
-  test(`kron ${words[0]} serves the metrics at the address of --metrics`, async () => {
+  test(`kron ${words[0]} serves metrics on the --metrics address`, async () => {
     const cwd = scratchDirectory();
     writeFileSync(join(cwd, "app.mjs"), "setInterval(() => undefined, 1000);");
     const program = new KronProcess([...words, "--data-dir", freshDirectory(), "--metrics", "127.0.0.1:0"], { cwd });

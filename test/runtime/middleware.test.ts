@@ -4,7 +4,7 @@ import type { Middleware } from "../../src/index.ts";
 import { codeOf, freshDirectory, make, removeDirectories } from "../support/runtimes.ts";
 import { suite } from "../support/suite.ts";
 
-const test = suite("runtime/middleware");
+const test = suite("middleware");
 
 test.after(removeDirectories);
 

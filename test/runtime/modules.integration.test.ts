@@ -1,4 +1,4 @@
-/** Timers with modules, from `schedule` to history, in threads and in hosts, over real directories. */
+/** End-to-end tests of module targets, in threads and in host processes. */
 
 import { existsSync, mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -11,7 +11,7 @@ import { Kron } from "../support/shipped.ts";
 import { suite } from "../support/suite.ts";
 import { outcomeOf, withKron } from "./target-runs.ts";
 
-const test = suite("runtime/modules");
+const test = suite("module targets");
 const baseDir = freshDirectory();
 
 mkdirSync(baseDir, { recursive: true });
@@ -34,7 +34,7 @@ write(
 );
 
 for (const isolate of ["thread", "thread-per-run", "process"] as const) {
-  test(`a module runs with isolate ${isolate}, is retried, and leaves result, lines and output`, async () => {
+  test(`with isolate ${isolate}, a module runs, retries, and records its result, log lines and output`, async () => {
     await withKron({ baseDir, threads: 2 }, async (kron, dataDir) => {
       const lines: unknown[] = [];
       kron.on("log", ({ level, message, fields, attempt }) => lines.push([level, message, fields, attempt]));
@@ -65,7 +65,7 @@ for (const isolate of ["thread", "thread-per-run", "process"] as const) {
   });
 }
 
-test("a timeout terminates the thread of an endless loop, and history says so", async () => {
+test("a timeout terminates the thread of an infinite loop, and the history records that", async () => {
   write("endless.mjs", "export default () => { for (;;); };");
   write("pid.mjs", "export default () => process.pid;");
   await withKron({ baseDir }, async (kron) => {
@@ -90,7 +90,7 @@ write(
 );
 
 for (const isolate of ["thread", "process"] as const) {
-  test(`attempts with isolate ${isolate} that wait for a thread longer than their timeout do not time out`, async () => {
+  test(`with isolate ${isolate}, time spent waiting for a thread doesn't count toward the timeout`, async () => {
     await withKron({ baseDir, threads: 1 }, async (kron) => {
       const gate = join(baseDir, `gate-${isolate}`);
       const options = { after: 0, module: "gate.mjs", isolate, retry: false } as const;
@@ -106,11 +106,11 @@ for (const isolate of ["thread", "process"] as const) {
       await isHeld;
       const clock = systemClock();
       const ids = Array.from({ length: 7 }, (_, n) => `waits-${n}`);
-      // Long enough for an attempt of nothing on a busy machine.
+      // The timeout is long enough for a no-op attempt on a busy machine.
       for (const id of ids) await kron.schedule(id, { ...options, timeout: 2_000, grace: 0 });
       const orderedMs = clock.monotonicMs();
-      await until(() => clock.monotonicMs() > orderedMs + 2_500, "the timeouts are over");
-      assert.is((await kron.history(ids[0] ?? "")).length, 0, "it waits");
+      await until(() => clock.monotonicMs() > orderedMs + 2_500, "the timeouts would have expired");
+      assert.is((await kron.history(ids[0] ?? "")).length, 0, "the job is still waiting");
       writeFileSync(gate, "");
       await ended;
       for (const id of ids) assert.is((await kron.history(id))[0]?.outcome, "SUCCEEDED", id);
@@ -118,7 +118,7 @@ for (const isolate of ["thread", "process"] as const) {
   });
 }
 
-test("what dies is lost, and retried; what cannot be loaded fails, and says why", async () => {
+test("a module that crashes is interrupted and retried, and one that can't be loaded fails", async () => {
   write("exits.mjs", "export default ({ attempt }) => { if (attempt === 1) process.exit(7); return 'second'; };");
   write(
     "crashes.mjs",
@@ -137,7 +137,7 @@ test("what dies is lost, and retried; what cannot be loaded fails, and says why"
   });
 });
 
-test("a result that cannot be kept leaves a note", async () => {
+test("a result that can't be stored is replaced by a note", async () => {
   write("function.mjs", "export default () => () => 1;");
   await withKron({ baseDir }, async (kron) => {
     const entry = await outcomeOf(kron, "t", { module: "function.mjs" });
@@ -146,7 +146,7 @@ test("a result that cannot be kept leaves a note", async () => {
   });
 });
 
-test("a shutdown ends modules, in threads and in hosts, and leaves no process", async () => {
+test("shutdown() stops modules in threads and hosts, and leaves no processes behind", async () => {
   write(
     "stuck.mjs",
     "import { writeFileSync } from 'node:fs'; export default ({ timerId }) => { writeFileSync(new URL(timerId + '.pid', import.meta.url), String(process.pid)); for (;;); };",
@@ -159,13 +159,13 @@ test("a shutdown ends modules, in threads and in hosts, and leaves no process", 
     const path = join(baseDir, `${id}.pid`);
     return existsSync(path) ? Number(readFileSync(path, "utf8")) : 0;
   };
-  await until(() => pidOf("in-thread") > 0 && pidOf("in-host") > 0, "both modules run");
+  await until(() => pidOf("in-thread") > 0 && pidOf("in-host") > 0, "both modules are running");
   assert.is.not(pidOf("in-host"), process.pid);
   await kron.shutdown({ drain: 0 }).catch(() => undefined);
   assert.is(isAlive(pidOf("in-host")), false);
 });
 
-test("the number of threads is checked", async () => {
+test("validates the threads option", async () => {
   for (const threads of [0, 257, 1.5, "2"]) {
     assert.is(await codeOf(() => new Kron({ threads: threads as number })), "KRON_OPTION_INVALID");
   }

@@ -1,4 +1,4 @@
-/** A process is killed between a failure and its message, and another one sends it. */
+/** When a process is killed between a failure and its notification, the next leader sends the notification. */
 
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -13,15 +13,15 @@ import { make } from "../support/runtimes.ts";
 import type { Kron } from "../support/shipped.ts";
 import { suite } from "../support/suite.ts";
 
-const test = suite("notify killed");
+const test = suite("notifications after a crash");
 const stores = new Stores(test);
 const fails = { command: [process.execPath, "-e", "process.exit(3)"], after: 0, retry: false } as const;
 
-/** Starts a process whose notifications wait for an hour, so that it sends none. */
+/** Starts a process that batches notifications for an hour, so it never sends one. */
 async function start(words: readonly string[], hook: HookServer, cwd: string): Promise<KronProcess> {
   writeFileSync(join(cwd, "kron.config.json"), JSON.stringify({ notify: [{ http: hook.url, gather: "1h" }] }));
   const first = new KronProcess(words, { cwd });
-  await until(() => /ready|listening/.test(first.stdout + first.stderr), "it is ready");
+  await until(() => /ready|listening/.test(first.stdout + first.stderr), "the process is ready");
   return first;
 }
 
@@ -30,7 +30,7 @@ async function kill(first: KronProcess): Promise<void> {
   await first.ended();
 }
 
-/** Sends the only notification now, and expects that it is the first to arrive. */
+/** Asserts that exactly one notification is pending, then sends it and checks that no others arrived. */
 async function sendOnlyOne(kron: Kron, hook: HookServer): Promise<void> {
   const [job, ...others] = await kron.list({ prefix: "kron:notify:" });
   assert.equal([job?.state, others], ["scheduled", []]);
@@ -47,7 +47,7 @@ for (const words of [
   ["server", "start", "--http", "127.0.0.1:0"],
   ["supervise", "app.mjs"],
 ]) {
-  test(`a notification outlives kill -9 of kron ${words[0]}`, async () => {
+  test(`a notification survives kill -9 of kron ${words[0]}`, async () => {
     const hook = await HookServer.start();
     const cwd = scratchDirectory();
     const dataDir = join(cwd, ".kron");
@@ -69,7 +69,7 @@ for (const words of [
 }
 
 if (postgresMissing === undefined) {
-  test("the next owner of a store sends again what the killed one was sending, with the same key", async () => {
+  test("a store's new leader resends an in-flight notification with the same idempotency key", async () => {
     const hook = await HookServer.start();
     const next = stores.make()();
     const cwd = scratchDirectory();
@@ -83,7 +83,10 @@ if (postgresMissing === undefined) {
     hook.answer = (response) => void response.end();
     await kill(first);
     await hook.called(2);
-    const jobs = await until(() => next.list({ prefix: "kron:notify:" }).catch(() => undefined), "it answers");
+    const jobs = await until(
+      () => next.list({ prefix: "kron:notify:" }).catch(() => undefined),
+      "the new leader responds",
+    );
     assert.equal([jobs.length, (await next.finished(jobs[0]?.id ?? "")).outcome], [1, "SUCCEEDED"]);
     const [sent, ...again] = hook.calls.map(({ headers, body }) => [headers["idempotency-key"], body]);
     assert.equal(again, [sent]);

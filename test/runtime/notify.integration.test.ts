@@ -1,4 +1,4 @@
-/** Notifications of real runtimes, and `kron notify test`. */
+/** End-to-end tests of notifications and `kron notify test`. */
 
 import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -12,7 +12,7 @@ import { codeOf, freshDirectory, make, silent } from "../support/runtimes.ts";
 import { NonRetriableError } from "../support/shipped.ts";
 import { suite } from "../support/suite.ts";
 
-const test = suite("runtime notify");
+const test = suite("notification delivery");
 
 function refuse(): never {
   throw new Error("The card was refused");
@@ -22,7 +22,7 @@ async function notificationsOf(kron: Kron) {
   return kron.list({ prefix: "kron:notify:" });
 }
 
-test("two replicas tell of a dead job once, by the rules of the one that is attached", async () => {
+test("two replicas report a dead job once, using the attached replica's rules", async () => {
   const hook = await HookServer.start();
   const dataDir = freshDirectory();
   const replicas = [make({ dataDir }), make({ dataDir, notify: [{ http: hook.url, gather: 0 }] })] as const;
@@ -56,7 +56,7 @@ test("a rule whose variable isn't set causes a warning at every start", async ()
   assert.equal(variables, ["UNSET_HOOK", "UNSET_HOOK"]);
 });
 
-test("a snapshot keeps the rules and the troubles", async () => {
+test("notification rules and failing state survive a snapshot", async () => {
   const hook = await HookServer.start();
   const dataDir = freshDirectory();
   const first = make({ dataDir, notify: [{ http: hook.url, gather: 0 }] });
@@ -78,7 +78,7 @@ test("a snapshot keeps the rules and the troubles", async () => {
   );
 });
 
-test("no view, log or error has the URL of a hook that fails", async () => {
+test("a failing webhook's URL never appears in a view, log or error", async () => {
   const hook = await HookServer.start();
   hook.answer = (response) => void response.writeHead(500).end(hook.url);
   const seen: unknown[] = [];
@@ -96,7 +96,7 @@ test("no view, log or error has the URL of a hook that fails", async () => {
   await kron.start();
   const { id } = await until(
     async () => (await notificationsOf(kron)).find(({ state }) => state === "retrying"),
-    "it waits",
+    "the notification is retrying",
   );
   assert.is(await codeOf(() => kron.update(id, { timeout: "1m" })), "KRON_TIMER_STATE");
   seen.push(await kron.list(), await kron.runs(), await kron.history("t"));
@@ -117,7 +117,7 @@ test("no view, log or error has the URL of a hook that fails", async () => {
   assert.not.match(all, /s3cret|127\.0\.0\.1/);
 });
 
-test("a dead notification that is retried has its text again", async () => {
+test("a dead notification keeps its text when it's retried", async () => {
   const kron = make({ notify: [{ task: "page", gather: 0 }] });
   const texts: string[] = [];
   kron.task<Notification>("page", ({ payload }) => {
@@ -136,7 +136,7 @@ test("a dead notification that is retried has its text again", async () => {
   );
 });
 
-test("kron notify test sends without a runtime, by the rules of the configuration", async () => {
+test("kron notify test uses the config file's rules when Kron isn't running", async () => {
   const hook = await HookServer.start();
   const directory = scratchDirectory();
   const config = join(directory, "kron.config.json");

@@ -1,7 +1,7 @@
 /**
- * An application that seems to be on another machine: `remote-app.js <options> <start options>`, both as JSON. Its task `compute` blocks the
- * process for as many milliseconds as its payload says, and its task `wait` ends only when it is told to stop. With the option `poolOption` it
- * uses `poolWith`, and the first task has that name.
+ * An app that appears to be on another machine: `remote-app.js <options> <start options>`, both as JSON. Its `compute` task blocks the
+ * event loop for `payload` milliseconds, and its `wait` task runs until it's aborted. With `poolOption`, the app connects through
+ * `poolWith` and names the blocking task after that option.
  */
 
 import { once } from "node:events";
@@ -9,7 +9,7 @@ import fs from "node:fs";
 import { syncBuiltinESMExports } from "node:module";
 
 const { readlinkSync } = fs;
-// Process ids of another namespace say nothing to a runtime.
+// Fake another PID namespace, so the leader can't inspect this process.
 Object.assign(fs, { readlinkSync: (path: string) => (path === "/proc/self/ns/pid" ? "pid:[1]" : readlinkSync(path)) });
 syncBuiltinESMExports();
 

@@ -1,11 +1,11 @@
-/** `retry.when`: the function says what an error means for the run. */
+/** `retry.when` decides whether and when to retry, based on the error. */
 
 import * as assert from "uvu/assert";
 import type { KronError } from "../../src/index.ts";
 import { codeOf, freshDirectory, make, nextRun, removeDirectories, silent } from "../support/runtimes.ts";
 import { suite } from "../support/suite.ts";
 
-const test = suite("runtime/retry-when");
+const test = suite("retry.when");
 
 test.after(removeDirectories);
 
@@ -22,7 +22,7 @@ class HttpError extends Error {
   }
 }
 
-test("retry.when ends a run, delays its next attempt, or leaves it to the policy: for callbacks and tasks, attached ones too", async () => {
+test("retry.when can give up, set the delay, or follow the policy, for callbacks and tasks in any process", async () => {
   const dataDir = freshDirectory();
   const kron = make({ dataDir });
   await kron.start();
@@ -69,7 +69,7 @@ test("retry.when ends a run, delays its next attempt, or leaves it to the policy
   await kron.shutdown();
 });
 
-test("retry.when is not called for aborted attempts", async () => {
+test("retry.when is called for a timeout but not for a cancellation", async () => {
   const kron = make();
   await kron.start();
   const asked: unknown[] = [];
@@ -114,7 +114,7 @@ test("retry.when may be async, and a faulty one doesn't hide the handler's error
   await kron.shutdown();
 });
 
-test("retry.when is refused where no function of this process is given", async () => {
+test("rejects retry.when unless it's a function passed along with a handler", async () => {
   const kron = make();
   await kron.start();
   const retry = { when: () => false };

@@ -4,10 +4,10 @@ import { until } from "../support/deadline.ts";
 import { make, removeDirectories, silent } from "../support/runtimes.ts";
 import { suite } from "../support/suite.ts";
 
-const test = suite("schedule notes");
+const test = suite("schedule warnings");
 test.after(removeDirectories);
 
-test("the first one-shot with a callback that may outlive the process is reported in the log", async () => {
+test("warns once about a job whose callback may be due after the process has exited", async () => {
   const told: unknown[] = [];
   const messages: string[] = [];
   const warn = (fields: object, message: string): void => {
@@ -29,7 +29,7 @@ test("the first one-shot with a callback that may outlive the process is reporte
   await kron.shutdown();
 });
 
-test("a missing module or program is reported when its timer is scheduled, once for each", async () => {
+test("warns once about each missing module or program when its timer is scheduled", async () => {
   const messages: string[] = [];
   const warn = (_fields: object, message: string): void => void messages.push(message);
   const kron = make({ baseDir: "/srv", logger: { debug: silent, info: silent, warn, error: silent } });

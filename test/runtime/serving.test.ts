@@ -1,4 +1,4 @@
-/** A runtime on its socket: when it listens, when it does not, and how it shuts down because a client asks. */
+/** The control socket: when Kron listens on it, and how clients use it. */
 
 import { existsSync, mkdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -16,7 +16,7 @@ import { codeOf, freshDirectory, removeDirectories } from "../support/runtimes.t
 import { ServiceRig } from "../support/service-rig.ts";
 import { suite } from "../support/suite.ts";
 
-const test = suite("serving");
+const test = suite("control socket");
 const open = new Set<Kron>();
 const methodKinds = Object.fromEntries(
   methodNames.map((name) => [name, operations[name].kind === "stream" ? "stream" : "call"]),
@@ -39,7 +39,7 @@ function connect(dataDir: string): Promise<IpcClient> {
   return IpcClient.connect(dataDir, { clock: systemClock() });
 }
 
-test("a started runtime answers on its socket", async () => {
+test("responds on its socket once started", async () => {
   const { kron, dataDir } = await started();
   const client = await connect(dataDir);
   const status = (await client.call("runtime.status")) as RuntimeStatus;
@@ -55,12 +55,12 @@ test("a started runtime answers on its socket", async () => {
   is(existsSync(join(dataDir, "kron.sock")), false);
 });
 
-test("every method that is offered before its code is loaded is there afterwards, and no other", () => {
+test("the methods advertised before lazy loading match the loaded ones", () => {
   const kinds = [...new ServiceRig().methods].map(([name, { kind }]) => [name, kind === "unary" ? "call" : kind]);
   equal(Object.fromEntries(kinds), methodKinds);
 });
 
-test("timers that are scheduled through the socket exist for the application", async () => {
+test("timers scheduled over the socket are visible to the app", async () => {
   const { kron, dataDir } = await started();
   const client = await connect(dataDir);
   await client.call("timer.schedule", { id: "c", options: { every: "1h", command: ["true"] } });
@@ -70,7 +70,7 @@ test("timers that are scheduled through the socket exist for the application", a
   await client.close();
 });
 
-test("task.list names each process that has a task, while it is there", async () => {
+test("task.list shows the connected processes that handle each task", async () => {
   const { kron, dataDir } = await started();
   kron.task("mail", () => undefined);
   const attached = new Kron({ dataDir, logger: keptLog() });
@@ -90,14 +90,14 @@ test("task.list names each process that has a task, while it is there", async ()
   await client.close();
 });
 
-test("ipc: false, and a disk of one's own, keep the runtime to itself", async () => {
+test("doesn't listen with ipc: false or a custom disk", async () => {
   for (const options of [{ ipc: false }, { disk: { ...nodeDisk } }]) {
     const { dataDir } = await started(options);
     equal([existsSync(join(dataDir, "kron.sock")), existsSync(join(dataDir, "kron.token"))], [false, false]);
   }
 });
 
-test("a socket that cannot be created causes a warning, and the runtime still starts", async () => {
+test("warns but still starts if the socket can't be created", async () => {
   const dataDir = freshDirectory();
   mkdirSync(dataDir, { mode: 0o700 });
   writeFileSync(join(dataDir, "kron.token"), "too short", { mode: 0o600 });
@@ -115,7 +115,7 @@ test("a socket that cannot be created causes a warning, and the runtime still st
   ok(log.lines.some(({ level, message }) => level === "warn" && message.startsWith("CLI commands can't connect")));
 });
 
-test("a start that fails after it began to listen removes its socket", async () => {
+test("removes the socket if start() fails after listening", async () => {
   const dataDir = freshDirectory();
   let isFull = true;
   const disk = {
@@ -136,7 +136,7 @@ test("a start that fails after it began to listen removes its socket", async () 
   is(existsSync(join(dataDir, "kron.sock")), true);
 });
 
-test("deadlines of clients use real time, with any clock of the runtime", async () => {
+test("client deadlines use real time even under a virtual clock", async () => {
   const clock = new VirtualClock("2026-01-01T00:00:00Z");
   const { dataDir, kron } = await started({ clock });
   let finish: () => void = () => undefined;
@@ -157,7 +157,7 @@ test("deadlines of clients use real time, with any clock of the runtime", async 
   await kron.shutdown();
 });
 
-test("a client can request a shutdown: it gets an answer, the application an event, and runs finish", async () => {
+test("a client can request a graceful shutdown, which notifies the app and waits for runs", async () => {
   const { kron, dataDir } = await started();
   let finish: () => void = () => undefined;
   let isFinished = false;

@@ -1,4 +1,4 @@
-/** What a runtime logs about its start, its end and its files. */
+/** The log lines for startup, shutdown and journal maintenance. */
 
 import assert from "node:assert/strict";
 import { EventEmitter, once } from "node:events";
@@ -6,7 +6,7 @@ import { cpSync } from "node:fs";
 import { freshDirectory, make, nextRun, removeDirectories } from "../support/runtimes.ts";
 import { suite } from "../support/suite.ts";
 
-const test = suite("the lines of a start and an end");
+const test = suite("lifecycle logging");
 
 test.after(removeDirectories);
 
@@ -20,7 +20,7 @@ function listening(dataDir: string, options: Parameters<typeof make>[0] = {}) {
   return { kron: make({ dataDir, ipc: false, snapshot: "file", logger, ...options }), lines, all };
 }
 
-test("a start after a crash says what it has read and what was interrupted, and the end says what is left", async () => {
+test("logs the replayed entries and interrupted runs after a crash, and the remaining work at shutdown", async () => {
   const [dataDir, crashed] = [freshDirectory(), freshDirectory()];
   const first = listening(dataDir);
   await first.kron.start();
@@ -74,7 +74,7 @@ test("a start after a crash says what it has read and what was interrupted, and 
   );
 });
 
-test("a segment is logged when it is full, and when it is removed", async () => {
+test("logs when a segment is rotated and when it's deleted", async () => {
   const { kron, all } = listening(freshDirectory(), { segmentSize: "64KiB", checkpoint: { size: "64KiB" } });
   await kron.start();
   for (let count = 0; count < 20; count++) {

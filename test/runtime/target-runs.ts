@@ -1,11 +1,11 @@
-/** Runs of modules, commands and requests in runtimes over real directories. */
+/** Helpers for running module, command and HTTP targets end to end. */
 
 import * as assert from "uvu/assert";
 import type { DeclaredTimerOptions, HistoryEntry, Kron, KronOptions } from "../../src/index.ts";
 import { kron as commandLine } from "../bin/command-line.ts";
 import { freshDirectory, make, nextRun } from "../support/runtimes.ts";
 
-/** Runs `body` with a started runtime; at the end the doctor has to be content with what it left. */
+/** Runs `body` with a started instance, then asserts that `kron doctor` finds no problems. */
 export async function withKron(
   options: KronOptions,
   body: (kron: Kron, dataDir: string) => Promise<void>,
@@ -22,12 +22,12 @@ export async function withKron(
   assert.is(exitCode, 0, stdout);
 }
 
-/** What became of the one run of a timer that is due at once. */
+/** Schedules a job to run immediately, and returns its history entry once it has finished. */
 export async function outcomeOf(kron: Kron, id: string, options: object): Promise<HistoryEntry> {
   const ended = Promise.race(["RUN_SUCCEEDED", "RUN_DEAD", "RUN_CANCELLED"].map((type) => nextRun(kron, type)));
   await kron.schedule(id, { after: 0, retry: { maxAttempts: 1 }, ...options } as DeclaredTimerOptions);
   await ended;
   const [entry] = await kron.history(id);
-  if (entry === undefined) throw new Error("The run is not in history");
+  if (entry === undefined) throw new Error("The run is missing from the history");
   return entry;
 }

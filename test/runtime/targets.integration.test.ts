@@ -1,4 +1,4 @@
-/** Timers with commands and requests, from `schedule` to history, over real processes, sockets and directories. */
+/** End-to-end tests of command and HTTP targets. */
 
 import { existsSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -11,7 +11,7 @@ import { Kron } from "../support/shipped.ts";
 import { suite } from "../support/suite.ts";
 import { outcomeOf, withKron } from "./target-runs.ts";
 
-const test = suite("runtime/targets");
+const test = suite("command and HTTP targets");
 let server: TestServer;
 
 test.before(async () => {
@@ -23,7 +23,7 @@ test.after(async () => {
   removeDirectories();
 });
 
-test("a command succeeds with its exit code and the end of its output", async () => {
+test("a successful command records its exit code and output", async () => {
   await withKron({}, async (kron, dataDir) => {
     const entry = await outcomeOf(kron, "Backup:1", { command: ["echo", "hello"] });
     assert.is(entry.outcome, "SUCCEEDED");
@@ -35,7 +35,7 @@ test("a command succeeds with its exit code and the end of its output", async ()
   });
 });
 
-test("a command that fails is retried, and each failure keeps how it ended", async () => {
+test("a failed command is retried, and each failure records its exit details", async () => {
   await withKron({}, async (kron, dataDir) => {
     const entry = await outcomeOf(kron, "t", {
       command: 'echo "attempt $KRON_ATTEMPT" >&2; exit $((KRON_ATTEMPT - 1 ? 0 : 7))',
@@ -52,7 +52,7 @@ test("a command that fails is retried, and each failure keeps how it ended", asy
   });
 });
 
-test("a program that is not there uses up its attempts and no more", async () => {
+test("a missing program uses up its attempts and is marked dead", async () => {
   await withKron({}, async (kron) => {
     const entry = await outcomeOf(kron, "t", { command: ["no-such-program"], retry: { maxAttempts: 2, base: 1 } });
     assert.is(entry.outcome, "DEAD");
@@ -74,7 +74,7 @@ test("a timeout terminates a command, and kills one that ignores the signal", as
   });
 });
 
-test("a shutdown ends commands, and so does cancelling their timer", async () => {
+test("cancelling a timer with abort or shutting down stops its command", async () => {
   const dataDir = freshDirectory();
   const pidOf = (name: string): number => {
     const path = join(dataDir, "..", name);
@@ -84,16 +84,16 @@ test("a shutdown ends commands, and so does cancelling their timer", async () =>
   await kron.start();
   for (const id of ["cancelled", "stopped"]) {
     await kron.schedule(id, { after: 0, command: `echo $$ > ${id}.pid; exec sleep 300`, shell: true });
-    await until(() => pidOf(`${id}.pid`) > 0, "the command runs");
+    await until(() => pidOf(`${id}.pid`) > 0, "the command is running");
   }
   await kron.cancel("cancelled", { abort: true });
-  await until(() => !isAlive(pidOf("cancelled.pid")), "the cancelled command is gone");
+  await until(() => !isAlive(pidOf("cancelled.pid")), "the cancelled command has exited");
   assert.ok(isAlive(pidOf("stopped.pid")));
   await kron.shutdown({ drain: 0 }).catch(() => undefined);
   assert.is(isAlive(pidOf("stopped.pid")), false);
 });
 
-test("relative directories start from baseDir, which is the working directory unless given", async () => {
+test("relative paths resolve against baseDir, which defaults to the working directory", async () => {
   const baseDir = freshDirectory();
   mkdirSync(join(baseDir, "jobs"), { recursive: true });
   writeFileSync(join(baseDir, "jobs", "run.sh"), "#!/bin/sh\npwd\n", { mode: 0o700 });
@@ -107,7 +107,7 @@ test("relative directories start from baseDir, which is the working directory un
   });
 });
 
-test("a request succeeds, fails, and is retried", async () => {
+test("a failed HTTP request is retried with the same body and idempotency key", async () => {
   let count = 0;
   server.on("/flaky", (_request, response) => {
     count += 1;
@@ -130,7 +130,7 @@ test("a request succeeds, fails, and is retried", async () => {
   });
 });
 
-test("a timeout ends a request", async () => {
+test("a timeout aborts an HTTP request", async () => {
   server.on("/silent", () => undefined);
   await withKron({}, async (kron) => {
     const entry = await outcomeOf(kron, "t", { http: `${server.url}/silent`, timeout: 200 });
@@ -139,7 +139,7 @@ test("a timeout ends a request", async () => {
   });
 });
 
-test("a runtime without such timers makes no folder of logs and starts no process", async () => {
+test("creates no logs directory if there are only callbacks", async () => {
   await withKron({}, async (kron, dataDir) => {
     const entry = nextRun(kron, "RUN_SUCCEEDED");
     await kron.schedule("t", { after: 0 }, () => undefined);
@@ -148,7 +148,7 @@ test("a runtime without such timers makes no folder of logs and starts no proces
   });
 });
 
-test("options of output and baseDir are checked", async () => {
+test("validates the output and baseDir options", async () => {
   for (const output of [
     { runs: 0 },
     { runs: 1_001 },

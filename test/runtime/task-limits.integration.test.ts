@@ -1,4 +1,4 @@
-/** Limits of tasks over processes: those that are killed, and those that share a runtime. */
+/** Task concurrency and rate limits across processes and restarts. */
 
 import { spawn } from "node:child_process";
 import { once } from "node:events";
@@ -9,11 +9,11 @@ import { until } from "../support/deadline.ts";
 import { freshDirectory, make, removeDirectories } from "../support/runtimes.ts";
 import { suite } from "../support/suite.ts";
 
-const test = suite("runtime/task-limits");
+const test = suite("task limits across processes");
 
 test.after(removeDirectories);
 
-test("a rate holds when the process was killed and another one continues", async () => {
+test("a rate limit survives a crash and restart", async () => {
   const dataDir = freshDirectory();
   const ownerPath = fileURLToPath(new URL("./limits-owner.js", import.meta.url));
   const owner = spawn(process.execPath, [ownerPath, dataDir], { stdio: ["ignore", "pipe", "inherit"] });
@@ -22,7 +22,7 @@ test("a rate holds when the process was killed and another one continues", async
   owner.stdout.setEncoding("utf8").on("data", (text: string) => {
     output += text;
   });
-  await until(() => output.split("began").length === 4, "three runs have begun");
+  await until(() => output.split("began").length === 4, "three runs have started");
   owner.kill("SIGKILL");
   await closed;
 
@@ -37,7 +37,7 @@ test("a rate holds when the process was killed and another one continues", async
 });
 
 for (const where of ["holder", "attached"] as const) {
-  test(`a rate counts from when functions are called, also if the ${where} process is busy before that`, async () => {
+  test(`a rate limit counts from the handler call, even if the ${where} process is blocked just before it`, async () => {
     const dataDir = freshDirectory();
     const krons = { holder: make({ dataDir }), attached: make({ dataDir }) };
     const calledMs: number[] = [];
@@ -47,21 +47,21 @@ for (const where of ["holder", "attached"] as const) {
     const block = (): void => void Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 200);
     krons.holder.on("run", ({ type, timerId }) => {
       if (type !== "RUN_STARTED" || timerId !== "job0") return;
-      // The second is after the runtime has sent the order, and before the other process reads it.
+      // A microtask blocks after the leader has sent the attempt, but before the attached app reads it.
       if (where === "holder") block();
       else queueMicrotask(block);
     });
     await krons.holder.enqueue([0, 1, 2, 3].map((n) => ({ task: "call", id: `job${n}` })));
-    await until(() => calledMs.length === 4, "all were called");
+    await until(() => calledMs.length === 4, "all jobs have run");
     const [first = 0, , third = 0] = calledMs;
-    // A busy machine makes this longer, except for the instant between the count and the call.
+    // A busy machine only widens the gap, unless it stalls between counting an attempt and calling its handler.
     ok(third - first > 200, `${third - first} ms between the first call and the third`);
     await krons.attached.shutdown();
     await krons.holder.shutdown();
   });
 }
 
-test("each process has the concurrency that it declared, and all of them share the rate", async () => {
+test("concurrency limits apply per process, and rate limits across processes", async () => {
   const dataDir = freshDirectory();
   const [holder, attached] = [make({ dataDir }), make({ dataDir })];
   const ends: (() => void)[] = [];
@@ -77,28 +77,28 @@ test("each process has the concurrency that it declared, and all of them share t
   await holder.start();
   await attached.start({ attach: true });
   await holder.enqueue(Array.from({ length: 9 }, () => ({ task: "encode" })));
-  await until(() => ends.length === 3, "three runs are under way");
+  await until(() => ends.length === 3, "three runs have started");
   for (const kron of [holder, attached]) {
     const waits = (await kron.list()).filter(({ state }) => state === "waiting");
     is((await kron.status(waits[0]?.id ?? ""))?.delayedBy, "concurrency");
   }
-  // One that has no limits finds a slot.
+  // A task with no limits still gets a slot.
   holder.task("mail", () => "sent");
   is((await (await holder.enqueue("mail")).finished()).result, "sent");
   equal(counts, { holder: 1, attached: 2 });
   for (const end of ends.splice(0)) end();
-  await until(() => ends.length === 2, "two more have begun");
+  await until(() => ends.length === 2, "two more runs have started");
   for (const end of ends.splice(0)) end();
   is((await (await attached.enqueue("mail")).finished()).result, "sent");
   is(counts.holder + counts.attached, 5);
   await attached.shutdown();
-  // The rate was that of the other process.
-  await until(() => counts.holder > 0 && ends.length === 1, "the next one has begun");
+  // The rate limit was declared by the attached app, so it no longer applies.
+  await until(() => counts.holder > 0 && ends.length === 1, "the next run has started");
   ends[0]?.();
   await holder.shutdown({ drain: 0 }).catch(() => undefined);
 });
 
-test("each process adds its places, and they fill evenly", async () => {
+test("each process adds its slots, and they fill evenly", async () => {
   const dataDir = freshDirectory();
   const [holder, attached] = [make({ dataDir, concurrency: 2 }), make({ dataDir, concurrency: 2 })];
   const ends: (() => void)[] = [];
@@ -112,16 +112,16 @@ test("each process adds its places, and they fill evenly", async () => {
   await holder.start();
   await attached.start({ attach: true });
   await attached.enqueue(Array.from({ length: 5 }, () => ({ task: "fetch" })));
-  await until(() => ends.length === 4, "all places are taken");
+  await until(() => ends.length === 4, "all slots are in use");
   equal(counts, [2, 2]);
   ends[0]?.();
-  await until(() => ends.length === 5, "the fifth has begun");
+  await until(() => ends.length === 5, "the fifth run has started");
   for (const end of ends) end();
   await attached.shutdown();
   await holder.shutdown();
 });
 
-test("no process gets more runs than it has places, though another has free ones", async () => {
+test("a process never gets more runs than it has slots, even if another process has free ones", async () => {
   const dataDir = freshDirectory();
   const [holder, attached] = [make({ dataDir, concurrency: 8 }), make({ dataDir, concurrency: 1 })];
   const ends: (() => void)[] = [];
@@ -131,7 +131,7 @@ test("no process gets more runs than it has places, though another has free ones
   await attached.start({ attach: true });
   const jobs = await holder.enqueue(Array.from({ length: 3 }, () => ({ task: "encode" })));
   for (const [index, job] of jobs.entries()) {
-    await until(() => ends.length === index + 1, "the next run has begun");
+    await until(() => ends.length === index + 1, "the next run has started");
     is((await (await holder.enqueue("mail")).finished()).result, "sent");
     is(ends.length, index + 1);
     ends[index]?.();
@@ -141,7 +141,7 @@ test("no process gets more runs than it has places, though another has free ones
   await holder.shutdown();
 });
 
-test("runs of several tasks that begin together are not lost for want of places", async () => {
+test("jobs of several tasks that start together aren't interrupted for lack of slots", async () => {
   const dataDir = freshDirectory();
   const [holder, attached] = [make({ dataDir }), make({ dataDir, concurrency: 2 })];
   for (const name of ["resize", "sharpen"]) attached.task(name, { retry: false }, () => "done");
@@ -154,7 +154,7 @@ test("runs of several tasks that begin together are not lost for want of places"
   await holder.shutdown();
 });
 
-test("wrong limits are reported when the task is defined", () => {
+test("task() rejects invalid limits", () => {
   const kron = make();
   const define = (options: object) => () => kron.task("mail", options, () => undefined);
   throws(define({ concurrency: 0 }), /concurrency to be an integer from 1 to 10000, got 0/);

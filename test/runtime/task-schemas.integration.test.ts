@@ -1,4 +1,4 @@
-/** Tasks whose payloads a schema describes, with the libraries that people use. Many of the checks are made by the compiler. */
+/** Payload schemas with popular validation libraries. Many of the checks are type checks, made by the compiler. */
 
 import { type } from "arktype";
 import * as assert from "uvu/assert";
@@ -9,11 +9,11 @@ import { until } from "../support/deadline.ts";
 import { codeOf, freshDirectory, make, removeDirectories } from "../support/runtimes.ts";
 import { suite } from "../support/suite.ts";
 
-const test = suite("runtime/task-schemas");
+const test = suite("task schemas");
 
 test.after(removeDirectories);
 
-/** The same function and schema with each library. The types of payload and result follow from them. */
+/** The same task defined with each library. The payload and result types are inferred. */
 const libraries = {
   zod: (kron: Kron) => {
     const payload = z.object({ to: z.string(), list: z.array(z.number()).default([]) });
@@ -33,7 +33,7 @@ const libraries = {
 };
 
 for (const [name, define] of Object.entries(libraries)) {
-  test(`${name}: payloads are checked when they are handed over and before they run, and types follow`, async () => {
+  test(`${name}: validates payloads when they're submitted, and infers their types`, async () => {
     const kron = make();
     const remind = define(kron);
     assert.is(remind.name, "remind");
@@ -74,7 +74,7 @@ for (const [name, define] of Object.entries(libraries)) {
   });
 }
 
-test("a payload that no longer fits after a deployment is dead at once, with its path", async () => {
+test("a payload that no longer matches after a deploy is marked dead immediately, with the invalid path", async () => {
   const dataDir = freshDirectory();
   const before = make({ dataDir });
   await before.start();
@@ -83,7 +83,7 @@ test("a payload that no longer fits after a deployment is dead at once, with its
 
   const kron = make({ dataDir });
   const calls: unknown[] = [];
-  // A check that takes time has the same effect.
+  // Async validation behaves the same way.
   const payload = z.object({ to: z.string().refine(async () => true) });
   kron.task("remind", { payload, retry: { maxAttempts: 5 } }, (context) => void calls.push(context));
   await kron.start();
@@ -98,11 +98,11 @@ test("a payload that no longer fits after a deployment is dead at once, with its
     "KRON_PAYLOAD_INVALID",
   );
   await kron.schedule("b", { task: "remind", after: 0, payload: { to: "ada" } });
-  await until(() => calls.length === 1, "one that fits is carried out");
+  await until(() => calls.length === 1, "the valid job has run");
   await kron.shutdown();
 });
 
-test("a task without a schema has the types that its function declares", async () => {
+test("a task without a schema infers its types from the handler", async () => {
   const kron = make();
   const double = kron.task("double", async ({ payload }: { payload: number }) => payload * 2);
   const report = kron.task("report", () => "done");

@@ -1,4 +1,4 @@
-/** Named functions: any process that has a function executes its jobs. */
+/** Tasks are named handlers. Any process that defines a task can run its jobs. */
 
 import { spawn } from "node:child_process";
 import { once } from "node:events";
@@ -14,17 +14,17 @@ import { codeOf, freshDirectory, make, removeDirectories, silent } from "../supp
 import { type Kron, KronError, type RunContext, type RunResult } from "../support/shipped.ts";
 import { suite } from "../support/suite.ts";
 
-const test = suite("runtime/tasks");
+const test = suite("tasks and jobs");
 
 test.after(removeDirectories);
 
-/** The definition on record. Unlike `options`, it has what the task has decided. */
+/** Returns the stored definition. Unlike `options`, it includes the settings inherited from the task. */
 async function recorded(kron: Pick<Kron, "runtime">, id: string): Promise<TimerDefinition> {
   const { state } = await readDirectory((await kron.runtime()).dataDir ?? "", nodeDisk, systemClock());
   return state.definitionOf(findTimer(state, id));
 }
 
-test("an id of the caller protects from a repeat after its job has left the state, also in a list with new ids", async () => {
+test("an explicit ID still deduplicates after its job is evicted, even in a batch with new IDs", async () => {
   const kron = make({ dataDir: freshDirectory() });
   kron.task("mail", () => undefined);
   await kron.start();
@@ -43,7 +43,7 @@ test("an id of the caller protects from a repeat after its job has left the stat
   await kron.shutdown();
 });
 
-test("every job of a process that was killed is carried out by the code that is there now", async () => {
+test("a killed process's jobs run with the next process's handler", async () => {
   const dataDir = freshDirectory();
   const ownerPath = fileURLToPath(new URL("./job-owner.js", import.meta.url));
   const owner = spawn(process.execPath, [ownerPath, dataDir], { stdio: ["ignore", "pipe", "inherit"], cwd: "/" });
@@ -56,13 +56,13 @@ test("every job of a process that was killed is carried out by the code that is 
   const got: string[] = [];
   kron.task<{ to: string }>("remind", ({ payload, timerId }) => void got.push(`${timerId} ${payload.to}`));
   await kron.start();
-  await until(() => got.length === 4, "all of them are carried out");
+  await until(() => got.length === 4, "all jobs have run");
   assert.equal((await kron.enqueue("remind", { to: "bob" }, { id: "bob" })).action, "unchanged");
   await kron.shutdown();
   assert.equal(got.sort(), ["ada ada", "bob bob", "eve eve", "kim kim"]);
 });
 
-test("enqueue() makes a job with a new id, or once under a given one; several are one change", async () => {
+test("enqueue() generates an ID or deduplicates by the given one, and accepts batches", async () => {
   const kron = make();
   assert.is(await codeOf(() => kron.enqueue("mail")), "KRON_NOT_STARTED");
   const got: unknown[] = [];
@@ -77,12 +77,12 @@ test("enqueue() makes a job with a new id, or once under a given one; several ar
   assert.match(one?.timerId ?? "", /^mail:[\w-]{12}$/);
   assert.equal([one?.action, two, again?.action], ["created", { timerId: "x", action: "created" }, "unchanged"]);
   assert.is((await kron.enqueue("mail", 3)).action, "created");
-  await until(() => got.length === 3, "all of them are carried out");
+  await until(() => got.length === 3, "all jobs have run");
   await kron.shutdown();
   assert.equal(got, [1, 2, 3]);
 });
 
-test("a request counts and a declaration does not, in the process with the timers and in an attached one", async () => {
+test("schedule() reruns a job after start() but not before it, on the leader and in an attached app", async () => {
   const dataDir = freshDirectory();
   const options = { task: "index", after: 0 } as const;
   const holder = make({ dataDir });
@@ -97,7 +97,7 @@ test("a request counts and a declaration does not, in the process with the timer
     await kron.start({ attach: kron !== holder });
     await kron.finished("page");
     const before = keys.size;
-    assert.is(before, kron === holder ? 1 : 2, "the declaration made no run");
+    assert.is(before, kron === holder ? 1 : 2, "the declaration created no run");
     assert.is((await kron.schedule("page", options)).action, "updated");
     await kron.finished("page");
     assert.is(keys.size, before + 1);
@@ -107,7 +107,7 @@ test("a request counts and a declaration does not, in the process with the timer
   await holder.shutdown();
 });
 
-test("any JSON is a payload, and none is undefined: here, in attached processes, and after a restart", async () => {
+test("any JSON payload round-trips, distinct from undefined, through attached apps and restarts", async () => {
   const dataDir = freshDirectory();
   const payloads = [null, false, 0, "", [], {}, [null]];
   const first = make({ dataDir });
@@ -142,7 +142,7 @@ test("any JSON is a payload, and none is undefined: here, in attached processes,
   await kron.shutdown();
 });
 
-test("null is a result, and none is undefined: here, in attached processes, and after a restart", async () => {
+test("null and undefined results stay distinct through attached apps and restarts", async () => {
   const dataDir = freshDirectory();
   const first = make({ dataDir });
   await first.start();
@@ -175,7 +175,7 @@ test("null is a result, and none is undefined: here, in attached processes, and 
   await next.shutdown();
 });
 
-test("finished() gives the result or the error of a run: while it is under way, later, and in the next process", async () => {
+test("finished() returns a run's outcome during the run, afterward, and after a restart", async () => {
   const dataDir = freshDirectory();
   const kron = make({ dataDir });
   kron.task("double", ({ payload }) => Number(payload) * 2);
@@ -195,7 +195,7 @@ test("finished() gives the result or the error of a run: while it is under way, 
   const waits = [run.finished(), codeOf(() => run.finished({ signal: left.signal }))];
   left.abort(new KronError("KRON_CANCELLED", "No longer wanted"));
   assert.is(await waits[1], "KRON_CANCELLED");
-  await until(() => held.length === 1, "the run is under way");
+  await until(() => held.length === 1, "the run has started");
   held[0]?.();
   assert.is(((await waits[0]) as RunResult).outcome, "SUCCEEDED");
   await kron.schedule("later", { task: "double", after: "1h" });
@@ -231,7 +231,7 @@ test("finished() gives the result or the error of a run: while it is under way, 
   await next.shutdown();
 });
 
-test("members without a value are left out, and finished() says why a result could not be kept", async () => {
+test("drops undefined properties, and finished() explains a result that couldn't be stored", async () => {
   const kron = make();
   kron.task<object>("echo", ({ payload }) => ({ ...payload, note: undefined }));
   kron.task("row", () => ({ createdAt: new Date(0) }));
@@ -244,7 +244,7 @@ test("members without a value are left out, and finished() says why a result cou
   await kron.shutdown();
 });
 
-test("many may wait for the ends of runs without a warning of Node", async () => {
+test("many concurrent finished() calls don't trigger a Node.js warning", async () => {
   const warnings: Error[] = [];
   const note = (warning: Error): void => void warnings.push(warning);
   process.on("warning", note);
@@ -267,7 +267,7 @@ test("many may wait for the ends of runs without a warning of Node", async () =>
   assert.equal(warnings, []);
 });
 
-test("options of a task are the defaults of its jobs", async () => {
+test("a task's options are the defaults for its jobs", async () => {
   const kron = make();
   const contexts: RunContext[] = [];
   kron.task("mail", { timeout: "5s", retry: { maxAttempts: 7, base: "1s" } }, (context) => void contexts.push(context));
@@ -280,12 +280,12 @@ test("options of a task are the defaults of its jobs", async () => {
   assert.equal([defaults?.timeoutMs, defaults?.retry.maxAttempts], [5_000, 7]);
   assert.equal([other?.timeoutMs, other?.retry.maxAttempts], [0, 3]);
   await kron.enqueue("mail");
-  await until(() => contexts.length === 1, "the job is carried out");
+  await until(() => contexts.length === 1, "the job has run");
   assert.is(contexts[0]?.maxAttempts, 7);
   await kron.shutdown();
 });
 
-test("each job has its own options, also if another one had similar ones", async () => {
+test("jobs with similar options don't get each other's settings", async () => {
   const kron = make();
   await kron.start();
   const wanted = [
@@ -313,7 +313,7 @@ test("each job has its own options, also if another one had similar ones", async
   await kron.shutdown();
 });
 
-test("each attempt of a job has the options that its task has then, unless the job has its own", async () => {
+test("each attempt uses its task's current options unless the job overrides them", async () => {
   const dataDir = freshDirectory();
   const kron = make({ dataDir });
   await kron.start();
@@ -345,7 +345,7 @@ test("each attempt of a job has the options that its task has then, unless the j
   await kron.shutdown();
 });
 
-test("a job of a task with retry: false is not executed again after its process was killed", async () => {
+test("a job with retry: false doesn't run again after its process is killed", async () => {
   const dataDir = freshDirectory();
   const path = fileURLToPath(new URL("./job-owner.js", import.meta.url));
   const owner = spawn(process.execPath, [path, dataDir, "once"], { stdio: ["ignore", "pipe", "inherit"] });
@@ -362,7 +362,7 @@ test("a job of a task with retry: false is not executed again after its process 
   assert.equal(again, []);
 });
 
-test("wrong tasks and jobs are reported when they are defined", async () => {
+test("rejects invalid tasks and jobs up front", async () => {
   const kron = make();
   kron.task("mail", silent);
   for (const [call, message] of [
@@ -380,7 +380,7 @@ test("wrong tasks and jobs are reported when they are defined", async () => {
     [() => kron.enqueue("mail", 1, { after: "2d" } as never), "KRON_OPTION_INVALID"],
     [() => kron.enqueue([{ task: "mail", delay: 5 } as never]), "KRON_OPTION_INVALID"],
     [() => kron.enqueue([{} as never]), "KRON_OPTION_INVALID"],
-    // biome-ignore lint/suspicious/noSparseArray: it is what is refused
+    // biome-ignore lint/suspicious/noSparseArray: the hole is the invalid input under test
     [() => kron.enqueue([, { task: "mail" }] as never), "KRON_OPTION_INVALID"],
     [() => kron.enqueue(Array.from({ length: 1_001 }, () => ({ task: "mail" }))), "KRON_OPTION_INVALID"],
     [() => kron.enqueue("mail", silent as never), "KRON_PAYLOAD_INVALID"],
@@ -397,7 +397,7 @@ test("wrong tasks and jobs are reported when they are defined", async () => {
   await kron.shutdown();
 });
 
-test("a process has no more runs than its concurrency when several of its tasks begin at one moment", async () => {
+test("a process stays within its concurrency when jobs of several tasks start together", async () => {
   const dataDir = freshDirectory();
   const kron = make({ dataDir });
   await kron.start();
@@ -421,7 +421,7 @@ test("a process has no more runs than its concurrency when several of its tasks 
   await kron.shutdown();
 });
 
-test("an attached process has tasks too, and removes them when it ends", async () => {
+test("an attached app can define tasks, which are removed when it shuts down", async () => {
   const dataDir = freshDirectory();
   const holder = make({ dataDir });
   await holder.start();
@@ -432,12 +432,12 @@ test("an attached process has tasks too, and removes them when it ends", async (
   attached.task("print", ({ payload }) => void got.push(`print ${payload}`));
   assert.is((await attached.enqueue("print", 1)).action, "created");
   await holder.enqueue("mail", 2);
-  await until(() => got.length === 2, "both are carried out");
+  await until(() => got.length === 2, "both jobs have run");
   await attached.shutdown();
   await holder.enqueue("mail", 3, { id: "left" });
   assert.is((await holder.status("left"))?.lastOutcome, undefined);
   holder.task("mail", ({ payload }) => void got.push(`here ${payload}`));
-  await until(() => got.length === 3, "the task is here now");
+  await until(() => got.length === 3, "the leader has run the job");
   await holder.shutdown();
   assert.equal(got.sort(), ["here 3", "mail 2", "print 1"]);
 });

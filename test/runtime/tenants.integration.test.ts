@@ -1,4 +1,4 @@
-/** `kron.tenant()`: each tenant has timers of its own, in the process with the engine and in others. */
+/** `kron.tenant()` gives each tenant its own timers, on the leader and in attached apps. */
 
 import * as assert from "uvu/assert";
 import type { Kron, RunContext, RunEvent, TenantTimers } from "../../src/index.ts";
@@ -6,13 +6,13 @@ import { until } from "../support/deadline.ts";
 import { codeOf, freshDirectory, make, nextRun, removeDirectories, silent } from "../support/runtimes.ts";
 import { suite } from "../support/suite.ts";
 
-const test = suite("runtime/tenants");
+const test = suite("tenant isolation");
 
 test.after(removeDirectories);
 
 const namesOf = async (timers: Pick<Kron, "list">): Promise<string[]> => (await timers.list()).map(({ id }) => id);
 
-/** Calls everything that a tenant can, and looks at the same names of others. */
+/** Exercises the tenant API, and asserts that other tenants' timers with the same IDs are unaffected. */
 async function checkCalls(kron: Kron, acme: TenantTimers): Promise<void> {
   const other = kron.tenant("other");
   for (const timers of [kron, acme, other]) await timers.schedule("digest", { cron: "0 3 1 1 *" }, silent);
@@ -41,14 +41,14 @@ async function checkCalls(kron: Kron, acme: TenantTimers): Promise<void> {
   }
 }
 
-test("the calls of a tenant reach its timers alone", async () => {
+test("a tenant's calls affect only its own timers", async () => {
   const kron = make();
   await kron.start();
   await checkCalls(kron, kron.tenant("acme"));
   await kron.shutdown();
 });
 
-test("an attached process has the same", async () => {
+test("a tenant's calls affect only its own timers in an attached app", async () => {
   const dataDir = freshDirectory();
   const [holder, attached] = [make({ dataDir }), make({ dataDir })];
   await holder.start();
@@ -58,7 +58,7 @@ test("an attached process has the same", async () => {
   await holder.shutdown();
 });
 
-test("a task serves all tenants, and its context names the one of the run", async () => {
+test("a task serves all tenants, and the context identifies the run's tenant", async () => {
   const kron = make();
   const got: string[] = [];
   const note = ({ tenant, timerId, payload }: RunContext): void => void got.push(`${tenant} ${timerId} ${payload}`);
@@ -74,13 +74,13 @@ test("a task serves all tenants, and its context names the one of the run", asyn
   assert.equal(got, ["acme ada 1", "acme bob 2", "null ada 3"]);
 });
 
-test("a run can be cancelled by its tenant only", async () => {
+test("only a run's tenant can cancel it", async () => {
   const kron = make();
   kron.task("wait", ({ signal }) => new Promise((_, reject) => signal.addEventListener("abort", reject)));
   await kron.start();
   const [acme, other] = [kron.tenant("acme"), kron.tenant("other")];
   await acme.enqueue("wait", null, { id: "w" });
-  await until(async () => (await acme.runs({ timerId: "w" }))[0]?.state === "running", "it runs");
+  await until(async () => (await acme.runs({ timerId: "w" }))[0]?.state === "running", "the job is running");
   assert.equal(await other.runs(), []);
   assert.equal(await kron.runs(), []);
   const [run] = await acme.runs();
@@ -91,7 +91,7 @@ test("a run can be cancelled by its tenant only", async () => {
   await kron.shutdown();
 });
 
-test("events name the tenant beside the timer", async () => {
+test("events include the tenant along with the timer ID", async () => {
   const kron = make();
   await kron.start();
   const ended = nextRun(kron, "RUN_SUCCEEDED");
@@ -101,7 +101,7 @@ test("events name the tenant beside the timer", async () => {
   assert.equal([timerId, tenant], ["once", "acme"]);
 });
 
-test("timers of tenants wait for the start, as others do", async () => {
+test("a tenant's changes before start() are queued like any others", async () => {
   const kron = make();
   const acme = kron.tenant("acme");
   assert.equal(await acme.schedule("a", { every: "1h" }, silent), { timerId: "a", action: "queued" });

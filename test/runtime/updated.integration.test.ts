@@ -1,4 +1,4 @@
-/** An application that runs while an update replaces the files of Kron. */
+/** An app that keeps running while an upgrade replaces Kron's files. */
 
 import { execFileSync } from "node:child_process";
 import { cpSync, symlinkSync, writeFileSync } from "node:fs";
@@ -8,7 +8,7 @@ import { scratchDirectory } from "../bin/command-line.ts";
 import { suite } from "../support/suite.ts";
 import { repositoryPath } from "../tooling/source-files.ts";
 
-const test = suite("updated application");
+const test = suite("package upgrade in a running app");
 
 const application = `
 import { renameSync } from "node:fs";
@@ -23,7 +23,7 @@ await kron.shutdown();
 console.log("shut down");
 `;
 
-test("callbacks run and the shutdown succeeds without files that were not loaded yet", () => {
+test("callbacks and shutdown() still work after Kron's files are removed", () => {
   const folder = scratchDirectory();
   cpSync(repositoryPath("dist/lib"), join(folder, "lib"), { recursive: true });
   symlinkSync(repositoryPath("node_modules"), join(folder, "node_modules"));

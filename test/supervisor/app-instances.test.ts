@@ -13,20 +13,20 @@ import { suite } from "../support/suite.ts";
 
 const test = suite("app instances");
 
-test("graces are held until an instance is ready, and while none is", async () => {
+test("suspends orphaning whenever no instance is ready", async () => {
   const rig = new Rig(2);
   rig.instances.start();
   assert.equal(rig.awaited, [true]);
   await rig.ready(1);
   assert.equal(rig.awaited, [true, false]);
   await rig.exit(1);
-  assert.equal(rig.awaited, [true, false, true], "the other one is not ready yet");
+  assert.equal(rig.awaited, [true, false, true], "the other instance isn't ready yet");
   await rig.ready(0);
   await rig.ready(1);
   assert.equal(rig.awaited, [true, false, true, false]);
 });
 
-test("instances are reloaded one after another, until one fails", async () => {
+test("reloads instances one at a time, and stops at the first failure", async () => {
   const rig = await Rig.ready(3);
   const reloaded = rig.instances.reload().then(
     () => "all",
@@ -39,10 +39,10 @@ test("instances are reloaded one after another, until one fails", async () => {
   await rig.exit(1);
   assert.match(await reloaded, /exited with code 7/);
   assert.equal(rig.counts(), [2, 2, 1]);
-  assert.not.ok(rig.instances.hasFailed, "the old one is there");
+  assert.not.ok(rig.instances.hasFailed, "the old process is still running");
 });
 
-test("a reload passes an instance that has ended with 0, and starts it last", async () => {
+test("a reload skips an instance that exited with code 0, and starts it last", async () => {
   const rig = await Rig.ready(2);
   await rig.exit(0, { code: 0, signal: undefined, isFailure: false });
   const reloaded = rig.instances.reload();
@@ -53,7 +53,7 @@ test("a reload passes an instance that has ended with 0, and starts it last", as
   assert.equal(rig.counts(), [2, 2]);
 });
 
-test("a reload during another one follows it, once for all callers", async () => {
+test("reloads requested during a reload are coalesced into one more", async () => {
   const rig = await Rig.ready(1);
   const all = [rig.instances.reload(), rig.instances.reload(), rig.instances.reload()];
   await rig.settle();
@@ -67,7 +67,7 @@ test("a reload during another one follows it, once for all callers", async () =>
   assert.equal(rig.counts(), [3]);
 });
 
-test("restart() ends each before it is started again", async () => {
+test("restart() stops each process before starting its replacement", async () => {
   const rig = await Rig.ready(1);
   const restarted = rig.instances.restart();
   await rig.settle();
@@ -78,7 +78,7 @@ test("restart() ends each before it is started again", async () => {
   await restarted;
 });
 
-test("during a stop no process starts again, and ready ones continue", async () => {
+test("preparing to stop disables restarts and leaves ready processes running", async () => {
   const rig = new Rig(2);
   rig.instances.start();
   await rig.ready(0);
@@ -99,7 +99,7 @@ test("force() kills all processes", async () => {
   assert.equal(rig.signals(), [["kill"], ["kill"]]);
 });
 
-test("an instance that is given up is remembered", async () => {
+test("reports an instance that failed permanently", async () => {
   const rig = await Rig.ready(1, { restart: "never" });
   await rig.exit(0);
   await rig.instances.whenOver();
@@ -107,7 +107,7 @@ test("an instance that is given up is remembered", async () => {
   assert.equal(rig.instances.views(), [{ instance: 0, state: "failed", pid: undefined, restarts: 0 }]);
 });
 
-test("memory of an instance that is too much has it reloaded", async () => {
+test("reloads an instance that exceeds its memory limit", async () => {
   const rig = await Rig.ready(2);
   rig.instances.noteMemoryHigh(1, 300 * 1024 ** 2, 200 * 1024 ** 2);
   await rig.settle();
@@ -115,7 +115,7 @@ test("memory of an instance that is too much has it reloaded", async () => {
   assert.ok(rig.told.some((line) => line.includes("app-1 (pid 101) is using 300 MiB")));
 });
 
-test("an instance with too much memory is restarted if it cannot be reloaded, or takes twice the limit", async () => {
+test("restarts an instance over its memory limit if the reload is blocked or it's using twice the limit", async () => {
   const signalsAfter = async (bytes: number, isBlocked: boolean): Promise<string[]> => {
     const rig = await Rig.ready(1);
     const [old = []] = rig.signals();
@@ -128,7 +128,7 @@ test("an instance with too much memory is restarted if it cannot be reloaded, or
   assert.equal(await signalsAfter(200, false), ["term"]);
 });
 
-test("a reload ends the old process first only if it may, and the new one cannot run beside it", async () => {
+test("a reload falls back to a restart only if that's allowed and the old process blocks the new one", async () => {
   const after = async (mayRestart: boolean, isBlocked: boolean): Promise<string> => {
     const rig = await Rig.ready(1);
     const [old = []] = rig.signals();
@@ -144,7 +144,7 @@ test("a reload ends the old process first only if it may, and the new one cannot
   assert.is(await after(false, true), "restart it");
 });
 
-test("reportText() has a line for everything", () => {
+test("formats each kind of report", () => {
   const exit = { code: undefined, signal: "SIGSEGV", isFailure: true } as const;
   const lines = [
     reportText(0, { what: "restarting", delayMs: 0, failures: 1 }, undefined),
@@ -218,7 +218,7 @@ class Rig {
     return rig;
   }
 
-  /** How many processes each instance has had. */
+  /** Returns how many processes each instance has spawned. */
   counts(): number[] {
     return this.#places.map(({ started }) => started.length);
   }

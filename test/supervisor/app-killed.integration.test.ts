@@ -1,13 +1,13 @@
-/** An app that ends at the worst moment of a run. Each run has one outcome, and the app comes back. */
+/** Kills the app at the worst moments. Every run still gets one outcome, and the app is restarted. */
 
 import * as assert from "uvu/assert";
 import { kronJson } from "../bin/command-line.ts";
 import { suite } from "../support/suite.ts";
 import { endSupervised, nextEvent, Supervised } from "./supervised.ts";
 
-const test = suite("supervisor/app-killed");
+const test = suite("supervised app crashes");
 
-test("between two runs: occurrences that become due in between run when the app is back", async () => {
+test("killed between runs, the app resumes running its timer after the restart", async () => {
   const supervised = await Supervised.ready("due");
   await supervised.line(/due run_\w+ attempt 1/);
   for (let kill = 0; kill < 2; kill++) {
@@ -18,7 +18,7 @@ test("between two runs: occurrences that become due in between run when the app 
   }
   await supervised.stop();
   const { entries } = kronJson(["timer", "history", "due", "--data-dir", supervised.dataDir]) as { entries: Entry[] };
-  // What is due while a run that was lost waits for its next attempt overlaps with it.
+  // An occurrence that's due while an interrupted run is waiting to retry is skipped as an overlap.
   const outcomes = new Set(["SUCCEEDED", "MISSED", "SKIPPED_OVERLAP"]);
   assert.equal(
     [...new Set(entries.map(({ outcome }) => outcome))].filter((outcome) => !outcomes.has(outcome)),
@@ -27,7 +27,7 @@ test("between two runs: occurrences that become due in between run when the app 
   supervised.assertSound();
 });
 
-test("in the midst of a run, by itself or from outside: the run is lost and tried again", async () => {
+test("a run interrupted by process.exit() or SIGKILL is retried", async () => {
   const supervised = await Supervised.ready();
   const attached = await supervised.kron();
   for (const what of ["die", "wait"]) {
@@ -44,7 +44,7 @@ test("in the midst of a run, by itself or from outside: the run is lost and trie
   supervised.assertSound();
 });
 
-test("during a job: the next process carries it out, and finished() gives the result", async () => {
+test("an interrupted job runs in the next process, and finished() returns its result", async () => {
   const supervised = await Supervised.ready();
   const attached = await supervised.kron();
   const made = await attached.enqueue("job", { what: "die" });
@@ -53,7 +53,7 @@ test("during a job: the next process carries it out, and finished() gives the re
   supervised.assertSound();
 });
 
-test("between the end of a run and its record: it still has one outcome", async () => {
+test("a run has one outcome if the app dies between finishing it and reporting it", async () => {
   const supervised = await Supervised.ready("plain", ["--restart-delay", "10ms", "--max-restarts", "100"]);
   const attached = await supervised.kron();
   for (let run = 0; run < 5; run++) {
@@ -70,11 +70,11 @@ test("between the end of a run and its record: it still has one outcome", async 
   );
   await supervised.stop();
   const noted = supervised.noted().map((line) => line.split(" ").slice(3, 5).join(" "));
-  assert.is(new Set(noted).size, noted.length, "no attempt began twice");
+  assert.is(new Set(noted).size, noted.length, "no attempt started twice");
   supervised.assertSound();
 });
 
-test("while it starts, and while the next one does: another is started", async () => {
+test("restarts an app that's killed during startup", async () => {
   const supervised = await Supervised.ready("plain", ["--restart-delay", "10ms"]);
   const starting = supervised.next(/app \d+ generation/);
   process.kill(supervised.appPid, "SIGKILL");
@@ -87,7 +87,7 @@ test("while it starts, and while the next one does: another is started", async (
   supervised.assertSound();
 });
 
-test("stuck in a callback that never returns: it is killed after the timeout, which is recorded", async () => {
+test("kills an app that's stuck in an infinite loop, and records a timeout", async () => {
   const supervised = await Supervised.ready();
   const attached = await supervised.kron();
   const timedOut = nextEvent(attached, "RUN_TIMED_OUT", "short");
@@ -102,7 +102,7 @@ test("stuck in a callback that never returns: it is killed after the timeout, wh
   supervised.assertSound();
 });
 
-test("a callback that ignores its signal is given up, and the app continues", async () => {
+test("abandons a callback that ignores its signal, and leaves the app running", async () => {
   const supervised = await Supervised.ready();
   const attached = await supervised.kron();
   const timedOut = nextEvent(attached, "RUN_TIMED_OUT", "short");

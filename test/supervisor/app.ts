@@ -1,6 +1,6 @@
 /**
- * The app of the tests of supervision: node app.js <way> [file]. It prints what it does, one line each; `job` does what
- * its payload says, and appends a line for each attempt to `file`, so that what really ran can be counted.
+ * The app for the supervisor tests: `node app.js <mode> [file]`. It prints a line for everything it does. `job` behaves as its payload
+ * specifies, and appends a line to `file` for each attempt, so tests can count what actually ran.
  */
 
 import { once } from "node:events";
@@ -45,7 +45,7 @@ async function job(context: RunContext): Promise<unknown> {
   const { what = "nothing" } = (payload ?? {}) as { what?: string };
   const signalled = what === "hand over" || what === "pause" ? once(process, "SIGUSR2") : undefined;
   note(what, context);
-  // The first attempt does what the payload says; later ones show that there was a retry.
+  // Only the first attempt acts on the payload. Later ones just show that there was a retry.
   if (attempt > 1) return `again in generation ${generation}`;
   switch (what) {
     case "wait":
@@ -98,7 +98,7 @@ function readOr(path: string, otherwise: string): string {
   try {
     return readFileSync(path, "utf8").trim();
   } catch {
-    // Nobody has said.
+    // The test hasn't set a value.
     return otherwise;
   }
 }

@@ -1,4 +1,4 @@
-/** Apps as they are deployed: started by npm, with child processes, behind a link, and under a service manager. */
+/** Real-world deployments: apps started by npm, apps with child processes, symlinked releases, and service managers. */
 
 import { cpSync, existsSync, mkdirSync, readFileSync, realpathSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -14,12 +14,12 @@ import { suite } from "../support/suite.ts";
 import { repositoryPath } from "../tooling/source-files.ts";
 import { endSupervised, nextEvent, Supervised } from "./supervised.ts";
 
-const test = suite("supervisor/deployments", 120_000);
+const test = suite("supervised deployments", 120_000);
 
 const hello = `console.log("app", process.pid, "generation");`;
 const startKron = `import { Kron } from ${JSON.stringify(libraryPath)}; const kron = new Kron(); await kron.start();`;
 
-test("a release that fails between kron.start() and listen() does not replace the one that works", async () => {
+test("a release that fails between kron.start() and listen() doesn't replace the working one", async () => {
   const port = await freePort();
   const folder = folderWith({ "app.mjs": `${startKron} ${serve(port, '"good"')}` });
   const supervised = start(folder, "app.mjs");
@@ -35,7 +35,7 @@ test("a release that fails between kron.start() and listen() does not replace th
   await supervised.stop();
 });
 
-test("npm start is reloaded without a failed request, and its server gets one SIGTERM", async () => {
+test("reloads npm start without a failed request, and sends its server one SIGTERM", async () => {
   const port = await freePort();
   const folder = folderWith({
     "package.json": JSON.stringify({ scripts: { start: "node app.mjs | cat; true" } }),
@@ -54,20 +54,20 @@ test("npm start is reloaded without a failed request, and its server gets one SI
   for (const pid of answers) await supervised.line(new RegExp(`saved ${pid}`));
 });
 
-test("a release that fails after a slow step of npm start does not replace an app without a port", async () => {
+test("a release that fails after a slow npm prestart doesn't replace an app that has no port", async () => {
   const manifest = (prestart: string): string => JSON.stringify({ scripts: { prestart, start: "node app.mjs" } });
   const folder = folderWith({ "package.json": manifest("true"), "app.mjs": `${hello} setInterval(() => 0, 1000);` });
   const supervised = Supervised.start("start", [], { folder, script: "npm", cwd: folder });
   await supervised.line(/generation/);
   await supervised.line(/is ready/);
-  // npm is idle during this step, for longer than an app must be.
+  // npm is idle during this step for longer than it takes an idle app to count as ready.
   writeFileSync(join(folder, "package.json"), manifest("sleep 4; false"));
   assert.is((await kronBeside(["reload", "--data-dir", supervised.dataDir])).exitCode, 1);
   assert.ok(isAlive(supervised.appPid));
   await supervised.stop();
 });
 
-test("an app is not started again while the server of its ended command still runs", async () => {
+test("doesn't restart an app while the server from its previous command is still running", async () => {
   const folder = folderWith({
     "package.json": JSON.stringify({ scripts: { start: "node app.mjs; true" } }),
     "app.mjs": `import { existsSync, rmSync, writeFileSync } from "node:fs";
@@ -85,22 +85,22 @@ test("an app is not started again while the server of its ended command still ru
   await supervised.stop();
 });
 
-test("child processes of an app, also detached ones, get time to end, and none is left", async () => {
+test("an app's child processes, including detached ones, get time to exit before they're killed", async () => {
   const folder = folderWithChildren();
   const supervised = start(folder, "app.mjs", ["--drain", "3s"]);
-  await until(() => supervised.appPids.length === 3, "the children run");
+  await until(() => supervised.appPids.length === 3, "the children are running");
   await supervised.stop();
   assert.equal(readFileSync(join(folder, "saved"), "utf8").trim().split("\n").sort(), ["detached", "plain"]);
   await supervised.line(/child processes of app-0 that didn't exit in time/);
 });
 
-test("detached child processes of an app end when its supervisor is killed", async () => {
+test("an app's detached children exit when the supervisor is killed", async () => {
   const supervised = start(folderWithChildren(), "app.mjs");
-  await until(() => supervised.appPids.length === 3, "the children run");
+  await until(() => supervised.appPids.length === 3, "the children are running");
   await supervised.kill();
 });
 
-test("a reload follows the link to the new release, also when the old one is deleted", async () => {
+test("a reload follows the symlink to the new release, even if the old one was deleted", async () => {
   const code = `console.log("in", process.cwd()); process.send("ready"); setInterval(() => undefined, 1000);`;
   const folder = realpathSync(scratchDirectory());
   const current = join(folder, "current");
@@ -119,7 +119,7 @@ test("a reload follows the link to the new release, also when the old one is del
   await supervised.stop();
 });
 
-test("a supervisor reloads, runs timers and writes checkpoints after its own files were deleted", async () => {
+test("the supervisor still reloads, runs timers and checkpoints after its own files are deleted", async () => {
   const folder = realpathSync(scratchDirectory());
   const current = join(folder, "current");
   const release = (name: string): string => {
@@ -160,7 +160,7 @@ test("a supervisor reloads, runs timers and writes checkpoints after its own fil
   await reload();
   assert.is(await resultOf("second", { module: join(current, "job.mjs") }), "three");
 
-  // As during `npm ci`: no host can start.
+  // Simulate `npm ci`, during which no module host can start.
   await reload();
   rmSync(join(current, "node_modules"), { recursive: true });
   const lost = nextEvent(kron, "RUN_LOST", "third");
@@ -172,11 +172,11 @@ test("a supervisor reloads, runs timers and writes checkpoints after its own fil
   assert.ok(existsSync(snapshotPath(supervised.dataDir, "lmdb")));
 });
 
-test("SIGTERM to all processes lets runs finish, and SIGTERM to the app alone ends it", async () => {
+test("SIGTERM to every process lets runs finish, and SIGTERM to the app alone stops it", async () => {
   const supervised = await Supervised.ready();
   process.kill(supervised.appPid, "SIGTERM");
   await supervised.line(/app-0 was killed by SIGTERM/);
-  await until(() => supervised.lines.filter((line) => line.includes("is ready")).length === 2, "it runs again");
+  await until(() => supervised.lines.filter((line) => line.includes("is ready")).length === 2, "the app has restarted");
   await supervised.begin("slow");
   process.kill(supervised.appPid, "SIGTERM");
   supervised.signal("SIGTERM");
@@ -187,7 +187,7 @@ test("SIGTERM to all processes lets runs finish, and SIGTERM to the app alone en
   assert.is(supervised.appPids.length, 2);
 });
 
-test("a supervisor that follows a killed one starts no app while the old one is there", async () => {
+test("a new supervisor waits for a killed supervisor's app to exit before starting its own", async () => {
   const killed = await Supervised.ready("stubborn");
   await killed.begin("ignore");
   await (await killed.kron()).shutdown();
@@ -204,7 +204,7 @@ test("a supervisor that follows a killed one starts no app while the old one is 
   await next.stop();
 });
 
-test("--watch restarts an app that cannot run twice", async () => {
+test("--watch restarts an app that can't run alongside its replacement", async () => {
   const code = (name: string): string => `import { closeSync, openSync, rmSync } from "node:fs";
     closeSync(openSync("../lock", "wx"));
     process.on("SIGTERM", () => { rmSync("../lock"); process.exit(); });
@@ -230,7 +230,7 @@ function folderWith(files: Readonly<Record<string, string>>): string {
   return folder;
 }
 
-/** Two children need time to save their work. The third never ends by itself. */
+/** Two of the children need time to save their work, and the third ignores SIGTERM. */
 function folderWithChildren(): string {
   return folderWith({
     "app.mjs": `import { spawn } from "node:child_process";

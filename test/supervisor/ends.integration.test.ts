@@ -1,4 +1,4 @@
-/** Unintended ends of an app and its supervisor, and their exit codes. */
+/** Crashes, timeouts and forced shutdowns of an app and its supervisor, and the resulting exit codes. */
 
 import { mkdirSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -9,9 +9,9 @@ import { make } from "../support/runtimes.ts";
 import { suite } from "../support/suite.ts";
 import { endSupervised, Supervised } from "./supervised.ts";
 
-const test = suite("supervisor/ends");
+const test = suite("supervisor exits");
 
-test("an app that fails all the time is given up, with exit code 1", async () => {
+test("gives up on an app that keeps crashing, and exits with code 1", async () => {
   const supervised = Supervised.start("crash", ["--max-restarts", "3", "--restart-delay", "10ms"]);
   assert.equal(await supervised.exited, { code: 1, signal: null });
   assert.is(supervised.lines.filter((line) => line.includes("app-0 exited with code 3")).length, 4);
@@ -19,14 +19,14 @@ test("an app that fails all the time is given up, with exit code 1", async () =>
   supervised.assertSound();
 });
 
-test("an app that is never started again ends the supervisor with its exit code", async () => {
+test("when the app won't be restarted, the supervisor exits with 1 for a failure and 0 for a clean exit", async () => {
   const failed = Supervised.start("crash", ["--restart", "never"]);
   assert.is((await failed.exited).code, 1);
   const ended = Supervised.start("end");
   assert.is((await ended.exited).code, 0);
 });
 
-test("an app that has to say when it is ready, and does not, is ended and started again", async () => {
+test("with --wait-ready, restarts an app that doesn't report ready in time", async () => {
   const supervised = Supervised.start("never", ["--wait-ready", "--ready-timeout", "700ms", "--max-restarts", "1"]);
   assert.is((await supervised.exited).code, 1);
   const pids = supervised.lines.flatMap((line) => /pid (\d+)\) wasn't ready within 700ms/.exec(line)?.[1] ?? []);
@@ -34,27 +34,27 @@ test("an app that has to say when it is ready, and does not, is ended and starte
   assert.equal(pids.map(Number).filter(isAlive), []);
 });
 
-test("an app that runs is up, whether it says so or not", async () => {
+test("without --wait-ready, a running app counts as ready", async () => {
   const supervised = await Supervised.ready("never", ["--ready-timeout", "700ms"]);
   await supervised.line(/generation/);
   assert.not(supervised.lines.some((line) => /app-0 (exited|was killed|failed to start)/.test(line)));
   await supervised.stop();
 });
 
-test("process.send('ready') is as good as kron.start()", async () => {
+test("process.send('ready') marks the app as ready, like kron.start()", async () => {
   const supervised = Supervised.start("send");
   await supervised.line(/is ready/);
   await supervised.stop();
 });
 
-test("an app that does not end when asked is killed after its time", async () => {
+test("kills an app that hasn't exited by the drain timeout", async () => {
   const supervised = await Supervised.ready("stubborn", ["--drain", "500ms"]);
   await supervised.stop();
   assert.ok(supervised.lines.some((line) => line.includes("killing it")));
   supervised.assertSound();
 });
 
-test("a job hands over its next step while the supervisor shuts down", async () => {
+test("a job can enqueue follow-up work while the supervisor is draining", async () => {
   const supervised = await Supervised.ready();
   await supervised.begin("hand over");
   supervised.signal("SIGTERM");
@@ -64,7 +64,7 @@ test("a job hands over its next step while the supervisor shuts down", async () 
   assert.is((await make({ dataDir: supervised.dataDir }).status("next"))?.succeededCount, 0);
 });
 
-test("a second SIGINT ends all processes at once, with 130, and running attempts are lost", async () => {
+test("a second SIGINT kills everything, interrupts running attempts, and exits with code 130", async () => {
   const supervised = await Supervised.ready();
   await supervised.begin("ignore");
   supervised.signal("SIGINT");
@@ -79,7 +79,7 @@ test("a second SIGINT ends all processes at once, with 130, and running attempts
   assert.is(runs[0]?.state, "retrying");
 });
 
-test("a run that is cut short is named, and makes the exit code 7", async () => {
+test("a shutdown that interrupts a run names it and exits with code 7", async () => {
   const supervised = Supervised.start("plain", [], { environment: { KRON_DRAIN: "300ms" } });
   await supervised.line(/is ready/);
   const runId = await supervised.begin("ignore");
@@ -98,7 +98,7 @@ test("a run that is cut short is named, and makes the exit code 7", async () => 
   supervised.assertSound();
 });
 
-test("a deployment that deletes the data directory ends neither the app nor its timers", async () => {
+test("the app and its timers survive a deploy that deletes the data directory", async () => {
   const supervised = await Supervised.ready();
   const at = ["--data-dir", supervised.dataDir];
   rmSync(supervised.dataDir, { recursive: true });
@@ -110,10 +110,10 @@ test("a deployment that deletes the data directory ends neither the app nor its 
   assert.match(kron(["logs", ...at]).stdout, "attempt 1");
 });
 
-test("the app goes on when the runtime has failed, and ends by SIGTERM with its supervisor", async () => {
+test("the app keeps running after the scheduler fails, and gets SIGTERM when the supervisor stops", async () => {
   const supervised = await Supervised.ready("drain");
   const attached = await supervised.kron();
-  // Another directory takes the place, before the runtime can notice.
+  // Replace the directory before the supervisor can notice.
   supervised.signal("SIGSTOP");
   rmSync(supervised.dataDir, { recursive: true });
   mkdirSync(supervised.dataDir, { mode: 0o700 });

@@ -1,4 +1,4 @@
-/** Apps and command lines that were written for pm2. */
+/** Compatibility with apps and command lines written for pm2. */
 
 import { mkdirSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
@@ -9,16 +9,16 @@ import { scratchDirectory } from "../bin/command-line.ts";
 import { KronProcess } from "../bin/kron-process.ts";
 import { suite } from "../support/suite.ts";
 
-const test = suite("supervisor/habits");
+const test = suite("pm2 compatibility");
 
-test("each instance has its NODE_APP_INSTANCE, and is ended by the signal to which it listens", async () => {
+test("each instance gets its own NODE_APP_INSTANCE, and is stopped with the signal that it handles", async () => {
   const folder = scratchDirectory();
   writeFileSync(
     join(folder, "app.cjs"),
     `const instance = process.env.NODE_APP_INSTANCE;
     const save = (signal) => { console.log("saved at", signal); process.exit(); };
     process.on("SIGINT", save);
-    // As the package signal-exit does it.
+    // Mimic the signal-exit package.
     globalThis[Symbol.for("signal-exit emitter")] = { count: 1 };
     const waits = (signal) => process.listenerCount(signal) === 1 && process.exit();
     for (const signal of ["SIGINT", "SIGTERM"]) process.on(signal, waits);
@@ -37,7 +37,7 @@ test("each instance has its NODE_APP_INSTANCE, and is ended by the signal to whi
   assert.not.match(run.stderr, "SIGKILL");
 });
 
-test("findEntry() finds the file of a name without extension, and of a folder", async () => {
+test("resolves the entry point from a name with no extension, or from a directory", async () => {
   const folder = folderWith({
     "server.mjs": "",
     "a/package.json": '{ "main": "dist/main" }',
@@ -56,7 +56,7 @@ test("findEntry() finds the file of a name without extension, and of a folder", 
   assert.match(await hintOf(() => findEntry(join(folder, "job.py"))), "kron timer add");
 });
 
-test("findEntry() refuses an ecosystem file, and gives the commands for its apps without their secrets", async () => {
+test("rejects an ecosystem file, and suggests equivalent commands with secrets redacted", async () => {
   const api = {
     name: "api",
     script: "api.js",
@@ -92,7 +92,7 @@ test("findEntry() refuses an ecosystem file, and gives the commands for its apps
   assert.match(await hint("apps.yml"), /^Pass the app's entry point/);
 });
 
-test("findEntry() keeps quoted arguments of an ecosystem file, and suggests no command for other languages", async () => {
+test("preserves quoted arguments from an ecosystem file, and suggests no command for non-Node.js apps", async () => {
   const apps = [
     { name: "web", script: "bin/www", args: `--title "My App" --motto='a b' ""`, cwd: "." },
     { name: "api", script: "python", args: "-m server" },
@@ -113,7 +113,7 @@ test("findEntry() keeps quoted arguments of an ecosystem file, and suggests no c
   assert.not.match(await hintOf(() => findEntry(join(folder, "py.json"))), "kron supervise");
 });
 
-test("habitNotes() warns of socket.io in several instances, of timers in memory, and of a path after --watch", () => {
+test("warns about socket.io with multiple instances, in-memory schedulers, and a path after --watch", () => {
   const folder = folderWith({
     "package.json": JSON.stringify({ dependencies: { "socket.io": "4", "node-cron": "4" } }),
     "src/a.js": "",
@@ -144,5 +144,5 @@ async function hintOf(call: () => unknown): Promise<string> {
     if (isKronError(error, "KRON_OPTION_INVALID")) return error.hint ?? "";
     throw error;
   }
-  return assert.unreachable("it was not refused") as never;
+  return assert.unreachable("expected an error") as never;
 }

@@ -1,4 +1,4 @@
-/** An app under `kron supervise` from its start to its end, and what the exit code says of it. */
+/** The lifecycle of an app under `kron supervise`, from startup to exit. */
 
 import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -8,9 +8,9 @@ import { libraryPath } from "../support/library-path.ts";
 import { suite } from "../support/suite.ts";
 import { endSupervised, nextEvent, Supervised } from "./supervised.ts";
 
-const test = suite("supervisor/life");
+const test = suite("supervisor lifecycle");
 
-test("callbacks run in the app, and the command line is answered by the supervisor", async () => {
+test("callbacks run in the app, and the supervisor serves CLI commands", async () => {
   const supervised = await Supervised.ready("plain", ["--concurrency", "7"]);
   const attached = await supervised.kron();
   const succeeded = nextEvent(attached, "RUN_SUCCEEDED");
@@ -29,16 +29,16 @@ test("callbacks run in the app, and the command line is answered by the supervis
   supervised.assertSound();
 });
 
-test("the app gets the address of its supervisor, but its children do not", async () => {
+test("the app receives its supervisor's address but doesn't pass it on to child processes", async () => {
   const supervised = await Supervised.ready();
   assert.ok(
     supervised.lines.some((line) => line.endsWith("supervised true")),
-    "the variable is gone once Kron is loaded",
+    "the variable is removed once Kron is loaded",
   );
   await supervised.stop();
 });
 
-test("output is shown with its instance in front, and kept as it is", async () => {
+test("prefixes output with the instance name, and logs it unchanged", async () => {
   const supervised = await Supervised.ready("plain", ["-i", "2"]);
   for (const name of ["app-0", "app-1"]) await supervised.line(new RegExp(`^${name} \\| started$`));
   await supervised.stop();
@@ -46,7 +46,7 @@ test("output is shown with its instance in front, and kept as it is", async () =
   assert.is(kept.split("\n").filter((line) => line === "started").length, 2);
 });
 
-test("an app that is killed is started again, its runs are lost at once and tried again", async () => {
+test("restarts a killed app, and immediately retries its interrupted runs", async () => {
   const supervised = await Supervised.ready();
   const attached = await supervised.kron();
   await supervised.begin("wait");
@@ -71,7 +71,7 @@ test("the supervisor reports a callback that throws", async () => {
   await supervised.stop();
 });
 
-test("runs under way may end before the supervisor does, and the app after them", async () => {
+test("a shutdown lets active runs finish, then stops the app", async () => {
   const supervised = await Supervised.ready("drain");
   await supervised.begin("slow");
   await supervised.stop();
@@ -81,14 +81,14 @@ test("runs under way may end before the supervisor does, and the app after them"
   supervised.assertSound();
 });
 
-test("kron runtime shutdown ends a supervisor as SIGTERM does", async () => {
+test("kron runtime shutdown stops the supervisor like SIGTERM", async () => {
   const supervised = await Supervised.ready();
   assert.is(kron(["runtime", "shutdown", "--data-dir", supervised.dataDir]).exitCode, 0);
   assert.equal(await supervised.exited, { code: 0, signal: null });
   supervised.assertAllGone();
 });
 
-test("what cannot be supervised is refused before anything is opened", async () => {
+test("rejects a missing app or an invalid option before opening the data directory", async () => {
   const dataDir = join(scratchDirectory(), "data");
   const none = kron(["supervise", "none.js", "--data-dir", dataDir]);
   assert.equal([none.exitCode, /App not found: .*none\.js/.test(none.stderr)], [2, true]);
@@ -96,7 +96,7 @@ test("what cannot be supervised is refused before anything is opened", async () 
   assert.equal([wrong.exitCode, /--instances/.test(wrong.stderr)], [2, true]);
 });
 
-test("a second supervisor of a directory learns which process uses it", async () => {
+test("a second supervisor on the same directory reports which process holds it", async () => {
   const supervised = await Supervised.ready();
   const second = Supervised.start("plain", [], { folder: supervised.folder });
   assert.is((await second.exited).code, 5);
@@ -107,7 +107,7 @@ test("a second supervisor of a directory learns which process uses it", async ()
   await supervised.stop();
 });
 
-test("an app with another directory than its supervisor has its own runtime there", async () => {
+test("an app with its own data directory runs an independent scheduler there", async () => {
   const folder = scratchDirectory();
   const script = join(folder, "own.mjs");
   const body = `import { Kron } from ${JSON.stringify(libraryPath)};
@@ -124,7 +124,7 @@ test("an app with another directory than its supervisor has its own runtime ther
   await supervised.stop();
 });
 
-test("arguments of the app come after a dash, and an error of the script is shown", async () => {
+test("shows the error from a script that throws", async () => {
   const folder = scratchDirectory();
   const script = join(folder, "broken.mjs");
   writeFileSync(script, "console.log(process.argv.slice(2).join());\nthrow new Error('as planned');\n");

@@ -1,4 +1,4 @@
-/** `kron ps` and `kron logs` beside a supervised app. */
+/** `kron ps` and `kron logs` with a supervised app. */
 
 import { renameSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -9,9 +9,9 @@ import { libraryPath } from "../support/library-path.ts";
 import { suite } from "../support/suite.ts";
 import { endSupervised, Supervised } from "./supervised.ts";
 
-const test = suite("supervisor/logs");
+const test = suite("supervisor logs");
 
-test("ps lists the supervisor and its instances; logs shows what they print, also in the next file", async () => {
+test("ps lists the supervisor and its instances, and logs follows their output across a rotation", async () => {
   const folder = scratchDirectory();
   const script = join(folder, "talker.mjs");
   writeFileSync(script, `for (let i = 0; i < 30; i++) console.log("line", i);\nsetInterval(() => {}, 1_000);\n`);
@@ -41,7 +41,7 @@ test("ps lists the supervisor and its instances; logs shows what they print, als
   await supervised.stop();
 });
 
-test("in the journal of systemd the supervisor and Kron in the app write text with priorities", async () => {
+test("under journald, the supervisor and the app's Kron log plain text with priority prefixes", async () => {
   const folder = scratchDirectory();
   const script = join(folder, "charge.mjs");
   writeFileSync(
@@ -62,7 +62,7 @@ test("in the journal of systemd the supervisor and Kron in the app write text wi
   await supervised.stop();
 });
 
-test("a second app of the same folder gets a hint for its own directory", async () => {
+test("a second app on the same data directory gets a hint to use its own", async () => {
   const supervised = await Supervised.ready();
   const script = join(supervised.folder, "mail.mjs");
   writeFileSync(script, "");

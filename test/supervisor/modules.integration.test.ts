@@ -1,4 +1,4 @@
-/** Modules under `kron supervise`: they run in hosts, whose deaths and whose supervisor's death are felt at once. */
+/** Under `kron supervise`, modules run in host processes. The death of a host or of the supervisor is detected immediately. */
 
 import { existsSync, mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -10,9 +10,9 @@ import { isAlive } from "../support/processes.ts";
 import { suite } from "../support/suite.ts";
 import { nextEvent, Supervised } from "./supervised.ts";
 
-const test = suite("supervisor/modules");
+const test = suite("supervised modules");
 
-/** Writes the modules of these tests; returns where a file of them is. */
+/** Writes the test modules, and returns a function that resolves a file name in their directory. */
 function writeModules({ folder }: Supervised): (name: string) => string {
   mkdirSync(join(folder, "jobs"), { recursive: true });
   const at = (name: string): string => join(folder, "jobs", name);
@@ -33,7 +33,7 @@ function pidIn(path: string): number {
   return existsSync(path) ? Number(readFileSync(path, "utf8")) : 0;
 }
 
-test("a module runs in a host, neither in the app nor in the supervisor, and the status shows it", async () => {
+test("a module runs in a host process, which appears in the status", async () => {
   const supervised = await Supervised.ready();
   const at = writeModules(supervised);
   const attached = await supervised.kron();
@@ -53,16 +53,16 @@ test("a module runs in a host, neither in the app nor in the supervisor, and the
   supervised.assertSound();
 });
 
-test("a host that is killed loses its attempts at once, and they are tried again in another", async () => {
+test("killing a host interrupts its attempts immediately, and they're retried in a new host", async () => {
   const supervised = await Supervised.ready();
   const at = writeModules(supervised);
   const attached = await supervised.kron();
   const retry = { maxAttempts: 2, base: 1 };
-  // Before the run begins, so that events are on their way when there are any.
+  // Subscribe before the run starts, so no event is missed.
   const lost = nextEvent(attached, "RUN_LOST", "module");
   const again = nextEvent(attached, "RUN_SUCCEEDED", "module");
   await attached.schedule("module", { after: 0, module: at("waits.mjs"), retry });
-  await until(() => pidIn(at("pid-1")) > 0, "the module runs");
+  await until(() => pidIn(at("pid-1")) > 0, "the module is running");
   process.kill(pidIn(at("pid-1")), "SIGKILL");
   const { error } = await lost;
   assert.is(error?.code, "KRON_RUNNER_LOST");
@@ -72,14 +72,14 @@ test("a host that is killed loses its attempts at once, and they are tried again
   supervised.assertSound();
 });
 
-test("a supervisor that is killed takes its hosts with it", async () => {
+test("killing the supervisor kills its hosts", async () => {
   const supervised = await Supervised.ready();
   const at = writeModules(supervised);
   const attached = await supervised.kron();
   await attached.schedule("module", { after: 0, module: at("waits.mjs") });
-  await until(() => pidIn(at("pid-1")) > 0, "the module runs");
+  await until(() => pidIn(at("pid-1")) > 0, "the module is running");
   await supervised.kill();
-  await until(() => !isAlive(pidIn(at("pid-1"))), "the host is gone");
+  await until(() => !isAlive(pidIn(at("pid-1"))), "the host has exited");
 });
 
 test.run();

@@ -1,4 +1,4 @@
-/** A stand-in for systemd's socket: a program in Python, as Node cannot open a datagram socket of this family. */
+/** A stand-in for systemd's notify socket. It's written in Python because Node.js can't open Unix datagram sockets. */
 
 import { type ChildProcess, spawn, spawnSync } from "node:child_process";
 
@@ -12,15 +12,15 @@ while True:
     print(s.recv(65536).decode("utf-8").replace("\\n", "|"), flush=True)
 `;
 
-/** Why the receiver cannot be had here; undefined when it can. */
+/** Returns the reason that the receiver can't run on this machine, or undefined if it can. */
 export function whyNoReceiver(): string | undefined {
-  if (process.platform !== "linux") return `there is no such socket on ${process.platform}`;
+  if (process.platform !== "linux") return `systemd isn't available on ${process.platform}`;
   return ["python3", "systemd-notify"]
     .filter((command) => spawnSync(command, ["--version"]).status !== 0)
-    .map((command) => `${command} is not there`)[0];
+    .map((command) => `${command} is not installed`)[0];
 }
 
-/** What was received, as it comes. */
+/** Collects the messages sent to a notify socket. */
 export class NotifyReceiver {
   readonly messages: string[] = [];
   readonly #child: ChildProcess;
@@ -30,7 +30,7 @@ export class NotifyReceiver {
     this.#child = child;
   }
 
-  /** Listens at an address as it stands in `NOTIFY_SOCKET`. */
+  /** Listens on an address in `NOTIFY_SOCKET` format. */
   static async listen(address: string): Promise<NotifyReceiver> {
     const child = spawn("python3", ["-c", program, address], { stdio: ["ignore", "pipe", "inherit"] });
     const receiver = new NotifyReceiver(child);
@@ -46,7 +46,7 @@ export class NotifyReceiver {
     return receiver;
   }
 
-  /** Resolves with the first message that matches, once it is there. */
+  /** Resolves with the first matching message, waiting for one if necessary. */
   async got(pattern: RegExp): Promise<string> {
     for (;;) {
       const found = this.messages.find((message) => pattern.test(message));

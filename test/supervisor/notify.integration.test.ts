@@ -1,4 +1,4 @@
-/** The messages of a supervisor to systemd, and that its app cannot send any. */
+/** The supervisor's sd_notify messages to systemd. */
 
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
@@ -8,10 +8,10 @@ import { suite } from "../support/suite.ts";
 import { NotifyReceiver, whyNoReceiver } from "./notify-receiver.ts";
 import { endSupervised, Supervised } from "./supervised.ts";
 
-const test = suite("supervisor/notify");
+const test = suite("supervisor under systemd");
 const why = whyNoReceiver();
 
-const tells = "systemd is told when the app is ready, reloads and stops, and the app cannot speak for the service";
+const tells = "notifies systemd on ready, reload and stop, and hides the notify socket from the app";
 if (why !== undefined) test.skip(tells, why);
 else {
   test(tells, async () => {

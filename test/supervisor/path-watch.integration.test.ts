@@ -1,4 +1,4 @@
-/** `--watch`: which changes of files count. */
+/** Which file changes trigger a reload under `--watch`. */
 
 import { execSync } from "node:child_process";
 import { readFileSync, symlinkSync, writeFileSync } from "node:fs";
@@ -11,9 +11,9 @@ import { KronProcess } from "../bin/kron-process.ts";
 import { until } from "../support/deadline.ts";
 import { suite } from "../support/suite.ts";
 
-const test = suite("supervisor/path-watch");
+const test = suite("file watching");
 
-test("PathWatch notices each change, however the file or its folder is replaced", async () => {
+test("detects every change, however the file or its directory is replaced", async () => {
   const ways: readonly (readonly [watched: string, save: string])[] = [
     ["app", "echo $V > app/a.js"],
     ["app", "echo $V > new; mv new app/a.js"],
@@ -53,7 +53,7 @@ test("--watch reloads for source files, not for data that the app writes", async
   await run.printed(/started/);
   for (const [index, name] of ["lib.ts", "www"].entries()) {
     writeFileSync(join(folder, name), `${app}\n`);
-    // A report names the last file of a burst, so it would name this one if it counted.
+    // The log names the last changed file of a burst, so it would name this one if it weren't ignored.
     writeFileSync(join(folder, "output.txt"), name);
     await until(() => run.stdout.split("started").length > index + 2, `the reload for ${name}`);
   }
@@ -62,7 +62,7 @@ test("--watch reloads for source files, not for data that the app writes", async
   assert.equal(changed(), ["lib.ts", "www"]);
 });
 
-test("ignoredPaths() leaves out packages, hidden files and patterns, but nothing that is named as a path", () => {
+test("ignores node_modules, hidden files and given patterns, but not explicitly watched paths", () => {
   const paths = [".", "node_modules/mine", ".env", "/srv/.hidden/app"].map((path) => resolve(path));
   const isIgnored = ignoredPaths(paths, ["uploads/", "*.json", "./data", "src/**/*.test.js", "**/a(?).js"]);
   const left = [
@@ -91,14 +91,14 @@ test("ignoredPaths() leaves out packages, hidden files and patterns, but nothing
   );
 });
 
-test("ignoredPaths() finds the path of a pattern also through a link", () => {
+test("ignore patterns match through a symlink", () => {
   const link = join(scratchDirectory(), "current");
   symlinkSync(process.cwd(), link);
   const isIgnored = ignoredPaths([link], ["./data"]);
   assert.equal([isIgnored(join(link, "data/a")), isIgnored(join(link, "a/data"))], [true, false]);
 });
 
-test("--watch waits for a build, starts an app that has ended, and ignores what the app and Kron write", async () => {
+test("--watch waits for a build, restarts an app that has exited, and ignores files that the app and Kron write", async () => {
   const folder = scratchDirectory();
   const build = (version: number): void =>
     writeFileSync(
@@ -128,7 +128,7 @@ test("--watch waits for a build, starts an app that has ended, and ignores what 
 
 test.run();
 
-/** Resolves when the watch has begun. */
+/** Resolves once the watcher is ready. */
 function watchIn(folder: string, watched: string, changed: () => void): Promise<PathWatch> {
   const paths = [join(folder, watched)];
   return new Promise((resolve) => {

@@ -1,4 +1,4 @@
-/** Apps that listen on a port: instances share it, and a reload refuses no connections. */
+/** Instances of an app share its port, and a reload drops no connections. */
 
 import { once } from "node:events";
 import { readdirSync, statSync, writeFileSync } from "node:fs";
@@ -15,9 +15,9 @@ import { isAlive } from "../support/processes.ts";
 import { suite } from "../support/suite.ts";
 import { endSupervised, Supervised } from "./supervised.ts";
 
-const test = suite("supervisor/ports");
+const test = suite("port sharing");
 
-test("several instances of an ordinary server share a port, and no request fails while they are reloaded", async () => {
+test("instances of a plain HTTP server share a port, and no request fails during a reload", async () => {
   const port = await freePort();
   const supervised = startApp(
     `const server = http.createServer((request, response) => setTimeout(() => response.end(String(process.pid)), 2));
@@ -36,11 +36,11 @@ test("several instances of an ordinary server share a port, and no request fails
   isOver = true;
   await Promise.all(clients);
   assert.ok(old.some((pid) => answered.has(String(pid))));
-  assert.ok(current.includes(Number(await ask({ port }))), "the new ones answer");
+  assert.ok(current.includes(Number(await ask({ port }))), "the new processes respond");
   await supervised.stop();
 });
 
-test("kron restart loses no request, though no process listens for a while", async () => {
+test("kron restart drops no requests, even though no process is listening for a while", async () => {
   const port = await freePort();
   const supervised = startApp(`
     const server = http.createServer((request, response) => setTimeout(() => response.end(String(process.pid)), 2));
@@ -52,17 +52,17 @@ test("kron restart loses no request, though no process listens for a while", asy
   const clients = Array.from({ length: 8 }, async () => {
     while (!isOver) answered.add(await ask({ port }));
   });
-  await until(() => answered.size === 1, "an answer of the first process");
+  await until(() => answered.size === 1, "a response from the first process");
   const { exitCode, stderr } = await kronBeside(["restart", "--data-dir", supervised.dataDir]);
   assert.is(exitCode, 0, stderr);
-  await until(() => answered.size === 2, "an answer of the second process");
+  await until(() => answered.size === 2, "a response from the second process");
   isOver = true;
   await Promise.all(clients);
   assert.equal([...answered], supervised.appPids.map(String));
   await supervised.stop();
 });
 
-test("instances share a Unix socket, also when each removes the file first, and after a reload; port 0 is their own", async () => {
+test("instances share a Unix socket even if each unlinks it first, and each gets its own port for port 0", async () => {
   const path = join(scratchDirectory(), "app.sock");
   const supervised = startApp(
     `import { existsSync, rmSync } from "node:fs";
@@ -90,7 +90,7 @@ test("instances share a Unix socket, also when each removes the file first, and 
   const old = [...supervised.appPids];
   supervised.signal("SIGHUP");
   for (const name of ["app-0", "app-1"]) await supervised.line(new RegExp(`${name} .*has replaced`));
-  await until(() => !old.some(isAlive), "the old processes have ended");
+  await until(() => !old.some(isAlive), "the old processes have exited");
   assert.not.ok(old.includes(Number(await ask({ socketPath: path }))));
   await supervised.stop();
   assert.equal(readdirSync(dirname(path)), []);
@@ -142,17 +142,20 @@ test("a server in a worker thread shares its port between instances, and across 
     new Worker(code, { eval: true });`,
     ["-i", "2"],
   );
-  await until(() => supervised.lines.filter((line) => line.endsWith("listens")).length === 2, "both listen");
+  await until(
+    () => supervised.lines.filter((line) => line.endsWith("listens")).length === 2,
+    "both instances are listening",
+  );
   const old = [...supervised.appPids];
   assert.ok(old.includes(Number(await ask({ port }))));
   supervised.signal("SIGHUP");
   for (const name of ["app-0", "app-1"]) await supervised.line(new RegExp(`${name} .*has replaced`));
-  await until(() => !old.some(isAlive), "the old processes have ended");
+  await until(() => !old.some(isAlive), "the old processes have exited");
   assert.ok(supervised.appPids.slice(2).includes(Number(await ask({ port }))));
   await supervised.stop();
 });
 
-test("a reload closes the sessions of HTTP/2 after their streams, and server.close() finishes", async () => {
+test("a reload closes HTTP/2 sessions after their streams finish, and server.close() completes", async () => {
   const port = await freePort();
   const supervised = startApp(
     `import http2 from "node:http2";
@@ -171,7 +174,7 @@ test("a reload closes the sessions of HTTP/2 after their streams, and server.clo
   supervised.signal("SIGHUP");
   await once(session, "goaway");
   assert.equal(await once(stream.end(), "data"), [String(supervised.appPids[0])]);
-  await until(() => !isAlive(supervised.appPids[0] ?? 0), "the old process has ended");
+  await until(() => !isAlive(supervised.appPids[0] ?? 0), "the old process has exited");
   await supervised.line(/closed undefined/);
   await supervised.stop();
 });
@@ -186,7 +189,7 @@ function startApp(body: string, options: readonly string[] = []): Supervised {
   return Supervised.start("x", options, { folder, script });
 }
 
-/** The answer to a request over a connection of its own. */
+/** Sends a request on a new connection, and returns the response body. */
 function ask(place: { readonly port: number } | { readonly socketPath: string }): Promise<string> {
   return new Promise((resolve, reject) => {
     get({ ...place, host: "127.0.0.1", agent: false }, (response) => {

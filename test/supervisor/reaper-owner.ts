@@ -1,11 +1,16 @@
 /**
- * A process that starts children under a reaper and is then killed by the test:
+ * Starts a child under a reaper, so that a test can kill the parent:
  *
- *     node reaper-owner.js <phase> <grace ms> <shell text of the child>
+ *     node reaper-owner.js <phase> <grace ms> <child's shell command>
  *
- * It prints lines `child <pid>` and `reaper <pid>`, then `ready`. Phases: `watched` waits to be killed; `expected` is
- * killed between the start of the child and the word about it; `early` is killed before the reaper can have read
- * anything; `exit` ends by itself; `released` has given the child up; `closed` closes the reaper and stays.
+ * It prints `child <pid>`, `reaper <pid>`, then `ready`. The phases are:
+ *
+ * - `watched`: waits to be killed.
+ * - `expected`: dies after spawning the child, but before registering it with the reaper.
+ * - `early`: dies before the reaper can have read anything.
+ * - `exit`: exits normally.
+ * - `released`: unregisters the child.
+ * - `closed`: closes the reaper and keeps running.
  */
 
 import { spawn } from "node:child_process";
@@ -41,10 +46,10 @@ if (phase === "exit") process.exit(0);
 if (phase === "released") release();
 if (phase === "closed") reaper.close();
 say("ready");
-// Until it is killed; the reaper alone must not keep it.
+// Stay alive until killed. The reaper alone doesn't keep the process running.
 setInterval(() => say(`reaper ${reaper.pid}`), 20);
 
-/** At once, as it may be killed in the next line. */
+/** Writes synchronously, because the process may be killed on the next line. */
 function say(line: string): void {
   writeSync(1, `${line}\n`);
 }

@@ -1,4 +1,4 @@
-/** Replacing an app while it works: by hand, by a signal, by a changed file, for its memory. No occurrence is lost or doubled. */
+/** Reloads of a busy app, triggered by a command, a signal, a file change or a memory limit. No occurrence is lost or duplicated. */
 
 import { appendFileSync, copyFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -8,9 +8,9 @@ import { until } from "../support/deadline.ts";
 import { suite } from "../support/suite.ts";
 import { endSupervised, nextEvent, Supervised } from "./supervised.ts";
 
-const test = suite("supervisor/reload", 90_000);
+const test = suite("app reloads", 90_000);
 
-test("a reload under load loses no run and doubles none", async () => {
+test("a reload under load neither loses nor duplicates runs", async () => {
   const supervised = await Supervised.ready("busy");
   for (const generation of ["2", "3"]) {
     await until(() => supervised.noted().length > 30 * Number(generation), "runs continue");
@@ -20,25 +20,25 @@ test("a reload under load loses no run and doubles none", async () => {
     await supervised.line(new RegExp(`app \\d+ generation ${generation}`));
   }
   const before = supervised.noted().length;
-  await until(() => supervised.noted().length > before + 20, "the new one takes the runs");
+  await until(() => supervised.noted().length > before + 20, "the new process is running jobs");
   await supervised.stop();
   const noted = supervised.noted().map((line) => line.split(" "));
   const runIds = noted.map(([, runId]) => runId);
-  assert.is(new Set(runIds).size, runIds.length, "no run began twice");
+  assert.is(new Set(runIds).size, runIds.length, "no run started twice");
   assert.ok(noted.every(([, , attempt]) => attempt === "1"));
   const args = ["timer", "history", "busy", "--limit", "100000", "--data-dir", supervised.dataDir];
   const { entries } = kronJson(args) as { entries: { outcome: string; runId?: string; attempts: number }[] };
   const ran = entries.filter(({ outcome }) => outcome === "SUCCEEDED").map(({ runId }) => runId);
-  assert.equal(new Set(ran), new Set(runIds), "what ran is what is on record");
+  assert.equal(new Set(ran), new Set(runIds), "the history matches what ran");
   assert.equal(
     entries.filter(({ outcome, attempts }) => outcome !== "SUCCEEDED" || attempts !== 1),
     [],
   );
-  assert.is(new Set(noted.map(([, , , pid]) => pid)).size, 3, "three apps ran them");
+  assert.is(new Set(noted.map(([, , , pid]) => pid)).size, 3, "three processes ran them");
   supervised.assertSound();
 });
 
-test("a run under way ends in the old app while the new one takes what comes", async () => {
+test("an active run finishes in the old process while the new one takes new runs", async () => {
   const supervised = await Supervised.ready();
   const attached = await supervised.kron();
   await supervised.begin("slow");
@@ -52,12 +52,12 @@ test("a run under way ends in the old app while the new one takes what comes", a
   const next = nextEvent(attached, "RUN_SUCCEEDED");
   await attached.trigger("job");
   assert.is((await next).result, current);
-  await until(() => !isThere(old), "the old app has ended");
+  await until(() => !isThere(old), "the old process has exited");
   await supervised.stop();
   supervised.assertSound();
 });
 
-test("a new app that does not get ready leaves the old one where it is, and says why", async () => {
+test("if the new process crashes or isn't ready, the reload fails with the reason and the old one keeps running", async () => {
   const supervised = await Supervised.ready("plain", ["--ready-timeout", "5s"]);
   const attached = await supervised.kron();
   supervised.setGeneration("crash");
@@ -74,34 +74,34 @@ test("a new app that does not get ready leaves the old one where it is, and says
   await supervised.stop();
 });
 
-test("kron restart ends the app before it starts another; a runtime in an app cannot be renewed", async () => {
+test("kron restart replaces the app, and kron reload fails when no supervisor is running", async () => {
   const supervised = await Supervised.ready();
   const restarted = kron(["restart", "--data-dir", supervised.dataDir]);
   assert.equal([restarted.exitCode, restarted.stdout], [0, "app restarted\n"]);
-  await until(() => supervised.appPids.length === 2, "another was started");
+  await until(() => supervised.appPids.length === 2, "a new process has started");
   await supervised.stop();
   const none = kron(["reload", "--data-dir", supervised.dataDir]);
   assert.is(none.exitCode, 4);
 });
 
-test("each run goes to one instance, and instances are reloaded one after another", async () => {
+test("spreads runs evenly across instances, and reloads every instance", async () => {
   const supervised = Supervised.start("plain", ["-i", "2", "--drain", "1s"]);
   await Promise.all([supervised.line(/app-0 .*is ready/), supervised.line(/app-1 .*is ready/)]);
   for (let run = 0; run < 4; run++) await supervised.begin("wait");
   const pids = supervised.noted().map((line) => line.split(" ")[3]);
-  assert.is(pids.length, 4, "each began once");
-  assert.is(new Set(pids).size, 2, "both have some to do");
-  assert.is(pids.filter((pid) => pid === pids[0]).length, 2, "each has as much to do");
+  assert.is(pids.length, 4, "each run started once");
+  assert.is(new Set(pids).size, 2, "both instances have runs");
+  assert.is(pids.filter((pid) => pid === pids[0]).length, 2, "the runs are split evenly");
   const reloaded = kronJson(["reload", "--data-dir", supervised.dataDir]);
   assert.is(reloaded.instances, 2);
-  await until(() => supervised.appPids.length === 4, "both were replaced");
+  await until(() => supervised.appPids.length === 4, "both instances were replaced");
   supervised.signal("SIGINT");
   supervised.signal("SIGINT");
   await supervised.exited;
   supervised.assertSound();
 });
 
-test("--watch reloads when a file changes, once for many changes, and mends an app that was given up", async () => {
+test("--watch reloads once for a burst of changes, and reports a reload that fails", async () => {
   const folder = scratchDirectory();
   const script = join(folder, "app", "main.mjs");
   const write = (text: string): void => writeFileSync(script, text);
@@ -124,7 +124,7 @@ test("--watch reloads when a file changes, once for many changes, and mends an a
   assert.is((await supervised.exited).code, 0);
 });
 
-test("an instance that takes too much memory for a while is reloaded", async () => {
+test("reloads an instance that stays over its memory limit", async () => {
   const supervised = await Supervised.ready("plain", ["--max-memory", "200MB"]);
   await supervised.begin("grow");
   await supervised.line(/is using \d+ MiB of memory/);

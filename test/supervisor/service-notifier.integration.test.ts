@@ -1,4 +1,4 @@
-/** Messages to a systemd that accepts them, is slow, or is missing. */
+/** sd_notify messages when systemd is responsive, slow, or absent. */
 
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -35,7 +35,7 @@ function rig(given: Record<string, string>, more: Partial<NotifierParts> = {}): 
 
 const address = { NOTIFY_SOCKET: "/run/notify" };
 
-test("keep-alive messages never push a state out of the queue of a slow systemd", async () => {
+test("watchdog pings never push a state change out of the queue when systemd is slow", async () => {
   const sent: string[] = [];
   const answers: (() => void)[] = [];
   const send = (_address: string, [first = ""]: readonly string[]): Promise<void> => {
@@ -51,7 +51,7 @@ test("keep-alive messages never push a state out of the queue of a slow systemd"
   assert.equal(sent, ["WATCHDOG=1", "READY=1", "WATCHDOG=1"]);
 });
 
-test("it reports ready, reloading, stopping and its state, and removes its variables", async () => {
+test("reports ready, reloading, stopping and status, and removes systemd's environment variables", async () => {
   const { notifier, sent, environment, clock } = rig({
     ...address,
     WATCHDOG_USEC: "10",
@@ -70,7 +70,7 @@ test("it reports ready, reloading, stopping and its state, and removes its varia
   assert.equal(sent, ["READY=1|STATUS=2 timers MAINPID=1", "STATUS=3 timers", "STOPPING=1|STATUS=bye"]);
 });
 
-test("without a socket it does nothing", async () => {
+test("does nothing without a socket", async () => {
   const { notifier, sent, clock } = rig({ WATCHDOG_USEC: "1000000" });
   notifier.ready("x");
   notifier.watch(() => true);
@@ -79,7 +79,7 @@ test("without a socket it does nothing", async () => {
   assert.equal([sent, notifier.isOn], [[], false]);
 });
 
-test("signs of life come twice as often as systemd asks, while it is well, and for this process only", async () => {
+test("pings the watchdog at half its interval, only while healthy and only if the PID matches", async () => {
   const { notifier, sent, clock } = rig({ ...address, WATCHDOG_USEC: "10000000", WATCHDOG_PID: "42" });
   let isAlive = true;
   notifier.watch(() => isAlive);
@@ -105,7 +105,7 @@ test("signs of life come twice as often as systemd asks, while it is well, and f
   assert.equal(none.sent, []);
 });
 
-test("messages are sent one after another, the newest 16 are kept, and a failure is reported once", async () => {
+test("sends messages one at a time, queues the newest 16, and warns once per outage", async () => {
   const sent: string[] = [];
   let settle: { resolve(): void; reject(error: Error): void } | undefined;
   const { notifier, clock, warnings } = rig(address, {
@@ -131,7 +131,7 @@ test("messages are sent one after another, the newest 16 are kept, and a failure
 });
 
 const why = whyNoReceiver();
-const arrives = "systemd-notify delivers messages whole, and tells when nobody listens";
+const arrives = "systemd-notify delivers messages intact, and fails when nothing is listening";
 if (why !== undefined) test.skip(arrives, why);
 else {
   test(arrives, async () => {

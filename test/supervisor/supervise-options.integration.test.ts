@@ -14,7 +14,7 @@ const test = suite("supervise options");
 const node = { version: "v20.20.0", stripsTypes: false };
 const read = (options: SuperviseOptions, script = "app.js") => readSuperviseOptions(script, ["a"], options, node);
 
-test("readSuperviseOptions() gives the defaults", () => {
+test("applies the defaults", () => {
   assert.equal(read({}), {
     script: resolve("app.js"),
     isCommand: false,
@@ -30,7 +30,7 @@ test("readSuperviseOptions() gives the defaults", () => {
   });
 });
 
-test("linkedDirectory() names the working directory by the link that leads to it", () => {
+test("refers to the working directory by the symlink that points to it", () => {
   const top = realpathSync(scratchDirectory());
   const cwd = join(top, "releases", "1");
   mkdirSync(cwd, { recursive: true });
@@ -40,10 +40,10 @@ test("linkedDirectory() names the working directory by the link that leads to it
   assert.is(linkedDirectory(join(top, "live", "dist", "app.js"), cwd, "/"), join(top, "live"));
   symlinkSync(cwd, join(top, "current"));
   assert.is(linkedDirectory("app.js", cwd, "/"), join(top, "current"));
-  assert.is(linkedDirectory("app.js", cwd, cwd), cwd, "the user has chosen this release");
+  assert.is(linkedDirectory("app.js", cwd, cwd), cwd, "the user chose this release explicitly");
 });
 
-test("readSuperviseOptions() reads each option", () => {
+test("parses each option", () => {
   const settings = read({
     instances: "4",
     maxMemory: "512MB",
@@ -65,7 +65,7 @@ test("readSuperviseOptions() reads each option", () => {
   assert.equal(settings.nodeArgs, ["--inspect"]);
 });
 
-test("readSuperviseOptions() reads instances and sizes as pm2 writes them", () => {
+test("accepts pm2's syntax for instances and sizes", () => {
   const all = availableParallelism();
   const counts = ["max", "0", "-1", "-99"].map((instances) => read({ instances }).instances);
   assert.equal(
@@ -76,12 +76,12 @@ test("readSuperviseOptions() reads instances and sizes as pm2 writes them", () =
   assert.equal(sizes, [32 * 1024 ** 2, 300 * 1024 ** 2, 1024 ** 3]);
 });
 
-test("--watch watches the folder of the app, --watch-path the given path", () => {
+test("--watch watches the app's directory, and --watch-path watches the given paths", () => {
   assert.equal(read({ watch: true }, "src/app.js").watchPaths, [resolve("src")]);
   assert.equal(read({ watchPath: ["lib", "conf.json"] }).watchPaths, [resolve("lib"), resolve("conf.json")]);
 });
 
-test("an option that makes no sense is refused by its name", () => {
+test("rejects an invalid option by name", () => {
   const cases: readonly (readonly [options: SuperviseOptions, what: string])[] = [
     [{ instances: "-0" }, "--instances"],
     [{ instances: "65" }, "--instances"],
@@ -103,7 +103,7 @@ test("an option that makes no sense is refused by its name", () => {
   assert.match(String(thrownBy(() => read({}, ""))), /the app/);
 });
 
-test("an entry in TypeScript is run where Node can, with the flag it needs", () => {
+test("runs a TypeScript entry point if Node.js supports it, adding any flag that it needs", () => {
   const args = (version: string, stripsTypes: boolean, nodeArg: readonly string[] = []) =>
     readSuperviseOptions("app.ts", [], { nodeArg }, { version, stripsTypes }).nodeArgs;
   assert.equal(args("v24.0.0", true), []);

@@ -1,4 +1,4 @@
-/** `kron supervise` as a process, with the test app: its output, its commands, and the remaining processes. */
+/** Runs `kron supervise` as a child process, and tracks its output and the app processes that it starts. */
 
 import { type ChildProcess, spawn } from "node:child_process";
 import { existsSync, readFileSync, writeFileSync } from "node:fs";
@@ -13,7 +13,7 @@ import { repositoryPath } from "../tooling/source-files.ts";
 
 const appPath = repositoryPath("dist/test/supervisor/app.js");
 
-/** How it ended. */
+/** How the supervisor exited. */
 export interface Exit {
   readonly code: number | null;
   readonly signal: NodeJS.Signals | null;
@@ -21,7 +21,7 @@ export interface Exit {
 
 const all = new Set<ChildProcess>();
 
-/** Ends what a test that failed has left behind; to be called after the tests of a file. */
+/** Kills any supervisors left behind by failed tests. Call it in `test.after`. */
 export function endSupervised(): void {
   for (const child of all) child.kill("SIGKILL");
 }
@@ -29,12 +29,12 @@ export function endSupervised(): void {
 /** A supervisor under test. */
 export class Supervised {
   readonly dataDir: string;
-  /** Where the app notes its attempts. */
+  /** The file in which the app records its attempts. */
   readonly file: string;
   readonly lines: string[] = [];
   readonly child: ChildProcess;
   readonly exited: Promise<Exit>;
-  /** Process ids of all apps that were started. */
+  /** The PIDs of all app processes started so far. */
   readonly appPids: number[] = [];
   #kron: Kron | undefined;
 
@@ -65,7 +65,10 @@ export class Supervised {
     });
   }
 
-  /** Starts it with the app doing things in this `way`; `more` are a folder that is there, another script, variables, a working directory, or a copy of `kron`. */
+  /**
+   * Starts a supervisor with the app in mode `way`. `more` overrides the directory, script, environment, working directory or `kron`
+   * binary.
+   */
   static start(
     way: string,
     options: readonly string[] = [],
@@ -81,7 +84,7 @@ export class Supervised {
     return new Supervised(folder, way, options, script, environment, more.cwd, more.program ?? programPath);
   }
 
-  /** Starts it, and waits until the app is ready. */
+  /** Starts a supervisor and waits until the app is ready. */
   static async ready(way = "plain", options: readonly string[] = [], folder?: string): Promise<Supervised> {
     const supervised = Supervised.start(way, options, folder === undefined ? {} : { folder });
     await supervised.line(/app-0 .*is ready/);
@@ -96,12 +99,12 @@ export class Supervised {
     return this.child.pid ?? 0;
   }
 
-  /** The process id of the app that was started last. */
+  /** The PID of the most recently started app process. */
   get appPid(): number {
     return this.appPids.at(-1) ?? 0;
   }
 
-  /** A runtime that is attached to it, to ask and to listen with. */
+  /** Returns a Kron instance that's attached to the supervisor. */
   async kron(): Promise<Kron> {
     if (this.#kron === undefined) {
       const attached = new Kron({ dataDir: this.dataDir, logger: quiet, keepAlive: false });
@@ -111,7 +114,7 @@ export class Supervised {
     return this.#kron;
   }
 
-  /** Resolves with the first line, of those before and those to come, that matches. */
+  /** Resolves with the first matching line of output, waiting for one if necessary. */
   line(pattern: RegExp, from = 0): Promise<RegExpMatchArray> {
     const look = (): RegExpMatchArray | undefined => {
       for (const line of this.lines.slice(from)) {
@@ -120,27 +123,27 @@ export class Supervised {
       }
       return undefined;
     };
-    return until(look, () => `a line like ${pattern}, but there are:\n${this.lines.join("\n")}`);
+    return until(look, () => `a line matching ${pattern}. Output so far:\n${this.lines.join("\n")}`);
   }
 
-  /** As `line`, of those to come only. */
+  /** Like `line`, but ignores earlier output. */
   next(pattern: RegExp): Promise<RegExpMatchArray> {
     return this.line(pattern, this.lines.length);
   }
 
-  /** Has `job` run, and resolves when its attempt has begun; with the process that it began in. */
+  /** Triggers a timer, waits for its first attempt to start, and returns the run ID. */
   async begin(what: string, timer = "job"): Promise<string> {
     const { runId } = await (await this.kron()).trigger(timer, { payload: { what } });
     await this.line(new RegExp(`${what} ${runId} attempt 1`));
     return runId;
   }
 
-  /** What the app has noted, a line for each attempt that began. */
+  /** Returns one line for each attempt that the app has started. */
   noted(): string[] {
     return existsSync(this.file) ? readFileSync(this.file, "utf8").trim().split("\n") : [];
   }
 
-  /** The kind of the next app. */
+  /** Sets the generation that the next app process reads. `crash` and `never` make it crash or never become ready. */
   setGeneration(generation: string): void {
     writeFileSync(`${this.file}.generation`, generation);
   }
@@ -149,7 +152,7 @@ export class Supervised {
     this.child.kill(signal);
   }
 
-  /** Asks it to end, and checks that it did as it should. */
+  /** Sends SIGTERM, and asserts that the supervisor exits with `code` and leaves no app processes behind. */
   async stop(code = 0): Promise<void> {
     await this.#kron?.shutdown();
     this.signal("SIGTERM");
@@ -157,13 +160,13 @@ export class Supervised {
     this.assertAllGone();
   }
 
-  /** Kills it without a word, and resolves when nothing it has started lives. */
+  /** Sends SIGKILL and waits for every app process to exit. Returns the elapsed milliseconds. */
   async kill(): Promise<number> {
     const atMs = performance.now();
     this.signal("SIGKILL");
     await this.exited;
     await this.#kron?.shutdown();
-    await until(() => !this.appPids.some(isAlive), `the apps ${this.appPids} have ended`);
+    await until(() => !this.appPids.some(isAlive), `the apps ${this.appPids} have exited`);
     return performance.now() - atMs;
   }
 
@@ -171,7 +174,7 @@ export class Supervised {
     assert.equal(this.appPids.filter(isAlive), []);
   }
 
-  /** Checks that the directory, which is no longer in use, accounts for everything. */
+  /** Asserts that `kron doctor` finds no problems. Call it after the supervisor has exited. */
   assertSound(): void {
     const { exitCode, stdout, stderr } = runKron(["doctor", "--data-dir", this.dataDir]);
     assert.is(exitCode, 0, `${stdout}${stderr}`);
@@ -193,7 +196,7 @@ export class Supervised {
   }
 }
 
-/** The next event of this type about a run of `timerId`. */
+/** Resolves with the next run event of this type for `timerId`. */
 export function nextEvent(kron: Kron, type: RunEvent["type"], timerId = "job"): Promise<RunEvent> {
   return new Promise((resolve) => {
     const listener = (event: RunEvent): void => {

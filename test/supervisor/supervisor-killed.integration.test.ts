@@ -1,4 +1,4 @@
-/** A supervisor that is killed without a word: the app ends by itself, and the next supervisor accounts for everything. */
+/** When the supervisor gets SIGKILL, the app exits on its own, and the next supervisor accounts for every run. */
 
 import * as assert from "uvu/assert";
 import { kronJson } from "../bin/command-line.ts";
@@ -7,9 +7,9 @@ import { isAlive } from "../support/processes.ts";
 import { suite } from "../support/suite.ts";
 import { endSupervised, Supervised } from "./supervised.ts";
 
-const test = suite("supervisor/supervisor-killed", 90_000);
+const test = suite("supervisor crashes", 90_000);
 
-/** The reaper's grace, and what a loaded machine needs on top. */
+/** The reaper's grace period, plus a margin for a busy machine. */
 const killDeadlineMs = 5_000 + 10_000;
 
 for (const { phase, way, what } of [
@@ -18,7 +18,7 @@ for (const { phase, way, what } of [
   { phase: "during a run that never returns", way: "plain", what: "loop" },
   { phase: "during a run of an app that ignores SIGTERM", way: "stubborn", what: "ignore" },
 ]) {
-  test(`killed ${phase}: the app ends within the deadline, and a restart accounts for all`, async () => {
+  test(`killed ${phase}: the app exits in time, and the next supervisor accounts for every run`, async () => {
     const supervised = await Supervised.ready(way);
     if (what !== undefined) await supervised.begin(what);
     assert.ok((await supervised.kill()) < killDeadlineMs);
@@ -27,7 +27,7 @@ for (const { phase, way, what } of [
   });
 }
 
-test("killed while the app starts, and while it is reloaded: no app is left", async () => {
+test("killed during startup or a reload: no app process is left behind", async () => {
   const starting = Supervised.start("never");
   await starting.line(/app \d+ generation/);
   assert.ok((await starting.kill()) < killDeadlineMs);
@@ -43,13 +43,13 @@ test("killed while the app starts, and while it is reloaded: no app is left", as
   await accountFor(reloading, 0);
 });
 
-test("killed between the end of a run and its record: the run has one outcome after the restart", async () => {
+test("killed while runs are finishing: no attempt is repeated after the restart", async () => {
   const supervised = await Supervised.ready("busy");
   await supervised.line(/started/);
   const untilMs = performance.now() + 20_000;
   while (supervised.noted().length < 30 && performance.now() < untilMs)
     await new Promise((done) => setTimeout(done, 10));
-  // Runs of 30 ms begin every 20 ms, so at any instant some end.
+  // A 30 ms run starts every 20 ms, so some run is always about to finish.
   await supervised.kill();
   supervised.assertSound();
   const again = await Supervised.ready("busy", [], supervised.folder);
@@ -58,26 +58,26 @@ test("killed between the end of a run and its record: the run has one outcome af
   again.assertSound();
   const noted = again.noted().map((line) => line.split(" "));
   const attempts = noted.map(([, runId, attempt]) => `${runId} ${attempt}`);
-  assert.is(new Set(attempts).size, attempts.length, "no attempt began twice");
+  assert.is(new Set(attempts).size, attempts.length, "no attempt started twice");
 });
 
-test("killed before it has recorded an end: the app leaves the end to the next supervisor", async () => {
+test("killed before recording a result: the app spools it for the next supervisor", async () => {
   const supervised = await Supervised.ready("drain");
   kronJson(["timer", "trigger", "job", "--payload", '{"what":"pause"}', "--data-dir", supervised.dataDir]);
   await supervised.line(/pause .* attempt 1/);
   supervised.signal("SIGSTOP");
   process.kill(supervised.appPid, "SIGUSR2");
-  await until(() => supervised.noted().some((line) => line.startsWith("done")), "the work is done");
+  await until(() => supervised.noted().some((line) => line.startsWith("done")), "the handler has finished");
   supervised.signal("SIGKILL");
-  await until(() => !isAlive(supervised.appPid), "the app has ended");
+  await until(() => !isAlive(supervised.appPid), "the app has exited");
   const again = await Supervised.ready("plain", [], supervised.folder);
   const kron = await again.kron();
-  const { outcome, attempts } = await until(async () => (await kron.history("job"))[0], "the run has ended");
+  const { outcome, attempts } = await until(async () => (await kron.history("job"))[0], "the result is recorded");
   assert.equal([outcome, attempts], ["SUCCEEDED", 1]);
   await again.stop();
 });
 
-test("an app whose supervisor and reaper are both killed ends by itself", async () => {
+test("the app exits on its own if both the supervisor and the reaper are killed", async () => {
   const supervised = await Supervised.ready("drain");
   const { appPid } = supervised;
   const reapers = await reaperOf(supervised.pid);
@@ -90,7 +90,7 @@ test("an app whose supervisor and reaper are both killed ends by itself", async 
 test.after(endSupervised);
 test.run();
 
-/** Starts it again on the same directory: what was under way was lost, and has been tried again. */
+/** Restarts the supervisor on the same directory, and asserts that `lostCount` runs were interrupted and then retried successfully. */
 async function accountFor(killed: Supervised, lostCount: number): Promise<void> {
   killed.setGeneration("1");
   const again = await Supervised.ready("plain", [], killed.folder);
@@ -107,7 +107,7 @@ interface Entry {
   readonly failures: readonly { readonly outcome: string }[];
 }
 
-/** The processes of a shell among the children of `pid`. */
+/** Returns the PIDs of the shell processes among the children of `pid`. */
 async function reaperOf(pid: number): Promise<number[]> {
   const { readFileSync, readdirSync } = await import("node:fs");
   return readdirSync("/proc").flatMap((name) => {
@@ -116,7 +116,7 @@ async function reaperOf(pid: number): Promise<number[]> {
       const [, command = "", parent] = /^\d+ \((.*)\) \S (\d+) /.exec(stat) ?? [];
       return Number(parent) === pid && /sh$/.test(command) ? [Number(name)] : [];
     } catch {
-      // No process, or gone by now.
+      // This entry isn't a process, or the process has exited.
       return [];
     }
   });

@@ -1,4 +1,4 @@
-/** The parts of a supervisor that watch an app: its output and its memory. */
+/** How the supervisor monitors an app's output and memory, and how the app reconnects to it. */
 
 import fs from "node:fs";
 import { syncBuiltinESMExports } from "node:module";
@@ -12,9 +12,9 @@ import { VirtualClock } from "../../src/testing.ts";
 import { quiet } from "../support/quiet.ts";
 import { suite } from "../support/suite.ts";
 
-const test = suite("watching an app");
+const test = suite("app monitoring");
 
-test("takeSupervision() removes the variable, and accepts only values of a supervisor", () => {
+test("consumes the supervision variable, and ignores invalid values", () => {
   const supervision = { dataDir: "/data", instance: 2, key: "k" };
   const environment: NodeJS.ProcessEnv = { [supervisionVariable]: JSON.stringify(supervision), OTHER: "1" };
   assert.equal(takeSupervision(environment), supervision);
@@ -25,7 +25,7 @@ test("takeSupervision() removes the variable, and accepts only values of a super
   }
 });
 
-test("AppOutput shows whole lines with their origin in front, and keeps bytes as they are", async () => {
+test("prints whole lines with an instance prefix, and logs the raw bytes", async () => {
   const rig = new OutputRig();
   const [out, error] = [rig.stream(0, "stdout"), rig.stream(3, "stderr")];
   out.write("one\ntw");
@@ -40,21 +40,21 @@ test("AppOutput shows whole lines with their origin in front, and keeps bytes as
   assert.is(rig.kept, "one\ntw\u001b[31mbad\no\n\nrest");
 });
 
-test("AppOutput puts the priority of a line first in the journal of systemd", async () => {
+test("puts a line's priority before the prefix under journald", async () => {
   const rig = new OutputRig({ isJournal: true });
   rig.stream(0, "stderr").write("<4>bad\nplain <4>\n");
   await turn();
   assert.is(rig.shown, "<4>app-0 ! bad\napp-0 ! plain <4>\n");
 });
 
-test("AppOutput shows a line without an end in parts, and colours where it may", async () => {
+test("flushes an overlong line early, and colors the prefix if color is enabled", async () => {
   const rig = new OutputRig({ useColor: true });
   rig.stream(1, "stdout").write("x".repeat(70_000));
   await turn();
   assert.match(rig.shown, "mapp-1 | \u001b[0mxxx");
 });
 
-test("AppOutput keeps the colours of a terminal out of the log", async () => {
+test("strips terminal colors from the log file", async () => {
   const rig = new OutputRig({ useColor: true });
   const out = rig.stream(0, "stdout");
   out.write("\u001b[1;3");
@@ -65,7 +65,7 @@ test("AppOutput keeps the colours of a terminal out of the log", async () => {
   assert.is(rig.kept, "grün\n");
 });
 
-test("AppOutput.close() waits for the last output, but not for a stream that stays open", async () => {
+test("close() waits for remaining output, but not for a stream that stays open", async () => {
   const rig = new OutputRig();
   const [late, open] = [rig.stream(0, "stdout"), rig.stream(1, "stdout")];
   open.write("unfinished");
@@ -78,14 +78,14 @@ test("AppOutput.close() waits for the last output, but not for a stream that sta
   assert.is(rig.shown, "app-0 | last\napp-1 | unfinished\n");
 });
 
-test("colorVariables() asks for the colours of the terminal, unless in production or decided", () => {
+test("forces color in the app, except in production or if the user has already chosen", () => {
   assert.equal(colorVariables("256", { NODE_ENV: "development" }), { FORCE_COLOR: "2" });
   assert.equal(colorVariables("none", {}), {});
   for (const environment of [{ NODE_ENV: "production" }, { FORCE_COLOR: "0" }, { NO_COLOR: "1" }])
     assert.equal(colorVariables("true", environment), {});
 });
 
-test("MemoryGuard speaks after a few looks on end, and not again for a while", () => {
+test("reports high memory after several consecutive samples, then stays quiet for a while", () => {
   const guard = new MemoryGuard(100);
   const looks = (bytes: readonly number[], nowMs: number, pid = 1): boolean[] =>
     bytes.map((size) => guard.isTooMuch(pid, size, nowMs));
@@ -93,10 +93,14 @@ test("MemoryGuard speaks after a few looks on end, and not again for a while", (
   assert.equal(looks([200, 200, 200, 200], quietMs - 1), [false, false, false, false]);
   assert.equal(looks([200], quietMs), [true]);
   assert.equal(looks([200, 200], 3 * quietMs), [false, false]);
-  assert.equal(looks(Array(overMin).fill(200), 3 * quietMs, 2), [false, false, true], "another process begins anew");
+  assert.equal(
+    looks(Array(overMin).fill(200), 3 * quietMs, 2),
+    [false, false, true],
+    "a new process starts a new count",
+  );
 });
 
-test("residentBytes() gives the memory of a process, and undefined for an ended one", async () => {
+test("returns a process's resident memory, or undefined if it has exited", async () => {
   const bytes = (await residentBytes(process.pid)) ?? 0;
   assert.ok(bytes > 10 * 1024 ** 2 && bytes < 4 * 1024 ** 3, String(bytes));
   assert.is(await residentBytes(2 ** 22 + 1), undefined);
@@ -119,7 +123,7 @@ test("residentBytes() doesn't assume 4 KiB memory pages", async () => {
   }
 });
 
-test("Reconnecting tries again, later each time, until it succeeds", async () => {
+test("reconnects with growing delays until it succeeds", async () => {
   const rig = new ReconnectingRig({ isSupervised: false });
   await rig.clock.advance("1s");
   assert.equal(rig.triedAtMs, [100, 200, 300, 400, 500, 625, 782, 978]);
@@ -132,13 +136,13 @@ test("Reconnecting tries again, later each time, until it succeeds", async () =>
   assert.equal([rig.triedAtMs.length, rig.ended], [count, 0]);
 });
 
-test("Reconnecting makes only its first try sooner if it is urgent", async () => {
+test("an urgent reconnect speeds up only the first try", async () => {
   const rig = new ReconnectingRig({ isSupervised: false, isUrgent: true });
   await rig.clock.advance("300ms");
   assert.equal(rig.triedAtMs, [5, 105, 205]);
 });
 
-test("Reconnecting ends a process whose supervisor does not return", async () => {
+test("stops a supervised app whose supervisor doesn't come back", async () => {
   const rig = new ReconnectingRig({ isSupervised: true });
   await rig.clock.advance("3999ms");
   assert.is(rig.ended, 0);
@@ -201,7 +205,7 @@ class ReconnectingRig {
   }
 }
 
-/** Lets streams hand on what they have. */
+/** Yields long enough for the streams to flush. */
 async function turn(): Promise<void> {
   for (let count = 0; count < 3; count++) await new Promise((resolve) => setImmediate(resolve));
 }

@@ -10,19 +10,19 @@ import { PostgresServer, postgresMissing } from "../../support/postgres-server.t
 import { suite } from "../../support/suite.ts";
 import { faultyLogTable, freshLogTable } from "../log-tables.ts";
 
-const test = suite("history in PostgreSQL");
+const test = suite("postgres history table");
 let server: PostgresServer;
 
 const synced = (): Promise<void> => Promise.resolve();
 
-/** An owner of the log. All owners make the same rows, as they would from the same log. */
+/** Acquires the log as a new leader. Every leader generates the same rows, as if it were replaying the same log. */
 async function own(table: LogTable, ended?: number, retention = everyRow) {
   const { epoch = 0 } = (await table.take(ended)) ?? {};
   const lab = new HistoryLab();
   const archive = new HistoryTable(table, epoch);
   const history = new History({ state: lab.state, archive, retention, clock: lab.clock });
   const writer = new HistoryWriter(history, () => undefined);
-  /** Makes blocks with this many jobs each. */
+  /** Writes `blocks` blocks of `jobs` jobs each. */
   const write = async (blocks: number, jobs: number): Promise<void> => {
     for (let left = blocks * jobs; left > 0; left--) {
       const i = lab.rows.length;
@@ -44,14 +44,14 @@ test.before(async () => {
 
 test.after(() => server.remove());
 
-test("a search finds each row once, although two owners have ended blocks at different rows", async () => {
+test("a search finds each row once when two leaders cut their blocks at different rows", async () => {
   const table = await freshLogTable(server);
   const first = await own(table);
   await first.write(10, 10);
   const { lab, history, archive, write } = await own(table, first.epoch);
   await write(20, 7);
   await first.write(10, 10);
-  is((await storedCounts(table)).get("jobs"), 140, "a former owner adds nothing");
+  is((await storedCounts(table)).get("jobs"), 140, "a deposed leader adds nothing");
   const { rows } = lab;
   const cases: readonly (readonly [HistoryFilter, typeof rows])[] = [
     [{}, rows],
@@ -69,7 +69,7 @@ test("a search finds each row once, although two owners have ended blocks at dif
   await table.database.close();
 });
 
-test("old blocks are deleted, and counted", async () => {
+test("deletes old blocks and counts their rows", async () => {
   const table = await freshLogTable(server);
   const { lab, history, archive, writer, write } = await own(table, undefined, { ...everyRow, ageMs: 50_000 });
   await write(10, 10);
@@ -116,7 +116,7 @@ test("overlapping blocks don't hide a deleted one", async () => {
   await table.database.close();
 });
 
-test("no row is missing in a dump between two statements of a drop, nor after a lost answer", async () => {
+test("no row goes missing when pruning is interrupted between statements or loses a response", async () => {
   const table = await freshLogTable(server);
   let deletes = 0;
   const faulty = faultyLogTable(table, (text) => {

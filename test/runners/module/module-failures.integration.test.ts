@@ -1,4 +1,4 @@
-/** Errors of modules, each with a real file in a real thread: the reported results, and that other modules continue. */
+/** Modules that fail in real threads: what's reported, and that other modules keep working. */
 
 import { existsSync, readFileSync, rmSync } from "node:fs";
 import { join } from "node:path";
@@ -11,11 +11,11 @@ import { until } from "../../support/deadline.ts";
 import { suite } from "../../support/suite.ts";
 import { begin, ModuleFiles, type RigPool, show, timeout } from "../module-rig.ts";
 
-const test = suite("runners/module-trouble");
+const test = suite("module failures");
 const files = new ModuleFiles();
 const fine = files.write("fine.mjs", "export default ({ payload }) => payload ?? 'fine';");
 
-/** Runs a module of this text once, and then another one in the same pool, which has to be fine. */
+/** Runs a module with the source `text` once, then asserts that the same pool can still run a healthy module. */
 async function runOnce(text: string, options: Parameters<ModuleFiles["order"]>[1] = {}): Promise<string> {
   const pool = files.pool();
   const path = files.write(`once-${files.said.length}-${Math.random()}.mjs`, text);
@@ -36,7 +36,7 @@ test("an uncaught error fails its attempt with that error", async () => {
   assert.is(await runOnce(text), "failed TypeError: in a timer");
 });
 
-test("an unhandled rejection fails its attempt, also after it had returned", async () => {
+test("an unhandled rejection fails its attempt, even if the handler has just returned", async () => {
   assert.is(
     await runOnce("export default async () => { Promise.reject(new Error('left')); return 1; };"),
     "failed Error: left",
@@ -46,12 +46,12 @@ test("an unhandled rejection fails its attempt, also after it had returned", asy
   assert.is(await runOnce(text), "failed Error: a string");
 });
 
-test("an uncaught error during a load makes the module unusable", async () => {
+test("an uncaught error during loading makes the module unusable", async () => {
   const text = "setTimeout(() => { throw new Error('aside'); }); await new Promise(() => {});";
   assert.match(await runOnce(text), /^failed KRON_MODULE_UNUSABLE: Loading .* caused an error: aside/);
 });
 
-test("an error after the reported end is logged, and affects no other attempt", async () => {
+test("an error thrown after the result is logged, and affects no other attempt", async () => {
   const pool = files.pool();
   files.write(
     "late.mjs",
@@ -95,7 +95,7 @@ test("keeps a result that is still unread when the pool closes", async () => {
   assert.is(show(await end), 'succeeded "charged"');
 });
 
-test("process.exit() loses its attempt, with any exit code, and keeps earlier output", async () => {
+test("process.exit() interrupts its attempt whatever the exit code, and preserves earlier output", async () => {
   const pool = files.pool();
   files.write(
     "exits.mjs",
@@ -112,18 +112,18 @@ test("process.exit() loses its attempt, with any exit code, and keeps earlier ou
   assert.is(show(await begin(pool, files.order(fine)).end), 'succeeded "fine"');
 });
 
-test("a thread that runs out of memory loses its attempt, and the error names that", async () => {
+test("running out of memory interrupts the attempt, and the error says why", async () => {
   const text = "export default () => { const all = []; for (;;) all.push(new Array(10_000).fill(all.length)); };";
   const end = await runOnce(text, { maxHeapMb: 24 });
   assert.match(end, "lost KRON_RUNNER_LOST: The thread ran out of memory: ERR_WORKER_OUT_OF_MEMORY");
 });
 
-test("a heap in which no thread could start is refused", () => {
+test("rejects a heap limit too small to start a thread", () => {
   assert.throws(() => readTarget({ module: "./job.js", maxHeap: "15MB" }), /maxHeap/);
   assert.is(readTarget({ module: "./job.js", maxHeap: "16MB" }).kind, "module");
 });
 
-test("process.exit() loses only its own attempt", async () => {
+test("process.exit() interrupts only its own attempt", async () => {
   const pool = files.pool();
   files.write(
     "picky.mjs",
@@ -159,7 +159,7 @@ test("terminating a thread spares the attempts that are waiting for it", async (
   assert.is(show(ends[20] as AttemptEnd), "failed thread-terminated KRON_RUN_TIMEOUT: Took too long");
 });
 
-test("a file that cannot be used fails its attempts, and says why", async () => {
+test("an unusable file fails its attempts with the reason", async () => {
   files.write("broken.mjs", "\nexport default () => {\n  const = 5;\n};\n");
   files.write("none.mjs", "export const other = () => 1;");
   files.write("number.mjs", "export default 5;");
@@ -182,7 +182,7 @@ test("a file that cannot be used fails its attempts, and says why", async () => 
   assert.is(await run("fine.mjs"), 'succeeded "fine"');
 });
 
-/** A pool with a load timeout of 2 s, which continues with each call of `pass` and never by itself. */
+/** Creates a pool with a 2 s load timeout that advances only when you call `pass`, by a tenth each time. */
 function makePoolWithTime(): { readonly pool: RigPool; readonly pass: () => void } {
   const clock = systemClock();
   let last = (): void => undefined;
@@ -195,7 +195,7 @@ function makePoolWithTime(): { readonly pool: RigPool; readonly pass: () => void
   return { pool: files.pool({ loadTimeoutMs: 2_000, clock: { ...clock, wakeAfter } }), pass: () => last() };
 }
 
-test("a thread that cannot be ended leaves its owner the time to give the attempt up", async () => {
+test("gives the caller time to abandon an attempt whose thread can't be terminated", async () => {
   const clock = systemClock();
   const waits: number[] = [];
   const wakeAfter: Clock["wakeAfter"] = (ms, ...more) => {
@@ -207,19 +207,19 @@ test("a thread that cannot be ended leaves its owner the time to give the attemp
   const text = `import { spawnSync } from 'node:child_process'; export default ({ payload: cwd }) => { ${sleeps}; };`;
   const stuck = begin(pool, files.order(files.write("sleeps.mjs", text), { payload: files.directory }));
   const asleep = join(files.directory, "asleep");
-  await until(() => existsSync(asleep), "the thread sleeps");
+  await until(() => existsSync(asleep), "the thread is blocked");
   waits.length = 0;
   stuck.handle.abort(timeout);
   stuck.handle.terminate?.();
   assert.ok((waits[0] ?? 0) > killMsMax, waits.join());
-  assert.equal(waits.slice(1), [2_000], "a shutdown waits for 2 s from when a thread was told to end");
+  assert.equal(waits.slice(1), [2_000], "a shutdown waits 2 s from when the thread was terminated");
   const closed = pool.close();
   process.kill(Number(readFileSync(asleep, "utf8")));
   assert.is(show(await stuck.end), "failed thread-terminated KRON_RUN_TIMEOUT: Took too long");
   await closed;
 });
 
-test("a top level that never ends is given up after the load timeout", async () => {
+test("top-level code that never finishes hits the load timeout", async () => {
   files.write("hangs.mjs", "console.log('hangs'); await new Promise(() => {}); export default () => 1;");
   files.write("spins.mjs", "console.log('spins'); for (;;); export default () => 1;");
   const { pool, pass } = makePoolWithTime();
@@ -232,7 +232,7 @@ test("a top level that never ends is given up after the load timeout", async () 
   assert.is(show(await begin(pool, files.order(fine)).end), 'succeeded "fine"');
 });
 
-test("a runtime that was blocked gives a module more time to be loaded", async () => {
+test("a blocked event loop extends the load timeout", async () => {
   files.write(
     "slow.mjs",
     `import { existsSync } from "node:fs";
@@ -243,16 +243,16 @@ test("a runtime that was blocked gives a module more time to be loaded", async (
   const { pool, pass } = makePoolWithTime();
   const { end } = begin(pool, files.order("slow.mjs"));
   await files.heard("loading");
-  // However long the runtime is blocked, its thread then finds one timeout that has passed.
+  // However long the event loop was blocked, only one timeout fires afterward.
   pass();
   files.write("go-on", "");
   assert.is(show(await end), 'succeeded "loaded"');
 });
 
-test("a module that cannot be used is left alone, until its file changes", async () => {
+test("doesn't reload an unusable module until its file changes", async () => {
   files.write("mended.mjs", "export default () => {;");
   const clock = systemClock();
-  // After a second it would be tried again.
+  // Freeze the clock, or the load would be retried after a second.
   let stoppedMs: number | undefined = clock.monotonicMs();
   const pool = files.pool({ clock: { ...clock, monotonicMs: () => stoppedMs ?? clock.monotonicMs() } });
   const run = async () => show(await begin(pool, files.order("mended.mjs")).end);
@@ -269,7 +269,7 @@ test("a module that cannot be used is left alone, until its file changes", async
   }
 });
 
-test("a changed file is loaded again, with all its imports", async () => {
+test("reloads a changed file along with its imports", async () => {
   files.write("part.mjs", "export const part = 'old part';");
   files.write("whole.mjs", "import { part } from './part.mjs'; export default () => 'one ' + part;");
   const pool = files.pool();
@@ -290,7 +290,7 @@ test("a changed file is loaded again, with all its imports", async () => {
   }
 });
 
-test("TypeScript runs where Node strips types, and elsewhere the error says what to do", async () => {
+test("runs TypeScript if Node.js can strip types, and otherwise says what to do", async () => {
   files.write(
     "typed.ts",
     "export default ({ payload }: { payload: unknown }): string => 'typed ' + (payload as string);",
@@ -305,7 +305,7 @@ test("TypeScript runs where Node strips types, and elsewhere the error says what
     );
 });
 
-test("open handles of a module do not delay the next attempt or the end of its thread", async () => {
+test("a module's open handles don't delay the next attempt or the thread's shutdown", async () => {
   files.write(
     "open.mjs",
     `import { createServer } from "node:net";
@@ -316,7 +316,7 @@ test("open handles of a module do not delay the next attempt or the end of its t
   await pool.close();
 });
 
-test("a change of the environment stays in its thread, and the working directory cannot be changed", async () => {
+test("environment changes stay in the thread, and the working directory can't be changed", async () => {
   files.write(
     "env.mjs",
     "export default () => { process.env.KRON_POOL_TEST = 'changed'; return process.env.KRON_POOL_TEST; };",

@@ -4,7 +4,7 @@ import { ModuleFile } from "../../../src/runners/module/module-file.ts";
 import { suite } from "../../support/suite.ts";
 import { ModuleFiles } from "../module-rig.ts";
 
-const test = suite("runners/module-file");
+const test = suite("module load backoff");
 const files = new ModuleFiles();
 const error = new Error("broken");
 
@@ -14,7 +14,7 @@ function makeFile(): ModuleFile {
   return new ModuleFile(files.order(files.write("a.mjs", "")).target as ModuleTarget, files.directory);
 }
 
-test("a module that failed waits a second, twice as long with each failure, and five minutes at most", () => {
+test("backs off exponentially after load failures, from one second to five minutes", () => {
   const file = makeFile();
   let nowMs = 1_000;
   const clock = { monotonicMs: () => nowMs };
@@ -29,7 +29,7 @@ test("a module that failed waits a second, twice as long with each failure, and 
   assert.equal(waits, [1, 2, 4, 8, 16, 32, 64, 128, 256, 300, 300]);
 });
 
-test("the wait ends when the file changes or is loaded, and begins again at a second", () => {
+test("the backoff resets when the file changes or loads successfully", () => {
   const file = makeFile();
   const clock = { monotonicMs: () => 1_000 };
   for (let n = 0; n < 3; n++) file.noteFailure(error, file.version(0), 0);

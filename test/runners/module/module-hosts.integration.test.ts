@@ -1,4 +1,4 @@
-/** Modules in processes of their own. */
+/** Modules that run in host processes. */
 
 import { existsSync } from "node:fs";
 import { join } from "node:path";
@@ -11,7 +11,7 @@ import { until } from "../../support/deadline.ts";
 import { suite } from "../../support/suite.ts";
 import { begin, ModuleFiles, show, timeout } from "../module-rig.ts";
 
-const test = suite("runners/module-hosts");
+const test = suite("module hosts");
 const files = new ModuleFiles();
 const clock = systemClock();
 const random = systemRandom();
@@ -82,7 +82,7 @@ test("a module runs in another process, with its context and its output", async 
   );
 });
 
-test("modules with isolate process have a process each, others share one", async () => {
+test("a module with process isolation gets its own host, and other modules share one", async () => {
   const hosts = makeHosts();
   files.write("pid-2.mjs", "export default () => process.pid;");
   const [a, b, again] = [await run(hosts, pid), await run(hosts, "pid-2.mjs"), await run(hosts, pid)];
@@ -96,7 +96,7 @@ test("modules with isolate process have a process each, others share one", async
   assert.is.not(c, a);
 });
 
-test("a host that is killed loses its attempts at once, and the next attempt has another host", async () => {
+test("killing a host interrupts its attempts immediately, and the next attempt gets a new host", async () => {
   const hosts = makeHosts();
   const { end } = begin(hosts, files.order(waits, { isolate: "process" }));
   await files.heard("waiting");
@@ -107,7 +107,7 @@ test("a host that is killed loses its attempts at once, and the next attempt has
   assert.is.not(pidsOf(hosts)[0], host);
 });
 
-test("a host stays when it gets SIGTERM, as all processes of a service may", async () => {
+test("a host ignores SIGTERM, which a service manager may send to every process", async () => {
   const hosts = makeHosts();
   files.write("signals.mjs", "export default () => process.kill(process.pid, 'SIGTERM');");
   assert.match(await run(hosts, "signals.mjs", { isolate: "thread" }), "succeeded");
@@ -116,10 +116,10 @@ test("a host stays when it gets SIGTERM, as all processes of a service may", asy
   assert.equal(pidsOf(hosts), [host]);
 });
 
-test("a host that is killed while it starts, or idle, costs no more than the attempts it was given", async () => {
+test("a host killed while starting or idle affects only the attempts assigned to it", async () => {
   const hosts = makeHosts();
   const { end } = begin(hosts, files.order(fine, { isolate: "process" }));
-  await until(() => pidsOf(hosts).length > 0, "the host is started");
+  await until(() => pidsOf(hosts).length > 0, "the host has been spawned");
   const [starting = 0] = pidsOf(hosts);
   process.kill(starting, "SIGKILL");
   assert.match(show(await end), "lost KRON_RUNNER_LOST: The module's process never became ready");
@@ -127,11 +127,11 @@ test("a host that is killed while it starts, or idle, costs no more than the att
   const [idle = 0] = pidsOf(hosts);
   assert.is.not(idle, starting);
   process.kill(idle, "SIGKILL");
-  await until(() => !pidsOf(hosts).includes(idle), "the host is known to be gone");
+  await until(() => !pidsOf(hosts).includes(idle), "the host's exit is detected");
   assert.match(await run(hosts, fine), "succeeded");
 });
 
-test("a host that is frozen is killed, also when its attempt never began", async () => {
+test("kills a suspended host, even if its attempt never started", async () => {
   const hosts = makeHosts({ silentMsMax: 3_000 });
   assert.match(await run(hosts, fine), "succeeded");
   const [host = 0] = pidsOf(hosts);
@@ -144,7 +144,7 @@ test("a host that is frozen is killed, also when its attempt never began", async
   assert.is.not(pidsOf(hosts)[0], host);
 });
 
-test("a crash of native code in a module ends only its host", async () => {
+test("a native crash in a module takes down only its host", async () => {
   const hosts = makeHosts();
   files.write(
     "aborts.mjs",
@@ -158,7 +158,7 @@ test("a crash of native code in a module ends only its host", async () => {
   assert.is(show(await other.end), "failed KRON_RUN_TIMEOUT: Took too long");
 });
 
-test("an endless loop is ended with its thread, the host continues", async () => {
+test("terminates the thread of an infinite loop without restarting the host", async () => {
   const hosts = makeHosts({ threads: 2 });
   const loop = begin(hosts, files.order(endless, { isolate: "thread" }));
   await files.heard("begun");
@@ -169,13 +169,13 @@ test("an endless loop is ended with its thread, the host continues", async () =>
   assert.is(await run(hosts, pid, { isolate: "thread" }), `succeeded ${host}`);
 });
 
-test("a thread that cannot be ended has its host killed, and the end says so", async () => {
+test("kills the host if a thread can't be terminated, and reports that in the result", async () => {
   const hosts = makeHosts();
   const sleeps = "spawnSync('sh', ['-c', 'touch asleep; exec sleep 60'])";
   files.write("sleeps.mjs", `import { spawnSync } from 'node:child_process'; export default () => { ${sleeps}; };`);
   const stuck = begin(hosts, files.order("sleeps.mjs", { isolate: "process" }));
-  // Once this is there, the thread is inside the call and cannot be ended.
-  await until(() => existsSync(join(files.directory, "asleep")), "the thread sleeps");
+  // Once this file exists, the thread is inside `spawnSync` and can't be terminated.
+  await until(() => existsSync(join(files.directory, "asleep")), "the thread is blocked");
   stuck.handle.abort(timeout);
   stuck.handle.terminate?.();
   assert.is(show(await stuck.end), "failed process-killed KRON_RUN_TIMEOUT: Took too long");
@@ -187,7 +187,7 @@ test("unusable modules have the same errors as in a thread", async () => {
   await files.heard("Cannot load a module");
 });
 
-test("hosts that cannot start are tried again at once, then after ever longer waits", async () => {
+test("retries a host that fails to start immediately, then with exponential backoff", async () => {
   const waits: number[] = [];
   const wakeAfter: typeof clock.wakeAfter = (ms, wake) => {
     if (ms > 30_000) return () => undefined;
@@ -199,8 +199,8 @@ test("hosts that cannot start are tried again at once, then after ever longer wa
   assert.equal(waits, [0, 0, 1_000, 2_000, 4_000, 8_000, 16_000, 30_000]);
 });
 
-const memoryTitle = "a host whose memory exceeds its limit is replaced, after its attempts";
-if (process.memoryUsage.rss() === 0) test.skip(memoryTitle, "an emulator does not say how much memory a process has");
+const memoryTitle = "replaces a host that exceeds its memory limit once its attempts finish";
+if (process.memoryUsage.rss() === 0) test.skip(memoryTitle, "this emulator doesn't report process memory");
 else {
   test(memoryTitle, async () => {
     const hosts = makeHosts({ threads: 2 });
@@ -226,11 +226,11 @@ else {
     assert.is.not(await run(hosts, "grows.mjs", { maxMemoryBytes }), first);
     files.write("enough", "");
     assert.is(show(await waiting.end), first);
-    await until(() => !isAlive(Number(first.split(" ")[1])), "the old host has ended");
+    await until(() => !isAlive(Number(first.split(" ")[1])), "the old host has exited");
   });
 }
 
-test("close() ends hosts in any state", async () => {
+test("close() stops a host that's stuck in a loop", async () => {
   const hosts = makeHosts();
   const loop = begin(hosts, files.order(endless, { isolate: "process" }));
   await files.heard("begun");

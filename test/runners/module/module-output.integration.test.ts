@@ -4,7 +4,7 @@ import * as assert from "uvu/assert";
 import { suite } from "../../support/suite.ts";
 import { begin, ModuleFiles, show } from "../module-rig.ts";
 
-const test = suite("runners/module-output");
+const test = suite("module output");
 const files = new ModuleFiles();
 
 test.afterEach(async () => {
@@ -13,7 +13,7 @@ test.afterEach(async () => {
 });
 test.after(() => files.remove());
 
-test("what an attempt prints goes to the file of its run, in order, under a mark of the attempt", async () => {
+test("writes an attempt's output to its run's log file in order, under an attempt header", async () => {
   files.write(
     "prints.mjs",
     `export default async () => {
@@ -31,7 +31,7 @@ test("what an attempt prints goes to the file of its run, in order, under a mark
   assert.match(readFileSync(join(files.directory, "logs", `${runId}.log`), "utf8"), '"attempt":1');
 });
 
-test("output of attempts that share a thread goes to the file of each", async () => {
+test("attempts that share a thread each write to their own log file", async () => {
   files.write("name.mjs", "export default ({ runId }) => { console.log(runId); };");
   const pool = files.pool();
   const started = Array.from({ length: 200 }, () => begin(pool, files.order("name.mjs")));
@@ -39,7 +39,7 @@ test("output of attempts that share a thread goes to the file of each", async ()
   for (const { runId } of started) assert.is(files.outputOf(runId), `${runId}\n`);
 });
 
-test("huge output is cut at the limit of the file, and the attempt continues", async () => {
+test("truncates output at the file's size limit without stopping the attempt", async () => {
   files.write(
     "floods.mjs",
     "export default () => { for (let n = 0; n < 5_000; n++) console.log('x'.repeat(1_000)); return 'done'; };",
@@ -50,7 +50,7 @@ test("huge output is cut at the limit of the file, and the attempt continues", a
   assert.ok(size >= 100_000 && size < 101_000, String(size));
 });
 
-test("output after the return goes to the logger, with the name of the run", async () => {
+test("output after the handler returns goes to the logger, tagged with the run ID", async () => {
   files.write("after.mjs", "export default () => { setTimeout(() => console.log('afterwards'), 5); return 1; };");
   const { end, runId } = begin(files.pool(), files.order("after.mjs"));
   await end;
@@ -60,20 +60,20 @@ test("output after the return goes to the logger, with the name of the run", asy
   assert.is(files.outputOf(runId), "");
 });
 
-test("output while a module is loaded goes to the logger", async () => {
+test("output during loading goes to the logger", async () => {
   files.write("loud.mjs", "console.log('loading'); export default () => 1;");
   await begin(files.pool(), files.order("loud.mjs")).end;
   await files.heard("loading");
 });
 
-test("log lines that come faster than they are read are dropped, and counted", async () => {
+test("drops and counts log lines that arrive faster than they're read", async () => {
   files.write(
     "lines.mjs",
     "export default ({ log }) => { for (let n = 0; n < 60_000; n++) log.info('line'); return 'done'; };",
   );
   const pool = files.pool();
   const flood = begin(pool, files.order("lines.mjs"));
-  // Nobody reads while this turn lasts, so the thread runs full.
+  // Block the event loop so that the thread's buffer fills up.
   const until = performance.now() + 1_500;
   await new Promise((resolve) => setTimeout(resolve, 200));
   while (performance.now() < until);
@@ -83,7 +83,7 @@ test("log lines that come faster than they are read are dropped, and counted", a
   assert.match(JSON.stringify(files.said), "lines of output that arrived too fast");
 });
 
-test("fields of a log line that cannot travel come as text", async () => {
+test("log fields that can't be cloned are sent as text", async () => {
   files.write(
     "fields.mjs",
     `export default ({ log }) => {
@@ -99,7 +99,7 @@ test("fields of a log line that cannot travel come as text", async () => {
   assert.is(fields.length, 3);
 });
 
-test("a file that cannot be written fails no attempt, and a line says so", async () => {
+test("an unwritable log file is reported and doesn't fail the attempt", async () => {
   files.write("prints-2.mjs", "export default () => { console.log('lost'); return 'done'; };");
   files.write("a-file", "");
   const pool = files.pool({ outputOf: () => ({ path: join(files.directory, "a-file", "x.log"), bytesMax: 1_000 }) });

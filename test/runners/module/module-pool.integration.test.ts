@@ -7,7 +7,7 @@ import { systemClock } from "../../../src/system/system.ts";
 import { suite } from "../../support/suite.ts";
 import { begin, ModuleFiles, show, timeout } from "../module-rig.ts";
 
-const test = suite("runners/module-pool");
+const test = suite("module thread pool");
 const files = new ModuleFiles();
 
 test.afterEach(async () => {
@@ -22,7 +22,7 @@ const waits = files.write(
 );
 const quick = files.write("quick.mjs", "export default ({ payload }) => payload;");
 
-test("an attempt gets the context of a callback, and its result arrives", async () => {
+test("a module gets the same context as a callback, and its result is returned", async () => {
   files.write(
     "context.mjs",
     `export default async (context) => {
@@ -57,7 +57,7 @@ test("an attempt gets the context of a callback, and its result arrives", async 
   assert.ok(files.said.some((said) => said.join() === ["progress", runId, 0.5, "half"].join()));
 });
 
-test("named exports, CommonJS and file URLs are found", async () => {
+test("supports named exports, CommonJS and file URLs", async () => {
   files.write("named.mjs", "export const job = () => 'named'; export default () => 'default';");
   files.write("common.cjs", "module.exports = () => 'whole'; module.exports.part = () => 'part';");
   files.write("compiled.cjs", "exports.__esModule = true; exports.default = () => 'compiled';");
@@ -71,7 +71,7 @@ test("named exports, CommonJS and file URLs are found", async () => {
   assert.is(await run(new URL(`file://${files.directory}/named.mjs`).href), 'succeeded "default"');
 });
 
-test("a thrown or rejected value arrives with name, message, stack and code, also if it is no error", async () => {
+test("reports any thrown or rejected value as an error, without killing the thread", async () => {
   files.write("throws.mjs", "export default () => { throw Object.assign(new TypeError('bad'), { code: 'E_BAD' }); };");
   files.write("rejects.mjs", "export default async () => { throw new Error('later'); };");
   files.write("text.mjs", "export default () => { throw 'a string'; };");
@@ -94,10 +94,10 @@ test("a thrown or rejected value arrives with name, message, stack and code, als
   assert.is(await run("getters.mjs"), "failed Error: The thrown value could not be read");
   assert.is(await run("circle.mjs"), "failed Error: round (cause: round)");
   assert.is(await run("odd.mjs"), "failed Error: The thrown value could not be read");
-  assert.is(pool.threadCount(), 1, "none of this ends a thread");
+  assert.is(pool.threadCount(), 1, "none of these kills the thread");
 });
 
-test("a result that cannot be kept is said to be none, and the attempt has succeeded", async () => {
+test("a result that can't be stored is dropped with a note, and the attempt still succeeds", async () => {
   files.write("function.mjs", "export default () => () => 1;");
   files.write("class.mjs", "class Thing {} export default async () => new Thing();");
   files.write("huge.mjs", "export default () => 'x'.repeat(50_000_000);");
@@ -117,14 +117,14 @@ test("a result that cannot be kept is said to be none, and the attempt has succe
   assert.match(await run("changing.mjs"), "succeeded");
 });
 
-test("abort() reaches the signal of the attempt under way, with its reason", async () => {
+test("abort() aborts the running attempt's signal with the given reason", async () => {
   const { end, handle } = begin(files.pool(), files.order(waits));
   await files.heard("waiting");
   handle.abort(timeout);
   assert.is(show(await end), "failed KRON_RUN_TIMEOUT: Took too long");
 });
 
-test("abort() ends an attempt at once that waits for a thread, and it never begins", async () => {
+test("abort() immediately fails an attempt that's waiting for a thread", async () => {
   const pool = files.pool();
   const first = begin(pool, files.order(waits));
   const second = begin(pool, files.order(quick));
@@ -134,7 +134,7 @@ test("abort() ends an attempt at once that waits for a thread, and it never begi
   await first.end;
 });
 
-test("an attempt that waits for a thread reports this, and a running one its start", async () => {
+test("only attempts that have a thread report an execution time", async () => {
   const pool = files.pool();
   files.said.length = 0;
   const orderedMs = systemClock().monotonicMs();
@@ -154,7 +154,7 @@ test("an attempt that waits for a thread reports this, and a running one its sta
   await Promise.all(others.map(({ end }) => end));
 });
 
-test("a module in a deleted release folder is read from the current release", () => {
+test("a module in a deleted release directory is loaded from the current release", () => {
   for (const name of ["41/api/old.mjs", "42/api/jobs/mail.mjs", "42/api/old.mjs"]) files.write(`releases/${name}`, "");
   const releases = join(files.directory, "releases");
   const pathOf = (path: string, baseDir = join(releases, "42", "api")): string => {
@@ -164,7 +164,7 @@ test("a module in a deleted release folder is read from the current release", ()
   const mail = join(releases, "40", "api", "jobs", "mail.mjs");
   assert.is(pathOf(mail), join("42", "api", "jobs", "mail.mjs"));
   assert.is(pathOf(pathToFileURL(mail).href), join("42", "api", "jobs", "mail.mjs"));
-  // Not what is still there, what no release has, or what is elsewhere.
+  // Paths are left alone if their release still exists, no release has the file, or they're outside the app.
   assert.is(pathOf(join(releases, "41", "api", "old.mjs")), join("41", "api", "old.mjs"));
   assert.is(pathOf(join(releases, "41", "api", "jobs", "mail.mjs")), join("41", "api", "jobs", "mail.mjs"));
   assert.is(pathOf(join(releases, "40", "api", "none.mjs")), join("40", "api", "none.mjs"));
@@ -172,7 +172,7 @@ test("a module in a deleted release folder is read from the current release", ()
   assert.is(pathOf(mail, releases), join("40", "api", "jobs", "mail.mjs"));
 });
 
-test("terminate() ends only the thread of an endless loop", async () => {
+test("terminate() kills only the thread that's stuck in a loop", async () => {
   const pool = files.pool({ threads: 2 });
   files.said.length = 0;
   const loop = begin(pool, files.order(endless));
@@ -186,7 +186,7 @@ test("terminate() ends only the thread of an endless loop", async () => {
   assert.is(show(await other.end), "failed KRON_RUN_TIMEOUT: Took too long");
 });
 
-test("close() kills running attempts, and ends waiting ones", async () => {
+test("close() interrupts both running and waiting attempts", async () => {
   const pool = files.pool();
   files.said.length = 0;
   const loop = begin(pool, files.order(endless));
@@ -203,7 +203,7 @@ const thread = files.write(
   "import { threadId } from 'node:worker_threads'; let runs = 0; export default () => { runs += 1; return [threadId, runs]; };",
 );
 
-/** Thread and number of the run within it, for each of `count` runs in turn. */
+/** Runs the module `count` times in sequence, and returns each run's thread ID and that thread's run count. */
 async function threadsOf(count: number, options: Parameters<ModuleFiles["order"]>[1]): Promise<[number, number][]> {
   const pool = files.pool();
   const pairs: [number, number][] = [];
@@ -214,7 +214,7 @@ async function threadsOf(count: number, options: Parameters<ModuleFiles["order"]
   return pairs;
 }
 
-test("a thread is kept between runs, with the state of its modules", async () => {
+test("reuses a thread between runs, preserving module state", async () => {
   const pairs = await threadsOf(5, {});
   assert.is(new Set(pairs.map(([id]) => id)).size, 1);
   assert.equal(
@@ -223,7 +223,7 @@ test("a thread is kept between runs, with the state of its modules", async () =>
   );
 });
 
-test("a context that a module enters does not reach the next run of its thread", async () => {
+test("an AsyncLocalStorage context doesn't leak into the thread's next run", async () => {
   files.write(
     "enters.mjs",
     `import { AsyncLocalStorage } from "node:async_hooks";
@@ -241,7 +241,7 @@ test("a context that a module enters does not reach the next run of its thread",
   }
 });
 
-test("a thread is replaced after as many runs as it may have, also with a backlog", async () => {
+test("replaces a thread after maxRunsPerThread runs, even with a backlog", async () => {
   const pairs = await threadsOf(7, { maxRunsPerThread: 3 });
   assert.equal(
     pairs.map(([, runs]) => runs),
@@ -262,7 +262,7 @@ test("with thread-per-run each run has a new thread", async () => {
   assert.ok(pairs.every(([, runs]) => runs === 1));
 });
 
-test("modules with different limits have different threads, and one gives way to the other", async () => {
+test("a module with a different heap limit replaces the idle thread", async () => {
   const pool = files.pool();
   const idOf = async (maxHeapMb: number): Promise<unknown> => {
     const end = await begin(pool, files.order(thread, { maxHeapMb })).end;
@@ -275,7 +275,7 @@ test("modules with different limits have different threads, and one gives way to
   assert.is(pool.threadCount(), 1);
 });
 
-test("threads limits the attempts of all heap limits together", async () => {
+test("the threads limit applies across all heap limits", async () => {
   const pool = files.pool();
   files.said.length = 0;
   const first = begin(pool, files.order(waits));
@@ -286,7 +286,7 @@ test("threads limits the attempts of all heap limits together", async () => {
   assert.is(show(await second.end), "succeeded null");
 });
 
-test("one thread loads a new module, and an attempt that is aborted meanwhile never begins", async () => {
+test("one thread loads a new module, and an attempt aborted during the load never starts", async () => {
   files.write(
     "gated.mjs",
     `import { existsSync } from "node:fs";
@@ -317,7 +317,7 @@ test("a long attempt doesn't delay the others while a thread is free", async () 
   assert.is(show((await long?.end) ?? { kind: "lost", error: undefined }), "succeeded null");
 });
 
-test("a module that failed to load is tried again while an earlier attempt of it continues", async () => {
+test("retries a module that failed to load while one of its earlier attempts is still running", async () => {
   let jumpMs = 0;
   const clock = systemClock();
   const pool = files.pool({ threads: 2, clock: { ...clock, monotonicMs: () => clock.monotonicMs() + jumpMs } });
@@ -335,7 +335,7 @@ test("a module that failed to load is tried again while an earlier attempt of it
     ["export default () => 'mended';", /^succeeded "mended"/],
   ] as const) {
     files.write("mended.mjs", text);
-    // The pool looks at the file once a second.
+    // The pool checks the file for changes once a second.
     jumpMs += 1_000;
     assert.match(show(await begin(pool, files.order("mended.mjs")).end), end);
   }
@@ -359,7 +359,7 @@ test("with one thread, modules take turns", async () => {
   assert.ok(ended.lastIndexOf("slow-2.mjs") < 9, ended.join());
 });
 
-test("thousands of attempts of many modules each end once", async () => {
+test("thousands of attempts across several modules each return their own result", async () => {
   const pool = files.pool({ threads: 3 });
   for (let m = 0; m < 5; m++) {
     files.write(

@@ -8,7 +8,7 @@ import { VirtualClock } from "../../../src/testing.ts";
 import { suite } from "../../support/suite.ts";
 import { ModuleFiles } from "../module-rig.ts";
 
-const test = suite("runners/module-runner");
+const test = suite("module runner");
 const files = new ModuleFiles();
 const path = files.write("a.mjs", "");
 const lost: TaskResult = { kind: "lost", error: toLoggedError(new Error("gone")) };
@@ -16,7 +16,7 @@ const succeeded: TaskResult = { kind: "succeeded", result: undefined };
 
 test.after(() => files.remove());
 
-/** A runner with one thread and three attempts, whose payloads are 0, 1 and 2. */
+/** Starts three attempts, with payloads 0, 1 and 2, on a runner with one thread. */
 async function startThree() {
   const clock = new VirtualClock();
   const requests: PoolRequest[] = [];
@@ -37,7 +37,7 @@ async function startThree() {
   return { clock, requests, ends, handles, start, finish, sent };
 }
 
-test("a thread that dies interrupts only the attempt under way", async () => {
+test("a thread that dies interrupts only the running attempt", async () => {
   const { ends, start, finish, sent } = await startThree();
   start();
   await finish(lost);
@@ -64,7 +64,7 @@ test("terminating a waiting attempt leaves the thread alone", async () => {
   assert.equal([sent(), requests.length], [[0, 2], 2]);
 });
 
-test("a declined attempt keeps its place", async () => {
+test("a declined attempt keeps its place in the queue", async () => {
   const { ends, finish, sent } = await startThree();
   await finish({ kind: "declined" });
   assert.equal(ends, ["open", "open", "open"]);

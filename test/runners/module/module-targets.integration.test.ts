@@ -4,7 +4,7 @@ import { RigTargets } from "../../support/rig-targets.ts";
 import { suite } from "../../support/suite.ts";
 import { orderOf } from "../target-rig.ts";
 
-const test = suite("runners/module-targets");
+const test = suite("module routing");
 
 function rig(options: { readonly hostsAll?: boolean; readonly isVirtual?: boolean }) {
   const [threads, hosts] = [new RigTargets(), new RigTargets()];
@@ -13,7 +13,7 @@ function rig(options: { readonly hostsAll?: boolean; readonly isVirtual?: boolea
   return { threads, hosts, start };
 }
 
-test("modules that ask for a process have one, all of them in a runtime that hosts them", () => {
+test("uses a host process for modules that need one, or for all modules if configured", () => {
   const { threads, hosts, start } = rig({});
   start();
   start({ isolate: "process" });
@@ -24,7 +24,7 @@ test("modules that ask for a process have one, all of them in a runtime that hos
   assert.equal([other.threads.attempts.length, other.hosts.attempts.length], [0, 1]);
 });
 
-test("under a virtual clock an attempt waits or executes, without a duration", () => {
+test("under a virtual clock, an attempt reports whether it's executing but not for how long", () => {
   const { threads, start } = rig({ isVirtual: true });
   const handle = start();
   let executingMs: number | undefined;

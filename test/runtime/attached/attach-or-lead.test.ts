@@ -6,21 +6,21 @@ import { VirtualClock } from "../../../src/testing.ts";
 import { codeOf } from "../../support/runtimes.ts";
 import { suite } from "../../support/suite.ts";
 
-const test = suite("runtime/join-or-hold");
+const test = suite("attach or lead");
 const runtime = {} as Runtime;
 const { signal } = new AbortController();
-/** Over before the first try, as for a process that was frozen. */
+/** A deadline that has passed before the first try, as it would for a suspended process. */
 const noTime = -1;
 
 function failing(code: "KRON_UNREACHABLE" | "KRON_STOPPED" | "KRON_DIR_LOCKED" | "KRON_STORE_FAILED") {
   return () => Promise.reject(new KronError(code, "Not now"));
 }
 
-test("opens a free directory although the time is over, because the process was frozen", async () => {
+test("opens a free directory even if the deadline has passed", async () => {
   is(await joinOrHold({ join: failing("KRON_UNREACHABLE"), hold: async () => runtime }, signal, noTime), runtime);
 });
 
-test("waits for a process that gives its runs the default time of a shutdown", async () => {
+test("outwaits a leader that uses the default drain timeout", async () => {
   const clock = new VirtualClock();
   const hold = () => (clock.monotonicMs() < 15_000 ? failing("KRON_DIR_LOCKED")() : Promise.resolve(runtime));
   const opened = joinOrHold({ join: failing("KRON_STOPPED"), hold }, signal, undefined, clock);
@@ -28,18 +28,18 @@ test("waits for a process that gives its runs the default time of a shutdown", a
   is(await opened, runtime);
 });
 
-test("rejects when the time is over and neither is possible", async () => {
+test("rejects after the deadline if it can neither attach nor lead", async () => {
   const ways = { join: failing("KRON_UNREACHABLE"), hold: failing("KRON_DIR_LOCKED") };
   is(await codeOf(() => joinOrHold(ways, signal, noTime)), "KRON_UNREACHABLE");
 });
 
-test("names the service that has reserved the directory, if it does not come in time", async () => {
+test("names the service that reserved the directory if it doesn't start in time", async () => {
   const reserved = new KronError("KRON_DIR_LOCKED", "Reserved", { details: { service: "kron server start" } });
   const ways = { join: failing("KRON_UNREACHABLE"), hold: () => Promise.reject(reserved) };
   is(await joinOrHold(ways, signal, noTime).catch((error) => error), reserved);
 });
 
-test("rejects at once with an error that will not pass", async () => {
+test("rejects immediately on a permanent error", async () => {
   is(
     await codeOf(() => joinOrHold({ join: failing("KRON_STORE_FAILED"), hold: async () => runtime }, signal)),
     "KRON_STORE_FAILED",

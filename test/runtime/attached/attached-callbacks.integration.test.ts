@@ -7,11 +7,11 @@ import { until } from "../../support/deadline.ts";
 import { freshDirectory, make, removeDirectories } from "../../support/runtimes.ts";
 import { suite } from "../../support/suite.ts";
 
-const test = suite("runtime/attached-callbacks");
+const test = suite("callbacks in attached apps");
 
 test.after(removeDirectories);
 
-test("callbacks of one-shots that are done are not kept by the application", async () => {
+test("an attached app releases the callbacks of finished jobs", async () => {
   const dataDir = freshDirectory();
   const [holder, attached] = [make({ dataDir }), make({ dataDir })];
   await holder.start();
@@ -25,22 +25,22 @@ test("callbacks of one-shots that are done are not kept by the application", asy
     if (n < 100) first.push(new WeakRef(callback));
     await attached.schedule(`t${n}`, { after: 0 }, callback);
   };
-  // The latest thousand are kept, and the others are reported to the application by the hundred.
+  // The leader retains the latest 1,000, and notifies the app of evictions in batches of 100.
   for (let done = 0; done < 1_300; done += 100) {
     await Promise.all(Array.from({ length: 100 }, (_, n) => schedule(done + n)));
-    await until(() => doneCount === done + 100, "the callbacks are called");
+    await until(() => doneCount === done + 100, "the callbacks have run");
   }
   setFlagsFromString("--expose-gc");
   const collect = runInNewContext("gc") as () => void;
   await until(() => {
     collect();
     return first.every((callback) => callback.deref() === undefined);
-  }, "the first callbacks are freed");
+  }, "the first callbacks are garbage collected");
   await attached.shutdown();
   await holder.shutdown();
 });
 
-test("a process never executes more callbacks and tasks than its concurrency, while others go on", async () => {
+test("an attached app stays within its concurrency limit without blocking other processes", async () => {
   const dataDir = freshDirectory();
   const [holder, attached] = [make({ dataDir, concurrency: 8 }), make({ dataDir, concurrency: 2 })];
   const ends: (() => void)[] = [];
@@ -51,11 +51,11 @@ test("a process never executes more callbacks and tasks than its concurrency, wh
   await holder.schedule("own", { every: "1h" }, () => "done");
   for (const id of ["a", "b", "c"]) await attached.schedule(id, { after: 0 }, work);
   await attached.schedule("manual", { every: "1h", overlap: "allow" }, work);
-  await until(() => ends.length >= 2, "the process is full");
+  await until(() => ends.length >= 2, "the app's slots are full");
   await holder.enqueue("encode");
   for (let n = 0; n < 2; n++) await holder.trigger("manual");
   for (let ended = 0; ended < 6; ended++) {
-    await until(() => ends.length === Math.min(6, ended + 2), "the next run has begun");
+    await until(() => ends.length === Math.min(6, ended + 2), "the next run has started");
     await holder.trigger("own");
     is((await holder.finished("own")).result, "done");
     is(ends.length, Math.min(6, ended + 2));
@@ -65,7 +65,7 @@ test("a process never executes more callbacks and tasks than its concurrency, wh
   await holder.shutdown();
 });
 
-test("places in other processes let no more commands run than the concurrency of the one that runs them", async () => {
+test("free slots in attached apps don't raise the leader's limit on commands", async () => {
   const dataDir = freshDirectory();
   const [holder, attached] = [make({ dataDir, concurrency: 1 }), make({ dataDir })];
   attached.task("encode", () => undefined);
@@ -89,7 +89,7 @@ test("places in other processes let no more commands run than the concurrency of
   await holder.shutdown();
 });
 
-test("a callback that hangs holds back no others of its process", async () => {
+test("a hung callback doesn't block other callbacks in its process", async () => {
   const dataDir = freshDirectory();
   const [holder, attached] = [make({ dataDir, concurrency: 1 }), make({ dataDir })];
   attached.task("encode", () => undefined);
@@ -104,7 +104,7 @@ test("a callback that hangs holds back no others of its process", async () => {
     const { finished } = await holder.trigger("other");
     let result: unknown;
     void finished().then((run) => (result = run.result));
-    await until(() => result === "done", "the other one runs");
+    await until(() => result === "done", "the other timer has run");
     if (n === 0) await holder.cancelRun(runId);
   }
   end();
@@ -112,7 +112,7 @@ test("a callback that hangs holds back no others of its process", async () => {
   await holder.shutdown();
 });
 
-test("the last runs of a process that shuts down hold back no others", async () => {
+test("a draining app's remaining runs don't block other runs", async () => {
   const dataDir = freshDirectory();
   const [holder, attached] = [make({ dataDir, concurrency: 1 }), make({ dataDir, concurrency: 8 })];
   const ends: (() => void)[] = [];
@@ -122,20 +122,20 @@ test("the last runs of a process that shuts down hold back no others", async () 
   const work = () => new Promise<void>((resolve) => void ends.push(resolve));
   await attached.schedule("long", { every: "1h", overlap: "allow" }, work);
   for (let n = 0; n < 2; n++) await attached.trigger("long");
-  await until(() => ends.length === 2, "both have begun");
+  await until(() => ends.length === 2, "both runs have started");
   const closed = attached.shutdown({ drain: 3_600_000 });
-  await until(async () => (await holder.runtime()).concurrency < 9, "the process takes no more runs");
+  await until(async () => (await holder.runtime()).concurrency < 9, "the app has stopped accepting runs");
   const { finished } = await holder.trigger("other");
   let result: unknown;
   void finished().then((run) => (result = run.result));
-  await until(() => result === "done", "the other one runs");
+  await until(() => result === "done", "the other timer has run");
   for (const end of ends) end();
   await closed;
   is((await holder.runtime()).concurrency, 1);
   await holder.shutdown();
 });
 
-test("a callback of two processes runs in the one that has a place", async () => {
+test("a callback registered in two processes runs in whichever has a free slot", async () => {
   const dataDir = freshDirectory();
   const [holder, attached] = [make({ dataDir, concurrency: 2 }), make({ dataDir, concurrency: 3 })];
   const ends: (() => void)[] = [];
@@ -149,10 +149,10 @@ test("a callback of two processes runs in the one that has a place", async () =>
     });
   }
   const runs = await Promise.all(Array.from({ length: 6 }, () => holder.trigger("fetch")));
-  await until(() => ends.length === 5, "all places are taken");
+  await until(() => ends.length === 5, "all slots are in use");
   equal(counts, [2, 3]);
   for (const end of ends.splice(0)) end();
-  await until(() => ends.length === 1, "the last one has begun");
+  await until(() => ends.length === 1, "the last run has started");
   ends[0]?.();
   for (const { runId } of runs) await holder.finished("fetch", { runId });
   await attached.shutdown();

@@ -1,4 +1,4 @@
-/** Attached processes when the one that runs the timers is killed: their finished work, and the events of their listeners. */
+/** When the leader is killed, attached apps keep their finished work and don't miss events. */
 
 import { type ChildProcess, execFileSync, spawn } from "node:child_process";
 import { once } from "node:events";
@@ -14,16 +14,16 @@ import { PostgresServer, postgresMissing } from "../../support/postgres-server.t
 import { codeOf, freshDirectory, make, removeDirectories } from "../../support/runtimes.ts";
 import { suite } from "../../support/suite.ts";
 
-const test = suite("runtime/take-over");
+const test = suite("failover with attached apps");
 const ownerPath = fileURLToPath(new URL("../event-owner.js", import.meta.url));
-/** More than an owner can send without a reader. */
+/** More events than the leader can send while nobody is reading. */
 const count = 6_000;
 
 test.after(removeDirectories);
 
 /**
- * Starts two processes beside an owner, which creates timers and is killed before it could send all events. One of the two takes over, and
- * the other connects to it. Both must emit each event once.
+ * Attaches two instances to a leader that creates timers and is killed before it has sent all the events. One instance becomes the leader
+ * and the other attaches to it. Both must emit every event exactly once.
  */
 async function checkTold(options: KronOptions, start: (kron: Kron, at: number) => Promise<void>): Promise<void> {
   const pipe = freshDirectory();
@@ -40,7 +40,7 @@ async function checkTold(options: KronOptions, start: (kron: Kron, at: number) =
     await start(kron, at);
   }
   owner.stdin.write("go\n");
-  // This process reads nothing until the owner is dead.
+  // Block until the leader is dead, so this process reads no events in the meantime.
   readFileSync(pipe);
   await exited;
   const expected = Array.from({ length: count }, (_, number) => `TIMER_CREATED t${number}`);
@@ -55,7 +55,10 @@ async function checkTold(options: KronOptions, start: (kron: Kron, at: number) =
   for (const kron of others) await kron.shutdown();
 }
 
-/** The owner is frozen when a job ends in `kron`, and then killed. `restart` has another process continue. */
+/**
+ * Suspends the leader just as a job finishes in `kron`, then kills it. Asserts that the job isn't repeated after `restart` provides a new
+ * leader.
+ */
 async function checkNotRepeated(kron: Kron, owner: ChildProcess, restart: () => Promise<unknown>): Promise<void> {
   let begun = 0;
   kron.task("charge", () => {
@@ -63,23 +66,26 @@ async function checkNotRepeated(kron: Kron, owner: ChildProcess, restart: () => 
     if (begun === 1) owner.kill("SIGSTOP");
   });
   kron.enqueue("charge", undefined, { id: "charge" }).catch(() => undefined);
-  await until(() => begun > 0, "the work is done");
+  await until(() => begun > 0, "the handler has run");
   owner.kill("SIGKILL");
   await once(owner, "exit");
   await restart();
-  const { outcome, attempts } = await until(async () => (await kron.history("charge").catch(() => []))[0], "its end");
+  const { outcome, attempts } = await until(
+    async () => (await kron.history("charge").catch(() => []))[0],
+    "the result is recorded",
+  );
   equal([outcome, attempts, begun], ["SUCCEEDED", 1, 1]);
   await kron.shutdown();
 }
 
-test("work that was finished for a server is not repeated when the server is killed and started again", async () => {
+test("finished work isn't repeated when the server is killed and restarted", async () => {
   const [dataDir, address] = [freshDirectory(), `127.0.0.1:${await freePort()}`];
   const token = "a-token-that-is-long-enough";
   const args = [programPath, "server", "start", "--http", address, "--data-dir", dataDir, "--cluster-token", token];
   const start = (): ChildProcess => spawn(process.execPath, args, { stdio: "ignore" });
   let server = start();
   const kron = make({ dataDir });
-  await until(async () => (await codeOf(() => kron.start({ attach: true }))) === "none", "the server answers");
+  await until(async () => (await codeOf(() => kron.start({ attach: true }))) === "none", "the server is up");
   await checkNotRepeated(kron, server, async () => {
     server = start();
   });
@@ -91,7 +97,7 @@ for (const [service, signal] of [
   ["server", "SIGKILL"],
   ["runtime", "SIGTERM"],
 ] as const) {
-  test(`an application that starts while a ${service} restarts leaves the directory to it, and joins it`, async () => {
+  test(`an app that starts while a ${service} is restarting waits for it and attaches`, async () => {
     const dataDir = freshDirectory();
     const args = [
       programPath,
@@ -101,7 +107,7 @@ for (const [service, signal] of [
       dataDir,
       ...(service === "server" ? ["--http", "127.0.0.1:0"] : []),
     ];
-    // Of a runtime, this is known only if systemd has started it.
+    // A runtime reserves its directory only when it's started by systemd.
     const env = { ...process.env, ...(service === "runtime" && { NOTIFY_SOCKET: join(dataDir, "nobody") }) };
     const start = (): ChildProcess => spawn(process.execPath, args, { stdio: "ignore", env });
     const stop = (child: ChildProcess): Promise<unknown> => {
@@ -130,30 +136,30 @@ for (const [service, signal] of [
   });
 }
 
-test("listeners get the events that a killed owner of a directory had not sent", async () => {
+test("listeners receive the events that a data directory's leader hadn't sent when it was killed", async () => {
   await checkTold({ dataDir: freshDirectory() }, async (kron, at) => {
-    // Only a process that found the directory held takes it over.
+    // Only an instance that first found the directory locked can become its leader.
     if (at === 0) is(await codeOf(() => kron.start()), "KRON_DIR_LOCKED");
     await kron.start({ attach: true });
   });
 });
 
-test("a start continues although the process that it has joined shuts down meanwhile, as in a deployment", async () => {
+test("start() succeeds if the leader shuts down partway through, as during a deploy", async () => {
   const dataDir = freshDirectory();
   const [old, next] = [make({ dataDir }), make({ dataDir })];
   await old.start();
   is(await codeOf(() => next.start()), "KRON_DIR_LOCKED");
   const ids = Array.from({ length: 1_000 }, (_, number) => `t${number}`);
   for (const id of ids) await next.schedule(id, { after: "1h" }, () => undefined);
-  const joined = until(() => next.state === "running", "it has joined");
+  const joined = until(() => next.state === "running", "the instance has attached");
   await Promise.all([next.start({ attach: true }), joined.then(() => old.shutdown())]);
   is((await next.list()).length, ids.length);
   await next.shutdown();
 });
 
-if (postgresMissing !== undefined) test.skip("the same with a store", postgresMissing);
+if (postgresMissing !== undefined) test.skip("failover on PostgreSQL", postgresMissing);
 else {
-  test("finished work is not repeated when the owner of a store is killed before it has recorded the end", async () => {
+  test("finished work isn't repeated when a store's leader is killed before recording the result", async () => {
     const server = await PostgresServer.start("fsync=off");
     const options = { dataDir: undefined, store: { url: server.url, lease: "1h" } } as const;
     const owner = spawn(process.execPath, [ownerPath, JSON.stringify(options), "/dev/null"], {
@@ -166,14 +172,14 @@ else {
     await server.remove();
   });
 
-  test("listeners get the events that a killed owner of a store had not sent", async () => {
+  test("listeners receive the events that a store's leader hadn't sent when it was killed", async () => {
     const server = await PostgresServer.start("fsync=off");
     await checkTold({ dataDir: undefined, store: { url: server.url, lease: "1h" } }, (kron) => kron.start());
     await server.remove();
   });
 }
 
-test("calls of an attached process are refused when no process has run the timers for 10 s", async () => {
+test("an attached app's calls are rejected after 10 s without a leader", async () => {
   const dataDir = freshDirectory();
   const [holder, attached] = [make({ dataDir }), make({ dataDir })];
   await holder.start();

@@ -1,4 +1,4 @@
-/** Processes that share a directory continue when the one that runs the timers ends. */
+/** Processes that share a data directory keep working when the leader exits. */
 
 import { spawn } from "node:child_process";
 import { existsSync, mkdirSync, readdirSync, renameSync, rmSync } from "node:fs";
@@ -13,7 +13,7 @@ import { codeOf, freshDirectory, make, removeDirectories } from "../../support/r
 import { NonRetriableError } from "../../support/shipped.ts";
 import { suite } from "../../support/suite.ts";
 
-const test = suite("runtime/handover");
+const test = suite("leader handover");
 
 test.after(removeDirectories);
 
@@ -31,15 +31,15 @@ class LongRun {
 }
 
 /**
- * Has `start` join the process that holds the directory, and take over when that has ended. Each is called from a place of
- * its own, or it would count as reloaded code.
+ * Attaches to the leader as a standby. Each instance's `start` must be called from a different call site, or Kron treats it as a hot
+ * reload.
  */
 async function join(start: (options?: { attach: boolean }) => Promise<void>): Promise<void> {
   is(await codeOf(() => start()), "KRON_DIR_LOCKED");
   await start({ attach: true });
 }
 
-/** A process that runs the timers of the directory, or is attached. It begins one job with the name of its role. */
+/** Spawns a leader or an attached app, which starts one job named after `role`. */
 function spawnOwner(dataDir: string, role: "owner" | "attach" = "owner"): LiveProcess {
   const path = fileURLToPath(new URL("../handover-owner.js", import.meta.url));
   return new LiveProcess(spawn(process.execPath, [path, dataDir, role], { stdio: ["ignore", "pipe", "inherit"] }));
@@ -49,7 +49,7 @@ async function attemptsOf(kron: Kron, id: string): Promise<unknown[]> {
   return (await kron.history(id)).map(({ outcome, attempts }) => [outcome, attempts]);
 }
 
-test("a process that ends leaves new runs to others, and theirs continue", async () => {
+test("a draining leader leaves new runs to other processes, and their active runs continue", async () => {
   const dataDir = freshDirectory();
   const [first, second, third] = [make({ dataDir }), make({ dataDir }), make({ dataDir })];
   const runs = [new LongRun(), new LongRun(), new LongRun()] as const;
@@ -61,15 +61,15 @@ test("a process that ends leaves new runs to others, and theirs continue", async
   third.task("short", () => "done");
   await join((options) => third.start(options));
   const jobs = await third.enqueue(["first", "second", "third"].map((task) => ({ task })));
-  await until(() => runs.every(({ context }) => context !== undefined), "all are under way");
+  await until(() => runs.every(({ context }) => context !== undefined), "all runs have started");
 
   const closed = first.shutdown();
   const { result } = await (await third.enqueue("short")).finished();
-  is(result, "done", "others still begin runs while the first waits for its own");
+  is(result, "done", "other processes start runs while the leader drains");
   runs[0].finish("one");
   await closed;
   const list = (): Promise<unknown> => third.list().catch(() => undefined);
-  await until(list, "another process runs the timers");
+  await until(list, "there is a new leader");
   runs[1].context?.log.info("still here");
   runs[1].finish("two");
   runs[2].finish("three");
@@ -81,7 +81,7 @@ test("a process that ends leaves new runs to others, and theirs continue", async
   await Promise.all([second.shutdown(), third.shutdown()]);
 });
 
-test("a process that is killed loses its own runs, and no others", async () => {
+test("killing the leader interrupts only its own runs", async () => {
   const dataDir = freshDirectory();
   const owner = spawnOwner(dataDir);
   await owner.line(/^ready$/);
@@ -94,13 +94,13 @@ test("a process that is killed loses its own runs, and no others", async () => {
   third.task("third", runs[1].callback);
   await join((options) => third.start(options));
   const jobs = await third.enqueue(["second", "third"].map((task) => ({ task })));
-  await until(() => runs.every(({ context }) => context !== undefined), "both are under way");
+  await until(() => runs.every(({ context }) => context !== undefined), "both runs have started");
   await owner.kill();
-  // This one ends while no process runs the timers.
+  // These runs finish while there is no leader.
   runs[0].finish("two");
   runs[1].finish("three");
   const list = (): Promise<unknown> => third.list().catch(() => undefined);
-  await until(list, "another process runs the timers");
+  await until(list, "there is a new leader");
   for (const [index, job] of jobs.entries()) {
     is((await third.finished(job.timerId)).result, ["two", "three"][index]);
     equal(await attemptsOf(third, job.timerId), [["SUCCEEDED", 1]]);
@@ -111,7 +111,7 @@ test("a process that is killed loses its own runs, and no others", async () => {
   await Promise.all([second.shutdown(), third.shutdown()]);
 });
 
-test("calls that a killed process has not answered are answered by the one that takes over", async () => {
+test("the new leader completes calls that were in flight when the old one was killed", async () => {
   const dataDir = freshDirectory();
   const owner = spawnOwner(dataDir);
   await owner.line(/^ready$/);
@@ -130,7 +130,7 @@ test("calls that a killed process has not answered are answered by the one that 
   await next.shutdown();
 });
 
-test("a process that starts after one was killed leaves the runs of others alone", async () => {
+test("a leader that starts after a crash doesn't interrupt runs in attached apps", async () => {
   const dataDir = freshDirectory();
   const owner = spawnOwner(dataDir);
   await owner.line(/^begun$/);
@@ -140,7 +140,7 @@ test("a process that starts after one was killed leaves the runs of others alone
   worker.task("long", run.callback);
   await worker.start({ attach: true });
   const job = await worker.enqueue("long");
-  await until(() => run.context !== undefined, "it is under way");
+  await until(() => run.context !== undefined, "the run has started");
   await owner.kill();
   next.task("owner", () => "again");
   await next.start();
@@ -152,7 +152,9 @@ test("a process that starts after one was killed leaves the runs of others alone
   await Promise.all([worker.shutdown(), next.shutdown()]);
 });
 
-/** Has `worker` finish a job while the owner is frozen, and kills the owner. Returns how often the job was begun. */
+/**
+ * Has `worker` finish a job while the leader is suspended, then kills the leader. Returns a getter for how many times the job has started.
+ */
 async function finishUnrecorded(
   owner: LiveProcess,
   worker: Kron,
@@ -164,29 +166,29 @@ async function finishUnrecorded(
     owner.child.kill("SIGSTOP");
     return "paid";
   });
-  // The frozen owner may not have answered.
+  // The leader may be suspended before it responds.
   worker.trigger("charge").catch(() => undefined);
-  await until(() => count > 0, "the work is done");
+  await until(() => count > 0, "the handler has run");
   beforeKill();
   await owner.kill();
   return () => count;
 }
 
-test("finished work is not repeated when the owner is killed before it has recorded the end", async () => {
+test("finished work isn't repeated when the leader is killed before recording the result", async () => {
   const dataDir = freshDirectory();
   const owner = spawnOwner(dataDir);
   await owner.line(/^ready$/);
   const worker = make({ dataDir });
   await join((options) => worker.start(options));
   const count = await finishUnrecorded(owner, worker);
-  await until(async () => (await attemptsOf(worker, "charge").catch(() => [])).length > 0, "the run has ended");
+  await until(async () => (await attemptsOf(worker, "charge").catch(() => [])).length > 0, "the result is recorded");
   equal([await attemptsOf(worker, "charge"), count()], [[["SUCCEEDED", 1]], 1]);
   await worker.shutdown();
 });
 
 for (const takesOver of [true, false]) {
-  const who = takesOver ? "itself" : "the next runtime";
-  test(`a process that shuts down while the owner is killed has its last end recorded by ${who}`, async () => {
+  const who = takesOver ? "that app" : "the next leader";
+  test(`if the leader is killed while an app is shutting down, ${who} records the app's last result`, async () => {
     const dataDir = freshDirectory();
     const owner = spawnOwner(dataDir);
     await owner.line(/^ready$/);
@@ -204,7 +206,7 @@ for (const takesOver of [true, false]) {
   });
 }
 
-test("a process that ends before there is another runtime leaves its results and errors in the directory", async () => {
+test("an app that exits while there is no leader spools its results and errors to the data directory", async () => {
   const dataDir = freshDirectory();
   const owner = spawnOwner(dataDir);
   await owner.line(/^ready$/);
@@ -217,7 +219,7 @@ test("a process that ends before there is another runtime leaves its results and
   });
   await worker.start({ attach: true });
   await worker.enqueue(["paid", "declined"].map((id) => ({ task: "charge", id, payload: id })));
-  await until(() => ends.length === 2, "both are under way");
+  await until(() => ends.length === 2, "both runs have started");
   await owner.kill();
   for (const end of ends) end();
   await worker.shutdown({ drain: 0 });
@@ -227,7 +229,7 @@ test("a process that ends before there is another runtime leaves its results and
   await next.shutdown();
 });
 
-test("the runs of a process stay with it when two owners are killed before it has connected again", async () => {
+test("an app keeps its runs when two leaders are killed before it reconnects", async () => {
   const dataDir = freshDirectory();
   const first = spawnOwner(dataDir);
   await first.line(/^ready$/);
@@ -240,26 +242,26 @@ test("the runs of a process stay with it when two owners are killed before it ha
   const next = make({ dataDir });
   await join((options) => next.start(options));
   await second.kill();
-  await until(() => next.list().catch(() => undefined), "it has taken over");
+  await until(() => next.list().catch(() => undefined), "the standby is the leader");
   slow.child.kill("SIGCONT");
   slow.child.kill("SIGUSR2");
   await until(
     async () => (await next.runs({ timerId: "attach" })).every(({ state }) => state !== "running"),
-    "the attempt ends",
+    "the attempt has finished",
   );
   equal(await attemptsOf(next, "attach"), [["SUCCEEDED", 1]]);
   await slow.kill();
   await next.shutdown();
 });
 
-test("a process that starts while the owner shuts down joins it once, and takes over", async () => {
+test("a process that starts while the leader is draining attaches once, then becomes the leader", async () => {
   const dataDir = freshDirectory();
   const [owner, next] = [make({ dataDir }), make({ dataDir })];
   const run = new LongRun();
   owner.task("long", run.callback);
   await owner.start();
   await owner.enqueue("long");
-  await until(() => run.context !== undefined, "it is under way");
+  await until(() => run.context !== undefined, "the run has started");
   const closed = owner.shutdown({ drain: 600_000 });
   await next.schedule("mine", { after: 0 }, () => "ran");
   await join((options) => next.start(options));
@@ -270,7 +272,7 @@ test("a process that starts while the owner shuts down joins it once, and takes 
   await next.shutdown();
 });
 
-/** The errors of the `warning` events of `kron` that say that its journal is gone. */
+/** Collects the `KRON_DIR_LOST` warnings that `kron` emits. */
 function lossesOf(kron: Kron): readonly KronError[] {
   const losses: KronError[] = [];
   kron.on("warning", (error) => void (error.code === "KRON_DIR_LOST" && losses.push(error)));
@@ -278,7 +280,7 @@ function lossesOf(kron: Kron): readonly KronError[] {
 }
 
 for (const found of ["no directory", "an empty directory", "another journal"] as const) {
-  test(`a process that finds ${found} does not take over, says so, and continues when its journal is back`, async () => {
+  test(`a standby that finds ${found} warns instead of leading, and resumes once its journal is back`, async () => {
     const [dataDir, away, other] = [freshDirectory(), freshDirectory(), freshDirectory()];
     if (found === "an empty directory") mkdirSync(other, { mode: 0o700 });
     if (found === "another journal") {
@@ -298,18 +300,21 @@ for (const found of ["no directory", "an empty directory", "another journal"] as
     const files = () => existsSync(dataDir) && readdirSync(dataDir);
     const before = files();
     await owner.kill();
-    await until(() => losses.length > 0, "it reports the loss");
+    await until(() => losses.length > 0, "the loss is reported");
     is(await codeOf(() => next.enqueue("mail")), "KRON_DIR_LOST");
     equal(files(), before);
     rmSync(dataDir, { recursive: true, force: true });
     renameSync(away, dataDir);
-    is((await until(() => next.status("invoices").catch(() => undefined), "it has taken over")).state, "scheduled");
+    is(
+      (await until(() => next.status("invoices").catch(() => undefined), "the standby is the leader")).state,
+      "scheduled",
+    );
     is(losses.length, 1);
     await next.shutdown();
   });
 }
 
-test("a process that connects to a runtime with another journal says so, and stops the runs of the earlier one", async () => {
+test("an app that reconnects to a leader with a different journal warns and aborts its old runs", async () => {
   const dataDir = freshDirectory();
   const owner = spawnOwner(dataDir);
   await owner.line(/^ready$/);
@@ -319,18 +324,18 @@ test("a process that connects to a runtime with another journal says so, and sto
   worker.task("long", run.callback);
   await worker.start({ attach: true });
   await worker.enqueue("long");
-  await until(() => run.context !== undefined, "it is under way");
+  await until(() => run.context !== undefined, "the run has started");
   await owner.kill();
   rmSync(dataDir, { recursive: true });
   await next.start();
-  await until(() => losses.length > 0, "it reports the loss");
+  await until(() => losses.length > 0, "the loss is reported");
   is(run.context?.signal.aborted, true);
   run.finish("done");
   await worker.shutdown();
   await next.shutdown();
 });
 
-test("a process can shut down while it connects to another runtime", async () => {
+test("an app can shut down while it's reconnecting to a new leader", async () => {
   const dataDir = freshDirectory();
   const owner = spawnOwner(dataDir);
   await owner.line(/^ready$/);
@@ -344,14 +349,14 @@ test("a process can shut down while it connects to another runtime", async () =>
   await worker.start({ attach: true });
   await worker.schedule("cancelled", { every: "1h" }, () => undefined);
   const { timerId } = await worker.enqueue("long");
-  await until(() => run.context !== undefined, "it is under way");
-  // By another process, so that the worker finds out when it connects again.
+  await until(() => run.context !== undefined, "the run has started");
+  // Cancel from another process, so the worker only finds out when it reconnects.
   const { stdout } = await kronBeside(["timer", "rm", "cancelled", "--data-dir", dataDir]);
   is(stdout, "cancelled: cancelled\n");
   await owner.kill();
   const next = make({ dataDir });
   await next.start();
-  await until(() => closed !== undefined, "the shutdown has begun");
+  await until(() => closed !== undefined, "the shutdown has started");
   run.finish("done");
   await closed;
   equal(await attemptsOf(next, timerId), [["SUCCEEDED", 1]]);

@@ -1,4 +1,4 @@
-/** Events in an attached process, also those that happened while it had no connection. */
+/** Event delivery to an attached app, including events from while it was disconnected. */
 
 import { once } from "node:events";
 import { equal } from "uvu/assert";
@@ -11,11 +11,11 @@ import { until } from "../../support/deadline.ts";
 import { freshDirectory, make, removeDirectories, silent } from "../../support/runtimes.ts";
 import { suite } from "../../support/suite.ts";
 
-const test = suite("runtime/attached-events");
+const test = suite("events in attached apps");
 
 test.after(removeDirectories);
 
-/** A connection that sends these items, and then nothing more. */
+/** Creates a fake client whose stream yields `items` and then ends. */
 function clientOf(...items: readonly object[]): IpcClient {
   async function* stream(): AsyncGenerator<object> {
     yield* items;
@@ -28,11 +28,11 @@ interface Rig {
   readonly said: unknown[];
   readonly events: AttachedEvents;
   readonly hub: EventHub;
-  /** Connects, and gets these items before the connection is lost. */
+  /** Connects, receives `items`, and disconnects. */
   connect(...items: readonly object[]): Promise<void>;
 }
 
-/** `past` has the events that the journal still holds. */
+/** `past` lists the events that are still in the journal, and `heard` the event names that have listeners. */
 function rigWith(past: readonly JournalEvent[] | undefined, heard = ["timer"]): Rig {
   const [told, said]: [string[], unknown[]] = [[], []];
   const hub = new EventHub({
@@ -61,10 +61,10 @@ function pausedAt(index: number, timerId: string) {
   return { kind: "event", name: "timer", type: event.type, event, index } as const;
 }
 
-test("a process that connects again gets the events in between, each once and in order", async () => {
+test("replays missed events after a reconnect, once each and in order", async () => {
   const past = [pausedAt(7, "a"), pausedAt(7, "b"), pausedAt(9, "c"), pausedAt(12, "d"), pausedAt(13, "e")];
   const { told, said, connect } = rigWith(past);
-  // The connection is lost between two events of one entry.
+  // The connection drops between two events from the same entry.
   await connect({ kind: "begin", index: 4 }, pausedAt(7, "a"));
   await connect({ kind: "begin", index: 12 }, pausedAt(13, "e"));
   await connect({ kind: "begin", index: 13 });
@@ -89,7 +89,7 @@ test("adding a listener while disconnected doesn't repeat events", async () => {
   equal(told, ["a", "b"]);
 });
 
-test("a process that connects again reports the number of entries whose events are lost", async () => {
+test("after a reconnect, logs how many entries couldn't be replayed", async () => {
   const remote = rigWith(undefined);
   await remote.connect({ kind: "begin", index: 4 });
   await remote.connect({ kind: "begin", index: 4 });
@@ -102,7 +102,7 @@ test("a process that connects again reports the number of entries whose events a
   equal([late.told, late.said], [["a"], [{ events: 1 }, { entries: 6 }]]);
 });
 
-test("a process that listens only for warnings misses nothing of the journal, which has none", async () => {
+test("reports nothing missed if the app only listens for warnings, which aren't journaled", async () => {
   const { said, events, connect } = rigWith(undefined, ["warning"]);
   await connect({ kind: "begin", index: 4 });
   await connect({ kind: "begin", index: 12 });
@@ -110,7 +110,7 @@ test("a process that listens only for warnings misses nothing of the journal, wh
   equal(said, []);
 });
 
-test("a process that takes over emits the events of the last snapshot, even if no entries follow", async () => {
+test("a new leader emits the missed events that its snapshot covers, even if no entries follow", async () => {
   const { told, said, events, connect } = rigWith([pausedAt(7, "a"), pausedAt(9, "b")]);
   const stateAt = (appliedIndex: number): State => ({ appliedIndex }) as State;
   events.onReplay(stateAt(9));
@@ -121,7 +121,7 @@ test("a process that takes over emits the events of the last snapshot, even if n
   equal([told, said], [["a", "b"], [{ events: 1 }]]);
 });
 
-test("a process that takes over does not send the events that it had missed to the other processes", async () => {
+test("a new leader doesn't forward the events that it missed to other processes", async () => {
   const { told, events, hub, connect } = rigWith([pausedAt(7, "a"), pausedAt(9, "b")]);
   await connect({ kind: "begin", index: 4 });
   const sent: unknown[] = [];
@@ -131,17 +131,17 @@ test("a process that takes over does not send the events that it had missed to t
   equal(sent, []);
 });
 
-test("a process whose take-over has failed does not emit the same events again", async () => {
+test("doesn't repeat events after a failed attempt to become leader", async () => {
   const { told, events, connect } = rigWith([pausedAt(7, "a"), pausedAt(7, "b"), pausedAt(13, "c"), pausedAt(15, "d")]);
   await connect({ kind: "begin", index: 4 });
   events.onReplay({ appliedIndex: 13 } as State);
   events.notePassed(15);
-  await until(() => told.length === 3, "the events of the snapshot");
+  await until(() => told.length === 3, "the events that the snapshot covers");
   await connect({ kind: "begin", index: 15 });
   equal(told, ["a", "b", "c"]);
 });
 
-test("an attached process gets the events of a runtime that started while it was disconnected", async () => {
+test("an attached app receives events from a leader that started while it was disconnected", async () => {
   const dataDir = freshDirectory();
   const first = make({ dataDir });
   await first.start();

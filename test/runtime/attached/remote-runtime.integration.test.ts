@@ -1,4 +1,4 @@
-/** Two runtimes on one directory: one holds it, the other is attached to it over the socket. */
+/** Two instances on one data directory: the leader, and an app attached to it over the socket. */
 
 import { deepStrictEqual } from "node:assert";
 import { chmodSync, renameSync } from "node:fs";
@@ -13,7 +13,7 @@ import { quiet } from "../../support/quiet.ts";
 import { skewedClock } from "../../support/skewed-clock.ts";
 import { suite } from "../../support/suite.ts";
 
-const test = suite("attached");
+const test = suite("attached apps");
 
 test("deeply nested error details don't break reads over the socket", async () => {
   const { holder, attached } = await pair();
@@ -49,7 +49,7 @@ test("the deepest, largest and emptiest values read the same over the socket as 
   await close(attached, holder);
 });
 
-test("a second runtime joins with attach: true, and its callbacks run there", async () => {
+test("an instance started with attach: true runs its own callbacks", async () => {
   const { holder, attached } = await pair();
   const ran: string[] = [];
   const result = await attached.schedule("there", { every: "1h", payload: { n: 1 } }, ({ payload, runId }) => {
@@ -64,7 +64,7 @@ test("a second runtime joins with attach: true, and its callbacks run there", as
   await close(attached, holder);
 });
 
-test("all that can be asked of a runtime can be asked of an attached one", async () => {
+test("an attached instance supports the same API as the leader", async () => {
   const { holder, attached } = await pair();
   await holder.schedule("mine", { every: "1h", payload: [1n, "x"] }, () => "done");
   const succeeded = next(attached, "RUN_SUCCEEDED");
@@ -98,7 +98,7 @@ test("all that can be asked of a runtime can be asked of an attached one", async
   await close(attached, holder);
 });
 
-test("an attached runtime gives the same errors as any other", async () => {
+test("an attached instance returns the same errors as the leader", async () => {
   const { holder, attached } = await pair();
   const codes: string[] = [];
   for (const ask of [
@@ -132,7 +132,7 @@ test("an attached runtime gives the same errors as any other", async () => {
   await close(attached, holder);
 });
 
-test("after and enqueue count by the clock of the runtime, whatever that of the caller shows", async () => {
+test("after and enqueue() use the leader's clock, not the caller's", async () => {
   const dataDir = scratchDirectory();
   const holder = makeKron(dataDir);
   await holder.start();
@@ -150,7 +150,7 @@ test("after and enqueue count by the clock of the runtime, whatever that of the 
   await holder.shutdown();
 });
 
-test("lines, progress and events reach listeners on both sides", async () => {
+test("log lines, progress and events reach listeners on both sides", async () => {
   const { holder, attached } = await pair();
   const told: string[] = [];
   holder.on("log", ({ message }) => told.push(`holder ${message}`));
@@ -168,7 +168,7 @@ test("lines, progress and events reach listeners on both sides", async () => {
   await close(attached, holder);
 });
 
-test("a callback that throws fails there, and is retried and recorded here", async () => {
+test("the leader retries and records a callback that throws in an attached app", async () => {
   const { holder, attached } = await pair();
   await attached.schedule("t", { every: "1h", retry: { maxAttempts: 2, base: "1ms" } }, ({ attempt }) => {
     throw Object.assign(new RangeError(`no ${attempt}`), { code: "E_NO" });
@@ -181,7 +181,7 @@ test("a callback that throws fails there, and is retried and recorded here", asy
   await close(attached, holder);
 });
 
-test("a run whose process ends is lost at once, and retried by another process with the callback", async () => {
+test("a run abandoned at shutdown is interrupted immediately and retried in another app", async () => {
   const { holder, attached, dataDir } = await pair();
   const options = { every: "1h", retry: { maxAttempts: 3, base: "1ms" } } as const;
   let aborted = false;
@@ -204,8 +204,8 @@ test("a run whose process ends is lost at once, and retried by another process w
     attached.shutdown({ drain: 0 }).then(() => Promise.reject(new Error("in order"))),
     /in order/,
   );
-  assert.ok(aborted, "it was told to stop, and did");
-  // It ended in time, so nothing was lost; the next process goes away without a word.
+  assert.ok(aborted, "the callback was aborted");
+  // That callback stopped in time, so its run wasn't interrupted. The next app's callback ignores the abort.
   void lost.catch(() => undefined);
   const other = await attach(dataDir);
   const begun = next(holder, "RUN_STARTED");
@@ -222,7 +222,7 @@ test("a run whose process ends is lost at once, and retried by another process w
   await close(third, holder);
 });
 
-test("an attached runtime waits for its callbacks when it shuts down", async () => {
+test("an attached instance waits for its callbacks when it shuts down", async () => {
   const { holder, attached } = await pair();
   let finish: () => void = () => undefined;
   await attached.schedule(
@@ -237,7 +237,7 @@ test("an attached runtime waits for its callbacks when it shuts down", async () 
   const succeeded = next(holder, "RUN_SUCCEEDED");
   await attached.trigger("t");
   await started;
-  await until(() => String(finish).includes("native"), "the callback has begun");
+  await until(() => String(finish).includes("native"), "the callback has started");
   const closed = attached.shutdown();
   setImmediate(finish);
   await closed;
@@ -245,7 +245,7 @@ test("an attached runtime waits for its callbacks when it shuts down", async () 
   await close(holder);
 });
 
-test("a lost connection is restored with all callbacks, and calls in between wait for it", async () => {
+test("reconnecting restores all callbacks, and calls made in the meantime wait for it", async () => {
   const { holder, attached, dataDir } = await pair();
   await attached.schedule("t", { every: "1h" }, () => "ran");
   await attached.schedule("gone", { every: "1h" }, () => "never");
@@ -268,14 +268,14 @@ test("a lost connection is restored with all callbacks, and calls in between wai
   await close(attached, again);
 });
 
-test("a trigger whose answer is lost with the connection is repeated, and makes one run", async () => {
+test("retries trigger() after a lost response, and creates only one run", async () => {
   const dataDir = scratchDirectory();
   const holder = makeKron(dataDir);
   await holder.start();
   await holder.schedule("t", { every: "1h" }, () => "ran");
   const cutter = await cutConnections(dataDir);
   const attached = await attach(dataDir);
-  // What follows on the wire is the answer.
+  // The next thing the leader sends is the response.
   holder.once("run", () => cutter.cutOnce());
   const ended = next(holder, "RUN_SUCCEEDED");
   const { runId } = await attached.trigger("t");
@@ -289,7 +289,7 @@ test("a trigger whose answer is lost with the connection is repeated, and makes 
   cutter.close();
 });
 
-test("start() begins again if the answer to one of its changes is lost", async () => {
+test("start() retries when the response to a queued change is lost", async () => {
   const dataDir = scratchDirectory();
   const holder = makeKron(dataDir);
   await holder.start();
@@ -304,7 +304,7 @@ test("start() begins again if the answer to one of its changes is lost", async (
   cutter.close();
 });
 
-test("a start() that begins again does not repeat a one-shot that it has cancelled and scheduled", async () => {
+test("a retried start() doesn't run a job twice after cancelling and rescheduling it", async () => {
   const dataDir = scratchDirectory();
   const holder = makeKron(dataDir);
   holder.task("mail", () => "sent");
@@ -327,7 +327,7 @@ test("a start() that begins again does not repeat a one-shot that it has cancell
   cutter.close();
 });
 
-test("a schedule whose answer is lost with the connection is repeated, and makes one run", async () => {
+test("retries schedule() after a lost response, and creates only one run", async () => {
   const dataDir = scratchDirectory();
   const holder = makeKron(dataDir);
   holder.task("mail", () => "sent");
@@ -343,7 +343,7 @@ test("a schedule whose answer is lost with the connection is repeated, and makes
   cutter.close();
 });
 
-test("a retry whose answer is lost with the connection is repeated, and makes one more run", async () => {
+test("retries retry() after a lost response, and creates only one more run", async () => {
   const dataDir = scratchDirectory();
   const holder = makeKron(dataDir);
   await holder.start();
@@ -368,7 +368,7 @@ test("a retry whose answer is lost with the connection is repeated, and makes on
   cutter.close();
 });
 
-test("attach: true without a runtime in the directory is refused with a hint", async () => {
+test("attach: true rejects with a hint if there is no leader", async () => {
   const kron = makeKron(scratchDirectory());
   const error = await kron.start({ attach: true }).then(
     () => undefined,
@@ -380,7 +380,7 @@ test("attach: true without a runtime in the directory is refused with a hint", a
   await kron.shutdown();
 });
 
-test("an instance that found the directory in use runs its timers itself after the other one has ended", async () => {
+test("an instance that found the directory locked becomes the leader when the holder exits", async () => {
   const { holder, attached, dataDir } = await pair();
   await attached.shutdown();
   const standby = makeKron(dataDir);
@@ -389,7 +389,7 @@ test("an instance that found the directory in use runs its timers itself after t
   await standby.start({ attach: true });
   await holder.schedule("other", { every: "1h" }, () => "ran there");
   await holder.shutdown();
-  await until(() => standby.status("t").catch(() => undefined), "the timer is known again");
+  await until(() => standby.status("t").catch(() => undefined), "the standby is the leader");
   const succeeded = next(standby, "RUN_SUCCEEDED");
   await standby.trigger("t");
   assert.is((await succeeded).result, "ran here");
@@ -400,7 +400,7 @@ test("an instance that found the directory in use runs its timers itself after t
   await close(again);
 });
 
-test("finished() goes on when its own process takes over", async () => {
+test("finished() keeps waiting when its own process becomes the leader", async () => {
   const { holder, attached, dataDir } = await pair();
   await attached.shutdown();
   const standby = makeKron(dataDir);
@@ -418,13 +418,13 @@ test("finished() goes on when its own process takes over", async () => {
   const finished = (await standby.enqueue("wait")).finished();
   await begun;
   await holder.shutdown();
-  await until(() => standby.list().catch(() => undefined), "it has taken over");
+  await until(() => standby.list().catch(() => undefined), "the standby is the leader");
   end("here");
   assert.is((await finished).result, "here");
   await close(standby);
 });
 
-test("attach: true does not fail when the holder goes just before; the directory is opened then", async () => {
+test("attach: true opens the directory itself if the leader has just exited", async () => {
   const { holder, attached, dataDir } = await pair();
   await attached.shutdown();
   const standby = makeKron(dataDir);
@@ -435,7 +435,7 @@ test("attach: true does not fail when the holder goes just before; the directory
   await close(standby);
 });
 
-test("start() on a directory that is held names attach: true", async () => {
+test("start() on a locked directory suggests attach: true", async () => {
   const { holder, attached, dataDir } = await pair();
   const error = await makeKron(dataDir)
     .start()
@@ -467,7 +467,7 @@ async function pair(): Promise<{ holder: Kron; attached: Kron; dataDir: string }
   return { holder, attached: await attach(dataDir), dataDir };
 }
 
-/** Stands between a runtime and its clients, and closes a connection instead of handing on what comes next from there. */
+/** Proxies the leader's socket. After `cutOnce`, it closes the connection instead of forwarding the leader's next message. */
 async function cutConnections(dataDir: string) {
   const [path, behind] = ["kron.sock", "behind.sock"].map((name) => join(dataDir, name)) as [string, string];
   renameSync(path, behind);
@@ -502,7 +502,7 @@ async function close(...all: readonly Kron[]): Promise<void> {
   for (const kron of all) await kron.shutdown();
 }
 
-/** The next run event of this type. */
+/** Resolves with the next run event of this type. */
 function next(kron: Kron, type: RunEvent["type"]): Promise<RunEvent> {
   return new Promise((resolve) => {
     const listener = (event: RunEvent): void => {

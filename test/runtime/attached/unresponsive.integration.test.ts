@@ -1,4 +1,4 @@
-/** Applications on other machines that compute or are frozen, and a database that is away. The leases take real time here. */
+/** Remote apps that are CPU-bound or suspended, and database outages. These tests wait for real leases to expire. */
 
 import { spawn } from "node:child_process";
 import { existsSync, mkdirSync, readFileSync, writeFileSync } from "node:fs";
@@ -14,12 +14,15 @@ import { quiet } from "../../support/quiet.ts";
 import { freshDirectory, make, removeDirectories } from "../../support/runtimes.ts";
 import { suite } from "../../support/suite.ts";
 
-const test = suite("runtime/silence");
+const test = suite("unresponsive apps");
 const appPath = fileURLToPath(new URL("../remote-app.js", import.meta.url));
 
 test.after(removeDirectories);
 
-/** Has an application that `kron` cannot see compute for longer than its lease, and then freezes it. */
+/**
+ * Starts an app whose process `kron` can't inspect. Asserts that it keeps a run while it's CPU-bound for longer than its lease, and loses
+ * one while it's suspended.
+ */
 async function checkToldApart(kron: Kron, options: KronOptions, start: object): Promise<void> {
   const args = [appPath, JSON.stringify(options), JSON.stringify(start)];
   const app = new LiveProcess(spawn(process.execPath, args, { stdio: ["ignore", "pipe", "inherit"] }));
@@ -37,9 +40,9 @@ async function checkToldApart(kron: Kron, options: KronOptions, start: object): 
   await kron.shutdown();
 }
 
-if (process.platform !== "linux") test.skip("applications that seem to be on another machine", "needs /proc");
+if (process.platform !== "linux") test.skip("apps in another container", "needs /proc");
 else {
-  test("an application in another container keeps its runs while it computes, and loses them while it is frozen", async () => {
+  test("an app in another container keeps its runs while CPU-bound, and loses them while suspended", async () => {
     const dataDir = freshDirectory();
     const kron = make({ dataDir });
     await kron.start();
@@ -47,9 +50,9 @@ else {
   });
 }
 
-if (postgresMissing !== undefined) test.skip("the same with a store", postgresMissing);
+if (postgresMissing !== undefined) test.skip("apps on PostgreSQL", postgresMissing);
 else {
-  test("the same holds for a process of a store", async () => {
+  test("an app on PostgreSQL keeps its runs while CPU-bound, and loses them while suspended", async () => {
     const server = await PostgresServer.start("fsync=off");
     const options = { dataDir: undefined, store: server.url };
     const kron = make(options);
@@ -58,7 +61,7 @@ else {
     await server.remove();
   });
 
-  test("a process of a store keeps its run while it computes, also when the owner changes", async () => {
+  test("a CPU-bound app on PostgreSQL keeps its run across a failover", async () => {
     const server = await PostgresServer.start("fsync=off");
     const options = { dataDir: undefined, store: server.url };
     const [first, second] = [make(options), make(options)];
@@ -88,7 +91,7 @@ else {
     }
   });
 
-  test("runs go on in the owner and in other processes while the database is away, and their ends are recorded afterwards", async () => {
+  test("runs continue in every process during a database outage, and their results are recorded afterward", async () => {
     const server = await PostgresServer.start("fsync=off");
     const messages: string[] = [];
     const logger = { ...quiet, warn: (_fields: object, message: string) => void messages.push(message) };
@@ -119,12 +122,12 @@ else {
     for (const [id, target] of Object.entries(targets)) await owner.schedule(id, { after: 0, retry: false, ...target });
     await until(
       () => ends.size === ids.length && existsSync(begun) && readFileSync(begun, "utf8") === "xx",
-      "all have begun",
+      "all runs have started",
     );
     await server.stop();
     await until(
       () => messages.some((message) => message.includes("no longer the leader")),
-      "the owner has lost the log",
+      "the leader has lost its lease",
     );
     for (const id of ids.slice(0, 2)) ends.get(id)?.();
     await server.restart();

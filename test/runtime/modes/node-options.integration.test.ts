@@ -1,4 +1,4 @@
-/** Applications that are started with options of Node that forbid something. */
+/** Apps started with Node.js flags that restrict what they can do. */
 
 import { spawnSync } from "node:child_process";
 import { pathToFileURL } from "node:url";
@@ -7,7 +7,7 @@ import { scratchDirectory } from "../../bin/command-line.ts";
 import { libraryPath } from "../../support/library-path.ts";
 import { suite } from "../../support/suite.ts";
 
-const test = suite("runtime/node-options");
+const test = suite("restrictive Node.js flags");
 
 const application = `
   import { kron } from ${JSON.stringify(pathToFileURL(libraryPath).href)};
@@ -15,17 +15,17 @@ const application = `
   await kron.start().then(() => console.log("started"), ({ code, message }) => console.log(code, message));
 `;
 
-/** What the application prints. */
+/** Runs the app with these Node.js flags, and returns its output. */
 function start(...options: string[]): string {
   const args = [...options, "--input-type=module", "--eval", application];
   return spawnSync(process.execPath, args, { cwd: scratchDirectory(), encoding: "utf8" }).stdout.trim();
 }
 
-test("with --frozen-intrinsics everything works", () => {
+test("starts with --frozen-intrinsics", () => {
   assert.is(start("--frozen-intrinsics"), "started");
 });
 
-test("with --permission a start says that Node forbids to sync files", () => {
+test("with --permission, start() explains that Node.js doesn't allow fsync", () => {
   const permission = process.allowedNodeEnvironmentFlags.has("--permission")
     ? "--permission"
     : "--experimental-permission";

@@ -14,7 +14,7 @@ import { quiet } from "../../support/quiet.ts";
 import { codeOf, silent } from "../../support/runtimes.ts";
 import { suite } from "../../support/suite.ts";
 
-const test = suite("runtime/store-runtime");
+const test = suite("store leadership at startup");
 
 test.skipRest(postgresMissing);
 
@@ -43,7 +43,7 @@ const prepare = async (schema: string) => {
   return { node, parts, told };
 };
 
-test("a runtime that is closed while it waits for the reader to take over does not become the leader", async () => {
+test("doesn't become the leader if it's closed while deferring to the standby", async () => {
   const { node, parts } = await prepare("given");
   const closing = new AbortController();
   const waitMs = (): number => {
@@ -55,7 +55,7 @@ test("a runtime that is closed while it waits for the reader to take over does n
   await node.close();
 });
 
-test("a runtime that has lost its lease before it is open takes the lead again", async () => {
+test("reacquires leadership if the lease is lost during startup", async () => {
   const { node, parts, told } = await prepare("lost");
   const { lockJournal } = node;
   let opened = 0;
@@ -67,7 +67,7 @@ test("a runtime that has lost its lease before it is open takes the lead again",
   };
   Object.assign(node, { lockJournal: openLate });
   const runtime = await StoreRuntime.leadOrJoin(node, parts, new AbortController().signal);
-  await until(() => opened === 2 && runtime.hasEngine, "it leads again");
+  await until(() => opened === 2 && runtime.hasEngine, "the runtime is the leader again");
   await runtime.closeNow();
   is(told.slice(-2).join(), "lost: The engine has started,lost: The engine has stopped");
 });

@@ -17,7 +17,7 @@ const test = suite("copied directory");
 
 const reference = `\${env:NO_SUCH_HEARTBEAT}`;
 
-/** A stopped original with a rule, an undelivered notification and two heartbeats. */
+/** Creates a data directory with a notification rule, an undelivered notification and two heartbeats. */
 async function createOriginal() {
   const root = scratchDirectory();
   const hook = await HookServer.start();
@@ -66,14 +66,14 @@ test("a copied directory drops inherited rules, notifications and heartbeat URLs
   equal(await hooksAfterFailure(createKron({ dataDir: original })), kept);
 });
 
-test("a restored backup drops them too", async () => {
+test("a restored backup drops inherited rules, notifications and heartbeat URLs", async () => {
   const { root, original, copy } = await createOriginal();
   is((await kronBeside(["backup", join(root, "backup"), "--data-dir", original])).exitCode, 0);
   is((await kronBeside(["restore", join(root, "backup"), "--data-dir", copy])).exitCode, 0);
   equal(await hooksAfterFailure(createKron({ dataDir: copy })), removed);
 });
 
-test("a copy keeps what it declares itself, also across restarts", async () => {
+test("a copy keeps the rules and heartbeats that it declares itself, across restarts", async () => {
   const { original, copy, notify, monitored } = await createOriginal();
   cpSync(original, copy, { recursive: true });
   const kron = createKron({ dataDir: copy, notify });

@@ -20,9 +20,9 @@ import { quiet } from "../../support/quiet.ts";
 import { freshDirectory, make } from "../../support/runtimes.ts";
 import { suite } from "../../support/suite.ts";
 
-const test = suite("runtime/guarded-directory");
+const test = suite("deleted or moved data directory");
 
-/** An open journal with small segments, in `app/.kron`. */
+/** Opens a journal with small segments in a guarded directory. */
 async function open(directory = join(freshDirectory(), ".kron"), mayWriteAnew = true) {
   const clock = new TestClock();
   const news: DirectoryNews[] = [];
@@ -55,14 +55,14 @@ async function open(directory = join(freshDirectory(), ".kron"), mayWriteAnew = 
   return { directory, clock, news, kinds, journal, sink, write, disk: guarded.disk };
 }
 
-/** The last entry that a start finds. It reads all segments. */
+/** Replays every segment, and returns the index of the last entry. */
 async function lastIndexIn(directory: string): Promise<number> {
   const { journal } = await open(directory);
   await journal.close();
   return journal.replayedIndex;
 }
 
-/** The same after a crash at this moment. */
+/** Like `lastIndexIn`, but on a copy, to simulate a crash right now. */
 function lastIndexAfterCrash(directory: string): Promise<number> {
   const copy = freshDirectory();
   cpSync(directory, copy, { recursive: true });
@@ -72,10 +72,10 @@ function lastIndexAfterCrash(directory: string): Promise<number> {
 const contents = (directory: string): readonly (readonly [string, string])[] =>
   readdirSync(directory).map((name) => [name, readFileSync(join(directory, name)).toString("base64")]);
 
-test("a directory that is deleted while nothing is written comes back with every entry, and is locked", async () => {
+test("recreates and relocks a directory that's deleted while idle, with every entry", async () => {
   const { directory, clock, kinds, journal, write } = await open();
   await write(8);
-  // As in a copy of the release that was made with links.
+  // An extra hard link, as when a release is copied with `cp -l`.
   linkSync(join(directory, "kron.lock"), join(dirname(directory), "link"));
   for (const round of [1, 2]) {
     rmSync(directory, { recursive: true });
@@ -90,7 +90,7 @@ test("a directory that is deleted while nothing is written comes back with every
   is(await lastIndexIn(directory), 16);
 });
 
-test("an idle directory is looked at only every five minutes, and soon after a write", async () => {
+test("checks an idle directory every five minutes, and soon after a write", async () => {
   const { directory, clock, kinds, journal, write } = await open();
   const segment = join(directory, "kron.aof");
   await write(1);
@@ -107,7 +107,7 @@ test("an idle directory is looked at only every five minutes, and soon after a w
   await journal.close();
 });
 
-test("nothing is written while files are deleted one by one, and entries of that time are kept", async () => {
+test("waits while files are being deleted one by one, and keeps the entries written meanwhile", async () => {
   const { directory, clock, kinds, journal, write } = await open();
   await write(4);
   for (const name of readdirSync(directory).reverse()) {
@@ -117,13 +117,13 @@ test("nothing is written while files are deleted one by one, and entries of that
     ok(!existsSync(join(directory, name)));
   }
   equal([readdirSync(directory), kinds()], [[], []]);
-  // The directory itself stays, as a volume does.
+  // The directory itself remains, as a mounted volume would.
   clock.advance(1_000);
   equal([await lastIndexAfterCrash(directory), kinds()], [journal.lastIndex, ["written-anew"]]);
   await journal.close();
 });
 
-test("a new segment and the end do not wait to write the directory anew, whichever file is missing", async () => {
+test("rotating a segment or closing recreates the directory immediately, whichever file is missing", async () => {
   for (const name of ["", "kron.aof", "kron.sync", "kron.lock", "kron.aof.0000000000000001"]) {
     const { directory, journal, sink, write } = await open();
     await write(4);
@@ -136,15 +136,15 @@ test("a new segment and the end do not wait to write the directory anew, whichev
 });
 
 const absences = {
-  "whose folder is gone": {
+  "whose parent is deleted": {
     take: (directory: string) => rmSync(dirname(directory), { recursive: true }),
     give: (directory: string) => mkdirSync(dirname(directory)),
   },
-  "that was moved, and is moved back": {
+  "that's moved away and back": {
     take: (directory: string) => renameSync(directory, `${directory}.old`),
     give: (directory: string) => renameSync(`${directory}.old`, directory),
   },
-  "that was moved with its folder, and is deleted there": {
+  "that's moved with its parent and then deleted": {
     take: (directory: string) => {
       renameSync(dirname(directory), `${dirname(directory)}.old`);
       mkdirSync(dirname(directory));
@@ -154,7 +154,7 @@ const absences = {
 };
 
 for (const [how, { take, give }] of Object.entries(absences)) {
-  test(`a directory ${how} refuses entries in between, and loses none`, async () => {
+  test(`a directory ${how} rejects entries until it's restored, and loses none`, async () => {
     const { directory, clock, kinds, journal, sink, write } = await open();
     await write(1, 10);
     take(directory);
@@ -170,7 +170,7 @@ for (const [how, { take, give }] of Object.entries(absences)) {
   });
 }
 
-test("a journal that ends before it can write its deleted directory saves its files elsewhere", async () => {
+test("saves its files elsewhere if it closes before it can recreate the directory", async () => {
   const { directory, news, journal, write } = await open();
   await write(4);
   rmSync(dirname(directory), { recursive: true });
@@ -182,7 +182,7 @@ test("a journal that ends before it can write its deleted directory saves its fi
   rmSync(savedIn, { recursive: true });
 });
 
-test("no copy is made while LMDB may write to the snapshot", async () => {
+test("doesn't recreate the directory while LMDB may be writing the snapshot", async () => {
   const { directory, clock, journal, disk } = await open();
   const lock = join(directory, "kron.snapshot-lock");
   disk.close(disk.openWrite(lock, { create: true }));
@@ -196,7 +196,7 @@ test("no copy is made while LMDB may write to the snapshot", async () => {
 });
 
 for (const how of ["deleted", "moved"] as const) {
-  test(`a journal whose directory was ${how} fails, and does not change the new directory`, async () => {
+  test(`a journal whose directory was ${how} and replaced fails without touching the new one`, async () => {
     const old = await open();
     const { directory } = old;
     await old.write(4);
@@ -205,7 +205,7 @@ for (const how of ["deleted", "moved"] as const) {
     const next = await open(directory);
     await next.write(1);
     const before = contents(directory);
-    // Enough to want another segment, whose name would be in the way.
+    // Enough to force a new segment, whose name would collide with the new journal's.
     for (let number = 5; number < 15; number += 1) old.journal.propose(entryOf(number, 20_000));
     await old.journal.drain();
     const [failure] = old.sink.failures;
@@ -220,7 +220,7 @@ for (const how of ["deleted", "moved"] as const) {
   });
 }
 
-test("files of a backup that has no lock are not written over", async () => {
+test("doesn't overwrite files from a backup that has no lock file", async () => {
   const { directory, clock, kinds, journal } = await open();
   rmSync(directory, { recursive: true });
   mkdirSync(directory, { mode: 0o700 });
@@ -230,7 +230,7 @@ test("files of a backup that has no lock are not written over", async () => {
   equal([kinds(), readdirSync(directory)], [["lost"], ["kron.sync"]]);
 });
 
-test("a directory that must not be written anew, as that of a node, changes no name once its lock is gone", async () => {
+test("a directory that can't be recreated, such as a cluster node's, rejects file changes once its lock is gone", async () => {
   const { directory, disk, journal } = await open(undefined, false);
   const path = join(directory, "kron.aof");
   rmSync(join(directory, "kron.lock"));
@@ -246,7 +246,7 @@ test("a directory that must not be written anew, as that of a node, changes no n
 });
 
 for (const snapshot of ["file", "lmdb"] as const) {
-  test(`a runtime writes its deleted directory anew with timers, history and socket, and says so (${snapshot})`, async () => {
+  test(`Kron recreates a deleted directory with its timers, history and socket, and logs a warning (${snapshot})`, async () => {
     const dataDir = freshDirectory();
     const warnings: string[] = [];
     const kron = make({ dataDir, snapshot, logger: { ...quiet, warn: (_, message) => void warnings.push(message) } });

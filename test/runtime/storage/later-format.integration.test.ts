@@ -1,4 +1,4 @@
-/** This version beside the next one: when the format is raised, and how this version refuses the data afterwards. */
+/** Runs this version of Kron alongside the next: when the data format is upgraded, and how this version rejects upgraded data. */
 
 import { deepEqual, equal, match, rejects } from "node:assert/strict";
 import { appendFileSync, chmodSync, readdirSync, readFileSync, rmSync } from "node:fs";
@@ -17,12 +17,12 @@ import { postgresMissing } from "../../support/postgres-server.ts";
 import { quiet } from "../../support/quiet.ts";
 import { suite } from "../../support/suite.ts";
 
-const test = suite("later format");
+const test = suite("format upgrades");
 const stores = new Stores(test);
 const next = await importNext<typeof Package>("index.js");
 const refusal = { code: "KRON_DATA_VERSION", hint: /a newer version of Kron wrote it/ };
 
-/** Starts the next version. `wake` resolves when its engine has woken up, and has written what it decided then. */
+/** Starts the next version. `wake` resolves once its engine has woken up and committed any pending decisions. */
 async function startNext(options: Package.KronOptions) {
   const { clock, leap } = leapingClock();
   const raised: unknown[] = [];
@@ -37,7 +37,7 @@ async function startNext(options: Package.KronOptions) {
   return { runtime, raised, leap, wake };
 }
 
-/** Checks that a start and these commands refuse a directory, and change nothing in it. */
+/** Asserts that `start()` and `commands` all reject the directory without modifying it. */
 async function checkRefused(dataDir: string, commands: readonly string[]): Promise<void> {
   const files = (): unknown =>
     readdirSync(dataDir)
@@ -61,7 +61,7 @@ function copyOf(dataDir: string): string {
   return copy;
 }
 
-test("the format is raised only when every attached process reads it, and then an older version refuses and changes nothing", async () => {
+test("upgrades the format only once every attached app supports it, after which older versions reject the data", async () => {
   const dataDir = scratchDirectory();
   const { runtime, raised, leap, wake } = await startNext({ dataDir });
   await wake();
@@ -70,9 +70,9 @@ test("the format is raised only when every attached process reads it, and then a
   await older.start({ attach: true });
   leap();
   await wake();
-  deepEqual(raised, [], "the attached process may take over");
+  deepEqual(raised, [], "the attached app could become the leader");
   await older.shutdown();
-  await until(() => wake().then(() => raised.length > 0), "the format is raised");
+  await until(() => wake().then(() => raised.length > 0), "the format is upgraded");
   deepEqual(raised, [nextFormat]);
   await runtime.shutdown();
 
@@ -96,7 +96,7 @@ test("the format is raised only when every attached process reads it, and then a
   await checkRefused(journalOnly, [...commands, "journal dump"]);
 });
 
-test("an older version takes a directory back while its format is not raised", async () => {
+test("an older version can reopen a directory until its format is upgraded", async () => {
   const dataDir = scratchDirectory();
   const { runtime } = await startNext({ dataDir });
   await runtime.schedule("kept", { every: "1h", task: "any" });
@@ -107,7 +107,7 @@ test("an older version takes a directory back while its format is not raised", a
   await older.shutdown();
 });
 
-test("a record with a field more is refused in the same way, and is no damage", async () => {
+test("a record with an extra field is rejected as a newer format, not as corruption", async () => {
   const dataDir = scratchDirectory();
   const opened = open(nodeDisk, { directory: dataDir });
   opened.journal.propose(looseEntry(1, [Kind.RUNTIME_STARTED, "boot", 0, "", "new"]));
@@ -117,7 +117,7 @@ test("a record with a field more is refused in the same way, and is no damage", 
 });
 
 if (postgresMissing === undefined) {
-  test("an older version refuses a store of a later format, and changes no entry", async () => {
+  test("an older version rejects a store with a newer format without writing to it", async () => {
     const make = stores.make();
     const { runtime, raised, leap, wake } = await startNext({
       store: { url: stores.url, schema: stores.schema, lease: "1h" },
@@ -126,9 +126,9 @@ if (postgresMissing === undefined) {
     await older.start();
     leap();
     await wake();
-    deepEqual(raised, [], "the other process may take over");
+    deepEqual(raised, [], "the other process could become the leader");
     await older.shutdown();
-    await until(() => wake().then(() => raised.length > 0), "the format is raised");
+    await until(() => wake().then(() => raised.length > 0), "the format is upgraded");
     await runtime.shutdown();
     const end = async () => (await stores.pool.query(`select max(last) from "${stores.schema}".log`)).rows;
     const before = await end();

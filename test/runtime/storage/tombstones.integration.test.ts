@@ -1,4 +1,4 @@
-/** Ended ids with the real limits, in files. */
+/** Tombstones on disk, with the default limits. */
 
 import { equal, is } from "uvu/assert";
 import { VirtualClock } from "../../../src/testing.ts";
@@ -6,9 +6,9 @@ import { kronJson } from "../../bin/command-line.ts";
 import { freshDirectory, make } from "../../support/runtimes.ts";
 import { suite } from "../../support/suite.ts";
 
-const test = suite("runtime/ended-ids");
+const test = suite("tombstones on disk");
 
-test("a shop finds its jobs and repeats none after a restart, until their history is dropped", async () => {
+test("evicted jobs stay visible and deduplicated after a restart, until their history expires", async () => {
   const dataDir = freshDirectory();
   const clock = new VirtualClock();
   const open = async () => {

@@ -19,7 +19,7 @@ const test = suite("child driver");
 
 const crash: ExitInfo = { code: 7, signal: undefined, isFailure: true };
 
-test("a child is started, gets ready, and is stopped", async () => {
+test("starts a child, marks it ready, and stops it", async () => {
   const rig = new Rig();
   rig.driver.start();
   rig.driver.start();
@@ -36,7 +36,7 @@ test("a child is started, gets ready, and is stopped", async () => {
   assert.is(rig.clock.pendingWaits, 0);
 });
 
-test("a child that does not end when asked to is killed, and again if that does not help", async () => {
+test("kills a child that ignores a stop request, and repeats the kill if necessary", async () => {
   const rig = await ready();
   const stopped = rig.driver.stop();
   await rig.clock.advance(9_999);
@@ -49,7 +49,7 @@ test("a child that does not end when asked to is killed, and again if that does 
   await stopped;
 });
 
-test("a child that is not ready in time is ended and started again", async () => {
+test("restarts a child that isn't ready in time", async () => {
   const rig = new Rig();
   rig.driver.start();
   await rig.clock.advance(30_000);
@@ -61,7 +61,7 @@ test("a child that is not ready in time is ended and started again", async () =>
   assert.is(rig.driver.restartCount, 1);
 });
 
-test("a child that fails all the time is started ever later, and then given up", async () => {
+test("backs off on repeated failures, then gives up", async () => {
   const rig = new Rig({ restartsMax: 3 });
   rig.driver.start();
   const over = rig.driver.whenOver();
@@ -79,26 +79,26 @@ test("a child that fails all the time is started ever later, and then given up",
   assert.is(rig.processes.length, 4);
 });
 
-test("reload() replaces the process, and the old one ends when it has no more work", async () => {
+test("reload() replaces the process, and stops the old one once it has drained", async () => {
   const rig = await ready();
   const [old] = rig.processes as [Process];
   const reloaded = rig.driver.reload();
   assert.is(rig.processes.length, 2);
-  assert.is(rig.driver.current, old, "the old one works until the new one can");
+  assert.is(rig.driver.current, old, "the old process serves until the new one is ready");
   rig.last.listener.ready();
   await reloaded;
   assert.is(rig.driver.current, rig.last);
   assert.equal(rig.drained.length, 1);
-  assert.equal(old.signals, [], "it has something to do");
+  assert.equal(old.signals, [], "the old process is still draining");
   rig.drained[0]?.();
   await rig.clock.advance(0);
   assert.equal(old.signals, ["term"]);
   old.exit();
-  assert.is(rig.driver.state, "ready", "the exit of a process that has left its place is nobody's failure");
+  assert.is(rig.driver.state, "ready", "a replaced process's exit isn't a failure");
   assert.is(rig.clock.pendingWaits, 0);
 });
 
-test("a process that has left its place has the time to stop for its work, then for its end", async () => {
+test("a replaced process gets one stop timeout to drain and another to exit", async () => {
   const rig = await ready();
   const [old] = rig.processes as [Process];
   const reloaded = rig.driver.reload();
@@ -117,7 +117,7 @@ test("a process that has left its place has the time to stop for its work, then 
   await stopped;
 });
 
-test("reload() that fails says why, and keeps the old process", async () => {
+test("a failed reload() rejects with the reason and keeps the old process", async () => {
   const rig = await ready();
   const [old] = rig.processes as [Process];
   const exited = rig.driver.reload();
@@ -148,7 +148,7 @@ test("a reload continues when the old process dies during it", async () => {
   assert.equal(rig.told, ["ready", "exited", "ready"]);
 });
 
-test("restart() lets the process finish, and ends it before another one starts", async () => {
+test("restart() drains and stops the process before starting another", async () => {
   const rig = await ready();
   const restarted = rig.driver.restart();
   assert.equal([rig.drained.length, rig.last.signals], [1, []]);
@@ -161,7 +161,7 @@ test("restart() lets the process finish, and ends it before another one starts",
   await restarted;
 });
 
-test("restart() gives the process the time to stop for its work, then for its end", async () => {
+test("restart() gives the process one stop timeout to drain and another to exit", async () => {
   const rig = await ready();
   const restarted = rig.driver.restart();
   await rig.clock.advance(9_999);
@@ -178,7 +178,7 @@ test("restart() gives the process the time to stop for its work, then for its en
   assert.is(rig.clock.pendingWaits, 0);
 });
 
-test("reload() and restart() of a child that is over or dies are refused", async () => {
+test("restart() rejects if the new process dies, and reload() rejects while stopping", async () => {
   const rig = await ready();
   const restarted = rig.driver.restart();
   rig.last.exit();
@@ -201,10 +201,10 @@ test("force() kills all processes, including replaced ones", async () => {
   rig.last.exit();
   await over;
   await rig.clock.advance(60_000);
-  assert.equal(old.signals, ["kill"], "nothing is sent to one that is gone");
+  assert.equal(old.signals, ["kill"], "no signal is sent after the exit");
 });
 
-test("noteMemoryHigh() reloads, once", async () => {
+test("reloads only once when memory stays high", async () => {
   const rig = await ready();
   void rig.driver.noteMemoryHigh(5_000);
   void rig.driver.noteMemoryHigh(6_000);
@@ -279,5 +279,5 @@ async function assertRejects(promise: Promise<unknown>, pattern: RegExp): Promis
     assert.match((error as Error).message, pattern);
     return;
   }
-  assert.unreachable("it did not reject");
+  assert.unreachable("expected a rejection");
 }

@@ -47,7 +47,7 @@ const events: readonly ChildEvent[] = [
   { kind: "restartDue" },
 ];
 
-/** What is not named here stays as it is and has nothing done. */
+/** Events that aren't listed leave the state unchanged and produce no actions. */
 const expected: Readonly<Record<string, Readonly<Partial<Record<ChildEvent["kind"], string>>>>> = {
   idle: {
     startAsked: "starting: spawn current, arm readyTimeout",
@@ -130,7 +130,7 @@ const expected: Readonly<Record<string, Readonly<Partial<Record<ChildEvent["kind
 };
 
 for (const [name, state] of Object.entries(states)) {
-  test(`stepChild() of a child that is ${name}, for each event`, () => {
+  test(`handles every event in the ${name} state`, () => {
     const cells = expected[name] ?? {};
     for (const event of events) {
       assert.is(stepText({ ...newChild, state }, event), cells[event.kind] ?? name, `${name} × ${event.kind}`);
@@ -138,7 +138,7 @@ for (const [name, state] of Object.entries(states)) {
   });
 }
 
-test("stepChild() starts again, stops or gives up by the policy and the exit code", () => {
+test("restarts, stops or fails depending on the policy and the exit code", () => {
   const child: Child = { ...newChild, state: { kind: "ready" }, readyAtMs: 0 };
   const after = (restart: ChildPolicy["restart"], exit: ExitInfo): string => {
     const step = stepChild(child, { kind: "exited", exit }, { ...policy, restart }, 1);
@@ -152,13 +152,13 @@ test("stepChild() starts again, stops or gives up by the policy and the exit cod
   assert.is(after("never", crash), "failed");
 });
 
-test("without waitReady a process that still runs at the end of its time is ready", () => {
+test("without waitReady, a process that's still running at the ready timeout counts as ready", () => {
   const child: Child = { ...newChild, state: { kind: "starting" } };
   const step = stepChild(child, { kind: "readyTimeout" }, { ...policy, waitReady: false }, 7);
   assert.equal([step.child.state.kind, step.child.readyAtMs], ["ready", 7]);
 });
 
-test("a process that never became ready has failed, with any exit code", () => {
+test("a process that never became ready counts as failed, whatever its exit code", () => {
   const child: Child = { ...newChild, state: { kind: "stopping", goal: "judge" } };
   const step = stepChild(child, { kind: "exited", exit: clean }, policy, 1);
   assert.is(step.child.state.kind, "backoff");
@@ -166,7 +166,7 @@ test("a process that never became ready has failed, with any exit code", () => {
   assert.is(never.child.state.kind, "failed");
 });
 
-test("restarts wait longer each time, and as at first after a stable life", () => {
+test("restart delays grow exponentially, and reset after a stable run", () => {
   const long: ChildPolicy = { ...policy, restartsMax: 100 };
   const delays: number[] = [];
   let child: Child = { ...newChild, state: { kind: "starting" } };
@@ -185,7 +185,7 @@ test("restarts wait longer each time, and as at first after a stable life", () =
   assert.is(lived(10_000), 0);
 });
 
-test("a child is given up with one restart more than its policy allows within the window", () => {
+test("gives up when a child exceeds the restart limit within the window", () => {
   const exits = (gapMs: number): string => {
     let child: Child = { ...newChild, state: { kind: "starting" } };
     const kinds: string[] = [];
@@ -196,12 +196,12 @@ test("a child is given up with one restart more than its policy allows within th
     }
     return kinds.join(" ");
   };
-  // The window of the first restart ends with the fourth exit in the second case.
+  // In the second case, the first restart has left the window by the fourth exit.
   assert.is(exits(33_333), "backoff backoff backoff failed");
   assert.is(exits(33_334), "backoff backoff backoff backoff");
 });
 
-test("starting a child that failed forgives its failures", () => {
+test("starting a failed child resets its failure count", () => {
   const child: Child = { state: { kind: "failed" }, restartsAtMs: [1, 2, 3], failures: 3, readyAtMs: undefined };
   const { child: after } = stepChild(child, { kind: "startAsked" }, policy, 5);
   assert.equal([after.restartsAtMs, after.failures], [[], 0]);
