@@ -1,4 +1,4 @@
-/** Preloaded into an application of a page, so that it says when its runtime has started. */
+/** Preloaded into sample apps so that they print a line once Kron has started. */
 
 import { Kron } from "../../src/index.ts";
 

@@ -1,14 +1,14 @@
-/** Reads what the package exports from the declarations that ship with it. */
+/** Parses the package's exports from its published type declarations. */
 
 import { readFileSync } from "node:fs";
 import { eventTypes } from "../../src/engine/events/event-types.ts";
 import { repositoryPath } from "../tooling/source-files.ts";
 
-/** One exported name. `members` are those of an interface or class, by name, with their types as they are declared. */
+/** An exported name. For an interface or class, `members` maps each member's name to its declared type. */
 export interface Declaration {
   readonly kind: "class" | "function" | "const" | "interface" | "type";
   readonly name: string;
-  /** The right side of a type, or the signature of a function; for others an empty string. */
+  /** The right-hand side of a type alias or a function's signature. Empty for interfaces and classes. */
   readonly text: string;
   readonly members: ReadonlyMap<string, string>;
 }
@@ -16,12 +16,12 @@ export interface Declaration {
 const folder = "dist/types";
 const read = (name: string): string => readFileSync(repositoryPath(`${folder}/${name}.d.cts`), "utf8");
 
-/** All that an entry of the package exports, sorted by name; its default is one of them, too. */
+/** Returns an entry point's named exports, sorted by name. The default export is an alias of one of them, so it's skipped. */
 export function exportsOf(entry: "index" | "client" | "testing"): Declaration[] {
   const text = read(entry);
   const lists = [...text.matchAll(/^export (?:type )?\{([^}]*)\}/gm)].map(([, names = ""]) => names.split(","));
   const names = lists.flat().map((name) => name.replace(/^\s*type /, "").trim());
-  // What entries share is in a file of its own.
+  // Types shared between entry points are in a separate file.
   const declared = `${text}\n${read("types")}`;
   return names
     .filter((name) => name !== "" && !name.endsWith(" as default"))
@@ -43,7 +43,7 @@ function readDeclaration(text: string, name: string): Declaration {
   return { kind, name, text: oneLine(statement.replace(/^\s*[=:]/, "")), members: new Map() };
 }
 
-/** Members of what a class extends, or of a `Base` in `Omit<Base, "one" | "other">` that has no section of its own. */
+/** Returns the members inherited from a base class, or from an unexported `Base` in `Omit<Base, "one" | "other">`. */
 function inheritedMembers(text: string, heading: string): ReadonlyMap<string, string> {
   const found = /^ extends (\w+) (?:implements|\{)|extends Omit<(\w+), ([^>]*)>/.exec(heading);
   const base = found?.[1] ?? found?.[2] ?? "";
@@ -53,7 +53,7 @@ function inheritedMembers(text: string, heading: string): ReadonlyMap<string, st
   return new Map([...members].filter(([name]) => name !== "constructor" && !found[3]?.includes(`"${name}"`)));
 }
 
-/** Members stand at the depth of one indentation; what is deeper belongs to the one above. */
+/** Members are indented by one level. Deeper lines belong to the preceding member. */
 function membersOf(body: string): Map<string, string> {
   const members = new Map<string, string>();
   for (const part of body.split(/^ {4}(?=[\w#[])/m).slice(1)) {
@@ -61,7 +61,7 @@ function membersOf(body: string): Map<string, string> {
     if (found === null || /^(#|private|protected)/.test(part)) continue;
     const [, name = "", optional = "", type = ""] = found;
     const text = part.startsWith("get ") ? oneLine(type.replace("()", "")) : oneLine(type.replace(/^:/, ""));
-    // An option that is undefined counts as absent, which says nothing that the page need repeat.
+    // An undefined option is the same as an omitted one, so the docs don't repeat `| undefined`.
     members.set(name, optional === "" ? text : text.replace(/ \| undefined$/, ""));
   }
   return members;
@@ -75,13 +75,13 @@ function oneLine(text: string): string {
     .trim();
 }
 
-/** The types of the events with these names, as pages spell them out. */
+/** Expands event names into the union of their event types, as the docs spell it. */
 function typesOf(names: string): string {
   const types = Object.entries(eventTypes).filter(([, name]) => names.includes(`"${name}"`));
   return types.map(([type]) => `"${type}"`).join(" | ");
 }
 
-/** The tables of a page by the heading above each, and their rows as cells. A heading is cut at its first blank. */
+/** Returns a page's table rows as arrays of cells, keyed by the first word of the preceding heading. */
 export function tablesOf(path: string): Map<string, string[][]> {
   const tables = new Map<string, string[][]>();
   let heading = "";

@@ -1,63 +1,66 @@
 /**
- * The only commands and snippets of the documents that no test runs, each with the reason. `what` is the beginning of a
- * command, or the first line of a block of code. An entry that fits nothing any more fails.
+ * Commands and snippets in the docs that the page tests don't run, each with a reason. `what` is a prefix of the command, or of a code
+ * block's first line. A stale entry fails the tests.
  */
 
-/** A command or a block of code of a page that is not run. */
+/** A command or code block that isn't run. */
 export interface Exclusion {
   readonly page: string;
   readonly what: string;
   readonly why: string;
 }
 
-/** All of them. */
+/** Every exclusion. */
 export const excluded: readonly Exclusion[] = [
-  { page: "README.md", what: "npm ci && npm start", why: "typed into a fresh clone by test/registry/first-commands" },
-  { page: "README.md", what: "npm ci && npm test", why: "typed into a fresh clone by test/registry/first-commands" },
+  { page: "README.md", what: "npm ci && npm start", why: "run in a fresh clone by test/registry/first-commands" },
+  { page: "README.md", what: "npm ci && npm test", why: "run in a fresh clone by test/registry/first-commands" },
   ...["npm init -y", "npm install ../kron", "node app.mjs &", "kill -9 $!", "npx kron "].map((what) => ({
     page: "README.md",
     what,
-    why: "typed into one shell, with its jobs, by test/docs/five-minutes.ts",
+    why: "run in a single shell session, with background jobs, by test/docs/five-minutes.ts",
   })),
   ...[
     { page: "docs/operations/troubleshooting.md", what: "kron " },
     { page: "docs/operations/production.md", what: "kron " },
     { page: "docs/operations/cluster-runbooks.md", what: "kron " },
-  ].map((one) => ({ ...one, why: "run in the situation that its block names, by scenes.integration.test.ts" })),
-  { page: "docs/migrate/crontab.md", what: "crontab -l >", why: "would remove the crontab of whoever runs the tests" },
+  ].map((one) => ({ ...one, why: "run in the block's scenario by scenes.integration.test.ts" })),
+  { page: "docs/migrate/crontab.md", what: "crontab -l >", why: "would delete the crontab of whoever runs the tests" },
   {
     page: "docs/guide/cli.md",
     what: "kron import crontab /etc/crontab",
-    why: "runs commands as other users, which needs root",
+    why: "runs commands as other users, which requires root",
   },
   {
     page: "docs/guide/cli.md",
     what: "source <(kron completion",
-    why: "is for bash and zsh, in which test/bin/completion tries the scripts",
+    why: "requires bash or zsh; covered by the completion tests",
   },
   {
     page: "docs/guide/json-output.md",
     what: "kron ",
-    why: "needs jq; what it is given is compared by test/docs/json.integration.test.ts",
+    why: "requires jq; its input is checked by test/docs/json.integration.test.ts",
   },
   {
     page: "docs/operations/server.md",
     what: "kron server start --http 0.0.0.0",
-    why: "would listen to the network; test/bin/server/server.integration.test.ts has a server with a certificate",
+    why: "would listen on all interfaces; TLS is covered by test/bin/server/server.integration.test.ts",
   },
   ...[
-    { what: "const kron = new Kron({ store", why: "needs a database; test/postgres/store.integration.test.ts has one" },
-    { what: "docker run", why: "needs Docker" },
-    { what: "kron --store", why: "needs a database; test/postgres/commands.integration.test.ts has one" },
+    {
+      what: "const kron = new Kron({ store",
+      why: "requires a database; covered by test/postgres/store.integration.test.ts",
+    },
+    { what: "docker run", why: "requires Docker" },
+    { what: "kron --store", why: "requires a database; covered by test/postgres/commands.integration.test.ts" },
   ].map((one) => ({ ...one, page: "docs/operations/postgres.md" })),
   {
     page: "docs/guide/recipes.md",
     what: "import { createServer }",
-    why: "needs a database; test/postgres/recipes.integration.test.ts has one",
+    why: "requires a database; covered by test/postgres/recipes.integration.test.ts",
   },
   {
     page: "docs/operations/tui.md",
     what: "kron tui",
-    why: "needs a terminal; test/tui/tui.integration.test.ts has one",
+    why: "requires a terminal; covered by test/tui/tui.integration.test.ts",
   },
 ];

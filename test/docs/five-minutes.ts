@@ -1,11 +1,11 @@
-/** The five minutes of README.md, typed as they stand there. */
+/** Runs the README's quick start exactly as written. */
 
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import * as assert from "uvu/assert";
 import { blocksOf, ShellSession, stepsOf } from "./shell-session.ts";
 
-/** Does what `readme` says in `folder`, an empty one beside a clone that is called `kron`. */
+/** Follows the steps in `readme`. `folder` must be an empty directory next to a clone named `kron`. */
 export async function typeFiveMinutes(readme: string, folder: string): Promise<void> {
   const [, , setUp = ""] = blocksOf(readme, "sh");
   const [application = ""] = blocksOf(readme, "js file=app.mjs");

@@ -1,4 +1,4 @@
-/** What reads and compares documents, and that it finds what is wrong with them. */
+/** Tests the harness that parses and runs the docs, to make sure it catches their mistakes. */
 
 import { spawn } from "node:child_process";
 import { existsSync, readFileSync } from "node:fs";
@@ -13,7 +13,7 @@ import { isOutputAsShown } from "./output.ts";
 import { compilePages, type SetPage } from "./project.ts";
 import { withMachineAt } from "./scratch.ts";
 
-const test = suite("harness of the documents");
+const test = suite("docs harness");
 
 const fence = "```";
 
@@ -27,7 +27,7 @@ function blockOf(kind: string, text: string): Block {
   return block;
 }
 
-test("readPage() gives each block with its kind, file and line", () => {
+test("parses each block's kind, file, and line", () => {
   const { blocks, problems } = pageOf(`# A\n\n${fence}ts file=app.ts\na;\n${fence}\n\n~~~text\nb\n~~~\n`);
   assert.equal(problems, []);
   assert.equal(blocks, [
@@ -36,12 +36,12 @@ test("readPage() gives each block with its kind, file and line", () => {
   ]);
 });
 
-test("readPage() joins the blocks of a file, each on its lines", () => {
+test("merges the blocks of one file, preserving line numbers", () => {
   const { blocks } = pageOf(`${fence}ts file=a.ts\na;\n${fence}\n\n${fence}ts file=a.ts\nb;\nc;\n${fence}\n`);
   assert.equal(blocks, [{ kind: "ts", treatment: "code", file: "a.ts", line: 2, text: "a;\n\n\n\nb;\nc;" }]);
 });
 
-test("readPage() refuses what could escape a check", () => {
+test("rejects blocks that would go unchecked", () => {
   const problemOf = (text: string): string => pageOf(text).problems.join();
   assert.match(problemOf(`${fence}\nkron doctor\n${fence}`), /known kind .*got ""/);
   assert.match(problemOf(`${fence}bash\nkron doctor\n${fence}`), /got "bash"/);
@@ -53,7 +53,7 @@ test("readPage() refuses what could escape a check", () => {
   assert.is(problemOf("- a list\n\n  - with more\n    in it\n"), "");
 });
 
-test("readCommands() takes sh line by line, but for comments, continued lines and here-documents", () => {
+test("splits an sh block into commands, handling comments, continuations, and heredocs", () => {
   const sh = "# first\na 1\n\nb \\\n  2 # why\ncat > f <<EOF\nx\n\nEOF\nc";
   assert.equal(
     readCommands(blockOf("sh", sh)).map(({ command, line }) => [line, command]),
@@ -66,14 +66,14 @@ test("readCommands() takes sh line by line, but for comments, continued lines an
   );
 });
 
-test("readCommands() takes console by its prompts, with the output below", () => {
+test("splits a console block at prompts and captures each command's output", () => {
   assert.equal(readCommands(blockOf("console", "$ a\none\ntwo\n$ b")), [
     { command: "a", line: 2, output: "one\ntwo\n" },
     { command: "b", line: 5, output: "" },
   ]);
 });
 
-test("isOutputAsShown() compares all lines, and knows what differs at every run", () => {
+test("compares output line by line, ignoring values that vary between runs", () => {
   assert.ok(isOutputAsShown("a …\n…\nz\n", "a b\nc\nd\nz\n"));
   assert.ok(isOutputAsShown("run_0000000001 at 2026-01-01T00:00:00Z", "run_00000000zz  at 2027-12-31T23:59:59.9Z\n"));
   assert.ok(isOutputAsShown("run_… took 3ms, due in 2h", "run_00000000zz took 12.5ms, due in 5m 3s"));
@@ -85,7 +85,7 @@ test("isOutputAsShown() compares all lines, and knows what differs at every run"
   assert.not(isOutputAsShown("every 2h", "every 3h"));
 });
 
-test("compilePages() reports errors in code at its line of the page", () => {
+test("reports compile errors at their line in the page", () => {
   const code = 'import { kron } from "kron-scheduler";\nawait kron.schedule("a", { evry: "1s" }, () => {});';
   const { problems } = compilePages([pageOf(`# A\n\n${fence}ts\n${code}\nmissing();\n${fence}\n`)]);
   assert.is(problems.length, 2);
@@ -93,14 +93,14 @@ test("compilePages() reports errors in code at its line of the page", () => {
   assert.match(problems[1] ?? "", /^page\.md:6: TS\d+ .*missing/);
 });
 
-test("withMachineAt() leads paths of a machine elsewhere, and leaves others", () => {
+test("redirects system paths and leaves other paths alone", () => {
   assert.is(
     withMachineAt("/r", 'a /etc/x "/var/lib/y" ./etc/z /usr/bin/env'),
     'a /r/etc/x "/r/var/lib/y" ./etc/z /usr/bin/env',
   );
 });
 
-test("what a page has started ends with the test, also when that is killed", async () => {
+test("processes started by a page exit when the test process is killed", async () => {
   const program = `
     const { Scratch } = await import(${JSON.stringify(new URL("./scratch.js", import.meta.url))});
     const { ShellSession } = await import(${JSON.stringify(new URL("./shell-session.js", import.meta.url))});
@@ -116,7 +116,7 @@ test("what a page has started ends with the test, also when that is killed", asy
     return found.length === 2 && found.map(([, pid]) => Number(pid));
   }, "two processes");
   owner.kill("SIGKILL");
-  await until(() => !pids.some(isAlive), "both have ended");
+  await until(() => !pids.some(isAlive), "both processes to exit");
 });
 
 test.run();

@@ -1,17 +1,17 @@
-/** What commands have printed as JSON, as a program in which each output is a value of the type that a page names for it. */
+/** Collects the CLI's JSON output and turns it into a TypeScript program that assigns each output to its documented type. */
 
 import * as assert from "uvu/assert";
 import { parsedCommand } from "../bin/command-tree.ts";
 import { KronBatch } from "../bin/kron-batch.ts";
 import { tablesOf } from "./declarations.ts";
 
-/** The types of a command's output, with `--json` and of a line with `--jsonl`; texts as TypeScript has them. */
+/** The TypeScript types of a command's `--json` output and of each of its `--jsonl` lines. */
 export interface PrintedTypes {
   readonly json: string;
   readonly line: string | undefined;
 }
 
-/** By the path of the command, what the tables of a page say: `kron timer pause`, `resume` are two of them. */
+/** Reads the documented types from a page's tables, keyed by command. A cell like "`kron timer pause`, `resume`" names two commands. */
 export function typesOfCommands(path: string): Map<string, PrintedTypes> {
   const types = new Map<string, PrintedTypes>();
   for (const [commands = "", json = "", line = ""] of [...tablesOf(path).values()].flat()) {
@@ -24,12 +24,12 @@ export function typesOfCommands(path: string): Map<string, PrintedTypes> {
   return types;
 }
 
-/** `A`, or `B`: A | B. Words that are no types are options. */
+/** Converts "`A`, or `B`" to a union type. Code spans that aren't capitalized are options, and are ignored. */
 function typeNames(cell: string): string {
   return [...cell.matchAll(/`([A-Z]\w+)`/g)].map(([, name]) => `json.${name}`).join(" | ");
 }
 
-/** Runs commands, and keeps what they print. */
+/** Runs commands and records their output. */
 export class JsonOutputs {
   readonly #types: ReadonlyMap<string, PrintedTypes>;
   readonly #printed: { readonly command: string; readonly type: string; readonly value: string }[] = [];
@@ -40,32 +40,32 @@ export class JsonOutputs {
     this.#types = types;
   }
 
-  /** Runs `kron` with `args` and `--json`, and gives what it printed: one object, or the first of its lines. */
+  /** Runs `kron --json` with `args`. Returns the object it printed, or the first line if it printed JSON Lines. */
   async print(args: readonly string[], expectedCode = 0): Promise<Record<string, unknown>> {
     const [first] = await this.#run(["--json", ...args], expectedCode);
     assert.ok(first, `${args.join(" ")} printed nothing`);
     return first;
   }
 
-  /** The same with `--jsonl`: gives all lines. */
+  /** Runs `kron --jsonl` with `args` and returns every line. */
   printLines(args: readonly string[], expectedCode = 0): Promise<Record<string, unknown>[]> {
     return this.#run(["--jsonl", ...args], expectedCode);
   }
 
-  /** Runs a command that fails, and keeps the error that it prints. */
+  /** Runs a command that's expected to fail, and records its error output. */
   async printFailure(args: readonly string[], expectedCode: number): Promise<void> {
     const { exitCode, stderr } = await this.#batch.run(["--json", ...args]);
     assert.is(exitCode, expectedCode, stderr);
     this.#printed.push({ command: `kron ${args.join(" ")}`, type: "json.Failure", value: stderr.trimEnd() });
   }
 
-  /** Keeps what a command has printed otherwise. */
+  /** Parses and records a command's output. Call it directly for commands that were run some other way. */
   keep(args: readonly string[], stdout: string): Record<string, unknown>[] {
     const command = parsedCommand(args);
     const types = this.#types.get(command);
     const isLines = args.includes("--jsonl");
     const type = (isLines ? types?.line : undefined) ?? types?.json;
-    assert.ok(type, `the page has no type for ${args.join(" ")}`);
+    assert.ok(type, `No documented type for ${args.join(" ")}`);
     const values = isLines || !stdout.startsWith("{\n") ? stdout.trimEnd().split("\n") : [stdout];
     return values.map((value) => {
       const parsed = JSON.parse(value) as Record<string, unknown>;
@@ -76,12 +76,12 @@ export class JsonOutputs {
     });
   }
 
-  /** Nothing more will be run. */
+  /** Call after the last command. */
   end(): void {
     this.#batch.end();
   }
 
-  /** Commands, with the types that none of their outputs had. */
+  /** Returns the documented command and type pairs for which no output was recorded. */
   unseen(): string[] {
     return [...this.#types].flatMap(([command, { json, line }]) =>
       [json, line]
@@ -90,10 +90,10 @@ export class JsonOutputs {
     );
   }
 
-  /** The program, an output a line behind the first; its types come from the module `types`. `commandAt` gives the command whose output is on a line of it. */
+  /** Returns the program: an import of the module `types`, then one output per line. `commandAt` maps a line number back to its command. */
   program(types: string): { readonly text: string; readonly commandAt: (line: number) => string } {
     const lines = this.#printed.map(({ type, value }, at) => {
-      // A line has the version besides, which documents have by themselves.
+      // JSON Lines items also have a `version`, which only the types of whole documents declare.
       return `export const output${at}: ${type} & { version: 1 } = ${value};`;
     });
     return {

@@ -1,4 +1,4 @@
-/** Situations in which every command that prints JSON has something to print. */
+/** Scenarios that, between them, get output from every command that prints JSON. */
 
 import { copyFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -28,7 +28,7 @@ await kron.start();
 console.log("up");
 `;
 
-/** The commands that get by with a directory, those that change it last. */
+/** Runs the commands that only need a data directory. Those that modify it come last. */
 export async function printFromFiles(outputs: JsonOutputs, dataDir: string, directory: string): Promise<void> {
   const file = (name: string, text = ""): string => {
     writeFileSync(join(directory, name), text);
@@ -84,7 +84,7 @@ export async function printFromFiles(outputs: JsonOutputs, dataDir: string, dire
   await outputs.print(["import", "--data-dir", join(directory, "fresh"), file("export.jsonl", stdout)]);
 }
 
-/** The commands about a database. */
+/** Runs the PostgreSQL store commands. */
 export async function printFromStore(outputs: JsonOutputs): Promise<void> {
   const server = await PostgresServer.start("fsync=off");
   const here = ["--store", server.url];
@@ -97,7 +97,7 @@ export async function printFromStore(outputs: JsonOutputs): Promise<void> {
   }
 }
 
-/** The commands that ask a runtime, which has an application, and what happens meanwhile. */
+/** Runs the commands that need a running supervised app, and records the events they cause. */
 export async function printBesideRuntime(outputs: JsonOutputs, directory: string): Promise<void> {
   const here = ["--data-dir", join(directory, "data")];
   writeFileSync(join(directory, "app.mjs"), app);
@@ -137,13 +137,13 @@ export async function printBesideRuntime(outputs: JsonOutputs, directory: string
   await supervisor.ended();
   events.child.kill();
   await events.ended();
-  // It was killed, perhaps within a line.
+  // The process was killed, so its last line may be incomplete.
   const lines = events.stdout.slice(0, events.stdout.lastIndexOf("\n") + 1);
-  ok(lines !== "", `kron events printed no line: ${events.stderr}`);
+  ok(lines !== "", `kron events printed nothing: ${events.stderr}`);
   outputs.keep(follow, lines);
 }
 
-/** The commands that ask a server with a worker. */
+/** Runs the commands that need a server and a worker. */
 export async function printBesideServer(outputs: JsonOutputs, directory: string): Promise<void> {
   const here = ["--data-dir", join(directory, "data")];
   const token = "shared-by-all-nodes";

@@ -1,6 +1,6 @@
 /**
- * docs/guide/json-output.md against what the commands print: each output is written into a program as a value of the type that the page
- * names for its command, and the compiler says what is missing, superfluous or other than it says.
+ * Checks docs/guide/json-output.md against the CLI's real output. Each output is assigned to its documented type in a generated program, so
+ * the compiler reports missing, extra, and mistyped fields.
  */
 
 import { readFileSync } from "node:fs";
@@ -20,12 +20,12 @@ const test = suite("docs/guide/json-output.md");
 const path = "docs/guide/json-output.md";
 const page = readPage(path, readFileSync(repositoryPath(path), "utf8"));
 const types = typesOfCommands(path);
-// Changes of a timer that follow from their operations print the same.
+// Timer subcommands that are generated from operations all share one output type.
 const changeTypes = types.get("kron timer pause");
 if (changeTypes !== undefined) for (const { verb } of timerChanges) types.set(`kron timer ${verb}`, changeTypes);
 const outputs = new JsonOutputs(types);
 
-/** What continues and is for people, or prints a string of its own. */
+/** Interactive and long-running commands, and those that only print plain text. */
 const without = [
   "kron tui",
   "kron mcp",
@@ -42,7 +42,7 @@ const without = [
 
 test.after(() => outputs.end());
 
-test("every command is there, or has no JSON", () => {
+test("documents every command that has JSON output", () => {
   const commands = [...allCommands()].filter(
     ([, command]) => command.registeredArguments.length > 0 || command.commands.length === 0,
   );
@@ -56,19 +56,19 @@ test("every command is there, or has no JSON", () => {
   );
 });
 
-test("commands that read files print the documented JSON", async () => {
+test("offline commands print the documented JSON", async () => {
   await printFromFiles(outputs, await exampleDirectory(), scratchDirectory());
 });
 
-test("commands that ask a runtime print the documented JSON", async () => {
+test("commands that query a running scheduler print the documented JSON", async () => {
   await printBesideRuntime(outputs, scratchDirectory());
   await printBesideServer(outputs, scratchDirectory());
 });
 
-if (postgresMissing !== undefined) test.skip("commands about a database print what is said there", postgresMissing);
-else test("commands about a database print what is said there", () => printFromStore(outputs));
+if (postgresMissing !== undefined) test.skip("store commands print the documented JSON", postgresMissing);
+else test("store commands print the documented JSON", () => printFromStore(outputs));
 
-test("every type of a command was printed, and each output is of its type", () => {
+test("every documented type is exercised, and every output matches its type", () => {
   const isMissing = (type: string): boolean => postgresMissing !== undefined && type.includes("store ");
   assert.equal(
     outputs.unseen().filter((type) => !isMissing(type)),

@@ -1,6 +1,6 @@
-/** Reads the fenced blocks of a Markdown page. Nothing is run here. */
+/** Parses the fenced blocks of a Markdown page, without running them. */
 
-/** Kinds of blocks a page may have, by the first word of the info string, with what is done about them. */
+/** Maps each allowed block kind (the first word of the info string) to how it's checked. */
 export const blockKinds = {
   ts: "code",
   js: "code",
@@ -15,28 +15,28 @@ export const blockKinds = {
   yaml: "shown",
 } as const;
 
-/** What is done about a block: run, run line by line, parsed or written, or nothing as nothing can be. */
+/** How a block is checked: run as code, run command by command, parsed or written as data, or only displayed. */
 export type Treatment = (typeof blockKinds)[keyof typeof blockKinds];
 
-/** A fenced block. `line` is that of its first line of text, counted from 1. */
+/** A fenced block. `line` is the 1-based number of its first content line. */
 export interface Block {
   readonly kind: keyof typeof blockKinds;
   readonly treatment: Treatment;
-  /** `file=…` of the info string: the text is written there, in the page's directory, before what follows is run. */
+  /** From `file=…` in the info string. The block is written to this path in the page's directory before anything runs. */
   readonly file: string | undefined;
   readonly line: number;
   readonly text: string;
 }
 
-/** A page: its blocks, and what is wrong with them, as `line: message`. */
+/** A parsed page. Problems are formatted as `line: message`. */
 export interface Page {
-  /** Relative to the repository. */
+  /** Relative to the repository root. */
   readonly path: string;
   readonly blocks: readonly Block[];
   readonly problems: readonly string[];
 }
 
-/** Reads `text`, the Markdown of the page at `path`. */
+/** Parses `text`, the Markdown source of the page at `path`. */
 export function readPage(path: string, text: string): Page {
   const blocks: Block[] = [];
   const problems: string[] = [];
@@ -60,7 +60,7 @@ export function readPage(path: string, text: string): Page {
   return { path, blocks, problems };
 }
 
-/** Code of one file may be in several blocks. They are joined, and each stays on the lines of the page. */
+/** A file's code may span several blocks. They're merged with padding, so line numbers still match the page. */
 function add(blocks: Block[], block: Block): void {
   const at = blocks.findIndex(({ file, kind }) => file !== undefined && file === block.file && kind === block.kind);
   const first = blocks[at];
@@ -93,17 +93,17 @@ function isKind(word: string): word is keyof typeof blockKinds {
   return Object.hasOwn(blockKinds, word);
 }
 
-/** A command of a block, and the output that stands below it in a `console` block. */
+/** A command and, in a `console` block, the output shown below it. */
 export interface Command {
   readonly command: string;
   readonly line: number;
-  /** Undefined where the page does not show any, in `sh`. */
+  /** Undefined in `sh` blocks, which don't show output. */
   readonly output: string | undefined;
 }
 
 /**
- * The commands of a block. In `sh` each line is one, but for comments, continued lines and here-documents; in `console`
- * a line that begins with `$ ` is, and the lines up to the next are its output.
+ * Splits a block into commands. In `sh`, each line is a command, except for comments, continuations, and heredocs. In `console`, a command
+ * starts with `$ `, and the lines up to the next prompt are its output.
  */
 export function readCommands({ kind, line, text }: Block): Command[] {
   const commands: { command: string; line: number; output: string | undefined }[] = [];

@@ -1,4 +1,4 @@
-/** Compares the alert rules and the dashboard with the actual metrics. promtool reads all of them. */
+/** Checks the Prometheus alert rules and Grafana dashboard against the real metrics, and validates all three with promtool. */
 
 import { spawnSync } from "node:child_process";
 import { readFileSync, writeFileSync } from "node:fs";
@@ -29,7 +29,7 @@ test.before(async () => {
   await rig.end();
 });
 
-/** Runs promtool, which must have nothing to complain of. `file` becomes its last argument, as JSON, which is YAML too. */
+/** Runs promtool and asserts that it succeeds. `file` is written as JSON (which is valid YAML) and passed as the last argument. */
 function check(words: readonly string[], { input = "", file }: { input?: string; file?: object }): void {
   const path = join(scratchDirectory(), "input.yml");
   if (file !== undefined) writeFileSync(path, JSON.stringify(file));
@@ -37,7 +37,7 @@ function check(words: readonly string[], { input = "", file }: { input?: string;
   is(status, 0, `${stdout}${stderr}`);
 }
 
-/** The metrics of a shop after 30 hours. The clock begins in 1970, as that of promtool does. */
+/** Returns the metrics of an example shop after 30 hours. The clock starts in 1970, like promtool's. */
 async function shopMetrics(): Promise<string> {
   const clock = new VirtualClock(1_000);
   const dataDir = scratchDirectory();
@@ -56,7 +56,7 @@ async function shopMetrics(): Promise<string> {
   return await kron.metrics();
 }
 
-test("the alert rules and the dashboard use only metrics that exist", () => {
+test("alert rules and the dashboard only use metrics that exist", () => {
   const used = [read("prometheus-alerts.yml"), ...queries].join("\n").match(/\bkron_\w+[a-z]\b/g) ?? [];
   ok(used.length > 20);
   equal(
@@ -65,9 +65,10 @@ test("the alert rules and the dashboard use only metrics that exist", () => {
   );
 });
 
-if (promtool === undefined) test.skip("promtool accepts the metrics, rules and queries", "promtool is not installed");
+if (promtool === undefined)
+  test.skip("promtool accepts the metrics, rules, and dashboard queries", "promtool is not installed");
 else {
-  test("promtool accepts the metrics, the rules, and the queries of the dashboard", async () => {
+  test("promtool accepts the metrics, rules, and dashboard queries", async () => {
     for (const input of [ofServer, await shopMetrics()]) check(["check", "metrics"], { input });
     check(["check", "rules", rulesPath], {});
     const rules = queries.map((expr, at) => ({
@@ -77,7 +78,7 @@ else {
     check(["check", "rules"], { file: { groups: [{ name: "dashboard", rules }] } });
   });
 
-  test("the rules alert on what is wrong in a shop, and on nothing else", async () => {
+  test("alerts fire for the example shop's problems and nothing else", async () => {
     const lines = (await shopMetrics()).split("\n").filter((line) => /^kron_(?!.*_bucket)/.test(line));
     const series = lines.map((line) => ({
       series: line.replace(/ \S+$/, ""),
@@ -95,7 +96,7 @@ else {
     check(["test", "rules"], { file: { rule_files: [rulesPath], evaluation_interval: "1h", tests } });
   });
 
-  test("an alert resolves only when its problem does", () => {
+  test("an alert keeps firing until its problem is resolved", () => {
     const series = {
       'kron_ready{job="shop"}': "1x60",
       'kron_ready{job="billing"}': "1x9 stale _x29 1x20",

@@ -1,31 +1,31 @@
 /**
- * What an application has and documents do not show: code of a page may use these names without declaring them. A page
- * adds its own in `pages/<name>.ts`.
+ * Stubs for application code that the docs leave out. Samples can use these names without declaring them. A page can add its own in
+ * `pages/<name>.ts`.
  */
 
 import type * as Package from "../../src/index.ts";
 import { repositoryPath } from "../tooling/source-files.ts";
 
-/** What ships, as pages import it. */
+/** The built package, as samples import it. */
 const shipped = (await import(repositoryPath("dist/lib/index.js"))) as typeof Package;
 
-/** The runtime of the process, where a page has shown before how it is made and started. */
+/** The default instance, for samples that continue from an earlier block that imported it. */
 export const kron: Package.Kron = shipped.kron;
 
-/** The class, likewise. */
+/** The class, for samples that don't repeat the import. */
 export const Kron: typeof Package.Kron = shipped.Kron;
 
 /** Sends the daily report. */
 export async function sendReport(_options?: { readonly signal?: AbortSignal }): Promise<void> {
-  // What it does is the application's business.
+  // Stub.
 }
 
-/** Removes files that are old enough. */
+/** Deletes old files and returns how many. */
 export async function removeOldFiles(): Promise<number> {
   return 3;
 }
 
 /** Sends a reminder. */
 export async function sendReminder(_data: unknown): Promise<void> {
-  // As above.
+  // Stub.
 }

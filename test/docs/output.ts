@@ -1,6 +1,6 @@
-/** Compares what a page says a command prints with what it prints. */
+/** Compares a command's documented output with its actual output. */
 
-/** What differs at every run: its pattern, and the word that takes its place on both sides. */
+/** Patterns for values that vary between runs, and the placeholders that replace them on both sides. */
 const volatile: readonly (readonly [RegExp, string])[] = [
   [/\d{4}-\d\d-\d\d[T ]\d\d:\d\d(:\d\d(\.\d+)?)?( ?(Z|[+-]\d\d:\d\d))?/g, "<time>"],
   [/\b\d\d:\d\d:\d\d(\.\d+)?\b/g, "<time>"],
@@ -15,8 +15,8 @@ const volatile: readonly (readonly [RegExp, string])[] = [
 ];
 
 /**
- * Whether `got` is what a page shows as `expected`: line by line, with runs of blanks as one, and times, ids of runs and
- * processes, sizes and durations as equal. `…` stands for anything within a line, and alone on a line for any lines.
+ * Whether `got` matches the documented output `expected`, line by line. Ignores extra whitespace and differences in times, run IDs, PIDs,
+ * sizes, and durations. `…` matches anything within a line or, on a line of its own, any number of lines.
  */
 export function isOutputAsShown(expected: string, got: string): boolean {
   const pattern = linesOf(expected)
@@ -38,7 +38,7 @@ function linesOf(text: string): string[] {
     .filter((line) => line !== "");
 }
 
-/** `text` as a pattern that fits it alone. */
+/** Escapes `text` for use in a regular expression. */
 export function escaped(text: string): string {
   return text.replace(/[.*+?^${}()|[\]\\]/g, "\\$&");
 }

@@ -1,25 +1,25 @@
-/** What a page needs to be run, beyond what stands in it. */
+/** Extra setup that a page's samples need in order to run. */
 
 import type { Scratch } from "./scratch.ts";
 
 /**
- * The setting of one page. `test/docs/pages/<name>.ts` exports it as `setup`; the code of the page can use its other exports by name. Keys
- * are beginnings of commands, and each must match a command of the page.
+ * A page's test configuration, exported as `setup` from `test/docs/pages/<name>.ts`. The page's samples can use that file's other exports
+ * by name. Keys are command prefixes, and each must match a command on the page.
  */
 export interface PageSetup {
-  /** Before the first block. */
+  /** Runs before the first block. */
   readonly setUp?: (scratch: Scratch) => void | Promise<void>;
-  /** Before a command. */
+  /** Runs before the matching command. */
   readonly before?: Readonly<Record<string, (scratch: Scratch) => void | Promise<void>>>;
-  /** Commands that continue until the page is over, with what they print once they are under way. */
+  /** Commands that keep running until the end of the page, and the output that signals they're ready. */
   readonly stays?: Readonly<Record<string, RegExp>>;
-  /** Exit codes other than 0. */
+  /** Expected nonzero exit codes. */
   readonly exits?: Readonly<Record<string, number>>;
-  /** Timers of the page's code that are not triggered once it has run, with the reason. */
+  /** Timers that shouldn't be triggered after their sample runs, with the reason. */
   readonly untriggered?: Readonly<Record<string, string>>;
 }
 
-/** The entry of `table` whose key `command` begins with. */
+/** Returns the entry in `table` whose key is a prefix of `command`. */
 export function entryFor<Value>(
   table: Readonly<Record<string, Value>> | undefined,
   command: string,

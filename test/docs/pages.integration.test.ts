@@ -1,9 +1,9 @@
 /**
- * Every command and every snippet of README.md and docs/, run as it stands there. CONTRIBUTING.md says how a page is
- * written so that it can be. `node dist/test/docs/pages.integration.test.js guide` runs the pages with `guide` in their path.
+ * Runs every command and snippet in README.md and docs/ exactly as written. See test/README.md for how to write a testable page. To run
+ * only the pages with `guide` in their path, use `node dist/test/docs/pages.integration.test.js guide`.
  */
 
-// Servers of the pages listen on fixed ports.
+// The samples start servers on fixed ports.
 import "../support/own-network.ts";
 import { copyFileSync, mkdirSync, readdirSync } from "node:fs";
 import { dirname, join } from "node:path";
@@ -19,7 +19,7 @@ import { Scratch } from "./scratch.ts";
 
 const test = suite("documents", 120_000);
 
-/** Run with the real frameworks by `test/registry/frameworks`. */
+/** Tested against the real frameworks by `test/registry/frameworks`. */
 const frameworks = "docs/guide/frameworks.md";
 /** Its blocks are signatures and help examples, not programs. */
 const generated = "docs/reference/";
@@ -32,14 +32,14 @@ const wanted = pages.filter(({ path }) => process.argv.slice(2).every((part) => 
 const runCode = repositoryPath("dist/test/docs/run-code.js");
 let project: Project | undefined;
 
-test("every block has a kind that decides how it is checked", () => {
+test("every block has a known kind", () => {
   assert.equal(
     pages.flatMap(({ path, problems }) => problems.map((problem) => `${path}:${problem}`)),
     [],
   );
 });
 
-test("excluded blocks and configured commands exist", () => {
+test("exclusions and page setups have no stale entries", () => {
   const stale = excluded.filter(({ page, what }) => {
     const found = pages.find(({ path }) => path === page);
     return found === undefined || !thingsOf(found).some((thing) => thing.startsWith(what));
@@ -60,7 +60,7 @@ test("excluded blocks and configured commands exist", () => {
   );
 });
 
-test("all code compiles against the types that ship", () => {
+test("all samples compile against the published types", () => {
   assert.equal(compiled().problems, []);
 });
 
@@ -93,7 +93,7 @@ function listDocuments(folder: string): string[] {
     .sort();
 }
 
-/** What an exclusion or a setting may name: commands, and the first lines of code. */
+/** Returns the strings that an exclusion or page setup can match: each command, and the first line of each code block. */
 function thingsOf({ blocks }: SetPage): string[] {
   return blocks.flatMap((block) =>
     block.treatment === "commands" ? readCommands(block).map(({ command }) => command) : [firstLine(block.text)],
@@ -104,7 +104,7 @@ function isExcluded({ path }: SetPage, thing: string): boolean {
   return excluded.some(({ page, what }) => page === path && thing.startsWith(what));
 }
 
-/** Writes the files of a page; they are there from its beginning. */
+/** Writes all of a page's files up front, before any block runs. */
 function writeFiles(page: SetPage, scratch: Scratch): void {
   for (const block of page.blocks) {
     if (block.treatment === "code") {
@@ -145,7 +145,7 @@ async function carryOutCode(block: Block, page: SetPage, scratch: Scratch): Prom
   assert.is(exitCode, 0, `${page.path}:${block.line}: ${output}`);
 }
 
-/** Whether something else of the page names the file, and so runs it: a command, a timer, an import; or it is a configuration. */
+/** Whether the file is run indirectly, either as a config file or because another block refers to it in a command, timer, or import. */
 function isNamedElsewhere(file: string, block: Block, { blocks }: SetPage): boolean {
   const stem = file.replace(/\.\w+$/, "");
   return stem === "kron.config" || blocks.some((other) => other !== block && other.text.includes(stem));
@@ -164,7 +164,7 @@ async function carryOutCommand({ command, line, output }: Command, page: SetPage
   const ended = await scratch.run(command);
   assert.is(ended.exitCode, entryFor(page.setup.exits, command) ?? 0, `${where}\n${ended.output}`);
   if (output === undefined || isOutputAsShown(output, ended.output)) return;
-  assert.unreachable(`${where} should print\n${output}\nand not\n${ended.output}`);
+  assert.unreachable(`${where}\nExpected output:\n${output}\nActual output:\n${ended.output}`);
 }
 
 function firstLine(text: string): string {

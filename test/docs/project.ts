@@ -1,6 +1,6 @@
 /**
- * The code of all pages as one project, type-checked and compiled in one go against this package as its users see it:
- * `kron-scheduler` in `node_modules`, with the types that ship.
+ * Type-checks and compiles the samples from all pages as a single project. They see the package as users do: as `kron-scheduler` in
+ * `node_modules`, with its published types.
  */
 
 import { spawnSync } from "node:child_process";
@@ -12,16 +12,16 @@ import { type Block, type Page, readPage } from "./markdown.ts";
 import type { PageSetup } from "./page-setup.ts";
 import { withMachineAt } from "./scratch.ts";
 
-/** A page with its setting, and the names that its code may use. */
+/** A page with its setup and the stub names available to its samples. */
 export interface SetPage extends Page {
-  /** `readme`, `guide-testing`: of its files and folders here. */
+  /** Used for the page's files and directories, such as `readme` or `guide-testing`. */
   readonly name: string;
   readonly setup: PageSetup;
-  /** By the absolute path of their module. */
+  /** Keyed by the absolute path of the module that exports them. */
   readonly names: ReadonlyMap<string, readonly string[]>;
 }
 
-/** The project: where it is, and what the compiler says, by page and line. */
+/** The compiled project's location, and its compiler errors by page and line. */
 export interface Project {
   readonly directory: string;
   readonly problems: readonly string[];
@@ -29,7 +29,7 @@ export interface Project {
 
 const namesPath = repositoryPath("dist/test/docs/names.js");
 
-/** The name of the page at `path`: `docs/guide/testing.md` is `guide-testing`. */
+/** Converts a page's path to its name. For example, `docs/guide/testing.md` becomes `guide-testing`. */
 export function pageName(path: string): string {
   return path
     .replace(/^docs\/(?!README)/, "")
@@ -38,7 +38,7 @@ export function pageName(path: string): string {
     .toLowerCase();
 }
 
-/** Reads a page of the repository, and its setting where it has one. */
+/** Loads a page and its setup, if it has one. */
 export async function readSetPage(path: string): Promise<SetPage> {
   const page = readPage(path, readFileSync(repositoryPath(path), "utf8"));
   const name = pageName(path);
@@ -50,12 +50,12 @@ export async function readSetPage(path: string): Promise<SetPage> {
   return { ...page, name, setup, names };
 }
 
-/** The name of the file that a block of code is compiled to, relative to the page's directory. */
+/** Returns the path that a code block compiles to, relative to the page's directory. */
 export function compiledFile({ file, line, kind }: Block): string {
   return (file ?? `at-line-${line}.${kind}`).replace(/\.ts$/, ".js");
 }
 
-/** Writes the code of `pages` into a project of its own, `compiled/<page>/…`, and compiles it. */
+/** Writes the samples in `pages` to a temporary project and compiles them to `compiled/<page>/…`. */
 export function compilePages(pages: readonly SetPage[]): Project {
   const directory = scratchDirectory();
   mkdirSync(join(directory, "node_modules"));
@@ -69,7 +69,7 @@ export function compilePages(pages: readonly SetPage[]): Project {
     for (const block of page.blocks) {
       if (block.treatment !== "code") continue;
       const file = block.file ?? `at-line-${block.line}.${block.kind}`;
-      if (files.has(file)) problems.push(`${page.path}:${block.line}: a block before it is ${file} already`);
+      if (files.has(file)) problems.push(`${page.path}:${block.line}: an earlier block already defines ${file}`);
       files.add(file);
       write(
         directory,
@@ -103,11 +103,11 @@ const compilerSettings = {
   include: ["source"],
 };
 
-/** The text of a block on the lines on which it stands in its page, with the names it uses and does not declare. */
+/** Pads a block so its line numbers match the page, and imports the stubs that it uses without declaring. */
 function withNames({ line, text }: Block, page: SetPage): string {
   const imports: string[] = [];
   const taken = new Set<string>();
-  // A page's own name goes before one that all have.
+  // A page's own stubs take precedence over the shared ones.
   for (const [path, names] of [...page.names].reverse()) {
     const wanted = names.filter((name) => !taken.has(name) && usesFreely(text, name));
     for (const name of wanted) taken.add(name);
@@ -135,7 +135,7 @@ function compile(directory: string, pages: readonly SetPage[]): string[] {
     const found = /^(?:.*\/)?source\/([^/]+)\/(.*?)\((\d+),\d+\): error (TS\d+): (.*)$/.exec(text);
     if (found === null) return /error TS/.test(text) ? [text] : [];
     const [, name, file = "", line, code = "", message] = found;
-    // Parameters of a script in JavaScript have no types.
+    // JavaScript samples can't annotate their parameters, so allow implicit `any`.
     if (file.endsWith(".js") && ["TS7006", "TS7031"].includes(code)) return [];
     return [`${pages.find((page) => page.name === name)?.path}:${line}: ${code} ${message}`];
   });

@@ -1,4 +1,4 @@
-/** README.md: its five minutes beside this clone, and its length. `test/registry` does all of it in a fresh clone. */
+/** Checks the README's length and runs its quick start against this clone. `test/registry` repeats it in a fresh clone. */
 
 import { mkdirSync, readdirSync, readFileSync, symlinkSync } from "node:fs";
 import { join } from "node:path";
@@ -13,18 +13,18 @@ const test = suite("README");
 
 const readme = readFileSync(repositoryPath("README.md"), "utf8");
 
-test("the five minutes work as typed", async () => {
+test("the quick start works as written", async () => {
   const folder = scratchDirectory();
   symlinkSync(repositoryPath(""), join(folder, "kron"));
   mkdirSync(join(folder, "hello"));
   await typeFiveMinutes(readme, join(folder, "hello"));
 });
 
-test("README shows the way, and is short", () => {
+test("stays within 200 lines", () => {
   assert.ok(readme.split("\n").length <= 200);
 });
 
-test("docs/README.md leads to every page", () => {
+test("docs/README.md links to every page", () => {
   const folder = repositoryPath("docs");
   const index = readFileSync(join(folder, "README.md"), "utf8");
   const pages = readdirSync(folder, { recursive: true, encoding: "utf8" }).filter((path) => path.endsWith(".md"));
@@ -35,7 +35,7 @@ test("docs/README.md leads to every page", () => {
   );
 });
 
-test("output that is missing or in another order is found", () => {
+test("output matching detects missing and reordered lines", () => {
   assert.ok(hasLines(["a …", "z"], "x\na b\nc\nz\n"));
   assert.ok(hasLines(["…", "a.b"], "x\na.b\n"));
   assert.not(hasLines(["z", "a …"], "a b\nz\n"));

@@ -1,7 +1,8 @@
 /**
- * Runs one block of code of a page in this process, as `node run-code.js <file> [untriggered timer …]` in the page's
- * directory: imports it, starts the runtimes that it made and did not start, triggers each timer that it scheduled and
- * that runs in Node.js, waits for the run to succeed, and shuts down what is open.
+ * Runs one code sample. Usage, from the page's directory: `node run-code.js <file> [untriggered timer …]`.
+ *
+ * Imports the sample and starts any Kron instances it left unstarted. Then it triggers each of the sample's timers that runs in Node.js,
+ * waits for the run to succeed, and shuts down.
  */
 
 import { resolve } from "node:path";
@@ -22,7 +23,7 @@ Kron.prototype.start = function (this: Runtime, ...rest) {
   timersOf.set(this, timersOf.get(this) ?? new Set());
   return start.call(this, ...rest);
 };
-// An application that makes jobs has started its runtime; not every block of a page shows that again.
+// Samples that enqueue jobs don't always repeat the `start()` call.
 Kron.prototype.enqueue = async function (this: Runtime, ...rest: unknown[]) {
   if (this === shared && this.state === "new") await this.start();
   return Reflect.apply(enqueue, this, rest);
@@ -34,7 +35,7 @@ for (const [kron, timers] of timersOf) {
   if (kron.state === "running") await runEach(kron, timers);
   await kron.shutdown();
 }
-// A page's own servers and the like need not be closed for it.
+// Samples don't have to close their own servers and other handles.
 process.exit();
 
 async function runEach(kron: Runtime, timers: ReadonlySet<string>): Promise<void> {
@@ -57,6 +58,7 @@ async function runEach(kron: Runtime, timers: ReadonlySet<string>): Promise<void
       });
     }
     const end = ends.get(runId);
-    if (end?.type !== "RUN_SUCCEEDED") throw new Error(`A run of ${id} ended with ${end?.type}`, { cause: end?.error });
+    if (end?.type !== "RUN_SUCCEEDED")
+      throw new Error(`Run of ${id} finished with ${end?.type}`, { cause: end?.error });
   }
 }

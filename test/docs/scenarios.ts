@@ -1,4 +1,4 @@
-/** The situations that documents describe: directories and runtimes in trouble, created for each block of commands. */
+/** The failure scenarios described in the operations docs. Each command block gets a fresh one. */
 
 import { appendFileSync, mkdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -11,7 +11,7 @@ import { leaderOf, type ServerProcess, startCluster } from "../cluster/server-cl
 import { quiet } from "../support/quiet.ts";
 import { nextRun } from "../support/runtimes.ts";
 
-/** A situation: commands are run in `folder`, on the data directory `home`. */
+/** A running scenario. Commands run in `folder`, against the data directory `home`. */
 export interface Scene {
   readonly folder: string;
   readonly home: string;
@@ -22,7 +22,7 @@ const nothing = (): Promise<void> => Promise.resolve();
 const stuck = (): Promise<never> => new Promise(() => undefined);
 const minuteMs = 60_000;
 
-/** Every situation by its name. */
+/** Scenario factories, by name. */
 export const scenarios: Readonly<Record<string, () => Promise<Scene>>> = {
   day,
   lost,
@@ -43,7 +43,7 @@ function place(): { readonly folder: string; readonly home: string } {
   return { folder, home: join(folder, "data") };
 }
 
-/** Nine hours of a day: a pause, a run that takes too long, failures, and five hours asleep. */
+/** Several hours of history, with a paused timer, a slow run, failures, and a five-hour suspension. */
 async function day(): Promise<Scene> {
   const { folder, home } = place();
   const clock = new VirtualClock("2026-11-24T00:00:00Z");
@@ -66,14 +66,14 @@ async function day(): Promise<Scene> {
   return { folder, home, end: nothing };
 }
 
-/** Shuts down at once, and lets the virtual time pass that it takes to give up what does not stop. */
+/** Shuts down without draining, and advances the clock until Kron abandons any stuck handlers. */
 async function closed(kron: Kron, clock: VirtualClock): Promise<void> {
   const done = kron.shutdown({ drain: 0 }).catch(nothing);
   await clock.advance("1m");
   await done;
 }
 
-/** A run whose process ended in its midst, and which has succeeded since. */
+/** A run that was interrupted by a shutdown and succeeded after the restart. */
 async function lost(): Promise<Scene> {
   const { folder, home } = place();
   const clock = new VirtualClock("2026-11-24T09:00:00Z");
@@ -88,7 +88,7 @@ async function lost(): Promise<Scene> {
   return { folder, home, end: nothing };
 }
 
-/** A runtime at work, whose timers have each been asked to run once, in the order given. */
+/** A running scheduler with one immediate job per callback, in the given order. */
 async function live(options: KronOptions, callbacks: Readonly<Record<string, () => unknown>>): Promise<Scene> {
   const { folder, home } = place();
   const kron = new Kron({ dataDir: home, logger: quiet, ...options });
@@ -99,14 +99,14 @@ async function live(options: KronOptions, callbacks: Readonly<Record<string, () 
   return { folder, home, end: () => kron.shutdown({ drain: 0 }).catch(nothing) };
 }
 
-/** A journal in which a byte of a synced entry has changed. */
+/** A journal with a corrupt byte in a synced entry. */
 async function damaged(): Promise<Scene> {
   const scene = await day();
-  // With the snapshot, the entry would not be needed.
+  // Delete the snapshot, or recovery wouldn't need the entry.
   rmSync(join(scene.home, "kron.snapshot.pages"));
   const path = join(scene.home, "kron.aof");
   const bytes = readFileSync(path);
-  // The third frame that holds entries, some bytes behind its header of 40 (docs/internals/journal-format.md).
+  // Target a frame that contains entries, just past its 40-byte header (see docs/internals/journal-format.md).
   const frames = Array.from({ length: bytes.length / 8 }, (_, at) => at * 8).filter(
     (at) => bytes.readUInt16LE(at) === 0x4e4b && bytes[at + 3] !== 0,
   );
@@ -122,7 +122,7 @@ async function damagedSnapshot(): Promise<Scene> {
   return scene;
 }
 
-/** A runtime at work whose disk takes nothing more. */
+/** A running scheduler whose disk is full. */
 async function full(): Promise<Scene> {
   const faults = { isFull: false };
   const disk: Disk = {
@@ -148,7 +148,7 @@ async function full(): Promise<Scene> {
   };
 }
 
-/** A timer on record whose code is gone. */
+/** A stored timer whose handler no longer exists. */
 async function orphaned(): Promise<Scene> {
   const { folder, home } = place();
   const before = new Kron({ dataDir: home, logger: quiet });
@@ -173,7 +173,7 @@ async function brokenModule(): Promise<Scene> {
   return { folder, home, end: () => kron.shutdown() };
 }
 
-/** A log whose clock was set back by an hour. */
+/** A journal written while the clock stepped back an hour. */
 async function clock(): Promise<Scene> {
   const { folder, home } = place();
   const virtual = new VirtualClock("2026-11-24T09:00:00Z");
@@ -187,13 +187,13 @@ async function clock(): Promise<Scene> {
   return { folder, home, end: nothing };
 }
 
-/** Three nodes, of which the first leads. */
+/** A three-node cluster, led by the first node. */
 async function cluster(): Promise<Scene> {
   const nodes = await startCluster();
   return { folder: scratchDirectory(), home: nodes[0]?.dataDir ?? "", end: () => endAll(nodes) };
 }
 
-/** The directory of the node that is left, and has not heard what became of the last change. */
+/** The data directory of the only surviving node, which doesn't know whether the last change committed. */
 async function clusterLost(): Promise<Scene> {
   const nodes = await startCluster();
   const leader = await leaderOf(nodes);

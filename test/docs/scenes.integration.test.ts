@@ -1,4 +1,4 @@
-/** The commands of the pages for operators, run as they stand there in the situation that each block names. */
+/** Runs the commands in the operations docs exactly as written, in the scenario that each block names. */
 
 import { mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { delimiter, join } from "node:path";
@@ -9,7 +9,7 @@ import { repositoryPath } from "../tooling/source-files.ts";
 import { scenarios } from "./scenarios.ts";
 import { ShellSession, type Step, stepsOf } from "./shell-session.ts";
 
-const test = suite("pages for operators", 60_000);
+const test = suite("operations docs", 60_000);
 const pages = [
   "docs/operations/troubleshooting.md",
   "docs/operations/production.md",
@@ -21,7 +21,7 @@ interface ScenicBlock {
   readonly steps: readonly Step[];
 }
 
-/** The blocks of `console` of a page, each with the situation that a comment before it names. */
+/** Returns a page's `console` blocks, each with the scenario named in the comment above it. */
 function scenicBlocksOf(page: string): ScenicBlock[] {
   const pattern = /(?:<!-- scenario: ([\w-]+) -->\n\n)?^```console\n([\s\S]*?)^```$/gm;
   return [...page.matchAll(pattern)].map(([, scenario, block = ""]) => ({ scenario, steps: stepsOf(block) }));
@@ -32,7 +32,10 @@ for (const path of pages) {
   for (const [index, { scenario, steps }] of blocks.entries()) {
     test(`${path}: block ${index + 1} (${scenario}) works as shown`, async () => {
       const make = scenarios[scenario ?? ""];
-      assert.ok(make !== undefined, `Expected a comment with one of ${Object.keys(scenarios).join(", ")}`);
+      assert.ok(
+        make !== undefined,
+        `The block needs a scenario comment naming one of: ${Object.keys(scenarios).join(", ")}`,
+      );
       assert.ok(steps.length > 0);
       const scene = await make();
       const tools = join(scene.folder, "bin");
@@ -51,12 +54,12 @@ for (const path of pages) {
   }
 }
 
-test("every situation is described on a page", () => {
+test("every scenario is used by a page", () => {
   const told = pages.flatMap((path) => scenicBlocksOf(readFileSync(repositoryPath(path), "utf8")));
   assert.equal(
     [...new Set(told.map(({ scenario }) => scenario))].sort(),
     Object.keys(scenarios).sort(),
-    "and no other",
+    "the pages must use exactly the defined scenarios",
   );
 });
 

@@ -1,6 +1,6 @@
 /**
- * The directory in which the blocks of one page are run, with `kron`, `npx kron` and `npm install ../kron` standing
- * for this package, a home of its own, and what a page starts and does not stop.
+ * The sandbox in which a page's blocks run. It has its own home directory and shims for `kron`, `npx kron`, and `npm install ../kron`, and
+ * it tracks the processes that the page leaves running.
  */
 
 import { type ChildProcess, spawn } from "node:child_process";
@@ -15,15 +15,15 @@ const commandDeadlineMs = 60_000;
 const endDeadlineMs = 20_000;
 const announcer = repositoryPath("dist/test/docs/announce.js");
 
-/** Absolute paths that documents name and tests must not touch. */
+/** System paths that appear in the docs, which tests must not touch. */
 const machinePaths = /(^|[\s"'=:`])\/(var|etc|srv|backups|opt|mnt)\//g;
 
-/** `text` with the paths of a machine, such as those below `/etc`, led below `root`. */
+/** Rewrites system paths in `text`, such as `/etc/…`, to point under `root`. */
 export function withMachineAt(root: string, text: string): string {
   return text.replace(machinePaths, (_, before: string, name: string) => `${before}${root}/${name}/`);
 }
 
-/** What a command printed, on standard output and error as a terminal shows them, and how it ended. */
+/** A command's exit code and output, with stdout and stderr interleaved as in a terminal. */
 export interface Ended {
   readonly exitCode: number | null;
   readonly output: string;
@@ -35,33 +35,33 @@ interface Background {
   readonly ended: Promise<number | null>;
 }
 
-/** Where a page is run. */
+/** A sandbox for running one page. */
 export class Scratch {
   readonly directory: string;
   readonly #hidden: string;
   readonly #background: Background[] = [];
 
-  /** Makes `directory`, and `hidden` beside it for what the page is not to see. */
+  /** Creates the working directory `directory`, and `hidden` for harness files that the page shouldn't see. */
   constructor(directory: string, hidden: string) {
     this.directory = directory;
     this.#hidden = hidden;
     for (const path of [directory, join(hidden, "bin"), join(hidden, "root")]) mkdirSync(path, { recursive: true });
     this.#program("kron", programLine);
     this.#program("npx", `[ "$1" = kron ] || { echo "npx: only kron, not $1" >&2; exit 1; }; shift; ${programLine}`);
-    // The package is linked already; what is checked is the name.
+    // The package is already linked, so the npm shim only checks its arguments.
     this.#program("crontab", '[ "$1" = -l ] || { echo "crontab: only -l" >&2; exit 1; }; cat "$HOME/crontab.txt"');
     this.#program("npm", '[ "$*" = "install ../kron" ] || { echo "npm: not $*" >&2; exit 1; }');
     writeFileSync(join(hidden, "state"), "");
   }
 
-  /** Writes a file of the page's directory, or of the machine that the page speaks of. */
+  /** Writes a file in the page's directory, or at a redirected system path. */
   write(path: string, text: string, mode = 0o644): void {
     const full = resolve(this.directory, this.#mapped(path));
     mkdirSync(dirname(full), { recursive: true });
     writeFileSync(full, this.#mapped(text), { mode });
   }
 
-  /** Runs a command in a shell that has what earlier ones exported, where they went. */
+  /** Runs a shell command. Exported variables and the working directory carry over from earlier commands. */
   async run(command: string): Promise<Ended> {
     const state = join(this.#hidden, "state");
     const script = `. "${state}"\n${this.#mapped(command)}\ncode=$?\n{ export -p; echo "cd '$PWD'"; } > "${state}"\nexit $code`;
@@ -73,9 +73,9 @@ export class Scratch {
     return { exitCode, output: this.#unmapped(output()) };
   }
 
-  /** Starts what does not end by itself; resolves when its output has `ready` in it. */
+  /** Starts a long-running command, and resolves once its output matches `ready`. */
   async start(command: string, ready = /ready/i): Promise<void> {
-    // Programs of Kron print when they are ready; an application may be silent.
+    // Kron's commands print a line when they're ready, but a sample app might not.
     const announced = command.startsWith("node ") ? `NODE_OPTIONS="--import=${announcer}" ` : "";
     const child = this.#spawn(`. "${join(this.#hidden, "state")}"\n${announced}exec ${this.#mapped(command)}`);
     const { ended, output, changed } = listen(child);
@@ -86,13 +86,13 @@ export class Scratch {
     });
     const deadline = new Deadline(commandDeadlineMs, () => killGroup(child, "SIGKILL"));
     while (!ready.test(output())) {
-      if (hasEnded) throw new Error(`${command} ended before it said ${ready}: ${output()}`);
+      if (hasEnded) throw new Error(`${command} exited before printing ${ready}: ${output()}`);
       await Promise.race([changed(), ended]);
     }
     deadline.clear();
   }
 
-  /** Ends all processes that the page has started, the last first. Rejects if one does not end properly. */
+  /** Stops the page's background processes in reverse order. Rejects if any of them doesn't exit cleanly. */
   async stop(): Promise<void> {
     const troubles: string[] = [];
     for (const { command, child, ended } of this.#background.splice(0).reverse()) {
@@ -101,7 +101,7 @@ export class Scratch {
       const exitCode = await ended;
       deadline.clear();
       const isOrderly = exitCode === 0 || exitCode === 130 || child.signalCode === "SIGINT";
-      if (!isOrderly) troubles.push(`${command} ended with ${exitCode ?? child.signalCode}`);
+      if (!isOrderly) troubles.push(`${command} exited with ${exitCode ?? child.signalCode}`);
     }
     if (troubles.length > 0) throw new Error(troubles.join("; "));
   }
@@ -136,12 +136,12 @@ export class Scratch {
   }
 }
 
-/** Each command leads a group of its own, so that nothing it started is left. */
+/** Each command has its own process group, so this also kills its descendants. */
 function killGroup(child: ChildProcess, signal: NodeJS.Signals): void {
   try {
     if (child.pid !== undefined) process.kill(-child.pid, signal);
   } catch {
-    // It has ended meanwhile.
+    // Already exited.
   }
 }
 

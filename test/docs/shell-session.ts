@@ -1,6 +1,6 @@
 /**
- * Types the commands of a document into a shell, one after another: the next one when the output that the document shows
- * has come. So no command is typed too early on a slow machine, and nothing has to sleep.
+ * Types a page's commands into a shell one at a time, waiting for each command's documented output before sending the next. This avoids
+ * sleeps, and never runs a command too early on a slow machine.
  */
 
 import { type ChildProcess, spawn } from "node:child_process";
@@ -8,19 +8,19 @@ import { until } from "../support/deadline.ts";
 import { endWithThisProcess } from "../support/processes.ts";
 import { escaped } from "./output.ts";
 
-/** A command of a document, and the lines that it shows as its output. */
+/** A command and its documented output lines. */
 export interface Step {
   readonly command: string;
   readonly output: readonly string[];
 }
 
-/** The blocks of code of a document that are of one language, in order. */
+/** Returns a document's code blocks in the given language, in order. */
 export function blocksOf(document: string, language: string): string[] {
   const pattern = new RegExp(`^\`\`\`${language}\n([\\s\\S]*?)^\`\`\`$`, "gm");
   return [...document.matchAll(pattern)].map(([, text = ""]) => text);
 }
 
-/** The steps of a block of `console`: what stands behind `$ `, and the lines up to the next. */
+/** Splits a `console` block into steps: the command after each `$ `, and the lines up to the next prompt. */
 export function stepsOf(block: string): Step[] {
   const [, ...parts] = block.split(/^\$ /m);
   return parts.map((part) => {
@@ -29,7 +29,10 @@ export function stepsOf(block: string): Step[] {
   });
 }
 
-/** Whether all `expected` lines are in `text`, in order, with others between them; `…` stands for anything, spaces for any. */
+/**
+ * Whether `text` contains the `expected` lines in order, possibly with other lines in between. `…` is a wildcard, and a space matches any
+ * run of whitespace.
+ */
 export function hasLines(expected: readonly string[], text: string): boolean {
   const lines = text.split("\n").map((line) => line.trim());
   let at = 0;
@@ -45,7 +48,7 @@ export function hasLines(expected: readonly string[], text: string): boolean {
   });
 }
 
-/** A shell in a folder. */
+/** A Bash session in a given directory. */
 export class ShellSession {
   readonly #shell: ChildProcess;
   #text = "";
@@ -66,20 +69,20 @@ export class ShellSession {
     }
   }
 
-  /** What has come since the last command was typed. */
+  /** The output since the last command was typed. */
   get text(): string {
     return this.#text;
   }
 
-  /** Types a command and resolves when its output has come; rejects with all that came when it does not. */
+  /** Types a command and resolves once its expected output appears. On timeout, rejects with the actual output. */
   async type({ command, output }: Step, usualMs?: number): Promise<void> {
     this.#text = "";
     this.#shell.stdin?.write(`${command}\n`);
-    const what = (): string => `${command}\nprints\n${output.join("\n")}\nbut it printed\n${this.#text}`;
+    const what = (): string => `${command}\nExpected output:\n${output.join("\n")}\nActual output:\n${this.#text}`;
     await until(() => hasLines(output, this.#text), what, usualMs);
   }
 
-  /** Ends the shell and all processes that it started. */
+  /** Kills the shell and every process it started. */
   async end(signal: NodeJS.Signals = "SIGKILL"): Promise<void> {
     const { pid, exitCode, signalCode } = this.#shell;
     if (pid === undefined || exitCode !== null || signalCode !== null) return;

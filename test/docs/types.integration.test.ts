@@ -1,4 +1,4 @@
-/** The types that ship, under compilers set up as in applications. */
+/** Compiles the published types with typical application compiler settings. */
 
 import { spawnSync } from "node:child_process";
 import { mkdirSync, symlinkSync, writeFileSync } from "node:fs";
@@ -11,7 +11,7 @@ import { repositoryPath } from "../tooling/source-files.ts";
 
 const test = suite("types");
 
-/** Options that an application reads from elsewhere may be undefined. */
+/** Covers options that may be undefined, as when an app reads them from its environment. */
 const code = `
 import run, { Kron, type RunContext, type TimerOptions, type Transaction } from "kron-scheduler";
 import { Client } from "kron-scheduler/client";
@@ -41,7 +41,7 @@ export async function optional(kron: Kron, tx?: Transaction): Promise<string[]> 
 }
 `;
 
-/** The types of payloads follow from their schemas. */
+/** Payload types are inferred from schemas. */
 const schemas = `
 import { type } from "arktype";
 import { Kron, Worker } from "kron-scheduler";
@@ -68,17 +68,17 @@ worker.task("arktype", byArktype, ({ payload }) => payload.to.length);
 `;
 
 for (const module of casesOf(["nodenext", "node16"])) {
-  test(`strict applications compile with module ${module}, as modules and as CommonJS`, () => {
+  test(`strict ESM and CommonJS apps compile with module ${module}`, () => {
     assert.is(compile("typescript/bin/tsc", { "module.mts": code, "required.cts": code }, { module }), "");
   });
 }
 
-test("tasks with schemas of zod, valibot and arktype also compile with TypeScript 6", () => {
+test("tasks with Zod, Valibot, and ArkType schemas also compile with TypeScript 6", () => {
   const options = { module: "nodenext", skipLibCheck: true };
   assert.is(compile("@typescript/typescript6/bin/tsc6", { "tasks.mts": schemas }, options), "");
 });
 
-test("the compiler names a Date in a payload, and shows the payload of a task as its own type", () => {
+test("compiler errors call out a Date in a payload and show a task's own payload type", () => {
   const wrong = `import { Kron } from "kron-scheduler";
     const kron = new Kron();
     void kron.enqueue("mail", { rows: [{ at: new Date() }] });
@@ -88,7 +88,7 @@ test("the compiler names a Date in a payload, and shows the payload of a task as
   assert.match(said, "(payload: { to: string; }, options?: JobOptions");
 });
 
-/** What a compiler says of an application with these files. */
+/** Compiles an app made of these files, and returns the compiler's output. */
 function compile(compiler: string, files: Readonly<Record<string, string>>, options: object): string {
   const directory = scratchDirectory();
   mkdirSync(join(directory, "node_modules"));

@@ -1,13 +1,13 @@
-/** docs/guide/background-jobs.md: jobs, some of them in a transaction of the application. */
+/** Stubs for docs/guide/background-jobs.md, which enqueues some jobs in the app's own transaction. */
 
 import { match } from "uvu/assert";
 
 process.env.DATABASE_URL = "postgres://127.0.0.1/shop";
 
-/** A transaction as a function; test/registry/transactions has those of real libraries. */
+/** A minimal function-style transaction. test/registry/transactions covers real database libraries. */
 type ExampleTransaction = (statement: string) => Promise<void>;
 
-/** A database whose transactions only check that they get Kron's statements. */
+/** A fake database whose transactions only check that they receive Kron's statements. */
 export const db = {
   async transaction(work: (tx: ExampleTransaction) => Promise<void>): Promise<void> {
     let count = 0;

@@ -1,8 +1,8 @@
-/** docs/guide/cli.md: a configuration, and a crontab. */
+/** Provides a config file and a crontab for docs/guide/cli.md. */
 
 import type { PageSetup } from "../page-setup.ts";
 
-/** The page's setting. */
+/** Page setup. */
 export const setup: PageSetup = {
   setUp(scratch) {
     scratch.write(

@@ -1,9 +1,9 @@
-/** docs/guide/embedded.md: an application that charges cards. */
+/** Stubs for docs/guide/embedded.md. */
 
-/** Asks for money, once for each key. */
+/** Charges a card, once per idempotency key. */
 export async function charge(
   _euros: number,
   _options: { readonly idempotencyKey: string; readonly signal: AbortSignal },
 ): Promise<void> {
-  // What it does is the application's business.
+  // Stub.
 }

@@ -1,8 +1,8 @@
-/** docs/guide/http-api.md: a server to ask. */
+/** Keeps the server running for docs/guide/http-api.md. */
 
 import type { PageSetup } from "../page-setup.ts";
 
-/** The page's setting. */
+/** Page setup. */
 export const setup: PageSetup = {
   stays: { "kron server start": /token: / },
 };

@@ -1,14 +1,14 @@
-/** docs/guide/notifications.md: its hooks are a server of the test. */
+/** Points the webhooks in docs/guide/notifications.md at a local test server. */
 
 import { HookServer } from "../../support/hook-server.ts";
 import type { PageSetup } from "../page-setup.ts";
 
-/** The work of the first timer. */
+/** The first timer's handler. */
 export async function importStock(): Promise<void> {
-  // What it does is the application's business.
+  // Stub.
 }
 
-/** The page's setting. */
+/** Page setup. */
 export const setup: PageSetup = {
   async setUp(scratch) {
     const { url } = await HookServer.start();

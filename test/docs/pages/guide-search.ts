@@ -1,11 +1,11 @@
-/** docs/guide/search.md: its mail cannot be delivered. */
+/** Stubs for docs/guide/search.md, which searches for failed deliveries. */
 
 import type { PageSetup } from "../page-setup.ts";
 
-/** Fails as a mail server does. */
+/** Always fails with an SMTP error. */
 export async function deliver(_to: string): Promise<void> {
   throw new Error("550 no such mailbox");
 }
 
-/** The page's setting. */
+/** Page setup. */
 export const setup: PageSetup = {};

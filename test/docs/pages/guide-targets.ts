@@ -1,13 +1,13 @@
-/** docs/guide/targets.md: what timers execute. */
+/** Stubs for docs/guide/targets.md. */
 
 import type { PageSetup } from "../page-setup.ts";
 
-/** One customer of a hundred thousand. */
+/** An example customer ID. */
 export const customer = "7";
-/** When all of them have their report. */
+/** The schedule for every customer's report. */
 export const cron = "0 6 * * *";
 
-/** The page's setting. */
+/** Page setup. */
 export const setup: PageSetup = {
-  untriggered: { "report:7": "its module is not shown" },
+  untriggered: { "report:7": "the page doesn't show its module" },
 };

@@ -1,8 +1,8 @@
-/** docs/guide/workers.md: a server, and a worker beside it. */
+/** Keeps the server and worker running for docs/guide/workers.md. */
 
 import type { PageSetup } from "../page-setup.ts";
 
-/** The page's setting. */
+/** Page setup. */
 export const setup: PageSetup = {
   stays: { "kron server start": /token: /, "kron worker start": /Worker started/ },
 };

@@ -1,10 +1,10 @@
-/** docs/internals/audit-format.md: a log to look at. */
+/** Provides a sample audit log for docs/internals/audit-format.md. */
 
 import { readFileSync } from "node:fs";
 import { repositoryPath } from "../../tooling/source-files.ts";
 import type { PageSetup } from "../page-setup.ts";
 
-/** The page's setting. */
+/** Page setup. */
 export const setup: PageSetup = {
   async setUp(scratch) {
     scratch.write(".kron/kron.audit.jsonl", readFileSync(repositoryPath("test/golden/audit/kron.audit.jsonl"), "utf8"));

@@ -1,8 +1,8 @@
-/** docs/migrate/kron-python.md: a server that continues while the page is read. */
+/** Keeps the server running for docs/migrate/kron-python.md. */
 
 import type { PageSetup } from "../page-setup.ts";
 
-/** The page's setting. */
+/** Page setup. */
 export const setup: PageSetup = {
   stays: { "kron --data-dir .kron-n1 server start": /listening/ },
 };

@@ -1,6 +1,6 @@
-/** docs/migrate/node-schedule.md: what the application does on Sundays. */
+/** Stubs for docs/migrate/node-schedule.md. */
 
 /** Puts the kettle on. */
 export async function makeTea(): Promise<void> {
-  // What it does is the application's business.
+  // Stub.
 }

@@ -1,8 +1,8 @@
-/** docs/operations/backup.md: two directories with a timer each. */
+/** Provides two data directories, with one timer each, for docs/operations/backup.md. */
 
 import type { PageSetup } from "../page-setup.ts";
 
-/** The page's setting. */
+/** Page setup. */
 export const setup: PageSetup = {
   async setUp(scratch) {
     for (const path of ["/var/lib/app/.kron", "old"]) {

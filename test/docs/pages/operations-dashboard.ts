@@ -1,6 +1,6 @@
-/** The names of docs/operations/dashboard.md. */
+/** Stubs for docs/operations/dashboard.md. */
 
-/** The login of the application. */
+/** Stands in for the app's authentication. */
 export function userOf(_request: unknown): { readonly name: string; readonly isAdmin: boolean } | undefined {
   return undefined;
 }

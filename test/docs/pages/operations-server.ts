@@ -1,8 +1,8 @@
-/** docs/operations/server.md: a server, a worker and a program that makes a timer. */
+/** Keeps the server and worker running for docs/operations/server.md. */
 
 import type { PageSetup } from "../page-setup.ts";
 
-/** The page's setting. */
+/** Page setup. */
 export const setup: PageSetup = {
   stays: { "kron server start": /token: /, "node worker.mjs": /^/ },
 };

@@ -1,4 +1,4 @@
-/** docs/operations/supervise.md: an application. */
+/** Provides an app to supervise for docs/operations/supervise.md. */
 
 import type { PageSetup } from "../page-setup.ts";
 
@@ -8,7 +8,7 @@ await kron.schedule("report", { every: "1h" }, () => undefined);
 await kron.start();
 `;
 
-/** The page's setting. */
+/** Page setup. */
 export const setup: PageSetup = {
   setUp: (scratch) => scratch.write("app.js", app),
   stays: { "kron supervise app.js": /ready/ },
