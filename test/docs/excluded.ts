@@ -15,7 +15,7 @@ export const excluded: readonly Exclusion[] = [
   { page: "README.md", what: "npm ci && npm start", why: "run in a fresh clone by test/registry/first-commands" },
   { page: "README.md", what: "npm ci && npm test", why: "run in a fresh clone by test/registry/first-commands" },
   ...["npm init -y", "npm install ../kron", "node app.mjs &", "kill -9 $!", "npx kron "].map((what) => ({
-    page: "README.md",
+    page: "docs/quickstart.md",
     what,
     why: "run in a single shell session, with background jobs, by test/docs/five-minutes.ts",
   })),

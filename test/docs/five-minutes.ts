@@ -1,17 +1,17 @@
-/** Runs the README's quick start exactly as written. */
+/** Runs docs/quickstart.md exactly as written. */
 
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import * as assert from "uvu/assert";
 import { blocksOf, ShellSession, stepsOf } from "./shell-session.ts";
 
-/** Follows the steps in `readme`. `folder` must be an empty directory next to a clone named `kron`. */
-export async function typeFiveMinutes(readme: string, folder: string): Promise<void> {
-  const [, , setUp = ""] = blocksOf(readme, "sh");
-  const [application = ""] = blocksOf(readme, "js file=app.mjs");
-  const steps = blocksOf(readme, "console").flatMap(stepsOf);
+/** Follows the steps in `page`. `folder` must be an empty directory next to a clone named `kron`. */
+export async function typeFiveMinutes(page: string, folder: string): Promise<void> {
+  const [setUp = ""] = blocksOf(page, "sh");
+  const [application = ""] = blocksOf(page, "js file=app.mjs");
+  const steps = blocksOf(page, "console").flatMap(stepsOf);
   assert.is(setUp, "npm init -y\nnpm install ../kron\n");
-  assert.match(readme, /Put this into `app\.mjs`:\n\n```js file=app\.mjs\n/);
+  assert.match(page, /Save this as `app\.mjs`:\n\n```js file=app\.mjs\n/);
   assert.ok(steps.length >= 7);
   const shell = new ShellSession(folder, {});
   try {

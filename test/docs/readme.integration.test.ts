@@ -1,4 +1,4 @@
-/** Checks the README's length and runs its quick start against this clone. `test/registry` repeats it in a fresh clone. */
+/** Checks the README and the docs index, and runs the quick start against this clone. `test/registry` repeats it in a fresh clone. */
 
 import { mkdirSync, readdirSync, readFileSync, symlinkSync } from "node:fs";
 import { join } from "node:path";
@@ -17,7 +17,7 @@ test("the quick start works as written", async () => {
   const folder = scratchDirectory();
   symlinkSync(repositoryPath(""), join(folder, "kron"));
   mkdirSync(join(folder, "hello"));
-  await typeFiveMinutes(readme, join(folder, "hello"));
+  await typeFiveMinutes(readFileSync(repositoryPath("docs/quickstart.md"), "utf8"), join(folder, "hello"));
 });
 
 test("stays within 200 lines", () => {

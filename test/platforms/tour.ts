@@ -101,11 +101,11 @@ test.afterEach(async () => {
   for (const one of started.splice(0)) await one.kill();
 });
 
-test("the five minutes of the README work", async () => {
-  const readme = readFileSync(repositoryPath("README.md"), "utf8");
-  write("app.mjs", blocksOf(readme, "js file=app.mjs").join(""));
+test("the quick start works", async () => {
+  const page = readFileSync(repositoryPath("docs/quickstart.md"), "utf8");
+  write("app.mjs", blocksOf(page, "js file=app.mjs").join(""));
   let app: Started | undefined;
-  for (const { command, output } of blocksOf(readme, "console").flatMap(stepsOf)) {
+  for (const { command, output } of blocksOf(page, "console").flatMap(stepsOf)) {
     if (command === "node app.mjs &") {
       app = new Started("app.mjs");
       await app.prints(...output);

@@ -36,7 +36,7 @@ if (existsSync(repositoryPath(".git"))) {
   test("the five minutes work beside the clone", async () => {
     const beside = join(folder, "hello");
     mkdirSync(beside);
-    await typeFiveMinutes(readme(), beside);
+    await typeFiveMinutes(readFileSync(join(clone, "docs/quickstart.md"), "utf8"), beside);
   });
 
   test("npm ci && npm test begins to pass", async () => {

@@ -2,7 +2,7 @@
 
 /** Charges a card, once per idempotency key. */
 export async function charge(
-  _euros: number,
+  _amount: number,
   _options: { readonly idempotencyKey: string; readonly signal: AbortSignal },
 ): Promise<void> {
   // Stub.
