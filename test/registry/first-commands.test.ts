@@ -1,6 +1,6 @@
 /**
- * The first commands of README.md, word for word, in a fresh clone of what is committed. Nothing is put in the place of
- * anything. `npm test` is ended when its first file has passed: what runs this test has run or runs the others.
+ * Runs the README's first commands verbatim in a fresh clone of HEAD, with no shims. `npm test` is stopped after its first file passes,
+ * since the outer test run covers the rest.
  */
 
 import { spawnSync } from "node:child_process";
@@ -14,36 +14,36 @@ import { suite } from "../support/suite.ts";
 import { repositoryPath } from "../tooling/source-files.ts";
 
 const deadlineMs = 600_000;
-const test = suite("first commands", deadlineMs);
+const test = suite("README commands in a fresh clone", deadlineMs);
 
 if (existsSync(repositoryPath(".git"))) {
   const folder = scratchDirectory();
   const clone = join(folder, "kron");
   const readme = (): string => readFileSync(join(clone, "README.md"), "utf8");
 
-  test("a clone can be made", () => {
+  test("the repository clones", () => {
     const { status, stderr } = spawnSync("git", ["clone", "--quiet", repositoryPath(""), clone], { encoding: "utf8" });
     assert.is(status, 0, stderr);
   });
 
-  test("npm ci && npm start shows the demo", async () => {
+  test("npm ci && npm start runs the demo", async () => {
     await typeFirst(0, "npm ci && npm start", [
       "Try this: `kill -9 …`, then `npm start`. Nothing is lost.",
       "… ✓ heartbeat …",
     ]);
   });
 
-  test("the five minutes work beside the clone", async () => {
+  test("the quick start works next to the clone", async () => {
     const beside = join(folder, "hello");
     mkdirSync(beside);
     await typeFiveMinutes(readFileSync(join(clone, "docs/quickstart.md"), "utf8"), beside);
   });
 
-  test("npm ci && npm test begins to pass", async () => {
+  test("npm ci && npm test passes its first file", async () => {
     await typeFirst(1, "npm ci && npm test", ["ok …"]);
   });
 
-  /** Types the block of README.md that stands at `index`, and ends it when `output` has come. */
+  /** Runs the README's `sh` block at `index`, and stops it once `output` appears. */
   async function typeFirst(index: number, command: string, output: readonly string[]): Promise<void> {
     assert.is(blocksOf(readme(), "sh")[index], `${command}\n`);
     const shell = new ShellSession(clone, {});
@@ -55,7 +55,7 @@ if (existsSync(repositoryPath(".git"))) {
     }
   }
 } else {
-  test.skip("the first commands of README.md", "this is no clone");
+  test.skip("README commands in a fresh clone", "not a Git checkout");
 }
 
 test.run();

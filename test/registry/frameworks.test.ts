@@ -1,4 +1,4 @@
-/** docs/guide/frameworks.md, as it stands there, with the real frameworks, and the Dockerfile of docs/operations/production.md. */
+/** Runs docs/guide/frameworks.md as written against the real frameworks, along with the Dockerfile from docs/operations/production.md. */
 
 import { execFileSync } from "node:child_process";
 import { mkdirSync, readFileSync, symlinkSync, writeFileSync } from "node:fs";
@@ -19,7 +19,7 @@ const root = scratchDirectory();
 const folder = join(root, "app");
 const stepMsMax = 120_000;
 
-test("the frameworks can be installed beside Kron", () => {
+test("the frameworks install alongside Kron", () => {
   symlinkSync(repositoryPath(""), join(root, "kron"));
   mkdirSync(folder);
   writeFileSync(join(folder, "package.json"), '{ "name": "user", "version": "1.0.0", "type": "module" }\n');
@@ -42,15 +42,15 @@ test("the NestJS app compiles", () => {
 });
 
 for (const name of ["express", "fastify", "nest"]) {
-  test(`${name} serves beside timers`, () => serves(folder, `node ${name}-app.js`));
+  test(`the ${name} app serves its timers and the dashboard`, () => serves(folder, `node ${name}-app.js`));
 }
 
-test("Next.js builds, and serves beside timers", async () => {
+test("the Next.js app builds, and serves its timers and the dashboard", async () => {
   run("NEXT_TELEMETRY_DISABLED=1 npx next build");
   await serves(folder, "NEXT_TELEMETRY_DISABLED=1 npx next start", "… Ready in …");
 });
 
-test("next dev has edited callbacks take the place of the old ones", async () => {
+test("next dev hot-reloads edited handlers", async () => {
   const path = join(folder, "timers.js");
   const code = readFileSync(path, "utf8").replace('cron: "0 3 * * *"', 'every: "100ms"');
   const write = (word: string): void => writeFileSync(path, code.replace("cleaning up", word));
@@ -80,7 +80,7 @@ test("next dev has edited callbacks take the place of the old ones", async () =>
   }
 });
 
-test("the Sentry middleware reports errors and spans, and keeps one job's user out of the next", () => {
+test("the Sentry middleware reports errors and spans, and doesn't leak a user between jobs", () => {
   const app = `
     import * as Sentry from "@sentry/node";
     import { Kron } from "kron-scheduler";
@@ -108,12 +108,12 @@ test("the Sentry middleware reports errors and spans, and keeps one job's user o
   assert.equal(JSON.parse(run("node sentry-app.js")), { errors, hasSpan: true });
 });
 
-test("tests with timers pass in Jest and Vitest", () => {
+test("the sample test passes in Jest and Vitest", () => {
   assert.is(testRuns.trim().split("\n").length, 2);
   run(testRuns);
 });
 
-test("the same test passes in Jest as CommonJS", () => {
+test("the sample test passes in Jest as CommonJS", () => {
   const [, code = ""] = /^```js file=timers\.test\.js\n([\s\S]*?)^```$/m.exec(page) ?? [];
   const required = code.replace(/^import (.*) from (.*);$/gm, "const $1 = require($2);");
   assert.match(required, 'const { Kron } = require("kron-scheduler");');
@@ -122,7 +122,7 @@ test("the same test passes in Jest as CommonJS", () => {
 });
 
 if (process.getuid?.() === 0) {
-  test("the steps of the Dockerfile install and start the app", async () => {
+  test("the Dockerfile's steps install and start the app", async () => {
     const image = join(root, "image");
     mkdirSync(image);
     const [dockerfile = ""] = blocksOf(
@@ -137,15 +137,15 @@ if (process.getuid?.() === 0) {
     }
   });
 } else {
-  test.skip("the steps of the Dockerfile install and start the app", "only root may give a folder to another user");
+  test.skip("the Dockerfile's steps install and start the app", "changing a directory's owner requires root");
 }
 
-/** Runs commands in a shell, which ends at the first that fails. */
+/** Runs shell commands, stopping at the first failure. */
 function run(commands: string, cwd = folder): string {
   return execFileSync("/bin/sh", ["-ec", commands], { cwd, stdio: "pipe", encoding: "utf8" });
 }
 
-/** Starts an app, and asks it and its dashboard for its timers. */
+/** Starts an app, and checks that both its own route and the dashboard return its timer. */
 async function serves(cwd: string, command: string, ready = "ready"): Promise<void> {
   const port = await freePort();
   const shell = new ShellSession(cwd, { PORT: String(port), DASHBOARD: "open" });

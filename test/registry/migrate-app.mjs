@@ -1,8 +1,8 @@
-/** What the examples of docs/migrate leave to the application. Loaded before them: node --import ./migrate-app.mjs example.mjs */
+/** Stubs for the app code that the docs/migrate examples leave out. Preload with `node --import ./migrate-app.mjs example.mjs`. */
 
 const { REDIS_PORT, POSTGRES_URL } = process.env;
 
-/** Says what it was given, and when. */
+/** Logs its argument and the current time. */
 const sendReminder = (data) => console.log(JSON.stringify({ data, atMs: Date.now() }));
 
 Object.assign(globalThis, {

@@ -1,4 +1,4 @@
-/** What ships, installed by each package manager, with nothing to help it, and used. */
+/** Installs the packed tarball with each package manager, with no extra configuration, and runs an app against it. */
 
 import { spawnSync } from "node:child_process";
 import { mkdirSync, readdirSync, writeFileSync } from "node:fs";
@@ -21,7 +21,7 @@ await kron.schedule("hello", { after: 0 }, () => {
 await kron.start();
 `;
 
-test("Kron can be packed", () => {
+test("npm pack creates the tarball", () => {
   run(`npm pack --ignore-scripts --pack-destination ${root}`, repositoryPath(""));
 });
 
@@ -31,14 +31,14 @@ for (const [manager, add, start] of [
   ["yarn-1", "npx -y yarn@1 add", "node"],
   ["yarn-4", "npx -y @yarnpkg/cli-dist@4 add", "npx -y @yarnpkg/cli-dist@4 node"],
 ] as const) {
-  test(`${manager} installs it, and an application runs`, () => {
+  test(`${manager} installs a working package`, () => {
     const folder = project(manager);
     run(`${add} ${packed()}`, folder);
     assert.is(run(`${start} app.mjs`, folder), "hello\n");
   });
 }
 
-test("without optional packages timers run, and what needs LMDB says that it is missing", () => {
+test("timers run without optional dependencies, and requesting LMDB reports that it's missing", () => {
   const folder = project("npm-omit");
   run(`npm install --omit=optional ${packed()}`, folder);
   assert.is(run("node app.mjs", folder), "hello\n");

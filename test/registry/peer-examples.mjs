@@ -1,6 +1,8 @@
 /**
- * The examples of docs/migrate for other schedulers, with the real packages: node peer-examples.mjs <scheduler>. Each prints the next due
- * time of a report for weekdays at nine, the data that its code got, the error of code that throws, and more if the scheduler has it.
+ * Exercises the other schedulers from docs/migrate, using the real packages. Usage: `node peer-examples.mjs <scheduler>`.
+ *
+ * Each example prints whichever results its scheduler supports, such as the next due times for 9:00 on weekdays, the data that its handler
+ * received, and the error from a failing handler.
  */
 
 const [name] = process.argv.slice(2);
@@ -157,18 +159,18 @@ const examples = {
 
 const begun = new Map();
 
-/** Calls a function, and counts that. */
+/** Calls `call` and counts the invocation under `name`. */
 function counted(name, call) {
   begun.set(name, (begun.get(name) ?? 0) + 1);
   return call();
 }
 
-/** How often jobs were begun, under the names that the test has for them. */
+/** Returns the invocation counts, under the field names that peers.test.ts expects. */
 function counts() {
   return { attempts: begun.get("bad"), finalAttempts: begun.get("final"), runsOfOneId: begun.get("once") };
 }
 
-/** None of them is a dependency of Kron. */
+/** Imports dynamically, since none of these packages is a dependency of Kron. */
 function load(name) {
   return import(name);
 }

@@ -1,4 +1,4 @@
-/** Compares the migration pages with the real schedulers: same times, same data, same errors. */
+/** Checks the migration guides against the real schedulers: Kron must produce the same due times, data, and errors. */
 
 import { type ChildProcess, execFile, execFileSync, spawn } from "node:child_process";
 import { copyFileSync, mkdirSync, readFileSync, symlinkSync, writeFileSync } from "node:fs";
@@ -17,17 +17,17 @@ import { repositoryPath } from "../tooling/source-files.ts";
 
 const test = suite("other schedulers", 600_000);
 
-/** The results of an example; a scheduler leaves out those that it does not have. */
+/** An example's results. Each scheduler omits the fields it doesn't support. */
 interface Told {
-  /** When a report for weekdays at nine is due next. */
+  /** The next due times for 9:00 on weekdays. */
   readonly next?: readonly number[];
   readonly given?: unknown;
   readonly error: string;
   readonly isOnTime?: boolean;
-  /** How often a job that always fails was begun that may be tried three times, and one whose error is final. */
+  /** Attempts made by an always-failing job with a limit of three. `finalAttempts` is the same for a non-retriable error. */
   readonly attempts?: number;
   readonly finalAttempts?: number;
-  /** How often a job ran that was added twice under one id. */
+  /** How many times a job ran after being added twice with the same ID. */
   readonly runsOfOneId?: number;
   readonly result?: unknown;
 }
@@ -41,7 +41,7 @@ let redis: ChildProcess | undefined;
 let postgres: PostgresServer | undefined;
 let variables: NodeJS.ProcessEnv = process.env;
 
-test("they can be installed", () => {
+test("the other schedulers install", () => {
   mkdirSync(folder);
   writeFileSync(join(folder, "package.json"), '{ "name": "user", "version": "1.0.0", "type": "module" }\n');
   for (const name of ["peer-examples.mjs", "migrate-app.mjs"])
@@ -62,7 +62,7 @@ test("they can be installed", () => {
   symlinkSync(repositoryPath(""), join(folder, "node_modules/kron-scheduler"));
 });
 
-for (const name of inProcess) test(`${name} and Kron do the same`, () => compare(name));
+for (const name of inProcess) test(`${name} and Kron behave the same`, () => compare(name));
 
 const everySecond = [['"0 9 * * 1-5"', '"* * * * * *"']] as const;
 const soonOnce = [
@@ -74,11 +74,11 @@ for (const [page, times, data] of [
   ["node-cron", everySecond, "report"],
   ["node-schedule", soonOnce, { to: "ada" }],
 ] as const) {
-  test(`the example of the page about ${page} does the same on both`, async () => {
+  test(`the ${page} example behaves the same before and after migrating`, async () => {
     for (const heading of ["Before", "After"]) {
       const code = exampleOf(page, heading);
       const soon = times.reduce((text, [long, short]) => text.replace(long, short), code);
-      assert.is.not(soon, code, "the example has these times");
+      assert.is.not(soon, code, "the example must contain the times being replaced");
       const example = runExample(page, heading, soon);
       assert.equal(JSON.parse(await example.line(/"data"/)).data, data, heading);
       await example.kill();
@@ -86,7 +86,7 @@ for (const [page, times, data] of [
   });
 }
 
-test("the NestJS example does the same with @nestjs/schedule and with Kron", async () => {
+test("the NestJS example behaves the same with @nestjs/schedule and Kron", async () => {
   const [peer, kron] = await Promise.all([runNest("Before"), runNest("After")]);
   assert.is(peer[0], "report sent");
   assert.is(kron[0], "report sent");
@@ -103,17 +103,16 @@ if (noServers === undefined) {
     variables = { ...process.env, REDIS_PORT: String(port), POSTGRES_URL: postgres.url };
   });
   for (const name of queues) {
-    test(`${name} and Kron do the same`, () => compare(name));
-    test(`the example of the page about ${name} does the same on both, also after a kill -9`, () =>
-      compareExample(name));
+    test(`${name} and Kron behave the same`, () => compare(name));
+    test(`the ${name} example survives kill -9 before and after migrating`, () => compareExample(name));
   }
 } else {
-  for (const name of queues) test.skip(`${name} and Kron do the same`, noServers);
+  for (const name of queues) test.skip(`${name} and Kron behave the same`, noServers);
 }
 
-if (postgresMissing !== undefined) test.skip("waiting jobs move from Graphile Worker", postgresMissing);
+if (postgresMissing !== undefined) test.skip("the Graphile Worker guide's SQL migrates waiting jobs", postgresMissing);
 else {
-  test("the statement of the page about Graphile Worker moves the waiting jobs", async () => {
+  test("the Graphile Worker guide's SQL migrates waiting jobs", async () => {
     postgres ??= await PostgresServer.start("fsync=off");
     const server = postgres;
     const add = `import { makeWorkerUtils } from "graphile-worker";
@@ -142,7 +141,7 @@ else {
   });
 }
 
-/** Compares the results of a scheduler's example with those of Kron. */
+/** Compares another scheduler's results with Kron's. */
 async function compare(scheduler: string): Promise<void> {
   const [name = ""] = scheduler.split("@");
   const { stdout } = await promisify(execFile)(process.execPath, ["peer-examples.mjs", name], {
@@ -155,15 +154,15 @@ async function compare(scheduler: string): Promise<void> {
   for (const [what, value] of Object.entries(told)) assert.equal(value, own[what as keyof Told], what);
 }
 
-/** The same due times, as far as both lists go: one of them may have passed since it was asked for. */
+/** Asserts that two lists of due times agree where they overlap. Ignores times that have passed since they were computed. */
 function sameTimes(one: readonly number[], other: readonly number[]): void {
   const [left = [], right = []] = [one, other].map((times) => times.filter((atMs) => atMs > Date.now()));
   const count = Math.min(left.length, right.length);
-  assert.ok(count > 0, "there are times to come");
+  assert.ok(count > 0, "both lists must have future times");
   assert.equal(left.slice(0, count), right.slice(0, count));
 }
 
-/** What the pages say to write in Kron. */
+/** Runs the Kron equivalent of the examples, as the guides describe it. */
 async function inKron(): Promise<Required<Told>> {
   const kron = new Kron({ dataDir: scratchDirectory(), logger: quiet });
   const counts = new Map<string, number>();
@@ -196,15 +195,15 @@ async function inKron(): Promise<Required<Told>> {
   return { next, given, error: error?.message ?? "", isOnTime, attempts, finalAttempts, runsOfOneId, result };
 }
 
-/** The code of a page below `Before:` or `After:`. */
+/** Returns the code block that follows `Before:` or `After:` in a migration guide. */
 function exampleOf(page: string, heading: string): string {
   const text = readFileSync(repositoryPath(`docs/migrate/${page}.md`), "utf8");
   const [, code = ""] = new RegExp(`^${heading}\\b.*:\n\n\`\`\`\\w+\n([\\s\\S]*?)^\`\`\`$`, "m").exec(text) ?? [];
-  assert.ok(code !== "", `${page} has an example below ${heading}`);
+  assert.ok(code !== "", `${page} has no example under ${heading}`);
   return code;
 }
 
-/** Starts the code of a page, with what it leaves to the application. */
+/** Starts a guide's example, with the app stubs preloaded. */
 function runExample(page: string, part: string, code: string): LiveProcess {
   const file = `${page}-${part}.${code.includes("require(") ? "cjs" : "mjs"}`;
   writeFileSync(join(folder, file), code);
@@ -212,7 +211,7 @@ function runExample(page: string, part: string, code: string): LiveProcess {
   return new LiveProcess(spawn(process.execPath, ["--import", "./migrate-app.mjs", file], { cwd: folder, env }));
 }
 
-/** Twenty minutes, as each scheduler has them, are these milliseconds in the test. */
+/** The examples' 20-minute delay, however it's spelled, is shortened to this. */
 const waitMs = 12_000;
 const waits = [
   ["20 * 60_000", "12_000"],
@@ -221,18 +220,18 @@ const waits = [
   ["20m", "12s"],
 ] as const;
 
-/** Runs both examples of a page. What an application has made before it was killed is carried out after its restart. */
+/** Runs a guide's before and after examples. In both, a job created before the app is killed must run after the restart. */
 async function compareExample(scheduler: string): Promise<void> {
   const [name = ""] = scheduler.split("@");
   const told = await Promise.all(
     ["Before", "After"].map(async (heading) => {
       const [start = "", request = ""] = exampleOf(name, heading).split("// In a request:\n");
       const soon = waits.reduce((text, [long, short]) => text.replace(long, short), request);
-      assert.is.not(soon, request, "the example makes a job for later");
+      assert.is.not(soon, request, "the example must schedule a delayed job");
       const startedAtMs = Date.now();
       const first = runExample(name, `${heading}-first`, `${start}${soon}console.log("Answered");`);
       const ada = JSON.parse(await first.line(/"ada"/));
-      await first.line(/^Answered$/); // by then the job for later is made, too; the first job may have run before
+      await first.line(/^Answered$/); // The delayed job exists by now. The first job may have run earlier.
       await first.kill();
       const second = runExample(name, `${heading}-second`, start);
       const bob = JSON.parse(await second.line(/"bob"/));
@@ -246,7 +245,7 @@ async function compareExample(scheduler: string): Promise<void> {
   ]);
 }
 
-/** Runs an example of the page about NestJS: what its report says, and when it is due next. */
+/** Runs a NestJS example, and returns its output: the report's message, then its next due times. */
 async function runNest(heading: "Before" | "After"): Promise<readonly string[]> {
   const look =
     heading === "Before"
@@ -259,7 +258,7 @@ async function runNest(heading: "Before" | "After"): Promise<readonly string[]> 
   const [timers, runtime = ""] = exampleOf("nestjs", heading)
     .split(/^(?=@Injectable)/m)
     .reverse();
-  // The service that executes the task also makes its jobs.
+  // The service that handles the task also enqueues its jobs.
   const asks = `constructor(private readonly runtime: KronService) {}
       request() { return this.runtime.kron.enqueue("report"); }`;
   const program = `

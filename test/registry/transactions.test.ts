@@ -1,4 +1,4 @@
-/** `kron.within` in the transactions of the libraries that it recognises: types, commit and rollback. */
+/** Tests `kron.within` with each supported database library: types, commit, and rollback. */
 
 import { execFile, execFileSync } from "node:child_process";
 import { mkdirSync, writeFileSync } from "node:fs";
@@ -10,7 +10,7 @@ import { PostgresServer, postgresMissing } from "../support/postgres-server.ts";
 import { suite } from "../support/suite.ts";
 import { repositoryPath } from "../tooling/source-files.ts";
 
-const test = suite("transactions of database libraries", 600_000);
+const test = suite("database library transactions", 600_000);
 
 const folder = join(scratchDirectory(), "app");
 const packages = [
@@ -85,7 +85,7 @@ await pool.end();
 
 test.skipRest(postgresMissing);
 
-test("a job exists if the transaction commits, and the types fit", async () => {
+test("each library type-checks, and enqueues a job only if its transaction commits", async () => {
   mkdirSync(folder);
   writeFileSync(join(folder, "app.ts"), app);
   writeFileSync(join(folder, "package.json"), '{ "name": "user", "version": "1.0.0", "type": "module" }\n');

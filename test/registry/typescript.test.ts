@@ -1,4 +1,4 @@
-/** Timers whose `module` is a `.ts` file, in applications in TypeScript: started with tsx, and on Nodes that strip types. */
+/** Runs timers whose `module` is a `.ts` file, under tsx and under Node.js versions that strip types. */
 
 import { execFileSync } from "node:child_process";
 import { mkdirSync, writeFileSync } from "node:fs";
@@ -8,7 +8,7 @@ import { scratchDirectory } from "../bin/command-line.ts";
 import { suite } from "../support/suite.ts";
 import { repositoryPath } from "../tooling/source-files.ts";
 
-const test = suite("modules in TypeScript", 600_000);
+const test = suite("TypeScript modules", 600_000);
 
 const folder = join(scratchDirectory(), "app");
 
@@ -39,7 +39,7 @@ interface Run {
 export default ({ timerId }: Run): string => word + " " + timerId;
 `;
 
-test("tsx can be installed beside Kron", () => {
+test("tsx installs alongside Kron", () => {
   mkdirSync(folder);
   const files = { "app.ts": app, "job.ts": job, "word.ts": 'export const word: string = "done in a";\n' };
   for (const [name, code] of Object.entries(files)) writeFileSync(join(folder, name), code);

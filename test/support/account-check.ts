@@ -1,7 +1,7 @@
 /**
- * Reads a whole log and proves the account of it: every occurrence of every timer has exactly one outcome or is
- * still to come, due times grow, no run succeeds twice or has more attempts than it may, and nothing overlaps
- * that must not. The occurrences it expects come from its own plain enumeration of the schedules.
+ * Replays a whole log and checks that every run is accounted for: each occurrence has exactly one outcome or is still to come, due times
+ * increase, no run succeeds twice or exceeds its attempts, and overlap policies hold. Expected occurrences come from a simple, independent
+ * enumeration of each schedule.
  */
 
 import * as assert from "node:assert/strict";
@@ -18,26 +18,26 @@ import { State } from "../../src/core/state/state.ts";
 interface TimerAccount {
   definition: TimerDefinition;
   anchorMs: number;
-  /** The next occurrence that has no outcome; 0 when there is none. */
+  /** The next occurrence without an outcome, or 0 if there is none. */
   nextAtMs: number;
   lastAtMs: number;
-  /** The latest occurrence with an outcome, under any rule. */
+  /** The latest occurrence with an outcome, across all of the timer's schedules. */
   latestAtMs: number;
-  /** What had its turn while the clock was ahead. */
+  /** The span of occurrences that were consumed while the clock was ahead. */
   ahead: Span | undefined;
   readonly running: Set<number>;
 }
 
 interface RunAccount {
   attempts: number;
-  /** How many there may be: decided when an attempt fails, and not taken back by a later definition. */
+  /** The attempt limit. It's set when an attempt fails, and a later definition can't revoke a retry already granted. */
   attemptsMax: number;
-  /** The token of the attempt under way, 0 between attempts. */
+  /** The running attempt's fencing token, or 0 between attempts. */
   token: number;
   isFinished: boolean;
 }
 
-/** What a log amounts to. */
+/** The final state and totals of a log. */
 export interface Account {
   readonly state: State;
   readonly succeeded: number;
@@ -47,11 +47,11 @@ export interface Account {
   readonly released: number;
   readonly missed: number;
   readonly skipped: number;
-  /** Tokens of all attempts that the log began. */
+  /** The fencing tokens of all attempts started in the log. */
   readonly tokens: ReadonlySet<number>;
 }
 
-/** Checks the log entry by entry; throws at the first thing that does not add up. */
+/** Checks the log entry by entry, and throws at the first inconsistency. */
 export function checkAccount(entries: readonly Entry[]): Account {
   const checker = new Checker();
   for (const entry of entries) checker.take(entry);
@@ -69,7 +69,7 @@ class Checker {
   take(entry: Entry): void {
     const [atMs] = entry;
     const provisional = this.state.distrust?.timers ?? [];
-    // Record by record, so that each can be judged by the state just after it.
+    // Check each record against the state immediately after it's applied.
     apply(this.state, this.state.appliedIndex + 1, 0, entry, (record, outcome) => {
       if (outcome.kind === "run") this.#run(record, outcome);
       else if (outcome.kind === "timer") this.#timer(record, outcome.slot, atMs);
@@ -92,7 +92,7 @@ class Checker {
 
   end(): void {
     for (const [slot, account] of this.#timers) {
-      assert.equal(this.state.timers.nextAtMs.get(slot), account.nextAtMs, `next due time of slot ${slot}`);
+      assert.equal(this.state.timers.nextAtMs.get(slot), account.nextAtMs, `next due time of timer ${slot}`);
     }
     for (const [id, run] of this.#runs) assert.equal(run.isFinished, !this.state.runs.has(id));
   }
@@ -119,9 +119,9 @@ class Checker {
           account.nextAtMs = record[4];
         }
         account.definition = this.#definition(slot);
-        // One instant that had its turn is not taken again.
+        // An instant that was already consumed doesn't fire again.
         if (isOneShot(account.definition) && record[4] === account.latestAtMs) account.nextAtMs = 0;
-        // The instant of a one-shot is the user's own choice, and may lie before what ran under another rule.
+        // The user chooses a one-time timer's due time, so it may precede runs from an earlier schedule.
         if (record[4] === 0) this.#goOn(slot, account);
         if (record[4] !== -1 && isOneShot(account.definition)) account.lastAtMs = 0;
         break;
@@ -134,7 +134,7 @@ class Checker {
         break;
       }
       case Kind.TIMER_REWOUND: {
-        // The clock had been wrong: an earlier occurrence is next, and those that ran ahead of their time are not repeated.
+        // The clock was wrong. An earlier occurrence is next, and occurrences that ran early aren't repeated.
         const account = this.#accountOf(slot);
         account.anchorMs = record[2];
         account.nextAtMs = record[3];
@@ -179,14 +179,14 @@ class Checker {
   }
 
   #begin(run: Run, starts: boolean, account: TimerAccount): void {
-    assert.ok(!this.#runs.has(run.id), "a run is made once");
+    assert.ok(!this.#runs.has(run.id), "a run is created only once");
     this.#runs.set(run.id, { attempts: 0, attemptsMax: 1, token: 0, isFinished: false });
     if (starts) this.#attempt(run, account);
   }
 
   #attempt(run: Run, account: TimerAccount, isAhead = false): void {
     const runAccount = this.#runOf(run);
-    assert.equal(runAccount.token, 0, "an attempt begins after the one before it ended");
+    assert.equal(runAccount.token, 0, "an attempt starts only after the previous one finishes");
     assert.ok(!this.tokens.has(run.token), "tokens are unique");
     const { overlap, concurrency } = account.definition;
     if (overlap !== "allow") assert.equal(account.running.size, 0, `overlap under ${overlap}`);
@@ -199,10 +199,10 @@ class Checker {
     account.running.add(run.id);
   }
 
-  /** An attempt that was never begun does not count. */
+  /** A released attempt never executed, so it doesn't count. */
   #giveBack(run: Run, account: TimerAccount): void {
     const runAccount = this.#runOf(run);
-    assert.notEqual(runAccount.token, 0, "only an attempt under way is given back");
+    assert.notEqual(runAccount.token, 0, "only a running attempt can be released");
     runAccount.attempts -= 1;
     runAccount.token = 0;
     account.running.delete(run.id);
@@ -221,31 +221,31 @@ class Checker {
     else if (runAccount.isFinished) this.counts.dead += 1;
     if (run.state === "retrying") {
       runAccount.attemptsMax = account.definition.retry.maxAttempts + run.interruptions;
-      // An interrupted attempt is made again, even if the timer was changed since it was allowed.
+      // An interrupted attempt is retried even if the timer's policy has changed since it started.
       if (record[8] === 1) runAccount.attemptsMax = Math.max(runAccount.attemptsMax, run.attempt + 1);
     }
     if (runAccount.isFinished) this.#goOn(run.slot, account);
   }
 
-  /** A fixed delay gets its next due time from a finish, or from an update when there is no run to finish. */
+  /** A fixed-delay timer gets its next due time when a run finishes, or from an update if no run is active. */
   #goOn(slot: number, account: TimerAccount): void {
     const nextAtMs = this.state.timers.nextAtMs.get(slot);
     if (account.nextAtMs !== 0 || nextAtMs === 0) return;
-    assert.ok(isFixedDelay(account.definition), "only a fixed delay waits for a finish");
-    assert.ok(nextAtMs > account.lastAtMs, "due times grow");
+    assert.ok(isFixedDelay(account.definition), "only a fixed-delay timer waits for its run to finish");
+    assert.ok(nextAtMs > account.lastAtMs, "due times increase");
     account.nextAtMs = nextAtMs;
   }
 
-  /** Occurrences get their outcome in order, none left out, none twice. */
+  /** Checks that occurrences get their outcomes in order, with no gaps or duplicates. */
   #consume(slot: number, firstAtMs: number, lastAtMs: number, count: number, nextAtMs: number): void {
     const account = this.#accountOf(slot);
-    assert.equal(firstAtMs, account.nextAtMs, "the first occurrence without an outcome is the one that gets it");
-    assert.ok(firstAtMs > account.lastAtMs, "due times grow");
+    assert.equal(firstAtMs, account.nextAtMs, "outcomes are recorded in occurrence order");
+    assert.ok(firstAtMs > account.lastAtMs, "due times increase");
     let atMs = firstAtMs;
     for (let n = 1; n < count; n++) atMs = expectedAfter(account, atMs);
     assert.equal(atMs, lastAtMs, `the last of ${count} occurrences`);
     const expectedMs = expectedAfter(account, atMs);
-    // A fixed delay that was missed begins anew, at a time that its record names.
+    // A missed fixed-delay timer restarts at the time given in its record.
     if (expectedMs !== 0 || !isFixedDelay(account.definition))
       assert.equal(nextAtMs, expectedMs, "the next occurrence");
     account.lastAtMs = lastAtMs;
@@ -259,7 +259,7 @@ class Checker {
       if (!isReboot(account.definition) || account.nextAtMs !== 0) continue;
       if (this.state.timers.status.get(slot) === Status.CANCELLED) continue;
       account.nextAtMs = this.state.timers.nextAtMs.get(slot);
-      assert.equal(account.nextAtMs, Math.max(atMs, account.latestAtMs + 1), "a start is due when it happens");
+      assert.equal(account.nextAtMs, Math.max(atMs, account.latestAtMs + 1), "@reboot is due at startup");
     }
   }
 
@@ -280,7 +280,7 @@ class Checker {
   }
 }
 
-/** The occurrence after `atMs` that has not had its turn ahead of its time. */
+/** Returns the next occurrence after `atMs`, skipping those consumed while the clock was ahead. */
 function expectedAfter(account: TimerAccount, atMs: number): number {
   const nextMs = countedAfter(account, atMs);
   const { ahead } = account;
@@ -289,7 +289,7 @@ function expectedAfter(account: TimerAccount, atMs: number): number {
     : nextMs;
 }
 
-/** The occurrence after `atMs`: by counting on from the anchor, or second by second for crons over all seconds. */
+/** Returns the next occurrence after `atMs`, counting from the anchor for intervals and second by second for cron. */
 function countedAfter({ definition, anchorMs }: TimerAccount, atMs: number): number {
   const { schedule } = definition;
   if (schedule.kind === "every") {
@@ -300,7 +300,7 @@ function countedAfter({ definition, anchorMs }: TimerAccount, atMs: number): num
   }
   if (schedule.kind !== "cron" || schedule.expression === "@reboot") return 0;
   const match = /^(?:\*\/(\d+)|\*) \* \* \* \* \*$/.exec(schedule.expression);
-  assert.ok(match !== null, `the check knows the expression ${schedule.expression}`);
+  assert.ok(match !== null, `the checker doesn't support the expression ${schedule.expression}`);
   const stepSeconds = Number(match[1] ?? 1);
   let seconds = Math.floor(atMs / 1_000) + 1;
   while ((seconds % 60) % stepSeconds !== 0) seconds += 1;

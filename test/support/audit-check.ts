@@ -1,4 +1,4 @@
-/** What `kron doctor` would say of a log. */
+/** Runs the log verification behind `kron doctor`. */
 
 import * as assert from "uvu/assert";
 import { apply } from "../../src/core/apply/apply.ts";
@@ -10,12 +10,12 @@ import { systemZones } from "../../src/system/zone-source.ts";
 
 const recurrences = new Recurrences(systemZones());
 
-/** What the audit of a log counted, by the names that `checkAccount` has for the same. */
+/** The verifier's totals, under the same names that `checkAccount` uses. */
 export type AuditCounts = Readonly<
   Record<"succeeded" | "dead" | "cancelled" | "lost" | "released" | "missed" | "skipped", number>
 >;
 
-/** Audits a log from its middle, then from its first entry, and expects no problem; notes are allowed. */
+/** Verifies a log from its midpoint and then from the start, and asserts that there are no problems. Notes are allowed. */
 export function assertAuditFindsNothing(entries: readonly Entry[]): AuditCounts {
   audited(entries, entries.length >> 1);
   const { runs, timers } = audited(entries, 0);
@@ -30,6 +30,6 @@ function audited(entries: readonly Entry[], begin: number): LogAudit {
   const audit = new LogAudit(state, (...timer) => recurrences.make(...timer));
   for (const [i, entry] of entries.slice(begin).entries()) audit.take(begin + i + 1, 0, entry);
   audit.finish();
-  assert.equal(audit.findings.problems, [], `audited from entry ${begin + 1}`);
+  assert.equal(audit.findings.problems, [], `verified from entry ${begin + 1}`);
   return audit;
 }

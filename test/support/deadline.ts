@@ -1,22 +1,22 @@
 /**
- * Deadlines of tests, for work that hangs and never for a machine that is slow. They count time as a quiet machine has it:
- * at least every 20 seconds a piece of known work is done and timed, and when that took five times as long as it should, a fifth
- * of those seconds counts. Where a test waits in real time, it does so with `until`.
+ * Test deadlines that catch hangs without failing on a slow machine. At least every 20 seconds, a deadline times a fixed workload and
+ * scales the elapsed time to match: if the workload takes five times as long as usual, only a fifth of the time counts. Tests that wait in
+ * real time should use `until`.
  */
 
 import { pbkdf2 } from "node:crypto";
 import { promisify } from "node:util";
 
-/** How long the known work takes on a quiet processor of 2.6 GHz. */
+/** How long the calibration workload takes on an idle 2.6 GHz CPU. */
 const workMs = 40;
 const workRounds = 50_000;
-/** With 5 seconds, this work took a tenth of the processor time of a busy run. */
+/** At 5 seconds, calibration used a tenth of the CPU time of a busy test run. */
 const sliceMsMax = 20_000;
-/** The pause between two looks grows, as a look may be a request or a process. */
+/** Polling backs off, since each poll may send a request or spawn a process. */
 const pauseMsMin = 5;
 const pauseMsMax = 100;
 
-/** Calls `expired` once after `usualMs`, or later on a machine that is slow or busy. */
+/** Calls `expired` once after `usualMs`, or later if the machine is slow or busy. */
 export class Deadline {
   readonly #expired: () => void;
   #leftMs: number;
@@ -35,7 +35,7 @@ export class Deadline {
     this.#timer = undefined;
   }
 
-  /** Lets the process end before. */
+  /** Lets the process exit before the deadline. */
   unref(): this {
     this.#isIdle = true;
     this.#timer?.unref();
@@ -56,15 +56,18 @@ export class Deadline {
   }
 }
 
-/** How many times as long as on a quiet machine work takes now; at least 1. */
+/** Returns how many times slower than the baseline this machine currently is. At least 1. */
 async function measureSlowness(): Promise<number> {
   const startMs = performance.now();
-  // In a thread of its own, so that the test continues.
+  // Runs on the thread pool, so it doesn't block the test.
   await promisify(pbkdf2)("known", "work", workRounds, 64, "sha512");
   return Math.max(1, (performance.now() - startMs) / workMs);
 }
 
-/** What `look` finds, asked every few milliseconds until that is neither `undefined` nor `false`. Rejects with `what` when it never is. */
+/**
+ * Polls `look` until it returns something other than `undefined` or `false`, and resolves to that value. On timeout, rejects with `what` in
+ * the message.
+ */
 export async function until<Found>(
   look: () => Found | Promise<Found>,
   what: string | (() => string),
@@ -78,7 +81,10 @@ export async function until<Found>(
     for (let pauseMs = pauseMsMin; ; pauseMs = Math.min(pauseMs * 1.5, pauseMsMax)) {
       const found = await look();
       if (found !== undefined && found !== false) return found as Exclude<Found, undefined | false>;
-      if (isLate) throw new Error(`Not within ${usualMs / 1_000} s: ${typeof what === "string" ? what : what()}`);
+      if (isLate)
+        throw new Error(
+          `Timed out after ${usualMs / 1_000} s waiting for: ${typeof what === "string" ? what : what()}`,
+        );
       await new Promise((resolve) => setTimeout(resolve, pauseMs));
     }
   } finally {

@@ -1,6 +1,6 @@
 /**
- * An engine whose parts a test controls: virtual time, a log in memory, callbacks, and the emitted events. `crash` and `start` create
- * another engine over the same log, as a restart would.
+ * An engine under a test's control, with a virtual clock, an in-memory log, and recorded events. `crash` followed by `start` simulates a
+ * restart by creating a new engine on the same log.
  */
 
 import { definitionKey } from "../../src/core/model/definition-codec.ts";
@@ -37,48 +37,48 @@ import { recentRows } from "./recent-rows.ts";
 import { RigCallbacks } from "./rig-callbacks.ts";
 import { RigTargets } from "./rig-targets.ts";
 
-/** One event as it was emitted. */
+/** A recorded event. */
 export interface Told {
   readonly name: keyof KronEvents;
   readonly event: unknown;
 }
 
-/** What a rig can be made with. */
+/** Options for `EngineRig`. */
 export interface RigOptions {
   readonly concurrency?: number;
   readonly orphanAfterMs?: number;
   readonly maxWaiting?: number;
-  /** Methods that replace those of the rig's logger. */
+  /** Overrides for the rig's logger methods. */
   readonly logger?: Partial<Logger>;
   readonly isHeapFull?: () => boolean;
   readonly start?: string;
   readonly quietTurns?: number;
   readonly limits?: Partial<StateLimits>;
-  /** Another receiver of events besides the rig. */
+  /** An additional event sink. */
   readonly events?: EventSink;
-  /** The engine begins as one of several: it applies what `replicate` brings until the test lets it lead. */
+  /** Start as a follower, which only applies entries from `replicate` until the test makes it the leader. */
   readonly isFollower?: boolean;
-  /** The engine is not given its log: the test opens it. */
+  /** Don't open the engine, so that the test can do it. */
   readonly isNew?: boolean;
-  /** Default true. */
+  /** Whether the event sink subscribes to routine run events. Defaults to true. */
   readonly wantsUsualRuns?: boolean;
   readonly notify?: readonly NotifyOptions[];
-  /** Whether the log has the name of each process: `rig@host:1`, `rig@host:2`, …. */
+  /** Whether to record each process's name in the log: `rig@host:1`, `rig@host:2`, and so on. */
   readonly hasNames?: boolean;
 }
 
-/** The default start time of rigs. */
+/** The default start time. */
 export const rigStart = "2026-01-01T00:00:00Z";
 
 const zones = systemZones();
 const silent = (): void => undefined;
 
-/** The clock of one process: once it is dead, none of its waits wakes. */
+/** One process's view of the clock. Killing it cancels all of its timeouts. */
 class ProcessClock implements Clock {
   readonly #clock: Clock;
   readonly #cancels = new Set<CancelWait>();
   isDead = false;
-  /** The longest wait that was asked for. */
+  /** The longest delay requested so far. */
   longestWaitMs = 0;
 
   constructor(clock: Clock) {
@@ -116,7 +116,7 @@ class ProcessClock implements Clock {
 
 const notLeader = (): KronError => new KronError("KRON_NOT_LEADER", "Another node leads");
 
-/** An engine on a bench. */
+/** A test harness around a real engine. */
 export class EngineRig {
   readonly clock: VirtualClock;
   readonly store = new MemoryStore();
@@ -127,25 +127,25 @@ export class EngineRig {
     line: (_order, level, message) => this.told.push({ name: "log", event: { level, message } }),
     progress: (_order, fraction) => this.told.push({ name: "progress", event: { fraction } }),
   };
-  /** The applications that a test has made, by id. */
+  /** The attached apps that the test has created, by ID. */
   readonly apps = new Map<string, { readonly condition: ProcessCondition; readonly left: readonly Message[] }>();
-  /** Continues the attempts of the next engine if it yields. */
+  /** Adopts the next engine's running attempts if that engine steps down. */
   heir: AppAttempts | undefined;
-  /** The option `notify` of the next start. */
+  /** The `notify` option for the next start. */
   notify: readonly NotifyOptions[] | undefined;
   readonly heartbeats: Heartbeat[] = [];
   engine!: Engine;
   log!: MemoryLog;
   runner!: CallbackRunner;
-  /** Executes timers whose target is no callback. */
+  /** Runs timers with module, command, HTTP, and hook targets. */
   targets!: RigTargets;
   commands!: Commands;
-  /** All history, as runtimes keep it. */
+  /** The full run history. */
   source!: History;
   processClock!: ProcessClock;
-  /** What the process of now has scheduled. */
+  /** The callbacks scheduled by the current process. */
   scheduled!: GivenCallbacks;
-  /** The runner behind which callbacks may go away. */
+  /** Wraps `runner` to simulate the loss of a callback's process. */
   callbacks!: RigCallbacks;
   readonly #options: RigOptions;
   #boots = 0;
@@ -158,7 +158,7 @@ export class EngineRig {
     this.start();
   }
 
-  /** Another process over the same log. */
+  /** Simulates a new process starting on the same log. */
   start(): void {
     const { concurrency = 64, orphanAfterMs = 5_000, maxWaiting = 10_000 } = this.#options;
     const clock = new ProcessClock(this.clock);
@@ -225,7 +225,7 @@ export class EngineRig {
     this.#options.events?.emit(name, event);
   }
 
-  /** Applies what the log of another rig has and this one has not, as a follower does. */
+  /** Applies the entries that `other` has and this rig lacks, as a follower would. */
   replicate(other: EngineRig): void {
     for (const entry of other.store.entries().slice(this.store.length)) {
       this.store.append(entry);
@@ -234,13 +234,13 @@ export class EngineRig {
     this.engine.ledger.settled();
   }
 
-  /** The process is gone at once. Its callbacks may continue in the test, but have no effect. */
+  /** Simulates a crash. Running handlers may continue, but have no effect. */
   crash(): void {
     this.log.kill();
     this.processClock.kill();
   }
 
-  /** Crashes and starts again. Callbacks have to be attached anew by `schedule`. */
+  /** Crashes and starts again. Call `schedule` again to reattach callbacks. */
   restart(): void {
     this.crash();
     this.start();
@@ -260,20 +260,20 @@ export class EngineRig {
     return this.commands.schedule(registration, attach, this.scheduled);
   }
 
-  /** What a call of `schedule` asks for now. */
+  /** Builds the registration that a `schedule` call would submit at the current time. */
   registrationOf(id: string, options: ScheduleOptions): Registration {
     const request = parseScheduleOptions(id, options, (schedule) => this.engine.recurrences.compile(id, schedule));
     const key = definitionKey(request.definition);
     return { ...request, key, payload: loggedPayload(request.payload), askedAtMs: this.clock.nowMs() };
   }
 
-  /** Gives the process of now a function with a name. */
+  /** Defines a task in the current process. */
   task(name: string, callback: Callback, limits: WorkerTaskOptions = {}): void {
     this.runner.registerTask(name, callback, readTaskLimit(name, { ...limits }));
     this.engine.noteTasks();
   }
 
-  /** The process that has the callbacks of these timers goes away. */
+  /** Simulates the exit of the process that holds these timers' callbacks. */
   leave(...ids: string[]): void {
     const slots = ids.map((id) => findTimer(this.engine.data, id));
     for (const slot of slots) this.callbacks.leave(slot);
@@ -281,7 +281,7 @@ export class EngineRig {
     this.engine.noteRunners(slots);
   }
 
-  /** It is there again. */
+  /** Undoes `leave`. */
   comeBack(...ids: string[]): void {
     for (const id of ids) {
       const slot = findTimer(this.engine.data, id);
@@ -290,19 +290,19 @@ export class EngineRig {
     }
   }
 
-  /** Schedules and lets the log settle it. */
+  /** Schedules a timer and waits for the log to commit it. */
   async add(id: string, options: ScheduleOptions, callback: Callback = silent): Promise<ScheduleResult> {
     return this.settle(this.schedule(id, options, callback));
   }
 
-  /** As `add`, for a call before `start()`. */
+  /** Like `add`, but as a declaration (a call before `start()`). */
   async declare(id: string, options: ScheduleOptions, callback: Callback = silent): Promise<ScheduleResult> {
     return this.settle(this.schedule(id, options, callback, { isDeclared: true }));
   }
 
-  /** Waits for a promise that needs no time to pass. */
+  /** Awaits a promise that can settle without advancing the clock. */
   async settle<T>(promise: Promise<T>): Promise<T> {
-    // A rejection that comes while time settles is not unhandled: it is awaited below.
+    // Avoid an unhandled rejection while the clock settles. The caller still sees it.
     promise.catch(silent);
     await this.clock.settle();
     return promise;
@@ -326,7 +326,7 @@ export class EngineRig {
       .map((row) => viewRow(id, row));
   }
 
-  /** The history, oldest first, as `OUTCOME count@seconds since the start`. */
+  /** Returns the history, oldest first, with each row formatted as `OUTCOME(reason) <count>x@<seconds since start>`. */
   account(id: string): string[] {
     const startMs = Date.parse(this.#options.start ?? rigStart);
     return this.history(id)
@@ -338,7 +338,7 @@ export class EngineRig {
       });
   }
 
-  /** The types of run events of one timer, in the order in which they were emitted. */
+  /** Returns a timer's run events in order, formatted as `TYPE attempt`. */
   runEvents(id: string): string[] {
     return this.eventsOf("run")
       .filter((event) => event.timerId === id)
@@ -349,7 +349,7 @@ export class EngineRig {
     return this.told.filter((one) => one.name === name).map((one) => one.event as KronEvents[Name][0]);
   }
 
-  /** Resolves after `ms` of virtual time; for callbacks that take a while. */
+  /** Resolves after `ms` of virtual time. Use it to simulate slow handlers. */
   sleep(ms: number): Promise<void> {
     return new Promise((resolve) => {
       this.clock.wakeAfter(ms, resolve);
@@ -357,7 +357,7 @@ export class EngineRig {
   }
 }
 
-/** A callback that takes `ms` and notes when it began and how it was stopped, in seconds since the rig's start. */
+/** A handler that takes `ms` of virtual time. Records its start times (in seconds since it was created), contexts, and peak concurrency. */
 export class Work {
   readonly began: number[] = [];
   readonly contexts: RunContext[] = [];
@@ -373,7 +373,7 @@ export class Work {
     this.#startMs = rig.clock.nowMs();
   }
 
-  /** The callback. It ends early, with the reason, when its signal is aborted. */
+  /** The handler. Rejects early with the abort reason if its signal is aborted. */
   readonly run: Callback = async (context) => {
     this.contexts.push(context);
     this.began.push((this.#rig.clock.nowMs() - this.#startMs) / 1_000);

@@ -1,4 +1,4 @@
-/** fast-check, seeded like every other random test. */
+/** fast-check, configured with the same seed as the other randomized tests. */
 
 import fc from "fast-check";
 import { seedFromEnvironment } from "./seeded.ts";

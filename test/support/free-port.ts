@@ -2,8 +2,8 @@ import { createSocket } from "node:dgram";
 import { createServer } from "node:net";
 
 /**
- * A port that is free, and below those that systems give to connections, which would take it before the test does. Other test processes do
- * not get it as long as this one lives: it holds the UDP port of the same number.
+ * Returns a free port below the ephemeral range, so an outgoing connection can't take it first. This process holds the UDP port with the
+ * same number, which reserves it against other test processes.
  */
 export async function freePort(): Promise<number> {
   for (;;) {

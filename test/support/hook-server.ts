@@ -1,4 +1,4 @@
-/** A web hook on loopback that keeps its requests. */
+/** A webhook receiver on the loopback interface that records its requests. */
 
 import { createServer, type IncomingHttpHeaders, type ServerResponse } from "node:http";
 import type { AddressInfo } from "node:net";
@@ -6,19 +6,19 @@ import { text } from "node:stream/consumers";
 import type { Notification } from "../../src/index.ts";
 import { until } from "./deadline.ts";
 
-/** One request. */
+/** A recorded request. */
 export interface HookCall {
-  /** Such as `POST /s3cret/start?rid=…`. */
+  /** The method and URL, such as `POST /s3cret/start?rid=…`. */
   readonly line: string;
   readonly headers: IncomingHttpHeaders;
   readonly body: string;
 }
 
-/** It does not keep the process running. */
+/** Records webhook requests. Doesn't keep the process alive. */
 export class HookServer {
   readonly calls: HookCall[] = [];
   answer: (response: ServerResponse) => void = (response) => void response.end("ok");
-  /** With `s3cret` as its path. */
+  /** The server's URL, with the path `/s3cret`. */
   url = "";
 
   static async start(): Promise<HookServer> {
@@ -34,12 +34,12 @@ export class HookServer {
     return hook;
   }
 
-  /** The bodies as plain JSON has them. */
+  /** The request bodies, parsed as JSON. */
   get notifications(): Notification[] {
     return this.calls.map(({ body }) => JSON.parse(body));
   }
 
   async called(count: number): Promise<void> {
-    await until(() => this.calls.length >= count, `the hook has ${count} requests`);
+    await until(() => this.calls.length >= count, `${count} webhook requests`);
   }
 }

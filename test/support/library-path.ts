@@ -1,8 +1,8 @@
 import { repositoryPath } from "../tooling/source-files.ts";
 
 /**
- * Where the processes that tests start load Kron from: as it ships, in a few files. The hundreds of files of `dist/src` take each process a
- * fifth of a second more; only a report of coverage needs them.
+ * The path from which child processes load Kron. Normally this is the published bundle, since loading the hundreds of files in `dist/src`
+ * adds 200 ms per process. Only coverage runs need those.
  */
 export const libraryPath = repositoryPath(
   process.env.TEST_KRON_PROGRAM === undefined ? "dist/lib/index.js" : "dist/src/index.js",

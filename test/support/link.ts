@@ -1,11 +1,12 @@
 /**
- * What carries bytes between connections, and can be slow or cut. A cut link is silent as a pulled cable is: connections stay, new ones are
- * taken, and nothing arrives until it is mended. Bytes under way then arrive after the same time again, because TCP waits longer before each retry.
+ * A simulated network link that can be slowed or cut. A cut link acts like a pulled cable: connections stay open and new ones are accepted,
+ * but nothing arrives until it's restored. To mimic TCP's retransmission backoff, delivery then resumes after a further delay as long as
+ * the outage.
  */
 
 import { type AddressInfo, connect, createServer, type Server, type Socket } from "node:net";
 
-/** Any number of connections with the same fate. */
+/** A set of connections that are delayed or cut together. */
 export class SlowLink {
   delayMs = 0;
   #isCut = false;
@@ -21,7 +22,7 @@ export class SlowLink {
   mend(): void {
     const sockets = [...this.#sockets];
     const resume = (): void => {
-      // It may have been cut again.
+      // The link may have been cut again.
       if (!this.#isCut) for (const socket of sockets) socket.resume();
     };
     if (this.#isCut) setTimeout(resume, performance.now() - this.#cutAtMs);
@@ -29,14 +30,14 @@ export class SlowLink {
     this.delayMs = 0;
   }
 
-  /** Connects two sockets, in both directions. */
+  /** Pipes two sockets together in both directions. */
   join(near: Socket, far: Socket): void {
     for (const socket of [near, far]) socket.on("error", ignore);
     this.#carry(near, far);
     this.#carry(far, near);
   }
 
-  /** Writes to `to` what comes from `from`, in order and with the delay of the link. */
+  /** Forwards data from `from` to `to`, in order and with the link's delay. */
   #carry(from: Socket, to: Socket): void {
     const late: Buffer[] = [];
     this.#sockets.add(from);
@@ -55,18 +56,18 @@ export class SlowLink {
     });
   }
 
-  /** Ends all connections. */
+  /** Destroys all connections. */
   close(): void {
     for (const socket of this.#sockets) socket.destroy();
   }
 }
 
-/** A port of this machine behind which a server is reached over a link. */
+/** A local TCP proxy that forwards to a server over a `SlowLink`. */
 export class Relay {
   readonly link = new SlowLink();
-  /** The port of the server that new connections reach. */
+  /** The port that new connections are forwarded to. */
   target: number;
-  /** Sees what a client sends before it is passed on. If it ends `far`, the bytes never arrive; if it ends `near`, their answer does not. */
+  /** Called with each client chunk before it's forwarded. Destroy `far` to drop the request, or `near` to drop the response. */
   onRequest: ((chunk: Buffer, near: Socket, far: Socket) => void) | undefined;
   readonly #server: Server;
 
@@ -97,5 +98,5 @@ export class Relay {
 }
 
 function ignore(): void {
-  // Connections end with the processes that have them.
+  // Connection errors are expected when a process exits.
 }

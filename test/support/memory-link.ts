@@ -1,4 +1,4 @@
-/** Two ends of a link in memory, which behave as those over a socket: messages of a turn arrive together, later. */
+/** An in-memory link that behaves like a socket: messages sent in one tick arrive later, as a batch. */
 
 import { checkPayload } from "../../src/core/model/payload.ts";
 import type { Link } from "../../src/ports.ts";
@@ -6,11 +6,11 @@ import { isKronError, KronError } from "../../src/primitives/errors.ts";
 
 type Messages = readonly (readonly unknown[])[];
 
-/** One end. */
+/** One end of the link. */
 export class MemoryLink implements Link {
-  /** Set to make the link look crowded. */
+  /** Set this to simulate backpressure. */
   queuedBytes = 0;
-  /** All that was sent from here. */
+  /** Every message sent from this end. */
   readonly sent: (readonly unknown[])[] = [];
   other: MemoryLink | undefined;
   closeError: KronError | undefined;
@@ -42,7 +42,7 @@ export class MemoryLink implements Link {
     this.fail(undefined);
   }
 
-  /** The connection is gone, or the other side broke the protocol. */
+  /** Simulates a lost connection or a protocol violation, closing both ends. */
   fail(error: KronError | undefined): void {
     if (this.isClosed) return;
     this.end(error);
@@ -63,7 +63,7 @@ export class MemoryLink implements Link {
     }
   }
 
-  /** It is over. */
+  /** Closes this end only. */
   end(error: KronError | undefined): void {
     if (this.isClosed) return;
     this.isClosed = true;
@@ -72,7 +72,7 @@ export class MemoryLink implements Link {
   }
 }
 
-/** A link's two ends. */
+/** Creates a connected pair of links. */
 export function memoryLinks(): readonly [near: MemoryLink, far: MemoryLink] {
   const near = new MemoryLink();
   const far = new MemoryLink();
@@ -81,7 +81,7 @@ export function memoryLinks(): readonly [near: MemoryLink, far: MemoryLink] {
   return [near, far];
 }
 
-/** An error as a lost connection gives it. */
+/** Returns the error for a lost connection. */
 export function disconnected(): KronError {
   return new KronError("KRON_IPC_PROTOCOL", "The connection was lost");
 }

@@ -1,6 +1,6 @@
 /**
- * A log in memory whose commits, refusals and failures a test decides. Entries are kept as bytes, as the journal
- * would keep them, so that what another engine replays has been through the codec.
+ * An in-memory log whose commits, rejections, and failures the test controls. Entries are stored as bytes, like in the journal, so replay
+ * goes through the codec.
  */
 
 import type { Entry } from "../../src/core/model/record.ts";
@@ -9,7 +9,7 @@ import type { Log, LogSink } from "../../src/ports.ts";
 import { KronError } from "../../src/primitives/errors.ts";
 import { nextTurn } from "../../src/system/system.ts";
 
-/** What survives a crash: the committed entries. Shared by the logs of one test. */
+/** The committed entries, which survive a crash. Shared by all logs in a test. */
 export class MemoryStore {
   readonly #bodies: Uint8Array[] = [];
 
@@ -21,21 +21,21 @@ export class MemoryStore {
     this.#bodies.push(packCopy(entry));
   }
 
-  /** All entries as a new process would read them. */
+  /** Decodes all entries, as a new process would. */
   entries(): Entry[] {
     return this.#bodies.map((body) => unpackEntry(body, 0, body.length));
   }
 }
 
-/** One runtime's log over a store. Commits by itself a turn after each proposal, unless it is held. */
+/** One process's log on top of a store. Commits one tick after each proposal, unless it's held. */
 export class MemoryLog implements Log {
-  /** While true nothing is committed; `commit` does it by hand. */
+  /** While true, entries only commit when the test calls `commit`. */
   isHeld = false;
-  /** While true what would be committed is refused instead. */
+  /** While true, entries are rejected with `KRON_DISK_FULL` instead of committing. */
   isFull = false;
-  /** What `propose` throws, if anything. */
+  /** If set, `propose` throws this error. */
   obstacle: KronError | undefined;
-  /** What `pendingBytes` says besides the truth. */
+  /** Added to `pendingBytes`, to simulate a backlog. */
   extraBytes = 0;
   readonly #store: MemoryStore;
   #sink: LogSink | undefined;
@@ -60,7 +60,7 @@ export class MemoryLog implements Log {
     return this.#pending.length * 100 + this.extraBytes;
   }
 
-  /** Whether nothing moves without a further call. */
+  /** Whether the log will stay idle until the next call. */
   get isQuiet(): boolean {
     return this.#isDead || this.isHeld || this.#pending.length === 0;
   }
@@ -75,7 +75,7 @@ export class MemoryLog implements Log {
     if (!this.isHeld) this.#commitNextTurn();
   }
 
-  /** Commits (or refuses, when full) the first `count` entries that are pending. */
+  /** Commits the first `count` pending entries, or rejects them if the log is full. */
   commit(count = Number.POSITIVE_INFINITY): void {
     const sink = this.#sink;
     if (this.#isDead || sink === undefined || this.#pending.length === 0) return;
@@ -91,13 +91,13 @@ export class MemoryLog implements Log {
     sink.settled();
   }
 
-  /** Lets go of what was held. */
+  /** Resumes automatic commits. */
   release(): void {
     this.isHeld = false;
     this.#commitNextTurn();
   }
 
-  /** Refuses what is pending with `error`, as when another leader's entries took its place; adds it to `dropped`. */
+  /** Rejects the pending entries with `error`, as if a new leader had overwritten them, and appends them to `dropped`. */
   drop(error: KronError, dropped: unknown[]): void {
     const entries = this.#pending;
     this.#pending = [];
@@ -105,14 +105,14 @@ export class MemoryLog implements Log {
     this.#sink?.refused(entries, error);
   }
 
-  /** Fails for good, as after a sync that failed. */
+  /** Fails permanently, as after a failed sync. */
   fail(): void {
     this.#isDead = true;
     this.#pending = [];
     this.#sink?.failed(new KronError("KRON_JOURNAL_FAILED", "The sync failed"));
   }
 
-  /** The process has ended: no entries are accepted or reported any more, and pending ones are lost. */
+  /** Simulates process death. Pending entries are lost, and nothing more is accepted or reported. */
   kill(): void {
     this.#isDead = true;
     this.#pending = [];

@@ -1,15 +1,15 @@
-/** A snapshot store in memory, which can be made to fail at any of its calls. */
+/** An in-memory snapshot backend with fault injection. */
 
 import type { SnapshotBatch, SnapshotRange, SnapshotStore } from "../../src/ports.ts";
 import { KronError } from "../../src/primitives/errors.ts";
 
-/** Keeps its values under the hexadecimal form of their keys, which sorts as the keys do. */
+/** Stores values under hex-encoded keys, which sort in the same order as the raw keys. */
 export class MemorySnapshots implements SnapshotStore {
   readonly kind = "file";
   readonly values = new Map<string, Uint8Array>();
-  /** The call of put or remove, counted from now, that fails; Infinity for none. */
+  /** How many more `put` or `remove` calls succeed before they start to fail. */
   failAfter = Number.POSITIVE_INFINITY;
-  /** Whether the write fails once all of it is there. */
+  /** Whether writes fail at commit, after the whole batch is staged. */
   failCommit = false;
   puts = 0;
 
@@ -42,7 +42,7 @@ export class MemorySnapshots implements SnapshotStore {
     await fill({
       put: (key, value) => {
         this.puts += 1;
-        // Not `slice`: on a `Buffer` it is a view.
+        // Don't use `slice`, which returns a view for a `Buffer`.
         change(key, new Uint8Array(value));
       },
       remove: (key) => change(key, undefined),
@@ -55,11 +55,11 @@ export class MemorySnapshots implements SnapshotStore {
   }
 
   copyTo(): Promise<void> {
-    throw new Error("A store in memory has no file");
+    throw new Error("An in-memory backend has no file to copy");
   }
 
   async close(): Promise<void> {
-    // Nothing is held.
+    // Nothing to release.
   }
 }
 

@@ -1,4 +1,4 @@
-/** The next version of Kron, in this process: the same modules, loaded again, but they read one format more. */
+/** Simulates the next version of Kron in this process, by loading a second copy of the modules that supports one more format. */
 
 import { register } from "node:module";
 import { formatMax } from "../../src/core/model/format.ts";
@@ -18,15 +18,15 @@ export async function load(url, context, next) {
 }`;
 register(`data:text/javascript,${encodeURIComponent(hooks)}`);
 
-/** The latest format of the next version. */
+/** The newest format that the next version supports. */
 export const nextFormat = formatMax + 1;
 
-/** A module of the next version, by its path below `src`, such as `kron.js`. */
+/** Imports a module from the next version. `path` is relative to `src`, such as `kron.js`. */
 export async function importNext<Module>(path: string): Promise<Module> {
   return (await import(`${new URL(`../../src/${path}`, import.meta.url).href}?next`)) as Module;
 }
 
-/** The real clock, and a function that moves it on by more than a leader waits before it raises the format. */
+/** Returns a real-time clock, and a function that steps it past the leader's delay before a format upgrade. */
 export function leapingClock(): { readonly clock: Clock; readonly leap: () => void } {
   const real = systemClock();
   let aheadMs = 0;

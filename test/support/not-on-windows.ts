@@ -1,9 +1,9 @@
-/** The tests that `npm run test:windows` skips, by parts of their names, with the reasons. */
+/** Tests that `npm run test:windows` skips, as title substrings grouped by reason. */
 
-const lmdb = "the binary of LMDB crashes under Wine";
+const lmdb = "the LMDB binary crashes under Wine";
 
 const skipped: Readonly<Record<string, readonly string[]>> = {
-  "Windows has no owners, modes and symbolic links as Unix has them": [
+  "Windows lacks Unix owners, modes, and symlinks": [
     "prepareDirectory() creates a private",
     "prepareDirectory() rejects",
     "prepareDirectory() tightens permissions",
@@ -18,7 +18,7 @@ const skipped: Readonly<Record<string, readonly string[]>> = {
     "all attempts of a run share one log file",
     "only the owner can access log files",
   ],
-  "it needs programs or files of Unix": [
+  "requires Unix programs or files": [
     "releases a killed process's lock immediately",
     "acquireLock() finds flock",
     "acquireLock() omits the holder's PID",
@@ -42,7 +42,7 @@ const skipped: Readonly<Record<string, readonly string[]>> = {
     "reports a missing directory or program",
     "thread can't be terminated",
   ],
-  "Windows has no signals and no process groups": [
+  "Windows has no signals or process groups": [
     "SIGTERM",
     "an external signal fails the attempt",
     "grandchild",
@@ -50,14 +50,14 @@ const skipped: Readonly<Record<string, readonly string[]>> = {
     "kills a suspended host",
     "a native crash in a module",
   ],
-  "on Windows the old file is always closed first": [
+  "Windows always closes the old file first": [
     "a failure in any disk call leaves the write atomic",
     "closes the file to replace it",
   ],
   [lmdb]: process.env.WINEPREFIX === undefined ? [] : ["lmdb: "],
 };
 
-/** Why the test with this name cannot run on Windows; undefined if it can. */
+/** Returns the reason this test can't run on Windows, or undefined if it can. */
 export function whyNotOnWindows(title: string): string | undefined {
   return Object.keys(skipped).find((why) => skipped[why]?.some((part) => title.includes(part)));
 }

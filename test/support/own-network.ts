@@ -1,27 +1,29 @@
 /**
- * Import this first, as `import "../support/own-network.ts"`. The process then starts again in its own network, which has only the loopback
- * interface and those that it creates, so it cannot affect the network of this machine, and all ports are free. If that is not allowed, it
- * continues unchanged, and `whyNoNetwork` has the reason. The network is removed when the process ends, for any reason.
+ * Import this first, as `import "../support/own-network.ts"`. It re-executes the process in a private network namespace, where every port
+ * is free and nothing can affect the host's network. The namespace starts with only a loopback interface, and disappears when the process
+ * exits.
+ *
+ * If namespaces aren't permitted, the process continues as it is and `whyNoNetwork` holds the reason.
  */
 
 import { execFileSync, spawnSync } from "node:child_process";
 import { REPORT_FD, REPORT_VARIABLE } from "./report.ts";
 
 const insideVariable = "TEST_KRON_OWN_NETWORK";
-/** All that is needed: a bridge, cables, further networks, and the way into them. */
+/** Probes for everything the tests need: bridges, veth pairs, and creating and entering nested namespaces. */
 const trial = [
   "ip link add trial type bridge",
   "ip link add cable type veth peer name plug",
   "unshare --net nsenter --net=/proc/self/ns/net true",
 ].join(" && ");
-/** Root may do it as such; others, and root in most containers, as the root of a namespace. */
+/** Try a user namespace first, which works for regular users and in most containers. Real root doesn't need one. */
 const ways = [["--map-root-user", "--net"], ["--net"]] as const;
 
-/** Why this process has no network of its own; undefined when it has one. */
+/** Why this process has no private network, or undefined if it has one. */
 export const whyNoNetwork: string | undefined = process.env[insideVariable] === undefined ? enter() : undefined;
 if (whyNoNetwork === undefined) execFileSync("ip", ["link", "set", "lo", "up"]);
 
-/** Does not return where it succeeds. */
+/** Never returns on success. Otherwise, returns the reason for the failure. */
 function enter(): string {
   let why = "";
   for (const way of ways) {
@@ -29,7 +31,7 @@ function enter(): string {
     if (status === 0) process.exit(goOn(way));
     why ||= error?.message ?? stderr.trim().split("\n").at(-1) ?? "";
   }
-  return `no network namespaces here: ${why}`;
+  return `network namespaces are unavailable: ${why}`;
 }
 
 function goOn(way: readonly string[]): number {

@@ -1,4 +1,4 @@
-/** A PostgreSQL of one's own, on a free port of this machine, with its files in a directory that is gone afterwards. */
+/** A throwaway PostgreSQL server on a free local port, with its files in a temporary directory. */
 
 import { type ChildProcess, execFile, execFileSync, spawn } from "node:child_process";
 import { once } from "node:events";
@@ -23,18 +23,20 @@ import { until } from "./deadline.ts";
 import { freePort } from "./free-port.ts";
 
 const execute = promisify(execFile);
-/** The next build removes it, so it never stays for another version of PostgreSQL. */
+/** A cached empty cluster. Each build deletes it, so it won't linger across PostgreSQL upgrades. */
 const emptyData = repositoryPath("dist/postgres/data.tar");
 
-/** Where the program is found that is missing in the path; undefined when it is not installed. */
+/** Looks for a program on the `PATH`, then in `folders`. Returns undefined if it isn't installed. */
 export function findProgram(name: string, folders: readonly string[] = []): string | undefined {
   const places = [...(process.env.PATH ?? "").split(delimiter), ...folders].map((folder) => join(folder, name));
   return places.find((place) => existsSync(place));
 }
 
-/** Why there is no PostgreSQL for tests, or undefined when there is. */
+/** The reason to skip PostgreSQL tests, or undefined if PostgreSQL is installed. */
 export const postgresMissing =
-  findPostgres("initdb") === undefined ? "no PostgreSQL here; on Debian: apt-get install postgresql" : undefined;
+  findPostgres("initdb") === undefined
+    ? "PostgreSQL isn't installed (on Debian: apt-get install postgresql)"
+    : undefined;
 
 function findPostgres(name: string): string | undefined {
   const versionsFolder = "/usr/lib/postgresql";
@@ -45,13 +47,13 @@ function findPostgres(name: string): string | undefined {
   );
 }
 
-/** A transaction that is open. */
+/** An open transaction with an exported snapshot. */
 export interface OpenSnapshot {
   readonly name: string;
   close(): Promise<void>;
 }
 
-/** One server, which can be stopped, killed and started again. */
+/** A server that can be stopped, killed, and restarted. */
 export class PostgresServer {
   readonly port: number;
   readonly #directory: string;
@@ -64,7 +66,7 @@ export class PostgresServer {
     this.#settings = settings;
   }
 
-  /** Makes a database and starts its server; `settings` are such as `fsync=off`. Throws when PostgreSQL is missing. */
+  /** Creates a database and starts its server, with `settings` such as `fsync=off`. Throws if PostgreSQL isn't installed. */
   static async start(...settings: readonly string[]): Promise<PostgresServer> {
     const initdb = findPostgres("initdb");
     if (initdb === undefined) throw new Error(postgresMissing);
@@ -79,7 +81,7 @@ export class PostgresServer {
     return `postgres://postgres@127.0.0.1:${this.port}/postgres`;
   }
 
-  /** Starts a copy that follows this server and reaches it on `port`, until it is promoted. */
+  /** Starts a standby that replicates from this server through `port` until it's promoted. */
   async startStandby(port: number): Promise<PostgresServer> {
     const directory = mkdtempSync(join(tmpdir(), "kron-postgres-"));
     const from = ["-h", "127.0.0.1", "-p", `${port}`, "-U", "postgres", "--checkpoint=fast", "--write-recovery-conf"];
@@ -90,7 +92,7 @@ export class PostgresServer {
     return standby;
   }
 
-  /** Makes the database `name` from a dump of the first one. Returns its URL. */
+  /** Creates the database `name` from a dump of the default database, and returns its URL. */
   async copyDatabase(name: string): Promise<string> {
     const url = this.url.replace(/[^/]*$/, name);
     const [dump, psql] = [findPostgres("pg_dump"), findPostgres("psql")];
@@ -101,27 +103,27 @@ export class PostgresServer {
     return url;
   }
 
-  /** Adds a superuser who must give a password. */
+  /** Adds a superuser that requires password authentication. */
   async addUserWithPassword(name: string, password: string): Promise<void> {
     const path = join(this.#directory, "data", "pg_hba.conf");
     writeFileSync(path, `host all ${name} 127.0.0.1/32 password\n${readFileSync(path, "utf8")}`);
     await this.sql(`create role ${name} superuser login password '${password}'; select pg_reload_conf()`);
   }
 
-  /** Makes a standby a server that takes changes. */
+  /** Promotes a standby to primary. */
   async promote(): Promise<void> {
     const options = { ...unprivilegedUser(this.#directory), cwd: this.#directory };
     await execute(findPostgres("pg_ctl") ?? "", ["promote", "-D", join(this.#directory, "data")], options);
   }
 
-  /** Executes statements with `psql`, and returns what they print. */
+  /** Runs statements with `psql` and returns the output. */
   async sql(text: string, url = this.url): Promise<string> {
     const running = execute(findPostgres("psql") ?? "", ["-XAtq", "-v", "ON_ERROR_STOP=1", url]);
     running.child.stdin?.on("error", () => undefined).end(text);
     return (await running).stdout.trim();
   }
 
-  /** As `sql`, while this thread does nothing else. */
+  /** Like `sql`, but blocks the event loop. */
   sqlNow(text: string): void {
     execFileSync(findPostgres("psql") ?? "", ["-Xq", "-v", "ON_ERROR_STOP=1", this.url], {
       input: text,
@@ -129,7 +131,7 @@ export class PostgresServer {
     });
   }
 
-  /** Begins a transaction that sees the database as it is now. `name` lets `dump` see the same. */
+  /** Opens a repeatable-read transaction and exports its snapshot. Pass the result to `dump` to dump that point in time. */
   async openSnapshot(): Promise<OpenSnapshot> {
     const child = spawn(findPostgres("psql") ?? "", ["-XAtq", this.url], { stdio: ["pipe", "pipe", "ignore"] });
     const closed = once(child, "close");
@@ -144,18 +146,18 @@ export class PostgresServer {
     return { name: String(name).trim(), close };
   }
 
-  /** What `pg_dump` prints for a schema. */
+  /** Returns the `pg_dump` output for a schema. */
   async dump(schema: string, snapshot?: OpenSnapshot): Promise<string> {
     const options = ["-n", schema, ...(snapshot === undefined ? [] : ["--snapshot", snapshot.name]), this.url];
     return (await execute(findPostgres("pg_dump") ?? "", options, { maxBuffer: 1 << 30 })).stdout;
   }
 
-  /** Replaces a schema by its dump, in one transaction. */
+  /** Replaces a schema with a dump, in a single transaction. */
   async restore(schema: string, dump: string, url = this.url): Promise<void> {
     await this.sql(`begin; drop schema if exists ${schema} cascade;\n${dump}\ncommit;`, url);
   }
 
-  /** Starts the server again after `stop` or `kill`. */
+  /** Starts the server, initially or after `stop`, and waits until it's ready. */
   async restart(): Promise<void> {
     const settings = ["listen_addresses=127.0.0.1", `unix_socket_directories=${this.#directory}`, ...this.#settings];
     const program = findPostgres("postgres") ?? "postgres";
@@ -164,10 +166,10 @@ export class PostgresServer {
     const start = (): ChildProcess =>
       spawn(program, [...args, ...settings.flatMap((setting) => ["-c", setting])], options);
     let child = start();
-    // It listens before it has recovered from a crash.
+    // An open port isn't enough, because the server listens before crash recovery finishes.
     const ready = ["-q", "-h", "127.0.0.1", "-p", `${this.port}`];
     const isReady = (): Promise<boolean> => {
-      // After a crash it refuses to start until the last process of the earlier server has ended.
+      // After a crash, the server won't start until all of the old server's processes have exited.
       if (child.exitCode !== null) child = start();
       this.#process = child;
       return execute(findPostgres("pg_isready") ?? "", ready).then(
@@ -175,10 +177,10 @@ export class PostgresServer {
         () => false,
       );
     };
-    await until(isReady, `a server on port ${this.port}`);
+    await until(isReady, `PostgreSQL on port ${this.port}`);
   }
 
-  /** Ends it: `SIGINT` properly, `SIGQUIT` at once without a checkpoint, `SIGKILL` as a crash would. */
+  /** Stops the server. `SIGINT` is a clean shutdown, `SIGQUIT` skips the checkpoint, and `SIGKILL` simulates a crash. */
   async stop(signal: "SIGINT" | "SIGQUIT" | "SIGKILL" = "SIGINT"): Promise<void> {
     const child = this.#process;
     this.#process = undefined;
@@ -188,14 +190,14 @@ export class PostgresServer {
     await ended;
   }
 
-  /** Ends it, and removes its files. */
+  /** Stops the server and deletes its files. */
   async remove(): Promise<void> {
     await this.stop("SIGQUIT");
     rmSync(this.#directory, { recursive: true, force: true });
   }
 }
 
-/** Makes `data` in `directory`. `initdb` takes a second of processor time, so the first test that needs it keeps a copy for the others. */
+/** Creates the cluster in `directory`/data. `initdb` takes a second of CPU time, so the first test caches its output for the rest. */
 function makeData(initdb: string, directory: string): void {
   const user = unprivilegedUser(directory);
   if (existsSync(emptyData)) {
@@ -210,7 +212,7 @@ function makeData(initdb: string, directory: string): void {
   renameSync(unfinished, emptyData);
 }
 
-/** PostgreSQL refuses to run as root, so root starts it as the user of its package, to whom the directory is given. */
+/** PostgreSQL won't run as root. Under root, this hands `directory` to the `postgres` user and returns that user's spawn options. */
 export function unprivilegedUser(directory: string): { uid?: number; gid?: number } {
   if (process.getuid?.() !== 0) return {};
   const idOf = (option: string): number => Number(execFileSync("id", [option, "postgres"], { encoding: "utf8" }));
@@ -220,7 +222,7 @@ export function unprivilegedUser(directory: string): { uid?: number; gid?: numbe
   return { uid, gid };
 }
 
-/** Whether something accepts connections on this port. */
+/** Whether this port accepts connections. */
 export function isListening(port: number): Promise<boolean> {
   return new Promise((resolve) => {
     const socket = connect(port, "127.0.0.1");

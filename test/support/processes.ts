@@ -1,4 +1,4 @@
-/** Processes of tests: whether they live, and an end for those that a test leaves. */
+/** Liveness checks and cleanup for processes that tests start. */
 
 import type { ChildProcess } from "node:child_process";
 import { readFileSync } from "node:fs";
@@ -8,13 +8,16 @@ import { quiet } from "./quiet.ts";
 
 let reaper: Reaper | undefined;
 
-/** Ends the process group that `child` leads when this process ends, however it ends. The runner cannot: it does not know the group. */
+/**
+ * Kills the process group led by `child` when this process exits, for any reason. The runner can't, because it doesn't know about that
+ * group.
+ */
 export function endWithThisProcess(child: ChildProcess): void {
   reaper ??= new Reaper({ clock: systemClock(), random: systemRandom(), logger: quiet, graceMs: 1_000 });
   if (child.pid !== undefined) child.once("close", reaper.watch(child.pid));
 }
 
-/** Whether the process is there and not merely waiting to be reaped. */
+/** Whether the process exists and isn't a zombie. */
 export function isAlive(pid: number): boolean {
   try {
     process.kill(pid, 0);
@@ -22,10 +25,10 @@ export function isAlive(pid: number): boolean {
     return false;
   }
   try {
-    // Field 3 of proc(5), after the name in parentheses; a zombie executes nothing any more.
+    // The state is field 3 in proc(5), after the parenthesized name.
     return !/\) [ZX] /.test(readFileSync(`/proc/${pid}/stat`, "latin1"));
   } catch {
-    // Gone between the two looks, or no Linux.
+    // Either the process exited between the two checks, or this isn't Linux.
     return process.platform !== "linux";
   }
 }

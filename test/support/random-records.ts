@@ -1,4 +1,4 @@
-/** Random records for model tests of the state machine: sensible ones that are mostly taken, and hostile ones. */
+/** Generates random records for the state machine's model tests: plausible ones that are usually accepted, and hostile ones. */
 
 import { overlapPolicies, type ScheduleSpec } from "../../src/core/model/definition.ts";
 import { encodeDefinition } from "../../src/core/model/definition-codec.ts";
@@ -12,7 +12,7 @@ import type { State } from "../../src/core/state/state.ts";
 import { instantMsMax } from "../../src/core/time/instant.ts";
 import { boom, boomWith, definitionOf } from "./state-lab.ts";
 
-// `FORMAT_RAISED` can have only one effect here, which is none.
+// `FORMAT_RAISED` would always be a no-op here.
 const kinds = Object.values(Kind).filter((kind) => kind !== Kind.FORMAT_RAISED);
 const cron = { kind: "cron", timezone: "UTC", dst: "vixie", dayMatch: "or" } as const;
 const schedules: readonly ScheduleSpec[] = [
@@ -45,7 +45,7 @@ const runKinds = kinds.filter((kind) => kind >= Kind.RUN_DUE && kind < Kind.WORK
 const rules = readNotify([{ task: "alert", gather: 5, repeat: 50 }]);
 const task = { kind: "task", task: "mail" } as const;
 
-/** Draws from a fixed list of numbers, so that fast-check can shrink a log by shrinking its numbers. */
+/** Draws choices from a fixed list of numbers, so fast-check can shrink a log by shrinking the list. */
 export class Draw {
   readonly #numbers: readonly number[];
   #at = 0;
@@ -64,9 +64,9 @@ export class Draw {
   }
 }
 
-/** Makes records that refer to what a state holds now and has held before. */
+/** Generates records that refer to a state's current and former timers and runs. */
 export class RandomRecords {
-  /** The stamp that the records go by. */
+  /** The timestamp that generated times are relative to. */
   atMs = 1_000;
   readonly #state: State;
   readonly #references: number[] = [0];
@@ -76,7 +76,7 @@ export class RandomRecords {
     this.#state = state;
   }
 
-  /** Remembers a timer, so that records about it come when it is there and when it is no longer. */
+  /** Tracks a timer so that later records refer to it, even after it's gone. */
   noteTimer(reference: number): void {
     this.#references.push(reference);
   }
@@ -85,7 +85,7 @@ export class RandomRecords {
     this.#runs.push(run);
   }
 
-  /** A worker and two timers to begin with, so that short logs reach far. */
+  /** Returns records that create a worker and two timers, so even short logs reach interesting states. */
   prelude(draw: Draw): LogRecord[] {
     const records: LogRecord[] = [[Kind.WORKER_REGISTERED, "w0", ["mail"], 1_000]];
     for (const id of ["t0", "t1"]) {
@@ -102,7 +102,7 @@ export class RandomRecords {
     return records;
   }
 
-  /** Restores an ended id if there is one. */
+  /** Returns a record that restores a tombstoned ID, if there is one. */
   #restoring(draw: Draw): LogRecord {
     const { endedIds } = this.#state;
     const id = Array.from({ length: 6 }, (_, n) => `t${n}`).find((one) => endedIds.get(one) !== undefined) ?? "t0";
@@ -111,7 +111,7 @@ export class RandomRecords {
     return [Kind.TIMER_RESTORED, id, definition, lastRow, this.#payload(draw), [], null, 1, 1, 1, 1, 0, 0, 0, 0, 1];
   }
 
-  /** A record that is likely to be taken, though by no means always. */
+  /** Returns a record that's likely, but not certain, to be accepted. */
   sensible(draw: Draw): LogRecord {
     const timer = draw.of(this.#references.slice(-5)) ?? 0;
     const kind = draw.of(draw.below(3) === 0 ? kinds : runKinds);
@@ -126,7 +126,7 @@ export class RandomRecords {
         return [kind, draw.below(3) * 500, this.atMs];
       case Kind.CLOCK_TRUSTED:
         return [kind, draw.below(3) * 500];
-      // The tenants have no timers here, so that runs still begin.
+      // These tenants have no timers, so pausing them doesn't stop runs from starting.
       case Kind.ALL_PAUSED:
         return [kind, `tenant${draw.below(3)}`, draw.below(3), draw.below(2) === 0 ? "" : "move"];
       case Kind.ALL_RESUMED:
@@ -180,7 +180,7 @@ export class RandomRecords {
     }
   }
 
-  /** A record about the next occurrence of a timer, or about a run without one. */
+  /** Returns a record for a timer's next occurrence, or for a manually triggered run. */
   #occurrence(draw: Draw, kind: OccurrenceKind, timer: number): LogRecord {
     const slot = this.#state.timers.resolve(timer) ?? 0;
     const nextMs = inRange(draw.below(12) === 0 ? this.atMs : this.#state.timers.nextAtMs.get(slot));
@@ -200,7 +200,7 @@ export class RandomRecords {
     }
   }
 
-  /** A record about a run, mostly a live one and mostly with its current token. */
+  /** Returns a record for a run, usually a live run with its current token. */
   #progress(draw: Draw, kind: ProgressKind): LogRecord {
     const live = [...this.#state.runs.values()];
     const run = draw.of(draw.below(6) === 0 || live.length === 0 ? this.#runs.slice(-6) : live);
@@ -232,7 +232,7 @@ export class RandomRecords {
     }
   }
 
-  /** The number of a worker that is known, mostly. */
+  /** Returns a worker number, usually of a registered worker. */
   #worker(draw: Draw): number {
     return draw.of([...this.#state.workers.values()])?.number ?? draw.below(3);
   }
@@ -258,7 +258,7 @@ export class RandomRecords {
     return draw.of([null, { a: [1, "x", null, true] }, "text", 2.5]);
   }
 
-  /** Any record that fits the shape of its kind. */
+  /** Returns an arbitrary record with valid field types for its kind. */
   hostile(draw: Draw): LogRecord {
     const kind = draw.of(kinds) ?? Kind.RUN_DUE;
     const fields = recordFields(kind) ?? [];
@@ -322,12 +322,12 @@ export class RandomRecords {
   }
 }
 
-/** Mostly none. */
+/** Returns the optional `ending` field, which is usually omitted. */
 function ending(draw: Draw): [] | [Ending] {
   return draw.below(4) === 0 ? [draw.below(2) === 0 ? "given-up" : "thread-terminated"] : [];
 }
 
-/** Hostile times reach the end of all times, and what follows from them would lie beyond it. */
+/** Hostile times can be the maximum instant, so clamp any time derived from them. */
 function inRange(atMs: number): number {
   return Math.min(atMs, instantMsMax);
 }

@@ -1,17 +1,17 @@
-/** Random targets, as definitions have them and as options ask for them. */
+/** Arbitraries for targets, both as parsed specs and as user options. */
 
 import { isolations, type TargetSpec } from "../../src/core/model/definition.ts";
 import type { TargetOptions } from "../../src/core/options/target-options.ts";
 import { fc } from "./fast-check.ts";
 
-/** Records with the usual prototype; those without one are not what `assert.equal` takes for equal. */
+/** Always uses the default prototype, since `assert.equal` treats null-prototype objects as different. */
 function record<T>(model: { [K in keyof T]: fc.Arbitrary<T[K]> }): fc.Arbitrary<T> {
   return fc.record(model, { noNullPrototype: true });
 }
 
 const maybe = <T>(of: fc.Arbitrary<T>): fc.Arbitrary<T | undefined> => fc.option(of, { nil: undefined });
 const text = fc.string({ unit: "grapheme", maxLength: 20 }).filter((one) => !one.includes("\0"));
-/** Short and odd ones, so that equal targets are drawn now and then, and fields that could be taken for others. */
+/** Short, awkward strings, so that equal targets come up occasionally and field boundaries are ambiguous. */
 const oddText = fc.oneof(fc.constantFrom("a", '"', ",", "[", "]]", "a,b", "\\", "0", " "), text);
 const name = fc.oneof(
   fc.constantFrom("A", "B", "PATH", "_", "constructor", "toString"),
@@ -22,7 +22,7 @@ const headerText = fc.stringMatching(/^[\t\x20-\x7e\x80-\xff]{0,12}$/);
 const path = oddText.map((one) => `./${one.trim()}x.js`);
 const small = fc.nat(3);
 
-/** Data that JSON carries as it is. */
+/** Values that survive a JSON round trip unchanged. */
 const json: fc.Arbitrary<unknown> = fc
   .jsonValue({ maxDepth: 3, stringUnit: "grapheme" })
   .filter((value) => !/"(__proto__|constructor|prototype)":/.test(JSON.stringify(value)))
@@ -37,7 +37,7 @@ const ranges = fc.array(fc.tuple(fc.integer({ min: 100, max: 300 }), fc.integer(
   maxLength: 3,
 });
 
-/** Targets as `readTarget` may give them. */
+/** Targets that `readTarget` can return. */
 export const targets: fc.Arbitrary<TargetSpec> = fc.oneof(
   fc.constant({ kind: "callback" as const }),
   record({ kind: fc.constant("task" as const), task: fc.constantFrom("mail", "mail,", '"') }),
@@ -74,7 +74,7 @@ export const targets: fc.Arbitrary<TargetSpec> = fc.oneof(
   }),
 );
 
-/** Options that `readTarget` takes. */
+/** Options that `readTarget` accepts. */
 export const targetOptions: fc.Arbitrary<TargetOptions> = fc.oneof(
   fc.constant({}),
   record<TargetOptions>({

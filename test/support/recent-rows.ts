@@ -1,4 +1,4 @@
-/** Reads history without waiting, for states whose rows are all in memory. */
+/** Reads history synchronously, for states whose rows are all in memory. */
 
 import type { FinishedRun, HistoryFilter } from "../../src/core/model/history.ts";
 import type { State } from "../../src/core/state/state.ts";
@@ -6,7 +6,7 @@ import { type BlockRows, rowFinder, rowsOf } from "../../src/history/block.ts";
 import { RecentBlocks } from "../../src/history/recent-blocks.ts";
 import { blockFilterOf, seriesNames } from "../../src/history/summary.ts";
 
-/** The rows that match, newest first. `RecentBlocks.of(state)` must have been called before they were added. */
+/** Returns the matching rows, newest first. Call `RecentBlocks.of(state)` before any rows are added. */
 export function recentRows(state: State, filter: HistoryFilter = {}): FinishedRun[] {
   const recent = RecentBlocks.of(state);
   const finder = rowFinder(filter, blockFilterOf(filter), { nowMs: 0, ageMs: 0 });

@@ -1,18 +1,18 @@
 /**
- * The output of a test process for the runner: a line for each test that begins, with its deadline in milliseconds and its name, and in the
- * last line, as it exits, JSON of one `TestReport`.
+ * The protocol between a test process and the runner. The process writes a line as each test starts, with its deadline in milliseconds and
+ * its name. On exit, it writes a final line with a `TestReport` as JSON.
  */
 
-/** The file descriptor on which a test process reports to `run.ts`; set apart from all that tests print. */
+/** The file descriptor for reporting to `run.ts`, separate from the tests' own output. */
 export const REPORT_FD = 3;
 
-/** What stands in place of a test's name once the last one is over. */
+/** Sent in place of a test name after the last test finishes. */
 export const END_OF_FILE = "the end of the process";
 
-/** The environment variable by which `run.ts` asks for a report on `REPORT_FD`. */
+/** The environment variable that `run.ts` sets to request a report on `REPORT_FD`. */
 export const REPORT_VARIABLE = "KRON_TEST_REPORT";
 
-/** What one test file did. `troubles` are failures that no single test can be blamed for. */
+/** A test file's results. `troubles` lists failures that don't belong to any single test. */
 export interface TestReport {
   readonly registered: number;
   readonly passed: number;

@@ -1,4 +1,4 @@
-/** An attached application for an `EngineRig`: the real attempts of a process, over a link that a test can freeze or cut. */
+/** An attached app for an `EngineRig`. It runs real attempts over a link that the test can suspend or cut. */
 
 import { passOutput } from "../../src/api/workers/app-requests.ts";
 import type { WorkerTaskOptions } from "../../src/core/options/job-options.ts";
@@ -12,32 +12,32 @@ import { AppAttempts } from "../../src/runtime/attached/app-attempts.ts";
 import type { EngineRig } from "./engine-rig.ts";
 import { quiet } from "./quiet.ts";
 
-/** What a `RigApp` can be made with. */
+/** Options for `RigApp`. */
 export interface RigAppOptions {
   readonly concurrency?: number;
-  /** Whether it uses the slots of the runtime, as that of a supervisor does. */
+  /** Whether the app shares the runtime's slots, as a supervised app does. */
   readonly isOwn?: boolean;
-  /** Whether it is on another machine. */
+  /** Whether the app is on another machine. */
   readonly isRemote?: boolean;
 }
 
-/** An application. It is connected and ready after `connect`. */
+/** A simulated attached app. It's ready once `connect` resolves. */
 export class RigApp {
   readonly attempts: AppAttempts;
   readonly callbacks = new Map<string, Callback>();
-  /** The messages that it has left in the directory. */
+  /** Messages that the app spooled to the data directory. */
   readonly left: Message[] = [];
-  /** The errors with which the runtime has closed its connections, as `blocked` or `closed`. */
+  /** Each time the runtime closed the app's connection, as `blocked` or `closed`. */
   readonly closings: string[] = [];
-  /** The messages that the runtime has sent. */
+  /** Messages received from the runtime. */
   readonly received: Message[] = [];
-  /** What the runtime sees of the link. */
+  /** The link backlog that the runtime sees. */
   queuedBytes = 0;
   readonly #rig: EngineRig;
   readonly #options: RigAppOptions;
   readonly #tasks = new Map<string, { readonly callback: Callback; readonly limit: TaskLimit | undefined }>();
   #condition: ProcessCondition = "sleeping";
-  /** What happens when it continues; undefined while it is not halted. */
+  /** Steps deferred until the app resumes. Undefined unless it's halted. */
   #pending: (() => void)[] | undefined;
   #app: App | undefined;
   #link: Link | undefined;
@@ -49,7 +49,7 @@ export class RigApp {
     rig.apps.set(this.attempts.id, this);
   }
 
-  /** A new application that is ready. */
+  /** Creates an app and connects it. */
   static async start(rig: EngineRig, options?: RigAppOptions): Promise<RigApp> {
     const app = new RigApp(rig, options);
     await app.connect();
@@ -60,13 +60,13 @@ export class RigApp {
     return this.#options.isRemote === true ? "unknown" : this.#condition;
   }
 
-  /** The application as the engine knows it. */
+  /** The engine's record of this app. */
   get app(): App {
-    if (this.#app === undefined) throw new Error("Expected a connection");
+    if (this.#app === undefined) throw new Error("The app isn't connected; call connect() first");
     return this.#app;
   }
 
-  /** Connects to the engine of now, and registers its callbacks and tasks. */
+  /** Connects to the current engine and registers the app's callbacks and tasks. */
   async connect(): Promise<void> {
     const { engine, output } = this.#rig;
     const [near, far] = this.#linkPair();
@@ -93,12 +93,12 @@ export class RigApp {
     await this.#rig.settle(engine.apps.makeReady(this.app, this.#options.concurrency ?? 64));
   }
 
-  /** Schedules a timer whose callback it has. */
+  /** Schedules a timer with a callback in this app, and waits for the commit. */
   async add(id: string, options: ScheduleOptions, callback: Callback): Promise<void> {
     await this.#rig.settle(this.schedule(id, options, callback));
   }
 
-  /** The same without waiting. */
+  /** Like `add`, but doesn't settle the clock. */
   schedule(id: string, options: ScheduleOptions, callback: Callback): Promise<unknown> {
     const { commands, engine } = this.#rig;
     this.callbacks.set(id, callback);
@@ -109,13 +109,13 @@ export class RigApp {
     this.#addTask(name, callback, readTaskLimit(name, { ...limits }));
   }
 
-  /** From now on it reads and sends nothing. */
+  /** Stops the app from reading or sending messages. */
   halt(condition: "stopped" | "computing" | "sleeping"): void {
     this.#condition = condition;
     this.#pending ??= [];
   }
 
-  /** Ends `halt`. */
+  /** Resumes after `halt`. */
   async wake(): Promise<void> {
     const pending = this.#pending ?? [];
     this.#condition = "sleeping";
@@ -124,12 +124,12 @@ export class RigApp {
     await this.#rig.clock.settle();
   }
 
-  /** Breaks its connection. */
+  /** Cuts the connection. */
   cut(): void {
     this.#link?.close();
   }
 
-  /** Its sockets close. The process is gone `afterMs` later. */
+  /** Closes the app's sockets immediately. Its process exits `afterMs` later. */
   kill(afterMs = 0): void {
     this.halt("computing");
     this.cut();
@@ -137,13 +137,13 @@ export class RigApp {
     else this.#rig.clock.wakeAfter(afterMs, () => (this.#condition = "gone"));
   }
 
-  /** Shuts down without a connection, while its process lives on. */
+  /** Shuts down while disconnected, spooling results to the data directory. The process stays alive. */
   leaveInDirectory(): void {
     this.attempts.leave();
     this.left.push(...this.attempts.ends, [FromApp.LEAVE]);
   }
 
-  /** Sends a message of the test. */
+  /** Sends a raw message to the runtime. */
   send(message: Message): void {
     this.#link?.send(message);
   }
@@ -158,7 +158,7 @@ export class RigApp {
     else this.#pending.push(step);
   }
 
-  /** The end of the application, and that of the runtime. */
+  /** Returns both ends of a link: the app's, then the runtime's. */
   #linkPair(): [Link, Link] {
     const readers: ((messages: readonly Message[]) => void)[] = [];
     const closers: [(() => void)[], (() => void)[]] = [[], []];
@@ -177,7 +177,7 @@ export class RigApp {
       try {
         if (isOpen && !processClock.isDead) readers[1]?.([message]);
       } catch {
-        // As a real link does.
+        // A real link also closes when its listener throws.
         close();
       }
     };

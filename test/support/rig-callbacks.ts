@@ -1,16 +1,16 @@
-/** The callbacks of a rig, as if some of them were in processes that go away and come back. */
+/** Simulates callbacks that live in processes that can exit and come back. */
 
 import type { TaskLimit } from "../../src/core/policy/task-limit.ts";
 import type { AttemptEnd, AttemptHandle, AttemptOrder, Runner } from "../../src/ports.ts";
 
 const lost: AttemptEnd = { kind: "lost", error: new Error("The process with the callback is gone") };
 
-/** Passes attempts on to another runner, as long as the process with the callback is there. */
+/** Delegates attempts to another runner while the callback's process is alive. */
 export class RigCallbacks implements Runner {
   readonly #inner: Runner;
-  /** Slots whose callback is in a process that is gone. */
+  /** Timers whose callback's process has exited. */
   readonly #gone = new Set<number>();
-  /** How attempts under way are ended, by slot. */
+  /** Functions that interrupt running attempts, by timer index. */
   readonly #ends = new Map<number, Set<() => void>>();
 
   constructor(inner: Runner) {
@@ -41,7 +41,7 @@ export class RigCallbacks implements Runner {
     }
     const ends = this.#ends.get(slot) ?? new Set();
     this.#ends.set(slot, ends);
-    // After the end of its process, the callback has no effect.
+    // Ignore the handler's result once its process has exited.
     let isOver = false;
     const end = (how: AttemptEnd): void => {
       if (isOver) return;
@@ -58,17 +58,17 @@ export class RigCallbacks implements Runner {
     this.#inner.free?.(slot, reference);
   }
 
-  /** The process goes away, without telling the engine yet. */
+  /** Marks the timer's process as gone, without notifying the engine. */
   leave(slot: number): void {
     this.#gone.add(slot);
   }
 
-  /** Ends what the process had under way. */
+  /** Reports the timer's running attempts as lost. */
   lose(slot: number): void {
     for (const lose of [...(this.#ends.get(slot) ?? [])]) lose();
   }
 
-  /** The process, or another one with the callback, is there. */
+  /** Marks the timer's callback as available again. */
   comeBack(slot: number): void {
     this.#gone.delete(slot);
   }

@@ -1,18 +1,18 @@
-/** Runners of modules, commands and requests for tests: attempts that end when, and as, the test says. */
+/** A fake runner for module, command, and HTTP targets. The test decides when and how each attempt finishes. */
 
 import type { AttemptEnd, AttemptHandle, AttemptOrder, TargetRunner } from "../../src/ports.ts";
 
-/** One attempt in a test's hands. */
+/** An attempt controlled by the test. */
 export class RigAttempt implements AttemptHandle {
   readonly order: AttemptOrder;
-  /** Ends it. */
+  /** Finishes the attempt with the given result. */
   readonly end: (end: AttemptEnd) => void;
-  /** The reasons it was given, which should be one at most. */
+  /** The abort reasons received. There should be at most one. */
   readonly aborts: Error[] = [];
   terminations = 0;
   onAbort: (() => void) | undefined;
   onTerminate: (() => void) | undefined;
-  /** As `AttemptHandle` has it; not there unless the test says. */
+  /** See `AttemptHandle`. Undefined unless the test sets it. */
   executingMs?: () => number | undefined;
 
   constructor(order: AttemptOrder, end: (end: AttemptEnd) => void) {
@@ -31,10 +31,10 @@ export class RigAttempt implements AttemptHandle {
   }
 }
 
-/** Executes nothing, and hands every attempt to the test. */
+/** Records attempts for the test instead of executing them. */
 export class RigTargets implements TargetRunner {
   readonly attempts: RigAttempt[] = [];
-  /** Called with each attempt as it begins. */
+  /** Called as each attempt starts. */
   onStart: ((attempt: RigAttempt) => void) | undefined;
 
   start(order: AttemptOrder, done: (end: AttemptEnd) => void): AttemptHandle {
@@ -44,14 +44,14 @@ export class RigTargets implements TargetRunner {
     return attempt;
   }
 
-  /** The attempt begun last. */
+  /** The most recently started attempt. */
   get last(): RigAttempt {
     const attempt = this.attempts.at(-1);
-    if (attempt === undefined) throw new Error("Expected an attempt, none has begun");
+    if (attempt === undefined) throw new Error("No attempt has started");
     return attempt;
   }
 
   async close(): Promise<void> {
-    // There is nothing to give back.
+    // Nothing to release.
   }
 }

@@ -1,6 +1,6 @@
 /**
- * Runs one test file in a process of its own and judges it. The process leads its own group, so that all processes that the test started
- * can be ended with it, also when it hangs.
+ * Runs a test file in a child process and evaluates the result. The child gets its own process group, so everything the test started can be
+ * killed along with it, even if it hangs.
  */
 
 import { type ChildProcess, spawn } from "node:child_process";
@@ -11,7 +11,7 @@ import { Deadline } from "./deadline.ts";
 import { isForRegistry, tierOf } from "./find-test-files.ts";
 import { END_OF_FILE, REPORT_FD, REPORT_VARIABLE, type TestReport } from "./report.ts";
 
-/** What became of one test file; it has passed if `troubles` is empty. */
+/** A test file's result. The file passed if `troubles` is empty. */
 export interface FileResult {
   readonly file: string;
   readonly report: TestReport | undefined;
@@ -21,32 +21,35 @@ export interface FileResult {
 }
 
 const outputGraceMs = 3_000;
-/** Campaigns do at length what others have covered; being watched would double their time. They try the program as it ships. */
+/**
+ * Campaigns run against the published bundle, without coverage. They repeat paths that other tests cover, and coverage would double their
+ * time.
+ */
 const unwatched = { NODE_V8_COVERAGE: undefined, TEST_KRON_PROGRAM: undefined };
-/** From Node 22 on, the many processes of a run share here what was compiled. The next build removes it. */
+/** The compile cache that a run's processes share on Node.js 22 and later. Each build deletes it. */
 const compiledPath = fileURLToPath(new URL("../../compiled", import.meta.url));
 const outputBytesMax = 16 * 1024 * 1024;
 const groups = new Set<number>();
 
-/** Ends every test process that still runs, and what those started. */
+/** Kills every running test process and its descendants. */
 export function killTestProcesses(): void {
   for (const pid of groups) killGroup(pid);
 }
 
 /**
- * Runs `root`/`file` and resolves when it is over; it is killed when a test continues for `silenceMs` after its own
- * deadline, or anything else takes as long. Never rejects.
+ * Runs `root`/`file` and resolves when it exits. Kills it if a test overruns its own deadline by `silenceMs`, or if any other phase takes
+ * that long. Never rejects.
  */
 export async function runTestFile(root: string, file: string, silenceMs: number, isAgain = false): Promise<FileResult> {
   const startedMs = performance.now();
   const child = spawn(process.execPath, [join(root, file)], {
     detached: true,
     stdio: ["ignore", "pipe", "pipe", "pipe"],
-    // Where it is set, each Node of the many that tests start reads some hundred certificates, which takes it longer than
-    // all else. Only package managers need them.
+    // `NODE_EXTRA_CA_CERTS` makes every child process load hundreds of certificates, which dominates its startup time. Only package
+    // managers need them.
     env: {
       ...ownEnvironment(),
-      // Coverage is less exact for functions that come from a cache.
+      // Coverage is less precise for functions loaded from the compile cache.
       ...(process.env.NODE_V8_COVERAGE === undefined ? { NODE_COMPILE_CACHE: compiledPath } : {}),
       ...(tierOf(file) === "campaign" ? unwatched : {}),
       ...(isForRegistry(file) ? {} : { NODE_EXTRA_CA_CERTS: undefined }),
@@ -58,7 +61,7 @@ export async function runTestFile(root: string, file: string, silenceMs: number,
   const reported = collect([reports]);
   const running = (): string => reported().split("\n").at(-2) ?? "";
   const ending = await waitForEnd(child, reports, silenceMs, running);
-  // Once in thousands of processes, Node 20 never ends: its main thread waits for a compiler thread, which waits for the main thread.
+  // About once in several thousand processes, Node.js 20 deadlocks on exit between the main thread and a compiler thread.
   if (!isAgain && ending.exit === "SIGKILL" && running().endsWith(END_OF_FILE)) {
     return runTestFile(root, file, silenceMs, true);
   }
@@ -84,13 +87,13 @@ function collect(streams: readonly (Readable | null)[]): () => string {
   return () => Buffer.concat(chunks).toString("utf8");
 }
 
-/** Resolves once the process has exited and its output is closed, with force where it does not come to that. */
+/** Resolves once the process has exited and its output has closed, killing it if necessary. */
 function waitForEnd(child: ChildProcess, reports: Readable, silenceMs: number, running: () => string): Promise<Ending> {
   const troubles: string[] = [];
   let exit: string | undefined;
   if (child.pid !== undefined) groups.add(child.pid);
   const listen = (): Deadline => {
-    const [, ownMs = "0", name = "its beginning"] = /^(\d+) (.*)$/.exec(running()) ?? [];
+    const [, ownMs = "0", name = "startup"] = /^(\d+) (.*)$/.exec(running()) ?? [];
     const wholeMs = Number(ownMs) + silenceMs;
     return new Deadline(wholeMs, () => {
       troubles.push(`no progress for ${wholeMs / 1000} s in ${name}; killed`);
@@ -131,7 +134,7 @@ function killGroup(pid: number | undefined): void {
   try {
     process.kill(-pid, "SIGKILL");
   } catch {
-    // Nothing of the group is left, which is what was wanted.
+    // The group has already exited.
   }
 }
 
@@ -139,7 +142,7 @@ function readReport(text: string): TestReport | undefined {
   try {
     return JSON.parse(text) as TestReport;
   } catch {
-    // Nothing, or half a report: the file is judged as one that reported nothing.
+    // Treat a truncated report as a missing one.
     return undefined;
   }
 }
@@ -153,7 +156,7 @@ function judge(report: TestReport | undefined, { exit, troubles }: Ending): stri
   return all;
 }
 
-/** The environment without the settings of `npm run`: its `--silent` would hold for each npm that a test starts. */
+/** Returns the environment without npm's variables. Otherwise, `npm run --silent` would silence every npm that a test starts. */
 function ownEnvironment(): NodeJS.ProcessEnv {
   return Object.fromEntries(Object.entries(process.env).filter(([name]) => !name.startsWith("npm_")));
 }

@@ -1,4 +1,4 @@
-/** Runtimes over real directories that are gone after the tests. */
+/** Helpers for Kron instances in temporary data directories, which are deleted on exit. */
 
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -10,29 +10,32 @@ const root = mkdtempSync(join(tmpdir(), "kron-test-"));
 let directories = 0;
 process.on("exit", removeDirectories);
 
-/** Does nothing; a callback as good as any. */
+/** A no-op handler. */
 export const silent = (): void => undefined;
 
-/** An unused data directory. */
+/** Returns an unused data directory path. */
 export function freshDirectory(): string {
   directories += 1;
   return join(root, `d${directories}`);
 }
 
-/** Removes all of them. */
+/** Deletes all of the temporary data directories. */
 export function removeDirectories(): void {
   rmSync(root, { recursive: true, force: true });
 }
 
 /**
- * A quiet runtime, by default in a new directory. Its snapshot is a plain file: in a new directory LMDB is tried first, in its own process,
- * which takes longer than most tests.
+ * Creates a Kron instance with logging off, in a fresh directory by default. It uses the file snapshot backend, because probing for LMDB
+ * spawns a process and takes longer than most tests.
  */
 export function make(options: KronOptions = {}): Kron {
   return new Kron({ dataDir: freshDirectory(), logger: quiet, snapshot: "file", ...options });
 }
 
-/** The code with which a call is refused, `none` when it is not; also for what a test has loaded from `src`. */
+/**
+ * Returns the code of the `KronError` that `call` throws, or `none` if it succeeds. Matches by name, so it works for both the bundle and
+ * `src`.
+ */
 export async function codeOf(call: () => unknown): Promise<string> {
   try {
     await call();

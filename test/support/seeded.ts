@@ -1,6 +1,6 @@
-/** Reproducible chance for tests: a stream of numbers from a seed, which is printed so that a failure can be repeated. */
+/** Reproducible randomness for tests. Print the seed so that a failure can be replayed. */
 
-/** Draws from one seed. */
+/** A seeded pseudorandom number generator. */
 export class Seeded {
   readonly seed: number;
   #state: number;
@@ -10,7 +10,7 @@ export class Seeded {
     this.#state = seed >>> 0;
   }
 
-  /** From 0 (included) to 1 (not included). A Weyl sequence whose steps are mixed by multiplications and shifts. */
+  /** Returns a number in [0, 1), from a Weyl sequence with a multiply-xorshift mixer. */
   fraction(): number {
     this.#state = (this.#state + 0x9e3779b9) >>> 0;
     let bits = this.#state;
@@ -19,7 +19,7 @@ export class Seeded {
     return ((bits ^ (bits >>> 15)) >>> 0) / 2 ** 32;
   }
 
-  /** A whole number from `min` to `max`, both included. */
+  /** Returns an integer from `min` to `max`, inclusive. */
   int(min: number, max: number): number {
     return min + Math.floor(this.fraction() * (max - min + 1));
   }
@@ -46,17 +46,17 @@ export function freshSeed(): number {
   return Math.floor(Math.random() * 2 ** 30);
 }
 
-/** Whether campaigns are complete, as in `npm run coverage` and `npm run test:all`. */
+/** Whether to run every case, as in `npm run coverage` and `npm run test:all`. */
 const isWhole = process.env.TEST_WHOLE !== undefined;
-/** Prime to the sizes of numbers and frames, so that a sample has bytes from each part of them. */
+/** Coprime with field and frame sizes, so that a sample hits every byte position within them. */
 const sampleStep = 5;
 
-/** `all` cases of a campaign; only every fifth in `npm test`, which is to be short. */
+/** Returns all cases in a full run, or every fifth case to keep `npm test` fast. */
 export function casesOf<T>(all: Iterable<T>): readonly T[] {
   return [...all].filter((_, at) => isWhole || at % sampleStep === 0);
 }
 
-/** How many of `count` cases or random rounds a campaign has, as for `casesOf`. */
+/** Scales a number of cases or random rounds the same way as `casesOf`. */
 export function roundsOf(count: number): number {
   return isWhole ? count : Math.ceil(count / sampleStep);
 }

@@ -1,4 +1,4 @@
-/** The service of a runtime over an engine rig, called without a socket: what goes in and out is packed all the same. */
+/** Calls the IPC service on top of an `EngineRig` without a socket. Arguments and results still go through the codec. */
 
 import type { ServedRuntime } from "../../src/api/handlers/served-runtime.ts";
 import { serviceMethods } from "../../src/api/handlers/service.ts";
@@ -14,7 +14,7 @@ import { EngineRig, type RigOptions } from "./engine-rig.ts";
 
 const peer: IpcPeer = { id: 1, pid: undefined, close: () => undefined };
 
-/** A stream whose reader is the test: it gives credit and looks at what has come. */
+/** A stream consumed by the test, which grants credit and inspects the items. */
 export class FakeStream implements IpcStream {
   readonly items: unknown[] = [];
   credit: number;
@@ -55,14 +55,14 @@ export class FakeStream implements IpcStream {
     this.#finish();
   }
 
-  /** The client is ready for more. */
+  /** Grants credit for `count` more items. */
   grant(count: number): void {
     this.credit += count;
     for (const resolve of this.#waiters.splice(0)) resolve();
     for (const listener of this.#listeners) listener();
   }
 
-  /** The client has gone. */
+  /** Simulates the client disconnecting. */
   cancel(): void {
     this.#finish();
   }
@@ -74,7 +74,7 @@ export class FakeStream implements IpcStream {
   }
 }
 
-/** A served engine rig. */
+/** An `EngineRig` with the IPC service in front of it. */
 export class ServiceRig {
   readonly rig: EngineRig;
   readonly methods: Map<string, IpcMethod>;
@@ -117,14 +117,14 @@ export class ServiceRig {
     this.methods = serviceMethods(this.runtime);
   }
 
-  /** Calls a method and gives its answer as the client would get it; virtual time settles meanwhile. */
+  /** Calls a method, settles the clock, and returns the response as a client would receive it. */
   async call(
     name: string,
     params: unknown = null,
     signal: AbortSignal = new AbortController().signal,
   ): Promise<unknown> {
     const method = this.methods.get(name);
-    if (method?.kind !== "unary") throw new Error(`Expected a method ${name}`);
+    if (method?.kind !== "unary") throw new Error(`No unary method named ${name}`);
     const call: IpcCall = { peer, signal };
     const answer = await this.rig.settle((async () => method.call(overTheWire(params), call))());
     return overTheWire(answer, true);
@@ -133,7 +133,7 @@ export class ServiceRig {
   /** Opens a stream. */
   open(name: string, params: unknown = null, credit = 1_000): FakeStream {
     const method = this.methods.get(name);
-    if (method?.kind !== "stream") throw new Error(`Expected a stream ${name}`);
+    if (method?.kind !== "stream") throw new Error(`No stream method named ${name}`);
     const stream = new FakeStream(credit);
     Promise.resolve()
       .then(() => method.open(overTheWire(params), stream))
@@ -141,7 +141,7 @@ export class ServiceRig {
     return stream;
   }
 
-  /** All items of a stream that ends by itself. Rejects with what it failed with. */
+  /** Collects all items of a finite stream. Rejects if the stream fails. */
   async collect(name: string, params: unknown = null): Promise<unknown[]> {
     const stream = this.open(name, params);
     while (!stream.isOver) await new Promise((resolve) => setImmediate(resolve));
@@ -151,8 +151,8 @@ export class ServiceRig {
 }
 
 /**
- * `value` as it arrives at the other side, in the array that answers and items travel in; throws what packing throws,
- * which refuses what the other side would.
+ * Round-trips `value` through the codec, wrapped in an array like real responses and items. Throws for any value that the receiver would
+ * reject.
  */
 function overTheWire(value: unknown, allowUndefined = false): unknown {
   const { bytes, start, end } = packValue([value], allowUndefined);

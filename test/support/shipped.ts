@@ -1,4 +1,4 @@
-/** Kron as it ships, for tests of the whole, and for processes that tests start. */
+/** The published bundle, for end-to-end tests and their child processes. */
 
 import { pathToFileURL } from "node:url";
 import type * as Package from "../../src/index.ts";

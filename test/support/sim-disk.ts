@@ -1,37 +1,37 @@
 /**
- * A disk in memory that can lose, tear and refuse. It keeps what is durable apart from what was merely
- * written: `crash` makes the disk a machine would find after power loss, sector by sector as the test chooses.
+ * An in-memory disk that simulates lost writes, torn writes, and I/O errors. It tracks durable data separately from unsynced data, and
+ * `crash` returns the disk as it would be after a power loss, with the test choosing each sector's fate.
  *
- * Directory changes survive as a prefix of the order they were made in, as on journaling file systems.
- * A failed sync marks what it covered as clean without making it durable, as Linux does.
+ * Directory changes survive as a prefix of their original order, as on journaling file systems. A failed sync marks its sectors clean
+ * without making them durable, as Linux does.
  */
 
 import type { Disk, FileHandle } from "../../src/ports.ts";
 
 const uid = process.geteuid?.() ?? 0;
 
-/** The unit that survives or is lost as a whole. */
+/** The unit of atomic writes. */
 export const simSectorBytes = 512;
 
-/** What becomes of one sector that was not synced. */
+/** What an unsynced sector contains after a crash. */
 export type SectorFate = "new" | "old" | "garbage";
 
-/** Decides what a crash leaves. */
+/** Decides what survives a crash. */
 export interface CrashChoice {
-  /** For each sector that was written and not synced. */
+  /** Called for each unsynced sector. */
   sector(path: string, sector: number): SectorFate;
-  /** For each file whose size changed and was not synced. */
+  /** Called for each file with an unsynced size change. */
   size(path: string): "new" | "old";
   /** How many of the `count` directory changes since the last directory sync survive. */
   names(count: number): number;
 }
 
 interface Inode {
-  /** What readers see. The same buffer as `durable` until something is written. */
+  /** What readers see. Shares its buffer with `durable` until the first write. */
   data: Buffer;
   size: number;
   durable: Buffer;
-  /** Whether `data` or a copy of the disk may use `durable`, too: then it is not changed in place. */
+  /** Whether `durable` may be shared with `data` or with a copy of the disk. If so, it's copied on write. */
   isShared: boolean;
   durableSize: number;
   dirty: Set<number>;
@@ -45,26 +45,26 @@ interface Open {
 
 type NameChange = (names: Map<string, Inode>) => void;
 
-/** An error as Node's file system throws it. */
+/** Creates an error like those from `node:fs`. */
 export function diskError(code: string): NodeJS.ErrnoException {
   return Object.assign(new Error(`${code}: simulated`), { code, errno: -1 });
 }
 
-/** A disk whose every call can be made to fail. */
+/** A simulated disk with fault injection on every call. */
 export class SimDisk implements Disk {
-  /** Calls made so far, of all kinds. */
+  /** The total number of calls so far. */
   calls = 0;
-  /** The names of the calls made, for finding one of a kind. */
+  /** The name of each call so far, in order. */
   readonly trace: string[] = [];
-  /** The call with this number (from 1) fails once, with this code. */
+  /** Fails the call with this 1-based number, with this error code. */
   failAt: { readonly call: number; readonly code: string } | undefined;
-  /** Decides for each call whether it fails; for failures by kind or by path. */
+  /** Return an error code to fail a call based on its name or path. */
   failIf: ((call: string, path: string) => string | undefined) | undefined;
-  /** Writes take at most this many bytes at a time, and so do reads. */
+  /** Caps the bytes per read or write, to simulate short transfers. */
   transferBytesMax = Number.POSITIVE_INFINITY;
-  /** Bytes that may still be allocated; a write that needs more is cut short, then fails with ENOSPC. */
+  /** Remaining free space. A write that needs more is cut short, and the next one fails with ENOSPC. */
   freeBytes = Number.POSITIVE_INFINITY;
-  /** Background syncs wait for `releaseSyncs`. */
+  /** While true, asynchronous syncs wait for `releaseSyncs`. */
   holdSyncs = false;
   readonly #names: Map<string, Inode>;
   #durableNames: Map<string, Inode>;
@@ -80,21 +80,21 @@ export class SimDisk implements Disk {
     for (const directory of directories) this.#directories.add(directory);
   }
 
-  // What tests look at and change.
+  // Inspection and control, for tests.
 
-  /** Files that are open now; a leak shows here. */
+  /** The number of open files, for detecting leaks. */
   get openCount(): number {
     return this.#open.size;
   }
 
-  /** The bytes of a file as a reader sees them; a copy. */
+  /** Returns a copy of a file's contents, including unsynced writes. */
   contents(given: string): Buffer {
     const path = slashed(given);
     const inode = this.#find(path);
     return Buffer.from(inode.data.subarray(0, inode.size));
   }
 
-  /** Replaces a file, durably. */
+  /** Replaces a file durably. */
   put(given: string, bytes: Uint8Array): void {
     const path = slashed(given);
     const inode = newInode();
@@ -105,41 +105,41 @@ export class SimDisk implements Disk {
     this.#durableNames.set(path, inode);
   }
 
-  /** Removes a file, durably. */
+  /** Removes a file durably. */
   drop(given: string): void {
     const path = slashed(given);
     this.#names.delete(path);
     this.#durableNames.delete(path);
   }
 
-  /** Paths of all files but the `.gitignore` of a data directory, which holds no data. */
+  /** Returns all file paths, except for the data directory's `.gitignore`. */
   paths(): string[] {
     return [...this.#names.keys()].filter((path) => !path.endsWith("/.gitignore")).sort();
   }
 
-  /** Sectors of `path` that are written and not synced. */
+  /** Returns the unsynced sectors of `path`. */
   dirtySectors(path: string): number[] {
     return [...this.#find(path).dirty].sort((one, other) => one - other);
   }
 
-  /** How many background syncs wait. */
+  /** The number of syncs being held. */
   get heldCount(): number {
     return this.#held.length;
   }
 
-  /** Lets the background syncs that wait happen now. */
+  /** Completes the held syncs. */
   releaseSyncs(): void {
     const held = this.#held;
     this.#held = [];
     for (const sync of held) sync();
   }
 
-  /** The disk as it is now, for another process: nothing lost, nothing shared, nothing open. */
+  /** Returns an independent copy with all writes intact and no open files. */
   copy(): SimDisk {
     return this.crash({ sector: () => "new", size: () => "new", names: (count) => count });
   }
 
-  /** The disk after power loss. This one stays as it is. */
+  /** Returns the disk as it would be after a power loss, leaving this one unchanged. */
   crash(choice: CrashChoice): SimDisk {
     const kept = choice.names(this.#nameChanges.length);
     const names = new Map(this.#durableNames);
@@ -149,7 +149,7 @@ export class SimDisk implements Disk {
     return new SimDisk(after, this.#directories);
   }
 
-  // Disk.
+  // The `Disk` interface.
 
   openRead(given: string): FileHandle {
     const path = slashed(given);
@@ -215,7 +215,7 @@ export class SimDisk implements Disk {
 
   syncData(file: FileHandle, done: (error: Error | null) => void): void {
     const { inode, path } = this.#opened(file);
-    // What is written after the call is not covered, though it may happen to survive.
+    // The sync doesn't cover later writes, though they may happen to survive.
     const covered = snapshot(inode);
     const run = (): void => {
       try {
@@ -384,7 +384,7 @@ function makeDurable(inode: Inode): void {
   inode.dirty.clear();
 }
 
-/** One sector's bytes, zeros beyond the end. */
+/** Returns a sector's bytes, zero-padded past the end of the buffer. */
 function sectorOf(bytes: Buffer, sector: number): Buffer {
   const start = sector * simSectorBytes;
   const part = bytes.subarray(start, start + simSectorBytes);
@@ -414,7 +414,7 @@ function crashInode(inode: Inode, path: string, choice: CrashChoice): Inode {
   return after;
 }
 
-/** Bytes that mean nothing, the same for the same sector. */
+/** Returns pseudorandom bytes, seeded by the sector number. */
 function garbage(sector: number): Buffer {
   const bytes = Buffer.alloc(simSectorBytes);
   let state = (sector + 1) * 0x9e3779b1;
@@ -425,7 +425,7 @@ function garbage(sector: number): Buffer {
   return bytes;
 }
 
-/** On Windows, `join` writes the paths of the tests with backslashes. */
+/** Normalizes the backslashes that `join` produces on Windows. */
 function slashed(path: string): string {
   return process.platform === "win32" ? path.replaceAll("\\", "/") : path;
 }

@@ -1,6 +1,6 @@
 /**
- * Workers that chance has in its hands: they work, freeze, forget to say that they are alive, report twice or under an old
- * token, lose answers and ask again, go away in the midst of a request.
+ * Workers that misbehave at random. They stall, miss heartbeats, report twice or with a stale token, retry after lost responses, and
+ * disconnect mid-request.
  */
 
 import type { Claim, Report, ReportResult } from "../../src/api/contract/work-api.ts";
@@ -9,20 +9,20 @@ import type { EngineRig } from "./engine-rig.ts";
 import type { Seeded } from "./seeded.ts";
 import { nameOf } from "./worker-rig.ts";
 
-/** What a simulation wants to know. */
+/** The simulation's hooks and shared state. */
 export interface WorkersHost {
   readonly rig: EngineRig;
   readonly random: Seeded;
-  /** A worker was given an attempt; it holds it as long as `isHeld` says so. */
+  /** Called when a worker claims an attempt. `isHeld` returns whether it still holds the lease. */
   begun(claim: Claim, isHeld: () => boolean): void;
   check(isRight: boolean, what: string): void;
   readonly isCalm: boolean;
 }
 
-/** The leases of these workers, in milliseconds. */
+/** The workers' lease duration. */
 export const simulatedLeaseMs = 4_000;
 
-/** A few workers over one life of an engine. */
+/** Three workers that run for the lifetime of one engine. */
 export class SimulatedWorkers {
   readonly #host: WorkersHost;
   readonly #api: EngineWorkApi;
@@ -34,7 +34,7 @@ export class SimulatedWorkers {
     for (const name of ["w0", "w1", "w2"]) void this.#work(name, life).catch(() => undefined);
   }
 
-  /** Asks for work for as long as the engine lives; what it is refused it asks for again, a little later. */
+  /** Claims work until the engine dies, retrying rejected requests after a delay. */
   async #work(name: string, life: number): Promise<never> {
     const { random, rig } = this.#host;
     for (;;) {
@@ -58,15 +58,15 @@ export class SimulatedWorkers {
     const max = random.int(1, 4);
     const request = { workerId, tasks: ["job"], max, waitMs: 2_000, signal: controller.signal, requestId };
     const claims = await this.#api.claim(request);
-    this.#host.check(claims.length <= max, "a worker is given no more than it asked for");
-    this.#host.check(!controller.signal.aborted || claims.length === 0, "who is gone is given nothing");
+    this.#host.check(claims.length <= max, "a claim returns at most the requested number of runs");
+    this.#host.check(!controller.signal.aborted || claims.length === 0, "an aborted claim returns nothing");
     if (requestId === undefined || claims.length === 0 || random.chance(0.5)) return claims;
-    // The answer was lost; the same request again gives the same attempts.
+    // Simulate a lost response. Retrying the request must return the same attempts.
     const again = await this.#api.claim({ ...request, waitMs: 0, signal: new AbortController().signal });
     const tokens = new Set(claims.map(({ fencingToken }) => fencingToken));
     this.#host.check(
       again.every(({ fencingToken }) => tokens.has(fencingToken)),
-      "a request is carried out once",
+      "a retried claim is deduplicated",
     );
     return again;
   }
@@ -80,7 +80,7 @@ export class SimulatedWorkers {
       const { stop } = await this.#api.heartbeat(workerId, null);
       if (stop.some(({ runId }) => runId === claim.runId) && random.chance(0.7)) break;
     }
-    // Some never say a word of it again.
+    // Some attempts are never reported.
     if (!this.#host.isCalm && random.chance(0.1)) return;
     const requestId = random.chance(0.5) ? `${claim.runId}/${claim.fencingToken}` : undefined;
     const report = this.#reportOn(claim);
@@ -88,7 +88,10 @@ export class SimulatedWorkers {
     if (random.chance(0.2)) {
       const again = await this.#report(workerId, report, requestId);
       const isSame = requestId !== undefined && first.ok;
-      this.#host.check(again.ok === isSame, "a report is taken once, and its request answered alike");
+      this.#host.check(
+        again.ok === isSame,
+        "a report is accepted once, and a retry with the same request ID gets the same response",
+      );
     }
   }
 
@@ -105,7 +108,7 @@ export class SimulatedWorkers {
     ]);
   }
 
-  /** Repeated until the log accepts it, as the end has to be recorded. */
+  /** Retries until the log accepts the report, since the result must be recorded. */
   async #report(workerId: string, report: Report, requestId: string | undefined): Promise<ReportResult> {
     for (;;) {
       const results = await this.#api.report(workerId, undefined, [report], requestId).catch(() => undefined);

@@ -1,4 +1,4 @@
-/** A small disk in memory, to be filled by tests. */
+/** A small tmpfs for disk-full tests. */
 
 import { execFileSync } from "node:child_process";
 import { appendFileSync, mkdtempSync, rmSync } from "node:fs";
@@ -7,7 +7,7 @@ import { join } from "node:path";
 
 const fillerName = "filler";
 
-/** Mounts one until the process exits, and returns its path; undefined where that is not allowed. */
+/** Mounts a tmpfs until the process exits, and returns its path. Returns undefined if mounting isn't permitted. */
 export function mountDisk(megabytes: number): string | undefined {
   const path = mkdtempSync(join(tmpdir(), "kron-disk-"));
   try {
@@ -23,19 +23,19 @@ export function mountDisk(megabytes: number): string | undefined {
   return path;
 }
 
-/** Takes all the space there is. */
+/** Uses up all free space. */
 export function fillDisk(path: string): void {
   for (let bytes = 1024 * 1024; bytes >= 4096; ) {
     try {
       appendFileSync(join(path, fillerName), Buffer.alloc(bytes));
     } catch {
-      // What is left is less than that.
+      // Not enough space left, so try a smaller chunk.
       bytes /= 4;
     }
   }
 }
 
-/** Frees what `fillDisk` has taken. */
+/** Frees the space that `fillDisk` used. */
 export function emptyDisk(path: string): void {
   rmSync(join(path, fillerName));
 }

@@ -1,4 +1,4 @@
-/** A state to experiment on: records go in one entry each, at growing indexes, and what came of them comes back. */
+/** A harness for state machine tests. Applies records as log entries at increasing indexes, and returns their outcomes. */
 
 import * as assert from "uvu/assert";
 import type { Applied, Outcome } from "../../src/core/apply/applied.ts";
@@ -15,15 +15,15 @@ import { RecentBlocks } from "../../src/history/recent-blocks.ts";
 import type { KronErrorCode } from "../../src/primitives/errors.ts";
 import { recentRows } from "./recent-rows.ts";
 
-/** What an attempt of the tests fails with. */
+/** The error that failing test attempts record. */
 export const boom: LoggedError = ["Error", "boom", null, null];
 
-/** The same with details. */
+/** Returns `boom` with details attached. */
 export function boomWith(details: LoggedDetails): LoggedError {
   return ["Error", "boom", null, null, details];
 }
 
-/** A definition with the defaults, and an interval of one second unless given. */
+/** Returns a definition with default values, including a one-second interval. */
 export function definitionOf(parts: Partial<TimerDefinition> = {}): TimerDefinition {
   return {
     schedule: { kind: "every", everyMs: 1_000 },
@@ -40,28 +40,28 @@ export function definitionOf(parts: Partial<TimerDefinition> = {}): TimerDefinit
   };
 }
 
-/** A cron definition; what it says does not matter to `apply`, except for `@reboot`. */
+/** Returns a cron definition. `apply` ignores the expression unless it's `@reboot`. */
 export function cronOf(expression: string, parts: Partial<TimerDefinition> = {}): TimerDefinition {
   const schedule = { kind: "cron", expression, timezone: "UTC", dst: "vixie", dayMatch: "or" } as const;
   return definitionOf({ schedule, ...parts });
 }
 
-/** The definition of a timer that is due once. */
+/** Returns a one-time timer's definition. */
 export function onceOf(parts: Partial<TimerDefinition> = {}): TimerDefinition {
   return definitionOf({ schedule: { kind: "at" }, ...parts });
 }
 
-/** The record that forgets the oldest ended timers beyond `retiredMax`, if there are any. */
+/** Returns a record that evicts the oldest finished timers beyond `retiredMax`, or nothing if there are none. */
 export function forgetting({ retired, limits, timers }: State): LogRecord[] {
   if (retired.size <= limits.retiredMax) return [];
   const oldest = [...retired.keys()].slice(0, retired.size - limits.retiredMax);
   return [[Kind.TIMERS_FORGOTTEN, oldest.map((slot) => timers.reference(slot))]];
 }
 
-/** A state with the log that leads to it. */
+/** A state that tests drive one record at a time. */
 export class StateLab {
   readonly state: State;
-  /** The stamp of the next entry. */
+  /** The next entry's timestamp. */
   atMs = 10_000;
 
   constructor(limits?: StateLimits) {
@@ -69,7 +69,7 @@ export class StateLab {
     RecentBlocks.of(this.state);
   }
 
-  /** Applies one entry and checks the invariants. A second entry forgets the oldest timers beyond `retiredMax`, as an engine would. */
+  /** Applies an entry and checks the invariants. Like an engine, it follows up by evicting the oldest timers beyond `retiredMax`. */
   entry(...records: LogRecord[]): Applied {
     const applied = apply(this.state, this.state.appliedIndex + 1, 0, [this.atMs, ...records]);
     for (const record of forgetting(this.state)) apply(this.state, this.state.appliedIndex + 1, 0, [this.atMs, record]);
@@ -82,36 +82,36 @@ export class StateLab {
     return this.entry(record).outcomes[0] as Outcome;
   }
 
-  /** Applies a record that must make or change a run. */
+  /** Applies a record that must create or update a run. */
   run(record: LogRecord): Run {
     const outcome = this.do(record);
     assert.is(outcome.kind, "run", JSON.stringify(outcome));
     return outcome as Run;
   }
 
-  /** Applies a record that must be refused with `code`; returns the reason. */
+  /** Applies a record that must be rejected with `code`, and returns the reason. */
   refused(record: LogRecord, code: KronErrorCode): string {
     const outcome = this.do(record);
-    if (outcome.kind !== "refused") throw new Error(`expected a refusal, got ${JSON.stringify(outcome)}`);
+    if (outcome.kind !== "refused") throw new Error(`Expected a rejection, got ${JSON.stringify(outcome)}`);
     assert.is(outcome.code, code);
     return outcome.reason;
   }
 
-  /** Creates a timer; returns its reference. */
+  /** Creates a timer and returns its reference. */
   create(id: string, definition: TimerDefinition, nextAtMs: number, payload: unknown = null): number {
     const outcome = this.do([Kind.TIMER_CREATED, id, encodeDefinition(definition), 0, nextAtMs, payload]);
-    if (outcome.kind !== "timer") throw new Error(`expected a timer, got ${JSON.stringify(outcome)}`);
+    if (outcome.kind !== "timer") throw new Error(`Expected a timer, got ${JSON.stringify(outcome)}`);
     return this.state.timers.reference(outcome.slot);
   }
 
-  /** The slot of a timer that exists. */
+  /** Returns an existing timer's index. */
   slot(id: string): number {
     const slot = this.state.timers.slotOf(id);
-    if (slot === undefined) throw new Error(`timer ${id} is not there`);
+    if (slot === undefined) throw new Error(`Timer ${id} doesn't exist`);
     return slot;
   }
 
-  /** The reference of a timer that exists. */
+  /** Returns an existing timer's reference. */
   reference(id: string): number {
     return this.state.timers.reference(this.slot(id));
   }
@@ -129,7 +129,7 @@ export class StateLab {
     return recentRows(this.state, { timerId: id });
   }
 
-  /** Makes the pending occurrence of a timer a run. */
+  /** Creates a run for a timer's next occurrence. */
   due(timer: number, scheduledAtMs: number, nextAtMs: number, start: 0 | 1 = 1): Run {
     return this.run([Kind.RUN_DUE, timer, scheduledAtMs, nextAtMs, 0, start]);
   }

@@ -1,9 +1,10 @@
 /**
- * uvu with checks for tests that did not run. uvu 0.5 is silent when `test.run()` is missing, when a hook throws, when an `.only` was left
- * over, or when a test never settles. A suite made here counts registered and finished tests, gives each test and hook a deadline, and
- * reports this to the runner when the process exits.
- * A file must also be able to end. Handles that are still open `leakGraceMs` after the last suite are named and fail the file, because a
- * handle that a test forgot would also keep the process of a user alive.
+ * Wraps uvu to catch tests that didn't run. uvu 0.5 passes silently when `test.run()` is missing, a hook throws, an `.only` is left in, or
+ * a test never settles. These suites count registered and finished tests, put a deadline on every test and hook, and report to the runner
+ * on exit.
+ *
+ * A test file must also exit on its own. Handles still open `leakGraceMs` after the last suite are listed and fail the file, since the same
+ * leak would keep a user's process alive.
  */
 
 import { writeSync } from "node:fs";
@@ -15,7 +16,7 @@ import { END_OF_FILE, REPORT_FD, REPORT_VARIABLE, type TestReport } from "./repo
 
 type TestBody = () => void | Promise<void>;
 
-/** A suite: call it to add a test, call `run()` last. There is no `only`, so that none can be left over. */
+/** Call a suite to add a test, and call `run()` last. There's no `only`, so it can't be left in by accident. */
 export interface Suite {
   (name: string, body: TestBody): void;
   /** Counts a test as skipped and prints why. */
@@ -36,7 +37,7 @@ const troubles: string[] = [];
 const suitesNotRun = new Set<{ readonly name: string }>();
 let suitesUnfinished = 0;
 
-// A child process that imports this file too must not report in its parent's place.
+// A child process that also imports this file must not report on its parent's behalf.
 const reportsToRunner = process.env[REPORT_VARIABLE] === String(REPORT_FD);
 delete process.env[REPORT_VARIABLE];
 
@@ -52,7 +53,7 @@ process.on("exit", (code) => {
   else for (const trouble of troubles) process.stderr.write(`FAIL: ${trouble}\n`);
 });
 
-/** Makes a suite named `name`; each of its tests and hooks fails after `deadlineMs` as a quiet machine has them. */
+/** Creates a suite. Each test and hook times out after `deadlineMs`, which is extended on a slow machine. */
 export function suite(name: string, deadlineMs = testMs): Suite {
   const inner = uvuSuite(name);
   const key = { name };
@@ -74,7 +75,7 @@ export function suite(name: string, deadlineMs = testMs): Suite {
     }
     counts.registered += 1;
     inner(title, async () => {
-      // The runner waits for as long as one test follows another, and can name the one that hangs.
+      // Reset the runner's timeout, and tell it which test to blame for a hang.
       if (reportsToRunner) writeSync(REPORT_FD, `${deadlineMs} ${name}: ${title.replaceAll("\n", " ")}\n`);
       try {
         await withDeadline(body, deadlineMs, `${name}: ${title}`);
@@ -86,7 +87,7 @@ export function suite(name: string, deadlineMs = testMs): Suite {
     });
   };
 
-  // uvu loses what a hook throws, or dies of it without a word about the suite; so it never sees it.
+  // uvu either swallows a hook's error or crashes without naming the suite, so catch it first.
   const guard = (kind: string, hook: TestBody): TestBody => {
     if (restSkipReason !== undefined) return () => undefined;
     return async () => {
@@ -117,7 +118,7 @@ export function suite(name: string, deadlineMs = testMs): Suite {
   });
 }
 
-/** uvu takes `details` of an error for a string to print, and dies of ours, which are an object. */
+/** uvu assumes that `error.details` is a string, and crashes on ours, which is an object. */
 function showable(error: unknown): unknown {
   const { details } = (error ?? {}) as { details?: unknown };
   if (!(error instanceof Error) || typeof details !== "object") return error;
@@ -138,7 +139,7 @@ async function withDeadline(body: TestBody, deadlineMs: number, title: string): 
   }
 }
 
-/** Starts the wait for the process to end by itself; it only fires when something still holds the loop. */
+/** Starts the leak check. Its timer is unreferenced, so it only fires if something else keeps the event loop alive. */
 function suiteFinished(): void {
   suitesUnfinished -= 1;
   if (suitesUnfinished > 0) return;

@@ -1,10 +1,10 @@
-/** Workers on the bench of an `EngineRig`: they ask its api for runs and do with them what a test says. */
+/** Simulated workers for an `EngineRig`. They claim runs through the work API and report whatever the test specifies. */
 
 import type { Claim, ClaimRequest, Report, ReportResult } from "../../src/api/contract/work-api.ts";
 import { EngineWorkApi } from "../../src/api/workers/engine-work-api.ts";
 import type { EngineRig } from "./engine-rig.ts";
 
-/** An API over the engine of a rig; a new one after each restart. */
+/** The work API for a rig's engine, recreated after each restart. */
 export class WorkerRig {
   readonly rig: EngineRig;
   api!: EngineWorkApi;
@@ -23,25 +23,25 @@ export class WorkerRig {
     this.open();
   }
 
-  /** Asks for work; answered once there is some, or `waitMs` have passed. */
+  /** Requests work. Resolves when some is available, or after `waitMs`. */
   ask(workerId: string, more: Partial<ClaimRequest> = {}): Promise<readonly Claim[]> {
     const { signal } = new AbortController();
     return this.api.claim({ workerId, tasks: ["mail"], max: 1, waitMs: 0, signal, ...more });
   }
 
-  /** Asks for work, and lets the log settle it. */
+  /** Requests work and waits for the log to commit the claims. */
   async claim(workerId: string, more: Partial<ClaimRequest> = {}): Promise<readonly Claim[]> {
     return this.rig.settle(this.ask(workerId, more));
   }
 
-  /** The one run that a worker is given. */
+  /** Claims a single run, and throws if none is available. */
   async claimOne(workerId: string, more: Partial<ClaimRequest> = {}): Promise<Claim> {
     const [claim] = await this.claim(workerId, more);
-    if (claim === undefined) throw new Error(`Worker "${workerId}" was given nothing`);
+    if (claim === undefined) throw new Error(`Worker "${workerId}" claimed no runs`);
     return claim;
   }
 
-  /** Reports in one request; the kinds of what came of it, with the reason of refusals. */
+  /** Sends reports in one request. Returns `ok` or the rejection reason for each. */
   async report(workerId: string, ...reports: Report[]): Promise<string[]> {
     const results = await this.rig.settle(this.api.report(workerId, undefined, reports));
     return results.map(textOf);
@@ -57,7 +57,7 @@ export class WorkerRig {
   }
 }
 
-/** What a report has to say of its attempt. */
+/** Returns the fields that identify an attempt in a report. */
 export function nameOf({ runId, fencingToken }: Claim): { runId: string; fencingToken: number } {
   return { runId, fencingToken };
 }

@@ -1,4 +1,4 @@
-/** Runs the test runner over test files that a test has just written. */
+/** Runs the test runner on generated fixture files. */
 
 import { type SpawnSyncReturns, spawnSync } from "node:child_process";
 import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
@@ -9,17 +9,17 @@ import { fileURLToPath } from "node:url";
 const runnerPath = fileURLToPath(new URL("../run.js", import.meta.url));
 const suiteUrl = new URL("../support/suite.js", import.meta.url).href;
 
-/** What the runner said about a set of test files. */
+/** The runner's output for a set of fixtures. */
 export interface FixtureRun {
   readonly exitCode: number | null;
   readonly output: string;
-  /** The last line, which must always be the counts. */
+  /** The last line, which must always be the summary counts. */
   readonly lastLine: string;
 }
 
 /**
- * Writes `files` (path to JavaScript source; `suite` is imported for them) into a new directory, runs the
- * runner over it with `args`, and removes the directory.
+ * Writes `files` to a temporary directory, runs the runner on it with `args`, and cleans up. `files` maps paths to JavaScript source, and
+ * each file gets an import of `suite`.
  */
 export function runFixtures(files: Readonly<Record<string, string>>, args: readonly string[] = []): FixtureRun {
   const root = mkdtempSync(join(tmpdir(), "kron-fixtures-"));

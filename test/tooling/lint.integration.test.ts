@@ -1,4 +1,4 @@
-/** Each rule of `biome.json` that the project counts on is shown to bite, and to let the allowed thing pass. */
+/** Checks that each `biome.json` rule we rely on rejects bad code and accepts the allowed cases. */
 
 import { spawnSync } from "node:child_process";
 import { copyFileSync, mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
@@ -17,25 +17,25 @@ const globals = "lint/style/noRestrictedGlobals";
 const uses = (specifier: string): string => `import { x } from "${specifier}";\nexport const y = x;\n`;
 const usesType = (specifier: string): string => `import type { X } from "${specifier}";\nexport type Y = X;\n`;
 
-/** Code that must be refused. Every path must be unique, as findings are matched by file name. */
+/** Code that must be rejected. Paths must be unique, since diagnostics are matched by file name. */
 const refused: readonly Sample[] = [
-  ["core importing a device", layers, "src/core/model/r1.ts", uses("../../journal/frame.ts")],
+  ["core importing an I/O module", layers, "src/core/model/r1.ts", uses("../../journal/frame.ts")],
   ["primitives importing core", layers, "src/primitives/r1.ts", uses("../core/r9.ts")],
   ["core importing a port", layers, "src/core/model/r2.ts", usesType("../../ports.ts")],
   ["core importing Node", layers, "src/core/model/r3.ts", uses("node:fs")],
   ["core importing a package", layers, "src/core/model/r4.ts", uses("msgpackr")],
   ["core importing dynamically", layers, "src/core/model/r5.ts", `export const x = import("../../system.ts");\n`],
-  ["core re-exporting a device", layers, "src/core/model/r6.ts", `export { x } from "../../raft/core.ts";\n`],
-  ["ports importing a device", layers, "src/ports.ts", usesType("./journal/frame.ts")],
-  ["bin/kron.ts importing a device", layers, "bin/r1.ts", uses("../src/ipc/client.ts")],
+  ["core re-exporting an I/O module", layers, "src/core/model/r6.ts", `export { x } from "../../raft/core.ts";\n`],
+  ["ports importing an I/O module", layers, "src/ports.ts", usesType("./journal/frame.ts")],
+  ["bin/kron.ts importing an I/O module", layers, "bin/r1.ts", uses("../src/ipc/client.ts")],
   ["Date in src", globals, "src/supervisor/r2.ts", "export const x = Date.now();\n"],
   ["setTimeout in src", globals, "src/ipc/r2.ts", "setTimeout(() => 1, 1);\n"],
   ["setInterval in src", globals, "src/ipc/r3.ts", "setInterval(() => 1, 1);\n"],
   ["setImmediate in src", globals, "src/ipc/r4.ts", "setImmediate(() => 1);\n"],
   ["performance in src", globals, "src/ipc/r5.ts", "export const x = performance.now();\n"],
   ["console in src", "lint/suspicious/noConsole", "src/ipc/r6.ts", `console.log("x");\n`],
-  ["a cycle", "lint/suspicious/noImportCycles", "src/core/r7.ts", uses("./r8.ts").replace("y = x", "x = 1; x")],
-  ["a promise nobody awaits", "lint/nursery/noFloatingPromises", "src/r2.ts", "async function f() {}\nf();\n"],
+  ["an import cycle", "lint/suspicious/noImportCycles", "src/core/r7.ts", uses("./r8.ts").replace("y = x", "x = 1; x")],
+  ["a floating promise", "lint/nursery/noFloatingPromises", "src/r2.ts", "async function f() {}\nf();\n"],
   ["a promise as a condition", "lint/nursery/noMisusedPromises", "src/r3.ts", "async function f() {}\nif (f()) f;\n"],
   ["any", "lint/suspicious/noExplicitAny", "src/r5.ts", "export const x: any = 1;\n"],
   ["an enum", "lint/style/noEnum", "src/r6.ts", "export enum X {\n  a = 1,\n}\n"],
@@ -52,7 +52,7 @@ const refused: readonly Sample[] = [
     "src/r9.ts",
     "export class X {\n  constructor(readonly x: number) {}\n}\n",
   ],
-  ["a barrel", "lint/performance/noBarrelFile", "src/r10.ts", `export { x } from "./core/x.ts";\n`],
+  ["a barrel file", "lint/performance/noBarrelFile", "src/r10.ts", `export { x } from "./core/x.ts";\n`],
   ["an import without its extension", "lint/correctness/useImportExtensions", "src/r11.ts", uses("./core/r9")],
   ["an undeclared package", "lint/correctness/noUndeclaredDependencies", "src/r12.ts", uses("left-pad")],
   ["an unused import", "lint/correctness/noUnusedImports", "src/r13.ts", `import { x } from "./core/r9.ts";\n`],
@@ -64,31 +64,30 @@ const refused: readonly Sample[] = [
     "src/camelCase.ts",
     "export const x = 1;\n",
   ],
-  [
-    "throwing what is no error",
-    "lint/style/useThrowOnlyError",
-    "src/r18.ts",
-    `export function f() {\n  throw "x";\n}\n`,
-  ],
+  ["throwing a non-error", "lint/style/useThrowOnlyError", "src/r18.ts", `export function f() {\n  throw "x";\n}\n`],
   [
     "an empty catch without a reason",
     "lint/suspicious/noEmptyBlockStatements",
     "src/r19.ts",
     "export function f() {\n  try {\n    f();\n  } catch {}\n}\n",
   ],
-  ["four spaces", "format", "src/r20.ts", "export function f() {\n    f();\n}\n"],
+  ["four-space indentation", "format", "src/r20.ts", "export function f() {\n    f();\n}\n"],
   ["single quotes", "format", "src/r21.ts", "export const x = 'y';\n"],
 ];
 
-/** What must pass without a finding. */
+/** Code that must pass without diagnostics. */
 const allowed: readonly (readonly [title: string, path: string, source: string])[] = [
   ["core importing core", "src/core/a1.ts", uses("./r9.ts")],
-  ["a room of core importing core", "src/core/time/a2.ts", uses("../r9.ts")],
-  ["ports importing types of core", "src/ports-like/a1.ts", usesType("../core/r9.ts")],
-  ["a device importing Node", "src/ipc/a1.ts", uses("node:net")],
-  ["the composition root importing devices", "src/kron.ts", uses("./journal/frame.ts")],
-  ["a command importing devices", "bin/commands/a1.ts", uses("../../src/journal/format/frame.ts")],
-  ["the clock's file", "src/system/system.ts", "export const now = () => Date.now();\nsetTimeout(now, 1);\n"],
+  ["a core subdirectory importing core", "src/core/time/a2.ts", uses("../r9.ts")],
+  ["ports importing core types", "src/ports-like/a1.ts", usesType("../core/r9.ts")],
+  ["an I/O module importing Node", "src/ipc/a1.ts", uses("node:net")],
+  ["the composition root importing I/O modules", "src/kron.ts", uses("./journal/frame.ts")],
+  ["a command importing I/O modules", "bin/commands/a1.ts", uses("../../src/journal/format/frame.ts")],
+  [
+    "time APIs in the system clock",
+    "src/system/system.ts",
+    "export const now = () => Date.now();\nsetTimeout(now, 1);\n",
+  ],
   ["tests with timers", "test/a1.test.ts", "setTimeout(() => 1, 1);\nconsole.log(Date.now());\n"],
   ["assigning a parameter", "src/a1.ts", "export function f(x: number) {\n  x += 1;\n  return x;\n}\n"],
 ];
@@ -129,18 +128,18 @@ function lint(root: string): readonly Diagnostic[] {
   const biome = repositoryPath("node_modules/@biomejs/biome/bin/biome");
   const args = ["check", "--error-on-warnings", "--max-diagnostics=none", "--reporter=json", "."];
   const result = spawnSync(process.execPath, [biome, ...args], { cwd: root, encoding: "utf8" });
-  assert.is(result.status, 1, "Biome must find something here");
+  assert.is(result.status, 1, "Biome must report errors for these samples");
   return (JSON.parse(result.stdout) as { diagnostics: Diagnostic[] }).diagnostics;
 }
 
 for (const [title, rule, path] of refused) {
-  test(`${title} is refused`, () => {
-    assert.ok(findings.get(path)?.has(rule), `${rule} should refuse ${path}; found ${[...(findings.get(path) ?? [])]}`);
+  test(`rejects ${title}`, () => {
+    assert.ok(findings.get(path)?.has(rule), `${rule} should reject ${path}; found ${[...(findings.get(path) ?? [])]}`);
   });
 }
 
 for (const [title, path] of allowed) {
-  test(`${title} is allowed`, () => {
+  test(`allows ${title}`, () => {
     assert.equal([...(findings.get(path) ?? [])], []);
   });
 }

@@ -1,4 +1,4 @@
-/** `tsconfig.pure.json` really refuses what the pure core must not touch. */
+/** Checks that `tsconfig.pure.json` rejects the APIs that the pure core must not use. */
 
 import { spawnSync } from "node:child_process";
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";

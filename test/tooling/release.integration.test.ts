@@ -1,4 +1,4 @@
-/** `npm run release`, in a small repository. A script stands in for npm, so nothing can be published. */
+/** Tests `npm run release` in a small repository. npm is stubbed, so nothing can be published. */
 
 import { execFileSync, spawnSync } from "node:child_process";
 import { mkdirSync, readFileSync, writeFileSync } from "node:fs";
@@ -14,7 +14,7 @@ let folder = "";
 let tools = "";
 const git = (...args: readonly string[]): string => execFileSync("git", args, { cwd: folder, encoding: "utf8" }).trim();
 
-/** Returns the exit code, the messages, and the calls of the checks and of npm. */
+/** Runs the release script. Returns its exit code, its stderr, and the calls it made to CI and npm. */
 function release(args: readonly string[], env: Readonly<Record<string, string>> = {}) {
   const calls = join(tools, "calls");
   writeFileSync(calls, "");
@@ -40,7 +40,7 @@ test.before(() => {
   git("commit", "--quiet", "--message", "first");
 });
 
-test("a dry run and failed checks publish and change nothing", () => {
+test("dry runs and failed checks don't publish or change anything", () => {
   assert.is(release(["0.10.0", "--dry-run"]).calls, "checks\npublish --tag latest --dry-run\n");
   assert.is(release(["1.0.0-rc.1"], { npm_config_dry_run: "true" }).calls, "checks\npublish --tag next --dry-run\n");
   const failed = release(["0.10.0"], { FAILS: "1" });
@@ -49,7 +49,7 @@ test("a dry run and failed checks publish and change nothing", () => {
   assert.equal([git("log", "--format=%s"), git("tag"), git("status", "--porcelain")], ["first", "", ""]);
 });
 
-test("a release is checked, published, committed and tagged, and cannot be repeated", () => {
+test("checks, publishes, commits, and tags a release, and rejects a repeat", () => {
   assert.equal(release(["0.10.0"]), { status: 0, stderr: "", calls: "checks\npublish --tag latest\n" });
   assert.is(git("describe"), "v0.10.0");
   assert.match(

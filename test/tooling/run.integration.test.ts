@@ -1,4 +1,4 @@
-/** The test runner fails on everything that must not pass, and says which it was. */
+/** Checks that the test runner catches every kind of failure and reports its cause. */
 
 import { existsSync } from "node:fs";
 import { join } from "node:path";
@@ -10,14 +10,14 @@ import { runFixtures } from "./fixture-run.ts";
 const test = suite("test runner");
 
 const good = `const test = suite("good"); test("holds", () => {}); test.run();`;
-/** Blocks a process for good, and leaves the processor to others. */
+/** Blocks the process forever without using CPU. */
 const hang = "Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0);";
 
-/** Sources that must fail: why, what the runner must say, and the file. */
+/** Files that must fail: a description, the expected runner output, and the source. */
 const failures: readonly (readonly [title: string, said: RegExp, source: string])[] = [
   ["a failing test", /1 failed/, `const test = suite("s"); test("t", () => { throw new Error("no"); }); test.run();`],
   [
-    "an error with details of its own",
+    "an error that has a details object",
     /no such host[\s\S]*1 failed/,
     `const test = suite("s"); test("t", () => { throw Object.assign(new Error("no such host"), { details: { a: 1 } }); });
     test("another", () => {}); test.run();`,
@@ -74,7 +74,7 @@ const failures: readonly (readonly [title: string, said: RegExp, source: string]
     `const test = suite("s"); test("t", () => {}); test.after(() => process.exit(0)); test.run();`,
   ],
   [
-    "a rejection nobody handles after the last test",
+    "an unhandled rejection after the last test",
     /Error: late[\s\S]*all tests passed, but exit 1/,
     `const test = suite("s"); test("t", () => {});
      test.after(() => { setTimeout(() => Promise.reject(new Error("late")), 20); }); test.run();`,
@@ -85,7 +85,7 @@ const failures: readonly (readonly [title: string, said: RegExp, source: string]
     `${good} setInterval(() => {}, 1000);`,
   ],
   [
-    "a child left behind that holds the output",
+    "a leftover child process holding its output open",
     /left a child process behind/,
     `import { spawn } from "node:child_process";
      const test = suite("s");
@@ -106,12 +106,12 @@ for (const [at, [title, said]] of failures.entries()) {
   });
 }
 
-test("a run fails with as many tests as have failed, and one for each file that did otherwise", () => {
+test("counts each failed test, plus one for each file that failed some other way", () => {
   assert.is(badRun.exitCode, 1);
   assert.match(badRun.lastLine, new RegExp(`^\\d+ passed, ${failures.length} failed, 0 skipped$`));
 });
 
-test("a file that makes no progress is killed, with the name of the test that hangs", () => {
+test("kills a stalled file and names the test that hung", () => {
   const hangs = `const test = suite("s", 100); test("hangs", () => { ${hang} }); test.run();`;
   const run = runFixtures({ "hang.test.js": hangs }, ["--silence-ms", "300", "--all"]);
   assert.match(run.output, /FAIL hang\.test\.js: no progress for 0\.4 s in s: hangs; killed/);
@@ -120,7 +120,7 @@ test("a file that makes no progress is killed, with the name of the test that ha
   assert.is(run.exitCode, 1);
 });
 
-test("a file whose process hangs after its last test, as Node 20 can, runs again", () => {
+test("reruns a file that hangs on exit, as Node.js 20 occasionally does", () => {
   const marker = join(scratchDirectory(), "marker");
   const hangs = `import { existsSync, writeFileSync } from "node:fs";
     const marker = ${JSON.stringify(marker)};
@@ -130,7 +130,7 @@ test("a file whose process hangs after its last test, as Node 20 can, runs again
   assert.equal([run.lastLine, existsSync(marker)], ["1 passed, 0 failed, 0 skipped", true]);
 });
 
-test("good files pass, and skipped tests are counted and named", () => {
+test("passes good files, and counts and names skipped tests", () => {
   const skips = `const test = suite("s"); test("t", () => {}); test.skip("far", "no network"); test.run();`;
   const run = runFixtures({ "good.test.js": good, "sub/skips.test.js": skips });
   assert.match(run.output, /^skipped: s: far \(no network\)$/m);
@@ -138,7 +138,7 @@ test("good files pass, and skipped tests are counted and named", () => {
   assert.is(run.exitCode, 0);
 });
 
-test("a child's forged report on the output is not believed", () => {
+test("ignores a forged report on stdout", () => {
   const forged = `console.log('{"registered":9,"passed":9,"failed":0,"skipped":0,"troubles":[]}'); process.exit(0);`;
   const run = runFixtures({ "forged.test.js": forged });
   assert.match(run.output, /no tests/);
@@ -146,13 +146,13 @@ test("a child's forged report on the output is not believed", () => {
   assert.is(run.exitCode, 1);
 });
 
-test("a run in which every test is skipped fails", () => {
+test("fails if every test is skipped", () => {
   const run = runFixtures({ "a.test.js": `const test = suite("s"); test.skip("t", "why"); test.run();` });
   assert.is(run.lastLine, "0 passed, 0 failed, 1 skipped");
   assert.is(run.exitCode, 1);
 });
 
-test("patterns choose files by part of their path", () => {
+test("selects files by path substring", () => {
   const run = runFixtures({ "core/a.test.js": good, "core/b.test.js": good, "raft/a.test.js": good }, ["core/"]);
   assert.is(run.lastLine, "2 passed, 0 failed, 0 skipped");
   assert.is(run.exitCode, 0);
@@ -186,22 +186,22 @@ test("counts each skipped test, and fails on a skip with --no-skips", () => {
   );
 });
 
-/** Calls that must be refused before anything runs. */
+/** Arguments that must be rejected before anything runs. */
 const refusals: readonly (readonly [title: string, said: RegExp, args: readonly string[]])[] = [
-  ["--jobs that is no number", /--jobs must be a whole number/, ["--jobs", "many"]],
+  ["a non-numeric --jobs", /--jobs must be a whole number/, ["--jobs", "many"]],
   ["--jobs 0", /--jobs must be a whole number/, ["--jobs", "0"]],
   ["an unknown tier", /--tier must be one of/, ["--tier", "fast"]],
   ["an unknown option", /Unknown option '--fast'/, ["--fast"]],
 ];
 
-test("a pattern without a match fails the run, which continues with the others", () => {
+test("fails on an unmatched pattern, but still runs the others", () => {
   const run = runFixtures({ "good.test.js": good }, ["good", "nowhere"]);
   assert.match(run.output, /FAIL No test file matches nowhere/);
   assert.equal([run.lastLine, run.exitCode], ["1 passed, 1 failed, 0 skipped", 1]);
 });
 
 for (const [title, said, args] of refusals) {
-  test(`${title} is refused`, () => {
+  test(`rejects ${title}`, () => {
     const run = runFixtures({ "good.test.js": good }, args);
     assert.match(run.output, said);
     assert.is(run.lastLine, "0 passed, 1 failed, 0 skipped");
@@ -209,7 +209,7 @@ for (const [title, said, args] of refusals) {
   });
 }
 
-test("a directory without tests is refused", () => {
+test("rejects a directory with no tests", () => {
   const run = runFixtures({});
   assert.match(run.output, /No test files under/);
   assert.is(run.exitCode, 1);

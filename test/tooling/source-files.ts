@@ -1,25 +1,25 @@
-/** The project's own files, as checks over the sources see them. */
+/** Lists and reads the repository's files, for checks over the source. */
 
 import { readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 
-// From dist/test/tooling/ to the root of the repository.
+// The repository root, relative to dist/test/tooling/.
 const repositoryRoot = fileURLToPath(new URL("../../../", import.meta.url));
 const foreignFolders = new Set(["node_modules", "dist", "coverage", ".git", ".kron"]);
 
-/** The absolute path of `path`, which is relative to the root of the repository. */
+/** Resolves `path` against the repository root. */
 export function repositoryPath(path: string): string {
   return join(repositoryRoot, path);
 }
 
-/** A text file of the repository; `path` is relative to its root, with `/`. */
+/** A text file in the repository. `path` is relative to the root and uses forward slashes. */
 export interface SourceFile {
   readonly path: string;
   readonly text: string;
 }
 
-/** Every text file of the repository that people write, sorted by path; not what npm, tsc or c8 put there. */
+/** Returns the repository's text files, sorted by path. Skips dependencies and build and coverage output. */
 export function repositoryFiles(): SourceFile[] {
   return listFiles("")
     .filter((path) => !path.endsWith(".tgz"))
@@ -37,7 +37,7 @@ function listFiles(folder: string): string[] {
   });
 }
 
-/** Every module that `text`, source code, names in an import or re-export, static or dynamic. In `"comes from"` and in SQL there is none. */
+/** Returns the specifiers of all static imports, dynamic imports, and re-exports in `text`. Ignores `from` in prose and SQL. */
 export function importedModules(text: string): string[] {
   const pattern = /(?:^|[\s;}])(?:from|import)\s*\(?\s*(["'])([\w@./:-]+)\1/g;
   return [...text.matchAll(pattern)].flatMap((match) => match[2] ?? []);

@@ -1,4 +1,4 @@
-/** The terminals of tests end with the tests. */
+/** Checks that tmux sessions don't outlive the tests that start them. */
 
 import { spawn } from "node:child_process";
 import { once } from "node:events";
@@ -10,7 +10,7 @@ import { suite } from "../support/suite.ts";
 import { hasTmux } from "../tui/tmux.ts";
 
 const test = suite("tmux");
-const name = "a terminal ends when its test was killed";
+const name = "a terminal exits when its test process is killed";
 
 if (!hasTmux()) test.skip(name, "tmux is not installed");
 else {
@@ -21,7 +21,7 @@ else {
       await terminal.shows(/before/);
       console.log(terminal.pid);
       setInterval(() => undefined, 1_000);`;
-    // Its own files are removed with those of this test.
+    // Put the child's temporary files where this test will clean them up.
     const env = { ...process.env, TMPDIR: scratchDirectory() };
     const child = spawn(process.execPath, ["--input-type=module", "-e", script], { env, stdio: "pipe" });
     const running = new LiveProcess(child);
@@ -29,7 +29,7 @@ else {
     const ended = once(running.child, "exit");
     running.child.kill("SIGKILL");
     await ended;
-    await until(() => !isAlive(pid), "the program in the terminal has ended");
+    await until(() => !isAlive(pid), "the terminal's program to exit");
   });
 }
 
