@@ -27,11 +27,6 @@ export const excluded: readonly Exclusion[] = [
   { page: "docs/migrate/crontab.md", what: "crontab -l >", why: "would delete the crontab of whoever runs the tests" },
   {
     page: "docs/guide/cli.md",
-    what: "kron import crontab /etc/crontab",
-    why: "runs commands as other users, which requires root",
-  },
-  {
-    page: "docs/guide/cli.md",
     what: "source <(kron completion",
     why: "requires bash or zsh; covered by the completion tests",
   },

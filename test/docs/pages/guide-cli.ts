@@ -1,4 +1,4 @@
-/** Provides a config file and a crontab for docs/guide/cli.md. */
+/** Provides a config file for docs/guide/cli.md. */
 
 import type { PageSetup } from "../page-setup.ts";
 
@@ -9,7 +9,6 @@ export const setup: PageSetup = {
       "/etc/kron/kron.config.mjs",
       'export default { timers: { tick: { every: "1h", command: ["true"] } } };\n',
     );
-    scratch.write("crontab.txt", "*/5 * * * * /usr/bin/env echo poll\n");
   },
   stays: { "kron runtime start": /ready/ },
 };

@@ -1,0 +1,8 @@
+/** Setup for docs/guide/client.md. */
+
+import type { PageSetup } from "../page-setup.ts";
+
+/** Keeps the server running for the samples. */
+export const setup: PageSetup = {
+  stays: { "kron server start": /listening/ },
+};
